@@ -334,6 +334,8 @@ export interface Replication {
   divergence(): readonly Divergence[];
   /** Entries that members hold now and this node lacks, because it cannot read them. */
   refused(): readonly RefusedEntry[];
+  /** Reports whether this node has fetched only a part of the changes that it had missed. */
+  isCatchingUp(): boolean;
   /**
    * Resolves when everything that the peer had at the time of the call is here. For joining and for
    * tests.

@@ -31,9 +31,9 @@ import {
 } from "./messages.ts";
 import type { Trail } from "./trail.ts";
 
-const PAGE_HEADERS = 2_000;
+const PAGE_HEADERS = 1_000;
 /** All values of an answer are checked and stored in one turn of the event loop. */
-const PAGE_KEYS = 200;
+const PAGE_KEYS = 100;
 const COMPARED_PER_TURN = 5_000;
 const PAGE_CHARACTERS = 1024 * 1024;
 const FEED_ROW = "@feed";
@@ -51,12 +51,6 @@ const UNAGREED_MS = 30_000;
 interface Checkpoint {
   readonly feed: string;
   readonly seq: number;
-}
-
-interface Pulled {
-  readonly pulled: number;
-  /** Versions of everything that the peer has, if all headers were exchanged. */
-  readonly seen: ReadonlyMap<string, number> | undefined;
 }
 
 export interface Comparison {
@@ -99,6 +93,7 @@ export class Feed {
    */
   #turn: Promise<unknown> = Promise.resolve();
   #exchanges = 0;
+  #isCatchingUp = false;
   readonly #listener: FeedListener;
   #feedId: Promise<string> | undefined;
   #feedName: string | undefined;
@@ -113,6 +108,11 @@ export class Feed {
     parts.transport.handle("feed", async (from, body) => {
       return encode(await this.#answer(from, decode(questionSchema, body)));
     });
+  }
+
+  /** True from the first to the last part of changes that are too many to merge at once. */
+  get isCatchingUp(): boolean {
+    return this.#isCatchingUp;
   }
 
   /** Result of the last full comparison, or undefined if none was needed. */
@@ -231,11 +231,10 @@ export class Feed {
     const known = (await catalog.table("checkpoint").get(peer)) as Checkpoint | undefined;
     const fruitless = this.#fruitless.get(peer) ?? 0;
     // A lasting difference is only compared in full at the 2nd, 4th, 8th … time.
-    const isWhole =
-      known?.feed !== before.feed ||
-      (fruitless >= FRUITLESS && Number.isInteger(Math.log2(fruitless)));
-    const since = isWhole ? 0 : known.seq;
-    const { pulled, seen } = await this.#pull(peer, before.feed, since, options);
+    const isLasting = fruitless >= FRUITLESS && Number.isInteger(Math.log2(fruitless));
+    const seq = isLasting || known?.feed !== before.feed ? 0 : known.seq;
+    const seen = isLasting ? new Map<string, number>() : undefined;
+    const pulled = await this.#pull(peer, { feed: before.feed, seq }, seen, options);
     const after = await this.#askState(peer, options);
     if (this.#trail.had(after.h, beganMs)) {
       this.settle(peer);
@@ -254,19 +253,26 @@ export class Feed {
 
   /** Notes that both had the same state a moment ago. */
   settle(peer: PeerId): void {
+    if (this.#exchanges === 0) this.#isCatchingUp = false;
     this.#agreedAtMs.set(peer, this.#parts.clock.monotonic());
     this.#fruitless.delete(peer);
     this.#differences.delete(peer);
   }
 
-  async #pull(peer: PeerId, feed: string, since: number, options: RequestOptions): Promise<Pulled> {
+  /** @param seen gets the version of each entry that the peer names */
+  async #pull(
+    peer: PeerId,
+    { feed, seq }: Checkpoint,
+    seen: Map<string, number> | undefined,
+    options: RequestOptions,
+  ): Promise<number> {
     let pulled = 0;
-    const seen = since === 0 ? new Map<string, number>() : undefined;
-    for (let at = since; ;) {
+    for (let at = seq; ;) {
       const question = { v: 1, q: "headers", since: at } as const;
       const page = await this.#ask(peer, question, headersAnswerSchema, options);
       for (const [o, k, i, n] of page.headers) seen?.set(`${k}\0${i}\0${o}`, n);
       const wanted = page.headers.filter((header) => this.#wants(header));
+      this.#isCatchingUp ||= wanted.length > (page.more ? 0 : PAGE_KEYS);
       for (let first = 0; first < wanted.length; first += PAGE_KEYS) {
         pulled += await this.#pullValues(peer, wanted.slice(first, first + PAGE_KEYS), options);
       }
@@ -278,7 +284,8 @@ export class Feed {
       // Gives other tasks a turn.
       await this.#parts.clock.sleep(0);
     }
-    return { pulled, seen };
+    this.#isCatchingUp = false;
+    return pulled;
   }
 
   async #pullValues(

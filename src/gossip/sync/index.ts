@@ -168,6 +168,10 @@ class Replicator implements Replication {
     return this.#intake.refused.all();
   }
 
+  isCatchingUp(): boolean {
+    return this.#feed.isCatchingUp && this.#parts.members.others().length > 0;
+  }
+
   #isLasting({ apartSinceMs }: PeerState): boolean {
     const { clock } = this.#parts;
     return apartSinceMs !== undefined && clock.monotonic() - apartSinceMs >= DIVERGED_MS;

@@ -12,6 +12,7 @@ interface Peer {
 
 let peers: Record<string, Peer>;
 let connected: string[];
+let isCatchingUp: boolean;
 let moved: string | undefined;
 let refused: { kind: string; id: string; from: string }[];
 
@@ -19,6 +20,7 @@ beforeEach(() => {
   peers = { b: { inSync: true, isApart: false }, c: { inSync: true, isApart: false } };
   connected = ["b", "c"];
   refused = [];
+  isCatchingUp = false;
   moved = undefined;
 });
 
@@ -30,6 +32,7 @@ const why = () =>
       replication: {
         peers: () => Object.entries(peers).map(([nodeId, peer]) => ({ nodeId, ...peer })),
         refused: () => refused,
+        isCatchingUp: () => isCatchingUp,
       },
       liveness: { isUp: () => true },
       transport: { connections: () => connected },
@@ -61,6 +64,11 @@ describe("a node deletes data only when", () => {
     expect(why()).toBe("this node has not compared records with c yet");
     peers["b"] = { inSync: null, isApart: false };
     expect(why()).toBe("this node is not in sync with another node yet");
+  });
+
+  it("it has all that it missed, although it agreed before it was cut off", () => {
+    isCatchingUp = true;
+    expect(why()).toBe("this node is still fetching changes that it has missed");
   });
 
   it("it could read every entry of the other members", () => {

@@ -1,10 +1,11 @@
-/** Tests what a sandbox's snapshot reports when the node with its files is removed. */
+/** Tests the status of snapshots and templates whose replicas are gone, or not heard of yet. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { PlacementWorker } from "../../../src/daemon/control/replicas/placement.ts";
 import { createLeases } from "../../../src/daemon/control/records/leases.ts";
 import { createNodes } from "../../../src/daemon/control/records/nodes.ts";
 import { createRecords, type Records } from "../../../src/daemon/control/records/records.ts";
 import type { TemplateRecord } from "../../../src/domain/index.ts";
+import { artifactRecord } from "../../support/catalog-queries.ts";
 import { MemberNet, type Member } from "../../support/members.ts";
 import { replicaEntry, templateValue } from "../../support/storage.ts";
 
@@ -85,4 +86,33 @@ test("a node that is out of sync does not declare a snapshot lost", async () => 
   expect(snapshot()?.status).toBe("READY");
   isInTouch = true;
   await net.until("it to fail", () => snapshot()?.status === "FAILED");
+});
+
+const template = () => records.get("template", "tpl-1");
+
+async function makeUnheardTemplate(): Promise<void> {
+  const value = { ...templateValue("tpl-1"), artifact_id: "rfs-1", desired_nodes: ["a", "b"] };
+  await net.run(records.update("template", "tpl-1", () => value));
+  await net.line.run(10_000);
+}
+
+test("a template is not failed by a node that has its record before its replicas", async () => {
+  await makeUnheardTemplate();
+  expect(template()?.status).toBe("READY");
+});
+
+test("a node that is catching up does not lower a template's status until it has all", async () => {
+  isInTouch = false;
+  await a.catalog.merge([replicaEntry("tpl-1", "a", 1)]);
+  await makeUnheardTemplate();
+  expect(template()?.status).toBe("READY");
+  isInTouch = true;
+  await net.until("a lower status", () => template()?.status === "PARTIALLY_READY");
+});
+
+test("a template without a replica fails when its artifact is lost as well", async () => {
+  const lost = { ...artifactRecord("rfs-1"), status: "FAILED" } as const;
+  await net.run(records.update("artifact", "rfs-1", () => lost));
+  await makeUnheardTemplate();
+  expect(template()?.status).toBe("FAILED");
 });

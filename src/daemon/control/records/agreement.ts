@@ -29,6 +29,7 @@ export function whyOutOfTouch(parts: AgreementParts): string {
     );
   }
   if (!isInSync(parts)) return "this node is not in sync with another node yet";
+  if (replication.isCatchingUp()) return "this node is still fetching changes that it has missed";
   const connected = new Set(transport.connections());
   const reached = replication.peers().filter(({ nodeId }) => {
     const peer = members.peerOf(nodeId);

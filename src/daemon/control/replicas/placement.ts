@@ -10,6 +10,7 @@ import {
   isActiveJob,
   isAppError,
   isCounted,
+  slices,
   snapshotStatus,
   statusFromReplicas,
   type Catalog,
@@ -51,11 +52,16 @@ interface Sight {
   /** Templates with an active job. */
   readonly busy: ReadonlySet<string>;
   readonly all: readonly NodeFact[];
+  readonly isInTouch: () => boolean;
 }
 
 export class PlacementWorker {
   readonly #parts: PlacementParts;
   readonly #due = new Set<string>();
+  /** Templates that were not listed yet, since all of them became due. */
+  #allDue: Iterable<TemplateRecord> = [];
+  /** Templates that can't be judged until this node is in touch. */
+  readonly #postponed = new Set<string>();
   readonly #working = new Set<string>();
   /** By node: the parts of its fact that matter for placement. */
   readonly #placedBy = new Map<string, string>();
@@ -93,7 +99,8 @@ export class PlacementWorker {
   }
 
   reconcile(): void {
-    for (const template of this.#parts.records.list("template")) this.#look(template.template_id);
+    this.#allDue = this.#parts.records.list("template");
+    this.#settleSoon();
   }
 
   /**
@@ -109,8 +116,24 @@ export class PlacementWorker {
   }
 
   #look(templateId: string): void {
+    if (!this.#stopped) this.#due.add(templateId);
+    this.#settleSoon();
+  }
+
+  #postpone(templateId: string): void {
+    const { clock, isInTouch } = this.#parts;
+    const retry = (): void => {
+      if (this.#stopped) return;
+      if (!isInTouch()) return void clock.after(RETRY_MS, retry);
+      for (const id of this.#postponed) this.#look(id);
+      this.#postponed.clear();
+    };
+    if (this.#postponed.size === 0) clock.after(RETRY_MS, retry);
+    this.#postponed.add(templateId);
+  }
+
+  #settleSoon(): void {
     if (this.#stopped) return;
-    this.#due.add(templateId);
     this.#timer ??= this.#parts.clock.after(SETTLE_MS, () => {
       this.#timer = undefined;
       void this.#settleDue();
@@ -119,14 +142,21 @@ export class PlacementWorker {
 
   /** Processes due templates in slices, because there may be thousands. */
   async #settleDue(): Promise<void> {
-    const due = [...this.#due];
+    const [named, all] = [[...this.#due], this.#allDue];
     this.#due.clear();
-    for (let at = 0; at < due.length && !this.#stopped; at += SLICE) {
-      if (at > 0) await this.#parts.clock.sleep(0);
-      // A new node changes every template. All at once, the writes would time out.
-      while (at > 0 && this.#working.size >= SLICE) await this.#parts.clock.sleep(CROWDED_MS);
+    this.#allDue = [];
+    const due = function* () {
+      yield* named;
+      for (const template of all) yield template.template_id;
+    };
+    for (const some of slices(due(), SLICE)) {
+      if (this.#stopped) return;
       const sight = this.#sight();
-      for (const id of due.slice(at, at + SLICE)) void this.#settle(id, sight);
+      for (const id of some) void this.#settle(id, sight);
+      if (some.length < SLICE) return;
+      await this.#parts.clock.sleep(0);
+      // A new node changes every template. All at once, the writes would time out.
+      while (this.#working.size >= SLICE) await this.#parts.clock.sleep(CROWDED_MS);
     }
   }
 
@@ -137,7 +167,9 @@ export class PlacementWorker {
     this.#busy ??= new Set(
       [...records.list("job")].filter(isActiveJob).map((job) => job.template_id),
     );
-    return { busy: this.#busy, all: nodes.all() };
+    let known: boolean | undefined;
+    const isInTouch = () => (known ??= this.#parts.isInTouch());
+    return { busy: this.#busy, all: nodes.all(), isInTouch };
   }
 
   async #settle(templateId: string, sight: Sight): Promise<void> {
@@ -201,8 +233,9 @@ export class PlacementWorker {
       // The node that has the snapshot has not published its replica yet.
       if (replicas.length === 0) return undefined;
     }
+    const isHeard = counted.every((id) => heard.has(id));
     const { status, error } =
-      counted.length > 0 && isSettled
+      counted.length > 0 && isSettled && (isHeard || this.#mayJudgeUnheard(template, found, sight))
         ? found
         : { status: template.status, error: template.last_error };
     const isSame =
@@ -212,6 +245,26 @@ export class PlacementWorker {
     return isSame ? undefined : { desired_nodes: desired, status, last_error: error };
   }
 
+  /**
+   * Reports whether a status may be written that counts missing replica facts as not ready. A node
+   * that joins or returns gets a template's record long before the facts of its replicas.
+   */
+  #mayJudgeUnheard(
+    template: TemplateRecord,
+    { status }: { status: string },
+    sight: Sight,
+  ): boolean {
+    if (status === "READY") return true;
+    if (!sight.isInTouch()) {
+      this.#postpone(template.template_id);
+      return false;
+    }
+    if (status !== "FAILED" || template.kind === "snapshot") return true;
+    // FAILED is final, and the silent nodes will make their replicas unless the artifact is lost.
+    const artifact = this.#parts.records.get("artifact", template.artifact_id ?? "");
+    return artifact !== undefined && artifact.status !== "READY";
+  }
+
   /** Nodes that have the files stay in the list, because they may return with them. */
   #without(
     gone: readonly string[],
@@ -219,7 +272,7 @@ export class PlacementWorker {
     { desired, others }: { readonly desired: readonly string[]; readonly others: string },
   ): Change | undefined {
     if (!this.#parts.isInTouch()) {
-      this.#parts.clock.after(RETRY_MS, () => this.#look(id));
+      this.#postpone(id);
       return undefined;
     }
     const desired_nodes = [...new Set([...desired, ...gone])].sort();

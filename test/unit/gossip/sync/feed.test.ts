@@ -40,7 +40,7 @@ describe("a first comparison", () => {
     expect(late.asked("headers").length).toBeGreaterThanOrEqual(3);
     expect(since(late)[0]).toBe(0);
     const values = late.asked("values").map(({ keys }) => keys.length);
-    expect(Math.max(...values)).toBe(200);
+    expect(Math.max(...values)).toBe(100);
     expect(values.reduce((sum, count) => sum + count, 0)).toBe(4_500);
     expect(late.replication.counts()).toMatchObject({ entries: { merged: 4_500 } });
   });
@@ -59,6 +59,19 @@ describe("a first comparison", () => {
 });
 
 describe("a later comparison", () => {
+  test.each([
+    [3, false],
+    [250, true],
+  ])("of %i changes counts as catching up while they arrive: %s", async (count, expected) => {
+    const { a, b } = await pair();
+    await a.write(...templates(count));
+    const seen = new Set<boolean>();
+    b.catalog.subscribe(() => seen.add(b.replication.isCatchingUp()));
+    await b.syncWith("a");
+    expect([...seen]).toEqual([expected]);
+    expect(b.replication.isCatchingUp()).toBe(false);
+  });
+
   test("of equal catalogs takes one question", async () => {
     const { a, b } = await pair();
     await a.write(...templates(3));
@@ -109,10 +122,11 @@ describe("a later comparison", () => {
       return ask(from, body);
     });
     await expect(b.syncWith("a")).rejects.toThrow("cut");
-    expect(idsOf(b, "template")).toHaveLength(4_000);
+    expect(idsOf(b, "template")).toHaveLength(2_000);
+    expect(b.replication.isCatchingUp()).toBe(true);
     b.forgetQuestions();
     await b.syncWith("a");
-    expect(since(b)[0]).toBeGreaterThanOrEqual(4_000);
+    expect(since(b)[0]).toBeGreaterThanOrEqual(2_000);
     expect(sameState([a, b])).toBe(true);
     expect(b.replication.counts().comparisons).toMatchObject({ failed: 1 });
   });
