@@ -64,12 +64,13 @@ export function referencesTo(
 
 /**
  * Lists all references by artifact id: from templates and snapshots of any status and active jobs.
+ * @param found references of other records, to add to
  */
 export function referencesByArtifact(
   { templates, jobs }: ReferenceRecords,
   except: ExceptReference = {},
+  found = new Map<string, ArtifactReference[]>(),
 ): Map<string, ArtifactReference[]> {
-  const found = new Map<string, ArtifactReference[]>();
   const add = (artifactId: string, reference: ArtifactReference) => {
     const known = found.get(artifactId);
     if (known === undefined) found.set(artifactId, [reference]);

@@ -60,8 +60,8 @@ export interface ResnapshotSight {
   readonly template: (templateId: string) => TemplateRecord | undefined;
   /** Members only, with the health that this node sees. */
   readonly node: (nodeId: string) => NodeFact | undefined;
-  /** Includes at least the stale ones. */
-  readonly replicas: Iterable<{ readonly id: string; readonly value?: ReplicaStatus }>;
+  /** By template id: the result of `resnapshotCandidates`. */
+  readonly candidates: () => ReadonlyMap<string, readonly Candidate[]>;
   readonly replica: (nodeId: string, templateId: string) => ReplicaStatus | undefined;
   /** Finds the job with that request id. */
   readonly job: (requestId: string) => JobRecord | undefined;
@@ -88,8 +88,8 @@ const isStale = (sight: ResnapshotSight, nodeId: string, templateId: string): bo
   return replica?.status === "READY" && scanCompat(replica, sight.node(nodeId)) === "STALE";
 };
 
+/** A replica to rebuild. It names no template, so that thousands can share one list. */
 interface Candidate {
-  readonly template_id: string;
   readonly node_id: string;
   readonly intervalMs: number;
   /** The last attempt on its node failed. */
@@ -109,44 +109,39 @@ const isRemakeable = (template: TemplateRecord | undefined, nodeId: string): boo
 
 /** Selects a stale replica on a running node that has automatic rebuilding on. */
 function candidateOf(
-  sight: ResnapshotSight,
-  templateId: string,
-  replica: ReplicaStatus | undefined,
+  template: TemplateRecord | undefined,
+  node: NodeFact | undefined,
+  replicaOn: (nodeId: string) => ReplicaStatus | undefined,
 ): Candidate | undefined {
-  if (replica?.status !== "READY") return undefined;
-  const node = sight.node(replica.node_id);
   if (node?.healthy !== true || node.drained || intervalOf(node) === 0) return undefined;
-  if (scanCompat(replica, node) !== "STALE") return undefined;
-  if (!isRemakeable(sight.template(templateId), node.node_id)) return undefined;
-  return {
-    template_id: templateId,
-    node_id: node.node_id,
-    intervalMs: intervalOf(node),
-    hasFailed: replica.redo?.phase === "FAILED",
-  };
-}
-
-function candidatesOf(sight: ResnapshotSight): Candidate[] {
-  const found: Candidate[] = [];
-  for (const { id, value } of sight.replicas) {
-    const candidate = candidateOf(sight, id, value);
-    if (candidate !== undefined) found.push(candidate);
-  }
-  return found;
+  const replica = replicaOn(node.node_id);
+  if (replica?.status !== "READY" || scanCompat(replica, node) !== "STALE") return undefined;
+  if (!isRemakeable(template, node.node_id)) return undefined;
+  const hasFailed = replica.redo?.phase === "FAILED";
+  return { node_id: node.node_id, intervalMs: intervalOf(node), hasFailed };
 }
 
 /** Orders by node. Replicas whose last attempt failed come last, so that they delay no others. */
-function isBefore(a: Candidate, b: Candidate): boolean {
-  if (a.hasFailed !== b.hasFailed) return b.hasFailed;
-  return a.node_id === b.node_id ? a.template_id < b.template_id : a.node_id < b.node_id;
+function compare(a: Candidate, b: Candidate): number {
+  if (a.hasFailed !== b.hasFailed) return a.hasFailed ? 1 : -1;
+  return a.node_id === b.node_id ? 0 : a.node_id < b.node_id ? -1 : 1;
 }
 
+/** Lists the replicas of a template that are to be rebuilt, in their order. */
+export const resnapshotCandidates = (
+  template: TemplateRecord | undefined,
+  nodes: readonly NodeFact[],
+  replicaOn: (nodeId: string) => ReplicaStatus | undefined,
+): Candidate[] =>
+  nodes.flatMap((node) => candidateOf(template, node, replicaOn) ?? []).sort(compare);
+
 /** Skips templates that another job is working on. */
-function firstOf(sight: ResnapshotSight, candidates: readonly Candidate[]): Candidate | undefined {
-  let first: Candidate | undefined;
-  for (const one of candidates) {
-    if (first !== undefined && !isBefore(one, first)) continue;
-    if (!sight.hasActiveJob(one.template_id)) first = one;
+function firstOf(sight: ResnapshotSight) {
+  let first: (Candidate & { readonly template_id: string }) | undefined;
+  for (const [template_id, [one]] of sight.candidates()) {
+    if (one === undefined || sight.hasActiveJob(template_id)) continue;
+    const order = first && (compare(one, first) || (template_id < first.template_id ? -1 : 1));
+    if (order !== 1) first = { ...one, template_id };
   }
   return first;
 }
@@ -164,7 +159,7 @@ export function resnapshotStep(
 ): ResnapshotStep {
   if (record?.current !== undefined) return turnStep(record.current, sight);
   if (record?.failure !== undefined) return { step: "none" };
-  const first = firstOf(sight, candidatesOf(sight));
+  const first = firstOf(sight);
   if (first === undefined) return { step: "none" };
   const ms = pauseOf(record, first.intervalMs, sight.now);
   if (ms > 0) return { step: "wait", ms };
@@ -195,8 +190,9 @@ const until = (rfc: string, now: number): number => Date.parse(rfc) - now;
 /** Drops a turn whose replica has changed meanwhile. If it is stale again, it gets another turn. */
 function unaskedStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
   const { template_id, node_id } = turn;
-  const replica = sight.replica(node_id, template_id);
-  if (candidateOf(sight, template_id, replica) === undefined) return { step: "drop" };
+  const replica = () => sight.replica(node_id, template_id);
+  const candidate = candidateOf(sight.template(template_id), sight.node(node_id), replica);
+  if (candidate === undefined) return { step: "drop" };
   const left = until(turn.started_at, sight.now) + RESNAPSHOT_ASK_MS;
   if (sight.hasActiveJob(template_id)) {
     return left > 0 ? { step: "wait", ms: left } : { step: "drop" };
@@ -256,17 +252,17 @@ export function resnapshotView(
   nodes: readonly NodeFact[],
 ): ResnapshotView {
   const isOn = nodes.some((node) => intervalOf(node) > 0);
-  const candidates = isOn ? candidatesOf(sight) : [];
-  const first = firstOf(sight, candidates);
+  const pending = [...sight.candidates().values()].reduce((sum, { length }) => sum + length, 0);
+  const first = firstOf(sight);
   const { current, failure, done = 0, failed = 0 } = record ?? {};
   const withJob = <T extends Turn>(turn: T) => {
     const job_id = sight.job(turn.request_id)?.job_id;
     return job_id === undefined ? turn : { ...turn, job_id };
   };
-  const counts = { pending: candidates.length, done, failed };
+  const counts = { pending, done, failed };
   if (current !== undefined) return { state: "running", current: withJob(current), ...counts };
   if (failure !== undefined) return { state: "stopped", failure: withJob(failure), ...counts };
-  if (candidates.length === 0) return { state: isOn ? "idle" : "off", ...counts };
+  if (pending === 0) return { state: isOn ? "idle" : "off", ...counts };
   // Other jobs are working on all of these templates.
   if (first === undefined) return { state: "waiting", ...counts };
   const { template_id, node_id, intervalMs } = first;

@@ -67,6 +67,11 @@ import type { VolumeCommands, VolumeQueries } from "./volume-service.ts";
 
 export interface Queries extends SandboxQueries, VolumeQueries {
   readonly nodeId: string;
+  /**
+   * Resolves when `overview`, `cluster`, `compat` and `resnapshot` include all changes. With
+   * thousands of templates, their totals follow a change of a node over many turns.
+   */
+  readonly caughtUp?: () => Promise<unknown>;
   overview(): Overview;
   /**
    * Newest first. A running build appears as an entry before its template exists.

@@ -10,6 +10,7 @@ import {
   errorText,
   isAppError,
   isRecordKind,
+  slicesInTurns,
   supersedes,
   type Catalog,
   type CatalogHealth,
@@ -93,6 +94,8 @@ export async function openCatalog(options: CatalogOptions): Promise<OpenedCatalo
     });
   }
 }
+
+const COMPARED_PER_TURN = 5_000;
 
 type PurgedEntry = EntryAddress & { readonly version?: number };
 
@@ -374,23 +377,29 @@ class LevelCatalog implements OpenedCatalog {
     await this.#database.open();
     const loaded = await loadCatalog(this.#database, this.#quarantine);
     this.#sequence = Math.max(this.#sequence, loaded.sequence);
-    const lost = [...this.#held.all()].filter(({ entry }) => {
-      return supersedes(entry, loaded.held.get(entry)?.entry);
-    });
-    const restored = lost.map(({ entry }) => ({ entry, sequence: ++this.#sequence }));
+    const lost = await this.#newerIn(this.#held, loaded.held);
+    const gained = await this.#newerIn(loaded.held, this.#held);
+    const restored = lost.map((entry) => ({ entry, sequence: ++this.#sequence }));
     this.#ceiling = nextCeiling(this.#sequence);
     const operations = restored.flatMap((held) =>
       changeOperations(held, loaded.held.get(held.entry)?.sequence),
     );
     await this.#database.batch([...operations, ceilingOperation(this.#ceiling)], { sync: true });
-    const before = this.#held;
     for (const held of restored) loaded.held.set(held);
     this.#held = loaded.held;
     this.#shown = this.#sequence;
     this.#unflushed = false;
-    for (const { entry } of [...loaded.held.all()]) {
-      if (supersedes(entry, before.get(entry)?.entry)) this.#tell(entry);
+    for (const entry of gained) this.#tell(entry);
+  }
+
+  /** Lists the entries of `one` that supersede the other's. Nothing is written meanwhile. */
+  async #newerIn(one: HeldEntries, other: HeldEntries): Promise<Entry[]> {
+    const found: Entry[] = [];
+    for await (const some of slicesInTurns(this.#options.clock, one.all(), COMPARED_PER_TURN)) {
+      for (const { entry } of some)
+        if (supersedes(entry, other.get(entry)?.entry)) found.push(entry);
     }
+    return found;
   }
 }
 

@@ -80,6 +80,7 @@ export async function repairOperations(
       else operations.push({ type: "del", key });
     }
   }
+  if (seen.size === held.live + held.tombstones) return { operations, highest };
   for (const { entry, sequence } of held.all()) {
     highest = Math.max(highest, sequence);
     if (seen.has(sequence)) continue;

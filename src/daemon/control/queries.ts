@@ -78,6 +78,7 @@ export interface QueryParts extends SandboxQueryParts {
   readonly clusterRefs: Pick<ClusterRefs, "find">;
   readonly store: Pick<ArtifactStore, "diskBytes">;
   readonly cluster: () => ClusterView;
+  readonly caughtUp?: Queries["caughtUp"];
   readonly swarms: () => readonly SwarmView[];
   readonly refusedMessages: () => readonly RefusedMessage[];
   readonly storage: StorageView;
@@ -288,6 +289,7 @@ export function createQueries(parts: QueryParts): Queries {
     cluster: () => parts.cluster(),
     onlyCopies: (node) => onlyCopies(parts, node),
     refusedMessages: () => parts.refusedMessages(),
+    caughtUp: parts.caughtUp,
     swarms(artifactId) {
       const all = parts.swarms();
       if (artifactId === undefined) return all;

@@ -14,6 +14,7 @@ import { createIdentify, createTokenCheck } from "./callers.ts";
 import { audit } from "./middleware/audit.ts";
 import { authenticate } from "./middleware/auth.ts";
 import { bodyLimit } from "./middleware/body-limit.ts";
+import { currentTotals } from "./middleware/current-totals.ts";
 import { createHostCheck, hostMiddleware } from "./middleware/host.ts";
 import { idempotency } from "./middleware/idempotency.ts";
 import { createHttpMetrics, measure, routeOf } from "./middleware/metrics.ts";
@@ -83,6 +84,7 @@ export function createApp(given: AppDeps): HttpApp {
     relayToNode(deps),
     bodyLimit,
   );
+  app.use(currentTotals(deps.queries));
   app.use("/v1/*", preferWait(deps.queries, clock, streams), idempotency(deps.idempotency));
   for (const route of ROUTES) route.register(app, deps);
   app.use(`${E2B_BASE}/*`, idempotency(deps.idempotency));

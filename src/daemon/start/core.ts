@@ -228,7 +228,7 @@ function createServices(
   const { members, transport } = cluster;
   const policy = imagePolicy(config);
   const outOfTouch = () => whyOutOfTouch({ cluster, mounts });
-  const view = () => clusterView({ catalog, cluster, nodes, clock, coverage: state.coverage });
+  const view = () => clusterView({ catalog, cluster, nodes, clock, coverage: state.coverage.read });
   const mayKnock = () => admitsStrangers(members.config());
   const connect = (key: string) => membership.connect(key, mayKnock);
   const collection = createCollection({
@@ -254,6 +254,7 @@ function createServices(
     rootfsOnly: config.driver === "rootfs",
     askJobLog: (nodeId, jobId, options) => asks.jobLog(nodeId, jobId, options),
     cluster: view,
+    caughtUp: () => Promise.all([state.coverage, compat, resnapshot].map((one) => one.caughtUp())),
     swarms: () => cluster.swarm.views(),
     refusedMessages: () => refusedMessages(cluster),
   });
@@ -313,6 +314,6 @@ const admitsStrangers = (config: ClusterConfig | undefined): boolean =>
 function isFilled({ coverage, nodes, cluster }: State): boolean {
   if (!isInSync({ cluster }) || !nodes.all().some((node) => node.node_id === nodes.self))
     return false;
-  const { ready = 0, wanted = 0 } = coverage().get(nodes.self) ?? {};
-  return ready >= wanted;
+  const { ready = 0, wanted = 0 } = coverage.read().get(nodes.self) ?? {};
+  return !coverage.isBehind() && ready >= wanted;
 }

@@ -48,7 +48,7 @@ import {
   type Facts,
   type Records,
 } from "../control/records/records.ts";
-import { createCoverage, type Coverage } from "../control/replicas/coverage.ts";
+import { createCoverage } from "../control/replicas/coverage.ts";
 import { endProcess, findVms } from "../runtime/qemu/vm-process.ts";
 import { assertKnownFormats } from "./formats.ts";
 import type { DaemonParts } from "./parts.ts";
@@ -119,7 +119,7 @@ export interface ClusterState {
   readonly membership: Membership;
   readonly nodes: Nodes;
   /** By node id: how many of its replicas are ready. */
-  readonly coverage: () => ReadonlyMap<string, Coverage>;
+  readonly coverage: ReturnType<typeof createCoverage>;
   readonly leases: Leases;
   /** Questions to other members about jobs. */
   readonly asks: Asks;

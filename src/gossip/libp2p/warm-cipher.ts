@@ -8,7 +8,8 @@
 import { createRequire } from "node:module";
 
 interface Cipher {
-  update(input: Uint8Array): Uint8Array;
+  /** Private to the pinned version. Without WebAssembly there is no memory to enlarge. */
+  readonly _xor: { realloc?(bytes: number): void };
   finalize(): void;
 }
 type CreateCipher = ((nonce: Uint8Array, key: Uint8Array) => Cipher) & {
@@ -24,6 +25,7 @@ const MEMORY_BYTES = 24 * 1024 * 1024;
 export function warmCipher(): void {
   const create = createRequire(import.meta.url)("xsalsa20") as CreateCipher;
   const cipher = create(new Uint8Array(create.NONCEBYTES), new Uint8Array(create.KEYBYTES));
-  cipher.update(new Uint8Array(MEMORY_BYTES));
+  // Encrypting that many bytes would do the same, but then all of the memory takes RAM.
+  cipher._xor.realloc?.(MEMORY_BYTES);
   cipher.finalize();
 }

@@ -13,6 +13,7 @@ import {
   isRecordKind,
   prepareStep,
   shareEqual,
+  slicesInTurns,
   type Catalog,
   type Clock,
   type Entry,
@@ -39,6 +40,7 @@ import {
 } from "./rows.ts";
 
 const VOTERS_ROW = "@voters";
+const TAKEN_PER_TURN = 200;
 
 /** Persistent part of the voter's state. */
 interface VoterState {
@@ -66,13 +68,15 @@ const splitKey = (key: string): { kind: string; id: string } => {
 
 export class Acceptor {
   readonly #catalog: Catalog;
-  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #clock: Pick<Clock, "monotonic" | "sleep">;
   readonly #gate: Pick<VoteGate, "isOpen">;
   readonly #loadedAt: number;
   /** By row: monotonic time of its last change in this process. */
   readonly #touched = new Map<string, number>();
   #rows = new Map<string, RegisterRow>();
   readonly #underWay = new Set<Promise<unknown>>();
+  /** The value that was accepted last, with which a new one shares its equal parts. */
+  #latest: unknown;
   #reloading: Promise<void> | undefined;
   /** Called for each accepted value once it is durable. */
   onAccepted: (key: string) => void = () => undefined;
@@ -90,7 +94,7 @@ export class Acceptor {
 
   constructor(
     catalog: Catalog,
-    clock: Pick<Clock, "monotonic">,
+    clock: Pick<Clock, "monotonic" | "sleep">,
     gate: Pick<VoteGate, "isOpen">,
     lives: Pick<Lives, "step">,
   ) {
@@ -149,11 +153,13 @@ export class Acceptor {
   }
 
   /** By dump: registers with a newer version than here whose value was left out. */
-  lacking(dumps: readonly Dump[]): ReadonlyMap<Dump, readonly string[]> {
+  async lacking(dumps: readonly Dump[]): Promise<ReadonlyMap<Dump, readonly string[]>> {
     const lacking = new Map(dumps.map((dump): [Dump, string[]] => [dump, []]));
-    for (const key of keysOf(dumps)) {
-      const { from } = this.#merged(key, dumps);
-      if (from !== undefined) lacking.get(from)?.push(key);
+    for await (const keys of slicesInTurns(this.#clock, keysOf(dumps), TAKEN_PER_TURN)) {
+      for (const key of keys) {
+        const { from } = this.#merged(key, dumps);
+        if (from !== undefined) lacking.get(from)?.push(key);
+      }
     }
     return lacking;
   }
@@ -209,12 +215,22 @@ export class Acceptor {
     this.#isRestored = this.#state.restored === true;
   }
 
-  /** @throws AppError peer_unreachable while a value is missing */
+  /**
+   * Writes in parts. An interruption is harmless: registers are independent, a row only moves to a
+   * higher ballot, and nothing is served until all are written.
+   * @throws AppError peer_unreachable while a value is missing
+   */
   async #takeOver(dumps: readonly Dump[]): Promise<void> {
+    for await (const keys of slicesInTurns(this.#clock, keysOf(dumps), TAKEN_PER_TURN)) {
+      await this.#take(keys, dumps);
+    }
+  }
+
+  async #take(keys: readonly string[], dumps: readonly Dump[]): Promise<void> {
     while (this.#reloading !== undefined) await this.#reloading;
     const local: LocalWrite[] = [];
     const taken = new Map<string, RegisterRow>();
-    for (const key of keysOf(dumps)) {
+    for (const key of keys) {
       const { row, from } = this.#merged(key, dumps);
       if (from !== undefined)
         throw new AppError("peer_unreachable", `the value of ${key} is missing`);
@@ -384,6 +400,7 @@ export class Acceptor {
     }
     if (a !== undefined) {
       const accepted = toAccepted(a);
+      this.#latest = shareEqual(accepted.value, row.accepted.value ?? this.#latest);
       const promised = next === undefined ? accepted.ballot : toBallot(next);
       const step = acceptStep(row, accepted, promised, number);
       if (!step.ok) return { ok: false, promised: fromBallot(step.promised) };

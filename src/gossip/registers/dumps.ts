@@ -6,8 +6,8 @@ import { fromAccepted, fromBallot } from "./rows.ts";
 export type DumpQuestion = NonNullable<RegisterRequest["dump"]>;
 export type DumpPage = Pick<RegisterAnswer, "rows" | "next">;
 
-/** Size of a page in characters, so that it fits into a frame. */
-const PAGE_CHARACTERS = 400_000;
+/** Size of a page in characters, so that it fits into a frame and a short turn. */
+const PAGE_CHARACTERS = 200_000;
 /** Upper limit for a row without its names and value. */
 const ROW_CHARACTERS = 120;
 

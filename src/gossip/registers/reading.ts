@@ -3,7 +3,7 @@
  * for a value only if its ballot is higher than the own one, because each ballot has exactly one
  * value.
  */
-import { isHigher, type VoterConfig } from "../../domain/index.ts";
+import { isHigher, shareEqual, type Clock, type VoterConfig } from "../../domain/index.ts";
 import type { Acceptor } from "./acceptor.ts";
 import type { DumpQuestion } from "./dumps.ts";
 import type { RegisterAnswer } from "./messages.ts";
@@ -24,6 +24,7 @@ export const emptyReading = (voter: string): Reading => ({ voter, rows: new Map(
 
 export interface ReaderParts {
   readonly acceptor: Acceptor;
+  readonly clock: Pick<Clock, "sleep">;
   /** Requests one page of a voter's registers. @throws AppError peer_unreachable */
   readonly askDump: (
     voter: string,
@@ -48,8 +49,9 @@ export class Reader {
     question: DumpQuestion,
     isEnough: () => boolean = () => false,
   ): Promise<boolean> {
-    const { acceptor, askDump, isOver } = this.#parts;
+    const { acceptor, askDump, clock, isOver } = this.#parts;
     const { voter, rows } = reading;
+    let latest: unknown;
     for (let { after } = question; !isOver() && !isEnough();) {
       const answer = await askDump(voter, voters, { ...question, after });
       if (!answer.served || answer.rows === undefined) {
@@ -57,6 +59,7 @@ export class Reader {
         return false;
       }
       for (const { k, p, a, bare } of answer.rows) {
+        latest = shareEqual(a.x, latest);
         const row = { promised: toBallot(p), accepted: toAccepted(a), isBare: bare === true };
         const known = rows.get(k);
         if (known !== undefined && isHigher(known.accepted.ballot, row.accepted.ballot)) continue;
@@ -65,13 +68,15 @@ export class Reader {
       reading.unmet = answer.unmet ?? [];
       if (answer.next === undefined) return true;
       after = answer.next;
+      // This node answers itself without a turn of the event loop.
+      await clock.sleep(0);
     }
     return false;
   }
 
   /** Requests the values that this node lacks. @returns false if one was not served */
   async complete(readings: readonly Reading[], voters: VoterConfig): Promise<boolean> {
-    const lacking = this.#parts.acceptor.lacking(readings.map(({ rows }) => rows));
+    const lacking = await this.#parts.acceptor.lacking(readings.map(({ rows }) => rows));
     const pulled = readings.map(async (reading) => {
       const keys = lacking.get(reading.rows) ?? [];
       for (let at = 0; at < keys.length; at += KEYS_A_MESSAGE) {

@@ -131,6 +131,7 @@ export class Recovery {
     const floor = Math.max(now, highest + COUNTER_LEAP);
     const reader = new Reader({
       acceptor,
+      clock,
       askDump: (voter, _voters, dump) =>
         this.#parts.ask(
           voter,

@@ -95,6 +95,7 @@ export function createStreamHub(deps: { queries: Queries; clock: Clock; log: Log
   const flush = async (): Promise<void> => {
     if (flushing) return schedule();
     flushing = true;
+    await queries.caughtUp?.();
     const rendered = new Map<string, Promise<string>>();
     for (const reader of [...readers].filter(isDirty)) {
       try {

@@ -95,13 +95,13 @@ it("keeps totals equal to those computed from everything, after any changes", as
         const templates = [...catalog.list("template")].flatMap(({ value }) => value ?? []);
         const input = { templates, nodes: nodes.all(), replicas: [...catalog.list("replica")] };
         const plain = getCompatMatrix(input);
-        const { summary, rows } = totals();
+        const { summary, rows } = totals.read();
         expect(summary).toEqual(plain.summary);
         expect([...rows].map(([key, row]) => [key, row.overall]).sort()).toEqual(
           plain.templates.map((row) => [row.template_id, row.overall]),
         );
         for (const node of input.nodes) {
-          expect(coverage().get(node.node_id) ?? { wanted: 0, ready: 0 }).toEqual(
+          expect(coverage.read().get(node.node_id) ?? { wanted: 0, ready: 0 }).toEqual(
             plainCoverage(input, node),
           );
         }
@@ -114,14 +114,22 @@ it("keeps totals equal to those computed from everything, after any changes", as
   await fc.assert(property, { seed: 1, numRuns: 60 });
 });
 
-it("works off a backlog in the background, and a reader finishes the rest", async () => {
+it("works off a backlog in the background, and tells readers when it is done", async () => {
   const parts = await open();
   let evaluated = 0;
-  const read = trackTemplates(parts, { traitsOf: () => 0, evaluate: () => ++evaluated });
+  const { read, isBehind, caughtUp } = trackTemplates(parts, {
+    traitsOf: () => 0,
+    evaluate: () => ++evaluated,
+  });
   await parts.catalog.merge(Array.from({ length: 600 }, (_, at) => templateEntry(`tpl-${at}`, 1)));
   parts.clock.fire();
-  expect(evaluated).toBe(250);
+  let isDone = false;
+  void caughtUp().then(() => (isDone = true));
+  expect([read().size, isBehind()]).toEqual([100, true]);
+  for (let turn = 0; turn < 20 && !isDone; turn++) await Promise.resolve(parts.clock.fire());
+  expect([isDone, isBehind()]).toEqual([true, false]);
   expect(read().size).toBe(600);
+  const before = evaluated;
   await parts.catalog.merge([templateEntry("tpl-7", 2)]);
-  expect(read().get("tpl-7")).toBe(601);
+  expect(read().get("tpl-7")).toBe(before + 1);
 });

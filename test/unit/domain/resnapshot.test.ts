@@ -5,6 +5,7 @@ import {
   RESNAPSHOT_HEAR_MS,
   applyResnapshot,
   resnapshotAttention,
+  resnapshotCandidates,
   resnapshotStep,
   resnapshotView,
   resumeResnapshot,
@@ -58,10 +59,17 @@ const world = (change: Partial<World> = {}): World => ({
 const sightOf = (one: World): ResnapshotSight => ({
   template: (id) => one.templates.find(({ template_id }) => template_id === id),
   node: (id) => one.nodes.find(({ node_id }) => node_id === id),
-  replicas: Object.entries(one.replicas).map(([key, value]) => ({
-    id: key.slice(key.indexOf("/") + 1),
-    value,
-  })),
+  candidates: () =>
+    new Map(
+      one.templates.map((record) => [
+        record.template_id,
+        resnapshotCandidates(
+          record,
+          one.nodes,
+          (id) => one.replicas[`${id}/${record.template_id}`],
+        ),
+      ]),
+    ),
   replica: (nodeId, templateId) => one.replicas[`${nodeId}/${templateId}`],
   job: (requestId) => one.jobs.find(({ request_id }) => request_id === requestId),
   hasActiveJob: (id) => one.jobs.some((job) => job.template_id === id && job.status === "RUNNING"),

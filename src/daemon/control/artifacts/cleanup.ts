@@ -6,10 +6,12 @@
 import {
   AppError,
   LIMITS,
+  SCANNED_PER_TURN,
   applyGcStep,
   gcStep,
   referencesByArtifact,
   referencesTo,
+  slicesInTurns,
   remainingHolders,
   takesAway,
   type ArtifactRecord,
@@ -55,6 +57,11 @@ export interface ReleaseOptions extends ExceptReference {
 
 export interface Cleanup {
   references(): Map<string, ArtifactReference[]>;
+  /**
+   * Like `references`, but over several turns, so it may miss a change. It only finds candidates:
+   * `advance` and `clean` look again.
+   */
+  survey(): Promise<Map<string, ArtifactReference[]>>;
   /** Collects what this node knows about the artifact's use. */
   sight(
     artifact: ArtifactRecord,
@@ -262,6 +269,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
 
   return {
     references,
+    survey: () => surveyReferences(parts),
     sight,
     advance,
     localNeed,
@@ -322,4 +330,12 @@ function findLocalUses(
     }
     return whyKept(artifactId);
   };
+}
+
+async function surveyReferences({ records, clock }: CleanupParts) {
+  const found = new Map<string, ArtifactReference[]>();
+  for await (const templates of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
+    referencesByArtifact({ templates, jobs: [] }, {}, found);
+  }
+  return referencesByArtifact({ templates: [], jobs: records.list("job") }, {}, found);
 }

@@ -80,9 +80,9 @@ export function createCollection(parts: CollectionParts): Collection {
 
   const collect: Collection["collect"] = async ({ dryRun, remove }) => {
     if (remove !== undefined) return removeNamed(parts, remove);
+    const references = await cleanup.survey();
     const heldBack = parts.whyOutOfTouch();
     const isInTouch = heldBack === "";
-    const references = cleanup.references();
     const seen = [...records.list("artifact")].map((artifact) => ({
       artifact,
       sight: cleanup.sight(artifact, references.get(artifact.artifact_id)),

@@ -108,7 +108,7 @@ export class GcWorker {
 
   async #run(): Promise<void> {
     const { records, cleanup, facts, isInTouch } = this.#parts;
-    const references = cleanup.references();
+    const references = await cleanup.survey();
     const queue = new PQueue({ concurrency: AT_ONCE });
     const work: Promise<unknown>[] = [];
     let soonest = Infinity;

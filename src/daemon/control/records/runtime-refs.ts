@@ -10,6 +10,7 @@ import {
   RELEASE_REASONS,
   acquireRows,
   errorText,
+  groupBy,
   nextGeneration,
   refreshRows,
   releaseRef,
@@ -74,7 +75,7 @@ export interface RuntimeRefs {
 }
 
 /** Refs that are changed, and snapshots that are published, in one turn of the event loop. */
-const REFS_PER_TURN = 200;
+const REFS_PER_TURN = 100;
 const SNAPSHOTS_PER_TURN = 50;
 /** Leaves most of the time to the rest of the start. */
 const CORRECTION_PAUSE_MS = 25;
@@ -198,18 +199,40 @@ class NodeRefs implements RuntimeRefs {
   async refresh(observed: readonly ObservedRef[], source: RuntimeRef["source"]): Promise<void> {
     const report = ++this.#reports[source];
     const newest = this.#lastId;
-    const sandboxes = new Set(observed.map(({ sandbox_id }) => sandbox_id));
-    const known = [...sandboxes].flatMap((id) => this.#active.ofSandbox(id));
-    // A running sandbox keeps its ref, even if its snapshot is being deleted.
-    const rows = refreshRows(known, observed, this.#context(source));
-    const news = rows.filter((row) => this.#isNews(row));
+    // The report says nothing about a ref that was acquired after it.
+    const isLater = (ref: RuntimeRef) => ref.id > newest;
+    const sandboxes = groupBy(observed, ({ sandbox_id }) => sandbox_id);
+    // The driver's report is only right at this moment, and has no more sandboxes than one host.
+    const size = source === "driver" ? Infinity : REFS_PER_TURN;
+    let news: RuntimeRef[] = [];
+    for (const some of slices(sandboxes, size)) {
+      news = this.#newsOf(some, source, isLater);
+      if (some.length < size) break;
+      await this.#write(news.splice(0));
+      await this.#parts.clock.sleep(0);
+      if (this.#reports[source] !== report) return;
+    }
     const now = this.#now();
     await this.#changeAll(source, report, news, (ref) =>
-      // The report says nothing about a ref that was acquired after it.
-      ref.id > newest || sandboxes.has(ref.sandbox_id)
+      isLater(ref) || sandboxes.has(ref.sandbox_id)
         ? undefined
         : releaseRef(ref, RELEASE_REASONS.unobserved, now),
     );
+  }
+
+  /** Returns the rows that a part of a report changes. @param reported by sandbox id */
+  #newsOf(
+    reported: readonly (readonly [string, readonly ObservedRef[]])[],
+    source: RuntimeRef["source"],
+    isLater: (ref: RuntimeRef) => boolean,
+  ): RuntimeRef[] {
+    const context = this.#context(source);
+    const rows = reported.flatMap(([sandboxId, observed]) => {
+      const known = this.#active.ofSandbox(sandboxId);
+      // A running sandbox keeps its ref, even if its snapshot is being deleted.
+      return known.some(isLater) ? [] : refreshRows(known, observed, context);
+    });
+    return rows.filter((row) => this.#isNews(row));
   }
 
   async fail(message: string, source: RuntimeRef["source"]): Promise<void> {

@@ -65,6 +65,8 @@ export interface CompatParts {
 export interface Compat {
   /** @throws AppError invalid_request for a token of another list */
   matrix(page: PageRequest & MatrixFilter): TemplateCompatMatrix;
+  /** Resolves when the totals of the matrix include all changes. */
+  caughtUp(): Promise<void>;
   preview(upgrade: Upgrade): Promise<CompatPreview>;
   /**
    * Scans one node after the other and stops at the first failure.
@@ -122,7 +124,7 @@ export function createCompat(parts: CompatParts): Compat {
 
   return {
     matrix({ limit, next_token, status, template_id }) {
-      const { summary, rows: counted } = totals();
+      const { summary, rows: counted } = totals.read();
       const after = keyOfToken(next_token);
       const start = after === undefined ? {} : { after };
       const only = template_id === undefined ? {} : { id: template_id };
@@ -136,6 +138,7 @@ export function createCompat(parts: CompatParts): Compat {
       const { items, ...rest } = pageOf(rows(), pageSize(limit));
       return { summary, templates: getCompatMatrix(inputOf(parts, items)).templates, ...rest };
     },
+    caughtUp: totals.caughtUp,
     preview: (upgrade) => preview(parts, upgrade),
     async rescan({ node_ids, all_nodes }) {
       if (node_ids.length === 0 && !all_nodes) {

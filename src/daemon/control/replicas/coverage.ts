@@ -3,22 +3,22 @@
  * it counts as ready.
  */
 import { isPlacedOn } from "./placement.ts";
-import { trackTemplates, type ResultParts } from "./template-results.ts";
+import { trackTemplates, type ResultParts, type Tracked } from "./template-results.ts";
 
 export interface Coverage {
   readonly wanted: number;
   readonly ready: number;
 }
 
-/** @returns a function that gives the coverage of the members, by node id */
-export function createCoverage(parts: ResultParts): () => ReadonlyMap<string, Coverage> {
+/** @returns the coverage of the members, by node id */
+export function createCoverage(parts: ResultParts): Tracked<ReadonlyMap<string, Coverage>> {
   const counts = new Map<string, { wanted: number; ready: number }>();
   const countOf = (nodeId: string) => {
     let count = counts.get(nodeId);
     if (count === undefined) counts.set(nodeId, (count = { wanted: 0, ready: 0 }));
     return count;
   };
-  const refresh = trackTemplates<Record<keyof Coverage, string[]>>(parts, {
+  const tracked = trackTemplates<Record<keyof Coverage, string[]>>(parts, {
     traitsOf: (node) => [node.node_ip, node.healthy, node.drained],
     evaluate(template, nodes) {
       const { status, template_id: id } = template;
@@ -34,8 +34,9 @@ export function createCoverage(parts: ResultParts): () => ReadonlyMap<string, Co
       for (const nodeId of ready) countOf(nodeId).ready += by;
     },
   });
-  return () => {
-    refresh();
+  const read = () => {
+    tracked.read();
     return counts;
   };
+  return { ...tracked, read };
 }

@@ -5,7 +5,7 @@ import {
   type RowCounts,
   type TemplateCompatMatrix,
 } from "../../../domain/index.ts";
-import { trackTemplates, type ResultParts } from "./template-results.ts";
+import { trackTemplates, type ResultParts, type Tracked } from "./template-results.ts";
 
 interface MatrixTotals {
   readonly summary: TemplateCompatMatrix["summary"];
@@ -19,12 +19,11 @@ export const compatTraits = (node: NodeFact): unknown[] => [
   ...[node.agent_version, node.kernel_version, node.versions_extra],
 ];
 
-/** @returns a function that gives the present totals */
-export function createMatrixTotals(parts: ResultParts): () => MatrixTotals {
+export function createMatrixTotals(parts: ResultParts): Tracked<MatrixTotals> {
   const staleOn = new Map<string, number>();
   const stale = { template: 0, snapshot: 0 };
   const replicas = { stale_replicas: 0, missing_replicas: 0, unknown_replicas: 0 };
-  const refresh = trackTemplates<RowCounts>(parts, {
+  const tracked = trackTemplates<RowCounts>(parts, {
     traitsOf: compatTraits,
     evaluate: (template, nodes) =>
       countRow(template, nodes, (nodeId) => {
@@ -39,8 +38,8 @@ export function createMatrixTotals(parts: ResultParts): () => MatrixTotals {
       for (const node of row.staleOn) staleOn.set(node, (staleOn.get(node) ?? 0) + by);
     },
   });
-  return () => ({
-    rows: refresh(),
+  const read = () => ({
+    rows: tracked.read(),
     summary: {
       stale_templates: stale.template,
       ...(stale.snapshot === 0 ? {} : { stale_snapshots: stale.snapshot }),
@@ -48,4 +47,5 @@ export function createMatrixTotals(parts: ResultParts): () => MatrixTotals {
       affected_nodes: [...staleOn.values()].filter((count) => count > 0).length,
     },
   });
+  return { ...tracked, read };
 }

@@ -30,7 +30,8 @@ export interface ReplicaFacts {
   readonly isWaiting: boolean;
   /** A sandbox's snapshot is here that nobody has deleted. */
   readonly isKept: boolean;
-  readonly isInUse: boolean;
+  /** A function, because the answer takes a look at the disk. */
+  readonly isInUse: () => boolean;
   /** For a snapshot: other nodes have its files. */
   readonly canFetch: boolean;
   /** For a snapshot: only the root filesystem below it is missing here, and other nodes have it. */
@@ -43,7 +44,7 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   if (template === undefined) {
     // A missing record does not mean a deletion. Data that exists only once waits for its record.
     const isHere = replica !== undefined || isMade || isWaiting;
-    return isHere && !sight.isKept && !sight.isInUse ? "remove" : "nothing";
+    return isHere && !sight.isKept && !sight.isInUse() ? "remove" : "nothing";
   }
   if (template.status === "DELETING") return "nothing";
   // A snapshot has a sandbox's memory, which can't be made again, only fetched.

@@ -39,6 +39,7 @@ import { deliverArtifact } from "./deliver-artifact.ts";
 import { assertFits, deliverFrozen, isPublished } from "./frozen-replicas.ts";
 import { copyKnownGuest } from "./known-guest.ts";
 import { MadeReplicas, type KeptSnapshot, type MadeReplica } from "./made-replicas.ts";
+import { replicaIds } from "./replica-ids.ts";
 import { planReplica, type ReplicaPlan } from "./replica-plan.ts";
 import { traceReplica } from "./replica-trace.ts";
 import { Retries, mayPass } from "./retries.ts";
@@ -78,7 +79,7 @@ export interface ReplicaParts {
   readonly inUse: (templateId: string, generation?: number) => boolean;
 }
 
-const TEMPLATES_PER_TURN = 500;
+const TEMPLATES_PER_TURN = 250;
 
 interface Work {
   readonly abort: AbortController;
@@ -208,11 +209,8 @@ export class ReplicasWorker {
   }
 
   reconcile(): void {
-    const { catalog, facts } = this.#parts;
-    const ids = new Set(this.#made.ids());
-    for (const entry of catalog.list("template")) ids.add(entry.id);
-    for (const entry of catalog.list("replica", { owner: facts.nodeId })) ids.add(entry.id);
-    inTurns(this.#parts.clock, ids, TEMPLATES_PER_TURN, (id) => this.#consider(id));
+    const ids = replicaIds(this.#parts, this.#made);
+    inTurns(this.#parts.clock, ids, TEMPLATES_PER_TURN, (id) => id && this.#consider(id));
     void this.lookAgain();
     void this.#made.dropRetired();
   }
@@ -294,7 +292,7 @@ export class ReplicasWorker {
       isMade: this.#made.has(id),
       isWaiting: this.#made.whyWaiting(id) !== undefined,
       isKept: wanted === undefined && this.#isKept(id),
-      isInUse: wanted === undefined && inUse(id),
+      isInUse: () => inUse(id),
       canFetch: isFrozen && this.canFetch(id),
       canMend: isFrozen && this.#canMend(id, artifact),
       retry: !this.#retries.has(id) ? "none" : this.#retries.isDue(id) ? "due" : "later",

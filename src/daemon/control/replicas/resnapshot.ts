@@ -10,10 +10,10 @@ import {
   errorText,
   isActiveJob,
   isAppError,
+  resnapshotCandidates,
   resnapshotStep,
   resnapshotView,
   resumeResnapshot,
-  scanCompat,
   type Catalog,
   type Clock,
   type Log,
@@ -48,17 +48,20 @@ type Turn = NonNullable<ResnapshotRecord["current"]>;
 /** Tracks the templates with a stale replica on a node that makes such replicas again. */
 const trackStale = (parts: ResnapshotParts) =>
   trackTemplates(parts, {
-    traitsOf: (node) => [node.resnapshot_interval_ms, ...compatTraits(node)],
-    evaluate: ({ template_id }, nodes) =>
-      nodes.some((node) => {
-        if (node.resnapshot_interval_ms === undefined) return false;
-        const replica = parts.catalog.get(node.node_id, "replica", template_id)?.value;
-        return replica !== undefined && scanCompat(replica, node) === "STALE";
-      }) || undefined,
+    traitsOf: (node) => [node.resnapshot_interval_ms, node.drained, ...compatTraits(node)],
+    evaluate(template, nodes) {
+      const replicaOn = (id: string) =>
+        parts.catalog.get(id, "replica", template.template_id)?.value;
+      const found = resnapshotCandidates(template, nodes, replicaOn);
+      return found.length === 0 ? undefined : found;
+    },
   });
 
 /** Collects the local state for the rules in `domain`. */
-function resnapshotSight(parts: ResnapshotParts, stale: () => Iterable<string>): ResnapshotSight {
+function resnapshotSight(
+  parts: ResnapshotParts,
+  candidates: ResnapshotSight["candidates"],
+): ResnapshotSight {
   const { catalog, records, nodes, clock } = parts;
   const active = new Set<string>();
   for (const job of records.list("job")) if (isActiveJob(job)) active.add(job.template_id);
@@ -66,11 +69,7 @@ function resnapshotSight(parts: ResnapshotParts, stale: () => Iterable<string>):
   return {
     template: (id) => records.get("template", id),
     node: (id) => known.get(id),
-    replicas: {
-      *[Symbol.iterator]() {
-        for (const id of stale()) yield* catalog.list("replica", { id });
-      },
-    },
+    candidates,
     replica: (nodeId, templateId) => catalog.get(nodeId, "replica", templateId)?.value,
     job: (requestId) => {
       for (const job of records.list("job")) if (job.request_id === requestId) return job;
@@ -83,6 +82,7 @@ function resnapshotSight(parts: ResnapshotParts, stale: () => Iterable<string>):
 
 export class ResnapshotWorker {
   readonly #parts: ResnapshotParts;
+  readonly #stale: ReturnType<typeof trackStale>;
   readonly #sight: () => ResnapshotSight;
   #timer: { cancel(): void } | undefined;
   #due: { cancel(): void } | undefined;
@@ -93,8 +93,8 @@ export class ResnapshotWorker {
 
   constructor(parts: ResnapshotParts) {
     this.#parts = parts;
-    const stale = trackStale(parts);
-    this.#sight = () => resnapshotSight(parts, () => stale().keys());
+    this.#stale = trackStale(parts);
+    this.#sight = () => resnapshotSight(parts, this.#stale.read);
   }
 
   start(): void {
@@ -133,6 +133,11 @@ export class ResnapshotWorker {
     });
   }
 
+  /** Resolves when `view` includes all changes. */
+  caughtUp(): Promise<void> {
+    return this.#stale.caughtUp();
+  }
+
   view(): ResnapshotView {
     return resnapshotView(this.#record(), this.#sight(), this.#parts.nodes.all());
   }
@@ -165,6 +170,7 @@ export class ResnapshotWorker {
 
   async #contain(): Promise<void> {
     if (this.#isIdle()) return;
+    if (this.#stale.isBehind()) return this.#lookAfter(SETTLE_MS);
     const { log } = this.#parts;
     const step = resnapshotStep(this.#record(), this.#sight());
     if (step.step === "wait") return this.#lookAfter(step.ms);

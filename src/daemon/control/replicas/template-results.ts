@@ -1,7 +1,7 @@
 /**
  * Keeps a result for each template that follows from its record, its replicas and the nodes. Only
  * what has changed is evaluated again, so that totals cost no more in a large cluster. A large
- * backlog is worked off in the background; a reader finishes the rest, and sees no old result.
+ * backlog is worked off in the background; until then a reader sees some old results.
  */
 import {
   CLUSTER,
@@ -28,15 +28,27 @@ interface Rule<T> {
   count?(result: T, by: 1 | -1): void;
 }
 
-const TEMPLATES_PER_TURN = 250;
+const TEMPLATES_PER_TURN = 100;
 
-/** @returns a function that brings the totals up to date, and returns the results by template */
+export interface Tracked<T> {
+  /** Evaluates what has changed, unless that is too much for one turn, and returns the results. */
+  readonly read: () => T;
+  /** Reports whether `read` would return old results. */
+  readonly isBehind: () => boolean;
+  /** Resolves when it would not. */
+  readonly caughtUp: () => Promise<void>;
+}
+
+/** @returns the results by template */
 export function trackTemplates<T>(
   { catalog, nodes, clock }: ResultParts,
   rule: Rule<T>,
-): () => ReadonlyMap<string, T> {
+): Tracked<ReadonlyMap<string, T>> {
   const results = new Map<string, T>();
   const changed = new Set<string>();
+  /** The rest of all templates after a node has changed. Even listing them at once is slow. */
+  let unlisted: Iterator<{ readonly id: string }> | undefined;
+  const waiting: (() => void)[] = [];
   let sorted: readonly NodeFact[] = [];
   let traits = "";
   let latest: T | undefined;
@@ -57,11 +69,18 @@ export function trackTemplates<T>(
     const present = JSON.stringify(sorted.map((node) => [node.node_id, rule.traitsOf(node)]));
     if (present === traits) return;
     traits = present;
-    for (const { id } of catalog.list("template")) changed.add(id);
+    unlisted = catalog.list("template")[Symbol.iterator]();
   };
-  const work = (most: number): void => {
-    lookAtNodes();
-    let left = most;
+  const hasBacklog = (): boolean => {
+    while (unlisted !== undefined && changed.size <= TEMPLATES_PER_TURN) {
+      const next = unlisted.next();
+      if (next.done === true) unlisted = undefined;
+      else changed.add(next.value.id);
+    }
+    return changed.size > TEMPLATES_PER_TURN;
+  };
+  const work = (): void => {
+    let left = TEMPLATES_PER_TURN;
     for (const id of changed) {
       if (left-- === 0) return;
       evaluate(id);
@@ -69,13 +88,20 @@ export function trackTemplates<T>(
     }
   };
   const schedule = (): void => {
-    if (isScheduled || changed.size <= TEMPLATES_PER_TURN) return;
+    if (isScheduled || !hasBacklog()) return;
     isScheduled = true;
     clock.after(0, () => {
       isScheduled = false;
-      work(TEMPLATES_PER_TURN);
+      lookAtNodes();
+      work();
       schedule();
+      if (!hasBacklog()) for (const resolve of waiting.splice(0)) resolve();
     });
+  };
+  const isBehind = (): boolean => {
+    lookAtNodes();
+    schedule();
+    return hasBacklog();
   };
 
   catalog.subscribe(({ kind, id }) => {
@@ -83,12 +109,13 @@ export function trackTemplates<T>(
     if (kind === "node") lookAtNodes();
     schedule();
   });
-  nodes.onChange(() => {
-    lookAtNodes();
-    schedule();
-  });
-  return () => {
-    work(Infinity);
-    return results;
+  nodes.onChange(() => void isBehind());
+  return {
+    read() {
+      if (!isBehind()) work();
+      return results;
+    },
+    isBehind,
+    caughtUp: () => new Promise((resolve) => (isBehind() ? waiting.push(resolve) : resolve())),
   };
 }

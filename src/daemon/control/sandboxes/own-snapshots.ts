@@ -5,7 +5,9 @@
  */
 import {
   CLUSTER,
+  SCANNED_PER_TURN,
   errorText,
+  slicesInTurns,
   type Catalog,
   type Clock,
   type DriverSnapshot,
@@ -24,14 +26,14 @@ export interface OwnSnapshotParts {
   readonly facts: Facts;
   readonly replicas: Pick<
     ReplicasWorker,
-    "adopt" | "canFetch" | "cards" | "isWorking" | "ofSandboxes"
+    "adopt" | "canFetch" | "cards" | "isWorking" | "ofSandboxes" | "snapshot"
   >;
   /**
    * True if this node is alone or in sync with another member. Otherwise it may have missed a
    * deletion.
    */
   readonly isInTouch: () => boolean;
-  readonly clock: Pick<Clock, "now" | "after">;
+  readonly clock: Pick<Clock, "now" | "after" | "sleep">;
   readonly log: Log;
 }
 
@@ -65,7 +67,7 @@ export class OwnSnapshots {
   }
 
   async #look(): Promise<void> {
-    const { replicas, log, clock } = this.#parts;
+    const { catalog, records, facts, replicas, log, clock } = this.#parts;
     const here = [...replicas.ofSandboxes()];
     const isHere = new Set(here.map(({ id }) => id));
     let isOpen = false;
@@ -80,22 +82,19 @@ export class OwnSnapshots {
       }
     };
     for (const one of here) await settle(one.id, () => this.#settle(one));
-    for (const { id, value } of this.#ownReplicas()) {
-      if (!isHere.has(id)) await settle(id, () => this.#tellGone(id, value));
+    const published = catalog.list("replica", { owner: facts.nodeId });
+    for await (const some of slicesInTurns(clock, published, SCANNED_PER_TURN)) {
+      for (const { id } of some) {
+        if (isHere.has(id) || records.get("template", id)?.kind !== "snapshot") continue;
+        const replica = facts.get("replica", id);
+        // The snapshot may have been taken or fetched since this pass began.
+        if (replica === undefined || replicas.snapshot(id) !== undefined) continue;
+        await settle(id, () => this.#tellGone(id, replica));
+      }
     }
     if (!isOpen || this.#stopped) return;
     this.#timer?.cancel();
     this.#timer = clock.after(RETRY_MS, () => void this.look());
-  }
-
-  /** Replicas of snapshots that this node has published. */
-  #ownReplicas(): { id: string; value: ReplicaStatus }[] {
-    const { catalog, facts, records } = this.#parts;
-    return [...catalog.list("replica", { owner: facts.nodeId })].flatMap(({ id, value }) =>
-      value !== undefined && records.get("template", id)?.kind === "snapshot"
-        ? [{ id, value }]
-        : [],
-    );
   }
 
   /** @returns false if it has to wait for other nodes */

@@ -7,9 +7,11 @@
 import { join } from "node:path";
 import {
   AppError,
+  SCANNED_PER_TURN,
   abandonedDelivery,
   assertMayRollback,
   errorText,
+  inTurns,
   guestSpecOf,
   isActiveJob,
   isAppError,
@@ -88,8 +90,9 @@ export class SnapshotsWorker {
   }
 
   reconcile(): void {
-    for (const job of this.#parts.records.list("job")) this.#consider(job);
-    for (const template of this.#parts.records.list("template")) void this.#endOrphan(template);
+    const { records, clock } = this.#parts;
+    for (const job of records.list("job")) this.#consider(job);
+    inTurns(clock, records.list("template"), SCANNED_PER_TURN, (one) => void this.#endOrphan(one));
   }
 
   /** Number of running jobs. */

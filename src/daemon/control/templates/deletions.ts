@@ -9,7 +9,9 @@ import {
   CLUSTER,
   assertUnprotected,
   claimDeletion,
+  SCANNED_PER_TURN,
   errorText,
+  slicesInTurns,
   isActiveJob,
   isAppError,
   liftDeletion,
@@ -103,10 +105,14 @@ class ClusterDeletions implements Deletions {
   }
 
   async resume(): Promise<void> {
-    const { records, log } = this.#parts;
-    for (const template of [...records.list("template")]) {
-      if (template.status !== "DELETING" || this.#isAtWork(template.deletion)) continue;
-      const { template_id } = template;
+    const { records, clock, log } = this.#parts;
+    const deleting: TemplateRecord[] = [];
+    for await (const some of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
+      deleting.push(...some.filter(({ status }) => status === "DELETING"));
+    }
+    for (const { template_id } of deleting) {
+      const template = records.get("template", template_id);
+      if (template?.status !== "DELETING" || this.#isAtWork(template.deletion)) continue;
       try {
         await this.#perTemplate.run(template_id, () => this.#takeOver(template));
       } catch (error) {

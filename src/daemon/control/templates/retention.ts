@@ -10,9 +10,6 @@ import {
   errorText,
   goesAt,
   graceInForce,
-  isActiveJob,
-  isRetentionOff,
-  planRetention,
   policyInForce,
   type Catalog,
   type Clock,
@@ -24,6 +21,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Deletions } from "./deletions.ts";
 import { RetentionGrace, isAnnounced } from "./retention-grace.ts";
+import { planAll, planOne } from "./retention-plan.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
@@ -59,7 +57,6 @@ export function createRetention(parts: RetentionParts): Retention {
   const grace = new RetentionGrace(parts);
   /** True after the wall clock was wrong. Announcements made by it are withdrawn first. */
   let isClockDoubted = false;
-  const plan = (policy: RetentionPolicy) => planRetention(policy, sightOf(parts));
   const basisOf = (policy: RetentionPolicy, { last_used_at }: RetentionItem): string => {
     const { keep_last, unused_ttl_ms } = policy;
     return `${keep_last}/${unused_ttl_ms}/${graceInForce(nodes.all())} ${last_used_at}`;
@@ -73,7 +70,7 @@ export function createRetention(parts: RetentionParts): Retention {
   ) => {
     const { template_id: id } = item;
     const mayGo = (current: TemplateRecord) => {
-      const now = plan(policy).find((one) => one.template_id === id);
+      const now = planOne(parts, policy, current);
       const isSame = now !== undefined && isDue(current, now);
       const why = isSame ? now.kept_by : "it is used or has changed";
       if (current.protected === true || why === "") return;
@@ -110,7 +107,7 @@ export function createRetention(parts: RetentionParts): Retention {
       grace_ms: graceInForce(nodes.all()),
     };
     const items: RetentionItem[] = [];
-    for (const item of isRetentionOff(policy) ? [] : plan(policy)) {
+    for (const item of await planAll(parts, policy)) {
       const goes = !dryRun && report.in_touch && item.kept_by === "";
       items.push(goes ? await remove(item, policy, actor) : withNotice(item, policy));
     }
@@ -144,7 +141,7 @@ export function createRetention(parts: RetentionParts): Retention {
         return;
       }
       const policy = policyInForce(nodes.all());
-      const items = isRetentionOff(policy) ? [] : plan(policy);
+      const items = await planAll(parts, policy);
       const due = items
         .filter((item) => item.kept_by === "")
         .map((item) => ({ item, basis: basisOf(policy, item) }));
@@ -157,26 +154,4 @@ export function createRetention(parts: RetentionParts): Retention {
       }
     },
   };
-
-  function sightOf({ catalog, clock }: RetentionParts) {
-    const active = new Set<string>();
-    for (const job of records.list("job")) if (isActiveJob(job)) active.add(job.template_id);
-    return {
-      templates: records.list("template"),
-      tags: records.list("tag"),
-      use(id: string) {
-        const use = { count: 0, lastUsedAt: "", saidAt: [] as string[] };
-        for (const { owner, value } of catalog.list("refs", { id })) {
-          if (value === undefined || !nodes.isMember(owner)) continue;
-          const { count, last_used_at: at = "" } = value;
-          use.count += count;
-          use.saidAt.push(at);
-          if (at > use.lastUsedAt) use.lastUsedAt = at;
-        }
-        return use;
-      },
-      hasActiveJob: (id: string) => active.has(id),
-      now: clock.now(),
-    };
-  }
 }
