@@ -16,6 +16,8 @@ import { printRow } from "./table.mjs";
 const TEMPLATES = 40;
 /** Longer than a lease, which is lost if its renewals are held up. */
 const FLOOD_S = 9;
+/** Open connections of the client that resolves. The probes measure what a new one waits. */
+const POOL = 16;
 
 async function flood(load) {
   const child = fork(join(import.meta.dirname, "flood.mjs"));
@@ -71,10 +73,12 @@ async function measure(name, load, { daemons, registry, resolve }) {
   const port = Number(new URL(daemon.url).port);
   const calm = await flood({ ...load, port, seconds: 2 });
   const capacity = calm.served / (2 + calm.drainS);
-  const agent = new Agent({ keepAlive: true });
+  const agent = new Agent({ keepAlive: true, maxSockets: POOL });
+  const resolved = () => succeeds(`${daemon.url}/v1/resolve`, agent, resolve);
+  await Promise.all(Array.from({ length: POOL }, resolved));
   const [counts, resolves, probes, cluster] = await Promise.all([
     flood({ ...load, port, seconds: FLOOD_S, rate: 10 * capacity }),
-    sample(10, () => succeeds(`${daemon.url}/v1/resolve`, agent, resolve)),
+    sample(10, resolved),
     sample(100, () => succeeds(`${daemon.url}/healthz`, false)),
     sample(500, isUndisturbed),
   ]);
@@ -91,7 +95,7 @@ async function measure(name, load, { daemons, registry, resolve }) {
       ...{ target: "none", met: faults === 0 && counts.refused > 0 && times > 9.5 },
     },
     {
-      name: `${name}: resolve meanwhile, 100 a second, p99`,
+      name: `${name}: resolve meanwhile, 100 a second on open connections, p99`,
       ours: `/healthz on a new connection at most ${probes.p99.toFixed(0)} ms; resolve`,
       ratio: `${resolves.p99.toFixed(0)} ms`,
       ...{ target: "under 100 ms", met: resolves.p99 < 100 },

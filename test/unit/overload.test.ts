@@ -2,6 +2,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { createPatience } from "../../src/daemon/cli/patience.ts";
+import { createPaced } from "../../src/daemon/http/overload/paced.ts";
 import { QUEUE_LIMITS, type Queued } from "../../src/daemon/http/overload/queue.ts";
 import { Scheduler } from "../../src/daemon/http/overload/scheduler.ts";
 import { AppError, OVERLOADED } from "../../src/domain/index.ts";
@@ -46,7 +47,7 @@ describe("a node", () => {
     expect(clock.monotonic()).toBeLessThan(7_500);
     expect(seen.served + seen.refused).toBe(seen.sent);
     const { refused } = seen;
-    send(1_000);
+    send(QUEUE_LIMITS.waiting);
     await drain();
     expect(seen.refused).toBe(refused);
   });
@@ -60,13 +61,32 @@ describe("a node", () => {
   });
 
   it("serves a burst whole, up to the limit for its memory", async () => {
-    const { seen, send, drain } = host(1);
+    const { seen, send, drain } = host(0.1);
     send(QUEUE_LIMITS.waitingMost);
     await drain();
     expect(seen.refused).toBe(0);
     send(QUEUE_LIMITS.waitingMost + 1);
     expect(seen.refused).toBe(1);
     await drain();
+  });
+
+  it("refuses at once what would wait behind more than a second of work", async () => {
+    const { scheduler, send, drain } = host(2);
+    send(QUEUE_LIMITS.waiting);
+    await drain();
+    send(2_000);
+    expect(scheduler.waiting).toBe(501);
+    await drain();
+  });
+
+  it("spreads refusals over turns, unless they would take too much memory", async () => {
+    const paced = createPaced();
+    let sent = 0;
+    for (let left = QUEUE_LIMITS.waitingMost + 1; left > 0; left--) paced(() => sent++);
+    expect(sent).toBe(1);
+    await nextTurn();
+    expect(sent).toBe(33);
+    await expect.poll(() => sent).toBe(QUEUE_LIMITS.waitingMost + 1);
   });
 
   it("is not held up by open streams, and by hanging requests only for a while", async () => {

@@ -8,6 +8,7 @@ import type { AppDeps, Door } from "../ports.ts";
 import { RESOLVE_PATH } from "../routes/resolve.ts";
 import { isUpload } from "../upload.ts";
 import type { OverloadMetrics } from "../middleware/overload-metrics.ts";
+import { createPaced } from "./paced.ts";
 import type { Queued } from "./queue.ts";
 import { createRefusal, type Arrival } from "./refusal.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -41,6 +42,7 @@ export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
   const scheduler = new Scheduler(clock);
   metrics.watchWaiting(() => scheduler.waiting);
   const refuse = createRefusal(deps);
+  const paced = createPaced();
   let warnedAt = -Infinity;
   const note = (door: Door, kind: string): void => {
     metrics.shed(door, kind);
@@ -66,7 +68,9 @@ export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
         staysOpen: () => staysOpen(arrival),
         refuse() {
           note(door, kind);
-          if (!arrival.request.destroyed) refuse(arrival);
+          paced(() => {
+            if (!arrival.request.destroyed) refuse(arrival);
+          });
         },
       };
       arrival.response.on("close", leave);

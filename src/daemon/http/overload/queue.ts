@@ -1,7 +1,8 @@
 /**
  * Holds the requests of one kind until they may start, and decides when they are too many. That
  * takes a long queue and a long wait together: a slow host alone makes only the wait long, and a
- * burst alone only the queue.
+ * burst alone only the queue. The wait is also predicted from the cost of recent requests: until
+ * the first refusal a flood opens a connection for each request, and probes queue behind those.
  */
 import type { Clock } from "../../../domain/index.ts";
 
@@ -22,6 +23,9 @@ export const QUEUE_LIMITS = {
   slowMs: 30_000,
 } as const;
 
+/** The mean cost follows about this many requests, and one pause of the process barely moves it. */
+const COST = { samples: 32, mostMs: 20 } as const;
+
 export interface Queued {
   /** Starts the request. It counts as in progress only if this returns a promise of its end. */
   start(): Promise<unknown> | undefined;
@@ -36,6 +40,7 @@ export class RequestQueue {
   /** Times of arrival, oldest first. */
   readonly #waiting = new Map<Queued, number>();
   readonly #started = { running: 0, slow: 0 };
+  #meanCostMs = 0;
   #isOverloaded = false;
   #isWatched = false;
 
@@ -56,7 +61,10 @@ export class RequestQueue {
 
   add(request: Queued): void {
     if (this.size >= QUEUE_LIMITS.waiting) {
-      this.#isOverloaded ||= this.size >= QUEUE_LIMITS.waitingMost || this.#late() !== undefined;
+      this.#isOverloaded ||=
+        this.size >= QUEUE_LIMITS.waitingMost ||
+        this.size * this.#meanCostMs >= QUEUE_LIMITS.waitMs ||
+        this.#late() !== undefined;
       if (this.#isOverloaded) {
         this.#watch();
         return request.refuse();
@@ -78,6 +86,11 @@ export class RequestQueue {
     this.remove(request);
     const ended = request.start();
     if (ended !== undefined) this.#count(request, ended);
+  }
+
+  /** Notes how long the start of a request has held the event loop. */
+  noteCost(ms: number): void {
+    this.#meanCostMs += (Math.min(ms, COST.mostMs) - this.#meanCostMs) / COST.samples;
   }
 
   #count(request: Queued, ended: Promise<unknown>): void {
@@ -112,9 +125,9 @@ export class RequestQueue {
   #watch(): void {
     if (this.#isWatched) return;
     this.#isWatched = true;
-    this.#clock.after(QUEUE_LIMITS.waitMs / 50, () => {
+    this.#clock.after(QUEUE_LIMITS.waitMs / 100, () => {
       this.#isWatched = false;
-      for (let count = 0; this.#isOverloaded && count < QUEUE_LIMITS.waiting; count++) {
+      for (let count = 0; this.#isOverloaded && count < QUEUE_LIMITS.running; count++) {
         const late = this.#late();
         if (late === undefined) break;
         this.remove(late);

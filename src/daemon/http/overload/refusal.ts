@@ -17,6 +17,7 @@ import type { AppDeps } from "../ports.ts";
 const message = "the node is overloaded and has not started this request: try again in a second";
 const error = new AppError("too_many_requests", message, { meta: { reason: OVERLOADED } });
 const ret = { ret_code: retCodeOf(error, ""), ret_msg: message, error_code: error.code };
+const [beforeId = "", afterId = ""] = JSON.stringify(error.toProblem("ID")).split('"ID"');
 
 interface Form {
   readonly headers?: Readonly<Record<string, string>>;
@@ -26,13 +27,21 @@ interface Form {
 const FORMS = {
   problem: {
     headers: { "content-type": "application/problem+json" },
-    body: (id) => JSON.stringify(error.toProblem(id)),
+    body: (id) => `${beforeId}${JSON.stringify(id)}${afterId}`,
   },
   e2b: { headers: { "should-retry": "true" }, body: () => JSON.stringify(errorOf(error)) },
   connect: { body: () => JSON.stringify({ code: "resource_exhausted", message }) },
   cube: { body: (requestID) => JSON.stringify({ requestID, ret }) },
   page: { headers: { "content-type": "text/plain; charset=utf-8" }, body: () => `${message}\n` },
 } satisfies Record<string, Form>;
+
+/** Names and values in one list, which is the cheapest form for Node.js. */
+const HEADERS = new Map(
+  Object.values<Form>(FORMS).map((form) => [
+    form,
+    Object.entries({ ...API_HEADERS, ...form.headers, "retry-after": "1" }).flat(),
+  ]),
+);
 
 export interface Arrival {
   readonly request: IncomingMessage;
@@ -54,13 +63,8 @@ export function createRefusal({ allowedHosts, random }: Pick<AppDeps, "allowedHo
     const form = formOf(arrival);
     const id = requestIdOf(single(arrival.request.headers["x-request-id"]), random);
     const body = form.body(id);
-    arrival.response.writeHead(error.row.status, {
-      ...API_HEADERS,
-      ...form.headers,
-      "content-length": Buffer.byteLength(body),
-      "retry-after": "1",
-      "x-request-id": id,
-    });
+    const own = ["content-length", String(Buffer.byteLength(body)), "x-request-id", id];
+    arrival.response.writeHead(error.row.status, own.concat(HEADERS.get(form) ?? []));
     arrival.response.end(body);
   };
 }

@@ -46,11 +46,14 @@ export class Scheduler {
     if (this.#isPlanned) return;
     this.#isPlanned = true;
     let endsAt: number | undefined;
-    let left = Math.max(1, Math.min(this.waiting, TURN.requests));
+    let last: { readonly queue: RequestQueue | undefined; readonly at: number } | undefined;
+    // The last callback only reads the clock.
+    let left = 1 + Math.max(1, Math.min(this.waiting, TURN.requests));
     const step = (): void => {
       const now = this.#clock.monotonic();
+      last?.queue?.noteCost(now - last.at);
       endsAt ??= this.#keepsAccepting() ? now : now + TURN.ms;
-      if (now < endsAt) this.#startNext();
+      last = now < endsAt && left > 1 ? { queue: this.#startNext(), at: now } : undefined;
       if (--left > 0) return;
       this.#isPlanned = false;
       if (this.#next() !== undefined) this.#plan();
@@ -69,12 +72,13 @@ export class Scheduler {
     return [...this.#queues].find(([, queue]) => queue.canStart);
   }
 
-  #startNext(): void {
+  #startNext(): RequestQueue | undefined {
     const next = this.#next();
-    if (next === undefined) return;
+    if (next === undefined) return undefined;
     const [name, queue] = next;
     this.#queues.delete(name);
     this.#queues.set(name, queue);
     queue.startNext();
+    return queue;
   }
 }

@@ -1,0 +1,21 @@
+/**
+ * Sends only a few refusals in each turn of the event loop. A client that is refused sends its next
+ * request, so hundreds at once would make this turn long, and the next one as well.
+ */
+import { QUEUE_LIMITS } from "./queue.ts";
+
+const PER_TURN = 32;
+
+export function createPaced(): (refuse: () => void) => void {
+  const due: (() => void)[] = [];
+  const turn = (): void => {
+    const some = due.splice(0, PER_TURN);
+    if (due.length > 0) setImmediate(turn);
+    for (const refuse of some) refuse();
+  };
+  return (refuse) => {
+    // Each waiting refusal holds its request in memory.
+    if (due.length >= QUEUE_LIMITS.waitingMost) refuse();
+    else if (due.push(refuse) === 1) setImmediate(turn);
+  };
+}
