@@ -41,14 +41,14 @@ export async function endlessDriver(dir: string): Promise<string> {
 }
 
 /**
- * Creates a reference driver whose snapshots wait while a file exists at `gate`.
+ * Creates a reference driver whose calls of one verb wait while a file exists at `gate`.
  * @returns the path of the executable
  */
-export async function gatedDriver(dir: string, gate: string): Promise<string> {
+export async function gatedDriver(dir: string, gate: string, verb = "snapshot"): Promise<string> {
   const path = join(dir, "gated");
   const script = [
     "#!/bin/sh",
-    `while [ "$1" = snapshot ] && [ -e '${gate}' ]; do sleep 0.05; done`,
+    `while [ "$1" = ${verb} ] && [ -e '${gate}' ]; do sleep 0.05; done`,
     `exec '${await referenceDriver(dir)}' "$@"`,
   ];
   await writeFile(path, `${script.join("\n")}\n`);

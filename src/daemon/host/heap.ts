@@ -6,14 +6,22 @@ import type { Catalog } from "../../domain/index.ts";
 
 /** With fewer entries the heap is small, and collecting more often would only cost time. */
 const LARGE_ENTRIES = 20_000;
-const GROWTH_PERCENT = 20;
+const GROWTH_PERCENT = 10;
+const PRESSURE_BYTES = 70 * 1024 * 1024;
 
-let isLimited = false;
-
-export async function limitHeapGrowth(catalog: Pick<Catalog, "health">): Promise<void> {
-  if (isLimited || catalog.health().entries < LARGE_ENTRIES) return;
-  isLimited = true;
-  const { setFlagsFromString } = await import("node:v8");
-  // V8 reads this flag after each full collection.
-  setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
+/** Sets the limit as soon as the catalog is large, which a join makes it within seconds. */
+export function limitHeapGrowth(catalog: Pick<Catalog, "health" | "subscribe">): void {
+  const look = (): void => {
+    if (catalog.health().entries < LARGE_ENTRIES) return;
+    unsubscribe();
+    // V8 reads this flag after each full collection.
+    process
+      .getBuiltinModule("node:v8")
+      .setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
+    // Until then the former limit holds. Memory outside the heap starts a collection in small
+    // steps, and takes no RAM while nobody writes to it.
+    Buffer.allocUnsafeSlow(PRESSURE_BYTES);
+  };
+  const unsubscribe = catalog.subscribe(look);
+  look();
 }

@@ -60,11 +60,9 @@ export async function startDaemon(parts: DaemonParts): Promise<Daemon> {
 async function start(parts: DaemonParts, opened: Closers): Promise<Daemon> {
   const { config, clock, health, metrics, version } = parts;
   const state = await openState(parts, opened);
-  await limitHeapGrowth(state.catalog);
   const driven = await openRuntime(parts, state, opened);
   const work = await openBuilds(parts, state, driven);
   const runtime = { ...driven, snapshotWork: createSnapshotWork(parts, state, driven, work) };
-  const disk = createDisk(parts, state, runtime, work);
   const { catalog, membership, cluster } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
@@ -84,6 +82,8 @@ async function start(parts: DaemonParts, opened: Closers): Promise<Daemon> {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
   await core.recover();
+  // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
+  const disk = createDisk(parts, state, runtime, work);
   const webhooks = await openWebhooks(parts, state, runtime, opened);
   await work.stepCache?.load();
   health.opened(catalog, () => state.meter.latest());
@@ -103,9 +103,9 @@ async function start(parts: DaemonParts, opened: Closers): Promise<Daemon> {
   door.listening = listening;
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
+  limitHeapGrowth(catalog);
   const timers = [
     every(parts, 30_000, () => disk.evictions.relieve()),
-    every(parts, 30_000, () => limitHeapGrowth(catalog)),
     every(parts, SWEEP_MS, () => disk.orphans.sweep()),
     every(parts, SWEEP_MS, () => work.uploads?.sweep()),
     every(parts, MOUNTS_MS, () => state.mounts.changed()),
