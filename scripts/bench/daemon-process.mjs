@@ -112,9 +112,9 @@ export async function startDaemon(
     },
     /** Kills the daemon with SIGKILL and waits until the process is gone. */
     kill: () => end(child, "SIGKILL"),
-    /** Starts the same node again on its data, after `kill`. */
-    async restart() {
-      child = spawnDaemon(command);
+    /** Starts the same node again on its data, after `kill`; on request with another build. */
+    async restart(other = main) {
+      child = spawnDaemon(command.map((word) => (word === main ? other : word)));
       url = await readyUrl(child, dataDir, dispatcher);
     },
     /**

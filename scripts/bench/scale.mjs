@@ -6,6 +6,7 @@ import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
+import { buildReleased } from "../lib/released.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { freePorts } from "./ports.mjs";
 import { FREQUENT, OPERATIONS } from "./scale-operations.mjs";
@@ -105,7 +106,10 @@ async function measureSync(daemon) {
     await hasFetched(100);
     const fetched = hasFetched(wanted);
     const operation = { run: () => fetched, rounds: 1 };
-    return await Promise.all([measure(daemon, operation), measure(member, operation)]);
+    const sides = await Promise.all([measure(daemon, operation), measure(member, operation)]);
+    const failed = await daemon.call("GET", "/v1/templates?status=FAILED&limit=1");
+    if (failed.items.length > 0) throw new Error("the join has made templates fail");
+    return { sides, memberMb: memoryMb(member, "VmHWM") };
   } finally {
     await member.kill();
     await member.stop();
@@ -144,7 +148,8 @@ async function inTurn(items, work) {
 async function compareAll(daemons) {
   const starts = await inTurn(daemons, async (daemon) => {
     await daemon.restart();
-    return Math.round((await probe(daemon)).now[timeKey]);
+    // Always by the clock, because a start uses several threads.
+    return Math.round((await probe(daemon)).now.wallMs);
   });
   const rows = [limitRow("Start until ready", starts, TARGET.startMs, "ms")];
   printLine("", "time, ms", "", "growth", "", "stall, ms");
@@ -164,7 +169,7 @@ async function compareAll(daemons) {
     rows.push(
       compare(
         { name },
-        syncs.map((both) => both[side]),
+        syncs.map(({ sides }) => sides[side]),
       ),
     );
   }
@@ -175,7 +180,21 @@ async function compareAll(daemons) {
   rows.push(limitRow("Highest resident memory", peaks, TARGET.memoryMb, "MB"));
   const [own, mapped] = ["RssAnon", "RssFile"].map((field) => memoryMb(daemons[1], field));
   console.log(`  at the end ${own} MB of its own and ${mapped} MB of mapped files`);
+  const members = syncs.map(({ memberMb }) => memberMb);
+  rows.push(limitRow("The same of the new member", members, TARGET.memoryMb, "MB"));
+  await printReleased(daemons[1], starts[1]);
   return rows;
+}
+
+/** Starts the released version on the same data, because hosts differ in speed by twice or more. */
+async function printReleased(daemon, oursMs) {
+  await daemon.kill();
+  await daemon.restart(await buildReleased());
+  const ms = Math.round((await probe(daemon)).now.wallMs);
+  const memory = `with ${memoryMb(daemon, "VmHWM")} MB`;
+  console.log(
+    `The released version starts in ${ms} ms, ${(ms / oursMs).toFixed(1)} times as long, ${memory}`,
+  );
 }
 
 export async function benchScale() {

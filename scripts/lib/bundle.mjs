@@ -14,6 +14,7 @@ export const ENTRIES = [
   "daemon/main.ts",
   "daemon/host/bulk/bulk-thread.ts",
   "daemon/images/rootfs-thread.ts",
+  "daemon/start/refs-thread.ts",
   "gossip/lanes/thread.ts",
 ];
 
@@ -59,6 +60,21 @@ const sourceUrls = {
   },
 };
 
+/** `asciiOnly` skips tagged templates, as a tag may read their raw text. That of pages does not. */
+const asciiPages = {
+  name: "ascii-pages",
+  transform: {
+    filter: { id: /\.ts$/, code: "html`" },
+    handler(code) {
+      if (code.includes("String.raw")) return null;
+      return code.replaceAll(
+        /[\u0080-\uffff]/g,
+        (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`,
+      );
+    },
+  },
+};
+
 /**
  * @param entries paths below src/; each keeps its path in `folder`, ending in .js
  * @returns the packages that are bundled into the output, by folder
@@ -67,13 +83,20 @@ export async function bundle(entries, folder) {
   const build = await rolldown({
     ...COMPILER,
     input: Object.fromEntries(entries.map((path) => [path.replace(/\.ts$/, ""), `src/${path}`])),
-    plugins: [sourceUrls],
+    plugins: [sourceUrls, asciiPages],
   });
   try {
     const { output } = await build.write({
       dir: folder,
       format: "esm",
       chunkFileNames: "chunks/[name]-[hash].js",
+      // V8 keeps all source text in memory, with two bytes a character if one is not ASCII.
+      comments: { legal: true, annotation: false, jsdoc: false },
+      minify: {
+        compress: false,
+        mangle: false,
+        codegen: { removeWhitespace: false, asciiOnly: true },
+      },
     });
     const modules = output.flatMap((file) => (file.type === "chunk" ? file.moduleIds : []));
     const packages = modules.map((id) => /^.*\/node_modules\/(@[^/]+\/)?[^/]+/.exec(id)?.[0]);

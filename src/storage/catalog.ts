@@ -37,6 +37,7 @@ import {
   type LoadedCatalog,
 } from "./load.ts";
 import { Quarantine } from "./quarantine.ts";
+import { withReadAhead, type ReadAhead } from "./read-ahead.ts";
 import { assertKeyPart, changeKey, entryKey, type EntryAddress } from "./spaces.ts";
 import { localOperation, localTable } from "./tables.ts";
 import { GroupWriter } from "./writer.ts";
@@ -52,6 +53,7 @@ export interface CatalogOptions {
   readonly forgetReplicated?: boolean;
   /** Called when the catalog becomes writable or read-only. */
   readonly onChange?: (health: CatalogHealth) => void;
+  readonly readAhead?: ReadAhead | undefined;
   /** Replaces LevelDB: tests pass an in-memory store. */
   readonly openDatabase?: (dir: string) => Promise<Database>;
 }
@@ -72,6 +74,9 @@ export interface OpenedCatalog extends Catalog {
   stats(): CatalogStats;
 }
 
+/** The files of a smaller catalog take too little memory to be worth opening it twice. */
+const UNMAP_ENTRIES = 20_000;
+
 /**
  * @throws AppError catalog_locked (names the process), catalog_too_new, catalog_corrupt,
  *   catalog_degraded when the disk is full, catalog_unavailable
@@ -84,7 +89,10 @@ export async function openCatalog(options: CatalogOptions): Promise<OpenedCatalo
   try {
     const quarantine = new Quarantine({ database, clock: options.clock, log: options.log });
     if (options.forgetReplicated === true) await forgetReplicated(database);
-    const loaded = await loadCatalog(database, quarantine);
+    const loaded = await withReadAhead(database, options.readAhead, () =>
+      loadCatalog(database, quarantine),
+    );
+    if (loaded.held.live >= UNMAP_ENTRIES) await database.unmap?.();
     return new LevelCatalog(database, quarantine, loaded, options);
   } catch (error) {
     await database.close();

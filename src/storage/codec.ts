@@ -109,7 +109,8 @@ const parseRow =
   (stored: unknown): EntryRow => {
     if (typeof stored !== "object" || stored === null) throw new TypeError("not an object");
     const row = stored as Record<string, unknown>;
-    const [version, sequence] = [positive(row["version"]), positive(row["sequence"])];
+    const version = positive(row["version"]);
+    const sequence = positive(row["sequence"]);
     if (row["value"] === undefined) return { version, sequence };
     return { version, sequence, value: parseValue(row["value"]) };
   };
@@ -125,11 +126,14 @@ const migrateValue =
 const COMPILE_AFTER = 500;
 const parsers = new Map<EntryKind, { schema: z.ZodType<EntryValues[EntryKind]>; uses: number }>();
 
+/** Compiling these takes 50 ms, which only a start can afford. */
+const LARGE: ReadonlySet<EntryKind> = new Set(["template", "job", "artifact"]);
+
 /** @throws ZodError when the value does not fit the schema of its kind */
-function parseValueOf(kind: EntryKind, value: unknown): EntryValues[EntryKind] {
+function parseValueOf(kind: EntryKind, value: unknown, mayCompile = true): EntryValues[EntryKind] {
   let parser = parsers.get(kind);
   if (parser === undefined) parsers.set(kind, (parser = { schema: ENTRY_SCHEMAS[kind], uses: 0 }));
-  if (++parser.uses === COMPILE_AFTER) parser.schema = z.compile(parser.schema);
+  if (mayCompile && ++parser.uses === COMPILE_AFTER) parser.schema = z.compile(parser.schema);
   return parser.schema.parse(value);
 }
 
@@ -154,7 +158,9 @@ export const entryCodec = (kind: EntryKind): Codec<EntryRow> => ENTRY_CODECS[kin
  */
 export function canonicalValue<K extends EntryKind>(kind: K, value: unknown): EntryValues[K] {
   try {
-    return JSON.parse(JSON.stringify(parseValueOf(kind, value))) as EntryValues[K];
+    return JSON.parse(
+      JSON.stringify(parseValueOf(kind, value, !LARGE.has(kind))),
+    ) as EntryValues[K];
   } catch (cause) {
     throw new AppError("internal", `the ${kind} to store does not fit its schema`, { cause });
   }

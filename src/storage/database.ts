@@ -24,6 +24,14 @@ export interface KeyRange {
 
 export type Row = readonly [key: string, value: string];
 
+/** Names rows of an open database, which another thread may open with `multithreading`. */
+export interface SharedRows {
+  readonly path: string;
+  readonly range: { readonly gte: string; readonly lt: string };
+  /** Their approximate size on the disk. */
+  readonly bytes: number;
+}
+
 export interface Database {
   /** May be called again after `close`. @throws AppError catalog_locked and others */
   open(): Promise<void>;
@@ -35,6 +43,10 @@ export interface Database {
   batch(operations: readonly Operation[], options: { sync: boolean }): Promise<void>;
   /** Rows in key order, in pages, from one snapshot of the database. */
   pages(range: KeyRange): AsyncIterable<readonly Row[]>;
+  /** The other thread must close the database before this one does. */
+  share?(range: SharedRows["range"]): Promise<SharedRows>;
+  /** Gives back the memory of files that were read. Nothing else may be in progress. */
+  unmap?(): Promise<void>;
   /** Throws if the disk would refuse the writes that opening needs. */
   checkWritable(): Promise<void>;
 }
@@ -104,8 +116,8 @@ class Compactor {
 }
 
 /**
- * Folders open in this process. LevelDB must never open one twice: its refusal closes a descriptor
- * of the lock file, and the kernel then drops the lock that this process holds.
+ * Folders open in this process. LevelDB's lock would not refuse a second catalog here, because
+ * threads share the database.
  */
 const openHere = new Set<string>();
 
@@ -126,7 +138,7 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
       openHere.add(path);
       try {
         await mendFiles(path, log);
-        const fresh = new Level<string, string>(path, LEVEL_FILES);
+        const fresh = new Level<string, string>(path, { ...LEVEL_FILES, multithreading: true });
         await fresh.open();
         level = fresh;
         compactor = new Compactor(fresh, () => mendFiles(path, log, true));
@@ -151,6 +163,15 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
     },
     async *pages(range) {
       yield* readPages(opened(), range);
+    },
+    async share(range) {
+      const bytes = await (opened() as unknown as Compactable).approximateSize(range.gte, range.lt);
+      return { path, range, bytes };
+    },
+    async unmap() {
+      await compactor?.idle();
+      await opened().close();
+      await opened().open();
     },
     checkWritable: () => writeProbe(join(path, "space-probe")),
   };

@@ -17,3 +17,4 @@ export {
   type IdempotencyStore,
 } from "./idempotency.ts";
 export { findLockHolder } from "./lock.ts";
+export type { ReadAhead, SharedTable } from "./read-ahead.ts";

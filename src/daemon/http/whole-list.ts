@@ -3,8 +3,10 @@
  * so that other requests get their turn and a large answer is never in memory at once.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Page, PageRequest, Queries } from "../../domain/index.ts";
+import { slices, type Page, type PageRequest, type Queries } from "../../domain/index.ts";
 import { json } from "./answer.ts";
+
+const VIEWS_PER_TURN = 25;
 
 /** Reads each page when it is asked for. */
 export function* pagesOf<T>(
@@ -47,9 +49,11 @@ export function wholeList<T>(
     yield Buffer.from(text.slice(0, end));
     for (; page.done !== true; page = pages.next()) {
       await nextTurn();
-      if (page.value.length === 0) continue;
-      yield Buffer.from(comma + JSON.stringify(page.value.map(view)).slice(1, -1));
-      comma = ",";
+      for (const some of slices(page.value, VIEWS_PER_TURN)) {
+        yield Buffer.from(comma + JSON.stringify(some.map(view)).slice(1, -1));
+        comma = ",";
+        await nextTurn();
+      }
     }
     yield Buffer.from(text.slice(end));
   }

@@ -143,14 +143,8 @@ export async function createRuntime(
   const { catalog, records, facts, hub, jobLog } = state;
   const { dirs, store, folders, space, volumes, mounts, cluster, swarm, nodes } = state;
   const isolateGuests = isolatesGuests(config);
-  const refs = await openRuntimeRefs({
-    catalog,
-    records,
-    facts,
-    clock,
-    log: log.child({ module: "refs" }),
-    nodeIp,
-  });
+  const refParts = { catalog, records, facts, clock, log: log.child({ module: "refs" }), nodeIp };
+  const refs = await openRuntimeRefs(refParts, state.takeReadRefs?.());
   const memory = createMemoryRoom(parts, availableMemory);
   const sandboxes = createSandboxes({
     catalog,

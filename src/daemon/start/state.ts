@@ -52,6 +52,7 @@ import { createCoverage } from "../control/replicas/coverage.ts";
 import { endProcess, findVms } from "../runtime/qemu/vm-process.ts";
 import { assertKnownFormats } from "./formats.ts";
 import type { DaemonParts } from "./parts.ts";
+import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -133,7 +134,9 @@ export interface ClusterState {
 }
 
 /** Everything that is open before guests, builds and services start. */
-export interface State extends CatalogState, DiskState, ClusterState {}
+export interface State extends CatalogState, DiskState, ClusterState {
+  readonly takeReadRefs?: RefsAhead["take"];
+}
 
 async function makeDirectories(dataDir: string): Promise<Directories> {
   const made = DIRECTORIES.map(async (name) => {
@@ -183,7 +186,9 @@ export async function openState(parts: DaemonParts, opened: Closers): Promise<St
   await assertKnownFormats(dataDir);
   const dirs = await makeDirectories(dataDir);
   const mounts = watchMounts(dataDir, DIRECTORIES, log);
+  const readAhead = readRefsAhead(log);
   const { catalog, membership } = await openMembership({
+    readAhead,
     config,
     catalogDir: dirs.catalog,
     log,
@@ -208,12 +213,14 @@ export async function openState(parts: DaemonParts, opened: Closers): Promise<St
   });
   mounts.add("artifacts/sha256");
   const buildCache: BuildCacheSize = { bytes: () => 0 };
+  const ready = followReady(catalog, config.node_id);
   const meter = createDiskMeter({
     dir: dirs.work,
     clock,
     thresholds: config.storage_limits,
     counts: () => {
-      const { volumes: images, snapshots } = countHeld(catalog, store, config.node_id);
+      const images = new Set(store.inventory().map(({ artifact }) => artifact.digest)).size;
+      const snapshots = ready.size;
       const buildCacheBytes = buildCache.bytes();
       return { volumes: images + volumes.list().length, snapshots, buildCacheBytes };
     },
@@ -231,7 +238,8 @@ export async function openState(parts: DaemonParts, opened: Closers): Promise<St
   });
   const disk = { store, folders, meter, volumes, keeps, mounts, former, buildCache };
   const own = { dirs, catalog, membership, ...disk };
-  return createState(parts, { ...own, compress: zlibCompressor, lanes }, opened);
+  const state = createState(parts, { ...own, compress: zlibCompressor, lanes }, opened);
+  return { ...state, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */
@@ -349,11 +357,18 @@ function createOrigins(
   };
 }
 
-/** Counts the root filesystems, by digest, and the VM snapshots that are ready on this node. */
-function countHeld(catalog: Catalog, store: ArtifactStore, nodeId: string) {
-  const volumes = new Set(store.inventory().map(({ artifact }) => artifact.digest)).size;
-  const own = [...catalog.list("replica", { owner: nodeId })];
-  return { volumes, snapshots: own.filter(({ value }) => value?.status === "READY").length };
+/** Keeps the ids of the replicas that are ready on this node. */
+function followReady(catalog: Catalog, nodeId: string): ReadonlySet<string> {
+  const ready = new Set<string>();
+  for (const { id, value } of catalog.list("replica", { owner: nodeId })) {
+    if (value?.status === "READY") ready.add(id);
+  }
+  catalog.subscribe(({ kind, id, owner }) => {
+    if (kind !== "replica" || owner !== nodeId) return;
+    if (catalog.get(owner, kind, id)?.value?.status === "READY") ready.add(id);
+    else ready.delete(id);
+  });
+  return ready;
 }
 
 /** The artifact store for the swarm, which reserves disk space before it begins a file. */

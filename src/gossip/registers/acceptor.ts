@@ -40,7 +40,7 @@ import {
 } from "./rows.ts";
 
 const VOTERS_ROW = "@voters";
-const TAKEN_PER_TURN = 200;
+const TAKEN_PER_TURN = 50;
 
 /** Persistent part of the voter's state. */
 interface VoterState {

@@ -7,7 +7,7 @@ export type DumpQuestion = NonNullable<RegisterRequest["dump"]>;
 export type DumpPage = Pick<RegisterAnswer, "rows" | "next">;
 
 /** Size of a page in characters, so that it fits into a frame and a short turn. */
-const PAGE_CHARACTERS = 200_000;
+const PAGE_CHARACTERS = 100_000;
 /** Upper limit for a row without its names and value. */
 const ROW_CHARACTERS = 120;
 

@@ -35,7 +35,7 @@ const PAGE_HEADERS = 1_000;
 /** All values of an answer are checked and stored in one turn of the event loop. */
 const PAGE_KEYS = 100;
 const COMPARED_PER_TURN = 5_000;
-const PAGE_CHARACTERS = 1024 * 1024;
+const PAGE_CHARACTERS = 100 * 1024;
 const FEED_ROW = "@feed";
 /**
  * After this many comparisons in a row that found a difference but nothing to fetch, everything is

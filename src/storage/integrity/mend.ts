@@ -23,9 +23,33 @@ function damaged(path: string, at: number, log: Log | undefined): AppError {
   );
 }
 
+/** Reads files into one buffer. A new one for each would add up to the catalog's size. */
+function createReader(): (path: string) => Promise<Buffer> {
+  let buffer = Buffer.alloc(0);
+  return async (path) => {
+    const handle = await open(path);
+    try {
+      const { size } = await handle.stat();
+      if (size > buffer.length) buffer = Buffer.allocUnsafeSlow(2 * size);
+      for (let at = 0; ;) {
+        const { bytesRead } = await handle.read(buffer, at, size - at, at);
+        at += bytesRead;
+        if (bytesRead === 0 || at === size) return buffer.subarray(0, at);
+      }
+    } finally {
+      await handle.close();
+    }
+  };
+}
+
 /** Runs a check and stores its corrections. LevelDB itself reports a file that is missing. */
-async function mendFile<T>(path: string, check: (file: CheckedFile) => T, log: Log | undefined) {
-  const bytes = await readFile(path).catch((error: unknown) => {
+async function mendFile<T>(
+  path: string,
+  check: (file: CheckedFile) => T,
+  log: Log | undefined,
+  read = createReader(),
+) {
+  const bytes = await read(path).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
   });
   if (bytes === undefined) return undefined;
@@ -79,11 +103,12 @@ export async function mendFiles(dir: string, log?: Log, isOpen = false): Promise
   if (manifest === undefined) return;
   if (manifest.gap !== undefined) throw damaged(join(dir, current), manifest.gap.at, log);
   const { tables, firstLog } = filesInUse(manifest.records);
+  const read = createReader();
   for (const name of names) {
     const [path, number] = [join(dir, name), Number.parseInt(name, 10)];
     if (name.endsWith(".log") && number >= firstLog && !isOpen) await mendLog(path, log);
     if (!name.endsWith(".ldb") || !tables.has(number)) continue;
-    const at = await mendFile(path, checkTable, log);
+    const at = await mendFile(path, checkTable, log, read);
     if (at !== undefined) throw damaged(path, at, log);
   }
 }

@@ -4,6 +4,7 @@
  */
 import { beforeEach, describe, expect, it } from "vitest";
 import type { RemoveOptions } from "../../../src/daemon/control/templates/deletions.ts";
+import { planAll } from "../../../src/daemon/control/templates/retention-plan.ts";
 import type { Records } from "../../../src/daemon/control/records/records.ts";
 import {
   createRetention,
@@ -308,4 +309,16 @@ it("a template that is in use, or was used meanwhile, is kept", async () => {
   const again = await retention().apply({ dryRun: false, actor: "me" });
   expect(again.items[1]).toMatchObject({ template_id: "tpl-3", error: "tpl-3 is in use" });
   expect(left()).toHaveLength(3);
+});
+
+it("a plan that takes several turns keeps the newest template of each line", async () => {
+  const ids = Array.from({ length: 1_200 }, (_, at) => `many-${at}`);
+  for (const [at, id] of ids.entries()) {
+    const created_at = new Date(Date.UTC(2026, 0, 10) + at * 1_000).toISOString();
+    const value = { ...templateValue(id), display_name: `line-${at % 400}`, created_at };
+    await records.update("template", id, () => value);
+  }
+  const parts = { catalog, records, nodes: { isMember: () => true } };
+  const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
+  expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, 800)]);
 });

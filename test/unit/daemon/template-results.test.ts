@@ -125,8 +125,8 @@ it("works off a backlog in the background, and tells readers when it is done", a
   parts.clock.fire();
   let isDone = false;
   void caughtUp().then(() => (isDone = true));
-  expect([read().size, isBehind()]).toEqual([100, true]);
-  for (let turn = 0; turn < 20 && !isDone; turn++) await Promise.resolve(parts.clock.fire());
+  expect([read().size, isBehind()]).toEqual([50, true]);
+  for (let turn = 0; turn < 40 && !isDone; turn++) await Promise.resolve(parts.clock.fire());
   expect([isDone, isBehind()]).toEqual([true, false]);
   expect(read().size).toBe(600);
   const before = evaluated;

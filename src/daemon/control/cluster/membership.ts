@@ -26,7 +26,7 @@ import {
   type Signer,
   type Transport,
 } from "../../../gossip/index.ts";
-import { openCatalog, type OpenedCatalog } from "../../../storage/index.ts";
+import { openCatalog, type OpenedCatalog, type ReadAhead } from "../../../storage/index.ts";
 import {
   readClusterFile,
   removeClusterFile,
@@ -48,6 +48,7 @@ const KNOCKED_AT = "knocked-at";
 export interface MembershipParts {
   readonly config: Config;
   readonly catalogDir: string;
+  readonly readAhead?: ReadAhead;
   readonly log: Log;
   readonly clock: Clock;
   readonly random: Random;
@@ -114,10 +115,16 @@ const hasOthers = (catalog: Catalog): boolean =>
 async function openKept(
   parts: MembershipParts,
 ): Promise<{ catalog: OpenedCatalog; file: ClusterFile | undefined }> {
-  const { log, clock, catalogDir: dir } = parts;
+  const { log, clock, catalogDir: dir, readAhead } = parts;
   const dataDir = parts.config.data_dir;
   const file = await readClusterFile(dataDir);
-  const catalog = await openCatalog({ dir, log, clock, forgetReplicated: isForgotten(file) });
+  const catalog = await openCatalog({
+    dir,
+    log,
+    clock,
+    readAhead,
+    forgetReplicated: isForgotten(file),
+  });
   const exit = file === undefined ? exitOf(catalog) : undefined;
   if (exit === undefined) return { catalog, file };
   const name = parts.config.node_id;

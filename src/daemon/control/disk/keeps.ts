@@ -5,7 +5,14 @@
  */
 import { readFile, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { CLUSTER, errorText, slices, type Catalog, type SetAside } from "../../../domain/index.ts";
+import {
+  CLUSTER,
+  errorText,
+  shareEqual,
+  slices,
+  type Catalog,
+  type SetAside,
+} from "../../../domain/index.ts";
 import { noneIfMissing } from "./errno.ts";
 import type { FormerFiles } from "./former.ts";
 
@@ -103,12 +110,15 @@ export function createKeeps({ catalog, dataDir, former }: KeepParts): Keeps {
       const before = seen;
       const read: typeof seen = new Map();
       const round = ++begun;
+      let latest: readonly string[] = [];
       const look = async (dir: string): Promise<readonly string[]> => {
         const at = await changedAt(dir);
         const known = before.get(dir);
         // Records are replaced by a rename, which changes the folder's time.
         const isSame = at !== undefined && known?.at === at && known.digests.length > 0;
-        const digests = isSame ? known.digests : await digestsOf(dir);
+        const digests = isSame
+          ? known.digests
+          : (latest = shareEqual(await digestsOf(dir), latest));
         read.set(dir, isSame ? known : { at, digests });
         return digests;
       };

@@ -22,6 +22,8 @@ const HIGHEST_PACKED_ID = 2 ** 31 - 1;
 /** Buckets of the hash table of sandboxes: four refs each at a million. Unused ones take no RAM. */
 const BUCKETS = 1 << 18;
 const SANDBOXES_NAMED = 5;
+/** With more refs of a snapshot, its first sandboxes are worth the memory to keep them. */
+const SEARCHED_MOST = 200;
 
 type Common = Pick<
   RuntimeRef,
@@ -46,6 +48,14 @@ class Numbered<T> {
 
   constructor(make: (key: string) => T) {
     this.#make = make;
+  }
+
+  /** Takes over the values of another thread, none of which was released. */
+  adopt(all: readonly Shared<T>[]): void {
+    for (const shared of all) {
+      this.byKey.set(shared.key, shared);
+      this.#byNumber.set(shared.number, shared);
+    }
   }
 
   at(number: number): Shared<T> {
@@ -102,16 +112,50 @@ function keepFirst(named: string[], id: string): void {
 
 const oldestFirst = (refs: RuntimeRef[]): RuntimeRef[] => refs.sort((a, b) => a.id - b.id);
 
+/** A snapshot's first slot, and the result of `firstSandboxes` while that is known. */
+interface SnapshotHead {
+  first: number;
+  named: string[] | undefined;
+}
+
+/** Packed refs on their way to another thread. */
+export interface PackedRefs {
+  readonly pages: ArrayBuffer[];
+  readonly end: number;
+  readonly buckets: Int32Array;
+  readonly snapshots: readonly Shared<SnapshotHead>[];
+  readonly common: readonly Shared<Common>[];
+}
+
 export class ActiveRefs {
-  readonly #slots = new RefSlots();
-  readonly #buckets = new Int32Array(BUCKETS);
+  readonly #slots: RefSlots;
+  readonly #buckets: Int32Array;
   readonly #objects = new Map<number, RuntimeRef>();
-  /** By snapshot: its first slot, and the result of `firstSandboxes` while that is known. */
-  readonly #snapshots = new Numbered<{ first: number; named: string[] | undefined }>(() => ({
+  readonly #snapshots = new Numbered<SnapshotHead>(() => ({
     first: 0,
     named: undefined,
   }));
   readonly #common = new Numbered((fields) => JSON.parse(`{"last_error":"",${fields}}`) as Common);
+
+  constructor(from?: PackedRefs) {
+    this.#slots = new RefSlots(from);
+    this.#buckets = from?.buckets ?? new Int32Array(BUCKETS);
+    this.#snapshots.adopt(from?.snapshots ?? []);
+    this.#common.adopt(from?.common ?? []);
+  }
+
+  /** Returns the content. Nothing but `addPacked` may have changed it. */
+  packed(): PackedRefs {
+    const { pages, end } = this.#slots;
+    const snapshots = [...this.#snapshots.byKey.values()];
+    return {
+      pages,
+      end,
+      buckets: this.#buckets,
+      snapshots,
+      common: [...this.#common.byKey.values()],
+    };
+  }
 
   /**
    * Adds a ref that is not held yet from its JSON text, which is faster than parsing it.
@@ -216,13 +260,12 @@ export class ActiveRefs {
   firstSandboxes(snapshotId: string): string[] {
     const snapshot = this.#snapshots.byKey.get(snapshotId)?.value;
     if (snapshot === undefined) return [];
-    if (snapshot.named === undefined) {
-      snapshot.named = [];
-      for (const slot of this.#chain(snapshot.first, FIELD.nextOfSnapshot)) {
-        keepFirst(snapshot.named, this.#sandboxAt(slot));
-      }
-    }
-    return [...snapshot.named];
+    if (snapshot.named !== undefined) return [...snapshot.named];
+    const named: string[] = [];
+    const slots = this.#chain(snapshot.first, FIELD.nextOfSnapshot);
+    for (const slot of slots) keepFirst(named, this.#sandboxAt(slot));
+    if (slots.length > SEARCHED_MOST) snapshot.named = [...named];
+    return named;
   }
 
   /** Allocates a slot at the head of its bucket and of its snapshot's list. */

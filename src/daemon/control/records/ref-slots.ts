@@ -40,8 +40,23 @@ function digitsOf(text: string, from: number, to: number): number {
 export class RefSlots {
   readonly #fields: Int32Array[] = [];
   readonly #bytes: Buffer[] = [];
-  #end = 1;
+  #end: number;
   #firstFree = 0;
+
+  /** @param from slots of another thread, none of which is free */
+  constructor(from?: { readonly pages: readonly ArrayBuffer[]; readonly end: number }) {
+    for (const page of from?.pages ?? []) this.#addPage(page);
+    this.#end = from?.end ?? 1;
+  }
+
+  get pages(): ArrayBuffer[] {
+    return this.#fields.map(({ buffer }) => buffer as ArrayBuffer);
+  }
+
+  #addPage(page: ArrayBuffer): void {
+    this.#fields.push(new Int32Array(page));
+    this.#bytes.push(Buffer.from(page));
+  }
 
   /** One more than the highest slot that was ever used. */
   get end(): number {
@@ -55,9 +70,7 @@ export class RefSlots {
       return free;
     }
     if (this.#end >> PAGE_BITS === this.#fields.length) {
-      const page = new ArrayBuffer(SLOT_BYTES << PAGE_BITS);
-      this.#fields.push(new Int32Array(page));
-      this.#bytes.push(Buffer.from(page));
+      this.#addPage(new ArrayBuffer(SLOT_BYTES << PAGE_BITS));
     }
     return this.#end++;
   }

@@ -24,8 +24,16 @@ import {
   type RefsFact,
   type RuntimeRef,
 } from "../../../domain/index.ts";
-import { ActiveRefs } from "./active-refs.ts";
+import { ActiveRefs, type PackedRefs } from "./active-refs.ts";
 import type { Facts, Records } from "./records.ts";
+
+/** The whole table, as another thread has read it. */
+export interface ReadRefs {
+  readonly packed: PackedRefs;
+  readonly lastPackedId: number;
+  /** Refs that can't be packed, oldest first. */
+  readonly others: readonly RuntimeRef[];
+}
 
 export interface RuntimeRefParts {
   readonly catalog: Catalog;
@@ -78,20 +86,23 @@ export interface RuntimeRefs {
 const REFS_PER_TURN = 100;
 const SNAPSHOTS_PER_TURN = 50;
 /** Leaves most of the time to the rest of the start. */
-const CORRECTION_PAUSE_MS = 25;
+const CORRECTION_PAUSE_MS = 100;
 const FENCE = "ref-fence/";
 
 const keyOf = (id: number): string => String(id).padStart(16, "0");
 
-export async function openRuntimeRefs(parts: RuntimeRefParts): Promise<RuntimeRefs> {
-  const refs = new NodeRefs(parts);
-  await refs.load();
+export async function openRuntimeRefs(
+  parts: RuntimeRefParts,
+  read?: ReadRefs,
+): Promise<RuntimeRefs> {
+  const refs = new NodeRefs(parts, read?.packed);
+  await refs.load(read);
   return refs;
 }
 
 class NodeRefs implements RuntimeRefs {
   readonly #parts: RuntimeRefParts;
-  readonly #active = new ActiveRefs();
+  readonly #active: ActiveRefs;
   /** By source: number of its reports of sandboxes so far. */
   readonly #reports = { driver: 0, runtime: 0 };
   /** Highest generation of each sandbox among its released refs. */
@@ -107,18 +118,21 @@ class NodeRefs implements RuntimeRefs {
   #released: number[] = [];
   #lastId = 0;
 
-  constructor(parts: RuntimeRefParts) {
+  constructor(parts: RuntimeRefParts, packed: PackedRefs | undefined) {
     this.#parts = parts;
+    this.#active = new ActiveRefs(packed);
   }
 
-  async load(): Promise<void> {
+  async load(read: ReadRefs | undefined): Promise<void> {
     const { catalog, facts } = this.#parts;
     const take = (json: string): boolean => {
       const id = this.#active.addPacked(json);
       this.#lastId = Math.max(this.#lastId, id);
       return id !== 0;
     };
-    for await (const [key, row] of catalog.table("runtime-ref").range({ take })) {
+    this.#lastId = read?.lastPackedId ?? 0;
+    const rows = read?.others.map((ref) => [ref.id, ref] as const);
+    for await (const [key, row] of rows ?? catalog.table("runtime-ref").range({ take })) {
       const ref = row as RuntimeRef;
       this.#lastId = Math.max(this.#lastId, Number(key));
       this.#sawGeneration(ref);

@@ -6,7 +6,7 @@
 import {
   adoptedBaseline,
   scanCompat,
-  slices,
+  slicesInTurns,
   showGuestVersions,
   type Catalog,
   type Clock,
@@ -95,12 +95,12 @@ export class CompatScanWorker {
   }
 
   async #scan(): Promise<NodeScan> {
-    const { facts, log } = this.#parts;
+    const { facts, clock, log } = this.#parts;
     const node = this.#self();
     const result = { node_id: facts.nodeId, healthy: true, scanned: 0, stale: 0, unknown: 0 };
     if (node === undefined) return { ...result, changed: 0 };
     let changed = 0;
-    for (const some of slices(this.#ready(), REPLICAS_PER_TURN)) {
+    for await (const some of slicesInTurns(clock, this.#ready(), REPLICAS_PER_TURN)) {
       const written = [];
       for (const { id, replica } of some) {
         const status = scanCompat(replica, node);

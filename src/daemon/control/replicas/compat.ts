@@ -40,7 +40,7 @@ import { createMatrixTotals } from "./matrix-totals.ts";
 /** Time limit for a scan of all replicas on one node. */
 const SCAN_TIMEOUT_MS = 30_000;
 const ADOPT_TIMEOUT_MS = 5_000;
-const PREVIEWED_PER_TURN = 250;
+const PREVIEWED_PER_TURN = 100;
 
 export const questionSchema = z.discriminatedUnion("what", [
   z.looseObject({ v: z.literal(1), what: z.literal("scan") }),

@@ -28,7 +28,7 @@ interface Rule<T> {
   count?(result: T, by: 1 | -1): void;
 }
 
-const TEMPLATES_PER_TURN = 100;
+const TEMPLATES_PER_TURN = 50;
 
 export interface Tracked<T> {
   /** Evaluates what has changed, unless that is too much for one turn, and returns the results. */

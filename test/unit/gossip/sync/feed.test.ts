@@ -48,12 +48,12 @@ describe("a first comparison", () => {
   test("asks again for values that did not fit in the answer", async () => {
     const { net, a } = await pair();
     const ids = Array.from({ length: 12 }, (_, at) => `t${at}`);
-    await a.write(...ids.map((id) => bulky(id, 300 * 1024)));
+    await a.write(...ids.map((id) => bulky(id, 30 * 1024)));
     await net.line.run(3_000);
     const late = await net.open("late", { rounds: false });
     await late.syncWith("a");
     expect(sameState([a, late])).toBe(true);
-    // Three values fit in one answer of 1 MiB.
+    // Three values fit in one answer of 100 KiB.
     expect(late.asked("values").map(({ keys }) => keys.length)).toEqual([12, 9, 6, 3]);
   });
 });
