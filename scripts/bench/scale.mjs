@@ -19,6 +19,7 @@ const REFS_PER_TEMPLATE = 100;
 /** An operation is repeated this often; one that reads everything, for this long at most. */
 const ROUNDS = 9;
 const ROUNDS_MS = 300;
+const STARTS = 3;
 const P99_ROUNDS = 150;
 /** Long enough for one round of the reconcilers. */
 const IDLE_MS = 32_000;
@@ -66,7 +67,11 @@ async function measure(daemon, { run, isConstant, rounds = ROUNDS, key = timeKey
   } while (times.length < rounds && (isConstant || performance.now() < end));
   const { now, stall } = await probe(daemon);
   const workMs = (now.workMs - before.now.workMs) / times.length;
-  return { ms: key === "workMs" ? workMs : median(times), stallMs: stall[timeKey] };
+  return {
+    ms: key === "workMs" ? workMs : median(times),
+    stallMs: stall[timeKey],
+    busyMs: stall.workMs,
+  };
 }
 
 async function p99Of(daemon, { run }) {
@@ -124,7 +129,7 @@ function compare({ name, isConstant }, [small, large]) {
   const most = isConstant ? GROWTH.constant : GROWTH.linear;
   const met = growth <= most && large.stallMs <= TARGET.stallMs;
   const times = [small.ms, large.ms, growth].map((value) => value.toFixed(1));
-  const stalls = [small.stallMs, large.stallMs].map(Math.round);
+  const stalls = [small.stallMs, large.stallMs, large.busyMs].map(Math.round);
   printLine(name, ...times, most, ...stalls, met ? "met" : "NOT MET");
   return { name, met };
 }
@@ -145,15 +150,23 @@ async function inTurn(items, work) {
   return results;
 }
 
-async function compareAll(daemons) {
-  const starts = await inTurn(daemons, async (daemon) => {
+/** Measures with no other daemon running, and always by the clock: a start uses several threads. */
+async function startMs(daemon) {
+  const times = [];
+  while (times.length < STARTS) {
     await daemon.restart();
-    // Always by the clock, because a start uses several threads.
-    return Math.round((await probe(daemon)).now.wallMs);
-  });
+    times.push((await probe(daemon)).now.wallMs);
+    await daemon.kill();
+  }
+  return Math.round(median(times));
+}
+
+async function compareAll(daemons) {
+  const starts = await inTurn(daemons, startMs);
+  await inTurn(daemons, (daemon) => daemon.restart());
   const rows = [limitRow("Start until ready", starts, TARGET.startMs, "ms")];
   printLine("", "time, ms", "", "growth", "", "stall, ms");
-  printLine("templates", ...SIZES, "", "at most", ...SIZES);
+  printLine("templates", ...SIZES, "", "at most", ...SIZES, "busy");
   const idle = {
     name: "reconcilers, processor time in 32 s",
     key: "workMs",
