@@ -1,4 +1,4 @@
-/** Tests waiting for a job's replicas when the job itself is deleted meanwhile. */
+/** Tests a job's steps when its records are changed or deleted meanwhile. */
 import { expect, it } from "vitest";
 import {
   awaitReplicas,
@@ -11,6 +11,7 @@ import {
   type JobRecord,
   type TemplateRecord,
 } from "../../../src/domain/index.ts";
+import { artifactRecord } from "../../support/catalog-queries.ts";
 import { templateValue } from "../../support/storage.ts";
 
 it("stops waiting when the job's record is gone but the template is still there", async () => {
@@ -43,21 +44,46 @@ it("stops waiting when the job's record is gone but the template is still there"
   expect(entered).toHaveLength(1);
 });
 
-it("does not recreate a template that was deleted after the job had made it", async () => {
+/** Repeats the step that creates the record, and returns what it writes. */
+async function defineAgain(current: TemplateRecord | undefined): Promise<unknown> {
   const phases = [{ phase: "DISTRIBUTING" as const, started_at: "" }];
-  const request = { source_image_ref: "i", writable_layer_size: "1Gi" };
+  const request = { source_image_ref: "i", writable_layer_size: "1Gi", display_name: "first" };
   const job = { job_id: "j1", template_id: "tpl-1", request, phases } as unknown as JobRecord;
+  let written: unknown;
   const steps = {
     nodes: { all: () => [{ node_id: "a", healthy: true, drained: false }] },
     now: () => "",
+    enter: async () => job,
     records: {
       get: () => job,
-      update: (_kind: string, _id: string, change: (current: undefined) => unknown) =>
-        Promise.resolve().then(() => change(undefined)),
+      update: async (_kind: string, _id: string, change: (now: typeof current) => unknown) =>
+        (written = change(current)),
     },
   } as unknown as JobSteps;
-  const artifact = { artifact_id: "rfs-1" } as ArtifactRecord;
-  await expect(defineTemplate(steps, "j1", artifact, true)).rejects.toMatchObject({
-    code: "template_not_found",
-  });
+  const image_config = {
+    entrypoint: [],
+    cmd: ["serve"],
+    env: [],
+    exposed_ports: [],
+    labels: {},
+    user: "",
+    working_dir: "",
+  };
+  const artifact = { ...artifactRecord("rfs-1"), image_config } as unknown as ArtifactRecord;
+  await defineTemplate(steps, "j1", artifact, true);
+  return written;
+}
+
+const pending: TemplateRecord = { ...templateValue("tpl-1"), job_id: "j1", status: "PENDING" };
+
+it.each([
+  ["was deleted", undefined],
+  ["is being deleted", { ...pending, status: "DELETING" } as const],
+])("does not recreate a template that %s after the job had made it", async (_, current) => {
+  await expect(defineAgain(current)).rejects.toMatchObject({ code: "template_not_found" });
+});
+
+it("keeps the labels, name and protection that a template got while its job ran", async () => {
+  const edits = { labels: { team: "a" }, display_name: "second", protected: true };
+  expect(await defineAgain({ ...pending, ...edits })).toMatchObject(edits);
 });

@@ -83,7 +83,7 @@ export async function defineTemplate(
   const at = steps.now();
   const wasDefined = job.phases.some(({ phase }) => phase === "DISTRIBUTING");
   await records.update("template", job.template_id, (current) => {
-    if (current === undefined && wasDefined) {
+    if (current === undefined ? wasDefined : current.status === "DELETING") {
       throw new AppError("template_not_found", `template ${job.template_id} was deleted`);
     }
     return {
@@ -94,6 +94,8 @@ export async function defineTemplate(
       status: "PENDING",
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
       labels: request.labels ?? {},
+      // This step may be repeated, and users may have labelled, renamed or protected it since.
+      ...(current?.job_id === jobId ? editsOf(current) : {}),
       ...madeFrom(job, artifact),
       job_id: jobId,
       generation: (current?.generation ?? 0) + 1,
@@ -111,6 +113,12 @@ export async function defineTemplate(
     artifact_fresh: fresh,
   });
 }
+
+const editsOf = ({ labels, display_name, protected: isProtected }: TemplateRecord) => ({
+  labels,
+  ...(display_name === undefined ? {} : { display_name }),
+  ...(isProtected === undefined ? {} : { protected: isProtected }),
+});
 
 /** @throws AppError internal when the artifact has no image configuration */
 function madeFrom(
