@@ -69,7 +69,8 @@ export interface Queries extends SandboxQueries, VolumeQueries {
   readonly nodeId: string;
   /**
    * Resolves when `overview`, `cluster`, `compat` and `resnapshot` include all changes. With
-   * thousands of templates, their totals follow a change of a node over many turns.
+   * thousands of templates, their totals follow a change of a node over many turns. The wait is
+   * limited to a few seconds.
    */
   readonly caughtUp?: () => Promise<unknown>;
   overview(): Overview;

@@ -35,6 +35,7 @@ import { onlyCopies } from "../control/replicas/only-copies.ts";
 import { clockWarning, isInSync, whyOutOfTouch } from "../control/records/agreement.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
+import { allCaughtUp } from "../control/replicas/template-results.ts";
 
 /** A deletion is resumed within this time when the node that ran it has died. */
 const DELETIONS_MS = 5_000;
@@ -254,7 +255,7 @@ function createServices(
     rootfsOnly: config.driver === "rootfs",
     askJobLog: (nodeId, jobId, options) => asks.jobLog(nodeId, jobId, options),
     cluster: view,
-    caughtUp: () => Promise.all([state.coverage, compat, resnapshot].map((one) => one.caughtUp())),
+    caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     swarms: () => cluster.swarm.views(),
     refusedMessages: () => refusedMessages(cluster),
   });

@@ -2,7 +2,10 @@ import fc from "fast-check";
 import { expect, it } from "vitest";
 import { createCoverage } from "../../../src/daemon/control/replicas/coverage.ts";
 import { createMatrixTotals } from "../../../src/daemon/control/replicas/matrix-totals.ts";
-import { trackTemplates } from "../../../src/daemon/control/replicas/template-results.ts";
+import {
+  allCaughtUp,
+  trackTemplates,
+} from "../../../src/daemon/control/replicas/template-results.ts";
 import {
   CLUSTER,
   getCompatMatrix,
@@ -132,4 +135,11 @@ it("works off a backlog in the background, and tells readers when it is done", a
   const before = evaluated;
   await parts.catalog.merge([templateEntry("tpl-7", 2)]);
   expect(read().get("tpl-7")).toBe(before + 1);
+});
+
+it("stops waiting for totals that never catch up", async () => {
+  const { clock } = await open();
+  const waited = allCaughtUp(clock, [{ caughtUp: () => new Promise(() => undefined) }]);
+  clock.fire();
+  await expect(waited).resolves.toBeUndefined();
 });

@@ -39,6 +39,22 @@ export interface Tracked<T> {
   readonly caughtUp: () => Promise<void>;
 }
 
+/** Nodes that keep coming and going must not keep an operator from seeing the cluster. */
+const WAIT_MOST_MS = 5_000;
+
+/** Waits until all have caught up, or for too long. */
+export const allCaughtUp = (
+  clock: Pick<Clock, "after">,
+  all: readonly Pick<Tracked<unknown>, "caughtUp">[],
+): Promise<void> =>
+  new Promise((resolve) => {
+    const timer = clock.after(WAIT_MOST_MS, resolve);
+    void Promise.all(all.map((one) => one.caughtUp())).then(() => {
+      timer.cancel();
+      resolve();
+    });
+  });
+
 /** @returns the results by template */
 export function trackTemplates<T>(
   { catalog, nodes, clock }: ResultParts,
