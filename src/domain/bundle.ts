@@ -161,7 +161,7 @@ export function parseBundleManifest(content: Uint8Array): BundleManifest {
   }
   const given = value as { format?: unknown; version?: unknown } | null;
   if (given?.format === BUNDLE_FORMAT && given.version !== BUNDLE_VERSION) {
-    const version = String(given.version).slice(0, 32);
+    const version = JSON.stringify(given.version ?? null).slice(0, 32);
     throw invalidBundle(`it has format version ${version}; this program reads ${BUNDLE_VERSION}`);
   }
   const parsed = bundleManifestSchema.safeParse(value);

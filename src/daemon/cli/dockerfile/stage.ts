@@ -159,8 +159,11 @@ export function stageSteps(instructions: readonly Instruction[], parts: StagePar
       made = run.steps;
       hasCache ||= run.hasCache;
     } else made = HANDLERS[instruction.name]?.(instruction, parts) ?? [];
-    steps.push(...made);
-    labels.push(...made.map(() => labelOf(instruction)));
+    const text = labelOf(instruction);
+    for (const step of made) {
+      steps.push(step);
+      labels.push(text);
+    }
   }
   return { steps, labels, hasCache };
 }
