@@ -230,6 +230,8 @@ export const jobRecordSchema = z.looseObject({
   memory_only: z.boolean().optional(),
   /** REDO only: the template existed when the redo was requested. */
   of_template: z.boolean().optional(),
+  /** The redo of a job that failed before its template had a record. */
+  retried_by: shortText.optional(),
   target_nodes: z.array(shortText).optional(),
   generation: z.number().int().nonnegative().optional(),
   artifact_id: shortText.optional(),

@@ -324,7 +324,10 @@ export async function trimJobs(records: Records): Promise<number> {
   const ended = [...records.list("job")]
     .filter((job) => !isActiveJob(job))
     .sort((a, b) => (a.updated_at < b.updated_at ? 1 : -1));
-  const old = ended.slice(LIMITS.endedJobsKept);
+  // A redo that has not begun would take the absence of its failed job for a deletion.
+  const old = ended
+    .slice(LIMITS.endedJobsKept)
+    .filter(({ retried_by = "" }) => records.get("job", retried_by)?.status !== "PENDING");
   for (const job of old) {
     await records.update("job", job.job_id, (current) => (current ? null : undefined));
   }

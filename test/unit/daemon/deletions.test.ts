@@ -157,6 +157,21 @@ it("does not look for sandboxes of a FAILED template", async () => {
   expect(template()).toBeUndefined();
 });
 
+it("refuses to delete a failed build whose redo it has not heard of yet", async () => {
+  await putJob({ status: "FAILED" });
+  between = async (kind) => {
+    if (kind !== "job") return;
+    between = () => undefined;
+    await putJob({ job_id: "j2", attempt_no: 2 });
+    await putJob({ status: "FAILED", retried_by: "j2" });
+  };
+  await expect(remove()).rejects.toMatchObject({ code: "template_attempt_in_progress" });
+  expect([...records.list("job")]).toHaveLength(2);
+  await records.update("job", "j2", () => null);
+  await remove();
+  expect([...records.list("job")]).toEqual([]);
+});
+
 it("deletes jobs that are left without their template", async () => {
   await putJob({ status: "FAILED" });
   await remove();

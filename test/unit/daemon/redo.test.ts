@@ -8,6 +8,7 @@ import {
 } from "../../../src/daemon/control/templates/redo.ts";
 import { AppError, CLUSTER } from "../../../src/domain/index.ts";
 import type { OpenedCatalog } from "../../../src/storage/index.ts";
+import { aJob } from "../../support/fake-http-service.ts";
 import { openMemoryCatalog } from "../../support/snapshot-node.ts";
 import { memoryRecords } from "../../support/records.ts";
 import { manualClock, templateValue } from "../../support/storage.ts";
@@ -15,10 +16,20 @@ import { manualClock, templateValue } from "../../support/storage.ts";
 /** Runs before each change of a record, with the kind of the record. */
 type Before = (catalog: OpenedCatalog, kind: string) => Promise<void>;
 
-async function redo(before: Before) {
+async function redo(before: Before, hasRecord = true) {
   const catalog = await openMemoryCatalog();
   const value = { ...templateValue("tpl-1"), desired_nodes: ["a"] };
-  await catalog.merge([{ owner: CLUSTER, kind: "template", id: "tpl-1", version: 1, value }]);
+  const failed = aJob({
+    job_id: "j1",
+    template_id: "tpl-1",
+    status: "FAILED",
+    phase: "BUILDING_EXT4",
+  });
+  await catalog.merge([
+    hasRecord
+      ? { owner: CLUSTER, kind: "template", id: "tpl-1", version: 1, value }
+      : { owner: CLUSTER, kind: "job", id: "j1", version: 1, value: failed },
+  ]);
   const node = { node_id: "a", node_ip: "10.0.0.1", healthy: true, drained: false };
   const records = memoryRecords(catalog, (kind) => before(catalog, kind));
   const parts = {
@@ -45,6 +56,23 @@ it("that the deletion of its template has missed is removed", async () => {
   const job = records.get("job", await submitted)!;
   expect(await dropLateRedo(records, job, records.get("template", "tpl-1"))).toBe(false);
   expect(await dropLateRedo(records, job, undefined)).toBe(true);
+  expect([...records.list("job")]).toEqual([]);
+});
+
+it("of a failed build names itself in that job, or is removed if a deletion came first", async () => {
+  const { records, submitted } = await redo(() => Promise.resolve(), false);
+  const job = records.get("job", await submitted)!;
+  expect(records.get("job", "j1")?.retried_by).toBe(job.job_id);
+  expect(await dropLateRedo(records, job, undefined)).toBe(false);
+  await records.update("job", "j1", () => null);
+  expect(await dropLateRedo(records, job, undefined)).toBe(true);
+});
+
+it("of a failed build that is deleted meanwhile fails, and leaves no job", async () => {
+  const { records, submitted } = await redo(async (catalog) => {
+    await catalog.merge([{ owner: CLUSTER, kind: "job", id: "j1", version: 2 }]);
+  }, false);
+  await expect(submitted).rejects.toMatchObject({ code: "template_not_found" });
   expect([...records.list("job")]).toEqual([]);
 });
 

@@ -19,6 +19,7 @@ import {
   type Catalog,
   type Clock,
   type DeletionClaim,
+  type JobRecord,
   type Log,
   type Queries,
   type Random,
@@ -132,11 +133,13 @@ class ClusterDeletions implements Deletions {
     // Protection also holds for forced deletions, and is checked before anything is changed.
     assertUnprotected(await this.#parts.records.read("template", templateId));
     if (info.status !== "FAILED") await this.#assertUnused(info);
+    const known = this.#jobs(templateId);
     await this.#endJobs(templateId, options);
     const claim = this.#newClaim();
     await this.#working(claim, async () => {
       const claimed = await this.#claim(templateId, claim, options);
-      if (claimed === undefined) await this.#dropRest(templateId, await this.#dropJobs(templateId));
+      if (claimed === undefined)
+        await this.#dropRest(templateId, await this.#dropBuilds(templateId, known));
       else await this.#carryOut(claimed, claim);
     });
   }
@@ -331,6 +334,28 @@ class ClusterDeletions implements Deletions {
     // If the leadership is still in use, it is deleted after its session, see
     // gossip/leaders/leftovers.ts.
     await records.update("leader", id, (current) => (current?.released ? null : undefined));
+  }
+
+  /**
+   * Deletes the jobs of a template without a record. A redo names itself in the newest of them.
+   * @throws AppError template_attempt_in_progress for a redo that is not among `jobs`
+   */
+  async #dropBuilds(templateId: string, jobs: readonly JobRecord[]): Promise<JobRecord[]> {
+    const { records } = this.#parts;
+    const harmless = new Set([undefined, ...jobs.map(({ job_id }) => job_id)]);
+    const latest = jobs.map((job) => records.get("job", job.job_id) ?? job);
+    for (const { job_id } of latest.sort((a, b) => b.attempt_no - a.attempt_no)) {
+      for (;;) {
+        const left = await records.update("job", job_id, (current) =>
+          current !== undefined && harmless.has(current.retried_by) ? null : undefined,
+        );
+        const redo = left?.retried_by;
+        if (redo === undefined) break;
+        if ((await records.read("job", redo)) !== undefined) throw beingMade(templateId, redo);
+        harmless.add(redo);
+      }
+    }
+    return latest;
   }
 
   async #dropJobs(templateId: string) {

@@ -144,7 +144,7 @@ export async function submitRedo(
   try {
     const isClaimed = await claimTemplate(records, id, job.job_id);
     // The template and its jobs were deleted meanwhile.
-    if (!isClaimed && found.template !== undefined) {
+    if (!isClaimed && (await isDeleted(records, job))) {
       throw new AppError("template_not_found", `template ${id} was deleted`);
     }
   } catch (error) {
@@ -180,6 +180,23 @@ export async function claimTemplate(records: Records, id: string, jobId: string)
 }
 
 /**
+ * Reports whether a redo's template has no record because it was deleted. If it never had one, the
+ * redo claims the failed job instead, so that a deletion either sees the redo or comes first.
+ */
+async function isDeleted(records: Records, job: JobRecord): Promise<boolean> {
+  if (job.of_template === true) return true;
+  const { job_id, retry_of_job_id: failed } = job;
+  // A job that has begun has made its claim.
+  if (job.operation !== "REDO" || job.status !== "PENDING" || failed === undefined) return false;
+  const claimed = await records.update("job", failed, (current) =>
+    current === undefined || current.retried_by === job_id
+      ? undefined
+      : { ...current, retried_by: job_id },
+  );
+  return claimed === undefined;
+}
+
+/**
  * Removes a redo that the deletion of its template has missed, because the job was written late. As
  * a failed job it would bring the template back into the list.
  * @param template the record, as a quorum has it
@@ -190,7 +207,7 @@ export async function dropLateRedo(
   job: JobRecord,
   template: TemplateRecord | undefined,
 ): Promise<boolean> {
-  if (job.of_template !== true || template !== undefined) return false;
+  if (template !== undefined || !(await isDeleted(records, job))) return false;
   await records.update("job", job.job_id, (current) => (current ? null : undefined));
   return true;
 }
