@@ -119,7 +119,8 @@ export class Partials {
         await mkdir(dir, { mode: 0o750 });
         await writeFileSynced(join(dir, CHUNKS), encoded, FILE_MODE);
       }
-      file = await openSparse(join(dir, ROOTFS), manifest.sizeBytes);
+      file = await openOrCreate(join(dir, ROOTFS));
+      await file.truncate(manifest.sizeBytes);
       const have = await readHave(dir, manifest, this.#readManifest);
       await syncFolder(dir);
       await syncFolder(this.#dir);
@@ -133,13 +134,9 @@ export class Partials {
   }
 }
 
-async function openSparse(path: string, sizeBytes: number): Promise<FileHandle> {
-  const file = await open(path, "a+", FILE_MODE).then(async (made) => {
-    await made.close();
-    return open(path, "r+");
-  });
-  await file.truncate(sizeBytes);
-  return file;
+async function openOrCreate(path: string): Promise<FileHandle> {
+  await (await open(path, "a+", FILE_MODE)).close();
+  return open(path, "r+");
 }
 
 /**
@@ -254,8 +251,8 @@ class PartialFile implements PartialArtifact {
     const { dir, file, publish, release } = this.#parts;
     await this.#saving;
     this.#closed = true;
-    await file.close();
     try {
+      await file.close();
       const stored = await publish(join(dir, ROOTFS));
       await rm(dir, { recursive: true, force: true });
       return stored;
@@ -266,9 +263,12 @@ class PartialFile implements PartialArtifact {
 
   async close(): Promise<void> {
     if (this.#closed) return;
-    await this.checkpoint();
-    this.#closed = true;
-    await this.#parts.file.close();
-    this.#parts.release();
+    try {
+      await this.checkpoint();
+    } finally {
+      // Also on a failing disk: a partial that stays open can't be continued or removed.
+      this.#closed = true;
+      await this.#parts.file.close().finally(this.#parts.release);
+    }
   }
 }
