@@ -151,8 +151,7 @@ export class FetchTask implements Asker {
       await partial.finish();
     } finally {
       await this.#sink?.close().catch(() => undefined);
-      await partial.close();
-      this.#room?.release();
+      await partial.close().finally(() => this.#room?.release());
     }
   }
 

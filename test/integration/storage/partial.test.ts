@@ -1,5 +1,5 @@
-import { readFile, readdir, rm, stat, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { mkdir, readFile, readdir, rm, stat, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
@@ -55,6 +55,18 @@ describe("a partial artifact", () => {
       expect((await stat(stored.path)).blocks * 512).toBeLessThan(30 * CHUNK_SIZE_BYTES);
       expect(await store.partials()).toEqual([]);
       await store.verify(stored.digest);
+    }));
+
+  it("can be opened again after its last checkpoint has failed", () =>
+    withFolder(async (root) => {
+      const store = await openStore(root);
+      const first = await store.openPartial(artifact, manifest);
+      await first.writeChunk(0, chunkOf(0));
+      await mkdir(join(dirname(first.path!), "have.bin"));
+      await expect(first.close()).rejects.toThrow("EISDIR");
+      const second = await store.openPartial(artifact, manifest);
+      expect(second.have.has(0)).toBe(false);
+      await second.close();
     }));
 
   it("resumes where it was closed, and checks its map against the bytes", () =>
