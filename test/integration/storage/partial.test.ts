@@ -62,7 +62,7 @@ describe("a partial artifact", () => {
       const store = await openStore(root);
       const first = await store.openPartial(artifact, manifest);
       await first.writeChunk(0, chunkOf(0));
-      await mkdir(join(dirname(first.path!), "have.bin"));
+      await mkdir(join(dirname(first.path), "have.bin"));
       await expect(first.close()).rejects.toThrow("EISDIR");
       const second = await store.openPartial(artifact, manifest);
       expect(second.have.has(0)).toBe(false);
