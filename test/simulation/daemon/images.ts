@@ -72,7 +72,7 @@ export function simSource(machine: Machine): ImageSource {
         throw new AppError("registry_unavailable", `${reference} cannot be had now`, { cause });
       }
       const image: ResolvedImage = {
-        digest: `sha256:${sha256(reference).toString("hex")}`,
+        digest: reference.split("@")[1] ?? `sha256:${sha256(reference).toString("hex")}`,
         reference,
         config: {
           architecture: "amd64",

@@ -104,7 +104,15 @@ export class Truth {
     if (entry.kind === "template" && entry.value !== undefined && this.gone.has(entry.id)) {
       this.#fail(`${entry.id} is back after it was deleted`);
     }
+    if (entry.kind === "template") this.#checkReleased(entry.value as TemplateRecord | undefined);
     if (entry.kind === "job") this.#checkLeader(entry.value as (JobRecord & Fields) | undefined);
+  }
+
+  #checkReleased(template: TemplateRecord | undefined): void {
+    if (template?.artifact_released !== true) return;
+    const { template_id: id, status } = template;
+    if (status === "FAILED" || status === "DELETING") return;
+    this.#fail(`${id} is ${status}, and has given up its artifact`);
   }
 
   /** Checks that only one node works under an epoch. */

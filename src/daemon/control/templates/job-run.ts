@@ -6,7 +6,6 @@ import {
   AppError,
   errorCodeOf,
   errorText,
-  giveUpRedo,
   imageInfo,
   isActiveJob,
   isAppError,
@@ -22,9 +21,7 @@ import {
   type Log,
   type Platform,
   type RegistryCredentials,
-  type ReplicaStatus,
   type ResolvedImage,
-  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { Lease } from "../../../gossip/index.ts";
 import type { Artifacts, BakePlan } from "../artifacts/artifacts.ts";
@@ -44,9 +41,9 @@ import {
   planRedo,
   registerReplicas,
   requestOf,
-  statusOf,
   type JobSteps,
 } from "./job-replicas.ts";
+import { afterFailure } from "./job-failure.ts";
 import { defineImported, sourceIsGone } from "./job-import.ts";
 import { leftToOthers } from "./job-room.ts";
 import { recordedSource } from "./job-source.ts";
@@ -401,8 +398,10 @@ export class JobRun {
     const at = this.#now();
     const isFresh = job.artifact_fresh === true;
     const replicas = replicasOf(this.#parts.catalog, job.template_id);
-    const template = await records.update("template", job.template_id, (current) =>
-      current === undefined ? undefined : failed(current, job, replicas, { message, at, isFresh }),
+    const template = await records.update(
+      "template",
+      job.template_id,
+      (current) => current && afterFailure(current, job, replicas, { message, at, isFresh }),
     );
     // A new artifact that no template uses is removed with the job.
     const isUseless = isFresh && (template === undefined || template.status === "FAILED");
@@ -456,27 +455,4 @@ function sourceOf(job: JobRecord | undefined, request: CreateFromImageRequest): 
   const { source_image_ref: reference } = request;
   if (job?.operation !== "REDO" || splitLocalImage(reference) !== undefined) return reference;
   return imageInfo(reference, job.source_image_digest ?? "");
-}
-
-/**
- * Returns the template's record after a failed job, or undefined if it stays unchanged. After a
- * failed redo the existing replicas stay, and no more are requested.
- */
-function failed(
-  template: TemplateRecord,
-  job: JobRecord,
-  replicas: readonly ReplicaStatus[],
-  { message, at, isFresh }: { message: string; at: string; isFresh: boolean },
-): TemplateRecord | undefined {
-  const isRedo = job.operation === "REDO";
-  const isOwn = template.job_id === job.job_id && (!isRedo || template.status !== "DELETING");
-  if (!isOwn || (!isRedo && template.status !== "PENDING")) return undefined;
-  const kept = isRedo ? giveUpRedo(template, replicas, job.generation) : template;
-  const found = isRedo ? statusOf(kept, replicas) : undefined;
-  if (found !== undefined && found.status !== "FAILED") {
-    return { ...kept, status: found.status, last_error: found.error, updated_at: at };
-  }
-  if (template.status !== "PENDING") return kept;
-  const released = isFresh ? { artifact_released: true } : {};
-  return { ...kept, ...released, status: "FAILED", last_error: message, updated_at: at };
 }
