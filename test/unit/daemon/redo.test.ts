@@ -6,7 +6,8 @@ import {
   submitRedo,
   type RedoParts,
 } from "../../../src/daemon/control/templates/redo.ts";
-import { AppError, CLUSTER } from "../../../src/domain/index.ts";
+import { afterFailure } from "../../../src/daemon/control/templates/job-failure.ts";
+import { AppError, CLUSTER, type ReplicaStatus } from "../../../src/domain/index.ts";
 import type { OpenedCatalog } from "../../../src/storage/index.ts";
 import { aJob } from "../../support/fake-http-service.ts";
 import { openMemoryCatalog } from "../../support/snapshot-node.ts";
@@ -66,6 +67,34 @@ it("of a failed build names itself in that job, or is removed if a deletion came
   expect(await dropLateRedo(records, job, undefined)).toBe(false);
   await records.update("job", "j1", () => null);
   expect(await dropLateRedo(records, job, undefined)).toBe(true);
+});
+
+it("of a failed build yields to a redo that came first, unless that was withdrawn", async () => {
+  const { records, submitted } = await redo(() => Promise.resolve(), false);
+  const first = records.get("job", await submitted)!;
+  const second = { ...first, job_id: "j3" };
+  expect(await dropLateRedo(records, second, undefined)).toBe(true);
+  expect(records.get("job", "j1")?.retried_by).toBe(first.job_id);
+  await records.update("job", first.job_id, () => null);
+  expect(await dropLateRedo(records, second, undefined)).toBe(false);
+  expect(records.get("job", "j1")?.retried_by).toBe("j3");
+});
+
+it.each([
+  ["FAILED", "FAILED"],
+  ["PENDING", "READY"],
+  ["READY", "READY"],
+] as const)("that fails beside a ready replica leaves a %s template %s", (status, after) => {
+  const template = { ...templateValue("tpl-1"), desired_nodes: ["a"], job_id: "j2", status };
+  const job = aJob({ job_id: "j2", template_id: "tpl-1", operation: "REDO" });
+  const replica = {
+    node_id: "a",
+    status: "READY",
+    phase: "READY",
+    generation: template.generation,
+  };
+  const end = { message: "cancelled", at: template.updated_at, isFresh: false };
+  expect(afterFailure(template, job, [replica as ReplicaStatus], end)?.status).toBe(after);
 });
 
 it("of a failed build that is deleted meanwhile fails, and leaves no job", async () => {

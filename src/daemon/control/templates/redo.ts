@@ -143,10 +143,8 @@ export async function submitRedo(
   await records.update("job", job.job_id, () => ({ ...job, phase: resume, resume_phase: resume }));
   try {
     const isClaimed = await claimTemplate(records, id, job.job_id);
-    // The template and its jobs were deleted meanwhile.
-    if (!isClaimed && (await isDeleted(records, job))) {
-      throw new AppError("template_not_found", `template ${id} was deleted`);
-    }
+    const refusal = isClaimed ? undefined : await claimFailedBuild(records, job);
+    if (refusal !== undefined) throw refusal;
   } catch (error) {
     // A node that has begun the job ends it. Without the job record the template would stay
     // PENDING.
@@ -180,25 +178,34 @@ export async function claimTemplate(records: Records, id: string, jobId: string)
 }
 
 /**
- * Reports whether a redo's template has no record because it was deleted. If it never had one, the
- * redo claims the failed job instead, so that a deletion either sees the redo or comes first.
+ * Claims the failed job of a template that never had a record, so that a deletion or another redo
+ * either sees this redo or comes first.
+ * @returns the reason why the redo is too late, if it is
  */
-async function isDeleted(records: Records, job: JobRecord): Promise<boolean> {
-  if (job.of_template === true) return true;
-  const { job_id, retry_of_job_id: failed } = job;
+async function claimFailedBuild(records: Records, job: JobRecord): Promise<AppError | undefined> {
+  const { job_id, template_id: id, retry_of_job_id: failed } = job;
+  const deleted = () => new AppError("template_not_found", `template ${id} was deleted`);
+  if (job.of_template === true) return deleted();
   // A job that has begun has made its claim.
-  if (job.operation !== "REDO" || job.status !== "PENDING" || failed === undefined) return false;
-  const claimed = await records.update("job", failed, (current) =>
-    current === undefined || current.retried_by === job_id
-      ? undefined
-      : { ...current, retried_by: job_id },
-  );
-  return claimed === undefined;
+  if (job.operation !== "REDO" || job.status !== "PENDING" || failed === undefined)
+    return undefined;
+  for (let withdrawn: string | undefined; ;) {
+    const claimed = await records.update("job", failed, (current) =>
+      current !== undefined && (current.retried_by ?? withdrawn) === withdrawn
+        ? { ...current, retried_by: job_id }
+        : undefined,
+    );
+    const holder = claimed?.retried_by;
+    if (holder === undefined) return deleted();
+    if (holder === job_id) return undefined;
+    if ((await records.read("job", holder)) !== undefined) return inProgress(id, holder);
+    withdrawn = holder;
+  }
 }
 
 /**
- * Removes a redo that the deletion of its template has missed, because the job was written late. As
- * a failed job it would bring the template back into the list.
+ * Removes a redo that came after the deletion of its template or after another redo. A deletion
+ * can miss it, and as a failed job it would bring the template back into the list.
  * @param template the record, as a quorum has it
  * @returns whether the job was such a redo
  */
@@ -207,7 +214,7 @@ export async function dropLateRedo(
   job: JobRecord,
   template: TemplateRecord | undefined,
 ): Promise<boolean> {
-  if (template !== undefined || !(await isDeleted(records, job))) return false;
+  if (template !== undefined || (await claimFailedBuild(records, job)) === undefined) return false;
   await records.update("job", job.job_id, (current) => (current ? null : undefined));
   return true;
 }
