@@ -27,7 +27,7 @@ import {
   type ReadManifest,
   type StoredArtifact,
 } from "../domain/index.ts";
-import { digestHex } from "./digest.ts";
+import { DIGEST, digestHex, hexOf } from "./digest.ts";
 import { Flaws } from "./flaws.ts";
 import { dropFolder, replaceFile, syncFile, syncFolder, writeFileSynced } from "./durable.ts";
 import {
@@ -42,11 +42,11 @@ import {
   type HeldBytes,
 } from "./inventory.ts";
 import { Partials, readChunksAt } from "./partial.ts";
+import { repairFile } from "./repair.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 const FILE_MODE = 0o640;
 const READ_BYTES = 1024 * 1024;
-const DIGEST = /^sha256:([0-9a-f]{64})$/;
 /** Errors list at most this many chunk indexes; the count they give is always complete. */
 const NAMED_CHUNKS = 100;
 
@@ -185,7 +185,7 @@ class FileArtifactStore implements ArtifactStore {
     await syncFile(scratchPath, FILE_MODE);
     return this.#alone(async () => {
       const text = sidecarCodec.encode(sidecar);
-      if (this.#held.has(hex)) await this.#adopt(hex, size, scratchPath, chunks);
+      if (this.#held.has(hex)) await this.#adopt(hex, manifest, scratchPath, chunks);
       else await this.#reveal(hex, scratchPath, { chunks, packages, sidecar, text });
       if (packages !== undefined) await this.#keepPackages(hex, packages);
       return this.#name(hex, sidecar, text);
@@ -416,10 +416,11 @@ class FileArtifactStore implements ArtifactStore {
   /** Handles bytes that are already held: drops the new copy, or replaces a damaged one with it. */
   async #adopt(
     hex: string,
-    sizeBytes: number,
+    manifest: ChunkManifest,
     scratchPath: string,
     chunks: Uint8Array,
   ): Promise<void> {
+    const { sizeBytes } = manifest;
     if (!this.#suspect.has(hex) && this.findDigest(`sha256:${hex}`)?.sizeBytes === sizeBytes) {
       await rm(scratchPath);
       return;
@@ -429,7 +430,7 @@ class FileArtifactStore implements ArtifactStore {
     for (const name of [CHUNKS, ROOTFS]) await dropFolder(this.#path(hex, name));
     const scratch = this.#stagingPath();
     await replaceFile(this.#path(hex, CHUNKS), chunks, { scratch, mode: FILE_MODE });
-    await rename(scratchPath, this.#path(hex, ROOTFS));
+    await repairFile(this.#path(hex, ROOTFS), scratchPath, manifest, this.#readManifest);
     await syncFolder(this.#path(hex));
     this.#suspect.delete(hex);
     const sidecars = this.#held.get(hex)?.sidecars ?? new Map<string, ArtifactSidecar>();
@@ -485,13 +486,6 @@ class FileArtifactStore implements ArtifactStore {
 function assertSafe(name: string, what: string): void {
   if (isSafeId(name)) return;
   throw new AppError("invalid_request", `${what} ${JSON.stringify(name)} is not valid`);
-}
-
-/** @throws AppError invalid_request */
-function hexOf(digest: string): string {
-  const hex = DIGEST.exec(digest)?.[1];
-  if (hex !== undefined) return hex;
-  throw new AppError("invalid_request", `digest ${JSON.stringify(digest)} is not valid`);
 }
 
 const missing = (subject: string, cause?: unknown): AppError =>

@@ -66,6 +66,7 @@ export class Campaign {
     );
     this.#ledger.flipped.clear();
     await this.#settle();
+    await this.users.useAll();
     await this.users.deleteAll();
     await this.#settle();
   }

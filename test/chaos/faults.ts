@@ -1,6 +1,7 @@
 /** The faults that a host can have. Each begins when it is called, and returns its remedy. */
 import { open, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
+import { execa } from "execa";
 import { processesBelow, waitFor } from "../support/daemon.ts";
 import { dataRanges } from "../support/sparse.ts";
 import type { Dice } from "./dice.ts";
@@ -18,6 +19,13 @@ interface Scene {
   readonly ledger: Ledger;
   readonly dice: Dice;
   readonly say: (detail: string) => void;
+}
+
+/** Lists the snapshots that have a hard link to the file. */
+async function snapshotsSharing({ daemon }: Host, path: string): Promise<string[]> {
+  const folders = ["templates", "snapshots"].map((name) => join(daemon.dataDir, name));
+  const { stdout } = await execa("find", [...folders, "-samefile", path], { reject: false });
+  return stdout.match(/snap-[0-9a-f]+/g) ?? [];
 }
 
 type Fault = (scene: Scene) => Promise<() => unknown>;
@@ -115,6 +123,11 @@ const FATAL = {
     const range = dice.pick(await dataRanges(path).catch(() => []));
     if (range === undefined) return () => say("no artifact had a second copy");
     const bit = range[0] * 8 + dice.below((range[1] - range[0]) * 8);
+    ledger.flipped.set(`${host.name} ${hex}`, Infinity);
+    for (const id of await snapshotsSharing(host, path)) {
+      ledger.sharing.push([`${host.name} ${id}`, `${host.name} ${hex}`]);
+      say(`${id} has the same file`);
+    }
     await flipBit(path, bit).then(
       () => say(`bit ${bit} of ${hex}`),
       () => say("the artifact has just been collected"),

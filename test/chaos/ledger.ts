@@ -59,8 +59,15 @@ export class Ledger {
   readonly doomed = new Set<string>();
   /** Damaged artifacts, as `NODE DIGEST`, with the time by which the node must have looked. */
   readonly flipped = new Map<string, number>();
+  /** Snapshots, as `NODE ID`, with the key in `flipped` of an artifact that shares their file. */
+  readonly sharing: (readonly [snapshot: string, copy: string])[] = [];
   /** Answers that were wrong when they were given. */
   readonly wrong: string[] = [];
+
+  /** Reports whether the node's copy of the snapshot is still waiting for its repair. */
+  isDamaged(node: string, id: string): boolean {
+    return this.sharing.some(([one, copy]) => one === `${node} ${id}` && this.flipped.has(copy));
+  }
 
   /** Notes that a host has lost its processes. */
   rebooted(node: string): void {

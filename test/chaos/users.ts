@@ -12,6 +12,8 @@ const PACE_MS = 150;
 const AT_ONCE = 3;
 const MOST = { templates: 6, snapshots: 4, sandboxes: 6, jobs: 2, images: 8, tags: 4 } as const;
 const PORT = 8080;
+/** The word of a guest that was started from damaged memory. */
+const ANY_WORD = "any word";
 /** Refusals that promise that nothing was changed. */
 const REFUSALS = /_in_use$|_not_found$|^template_has_no_ready_replica$|^ECONNREFUSED$/;
 
@@ -83,11 +85,15 @@ export class Users {
 
   /** Uses everything that was acknowledged: resolves templates, asks guests, starts snapshots. */
   async useAll(): Promise<void> {
-    const { templates, sandboxes, wrong } = this.#ledger;
-    for (const id of sandboxes.ids().filter((one) => sandboxes.is(one, "RUNNING"))) {
+    const { templates, sandboxes, words, wrong } = this.#ledger;
+    const isSound = (id: string) => !words.of(id).includes(ANY_WORD);
+    for (const id of sandboxes
+      .ids()
+      .filter((one) => sandboxes.is(one, "RUNNING") && isSound(one))) {
       if (!(await this.#hear(id))) wrong.push(`lost: the guest of ${id} does not answer`);
     }
-    for (const id of templates.ids().filter((one) => templates.is(one, PRESENT))) {
+    for (const id of templates.ids().filter((one) => templates.is(one, PRESENT) && isSound(one))) {
+      if (this.#ledger.isDamaged(this.#home(id).name, id)) continue;
       const { outcome, body } = isSnapshot(id)
         ? await this.#run(this.#home(id), id)
         : await this.#ask("resolve", this.#anyHost(), "POST /v1/resolve", { template_id: id });
@@ -236,6 +242,7 @@ export class Users {
     const { words } = this.#ledger;
     if (outcome === "refused") return;
     words.of(from).forEach((word, at) => words.note(to, word, at === 0 ? outcome : "unknown"));
+    if (this.#ledger.isDamaged(this.#home(to).name, from)) words.note(to, ANY_WORD, "unknown");
   }
 
   /** Reads the word in a guest's memory, after setting it if one is given. */
@@ -254,7 +261,7 @@ export class Users {
     // The reference guest reads its word from the disk, and has none while that fails.
     if (word === undefined || word === "") return false;
     const known = this.#ledger.words.of(id);
-    if (!known.includes(word) && !known.includes(ABSENT)) {
+    if (![word, ABSENT, ANY_WORD].some((one) => known.includes(one))) {
       this.#ledger.wrong.push(`lost: ${id} remembers "${word}", not ${known.join(" or ")}`);
     }
     return true;

@@ -1,4 +1,15 @@
-import { chmod, mkdir, open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
+import {
+  chmod,
+  link,
+  mkdir,
+  open,
+  readFile,
+  readdir,
+  rm,
+  stat,
+  truncate,
+  writeFile,
+} from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
@@ -185,6 +196,20 @@ describe("the artifact store", () => {
       });
       await publish("rfs-1", bytes);
       await store.verify(digest);
+    }));
+
+  it("repairs a snapshot's hard link to a damaged file too", () =>
+    withStore(async ({ root, store, publish }) => {
+      const bytes = imageBytes(1, 40);
+      const { digest, path } = await publish("rfs-1", bytes);
+      await link(path, join(root, "memory"));
+      for (const at of [0, 4 * CHUNK_SIZE_BYTES + 9, bytes.length - 1])
+        await overwrite(path, at, 255);
+      await expect(store.verify(digest)).rejects.toMatchObject({ meta: { corrupt_chunks: 3 } });
+      await publish("rfs-1", bytes);
+      await store.verify(digest);
+      expect((await readFile(join(root, "memory"))).equals(bytes)).toBe(true);
+      expect(await readdir(join(root, "work", "artifacts"))).toEqual([]);
     }));
 
   it("reads whole chunks, and a shorter last one", () =>

@@ -53,8 +53,8 @@ export async function deliverArtifact(
   return fetched;
 }
 
-async function isWhole(
-  { store, facts, log }: DeliverParts,
+export async function isWhole(
+  { store, facts, log }: Pick<DeliverParts, "store" | "facts" | "log">,
   { digest, artifactId }: StoredArtifact,
   signal: AbortSignal,
 ): Promise<boolean> {

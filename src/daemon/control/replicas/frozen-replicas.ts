@@ -8,7 +8,6 @@ import {
   frozenFor,
   misfit,
   type ArtifactRecord,
-  type ArtifactStore,
   type Clock,
   type DriverSnapshot,
   type Frozen,
@@ -18,10 +17,10 @@ import {
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { Records } from "../records/records.ts";
+import { isWhole, type DeliverParts } from "./deliver-artifact.ts";
 
-export interface FrozenParts {
+export interface FrozenParts extends Pick<DeliverParts, "store" | "facts" | "log"> {
   readonly records: Pick<Records, "get">;
-  readonly store: Pick<ArtifactStore, "find">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
   readonly clock: Pick<Clock, "after">;
@@ -100,7 +99,11 @@ async function fetchFrozen(
     if (artifact?.status !== "READY") {
       throw new AppError("artifact_not_ready", `${name} of the snapshot is not available: ${id}`);
     }
-    if (store.find(id)?.digest !== artifact.digest) await fetchHeld(parts, artifact, signal);
+    // A driver may copy the file, and no later repair would reach that copy.
+    const before = store.find(id);
+    if (before?.digest !== artifact.digest || !(await isWhole(parts, before, signal))) {
+      await fetchHeld(parts, artifact, signal);
+    }
     const held = store.find(id);
     if (held?.digest !== artifact.digest) {
       throw new AppError("artifact_source_missing", `${id} is not on this node's disk`);
