@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
-import { gatedDriver } from "../support/exec-driver.ts";
+import { gatedDriver, referenceDriver } from "../support/exec-driver.ts";
 
 it("a member's gc leaves a starting node the folder of a guest that it has to stop", async () => {
   const dir = await mkdtemp(join(tmpdir(), "tc-leftover-"));
@@ -29,4 +29,24 @@ it("a member's gc leaves a starting node the folder of a guest that it has to st
   await rm(gate);
   await started;
   expect(await node.names("templates")).toEqual([]);
+});
+
+it("a leftover guest is stopped later if the driver fails at the start", async () => {
+  const dir = await mkdtemp(join(tmpdir(), "tc-leftover-"));
+  const [broken, driver] = [join(dir, "broken"), join(dir, "failing")];
+  const script = `[ "$1" = stop ] && [ -e '${broken}' ] && exit 1; exec '${await referenceDriver(dir)}' "$@"`;
+  await writeFile(driver, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  const cluster = await TestCluster.make(1, ["--driver", "exec", "--exec-driver", driver]);
+  onTestFinished(async () => {
+    await cluster.remove();
+    await rm(dir, { recursive: true, force: true });
+  });
+  const node = cluster.nodes[0]!;
+  await node.kill();
+  await mkdir(join(node.dataDir, "templates/tpl-gone.g1.new/instance"), { recursive: true });
+  await writeFile(broken, "");
+  await node.start();
+  expect(await node.names("templates")).toEqual(["tpl-gone.g1.new"]);
+  await rm(broken);
+  await expect.poll(() => node.names("templates"), { timeout: 60_000 }).toEqual([]);
 });

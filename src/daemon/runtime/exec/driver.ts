@@ -5,7 +5,7 @@
  */
 import { copyFile, mkdir, rm, stat } from "node:fs/promises";
 import { constants } from "node:fs";
-import { basename, join } from "node:path";
+import { join } from "node:path";
 import {
   AppError,
   errorText,
@@ -27,7 +27,6 @@ import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
 import { GuestSockets } from "./guest-socket.ts";
 import { meaningOf } from "./failure.ts";
 import { PidWatch } from "./pid-watch.ts";
-import { foldersIn } from "../sandbox-folders.ts";
 import { instanceOf } from "./sandbox-folder.ts";
 import { ExecSandboxes } from "./sandboxes.ts";
 import {
@@ -40,6 +39,7 @@ import {
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
 import { bootTemplate } from "./template-boot.ts";
+import { WorkFolders } from "./work-folders.ts";
 
 export interface ExecParts {
   /** Absolute path of the executable. */
@@ -76,8 +76,7 @@ export class ExecDriver implements RuntimeDriver {
   readonly #runtime: string;
   readonly #offers: ReadonlySet<Capability>;
   readonly #closing = new AbortController();
-  /** Work folders that this driver instance is using. */
-  readonly #ownDirs = new Set<string>();
+  readonly #work: WorkFolders;
   readonly #detail: string;
   #failure: string | undefined;
   #versions: { readonly at: number; readonly found: ComponentVersions };
@@ -93,6 +92,7 @@ export class ExecDriver implements RuntimeDriver {
     },
   ) {
     this.#parts = parts;
+    this.#work = new WorkFolders({ ...parts, executable: about.executable });
     this.#executable = about.executable;
     this.#sockets = new GuestSockets(parts);
     this.#pids = new PidWatch(parts.clock);
@@ -185,7 +185,7 @@ export class ExecDriver implements RuntimeDriver {
     const { clock, log } = this.#parts;
     const signal = this.#until(options.signal);
     signal.throwIfAborted();
-    return this.#working(workFolder(input.dir), async () =>
+    return this.#work.use(workFolder(input.dir), async () =>
       bootTemplate({
         ...input,
         ...{ executable: this.#executable, runtime: this.#runtime, clock, log, signal },
@@ -194,15 +194,6 @@ export class ExecDriver implements RuntimeDriver {
         onStep: options.onStep ?? (() => undefined),
       }),
     );
-  }
-
-  async #working<T>(dir: string, work: () => Promise<T>): Promise<T> {
-    this.#ownDirs.add(dir);
-    try {
-      return await work();
-    } finally {
-      this.#ownDirs.delete(dir);
-    }
   }
 
   async removeSnapshot({ dir }: DriverSnapshot): Promise<void> {
@@ -245,7 +236,7 @@ export class ExecDriver implements RuntimeDriver {
   ): Promise<DriverSnapshot> {
     this.#needs("live_snapshot", "snapshots of running sandboxes");
     const signal = this.#until(options.signal);
-    return this.#working(workFolder(input.dir), () => this.#sandboxes.snapshot(input, signal));
+    return this.#work.use(workFolder(input.dir), () => this.#sandboxes.snapshot(input, signal));
   }
 
   async rollback(
@@ -287,7 +278,7 @@ export class ExecDriver implements RuntimeDriver {
   async importSnapshot(input: ImportInput, options: Waits = {}): Promise<DriverSnapshot> {
     this.#needs("transfer", "transfer of snapshots from other hosts");
     const work = workFolder(input.dir);
-    return this.#working(work, async () => {
+    return this.#work.use(work, async () => {
       const signal = this.#until(options.signal);
       try {
         return await this.#import(input, work, signal);
@@ -352,24 +343,7 @@ export class ExecDriver implements RuntimeDriver {
    * folder is kept for the next attempt.
    */
   async reap(known: ReadonlySet<string> = new Set()): Promise<readonly number[]> {
-    const { templatesDir, log } = this.#parts;
-    const ended = [...(await this.#sandboxes.reap(known))];
-    for (const name of await foldersIn(templatesDir)) {
-      const work = join(templatesDir, name);
-      if (work !== workFolder(work.slice(0, -4)) || this.#ownDirs.has(work)) continue;
-      const instance = instanceOf(`boot-${basename(work, ".new")}`, work);
-      try {
-        const told = await this.#executable.call("stop", { instance }, { dir: instance.dir });
-        ended.push(...told.ended);
-        await rm(work, { recursive: true, force: true });
-      } catch (error) {
-        log.error("a leftover instance could not be stopped", {
-          dir: work,
-          reason: errorText(error),
-        });
-      }
-    }
-    return ended;
+    return [...(await this.#sandboxes.reap(known)), ...(await this.#work.reap())];
   }
 
   async usage() {
@@ -400,6 +374,7 @@ export class ExecDriver implements RuntimeDriver {
     this.#sockets.close();
     this.#pids.close();
     this.#closing.abort(new AppError("daemon_draining", "the runtime driver is closed"));
+    await this.#work.close();
     await this.#sandboxes.settled();
     if (options.keepSandboxes) return;
     for (const { id } of await this.#sandboxes.instances()) await this.stop(id);

@@ -62,7 +62,7 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
         return false;
       },
     );
-    // An instance that could not be stopped keeps its folder, so that a later start can find it.
+    // An instance that could not be stopped keeps its folder, so that it is tried again.
     if (isStopped) await rm(work, { recursive: true, force: true });
     if (boot.signal.aborted) throw boot.signal.reason;
     throw error;
