@@ -86,3 +86,11 @@ test("folders without a record are removed", async () => {
   await open().load();
   expect(readdirSync(dir)).toEqual([]);
 });
+
+test("a result whose record cannot be written is not held", async () => {
+  const cache = open();
+  const { snapshot } = await keep(cache, "base");
+  rmSync(snapshot.dir, { recursive: true });
+  await expect(cache.find(["base"])).rejects.toMatchObject({ code: "ENOENT" });
+  expect(await cache.reclaim(1)).toBe(40);
+});

@@ -93,6 +93,7 @@ export class RestoredFiles {
   /** Removes the files that were not put in place. */
   async drop(): Promise<void> {
     this.#open?.room.release();
-    for (const scratch of this.#scratches) await scratch.drop();
+    // The last one may still be open, and a failing disk ends the loop early.
+    for (const scratch of this.#scratches.toReversed()) await scratch.drop();
   }
 }

@@ -288,8 +288,7 @@ export function createImports(parts: ImportParts) {
         signed_by: { node_id, cluster_id, key },
       };
     } finally {
-      await scratch.drop();
-      room?.release();
+      await scratch.drop().finally(() => room?.release());
     }
   };
 

@@ -56,9 +56,7 @@ export class ScratchFiles {
 
   /** Removes files that were not taken. May be called twice. */
   async drop(): Promise<void> {
-    for (const { handle, path } of this.#files) {
-      await handle.close().catch(() => undefined);
-      await rm(path, { force: true });
-    }
+    await Promise.allSettled(this.#files.map(({ handle }) => handle.close()));
+    for (const { path } of this.#files) await rm(path, { force: true });
   }
 }

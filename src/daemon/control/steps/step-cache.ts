@@ -114,9 +114,13 @@ export class StepCache {
         .filter((one) => one.key === key)
         .sort((a, b) => b.used_ms - a.used_ms);
       for (const one of known) {
-        this.hold(one);
-        const lack = await this.#parts.driver.lackOf(one.snapshot);
-        if (lack === undefined) return this.#store({ ...one, used_ms: this.#parts.clock.now() });
+        const used = { ...one, used_ms: this.#parts.clock.now() };
+        const lack = await this.#holding(one, async () => {
+          const found = await this.#parts.driver.lackOf(one.snapshot);
+          if (found === undefined) await this.#store(used);
+          return found;
+        });
+        if (lack === undefined) return used;
         this.#parts.log.info("the result of a build step cannot be used", { id: one.id, lack });
         this.release(one);
         await this.#remove(one);
@@ -126,11 +130,23 @@ export class StepCache {
   }
 
   /** Keeps and holds a snapshot that lies in the folder of `place`. */
-  async keep(result: Omit<StepResult, "used_ms">): Promise<StepResult> {
+  keep(result: Omit<StepResult, "used_ms">): Promise<StepResult> {
+    return this.#holding(result, async () => {
+      const stored = await this.#store({ ...result, used_ms: this.#parts.clock.now() });
+      await this.trim();
+      return stored;
+    });
+  }
+
+  /** Holds the result for the caller, who cannot release it if the work fails. */
+  async #holding<T>(result: Pick<StepResult, "id">, work: () => Promise<T>): Promise<T> {
     this.hold(result);
-    const stored = await this.#store({ ...result, used_ms: this.#parts.clock.now() });
-    await this.trim();
-    return stored;
+    try {
+      return await work();
+    } catch (error) {
+      this.release(result);
+      throw error;
+    }
   }
 
   hold({ id }: Pick<StepResult, "id">): void {

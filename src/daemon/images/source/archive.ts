@@ -96,8 +96,7 @@ async function uncompressed(
     scratch = await openScratch(scratchDir, "archive.part");
     await inflate(readRange(handle, range, signal), scratch, signal);
   } catch (error) {
-    await scratch?.close();
-    await handle.close();
+    await Promise.allSettled([scratch?.close(), handle.close()]);
     throw error;
   }
   await handle.close();

@@ -32,8 +32,7 @@ export class FolderFiles implements FileSet {
     const what = `${name} of the image folder`;
     const path = join(this.#folder, name);
     const handle = await openRegular(path, what);
-    const sizeBytes = (await handle.stat()).size;
-    await handle.close();
+    const sizeBytes = (await handle.stat().finally(() => handle.close())).size;
     async function* stream(range: { offset: number; sizeBytes: number }, signal?: AbortSignal) {
       const opened = await openRegular(path, what);
       try {
