@@ -177,6 +177,12 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
   };
 }
 
+/**
+ * Pages grow with the rows that were read, because most callers stop early. A closed iterator keeps
+ * its last page, outside the heap, until the next full collection.
+ */
+const pageRows = (read: number): number => Math.min(PAGE_ROWS, FIRST_PAGE_ROWS + (read >> 3));
+
 /** From the second page on, LevelDB's thread reads the next one while the caller works. */
 async function* readPages(level: Level, range: KeyRange): AsyncIterable<readonly Row[]> {
   const options = { ...range, highWaterMarkBytes: PAGE_BYTES };
@@ -185,8 +191,9 @@ async function* readPages(level: Level, range: KeyRange): AsyncIterable<readonly
     const first = await iterator.nextv(FIRST_PAGE_ROWS);
     if (first.length === 0) return;
     yield first;
-    for (let rows = await iterator.nextv(PAGE_ROWS); rows.length > 0;) {
-      const next = iterator.nextv(PAGE_ROWS);
+    let read = 0;
+    for (let rows = await iterator.nextv(pageRows(read)); rows.length > 0;) {
+      const next = iterator.nextv(pageRows((read += rows.length)));
       // The caller may stop before it asks for that page.
       next.catch(() => undefined);
       yield rows;

@@ -7,9 +7,9 @@ import type { z } from "zod";
 import {
   AppError,
   ENTRY_SCHEMAS,
+  slices,
   isRecordKind,
   supersedes,
-  type Divergence,
   type EntryKind,
 } from "../../domain/index.ts";
 import { ask } from "../ports/ask.ts";
@@ -30,11 +30,13 @@ import {
   type WireHeader,
 } from "./messages.ts";
 import type { Trail } from "./trail.ts";
+import { PeerVersions, type Difference } from "./peer-versions.ts";
 
 const PAGE_HEADERS = 1_000;
 /** All values of an answer are checked and stored in one turn of the event loop. */
 const PAGE_KEYS = 100;
-const COMPARED_PER_TURN = 5_000;
+/** A new member's first entries compile the code that checks them, so fewer fit into a turn. */
+const COLD = { entries: 500, perTurn: 5 };
 const PAGE_CHARACTERS = 100 * 1024;
 const FEED_ROW = "@feed";
 /**
@@ -42,7 +44,6 @@ const FEED_ROW = "@feed";
  * compared.
  */
 const FRUITLESS = 2;
-const ENTRIES_SHOWN = 10;
 /** Limit for doubling the pause between comparisons that find nothing to fetch. */
 const PAUSE_DOUBLINGS = 4;
 /** Two catalogs that differ for this long lack more than messages in transit. */
@@ -86,13 +87,14 @@ export class Feed {
   /** By peer: monotonic time of the last agreement, or of the first comparison. */
   readonly #agreedAtMs = new Map<PeerId, number>();
   readonly #comparisons = new Counts();
-  readonly #differences = new Map<PeerId, Pick<Divergence, "count" | "entries">>();
+  readonly #differences = new Map<PeerId, Difference>();
   /**
    * Runs one exchange at a time. After an absence, every member would be asked for the same
    * changes.
    */
   #turn: Promise<unknown> = Promise.resolve();
   #exchanges = 0;
+  #checked = 0;
   #isCatchingUp = false;
   readonly #listener: FeedListener;
   #feedId: Promise<string> | undefined;
@@ -116,7 +118,7 @@ export class Feed {
   }
 
   /** Result of the last full comparison, or undefined if none was needed. */
-  difference(peer: PeerId): Pick<Divergence, "count" | "entries"> | undefined {
+  difference(peer: PeerId): Difference | undefined {
     return this.#differences.get(peer);
   }
 
@@ -233,7 +235,7 @@ export class Feed {
     // A lasting difference is only compared in full at the 2nd, 4th, 8th … time.
     const isLasting = fruitless >= FRUITLESS && Number.isInteger(Math.log2(fruitless));
     const seq = isLasting || known?.feed !== before.feed ? 0 : known.seq;
-    const seen = isLasting ? new Map<string, number>() : undefined;
+    const seen = isLasting ? new PeerVersions(catalog) : undefined;
     const pulled = await this.#pull(peer, { feed: before.feed, seq }, seen, options);
     const after = await this.#askState(peer, options);
     if (this.#trail.had(after.h, beganMs)) {
@@ -263,14 +265,14 @@ export class Feed {
   async #pull(
     peer: PeerId,
     { feed, seq }: Checkpoint,
-    seen: Map<string, number> | undefined,
+    seen: PeerVersions | undefined,
     options: RequestOptions,
   ): Promise<number> {
     let pulled = 0;
     for (let at = seq; ;) {
       const question = { v: 1, q: "headers", since: at } as const;
       const page = await this.#ask(peer, question, headersAnswerSchema, options);
-      for (const [o, k, i, n] of page.headers) seen?.set(`${k}\0${i}\0${o}`, n);
+      for (const [o, k, i, n] of page.headers) if (isHeld(k)) seen?.add(o, k, i, n);
       const wanted = page.headers.filter((header) => this.#wants(header));
       this.#isCatchingUp ||= wanted.length > (page.more ? 0 : PAGE_KEYS);
       for (let first = 0; first < wanted.length; first += PAGE_KEYS) {
@@ -302,8 +304,12 @@ export class Feed {
       // Ignores entries that were not requested, so that an answer can't prolong this loop.
       const usable = e.filter(({ o, k, i }) => asked.delete(`${k}\0${i}\0${o}`));
       if (usable.length === 0) break;
-      const { good } = this.#intake.check(usable, peer, undefined);
-      pulled += (await this.#intake.merge(good)).length;
+      const isCold = this.#isCatchingUp && this.#checked < COLD.entries;
+      this.#checked += usable.length;
+      for (const some of slices(usable, isCold ? COLD.perTurn : PAGE_KEYS)) {
+        const { good } = this.#intake.check(some, peer, undefined);
+        pulled += (await this.#intake.merge(good)).length;
+      }
       left = left.filter(([o, k, i]) => asked.has(`${k}\0${i}\0${o}`));
     }
     return pulled;
@@ -320,35 +326,11 @@ export class Feed {
     return false;
   }
 
-  /**
-   * Counts the live entries that differ between this catalog and the peer's headers, in both
-   * directions.
-   */
-  async #noteDifferences(peer: PeerId, there: ReadonlyMap<string, number>): Promise<void> {
-    const { catalog, clock } = this.#parts;
+  async #noteDifferences(peer: PeerId, there: PeerVersions): Promise<void> {
     const agreedAtMs = this.#agreedAtMs.get(peer);
-    let compared = 0;
-    const entries: Divergence["entries"] = [];
-    let count = 0;
-    const note = (owner: string, kind: string, id: string, here: number, other: number) => {
-      count++;
-      if (entries.length < ENTRIES_SHOWN) entries.push({ owner, kind, id, here, there: other });
-    };
-    for (const kind of HELD_KINDS) {
-      for (const entry of catalog.list(kind as EntryKind)) {
-        const other = there.get(`${kind}\0${entry.id}\0${entry.owner}`) ?? 0;
-        if (other !== entry.version) note(entry.owner, kind, entry.id, entry.version, other);
-        if (++compared % COMPARED_PER_TURN === 0) await clock.sleep(0);
-      }
-    }
-    for (const [key, other] of there) {
-      if (++compared % COMPARED_PER_TURN === 0) await clock.sleep(0);
-      const [kind = "", id = "", owner = ""] = key.split("\0");
-      if (!isHeld(kind) || catalog.get(owner, kind, id) !== undefined) continue;
-      note(owner, kind, id, 0, other);
-    }
+    const difference = await there.difference(this.#parts.clock);
     // Both may have agreed meanwhile.
-    if (this.#agreedAtMs.get(peer) === agreedAtMs) this.#differences.set(peer, { count, entries });
+    if (this.#agreedAtMs.get(peer) === agreedAtMs) this.#differences.set(peer, difference);
   }
 
   async #advance(peer: PeerId, checkpoint: Checkpoint): Promise<void> {
