@@ -1,5 +1,5 @@
 /** Deliveries of snapshots while nodes are killed. */
-import { rm } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
@@ -99,4 +99,23 @@ it("continues when the node that carries it out is killed", async () => {
   await arrived(2, id);
   const same = await own.deliver(2, id, { nodes: ["node-2"], request_id: "carried" });
   expect(same).toMatchObject({ status: 200, body: { operation_id: job.job_id } });
+});
+
+it("makes no copy from a damaged file that the node still holds", async () => {
+  const node = cluster.node(2);
+  const id = await own.freeze("sb-1");
+  const before = await node.names("artifacts/sha256");
+  expect((await own.deliver(0, id, { nodes: ["node-2"] })).status).toBe(200);
+  const hex = (await node.names("artifacts/sha256")).find((name) => !before.includes(name));
+  const folder = async () => {
+    const name = (await node.names("templates")).find((one) => one.startsWith(id));
+    return join(node.dataDir, "templates", name ?? id);
+  };
+  const state = async () => readFile(join(await folder(), "state"), "utf8");
+  const whole = await state();
+  await node.stop();
+  await rm(await folder(), { recursive: true });
+  await writeFile(join(node.dataDir, "artifacts/sha256", hex!, "rootfs.ext4"), "!", { flag: "r+" });
+  await node.start();
+  await expect.poll(state, { timeout: 60_000 }).toBe(whole);
 });
