@@ -7,7 +7,7 @@ import type { Executable } from "./call.ts";
 import { instanceOf } from "./sandbox-folder.ts";
 import { workFolder } from "./snapshot-folder.ts";
 
-/** Far below the time after which an orphaned folder goes, and with it the instance's only trace. */
+/** Far below the age at which an orphaned folder goes, the only trace of its instance. */
 const RETRY_MS = 10_000;
 
 interface WorkParts {
