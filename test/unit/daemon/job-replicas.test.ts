@@ -45,9 +45,17 @@ it("stops waiting when the job's record is gone but the template is still there"
 });
 
 /** Repeats the step that creates the record, and returns what it writes. */
-async function defineAgain(current: TemplateRecord | undefined): Promise<unknown> {
+async function defineAgain(
+  current: TemplateRecord | undefined,
+  distribution_scope: string[] = [],
+): Promise<unknown> {
   const phases = [{ phase: "DISTRIBUTING" as const, started_at: "" }];
-  const request = { source_image_ref: "i", writable_layer_size: "1Gi", display_name: "first" };
+  const request = {
+    source_image_ref: "i",
+    writable_layer_size: "1Gi",
+    display_name: "first",
+    distribution_scope,
+  };
   const job = { job_id: "j1", template_id: "tpl-1", request, phases } as unknown as JobRecord;
   let written: unknown;
   const steps = {
@@ -55,7 +63,7 @@ async function defineAgain(current: TemplateRecord | undefined): Promise<unknown
     now: () => "",
     enter: async () => job,
     records: {
-      get: () => job,
+      get: (kind: string) => (kind === "job" ? job : current),
       update: async (_kind: string, _id: string, change: (now: typeof current) => unknown) =>
         (written = change(current)),
     },
@@ -86,4 +94,11 @@ it.each([
 it("keeps the labels, name and protection that a template got while its job ran", async () => {
   const edits = { labels: { team: "a" }, display_name: "second", protected: true };
   expect(await defineAgain({ ...pending, ...edits })).toMatchObject(edits);
+});
+
+it("keeps the named nodes when the artifact is built again because one of them is down", async () => {
+  const desired_nodes = ["a", "down"];
+  expect(await defineAgain({ ...pending, desired_nodes }, desired_nodes)).toMatchObject({
+    desired_nodes,
+  });
 });

@@ -79,7 +79,10 @@ export async function defineTemplate(
   const request = requestOf(job);
   if (job === undefined) throw new AppError("internal", `job ${jobId} is gone`);
   const scope = request.distribution_scope ?? [];
-  const nodes = targetNodes(steps.nodes.all(), scope);
+  const before = records.get("template", job.template_id);
+  // The step is repeated when the builder is lost, which may be one of the named nodes.
+  const isPlaced = before?.job_id === jobId && scope.length > 0;
+  const nodes = isPlaced ? before.desired_nodes : targetNodes(steps.nodes.all(), scope);
   const at = steps.now();
   const wasDefined = job.phases.some(({ phase }) => phase === "DISTRIBUTING");
   await records.update("template", job.template_id, (current) => {
