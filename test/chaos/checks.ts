@@ -50,11 +50,13 @@ const deleted: Check = function* (sight, { bases }) {
   const { node, templates, artifacts, sandboxes, files, mounted } = sight;
   for (const path of mounted) if (!files.includes(path)) yield `${path}, which a sandbox uses`;
   const held = new Set(files.map(replicaOf));
-  for (const { template_id: id, artifact_id, replicas } of templates) {
+  for (const { template_id: id, status, artifact_id, replicas } of templates) {
     if (!replicas.some((one) => one.node_id === node && one.status === "READY")) continue;
     if (!held.has(id)) yield `the READY replica of ${id} has no files`;
     const artifact = artifacts.find((one) => one.artifact_id === artifact_id);
-    if (artifact?.status !== "READY")
+    // A sandbox that was started before the template's job failed delays the cleanup.
+    const isLeaving = status === "FAILED" && sandboxes.some((one) => baseOf(one) === id);
+    if (artifact === undefined || (artifact.status !== "READY" && !isLeaving))
       yield `the artifact of ${id} is ${artifact?.status ?? ABSENT}`;
     else if (!files.includes(bytesOf(artifact.digest))) yield `${id} has no root filesystem`;
   }

@@ -117,5 +117,5 @@ it("makes no copy from a damaged file that the node still holds", async () => {
   await rm(await folder(), { recursive: true });
   await writeFile(join(node.dataDir, "artifacts/sha256", hex!, "rootfs.ext4"), "!", { flag: "r+" });
   await node.start();
-  await expect.poll(state, { timeout: 60_000 }).toBe(whole);
+  await expect.poll(state).toBe(whole);
 });

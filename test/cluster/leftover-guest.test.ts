@@ -48,5 +48,5 @@ it("a leftover guest is stopped later if the driver fails at the start", async (
   await node.start();
   expect(await node.names("templates")).toEqual(["tpl-gone.g1.new"]);
   await rm(broken);
-  await expect.poll(() => node.names("templates"), { timeout: 60_000 }).toEqual([]);
+  await expect.poll(() => node.names("templates")).toEqual([]);
 });

@@ -141,7 +141,8 @@ function filesOf(node: DaemonNode): string[] {
   }
   for (const [key, dir] of rows) {
     const [id = ""] = key.split("@");
-    const isGone = daemon.state.catalog.get(CLUSTER, "template", id)?.value === undefined;
+    const template = daemon.state.catalog.get(CLUSTER, "template", id)?.value;
+    const isGone = template === undefined || template.artifact_released === true;
     const isUsed = [...daemon.runtime.refs.usedSnapshots()].includes(id);
     if ((key.includes("@") || isGone) && !bases.has(dir) && !isUsed) {
       found.push(`${dir} is of no use on ${name}, and stays`);

@@ -39,6 +39,19 @@ export interface ReplicaFacts {
   readonly retry: "none" | "later" | "due";
 }
 
+/**
+ * Reports whether the replica was finished by a job that then failed and gave up its artifact. It
+ * would keep that artifact on the disk for good. Failed attempts stay, because they tell why.
+ */
+function isLeftOver(
+  template: TemplateRecord,
+  { replica, isMade, isWaiting }: ReplicaFacts,
+): boolean {
+  const { kind, status, artifact_released } = template;
+  if (kind === "snapshot" || status !== "FAILED" || artifact_released !== true) return false;
+  return isMade || isWaiting || replica?.phase === "READY" || replica?.phase === "CLEANING";
+}
+
 export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   const { wanted: template, replica, isMade, isWaiting } = sight;
   if (template === undefined) {
@@ -47,6 +60,7 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
     return isHere && !sight.isKept && !sight.isInUse() ? "remove" : "nothing";
   }
   if (template.status === "DELETING") return "nothing";
+  if (isLeftOver(template, sight)) return sight.isInUse() ? "nothing" : "remove";
   // A snapshot has a sandbox's memory, which can't be made again, only fetched.
   const isFrozen = template.kind === "snapshot";
   if (isFrozen && isMade) return "nothing";

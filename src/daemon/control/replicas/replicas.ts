@@ -329,7 +329,8 @@ export class ReplicasWorker {
     const done = work.then(
       () => {
         this.#working.delete(templateId);
-        if (plan === "make" || plan === "abandon") this.#consider(templateId);
+        const isAskedFor = plan === "remove" && this.#plan(templateId) === "make";
+        if (plan === "make" || plan === "abandon" || isAskedFor) this.#consider(templateId);
       },
       (error: unknown) => {
         this.#working.delete(templateId);
