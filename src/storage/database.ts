@@ -72,6 +72,15 @@ const COMPACT_BYTES = 16 * 1024 * 1024;
 /** Sorts after every key. */
 const LAST_KEY = "\u{10FFFF}";
 
+/**
+ * `level` copies a batch's options into each operation, and then sets more fields. For a field that
+ * the copy lacks, V8 makes a new hidden class each time, which only a full collection frees. With
+ * all fields given here, a write takes a fifth of the time.
+ */
+const FIELDS = { type: "put", key: "", value: "", keyEncoding: "utf8", valueEncoding: "utf8" };
+const FLUSHED = { sync: true, ...FIELDS };
+const UNFLUSHED = { sync: false, ...FIELDS };
+
 /** Methods of LevelDB that not all `Level` databases have. */
 interface Compactable {
   compactRange(start: string, end: string): Promise<void>;
@@ -158,7 +167,7 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
     get: async (key) => await opened().get(key),
     getBytes: async (key) => await opened().get<string, Uint8Array>(key, { valueEncoding: "view" }),
     async batch(operations, { sync }) {
-      await opened().batch([...operations], { sync });
+      await opened().batch([...operations], sync ? FLUSHED : UNFLUSHED);
       compactor?.wrote(operations);
     },
     async *pages(range) {

@@ -19,17 +19,21 @@ export interface StateHash {
 
 export function createStateHash(): StateHash {
   const lanes = new Uint32Array(LANES);
-  const digest = Buffer.alloc(LANES * 4);
+  /** Listeners ask for it once for each entry of a batch. */
+  let hex: string | undefined;
   const mix = ({ owner, kind, id, version }: Hashed, sign: 1 | -1): void => {
+    hex = undefined;
     // Allocating a buffer for the digest would take longer than computing it.
-    digest.write(hash("sha256", JSON.stringify([owner, kind, id, version]), "binary"), "binary");
+    const digest = hash("sha256", JSON.stringify([owner, kind, id, version]), "binary");
     for (let i = 0; i < LANES; i++) {
-      lanes[i] = (lanes[i] ?? 0) + sign * digest.readInt32BE(i * 4);
+      let word = 0;
+      for (let at = i * 4; at < i * 4 + 4; at++) word = (word << 8) | digest.charCodeAt(at);
+      lanes[i] = (lanes[i] ?? 0) + sign * word;
     }
   };
   return {
     add: (entry) => mix(entry, 1),
     remove: (entry) => mix(entry, -1),
-    hex: () => [...lanes].map((lane) => lane.toString(16).padStart(8, "0")).join(""),
+    hex: () => (hex ??= [...lanes].map((lane) => lane.toString(16).padStart(8, "0")).join("")),
   };
 }

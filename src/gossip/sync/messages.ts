@@ -90,8 +90,8 @@ export type Parsed = { readonly entry: Entry } | "unknown" | "invalid";
 
 export function fromWire({ o, k, i, n, x }: WireEntry): Parsed {
   if (!Object.hasOwn(ENTRY_SCHEMAS, k)) return "unknown";
-  const address = { owner: o, kind: k as EntryKind, id: i, version: n };
-  if (x === undefined) return { entry: address };
-  const parsed = ENTRY_SCHEMAS[address.kind].safeParse(x);
-  return parsed.success ? { entry: { ...address, value: parsed.data } } : "invalid";
+  const kind = k as EntryKind;
+  if (x === undefined) return { entry: { owner: o, kind, id: i, version: n } };
+  const { success, data } = ENTRY_SCHEMAS[kind].safeParse(x);
+  return success ? { entry: { owner: o, kind, id: i, version: n, value: data } } : "invalid";
 }
