@@ -70,24 +70,32 @@ export async function repairOperations(
   held: HeldEntries,
 ): Promise<{ operations: Operation[]; highest: number }> {
   const operations: Operation[] = [];
-  const seen = new Set<number>();
+  const unlisted = new Map<number, EntryAddress>();
   let highest = 0;
+  for (const { entry, sequence } of held.all()) {
+    unlisted.set(sequence, entry);
+    highest = Math.max(highest, sequence);
+  }
   for await (const page of database.pages(spaceRange(SPACES.change))) {
     for (const [key, value] of page) {
       const sequence = Number(restOf(key));
       highest = Math.max(highest, sequence);
-      if (sequenceOf(value, held) === sequence) seen.add(sequence);
+      const isRight =
+        isPlainly(value, unlisted.get(sequence)) || sequenceOf(value, held) === sequence;
+      if (isRight) unlisted.delete(sequence);
       else operations.push({ type: "del", key });
     }
   }
-  if (seen.size === held.live + held.tombstones) return { operations, highest };
-  for (const { entry, sequence } of held.all()) {
-    highest = Math.max(highest, sequence);
-    if (seen.has(sequence)) continue;
-    operations.push({ type: "put", key: changeKey(sequence), value: encodeAddress(entry) });
+  for (const [sequence, address] of unlisted) {
+    operations.push({ type: "put", key: changeKey(sequence), value: encodeAddress(address) });
   }
   return { operations, highest };
 }
+
+/** Recognises the row of an address without escapes, which is faster than parsing it. */
+const isPlainly = (value: string, address: EntryAddress | undefined): boolean =>
+  address !== undefined &&
+  value === `${addressCodec.version}:["${address.kind}","${address.id}","${address.owner}"]`;
 
 function sequenceOf(value: string, held: HeldEntries): number | undefined {
   try {

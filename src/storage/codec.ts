@@ -5,6 +5,7 @@
  */
 import { z } from "zod";
 import { AppError, ENTRY_SCHEMAS, type EntryKind, type EntryValues } from "../domain/index.ts";
+import { parserOfSimilar } from "./similar.ts";
 
 export type Migration = (older: unknown) => unknown;
 
@@ -20,7 +21,8 @@ export interface Codec<T> {
 const MARKER = /^([1-9][0-9]{0,3}):/;
 
 /** The version of a stored text; NaN when it has no version marker. */
-export const storedVersion = (text: string): number => Number(MARKER.exec(text)?.[1]);
+export const storedVersion = (text: string): number =>
+  text.startsWith("1:") ? 1 : Number(MARKER.exec(text)?.[1]);
 
 /**
  * Error for data of a newer release: only that release can work with it, so nothing may be changed.
@@ -59,8 +61,8 @@ export function defineCodec<T>(
       try {
         if (Number.isNaN(version)) throw new Error("no version marker");
         const stored: unknown = JSON.parse(text.slice(text.indexOf(":") + 1));
-        const value = migrations.slice(version - 1).reduce((at, migrate) => migrate(at), stored);
-        return parse(value);
+        if (version === current) return parse(stored);
+        return parse(migrations.slice(version - 1).reduce((at, migrate) => migrate(at), stored));
       } catch (cause) {
         throw new AppError("catalog_corrupt", `a stored ${name} cannot be read`, { cause });
       }
@@ -137,12 +139,11 @@ function parseValueOf(kind: EntryKind, value: unknown, mayCompile = true): Entry
   return parser.schema.parse(value);
 }
 
-const entryCodecOf = (kind: EntryKind): Codec<EntryRow> =>
-  defineCodec(
-    `${kind} entry`,
-    parseRow((value) => parseValueOf(kind, value)),
-    VALUE_MIGRATIONS[kind].map(migrateValue),
-  );
+const entryCodecOf = (
+  kind: EntryKind,
+  parseValue = (value: unknown) => parseValueOf(kind, value),
+): Codec<EntryRow> =>
+  defineCodec(`${kind} entry`, parseRow(parseValue), VALUE_MIGRATIONS[kind].map(migrateValue));
 
 const ENTRY_CODECS = Object.fromEntries(
   Object.keys(ENTRY_SCHEMAS).map((kind) => [kind, entryCodecOf(kind as EntryKind)]),
@@ -151,6 +152,16 @@ const ENTRY_CODECS = Object.fromEntries(
 export const isEntryKind = (kind: string): kind is EntryKind => Object.hasOwn(ENTRY_SCHEMAS, kind);
 
 export const entryCodec = (kind: EntryKind): Codec<EntryRow> => ENTRY_CODECS[kind];
+
+/** Like `entryCodec(kind).decode`, but faster for many rows. Their values share equal parts. */
+export function entryDecoder(kind: EntryKind): (text: string) => EntryRow {
+  const schema: z.ZodType<EntryValues[EntryKind]> = ENTRY_SCHEMAS[kind];
+  const codec = entryCodecOf(
+    kind,
+    parserOfSimilar(schema, (value) => parseValueOf(kind, value)),
+  );
+  return (text) => codec.decode(text);
+}
 
 /**
  * Returns the value as a later read would: validated, and a copy that nobody else can change.

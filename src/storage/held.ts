@@ -42,6 +42,16 @@ export class HeldEntries {
   }
 
   set(held: Held): void {
+    const { kind, id, value } = held.entry;
+    const shelf = this.#shelf(kind);
+    if (value !== undefined) {
+      shelf.latest = shareEqual(value, shelf.byId.get(id)?.[0]?.entry.value ?? shelf.latest);
+    }
+    this.setShared(held);
+  }
+
+  /** Like `set`, for a value that already shares its parts with others. */
+  setShared(held: Held): void {
     const { kind, id, owner, value } = held.entry;
     const shelf = this.#shelf(kind);
     const owners = shelf.byId.get(id) ?? [];
@@ -55,7 +65,6 @@ export class HeldEntries {
     if (value === undefined) return void this.#tombstones.add(held);
     this.#live++;
     this.#hash.add(held.entry);
-    shelf.latest = shareEqual(value, owners[0]?.entry.value ?? shelf.latest);
   }
 
   /** Removes the entry without leaving a tombstone. */

@@ -1,7 +1,7 @@
 /** Loads a catalog: checks its schema version, reads every entry, and repairs what disagrees. */
-import { AppError, type Entry } from "../domain/index.ts";
+import { AppError, type Entry, type EntryKind } from "../domain/index.ts";
 import { changeOperations, repairOperations } from "./changes.ts";
-import { entryCodec, isEntryKind, jsonCodec, tooNew } from "./codec.ts";
+import { entryDecoder, isEntryKind, jsonCodec, tooNew } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
 import { CATALOG_SCHEMA, SCHEMA_KEY, isKnownSchema } from "./downgrade.ts";
 import { HeldEntries, type Held } from "./held.ts";
@@ -66,14 +66,11 @@ async function readEntries(
   mending: Operation[],
 ): Promise<HeldEntries> {
   const held = new HeldEntries();
-  // The same few kinds and owners come with every row, and an id with each of its owners.
-  // As keys of an object they become V8's unique strings, which it compares by their address.
-  const names = Object.create(null) as Record<string, string>;
-  const shared = (name: string): string => (names[name] ??= name);
+  const readEntry = createEntryReader();
   for await (const page of database.pages(spaceRange(SPACES.entry))) {
     for (const [key, text] of page) {
       try {
-        held.set(readEntry(key, text, shared));
+        held.setShared(readEntry(key, text));
       } catch (error) {
         assertKnownEntry(key, text);
         mending.push(...(await quarantine.operations(key, error)));
@@ -83,15 +80,31 @@ async function readEntries(
   return held;
 }
 
-function readEntry(key: string, text: string, shared: (name: string) => string): Held {
-  const [kind, id, owner] = parseEntryKey(key)?.map(shared) ?? [];
-  if (kind === undefined || id === undefined || owner === undefined || !isEntryKind(kind)) {
-    throw new AppError("catalog_corrupt", "an entry's key has an unknown shape");
-  }
-  const { version, sequence, value } = entryCodec(kind).decode(text);
-  const entry: Entry =
-    value === undefined ? { owner, kind, id, version } : { owner, kind, id, version, value };
-  return { entry, sequence };
+/** Returns a function that reads one row. It is fastest for rows in the order of their keys. */
+function createEntryReader(): (key: string, text: string) => Held {
+  // The same few kinds and owners come with every row, and an id with each of its owners.
+  // As keys of an object they become V8's unique strings, which it compares by their address.
+  const names = Object.create(null) as Record<string, string>;
+  const shared = (name: string): string => (names[name] ??= name);
+  const decoders: Partial<Record<EntryKind, ReturnType<typeof entryDecoder>>> = {};
+  let latest: { head: string; kind: EntryKind; id: string } | undefined;
+  return (key, text) => {
+    const ownerAt = key.lastIndexOf("\0") + 1;
+    const head = key.slice(0, ownerAt);
+    if (latest?.head !== head) {
+      const [kind, id] = parseEntryKey(key)?.map(shared) ?? [];
+      if (kind === undefined || id === undefined || !isEntryKind(kind)) {
+        throw new AppError("catalog_corrupt", "an entry's key has an unknown shape");
+      }
+      latest = { head, kind, id };
+    }
+    const { kind, id } = latest;
+    const owner = shared(key.slice(ownerAt));
+    const { version, sequence, value } = (decoders[kind] ??= entryDecoder(kind))(text);
+    const entry: Entry =
+      value === undefined ? { owner, kind, id, version } : { owner, kind, id, version, value };
+    return { entry, sequence };
+  };
 }
 
 /**
