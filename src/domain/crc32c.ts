@@ -10,7 +10,7 @@ function shifted(crc: number): number {
 
 /** Entry `256 * k + n` is the remainder of the byte `n` with `k` zero bytes after it. */
 function makeTable(): Int32Array {
-  const table = new Int32Array(4 * 256);
+  const table = new Int32Array(8 * 256);
   for (let n = 0; n < 256; n++) {
     let crc = n;
     for (let bit = 0; bit < 8; bit++) crc = shifted(crc);
@@ -23,24 +23,33 @@ function makeTable(): Int32Array {
   return table;
 }
 
-function addWord(crc: number, word: number): number {
-  const mixed = crc ^ word;
+/** Returns the remainder of a little-endian word with `zeros` zero bytes after it. */
+function remainderOf(word: number, zeros: 0 | 4): number {
+  const first = zeros * 256;
   return (
-    (TABLE[768 + (mixed & 0xff)] as number) ^
-    (TABLE[512 + ((mixed >>> 8) & 0xff)] as number) ^
-    (TABLE[256 + ((mixed >>> 16) & 0xff)] as number) ^
-    (TABLE[mixed >>> 24] as number)
+    (TABLE[first + 768 + (word & 0xff)] as number) ^
+    (TABLE[first + 512 + ((word >>> 8) & 0xff)] as number) ^
+    (TABLE[first + 256 + ((word >>> 16) & 0xff)] as number) ^
+    (TABLE[first + (word >>> 24)] as number)
   );
 }
+
+const addWord = (crc: number, word: number): number => remainderOf(crc ^ word, 0);
+
+/** Creating a view costs as much as summing this many bytes one by one. */
+const VIEW_BYTES = 32;
 
 /** Continues `seed` over the bytes from `start` to `end`. A new checksum begins with 0xffffffff. */
 export function crc32c(seed: number, bytes: Uint8Array, start = 0, end = bytes.length): number {
   let crc = seed | 0;
   let at = start;
-  for (; at + 4 <= end; at += 4) {
-    const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
-    const high = (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8);
-    crc = addWord(crc, low | (high << 16));
+  const wordsEnd = Math.min(end, bytes.length) - 8;
+  if (wordsEnd - at >= VIEW_BYTES) {
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+    for (; at <= wordsEnd; at += 8) {
+      const high = remainderOf(view.getInt32(at + 4, true), 0);
+      crc = high ^ remainderOf(crc ^ view.getInt32(at, true), 4);
+    }
   }
   for (; at < end; at++) {
     crc = (crc >>> 8) ^ (TABLE[(crc ^ (bytes[at] as number)) & 0xff] as number);

@@ -11,6 +11,10 @@ export class Cursor {
     return this.#at >= this.#bytes.length;
   }
 
+  skip(count: number): void {
+    this.#at += count;
+  }
+
   take(count: number): Buffer {
     return this.#bytes.subarray(this.#at, (this.#at += count));
   }
@@ -18,7 +22,9 @@ export class Cursor {
   /** Reads a little-endian number of `count` bytes. */
   fixed(count: number): number {
     let value = 0;
-    for (let at = 0; at < count; at++) value += (this.#bytes[this.#at++] ?? 0) * 256 ** at;
+    for (let left = count, scale = 1; left > 0; left--, scale *= 256) {
+      value += (this.#bytes[this.#at++] ?? 0) * scale;
+    }
     return value;
   }
 

@@ -23,7 +23,11 @@ function uncompress(packed: Buffer): Buffer {
     const tag = input.fixed(1);
     const [kind, rest] = [tag & 3, tag >> 2];
     if (kind === 0) {
-      at += input.take(1 + (rest < 60 ? rest : input.fixed(rest - 59))).copy(output, at);
+      // Literals of an index are a few bytes long, too few for a native copy.
+      const length = 1 + (rest < 60 ? rest : input.fixed(rest - 59));
+      for (const end = Math.min(at + length, output.length); at < end; at++) {
+        output[at] = input.fixed(1);
+      }
       continue;
     }
     const end = at + (kind === 1 ? 4 + (rest & 7) : 1 + rest);
@@ -40,7 +44,7 @@ function* listedIn(bytes: Buffer, { start, end }: Summed): Iterable<Summed> {
   const rows = new Cursor(block.subarray(0, -4 * (1 + block.readUInt32LE(block.length - 4))));
   while (!rows.isDone) {
     const [, keyBytes] = [rows.varint(), rows.varint(), rows.varint()];
-    rows.take(keyBytes);
+    rows.skip(keyBytes);
     yield readHandle(rows);
   }
 }

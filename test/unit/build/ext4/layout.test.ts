@@ -17,6 +17,15 @@ test("crc32c matches the test vectors of RFC 3720", () => {
   expect(of(Buffer.from(Array.from({ length: 32 }, (_, i) => i)))).toBe(0x46dd794e);
 });
 
+test("crc32c of any part of a buffer equals that of its bytes one by one", () => {
+  const bytes = Uint8Array.from({ length: 103 }, (_, at) => at * 151).subarray(3);
+  let expected = 7;
+  for (let end = 5; end <= bytes.length; end++) {
+    expect(crc32c(7, bytes, 5, end)).toBe(expected);
+    expected = crc32c(expected, bytes, end, end + 1);
+  }
+});
+
 test("half MD4 matches dx_hash of debugfs", () => {
   const seed = [0x03020100, 0x07060504, 0x0b0a0908, 0x0f0e0d0c];
   const of = (text: string) => halfMd4(Buffer.from(text).toString("latin1"), seed) >>> 0;
