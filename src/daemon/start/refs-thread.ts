@@ -21,9 +21,8 @@ async function read(level: Level, { range, marker }: SharedTable): Promise<ReadR
     next.catch(() => undefined);
     for (const text of page) {
       if (!text.startsWith(marker)) throw new Error("a row has another version");
-      const json = text.slice(marker.length);
-      const id = active.addPacked(json);
-      if (id === 0) others.push(JSON.parse(json) as RuntimeRef);
+      const id = active.addPacked(text, marker.length);
+      if (id === 0) others.push(JSON.parse(text.slice(marker.length)) as RuntimeRef);
       lastPackedId = Math.max(lastPackedId, id);
     }
     if (others.length > OTHERS_MOST) throw new Error("too many refs cannot be packed");

@@ -75,3 +75,16 @@ it("packs a row with a flipped bit only if parsing gives the same ref", () => {
     for (const ref of parsed) refs.delete(ref);
   }
 });
+
+it("tells snapshots apart when there are enough to share hashes and reuse numbers", () => {
+  const refs = new ActiveRefs();
+  const all = Array.from({ length: 6_000 }, (_, at) =>
+    aRef(at + 1, { snapshot_id: `snap-${at % 3_000}` }),
+  );
+  for (const ref of all) refs.set(ref);
+  const gone = all.filter((ref) => ref.id % 2 === 0);
+  for (const ref of gone) refs.delete(ref);
+  for (const ref of gone.toReversed()) refs.addPacked(`1:${JSON.stringify(ref)}`, 2);
+  expect(refs.all()).toEqual(all);
+  expect(all.filter((ref) => refs.count(ref.snapshot_id) !== 2)).toEqual([]);
+});

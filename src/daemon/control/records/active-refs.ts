@@ -4,20 +4,37 @@
  * of an unusual form, stay objects and use their slots only for the links.
  */
 import type { RuntimeRef } from "../../../domain/index.ts";
-import { FIELD, RefSlots, SANDBOX_BYTES } from "./ref-slots.ts";
+import { Numbered, hashOf, type Shared } from "./numbered.ts";
+import { FIELD, RefSlots, SANDBOX_BYTES, digitsOf } from "./ref-slots.ts";
 
 /** Printable ASCII that JSON writes without an escape. */
 const PLAIN = String.raw`[ !#-\[\]-~]`;
 const TIME = String.raw`\d\d\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d\d\dZ`;
-/** Matches the JSON text of a ref that can be packed, and nothing that is not valid JSON. */
+/**
+ * Matches the JSON text of a ref that can be packed, and nothing that is not valid JSON. It has no
+ * groups: with a million refs, their copies would take longer than all the rest.
+ */
 const PACKABLE = new RegExp(
-  String.raw`^\{"id":([1-9]\d{0,14}),"snapshot_id":"(${PLAIN}*)",` +
-    `"sandbox_id":"(${PLAIN}{1,${SANDBOX_BYTES}})",` +
-    `("node_id":"${PLAIN}*","node_ip":"${PLAIN}*","binding_type":"${PLAIN}*",` +
-    String.raw`"sandbox_gen":(?:0|[1-9]\d*)),"status":"ACTIVE",` +
-    `"attached_at":"(${TIME})","last_seen_at":"(${TIME})",` +
-    String.raw`"last_error":"((?:[^"\\\0-\x1f]|\\["\\nrt])*)","source":"runtime"\}$`,
+  String.raw`\{"id":[1-9]\d{0,14},"snapshot_id":"${PLAIN}*",` +
+    `"sandbox_id":"${PLAIN}{1,${SANDBOX_BYTES}}",` +
+    `"node_id":"${PLAIN}*","node_ip":"${PLAIN}*","binding_type":"${PLAIN}*",` +
+    String.raw`"sandbox_gen":(?:0|[1-9]\d*),"status":"ACTIVE",` +
+    `"attached_at":"${TIME}","last_seen_at":"${TIME}",` +
+    String.raw`"last_error":"(?:[^"\\\0-\x1f]|\\["\\nrt])*","source":"runtime"\}$`,
+  "y",
 );
+/** Lengths of the fixed parts of that text. */
+const BEFORE = {
+  id: '{"id":'.length,
+  snapshot: ',"snapshot_id":"'.length,
+  sandbox: '","sandbox_id":"'.length,
+  common: '",'.length,
+  attachedAt: ',"status":"ACTIVE","attached_at":"'.length,
+  lastSeenAt: '2025-01-31T23:59:59.000Z","last_seen_at":"'.length,
+  error: '2025-01-31T23:59:59.000Z","last_error":"'.length,
+};
+const NO_ERROR = ':"","source":"runtime"}';
+const AFTER_ERROR = '","source":"runtime"}'.length;
 const HIGHEST_PACKED_ID = 2 ** 31 - 1;
 /** Buckets of the hash table of sandboxes: four refs each at a million. Unused ones take no RAM. */
 const BUCKETS = 1 << 18;
@@ -30,76 +47,8 @@ type Common = Pick<
   "node_id" | "node_ip" | "binding_type" | "sandbox_gen" | "last_error"
 >;
 
-/** A value that `count` slots refer to by its number. */
-interface Shared<T> {
-  readonly key: string;
-  readonly number: number;
-  readonly value: T;
-  count: number;
-}
-
-/** Numbers values from 1 on, and forgets each with its last use. */
-class Numbered<T> {
-  readonly byKey = new Map<string, Shared<T>>();
-  readonly #byNumber = new Map<number, Shared<T>>();
-  readonly #unused: number[] = [];
-  readonly #make: (key: string) => T;
-  #latest: Shared<T> | undefined;
-
-  constructor(make: (key: string) => T) {
-    this.#make = make;
-  }
-
-  /** Takes over the values of another thread, none of which was released. */
-  adopt(all: readonly Shared<T>[]): void {
-    for (const shared of all) {
-      this.byKey.set(shared.key, shared);
-      this.#byNumber.set(shared.number, shared);
-    }
-  }
-
-  at(number: number): Shared<T> {
-    const shared = this.#byNumber.get(number);
-    if (shared === undefined) throw new RangeError(`no ref uses the value ${number}`);
-    return shared;
-  }
-
-  use(key: string): Shared<T> {
-    let shared = this.#latest?.key === key ? this.#latest : this.byKey.get(key);
-    if (shared === undefined) {
-      const number = this.#unused.pop() ?? this.byKey.size + 1;
-      // A copy, because a part of a row's text would keep all of it in memory.
-      shared = {
-        key: JSON.parse(JSON.stringify(key)) as string,
-        number,
-        value: this.#make(key),
-        count: 0,
-      };
-      this.byKey.set(shared.key, shared);
-      this.#byNumber.set(number, shared);
-    }
-    shared.count++;
-    return (this.#latest = shared);
-  }
-
-  release(number: number): void {
-    const shared = this.at(number);
-    if (--shared.count > 0) return;
-    this.byKey.delete(shared.key);
-    this.#byNumber.delete(number);
-    this.#unused.push(number);
-    this.#latest = undefined;
-  }
-}
-
-/** Hashes with FNV-1a. */
-function bucketOf(sandboxId: string): number {
-  let hash = 0x811c9dc5 | 0;
-  for (let at = 0; at < sandboxId.length; at++) {
-    hash = Math.imul(hash ^ sandboxId.charCodeAt(at), 0x01000193);
-  }
-  return (hash ^ (hash >>> 16)) & (BUCKETS - 1);
-}
+const bucketOf = (text: string, from = 0, to = text.length): number =>
+  hashOf(text, from, to) & (BUCKETS - 1);
 
 /** Adds an id to a sorted list of the first few, if it belongs there. */
 function keepFirst(named: string[], id: string): void {
@@ -159,29 +108,52 @@ export class ActiveRefs {
 
   /**
    * Adds a ref that is not held yet from its JSON text, which is faster than parsing it.
+   * @param start position of the JSON in `text`
    * @returns its id, or 0 if it can't be packed and was not added
    */
-  addPacked(json: string): number {
-    const found = PACKABLE.exec(json);
-    if (found === null) return 0;
-    const { 1: digits, 2: snapshot = "", 3: sandbox = "", 4: fields = "", 7: error = "" } = found;
-    const id = Number(digits);
+  addPacked(text: string, start = 0): number {
+    PACKABLE.lastIndex = start;
+    if (!PACKABLE.test(text)) return 0;
+    const idEnd = text.indexOf(",", start);
+    const id = digitsOf(text, start + BEFORE.id, idEnd);
     if (id > HIGHEST_PACKED_ID) return 0;
-    const common = this.#common.use(error === "" ? fields : `${fields},"last_error":"${error}"`);
-    const slot = this.#link(snapshot, sandbox);
+    const snapshotAt = idEnd + BEFORE.snapshot;
+    const snapshotEnd = text.indexOf('"', snapshotAt);
+    const sandboxAt = snapshotEnd + BEFORE.sandbox;
+    const sandboxEnd = text.indexOf('"', sandboxAt);
+    const snapshot = this.#snapshots.usePart(text, snapshotAt, snapshotEnd);
+    const slot = this.#link(snapshot, bucketOf(text, sandboxAt, sandboxEnd));
     this.#slots.set(slot, FIELD.id, id);
-    this.#slots.set(slot, FIELD.common, common.number);
-    this.#slots.setTime(slot, FIELD.attachedAt, found[5] ?? "");
-    this.#slots.setTime(slot, FIELD.lastSeenAt, found[6] ?? "");
-    this.#slots.setSandbox(slot, sandbox);
+    this.#slots.setSandbox(slot, text, sandboxAt, sandboxEnd);
+    this.#packRest(slot, text, sandboxEnd + BEFORE.common);
+    this.#name(snapshot.value, slot);
     return id;
+  }
+
+  /** Stores the fields that follow the sandbox's id. */
+  #packRest(slot: number, text: string, start: number): void {
+    const errorEnd = text.length - AFTER_ERROR;
+    // Without an error, everything from the status on has a fixed length.
+    const plainEnd = errorEnd - BEFORE.error - BEFORE.lastSeenAt - BEFORE.attachedAt;
+    const end = text.endsWith(NO_ERROR) ? plainEnd : text.indexOf(',"status":"', start);
+    const attachedAt = end + BEFORE.attachedAt;
+    const lastSeenAt = attachedAt + BEFORE.lastSeenAt;
+    const error = text.slice(lastSeenAt + BEFORE.error, errorEnd);
+    const fields = text.slice(start, end);
+    const common = this.#common.use(error === "" ? fields : `${fields},"last_error":"${error}"`);
+    this.#slots.set(slot, FIELD.common, common.number);
+    this.#slots.setTime(slot, FIELD.attachedAt, text, attachedAt);
+    this.#slots.setTime(slot, FIELD.lastSeenAt, text, lastSeenAt);
   }
 
   /** Adds or replaces a ref. A replaced one keeps its slot, which is the first free one. */
   set(ref: RuntimeRef): void {
     this.delete(ref);
     if (ref.source === "runtime" && this.addPacked(JSON.stringify(ref)) !== 0) return;
-    this.#objects.set(this.#link(ref.snapshot_id, ref.sandbox_id), ref);
+    const snapshot = this.#snapshots.use(ref.snapshot_id);
+    const slot = this.#link(snapshot, bucketOf(ref.sandbox_id));
+    this.#objects.set(slot, ref);
+    this.#name(snapshot.value, slot);
   }
 
   /** Returns the held state of a ref. Its id and its sandbox never change. */
@@ -269,20 +241,22 @@ export class ActiveRefs {
   }
 
   /** Allocates a slot at the head of its bucket and of its snapshot's list. */
-  #link(snapshotId: string, sandboxId: string): number {
+  #link({ number, value: snapshot }: Shared<SnapshotHead>, bucket: number): number {
     const slots = this.#slots;
     const slot = slots.allocate();
-    const bucket = bucketOf(sandboxId);
     slots.set(slot, FIELD.nextInBucket, this.#buckets[bucket] ?? 0);
     this.#buckets[bucket] = slot;
-    const { number, value: snapshot } = this.#snapshots.use(snapshotId);
     slots.set(slot, FIELD.snapshot, number);
     slots.set(slot, FIELD.previousOfSnapshot, 0);
     slots.set(slot, FIELD.nextOfSnapshot, snapshot.first);
     if (snapshot.first !== 0) slots.set(snapshot.first, FIELD.previousOfSnapshot, slot);
     snapshot.first = slot;
-    if (snapshot.named !== undefined) keepFirst(snapshot.named, sandboxId);
     return slot;
+  }
+
+  /** Keeps the result of `firstSandboxes` right for a new slot. */
+  #name({ named }: SnapshotHead, slot: number): void {
+    if (named !== undefined) keepFirst(named, this.#sandboxAt(slot));
   }
 
   #bucket(sandboxId: string): number[] {

@@ -27,7 +27,7 @@ const IN_PAGE = (1 << PAGE_BITS) - 1;
 const ZERO = "0".charCodeAt(0);
 
 /** Reads the digits between two positions as one number, skipping the separators. */
-function digitsOf(text: string, from: number, to: number): number {
+export function digitsOf(text: string, from: number, to: number): number {
   let number = 0;
   for (let at = from; at < to; at++) {
     const digit = text.charCodeAt(at) - ZERO;
@@ -99,10 +99,10 @@ export class RefSlots {
     );
   }
 
-  /** @param time in the form `2025-01-31T23:59:59.000Z` */
-  setTime(slot: number, field: number, time: string): void {
-    this.set(slot, field, digitsOf(time, 0, 10));
-    this.set(slot, field + 1, digitsOf(time, 11, 23));
+  /** @param at position in `text` of a time in the form `2025-01-31T23:59:59.000Z` */
+  setTime(slot: number, field: number, text: string, at: number): void {
+    this.set(slot, field, digitsOf(text, at, at + 10));
+    this.set(slot, field + 1, digitsOf(text, at + 11, at + 23));
   }
 
   sandbox(slot: number): string {
@@ -113,12 +113,12 @@ export class RefSlots {
     return page?.toString("latin1", from, to) ?? "";
   }
 
-  /** @param id printable ASCII of at most SANDBOX_BYTES */
-  setSandbox(slot: number, id: string): void {
+  /** Copies the id from a part of `text`: printable ASCII of at most SANDBOX_BYTES. */
+  setSandbox(slot: number, text: string, from: number, to: number): void {
     const page = this.#bytes[slot >> PAGE_BITS];
     if (page === undefined) return;
-    const from = (slot & IN_PAGE) * SLOT_BYTES + SANDBOX_AT;
-    for (let at = 0; at < id.length; at++) page[from + at] = id.charCodeAt(at);
-    if (id.length < SANDBOX_BYTES) page[from + id.length] = 0;
+    const shift = (slot & IN_PAGE) * SLOT_BYTES + SANDBOX_AT - from;
+    for (let at = from; at < to; at++) page[shift + at] = text.charCodeAt(at);
+    if (to - from < SANDBOX_BYTES) page[shift + to] = 0;
   }
 }
