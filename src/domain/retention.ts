@@ -4,6 +4,7 @@
  * template.
  */
 import { z } from "zod";
+import { groupBy } from "./groups.ts";
 import { LIMITS } from "./limits.ts";
 import type { NodeFact } from "./node-fact.ts";
 import type { TemplateRecord } from "./schema.ts";
@@ -137,11 +138,35 @@ function lastUse(
     : Math.max(...(times as number[]));
 }
 
-/** Templates of a line older than the last one to keep. */
-function supersededIn(line: readonly TemplateRecord[], keepLast: number): TemplateRecord[] {
-  const newest = [...line].sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
-  const last = newest.filter(isUsable)[keepLast - 1];
-  return last === undefined ? [] : newest.filter((one) => one.created_at < last.created_at);
+/** A display name and an image are different lines, even when they are spelled alike. */
+export const lineKey = (template: TemplateRecord): string =>
+  `${template.display_name ? "name" : "image"} ${lineOf(template)}`;
+
+/** By `lineKey`: creation time of the last template to keep. Older ones are superseded. */
+export type LineLimits = ReadonlyMap<string, string>;
+
+/** Finds the limit of one line, if it has more than the templates to keep. */
+export function limitOfLine(
+  { keep_last }: RetentionPolicy,
+  line: readonly TemplateRecord[],
+  now: number,
+): string | undefined {
+  if (keep_last === 0 || line[0] === undefined || lineOf(line[0]) === "") return undefined;
+  const times = line
+    .filter((one) => one.kind === "template" && isUsable(one))
+    .map(({ created_at }) => created_at)
+    .sort();
+  let left = keep_last;
+  // A template of unknown age is neither older nor newer than others.
+  return times.findLast((at) => plausible(at, now) !== undefined && --left === 0);
+}
+
+function limitsOf(policy: RetentionPolicy, templates: TemplateRecord[], now: number): LineLimits {
+  const limits = new Map<string, string>();
+  for (const [key, line] of groupBy(templates, lineKey)) {
+    limits.set(key, limitOfLine(policy, line, now) ?? "");
+  }
+  return limits;
 }
 
 const UNKNOWN_USE = "its last use is unknown, because a clock was wrong";
@@ -149,27 +174,24 @@ const UNKNOWN_USE = "its last use is unknown, because a clock was wrong";
 /**
  * Lists everything that the policy selects, with the reason to keep it if there is one; oldest
  * first.
+ * @param known limits of the templates' lines, if the sight has only a part of a line
  */
-export function planRetention(policy: RetentionPolicy, sight: RetentionSight): RetentionItem[] {
+export function planRetention(
+  policy: RetentionPolicy,
+  sight: RetentionSight,
+  known?: LineLimits,
+): RetentionItem[] {
   const templates = [...sight.templates].filter(
     (one) => one.kind === "template" && (isUsable(one) || one.status === "FAILED"),
   );
-  const superseded = new Set<TemplateRecord>();
-  if (policy.keep_last > 0) {
-    const lines = new Map<string, TemplateRecord[]>();
-    for (const one of templates) {
-      // A template of unknown age is neither older nor newer than others.
-      if (plausible(one.created_at, sight.now) === undefined) continue;
-      // A display name and an image are different lines, even when they are spelled alike.
-      const line = `${one.display_name ? "name" : "image"} ${lineOf(one)}`;
-      if (!lines.has(line)) lines.set(line, []);
-      lines.get(line)?.push(one);
-    }
-    lines.delete("image ");
-    for (const line of lines.values()) {
-      for (const one of supersededIn(line, policy.keep_last)) superseded.add(one);
-    }
-  }
+  const limits = known ?? limitsOf(policy, templates, sight.now);
+  const superseded = new Set(
+    templates.filter(
+      (one) =>
+        one.created_at < (limits.get(lineKey(one)) ?? "") &&
+        plausible(one.created_at, sight.now) !== undefined,
+    ),
+  );
   const tagged = taggedBy(sight.tags);
   return templates
     .flatMap((one): RetentionItem[] => {

@@ -49,11 +49,22 @@ const ruleTable = ({ nodes, inForce }: RetentionModel): Html =>
     ),
   );
 
+const ITEMS_SHOWN = 250;
+
+/** Returns all items, or the first of many. Those that would be deleted then come first. */
+const shownOf = ({ items: all }: RetentionReport): RetentionReport["items"] =>
+  all.length <= ITEMS_SHOWN
+    ? all
+    : [
+        ...all.filter(({ kept_by }) => kept_by === ""),
+        ...all.filter(({ kept_by }) => kept_by !== ""),
+      ].slice(0, ITEMS_SHOWN);
+
 const items = ({ report, now }: RetentionModel): Html =>
   table(
     "Templates that the rule applies to",
     ["Template", "Action", "Why", "Line", "Status", "Made", "Last used"],
-    report.items.map(
+    shownOf(report).map(
       (one) =>
         html`<tr>
           <th scope="row"><a href="/ui/templates/${one.template_id}">${one.template_id}</a></th>
@@ -104,6 +115,13 @@ const dryRun = (model: RetentionModel): Html => {
           </p>`
     }
     ${report.items.length === 0 ? nothing : items(model)}
+    ${
+      report.items.length > ITEMS_SHOWN
+        ? html`<p class="dim">
+            and ${report.items.length - ITEMS_SHOWN} more, which the command line lists
+          </p>`
+        : nothing
+    }
     ${
       report.items.some(({ kept_by }) => kept_by === "")
         ? html`<p>

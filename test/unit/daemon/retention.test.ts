@@ -322,3 +322,15 @@ it("a plan that takes several turns keeps the newest template of each line", asy
   const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
   expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, 800)]);
 });
+
+it("a line that is longer than a turn keeps its newest template only", async () => {
+  const ids = Array.from({ length: 1_200 }, (_, at) => `many-${at}`);
+  for (const [at, id] of ids.entries()) {
+    const created_at = new Date(Date.UTC(2026, 0, 10) + at * 1_000).toISOString();
+    const value = { ...templateValue(id), display_name: "nightly", created_at };
+    await records.update("template", id, () => value);
+  }
+  const parts = { catalog, records, nodes: { isMember: () => true } };
+  const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
+  expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, -1)]);
+});

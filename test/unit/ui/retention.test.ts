@@ -13,6 +13,7 @@ import {
   retentionEffects,
   ruleText,
 } from "../../../src/ui/models/retention.ts";
+import { retentionPage } from "../../../src/ui/pages/retention.ts";
 import { aRetentionReport } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
 import { createUiApp } from "../../support/ui-site.ts";
@@ -92,6 +93,17 @@ describe("the page", () => {
     expect(page).toContain("tpl-old");
     expect(page).toContain("stays: tag prod");
     expect(service.calls.map(({ argument }) => argument)).toEqual([{ dryRun: true, policy: {} }]);
+  });
+
+  test("shows of hundreds of templates first those that it would delete", async () => {
+    const [old, kept] = aRetentionReport().items;
+    const report = aRetentionReport({ items: [...Array.from({ length: 300 }, () => kept!), old!] });
+    const form = { keepLast: "", unusedDays: "" };
+    const model = { nodes: [], inForce: report.policy, report, form, isTried: false, now: 0 };
+    const page = String(await retentionPage(model));
+    expect(page).toContain(">tpl-old<");
+    expect(page.match(/>tpl-kept</g)).toHaveLength(249);
+    expect(page).toContain("and 51 more");
   });
 
   test("deletes after the confirmation, with the numbers that were tried", async () => {

@@ -1,14 +1,16 @@
 /**
- * Applies the rules of retention to the catalog. A template's fate depends on no others than those
- * of its line, so neither one deletion nor one turn has to judge them all.
+ * Applies the rules of retention to the catalog. A template is compared only with the last one that
+ * its line keeps, so neither one deletion nor one turn has to judge them all.
  */
 import {
   SCANNED_PER_TURN,
   groupBy,
   isActiveJob,
   isRetentionOff,
-  lineOf,
+  limitOfLine,
+  lineKey,
   planRetention,
+  slicesInTurns,
   type Catalog,
   type Clock,
   type RetentionItem,
@@ -25,37 +27,36 @@ interface PlanParts {
   readonly clock: Clock;
 }
 
-/** Templates with the same key have to be judged together. */
-const keyOf = (policy: RetentionPolicy, template: TemplateRecord): string =>
-  policy.keep_last > 0 ? lineOf(template) : template.template_id;
-
 /** Judges one template by the state of this moment. */
 export function planOne(
   parts: PlanParts,
   policy: RetentionPolicy,
-  template: TemplateRecord,
+  { template_id: id }: TemplateRecord,
 ): RetentionItem | undefined {
-  const key = keyOf(policy, template);
-  const line = [...parts.records.list("template")].filter((one) => keyOf(policy, one) === key);
-  return planRetention(policy, sightOf(parts, line)).find(
-    (one) => one.template_id === template.template_id,
-  );
+  const template = parts.records.get("template", id);
+  if (template === undefined) return undefined;
+  const key = lineKey(template);
+  const all = policy.keep_last > 0 ? [...parts.records.list("template")] : [];
+  const line = all.filter((one) => lineKey(one) === key);
+  const limits = new Map([[key, limitOfLine(policy, line, parts.clock.now()) ?? ""]]);
+  return planRetention(policy, sightOf(parts, [template]), limits)[0];
 }
 
 /** Judges all templates over several turns. Oldest first. */
 export async function planAll(parts: PlanParts, policy: RetentionPolicy): Promise<RetentionItem[]> {
   if (isRetentionOff(policy)) return [];
-  const lines = groupBy([...parts.records.list("template")], (one) => keyOf(policy, one));
-  const planned: RetentionItem[][] = [];
-  const some: TemplateRecord[] = [];
-  for (const line of lines.values()) {
-    for (const template of line) some.push(template);
-    if (some.length < SCANNED_PER_TURN) continue;
-    await parts.clock.sleep(0);
-    planned.push(planRetention(policy, sightOf(parts, some.splice(0))));
+  const { records, clock } = parts;
+  const templates = [...records.list("template")];
+  const limits = new Map<string, string>();
+  const lines = policy.keep_last > 0 ? groupBy(templates, lineKey) : [];
+  for await (const some of slicesInTurns(clock, lines, SCANNED_PER_TURN)) {
+    for (const [key, line] of some) limits.set(key, limitOfLine(policy, line, clock.now()) ?? "");
   }
-  const rest = planRetention(policy, sightOf(parts, some));
-  return [...planned.flat(), ...rest].sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
+  const planned: RetentionItem[] = [];
+  for await (const some of slicesInTurns(clock, templates, SCANNED_PER_TURN)) {
+    planned.push(...planRetention(policy, sightOf(parts, some), limits));
+  }
+  return planned.sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
 }
 
 function sightOf(

@@ -6,11 +6,13 @@
  */
 import {
   AppError,
+  SCANNED_PER_TURN,
   candidateOrder,
   errorText,
   goesAt,
   graceInForce,
   policyInForce,
+  slicesInTurns,
   type Catalog,
   type Clock,
   type Log,
@@ -57,10 +59,11 @@ export function createRetention(parts: RetentionParts): Retention {
   const grace = new RetentionGrace(parts);
   /** True after the wall clock was wrong. Announcements made by it are withdrawn first. */
   let isClockDoubted = false;
-  const basisOf = (policy: RetentionPolicy, { last_used_at }: RetentionItem): string => {
-    const { keep_last, unused_ttl_ms } = policy;
-    return `${keep_last}/${unused_ttl_ms}/${graceInForce(nodes.all())} ${last_used_at}`;
-  };
+  const basisOf = (
+    { keep_last, unused_ttl_ms }: RetentionPolicy,
+    { last_used_at }: RetentionItem,
+    graceMs = graceInForce(nodes.all()),
+  ): string => `${keep_last}/${unused_ttl_ms}/${graceMs} ${last_used_at}`;
 
   const remove = async (
     item: RetentionItem,
@@ -107,9 +110,11 @@ export function createRetention(parts: RetentionParts): Retention {
       grace_ms: graceInForce(nodes.all()),
     };
     const items: RetentionItem[] = [];
-    for (const item of await planAll(parts, policy)) {
-      const goes = !dryRun && report.in_touch && item.kept_by === "";
-      items.push(goes ? await remove(item, policy, actor) : withNotice(item, policy));
+    for await (const some of slicesInTurns(clock, await planAll(parts, policy), SCANNED_PER_TURN)) {
+      for (const item of some) {
+        const goes = !dryRun && report.in_touch && item.kept_by === "";
+        items.push(goes ? await remove(item, policy, actor) : withNotice(item, policy));
+      }
     }
     return { ...report, items };
   };
@@ -142,12 +147,13 @@ export function createRetention(parts: RetentionParts): Retention {
       }
       const policy = policyInForce(nodes.all());
       const items = await planAll(parts, policy);
+      const graceMs = graceInForce(nodes.all());
       const due = items
         .filter((item) => item.kept_by === "")
-        .map((item) => ({ item, basis: basisOf(policy, item) }));
+        .map((item) => ({ item, basis: basisOf(policy, item, graceMs) }));
       const ids = new Set(due.map(({ item }) => item.template_id));
       await grace.withdraw("it is no longer due", ids);
-      for (const item of await grace.count(due, graceInForce(nodes.all()))) {
+      for (const item of await grace.count(due, graceMs)) {
         await remove(item, policy, "retention", (current, now) =>
           isAnnounced(current, basisOf(policy, now), clock),
         );
