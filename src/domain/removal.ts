@@ -87,23 +87,35 @@ export interface RemovalCost {
   readonly blocked: string;
 }
 
-/** Computes the cost as the answering node sees it. `templates` must contain all of them. */
+const isOnly = (nodeId: string, holders: readonly { readonly node_id: string }[]): boolean =>
+  holders.length === 1 && holders[0]?.node_id === nodeId;
+
+/** Reports whether a template is ready on that node and on no other. */
+export const isReadyOnlyAt = (nodeId: string, { kind, replicas }: TemplateInfo): boolean =>
+  kind === "template" &&
+  isOnly(
+    nodeId,
+    replicas.filter(({ status }) => status === "READY"),
+  );
+
+/**
+ * Computes the cost as the answering node sees it.
+ * @param templates at least all those that are ready only at the node
+ */
 export function removalCost(
   nodeId: string,
   view: ClusterView,
   templates: readonly TemplateInfo[],
   swarms: readonly SwarmView[],
 ): RemovalCost {
-  const isOnlyAt = (holders: readonly string[]) => holders.length === 1 && holders[0] === nodeId;
   return {
-    onlyReplicas: templates.filter(
-      ({ kind, replicas }) =>
-        kind === "template" &&
-        isOnlyAt(replicas.filter(({ status }) => status === "READY").map(({ node_id }) => node_id)),
-    ),
+    onlyReplicas: templates.filter((template) => isReadyOnlyAt(nodeId, template)),
     onlyCopies: swarms
       .filter(({ nodes }) =>
-        isOnlyAt(nodes.filter(({ complete }) => complete).map(({ node_id }) => node_id)),
+        isOnly(
+          nodeId,
+          nodes.filter(({ complete }) => complete),
+        ),
       )
       .map(({ artifact_id }) => artifact_id),
     left: view.members.filter((member) => member.node_id !== nodeId).length,

@@ -134,7 +134,7 @@ export interface Queries extends SandboxQueries, VolumeQueries {
   /** Ordered by id; all of them without a page. */
   listArtifacts(page?: PageRequest): Page<ArtifactInfo>;
   /** Explains why the artifact still exists. @throws AppError artifact_not_found */
-  whyArtifact(id: string): ArtifactWhy;
+  whyArtifact(id: string): Promise<ArtifactWhy>;
   /**
    * Lists users of the template and nodes where it is not ready. @throws AppError
    * template_not_found

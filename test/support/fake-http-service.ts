@@ -497,7 +497,7 @@ function queriesOf(
     compat: (page) => aMatrix(service.templates, page),
     compatPreview: async (upgrade) => previewUpgrade(compatInput(service.templates), upgrade),
     resnapshot: () => aResnapshot(),
-    whyArtifact: (id) => aWhy(artifact(id)),
+    whyArtifact: async (id) => aWhy(artifact(id)),
     whyTemplate: async (id) => aTemplateWhy(template(id)),
     async runtimeRefs(id) {
       const items = service.refs.filter((ref) => ref.snapshot_id === id);

@@ -10,6 +10,7 @@ import {
   type ErrorCode,
   type FieldProblem,
 } from "../../domain/index.ts";
+import { isLong, jsonInTurns } from "./long-json.ts";
 
 /** A plain object, because @hono/node-server can write it without creating a Headers object. */
 export const API_HEADERS: Readonly<Record<string, string>> = {
@@ -21,16 +22,21 @@ export const API_HEADERS: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** Creates a JSON response. */
+/** Creates a JSON response. One with a long list is sent in chunks, unless it is an error. */
 export const json = (
   value: unknown,
   status = 200,
   headers?: Readonly<Record<string, string>>,
 ): Response =>
-  new Response(JSON.stringify(value), {
-    status,
-    headers: headers === undefined ? { ...API_HEADERS } : { ...API_HEADERS, ...headers },
-  });
+  new Response(
+    status === 200 && isLong(value)
+      ? ReadableStream.from(jsonInTurns(value))
+      : JSON.stringify(value),
+    {
+      status,
+      headers: headers === undefined ? { ...API_HEADERS } : { ...API_HEADERS, ...headers },
+    },
+  );
 
 /** Creates an RFC 9457 response. Errors other than AppError become `internal`, without details. */
 export function problem(

@@ -3,7 +3,7 @@
  * so that other requests get their turn and a large answer is never in memory at once.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { slices, type Page, type PageRequest, type Queries } from "../../domain/index.ts";
+import { LIMITS, slices, type Page, type PageRequest, type Queries } from "../../domain/index.ts";
 import { json } from "./answer.ts";
 
 const VIEWS_PER_TURN = 25;
@@ -17,6 +17,22 @@ export function* pagesOf<T>(
   while (page.next_token !== undefined) {
     page = read({ next_token: page.next_token });
     yield page.items;
+  }
+}
+
+/** Reads a page that may be long as several short ones. */
+export async function pageInTurns<T>(
+  read: (request: PageRequest) => Page<T>,
+  request: PageRequest,
+): Promise<Page<T>> {
+  const { limit = LIMITS.pageDefault } = request;
+  if (limit <= LIMITS.pageDefault) return read(request);
+  const items: T[] = [];
+  for (let from = request; ; await nextTurn()) {
+    const page = read({ ...from, limit: Math.min(LIMITS.pageDefault, limit - items.length) });
+    items.push(...page.items);
+    if (page.next_token === undefined || items.length >= limit) return { ...page, items };
+    from = { next_token: page.next_token };
   }
 }
 

@@ -233,7 +233,7 @@ function createServices(
   const mayKnock = () => admitsStrangers(members.config());
   const connect = (key: string) => membership.connect(key, mayKnock);
   const collection = createCollection({
-    ...{ catalog, records, nodes, cleanup },
+    ...{ catalog, records, nodes, cleanup, clock },
     clusterRefs,
     diskAsks,
     whyOutOfTouch: outOfTouch,

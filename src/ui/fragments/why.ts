@@ -55,6 +55,12 @@ const silent = (nodes: readonly { node_id: string; reason: string }[]): Html =>
 const place = (kind: "template" | "snapshot" | "job", id: string): string =>
   `/ui/${kind}s/${encodeURIComponent(id)}`;
 
+/** Rows of a table, and ids in one of its cells. The JSON has all of them. */
+const SHOWN = { rows: 100, ids: 20 };
+
+const andMore = (all: number, shown: number): Html =>
+  all > shown ? html`<p class="dim">and ${all - shown} more</p>` : nothing;
+
 /** Explains why an artifact is kept: its references, and the nodes that have it. */
 export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =>
   answer(
@@ -70,7 +76,7 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
           : table(
               "References",
               ["What", "Id", "Status", "Why"],
-              why.references.map(
+              why.references.slice(0, SHOWN.rows).map(
                 (one) =>
                   html`<tr>
                     <td>${one.kind}</td>
@@ -81,6 +87,7 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
               ),
             )
       }
+      ${andMore(why.references.length, SHOWN.rows)}
       ${
         why.nodes.length === 0
           ? html`<p>No node has a copy.</p>`
@@ -105,7 +112,7 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
                       ${
                         node.runtime_ref_count === 0
                           ? "–"
-                          : `${node.runtime_ref_count}: ${node.sandboxes.join(", ")}`
+                          : `${node.runtime_ref_count}: ${node.sandboxes.slice(0, SHOWN.ids).join(", ")}`
                       }
                     </td>
                   </tr>`,
@@ -117,7 +124,12 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
 const links = (ids: readonly string[]): Html =>
   ids.length === 0
     ? html`–`
-    : join(ids.map((id) => html`<div><a href="/ui/templates/${id}">${id}</a></div>`));
+    : join([
+        ...ids
+          .slice(0, SHOWN.ids)
+          .map((id) => html`<div><a href="/ui/templates/${id}">${id}</a></div>`),
+        andMore(ids.length, SHOWN.ids),
+      ]);
 
 /**
  * Explains why a template or snapshot is not ready on some nodes, and what prevents its deletion.

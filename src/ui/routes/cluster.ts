@@ -1,6 +1,6 @@
 /** Forms of the cluster page: join tokens, removing and draining members. */
 import type { Hono } from "hono";
-import { createTokenSchema, isAppError, removalCost } from "../../domain/index.ts";
+import { createTokenSchema, isAppError, isReadyOnlyAt, removalCost } from "../../domain/index.ts";
 import type { CreatedToken, TemplateInfo } from "../../domain/index.ts";
 import { act, actOrAgain, ask, contextOf, readForm, withNotice } from "./actions.ts";
 import { removalEffects, tokenState } from "../models/cluster.ts";
@@ -11,7 +11,7 @@ import { lossFields } from "../pages/removal.ts";
 import { newTokenPage, tokenMadePage, type TokenForm } from "../pages/tokens.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 
-const LISTED = 250;
+const LISTED = 100;
 /** Number of created tokens to remember, so that a double click creates only one. */
 const TOKENS_KEPT = 8;
 
@@ -102,8 +102,8 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
   );
 }
 
-/** Returns every template, because the list is paginated. */
-async function allTemplates({ queries, clock }: Ui): Promise<TemplateInfo[]> {
+/** Returns the templates that are ready only at a node. Views of all would take much memory. */
+async function readyOnlyAt({ queries, clock }: Ui, nodeId: string): Promise<TemplateInfo[]> {
   const all: TemplateInfo[] = [];
   let next: string | undefined;
   do {
@@ -112,7 +112,7 @@ async function allTemplates({ queries, clock }: Ui): Promise<TemplateInfo[]> {
       kind: "template",
       ...(next === undefined ? {} : { next_token: next }),
     });
-    all.push(...page.items);
+    all.push(...page.items.filter((template) => isReadyOnlyAt(nodeId, template)));
     next = page.next_token;
     if (next !== undefined) await clock.sleep(0);
   } while (next !== undefined);
@@ -123,7 +123,7 @@ function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
   const { queries, commands } = ui;
   const show = async (c: UiContext, id: string, problem?: string) => {
     const view = queries.cluster();
-    const cost = removalCost(id, view, await allTemplates(ui), queries.swarms());
+    const cost = removalCost(id, view, await readyOnlyAt(ui, id), queries.swarms());
     const copies = queries.onlyCopies(id);
     const what: Confirmation = {
       title: `Remove ${id} from the cluster?`,

@@ -74,7 +74,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.whyArtifact(id),
     };
     return showAnswer(ui, c, what, async () =>
-      artifactWhy(queries.whyArtifact(id), path, clock.now()),
+      artifactWhy(await queries.whyArtifact(id), path, clock.now()),
     );
   });
   registerOfTemplates(app, ui);

@@ -2,11 +2,12 @@
 import type { Hono } from "hono";
 import { expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
+import { artifactWhy } from "../../../src/ui/fragments/why.ts";
 import { createUi } from "../../../src/ui/index.ts";
 import { nodeWhy, notReady } from "../../../src/ui/models/templates.ts";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { aTemplate, aTemplateWhy } from "../../support/fake-http-service.ts";
+import { aTemplate, aTemplateWhy, aWhy } from "../../support/fake-http-service.ts";
 import {
   createUiApp,
   bundleFiles,
@@ -33,6 +34,17 @@ test("an artifact names its references and the nodes that have it", async () => 
   const page = await (await app.request("/ui/artifacts/rfs-1", HTML)).text();
   expect(page).toMatch(/id="why-rfs-1"\s+hx-get="\/ui\/artifacts\/rfs-1\/why"/);
   expect((await app.request("/ui/artifacts/none", HTML)).status).toBe(404);
+});
+
+test("an artifact with hundreds of users names the first ones and counts the rest", async () => {
+  const why = aWhy(createUiApp().service.queries.artifact("rfs-1"));
+  const ids = Array.from({ length: 300 }, (_, at) => `tpl-${at}`);
+  const references = ids.map((id) => ({ ...why.references[0]!, id }));
+  const nodes = [{ ...why.nodes[0]!, replicas: ids }];
+  const markup = String(await artifactWhy({ ...why, references, nodes }, "/", 0));
+  expect(markup).toContain(">tpl-99<");
+  expect(markup).not.toContain(">tpl-100<");
+  expect(markup.match(/and \d+ more/g)).toEqual(["and 200 more", "and 280 more"]);
 });
 
 test("a template says where it is not ready, why, and what prevents its deletion", async () => {

@@ -1,6 +1,7 @@
 /** Runs garbage collection on request, and explains what is removed and what is kept. */
 import {
   AppError,
+  SCANNED_PER_TURN,
   errorText,
   effectiveCompat,
   explainArtifact,
@@ -11,12 +12,15 @@ import {
   inScope,
   isActiveJob,
   keptUntil,
+  slicesInTurns,
   takesAway,
   type ArtifactRecord,
   type ArtifactSight,
   type ArtifactWhy,
   type Catalog,
+  type Clock,
   type GcReport,
+  type RefsFact,
   type TemplateRecord,
   type TemplateWhy,
 } from "../../../domain/index.ts";
@@ -31,6 +35,7 @@ export interface CollectionParts {
   readonly records: Records;
   readonly nodes: Nodes;
   readonly cleanup: Cleanup;
+  readonly clock: Clock;
   readonly clusterRefs: Pick<ClusterRefs, "find">;
   readonly diskAsks: Pick<DiskAsks, "waste">;
   /** Reason why this node may lack references that other nodes know; blank if it is up to date. */
@@ -39,7 +44,7 @@ export interface CollectionParts {
 
 export interface Collection {
   /** @throws AppError artifact_not_found */
-  whyArtifact(artifactId: string): ArtifactWhy;
+  whyArtifact(artifactId: string): Promise<ArtifactWhy>;
   whyTemplate(template: TemplateRecord): Promise<TemplateWhy>;
   /**
    * Takes every due step from this node; with `dryRun` it only lists them. With `remove`, it
@@ -59,12 +64,12 @@ const time = (unixSeconds: number) => new Date(unixSeconds * 1_000).toISOString(
 
 export function createCollection(parts: CollectionParts): Collection {
   const { records, cleanup } = parts;
-  const whyArtifact: Collection["whyArtifact"] = (artifactId) => {
+  const whyArtifact: Collection["whyArtifact"] = async (artifactId) => {
     const artifact = records.get("artifact", artifactId);
     if (artifact === undefined) {
       throw new AppError("artifact_not_found", `artifact ${JSON.stringify(artifactId)} not found`);
     }
-    const sight = cleanup.sight(artifact, cleanup.references().get(artifactId));
+    const sight = cleanup.sight(artifact, (await cleanup.survey()).get(artifactId));
     return {
       artifact_id: artifactId,
       status: artifact.status,
@@ -74,7 +79,7 @@ export function createCollection(parts: CollectionParts): Collection {
         ? {}
         : { unreferenced_at: artifact.unreferenced_at }),
       kept_until: time(keptUntil(artifact, sight)),
-      nodes: nodesOfArtifact(parts, artifact),
+      nodes: await nodesOfArtifact(parts, artifact),
     };
   };
 
@@ -195,30 +200,43 @@ function itemOf(
   };
 }
 
-function nodesOfArtifact(
-  { catalog, nodes }: CollectionParts,
-  artifact: ArtifactRecord,
-): ArtifactWhy["nodes"] {
-  const id = artifact.artifact_id;
+/** Finds the replicas made of an artifact and the refs of their templates, both by node. */
+async function usesOfArtifact({ catalog, clock }: CollectionParts, artifactId: string) {
   const replicas = new Map<string, string[]>();
-  const templates = new Set<string>();
-  for (const entry of catalog.list("replica")) {
-    if (entry.value?.artifact_id !== id) continue;
-    templates.add(entry.id);
-    if (!replicas.has(entry.owner)) replicas.set(entry.owner, []);
-    replicas.get(entry.owner)?.push(entry.id);
+  const refs = new Map<string, RefsFact[]>();
+  const add = <T>(lists: Map<string, T[]>, node: string, item: T): void => {
+    if (lists.get(node)?.push(item) === undefined) lists.set(node, [item]);
+  };
+  let latest = "";
+  for await (const some of slicesInTurns(clock, catalog.list("replica"), 4 * SCANNED_PER_TURN)) {
+    for (const { id, owner, value } of some) {
+      if (value?.artifact_id !== artifactId) continue;
+      add(replicas, owner, id);
+      // The replicas of a template come one after the other.
+      if (id === latest) continue;
+      latest = id;
+      for (const fact of catalog.list("refs", { id })) {
+        if (fact.value !== undefined) add(refs, fact.owner, fact.value);
+      }
+    }
   }
-  const refs = groupBy(
-    [...catalog.list("refs")].filter((entry) => templates.has(entry.id)),
-    ({ owner }) => owner,
-  );
+  return { replicas, refs };
+}
+
+async function nodesOfArtifact(
+  parts: CollectionParts,
+  artifact: ArtifactRecord,
+): Promise<ArtifactWhy["nodes"]> {
+  const { catalog, nodes } = parts;
+  const id = artifact.artifact_id;
+  const { replicas, refs } = await usesOfArtifact(parts, id);
   const holdings = new Map(
     [...catalog.list("holding", { id })].map(({ owner, value }) => [owner, value]),
   );
   const names = new Set([...holdings.keys(), ...replicas.keys(), ...refs.keys()]);
   return [...names].sort().map((node_id) => {
     const held = holdings.get(node_id);
-    const own = (refs.get(node_id) ?? []).flatMap(({ value }) => value ?? []);
+    const own = refs.get(node_id) ?? [];
     return {
       node_id,
       is_member: nodes.isMember(node_id),

@@ -37,13 +37,13 @@ const OF_BYTES: ReadonlySet<string> = new Set([
 ]);
 
 /** Finds a node that has the bytes, for a request that this node can't answer. */
-function holderOf(queries: AppDeps["queries"], c: AppContext): string | undefined {
-  const id = OF_BYTES.has(c.req.path) ? c.req.query("artifact_id")?.trim() : undefined;
+async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<string | undefined> {
+  const id = c.req.query("artifact_id")?.trim();
   if (id === undefined) return undefined;
   try {
     // Only bytes on the own disk have a size there.
     if (queries.artifact(id).disk_bytes !== undefined) return undefined;
-    const { nodes } = queries.whyArtifact(id);
+    const { nodes } = await queries.whyArtifact(id);
     return nodes.find(({ holding, healthy }) => holding === "complete" && healthy)?.node_id;
   } catch (error) {
     if (isAppError(error, "artifact_not_found")) return undefined;
@@ -80,7 +80,7 @@ export const relayToNode =
       const node = unescape(uploadTo);
       return node === queries.nodeId ? next() : passOn(node);
     }
-    const holder = holderOf(queries, c);
+    const holder = OF_BYTES.has(c.req.path) ? await holderOf(queries, c) : undefined;
     if (holder !== undefined) return passOn(holder);
     if (id === undefined) return next();
     if (queries.sandboxes().some((one) => one.sandbox_id === id || one.name === id)) return next();

@@ -43,7 +43,7 @@ const whyArtifact = route(
     tag,
     answers: { 200: { description: "its references", schema: ArtifactWhyView } },
   },
-  ({ queries }, c) => json(queries.whyArtifact(param(c))),
+  async ({ queries }, c) => json(await queries.whyArtifact(param(c))),
 );
 
 const whyTemplate = route(

@@ -1,5 +1,5 @@
 import { z } from "@hono/zod-openapi";
-import { TEMPLATE_STATUSES } from "../../../domain/index.ts";
+import { TEMPLATE_STATUSES, type PageRequest } from "../../../domain/index.ts";
 import { json } from "../answer.ts";
 import type { AppContext } from "../ports.ts";
 import { flag, param, route, type Route } from "../route.ts";
@@ -19,6 +19,7 @@ import {
   listOf,
   statusQuery,
 } from "../schemas.ts";
+import { pageInTurns } from "../whole-list.ts";
 
 const tag = "templates";
 
@@ -170,7 +171,10 @@ const list = route(
     }),
     answers: { 200: { description: "one page of templates", schema: pageOf(Template) } },
   },
-  ({ queries }, _c, { query }) => json(queries.listTemplates(query)),
+  async ({ queries }, _c, { query }) => {
+    const read = (page: PageRequest) => queries.listTemplates({ ...query, ...page });
+    return json(await pageInTurns(read, query));
+  },
 );
 
 const info = route(
