@@ -22,7 +22,12 @@ async function send(daemon, method, path, body) {
 const call = (method, path, bodyOf) => ({
   name: `${method} ${path}`,
   run: (daemon, round) =>
-    send(daemon, method, path.replace("ID", templateOf(round)), bodyOf?.(templateOf(round))),
+    send(
+      daemon,
+      method,
+      path.replace("ID", templateOf(round)).replace("ARTIFACT", daemon.artifactId),
+      bodyOf?.(templateOf(round)),
+    ),
 });
 const get = (path) => call("GET", path);
 
@@ -46,6 +51,7 @@ const CONSTANT = [
   call("POST", "/v1/runtime-refs", (snapshot_id) => ({ snapshot_id, sandbox_id: "bench" })),
   ...[
     "/v1/templates?limit=100",
+    "/v1/templates?limit=1000",
     "/v1/jobs?limit=100",
     "/v1/artifacts?limit=100",
     "/v1/compat?limit=100",
@@ -66,6 +72,12 @@ const LINEAR = [
     "/ui/compat",
     "/ui/cluster",
     "/ui/storage",
+    "/ui/storage/retention?keep_last=1",
+    "/ui/cluster/members/scale-3/remove",
+    "/ui/artifacts/ARTIFACT/why",
+    "/v1/artifacts/ARTIFACT/why",
+    "/v1/artifacts",
+    "/v1/debug",
     "/v1/templates?text=nowhere",
     "/v1/compat/preview?agent=2",
     "/e2b/templates",
@@ -74,11 +86,15 @@ const LINEAR = [
     "/cube/template/compat",
   ].map(get),
   call("POST", "/v1/compat/rescan", () => ({ all_nodes: true })),
+  call("POST", "/v1/retention?dry_run=true&keep_last=1"),
+  call("POST", "/v1/backup"),
   command("gc", "--dry-run"),
   command("doctor"),
 ];
 
 /** Operations that clients repeat all day, so that their slowest answers matter too. */
-export const FREQUENT = CONSTANT.filter(({ name }) => /v1\/(resolve|templates|compat)/.test(name));
+export const FREQUENT = CONSTANT.filter(({ name }) =>
+  /v1\/(resolve|(templates|compat).*=100$)/.test(name),
+);
 
 export const OPERATIONS = [...CONSTANT.map((one) => ({ ...one, isConstant: true })), ...LINEAR];

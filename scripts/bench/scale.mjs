@@ -69,8 +69,8 @@ async function measure(daemon, { run, isConstant, rounds = ROUNDS, key = timeKey
   const workMs = (now.workMs - before.now.workMs) / times.length;
   return {
     ms: key === "workMs" ? workMs : median(times),
-    stallMs: stall[timeKey],
-    busyMs: stall.workMs,
+    stallMs: stall.ownMs,
+    clockMs: stall.wallMs,
   };
 }
 
@@ -122,14 +122,14 @@ async function measureSync(daemon) {
 }
 
 const printLine = (name, ...cells) =>
-  console.log(name.padEnd(40) + cells.map((cell) => String(cell).padStart(9)).join(""));
+  console.log(name.padEnd(44) + cells.map((cell) => String(cell).padStart(9)).join(""));
 
 function compare({ name, isConstant }, [small, large]) {
   const growth = Math.max(large.ms, NOISE_MS) / Math.max(small.ms, NOISE_MS);
   const most = isConstant ? GROWTH.constant : GROWTH.linear;
   const met = growth <= most && large.stallMs <= TARGET.stallMs;
   const times = [small.ms, large.ms, growth].map((value) => value.toFixed(1));
-  const stalls = [small.stallMs, large.stallMs, large.busyMs].map(Math.round);
+  const stalls = [small.stallMs, large.stallMs, large.clockMs].map(Math.round);
   printLine(name, ...times, most, ...stalls, met ? "met" : "NOT MET");
   return { name, met };
 }
@@ -166,7 +166,7 @@ async function compareAll(daemons) {
   await inTurn(daemons, (daemon) => daemon.restart());
   const rows = [limitRow("Start until ready", starts, TARGET.startMs, "ms")];
   printLine("", "time, ms", "", "growth", "", "stall, ms");
-  printLine("templates", ...SIZES, "", "at most", ...SIZES, "busy");
+  printLine("templates", ...SIZES, "", "at most", ...SIZES, "clock");
   const idle = {
     name: "reconcilers, processor time in 32 s",
     key: "workMs",
@@ -219,7 +219,7 @@ export async function benchScale() {
     for (const size of SIZES) {
       const daemon = await start("scale-0");
       daemons.push(daemon);
-      await makeDemoTemplate(daemon, reference);
+      daemon.artifactId = (await makeDemoTemplate(daemon, reference)).artifact_id;
       // Turns the daemon into a cluster of one node, which restarts it.
       await daemon.call("POST", "/v1/cluster/join-tokens", {});
       await daemon.kill();

@@ -8,13 +8,18 @@ const TICK_MS = 4;
 function watch() {
   const schedstat = openSync("/proc/thread-self/schedstat", "r");
   const bytes = Buffer.alloc(64);
-  /** Reads the clock, and this thread's processor time, which other programs don't prolong. */
+  /**
+   * Reads the clock, and two times that other programs don't prolong: this thread's processor time,
+   * and the clock without the thread's waits for a free core.
+   */
   const read = () => {
     const text = bytes.toString("latin1", 0, readSync(schedstat, bytes, 0, bytes.length, 0));
-    return { wallMs: performance.now(), workMs: Number.parseInt(text) / 1e6 };
+    const [workMs, queuedMs] = text.split(" ").map((nanoseconds) => nanoseconds / 1e6);
+    const wallMs = performance.now();
+    return { wallMs, workMs, ownMs: wallMs - queuedMs };
   };
   let last = read();
-  let longest = { wallMs: 0, workMs: 0 };
+  let longest = { wallMs: 0, workMs: 0, ownMs: 0 };
   const tick = () => {
     const now = read();
     for (const key in now) longest[key] = Math.max(longest[key], now[key] - last[key]);
@@ -26,7 +31,7 @@ function watch() {
     const path = `${process.env.STALL_PROBE_DIR}/${process.pid}.json`;
     writeFileSync(`${path}.new`, JSON.stringify({ stall: longest, now: last }));
     renameSync(`${path}.new`, path);
-    longest = { wallMs: 0, workMs: 0 };
+    longest = { wallMs: 0, workMs: 0, ownMs: 0 };
     last = read();
   });
 }

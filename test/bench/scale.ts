@@ -120,7 +120,9 @@ await inBatches(ids.slice(1), (some) =>
     some.flatMap((id) => {
       const at = atOf(Number(id.slice(4)));
       const times = { created_at: at, updated_at: at, job_id: `job-${id}` };
-      const named = { display_name: `service-${id.slice(-4)}`, desired_nodes: all };
+      // Half have no name, so that retention takes them for versions of one image.
+      const name = Number(id.slice(4)) % 2 === 0 ? {} : { display_name: `service-${id.slice(-4)}` };
+      const named = { ...name, desired_nodes: all };
       const labels = { team: `team-${Number(id.slice(-4)) % 50}` };
       const hasJob = Number(id.slice(4)) < LIMITS.endedJobsKept;
       return [
