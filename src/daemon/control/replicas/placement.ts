@@ -10,7 +10,6 @@ import {
   isActiveJob,
   isAppError,
   isCounted,
-  slices,
   snapshotStatus,
   statusFromReplicas,
   type Catalog,
@@ -41,6 +40,11 @@ export interface PlacementParts {
 const SETTLE_MS = 250;
 /** Templates to process before other tasks get a turn. */
 const SLICE = 50;
+/**
+ * A new node changes every template. With more writes at once each takes longer, until it times
+ * out, and its garbage outlives the young generation of the heap.
+ */
+const WRITES_AT_ONCE = 10;
 const CROWDED_MS = 20;
 /** Pause after a failure: no quorum, or another node has taken the leadership. */
 const RETRY_MS = 2_000;
@@ -59,7 +63,7 @@ export class PlacementWorker {
   readonly #parts: PlacementParts;
   readonly #due = new Set<string>();
   /** Templates that were not listed yet, since all of them became due. */
-  #allDue: Iterable<TemplateRecord> = [];
+  #allDue: Iterator<TemplateRecord, undefined> | undefined;
   /** Templates that can't be judged until this node is in touch. */
   readonly #postponed = new Set<string>();
   readonly #working = new Set<string>();
@@ -69,6 +73,7 @@ export class PlacementWorker {
   #timer: { cancel(): void } | undefined;
   /** Templates with an active job; undefined since a job has changed. */
   #busy: ReadonlySet<string> | undefined;
+  #isSettling = false;
   #stopped = false;
 
   constructor(parts: PlacementParts) {
@@ -99,7 +104,7 @@ export class PlacementWorker {
   }
 
   reconcile(): void {
-    this.#allDue = this.#parts.records.list("template");
+    this.#allDue = this.#parts.records.list("template")[Symbol.iterator]();
     this.#settleSoon();
   }
 
@@ -140,24 +145,40 @@ export class PlacementWorker {
     });
   }
 
-  /** Processes due templates in slices, because there may be thousands. */
+  /**
+   * Processes due templates in slices, because there may be thousands. Only one pass runs: the
+   * slices of several would share a turn.
+   */
   async #settleDue(): Promise<void> {
-    const [named, all] = [[...this.#due], this.#allDue];
-    this.#due.clear();
-    this.#allDue = [];
-    const due = function* () {
-      yield* named;
-      for (const template of all) yield template.template_id;
-    };
-    for (const some of slices(due(), SLICE)) {
-      if (this.#stopped) return;
-      const sight = this.#sight();
-      for (const id of some) void this.#settle(id, sight);
-      if (some.length < SLICE) return;
-      await this.#parts.clock.sleep(0);
-      // A new node changes every template. All at once, the writes would time out.
-      while (this.#working.size >= SLICE) await this.#parts.clock.sleep(CROWDED_MS);
+    if (this.#isSettling) return;
+    this.#isSettling = true;
+    try {
+      while (!this.#stopped && this.#settleSlice()) {
+        await this.#parts.clock.sleep(0);
+        while (this.#working.size >= WRITES_AT_ONCE) await this.#parts.clock.sleep(CROWDED_MS);
+      }
+    } finally {
+      this.#isSettling = false;
     }
+  }
+
+  /**
+   * Takes changed templates and all others in turn, so that neither kind waits for the rest.
+   * @returns false when none is left
+   */
+  #settleSlice(): boolean {
+    const sight = this.#sight();
+    const changed = this.#due.values();
+    for (let count = 0; count < SLICE && this.#working.size < WRITES_AT_ONCE;) {
+      const named = changed.next().value;
+      if (named !== undefined) this.#due.delete(named);
+      const listed = this.#allDue?.next().value?.template_id;
+      const ids = [named, listed].filter((id) => id !== undefined);
+      if (ids.length === 0) return false;
+      for (const id of ids) void this.#settle(id, sight);
+      count += ids.length;
+    }
+    return true;
   }
 
   #sight(): Sight {
