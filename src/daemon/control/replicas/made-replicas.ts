@@ -93,7 +93,7 @@ export class MadeReplicas {
       }
     }
     await this.#sweep();
-    await this.lookAgain(true);
+    await this.lookAgain([...this.#waiting.keys()], true);
   }
 
   get(templateId: string): MadeReplica | undefined {
@@ -134,12 +134,14 @@ export class MadeReplicas {
     }
   }
 
-  /** Checks the unusable replicas again. @returns the ids of those that can be used now */
-  async lookAgain(isStarting = false): Promise<readonly string[]> {
+  /** Checks unusable replicas again. @returns the ids of those that can be used now */
+  async lookAgain(ids = [...this.#waiting.keys()], isStarting = false): Promise<readonly string[]> {
     const found: string[] = [];
-    for (const [at, [id, waiting]] of [...this.#waiting].entries()) {
+    for (const [at, id] of ids.entries()) {
       // Gossip runs already.
       if (isStarting && (at + 1) % CHECKS_PER_TURN === 0) await this.#parts.clock.sleep(0);
+      const waiting = this.#waiting.get(id);
+      if (waiting === undefined) continue;
       const reason = await this.#lackOf(waiting.snapshot, isStarting);
       // The replica may have been replaced or removed meanwhile.
       if (this.#waiting.get(id) !== waiting) continue;
@@ -169,10 +171,8 @@ export class MadeReplicas {
    */
   folder(templateId: string, generation: number): string {
     const path = join(this.#parts.templatesDir, `${templateId}.g${generation}`);
-    const held = new Set<string>();
-    for (const all of [this.#serving, this.#waiting, this.#retired]) {
-      for (const { snapshot } of all.values()) held.add(snapshot.dir);
-    }
+    const own = [this.#serving.get(templateId), this.#waiting.get(templateId)];
+    const held = new Set([...own, ...this.#retired.values()].map((one) => one?.snapshot.dir));
     return path + (TRIES.find((suffix) => !held.has(path + suffix)) ?? "");
   }
 

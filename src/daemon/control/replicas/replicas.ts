@@ -359,7 +359,7 @@ export class ReplicasWorker {
     // copy.
     await this.#publish(template, { ...UNDER_WAY, kept: true });
     await this.#deliver(template, signal);
-    await this.#made.lookAgain();
+    await this.#made.lookAgain([id]);
     const snapshot = this.snapshot(id);
     // The snapshot's own files are missing as well.
     if (snapshot === undefined && this.canFetch(id)) return this.#make(id, signal);
@@ -424,7 +424,7 @@ export class ReplicasWorker {
   /** Reuses a replica that lacked only its root filesystem, which has been fetched. */
   async #again(id: string, generation: number): Promise<DriverSnapshot | undefined> {
     if (this.#made.whyWaiting(id) === undefined) return undefined;
-    await this.#made.lookAgain();
+    await this.#made.lookAgain([id]);
     const made = this.#made.get(id);
     return made?.generation === generation ? made.snapshot : undefined;
   }
