@@ -205,7 +205,7 @@ function countWaste(registry: Registry) {
   };
 }
 
-const COUNTED_PER_TURN = 5_000;
+const COUNTED_PER_TURN = 2_000;
 
 /** Counts entries by one or two fields. Raising the gauge for each would take ten times as long. */
 async function countBy<L extends string>(
