@@ -86,39 +86,63 @@ async function p99Of(daemon, { run }) {
   return Math.ceil(times.sort((a, b) => a - b)[Math.floor(P99_ROUNDS * 0.99)]);
 }
 
-async function entriesOf({ dataDir }) {
+/** Adds up the series of a gauge. */
+async function totalOf({ dataDir }, gauge) {
   // Joining restarts a daemon, which may give it another port.
   const { url } = JSON.parse(readFileSync(join(dataDir, "daemon.json"), "utf8"));
   const text = await (await fetch(`${url}/metrics`)).text();
-  return Number(/^templatecenter_catalog_entries (\d+)/m.exec(text)?.[1] ?? 0);
+  const series = text.matchAll(new RegExp(`^templatecenter_${gauge}(?:\\{.*\\})? (\\d+)`, "gm"));
+  return [...series].reduce((sum, [, value]) => sum + Number(value), 0);
 }
 
-/** Lets a new member join and fetch as many entries as the daemon has. Measures both sides. */
-async function measureSync(daemon) {
-  const member = await start("new");
+/**
+ * Lets a new member join and fetch as many entries as the daemon has. Measures both sides.
+ * @param name "in-scope" also waits until the member has begun a replica of each template
+ */
+async function measureSync(daemon, name) {
+  const member = await start(name);
   try {
-    const wanted = await entriesOf(daemon);
+    const entries = await totalOf(daemon, "catalog_entries");
+    const templates = await totalOf(daemon, "templates");
     const { token } = await daemon.call("POST", "/v1/cluster/join-tokens", {});
     await member.call("POST", "/v1/cluster/join", { token });
     const end = performance.now() + SYNC_LIMIT_MS;
-    const hasFetched = async (count) => {
-      while ((await entriesOf(member).catch(() => 0)) < count) {
+    const reaches = async (gauge, count) => {
+      while ((await totalOf(member, gauge).catch(() => 0)) < count) {
         if (performance.now() > end) throw new Error("the new member did not get the catalog");
         await sleep(250);
       }
     };
     // Leaves out the member's restart.
-    await hasFetched(100);
-    const fetched = hasFetched(wanted);
+    await reaches("catalog_entries", 100);
+    const fetched =
+      name === "in-scope"
+        ? reaches("replicas", (NODES + 1) * templates)
+        : reaches("catalog_entries", entries);
     const operation = { run: () => fetched, rounds: 1 };
     const sides = await Promise.all([measure(daemon, operation), measure(member, operation)]);
     const failed = await daemon.call("GET", "/v1/templates?status=FAILED&limit=1");
     if (failed.items.length > 0) throw new Error("the join has made templates fail");
-    return { sides, memberMb: memoryMb(member, "VmHWM") };
+    const peaks = [daemon, member].map((one) => memoryMb(one, "VmHWM"));
+    // The member has become a voter, without which the daemon would have no quorum.
+    if (name !== "in-scope") await daemon.call("DELETE", `/v1/nodes/${name}`);
+    return { sides, peaks };
   } finally {
     await member.kill();
     await member.stop();
   }
+}
+
+/** Compares a join at both sizes: time, stalls and the highest memory so far, on both sides. */
+async function compareSync(daemons, member, title) {
+  const syncs = await inTurn(daemons, (daemon) => measureSync(daemon, member));
+  const of = (field, side) => syncs.map((sync) => sync[field][side]);
+  return [
+    compare({ name: title }, of("sides", 0)),
+    compare({ name: "the same, at that member" }, of("sides", 1)),
+    limitRow("Highest resident memory so far", of("peaks", 0), TARGET.memoryMb, "MB"),
+    limitRow("The same of the new member", of("peaks", 1), TARGET.memoryMb, "MB"),
+  ];
 }
 
 const printLine = (name, ...cells) =>
@@ -177,24 +201,13 @@ async function compareAll(daemons) {
     rows.push(compare(operation, await inTurn(daemons, (daemon) => measure(daemon, operation))));
   }
   const p99s = await inTurn(FREQUENT, (one) => inTurn(daemons, (daemon) => p99Of(daemon, one)));
-  const syncs = await inTurn(daemons, measureSync);
-  for (const [side, name] of ["sync with a new member", "the same, at that member"].entries()) {
-    rows.push(
-      compare(
-        { name },
-        syncs.map(({ sides }) => sides[side]),
-      ),
-    );
-  }
+  rows.push(...(await compareSync(daemons, "new", "sync with a new member")));
+  const [own, mapped] = ["RssAnon", "RssFile"].map((field) => memoryMb(daemons[1], field));
+  console.log(`  the daemon now has ${own} MB of its own and ${mapped} MB of mapped files`);
   rows.push(
     ...FREQUENT.map(({ name }, at) => limitRow(`${name}, p99`, p99s[at], TARGET.p99Ms, "ms")),
   );
-  const peaks = daemons.map((daemon) => memoryMb(daemon, "VmHWM"));
-  rows.push(limitRow("Highest resident memory", peaks, TARGET.memoryMb, "MB"));
-  const [own, mapped] = ["RssAnon", "RssFile"].map((field) => memoryMb(daemons[1], field));
-  console.log(`  at the end ${own} MB of its own and ${mapped} MB of mapped files`);
-  const members = syncs.map(({ memberMb }) => memberMb);
-  rows.push(limitRow("The same of the new member", members, TARGET.memoryMb, "MB"));
+  rows.push(...(await compareSync(daemons, "in-scope", "all templates placed on a new member")));
   await printReleased(daemons[1], starts[1]);
   return rows;
 }

@@ -128,8 +128,8 @@ await inBatches(ids.slice(1), (some) =>
       return [
         registers.update("template", id, () => ({
           ...rename(template, id),
-          // The scope lets a new member fetch the catalog without making a replica of everything.
-          ...{ ...times, ...named, labels, distribution_scope: all },
+          // A new member of another name only fetches the catalog.
+          ...{ ...times, ...named, labels, distribution_scope: [...all, "in-scope"] },
         })),
         ...(hasJob
           ? [registers.update("job", `job-${id}`, () => ({ ...rename(job, id), ...times }))]
