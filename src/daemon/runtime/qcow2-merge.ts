@@ -22,6 +22,17 @@ const RUN_CLUSTERS = 32;
 interface Layer {
   readonly file: FileHandle;
   readonly l1: Buffer;
+  readonly sizeBytes: number;
+}
+
+/**
+ * Checks the header of an overlay from elsewhere. QEMU follows features that this program never
+ * uses, such as an external data file, which could be any file of the host.
+ * @throws Error when the overlay is in an unsupported format or has another size
+ */
+export async function assertOverlay(overlay: string, sizeBytes: number): Promise<void> {
+  const file = await open(overlay, "r");
+  await readLayer(file, sizeBytes).finally(() => file.close());
 }
 
 /**
@@ -177,6 +188,7 @@ async function readAt(
   position: number,
   length: number,
 ): Promise<Buffer> {
+  if (!Number.isSafeInteger(position + length)) throw new Error("a layer has an invalid offset");
   const bytes = Buffer.alloc(length);
   // A file may end within its last cluster; the rest reads as zeros.
   await file?.read(bytes, 0, length, position);
@@ -188,22 +200,29 @@ async function readLayer(file: FileHandle, sizeBytes: number): Promise<Layer> {
   const isOurs =
     header.toString("latin1", 0, 4) === "QFI\xfb" &&
     header.readUInt32BE(4) === 3 &&
-    1 << header.readUInt32BE(20) === CLUSTER &&
+    2 ** header.readUInt32BE(20) === CLUSTER &&
     header.readUInt32BE(32) === 0 &&
     header.readBigUInt64BE(72) === 0n;
   if (!isOurs) throw new Error("a layer is not an overlay that can be merged");
   if (header.readBigUInt64BE(24) !== BigInt(sizeBytes)) {
     throw new Error("a layer has another size");
   }
-  const l1 = await readAt(file, Number(header.readBigUInt64BE(40)), header.readUInt32BE(36) * 8);
-  return { file, l1 };
+  const l1Bytes = header.readUInt32BE(36) * 8;
+  if (l1Bytes > CLUSTER) throw new Error("a layer has too many tables");
+  return { file, sizeBytes, l1: await readAt(file, Number(header.readBigUInt64BE(40)), l1Bytes) };
 }
 
 /** Reads one second-level table. Undefined when the layer has none at that index. */
-async function readL2({ file, l1 }: Layer, index: number): Promise<Buffer | undefined> {
+async function readL2({ file, l1, sizeBytes }: Layer, index: number): Promise<Buffer | undefined> {
   const entry = index * 8 < l1.length ? l1.readBigUInt64BE(index * 8) : 0n;
   const offset = Number(entry & OFFSET);
-  return offset === 0 ? undefined : readAt(file, offset, CLUSTER);
+  if (offset === 0) return undefined;
+  const table = await readAt(file, offset, CLUSTER);
+  const entries = Math.ceil((sizeBytes - index * L2_BYTES) / CLUSTER);
+  if (table.subarray(entries * 8).some((byte) => byte !== 0)) {
+    throw new Error("a layer has clusters beyond the end of the disk");
+  }
+  return table;
 }
 
 interface Run {

@@ -13,7 +13,8 @@ import {
   type SnapshotExport,
 } from "../../../domain/index.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
-import { FORMER_CPU } from "./command.ts";
+import { assertOverlay } from "../qcow2-merge.ts";
+import { FORMER_CPU, VM_FILES } from "./command.ts";
 import {
   lackOf,
   PARTS,
@@ -122,6 +123,7 @@ export async function importFiles(
     if (memory.size !== description.memory_mib * 1_048_576) {
       throw new Error("the memory file does not have the described size");
     }
+    await assertOverlay(join(work, VM_FILES.disk), description.disk_bytes);
     const { memory_mib: memoryMib, cpus } = description;
     const volumeDrives = drivesOf(input.description);
     const shape = { memoryMib, cpus, cpu: cpuOf(input.versions), volumeDrives };
