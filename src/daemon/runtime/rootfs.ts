@@ -205,7 +205,7 @@ export function createRootfsDriver(options: {
     flattenSnapshot: flattenWith(readManifest),
     exportSnapshot: exportWith(readManifest),
     async importSnapshot({ description, files, rootfsPath, versions, ...input }) {
-      const { rootfs_bytes } = descriptionSchema.parse(description);
+      const rootfs_bytes = descriptionSchema.safeParse(description).data?.rootfs_bytes;
       const state = files.find(({ name }) => name === STATE);
       if (state === undefined || (await sizeOf(rootfsPath)) !== rootfs_bytes) {
         const id = input.snapshotId ?? input.templateId;
