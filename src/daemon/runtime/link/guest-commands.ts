@@ -3,7 +3,7 @@ import type { GuestCommand } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { ASK, texts, type Part } from "./frames.ts";
 import type { GuestLink } from "./guest-link.ts";
-import type { GuestStream } from "./guest-stream.ts";
+import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { findUser, type User } from "./guest-users.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -91,7 +91,7 @@ export async function startCommand(
     Buffer.from(options.note ?? JSON.stringify({ command: words })),
   );
   try {
-    return { stream, pid: (await stream.started).readUInt32LE(0) };
+    return { stream, pid: numberAt(await stream.started, 0) };
   } catch (error) {
     throw startError(error, words[0] ?? "", workingDir);
   }
