@@ -1,4 +1,5 @@
 /** Reads templates and root filesystems from a CubeSandbox service (CubeMaster). */
+import { unescape } from "node:querystring";
 import { z } from "zod";
 import { AppError, errorText } from "../../../domain/index.ts";
 
@@ -109,8 +110,9 @@ export function serviceAddress(given: string): { base: string; authorization?: s
   }
   // A URL leaves out port 80, also where it was typed.
   if (!hasScheme && !/^[^/]*:\d+(?:\/|$)/.test(given.trim())) url.port = String(PORT);
-  const login = `${decodeURIComponent(url.username)}:${decodeURIComponent(url.password)}`;
-  const path = url.pathname.replace(/\/+$/, "").replace(/\/cube(?:\/.*)?$/, "");
+  // Leaves a `%` that begins no escape as it is: passwords are pasted unencoded.
+  const login = `${unescape(url.username)}:${unescape(url.password)}`;
+  const path = url.pathname.replace(/(?<!\/)\/+$/, "").replace(/\/cube(?:\/.*)?$/, "");
   return {
     base: `${url.origin}${path}`,
     ...(login === ":" ? {} : { authorization: `Basic ${Buffer.from(login).toString("base64")}` }),
