@@ -36,18 +36,23 @@ const NESTED = words(`
   retention versions_extra phases replicas redo timings end checks retention_rule
 `);
 
-function shownField(name: string, value: unknown, clean: CleanText): unknown {
-  if (Array.isArray(value)) return value.map((one) => shownField(name, one, clean));
+/** A line of a log file may be any JSON, also one that is too deep for the stack. */
+const MOST_LEVELS = 16;
+
+function shownField(name: string, value: unknown, clean: CleanText, level: number): unknown {
+  if (level > MOST_LEVELS) return HIDDEN;
+  if (Array.isArray(value)) return value.map((one) => shownField(name, one, clean, level + 1));
   if (typeof value === "string") {
     return value === "" || PLAIN.has(name) ? value : TEXTS.has(name) ? clean(value) : HIDDEN;
   }
   if (typeof value !== "object" || value === null) return value;
-  return NESTED.has(name) || Object.keys(value).length === 0 ? shownFields(value, clean) : HIDDEN;
+  const isShown = NESTED.has(name) || Object.keys(value).length === 0;
+  return isShown ? shownFields(value, clean, level + 1) : HIDDEN;
 }
 
-export const shownFields = (fields: object, clean: CleanText): Record<string, unknown> =>
+export const shownFields = (fields: object, clean: CleanText, level = 0): Record<string, unknown> =>
   Object.fromEntries(
-    Object.entries(fields).map(([name, value]) => [name, shownField(name, value, clean)]),
+    Object.entries(fields).map(([name, value]) => [name, shownField(name, value, clean, level)]),
   );
 
 export const jsonText = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;

@@ -46,7 +46,8 @@ function fieldsOf(given: string): Fields {
 /** Returns the line as JSON, with the fields that are allowed. */
 export function shownLogLine(line: string, clean: CleanText): string {
   const { stack, ...fields } = fieldsOf(line);
-  const shown = shownFields(fields, OF_GUEST.test(String(fields["code"])) ? () => HIDDEN : clean);
+  const isOfGuest = typeof fields["code"] === "string" && OF_GUEST.test(fields["code"]);
+  const shown = shownFields(fields, isOfGuest ? () => HIDDEN : clean);
   if (typeof fields["msg"] === "string") shown["msg"] = clean(fields["msg"]);
   if (typeof stack === "string") shown["stack"] = stack.match(/(?<=^ {4})at .*/gm)?.map(clean);
   return `${JSON.stringify(shown)}\n`;
