@@ -2,6 +2,7 @@
 import { MARK, SAY, encode } from "../../src/daemon/runtime/link/frames.ts";
 import type { Sample } from "./target.ts";
 import { WELCOME, frame } from "./targets/guests.ts";
+import { DESCRIPTION, L1, L2, overlayWith } from "./targets/snapshots.ts";
 
 type Regression = [target: string, parser: string, "accepts" | "refuses", what: string, Sample];
 
@@ -45,6 +46,7 @@ export const REGRESSIONS: readonly Regression[] = [
   ["agent", "session", "refuses", "a start in place of a time", emptyAnswer(SAY.started)],
   ["agent", "session", "refuses", "an exit before the start", emptyAnswer(SAY.exited)],
   ["agent", "session", "refuses", "a process on an open stream", emptyAnswer(SAY.process)],
+  ["agent", "start", "refuses", "a start without its process id", "a"],
   ["agent", "usage", "accepts", "counters that are words", "eth0: many zzzzzzzz\n"],
   ["agent", "frames", "refuses", "nothing but marks", Buffer.alloc(1_000_000, MARK)],
   ["drivers", "console", "accepts", "a long line in one piece", `${"a".repeat(60_000)}\n`],
@@ -67,4 +69,13 @@ export const REGRESSIONS: readonly Regression[] = [
   ["values", "processors", "refuses", "an inexact number", "9".repeat(20)],
   ["values", "memory", "refuses", "an inexact number", "9".repeat(30)],
   ["values", "reference", "refuses", "a host that no URL can have", "a.1/b"],
+  ["overlays", "apply", "refuses", "a cluster beyond the disk", overlayWith({ [L2 + 48]: 1n })],
+  ["overlays", "merge", "refuses", "a table of 32 GiB", overlayWith({ 32: 2n ** 32n - 1n })],
+  ["overlays", "keep", "refuses", "an inexact offset", overlayWith({ [L1]: 2n ** 55n })],
+  ["snapshots", "disk", "refuses", "data in a file of the host", overlayWith({ 72: 4n })],
+  ["snapshots", "qemu", "refuses", "a disk of another size", { ...DESCRIPTION, disk_bytes: 512 }],
+  ["snapshots", "rootfs", "refuses", "another format", { format: 2, rootfs_bytes: 6 }],
+  ["cubesandbox", "address", "accepts", "a percent sign in the password", "a:100%@a.test"],
+  ["logs", "json", "accepts", "a deep value", `{"msg":"a","phases":${DEEP}}`],
+  ["logs", "json", "accepts", "a code that is no text", { msg: "a", code: NO_TEXT }],
 ];

@@ -4,6 +4,7 @@ import { api, requests } from "./api.ts";
 import { bundle, compression, ext4, tar } from "./archives.ts";
 import { backup } from "./backups.ts";
 import { dockerfile, patterns } from "./builds.ts";
+import { cubesandbox } from "./cubesandbox.ts";
 import { agent, drivers } from "./guests.ts";
 import { connect, headers, multipart, tokens } from "./http.ts";
 import { certificates, manifests } from "./images.ts";
@@ -13,9 +14,12 @@ import { packets } from "./packets.ts";
 import { page } from "./page.ts";
 import { questions } from "./questions.ts";
 import { configuration, values } from "./settings.ts";
+import { overlays, snapshots } from "./snapshots.ts";
+import { logs, traces } from "./telemetry.ts";
 
 export const TARGETS: Readonly<Record<string, Target>> = {
   ...{ tar, ext4, compression, bundle, manifests, certificates, packages, dockerfile, patterns },
   ...{ backup, frames, wire, questions, rows, agent, drivers, packets },
   ...{ api, page, requests, headers, tokens, multipart, connect, configuration, values },
+  ...{ overlays, snapshots, cubesandbox, traces, logs },
 };

@@ -14,6 +14,7 @@ import {
   encode,
   type Part,
 } from "../../../src/daemon/runtime/link/frames.ts";
+import { startCommand } from "../../../src/daemon/runtime/link/guest-commands.ts";
 import { GuestLink } from "../../../src/daemon/runtime/link/guest-link.ts";
 import { measureGuest } from "../../../src/daemon/runtime/link/guest-use.ts";
 import { findUser } from "../../../src/daemon/runtime/link/guest-users.ts";
@@ -71,6 +72,8 @@ async function overLink<T>(answers: readonly Buffer[], ask: (link: GuestLink) =>
 const whole = (stream: number, bytes: Buffer): Buffer =>
   encode(frame(SAY.output, stream, bytes.subarray(0, FRAME_BYTES)), frame(SAY.done, stream, 0, 0));
 
+const COMMAND = { words: ["sh"], env: [], user: "", workingDir: "" };
+
 const LINKED: Parsers = {
   session: {
     samples: [SESSION],
@@ -87,6 +90,15 @@ const LINKED: Parsers = {
       assert.ok(Object.values(use).every((value) => Number.isFinite(value) && value >= 0));
       return use;
     },
+  },
+  start: {
+    samples: [encode(42)],
+    mostBytes: FRAME_BYTES,
+    read: ({ bytes }) =>
+      overLink(
+        [WELCOME, ...[1, 2].map((id) => whole(id, Buffer.of())), frame(SAY.started, 3, bytes)],
+        async (link) => (await startCommand(link, COMMAND)).pid || undefined,
+      ),
   },
   watch: {
     samples: [encode(1, 0x100, 0, 4, "new", 1, 0x200, 0, 4, "old")],

@@ -5,6 +5,7 @@ import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
 import { parseEventId } from "../../../src/daemon/control/jobs/other-lines.ts";
+import { BY_AGE, keyOfToken } from "../../../src/daemon/control/records/pages.ts";
 import { tokenIn } from "../../../src/daemon/http/callers.ts";
 import { parse, readMessage, readMessages } from "../../../src/daemon/http/envd/connect.ts";
 import { RpcError } from "../../../src/daemon/http/envd/errors.ts";
@@ -14,10 +15,11 @@ import { basicUser } from "../../../src/daemon/http/envd/user.ts";
 import { signedFileOf } from "../../../src/daemon/http/gateway/signed-request.ts";
 import { targetOf } from "../../../src/daemon/http/gateway/target.ts";
 import { readPassedCaller } from "../../../src/daemon/http/middleware/passed-caller.ts";
+import { waitSeconds } from "../../../src/daemon/http/middleware/prefer-wait.ts";
 import { parseRange } from "../../../src/daemon/http/range.ts";
 import { parseChallenges } from "../../../src/daemon/images/source/challenge.ts";
 import { parseRetryAfter } from "../../../src/daemon/images/source/retry.ts";
-import { decodeText, passwordOf, tokenOf } from "../../../src/domain/index.ts";
+import { decodeText, passwordOf, retryPauseMs, tokenOf } from "../../../src/domain/index.ts";
 import { decodeJoinToken, encodeJoinToken } from "../../../src/gossip/members/join-token.ts";
 import { readNext } from "../../../src/ui/frame/access.ts";
 import { openUpload } from "../../../src/ui/frame/multipart.ts";
@@ -42,15 +44,26 @@ function nextOf(text: string): unknown {
   return readNext(text) === text || undefined;
 }
 
+/** `Retry-After` is all that is read of a webhook's answer, beside its status. */
+function pauseOf(text: string): unknown {
+  const askedMs = parseRetryAfter(text, 0);
+  const pauseMs = retryPauseMs(1, 0.5, askedMs);
+  assert.ok(Number.isInteger(pauseMs) && pauseMs > 0 && pauseMs <= 3_600_000);
+  return askedMs;
+}
+
 export const headers: Target = () => ({
   range: shortText(rangeOf, ["bytes=10-99", "bytes=-5", "bytes = 7-"]),
   challenge: shortText(
     (text) => some(parseChallenges([text])),
     ['Bearer realm="https://a.test/token",scope="a:\\"b", Basic realm=c'],
   ),
-  "retry-after": shortText(
-    (text) => parseRetryAfter(text, 0),
-    ["12", "Fri, 02 Jan 2026 03:04:05 GMT"],
+  "retry-after": shortText(pauseOf, ["12", "Fri, 02 Jan 2026 03:04:05 GMT"]),
+  prefer: shortText(waitSeconds, ['respond-async, wait="30"; a']),
+  "page token": shortText(
+    (text) => keyOfToken(text, BY_AGE),
+    [Buffer.from(`${BY_AGE}2026-01-02 tpl-a`).toString("base64url")],
+    codes("invalid_request"),
   ),
   host: shortText((host) => targetOf({ headers: { host } }, new Set()), ["8080-sb-1.a.test:7330"]),
   "event id": shortText(parseEventId, ["12~a=3&b=4"]),

@@ -33,6 +33,10 @@ export const page: Target = async () => {
   });
   return {
     ...mapValues(QUERIES, (query, path) => shortText((text) => ask(`${path}?${text}`), [query])),
+    cookie: shortText(
+      (text) => ask("help", { headers: { cookie: text.replaceAll(/[^ -~]/g, "ü") } }),
+      [`${headers.cookie}; ${headers.cookie.split("=")[0]}-settings=theme%3Ddark`],
+    ),
     settings: form("settings", FORM_TYPE, `${part('name="theme"', "dark")}--cut--\r\n`),
     labels: form(`templates/${service.templates[0]?.template_id}/labels`, FIELDS, "labels=a%3Db"),
     terminal: form(

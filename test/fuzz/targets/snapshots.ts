@@ -1,0 +1,123 @@
+/** Snapshots from bundles, backups and other members: their disks and their descriptions. */
+import assert from "node:assert/strict";
+import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
+import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { CLUSTER, emptyOverlay } from "../../../src/daemon/runtime/qcow2.ts";
+import { applyOverlay, keepBelow, mergeOverlays } from "../../../src/daemon/runtime/qcow2-merge.ts";
+import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
+import { ROOTFS_BACKING, lackOf } from "../../../src/daemon/runtime/qemu/snapshot.ts";
+import { importFiles, sameFiles } from "../../../src/daemon/runtime/qemu/transfer.ts";
+import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs.ts";
+import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
+import { realClock as clock } from "../../support/real-clock.ts";
+import { codes, fileOf, jsonOf, scratchPath, type Parser, type Target } from "../target.ts";
+
+/** Ends within a cluster. */
+const DISK_BYTES = 4 * CLUSTER + 512;
+/** An input has only the start of each cluster, so that changes hit the header and the tables. */
+const START_BYTES = 128;
+
+/** Gives the input of an overlay with data and zeros, and with the numbers at these places. */
+export function overlayWith(numbers: Readonly<Record<number, bigint>> = {}): Buffer {
+  const bytes = Buffer.alloc(7 * START_BYTES).fill("data", 5 * START_BYTES);
+  emptyOverlay(DISK_BYTES, ROOTFS_BACKING).copy(bytes, 0, 0, START_BYTES);
+  const cluster = (index: number) => BigInt(index * CLUSTER) | (1n << 63n);
+  const tables = { [L1]: cluster(4), [L2]: cluster(5), [L2 + 8]: 1n, [L2 + 32]: cluster(6) };
+  for (const [at, value] of Object.entries({ ...tables, ...numbers })) {
+    bytes.writeBigUInt64BE(value, Number(at));
+  }
+  return bytes;
+}
+export const L1 = 3 * START_BYTES;
+export const L2 = 4 * START_BYTES;
+
+function overlayFile(bytes: Buffer): string {
+  const file = openSync(scratchPath("overlay"), "w");
+  for (let at = 0; at < bytes.length; at += START_BYTES) {
+    const start = bytes.subarray(at, at + START_BYTES);
+    writeSync(file, start, 0, start.length, (at / START_BYTES) * CLUSTER);
+  }
+  closeSync(file);
+  return scratchPath("overlay");
+}
+
+function unusedPath(): string {
+  rmSync(scratchPath("result"), { force: true });
+  return scratchPath("result");
+}
+
+const BELOW = Buffer.alloc(DISK_BYTES, "below");
+
+/** Returns the disk that the overlays show, lowest first. */
+async function diskOf(...overlays: string[]): Promise<Buffer> {
+  const raw = fileOf(BELOW, "raw");
+  for (const overlay of overlays) await applyOverlay(overlay, raw, DISK_BYTES);
+  const disk = readFileSync(raw);
+  assert.equal(disk.length, DISK_BYTES);
+  return disk;
+}
+
+const overlay = (read: (path: string) => Promise<unknown>): Parser => ({
+  samples: [overlayWith()],
+  mostBytes: 16 * START_BYTES,
+  refuses: (error) => error instanceof Error && error.message.startsWith("a layer "),
+  read: ({ bytes }) => read(overlayFile(bytes)),
+});
+
+export const overlays: Target = () => ({
+  apply: overlay(diskOf),
+  merge: overlay(async (path) => {
+    const merged = unusedPath();
+    await mergeOverlays([path], merged, DISK_BYTES, ROOTFS_BACKING);
+    assert.ok((await diskOf(merged)).equals(await diskOf(path)), "the merged disk differs");
+    return true;
+  }),
+  keep: overlay(async (path) => {
+    const kept = unusedPath();
+    await keepBelow(path, fileOf(BELOW, "raw"), kept, DISK_BYTES, ROOTFS_BACKING);
+    assert.ok((await diskOf(path, kept)).equals(BELOW), "the former disk is not kept");
+    return true;
+  }),
+});
+
+type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
+
+/** What the QEMU driver says of the files below. */
+export const DESCRIPTION = {
+  ...{ format: 1, memory_mib: 1, cpus: 2, disk_bytes: DISK_BYTES, rootfs_bytes: 6 },
+  ...{ volume_drive_0: 3, volume_drive_1: -1 },
+};
+
+export const snapshots: Target = () => {
+  const extra = { guest_cpu: "qemu64 abc" };
+  const given = {
+    ...{ templateId: "snap-a", dir: scratchPath("snapshot"), rootfsPath: fileOf("rootfs", "ext4") },
+    versions: { guest_image_version: "1", agent_version: "1", kernel_version: "1", extra },
+  };
+  const memory = { name: VM_FILES.memory, path: fileOf(Buffer.alloc(1024 ** 2), "memory") };
+  const state = { name: VM_FILES.state, path: fileOf("state", "state") };
+  const refuses = codes("snapshot_failed");
+  const intoQemu = async (description: Import["description"], disk: Buffer) => {
+    const files = [memory, state, { name: VM_FILES.disk, path: overlayFile(disk) }];
+    const snapshot = await importFiles({ ...given, description, files }, undefined);
+    assert.equal(await lackOf(snapshot), undefined);
+    // It can be passed on.
+    const again = await sameFiles({ ...given, snapshot });
+    return importFiles({ ...again, dir: scratchPath("copy") }, undefined);
+  };
+  const described = (sample: object, take: (found: Import["description"]) => unknown): Parser => ({
+    ...{ samples: [sample], refuses },
+    read({ text }) {
+      const { data } = frozenSchema.shape.description.safeParse(jsonOf(text));
+      return data && take(data);
+    },
+  });
+  const rootfs = createRootfsDriver({ sandboxesDir: scratchPath("none"), clock, readManifest });
+  return {
+    disk: { ...overlay(diskOf), refuses, read: ({ bytes }) => intoQemu(DESCRIPTION, bytes) },
+    qemu: described(DESCRIPTION, (description) => intoQemu(description, overlayWith())),
+    rootfs: described({ format: 1, rootfs_bytes: 6 }, (description) =>
+      rootfs.importSnapshot({ ...given, description, files: [state] }),
+    ),
+  };
+};
