@@ -84,3 +84,12 @@ test("HTTPS_PROXY gets a tunnel, and NO_PROXY names hosts without one", async ()
   await expect(resolve(`http://${place}/a/b`, environment)).rejects.toThrow();
   expect(asked).toEqual([]);
 });
+
+test.for(["127.0.0.1:1", "me:hunter2@127.0.0.1:1", "http://me:hunter2#@127.0.0.1:1"])(
+  "the proxy %s is refused by the name of its variable, without its password",
+  async (HTTP_PROXY) => {
+    await expect(resolve(`http://${registry.host}/a/b`, { HTTP_PROXY })).rejects.toThrow(
+      /^HTTP_PROXY must be a URL (?!.*hunter2)/,
+    );
+  },
+);
