@@ -23,8 +23,11 @@ export async function checkOutput(
   manner: Manner,
   advice = "remove it, or name another file",
 ): Promise<void> {
+  // Scripts pass a variable that is not set.
+  if (path === "") throw refuse("the name of the file to write is blank");
   const found = await stat(path).catch(() => undefined);
   if (found?.isDirectory()) throw refuse(`${path} is a folder: name a file in it`);
+  if (path.endsWith("/")) throw refuse(`${path} ends with a slash: name a file`);
   if (found !== undefined && manner === "create") {
     throw refuse(`${path} exists already: ${advice}`);
   }
