@@ -69,6 +69,13 @@ it("writes a small, private file with the settings, and says what it does not pr
   expect(config).toMatchObject({ node_id: "old", retention_keep_last: 7 });
 });
 
+it("refuses a blank name and a folder's name before it asks for a backup", async () => {
+  const blank = await documented(old, "backup FILE", { FILE: "" }, 2);
+  expect(blank.stderr).toContain("the name of the file to write is blank");
+  const folder = await documented(old, "backup FILE", { FILE: `${site.dir}/new/` }, 2);
+  expect(folder.stderr).toContain("new/ ends with a slash");
+});
+
 it("refuses a truncated or damaged file before anything changes", async () => {
   const node = await site.start("careful");
   const good = await readFile(file("all").FILE);
@@ -94,7 +101,8 @@ it("rebuilds templates from records, names the rest, and mends that from files",
   expect(stderr).toContain("other settings (retention_keep_last)");
   expect(await seenBy(node)).toEqual(before);
   await change(node, "POST", "/v1/tags/prod/rollback", {});
-  expect((await documented(node, "restore FILE", file("rare"), 4)).stderr).toContain("--merge");
+  const refused = await documented(node, "restore FILE", file("rare"), 4);
+  expect(refused.stderr).toContain("hint: add --merge");
   await documented(node, "restore FILE --merge", file("rare"));
   for (const id of ["web", "prod", committed, snapshot]) await runs(node, id);
   expect(await node.get("/v1/tags/prod")).toMatchObject({ template_id: pinned });
@@ -109,6 +117,13 @@ it("restores a whole new cluster without the registry", async () => {
   for (const id of ["prod", pinned, committed]) await runs(a, id);
   await runs(b, snapshot);
   expect(site.registry.blobRequests).toBe(pulls);
+
+  // A merge says what to do about a template whose only node is gone.
+  await site.build(b, { distribution_scope: ["a"] });
+  await documented(b, "backup FILE", file("limited"));
+  await documented(b, "cluster remove NODE", { NODE: "a" });
+  const { stdout } = await documented(b, "restore FILE --merge", file("limited"), 1);
+  expect(stdout).toContain("it is limited to a, which the cluster lacks");
 });
 
 it("continues after a crash, also with templates whose jobs are no longer kept", async () => {

@@ -5,6 +5,7 @@ import {
   awaitsRestore,
   errorText,
   isAppError,
+  isOutOfScope,
   isToRevive,
   type BackupHeader,
   type Restored,
@@ -41,6 +42,11 @@ async function findLost(parts: RestoreParts, backup: Backup): Promise<TemplateRe
   return lost;
 }
 
+/** Says why no redo is begun for a template that exists, but is limited to lost nodes. */
+const withoutNodes = ({ template_id, distribution_scope = [] }: TemplateRecord): string =>
+  `it is limited to ${distribution_scope.join(", ")}, which the cluster lacks: ` +
+  `\`templatecenter tpl redo ${template_id} --node NODE\` puts it on another node`;
+
 /** Puts the files in place. A template or snapshot whose files can't be used tells the reason. */
 async function placeFiles(
   parts: RestoreParts,
@@ -49,6 +55,7 @@ async function placeFiles(
   lost: readonly TemplateRecord[],
 ): Promise<void> {
   const { records, artifacts, clock } = parts;
+  const nodes = parts.nodes.all();
   const manifests = new Map(backup.manifests.map((one) => [one.template.template_id, one]));
   for (const [index, record] of lost.entries()) {
     if (index % 500 === 0) await clock.sleep(0);
@@ -68,7 +75,8 @@ async function placeFiles(
       if (artifact !== undefined && isNeeded) await files.placeArtifact(artifact);
       if (kind === "snapshot" && manifest !== undefined)
         await files.placeSnapshot(record, manifest);
-      if (kind === "template" && !awaitsRestore(record)) await fail(AWAITS_RESTORE);
+      if (isOutOfScope(record, nodes)) await fail(withoutNodes(record));
+      else if (kind === "template" && !awaitsRestore(record)) await fail(AWAITS_RESTORE);
     } catch (error) {
       if (isAppError(error, "no_quorum")) throw error;
       await fail(`its files could not be restored: ${errorText(error)}`);
@@ -125,4 +133,6 @@ const inUse = (): AppError =>
     "node_has_templates",
     "there are templates here already: with --merge (merge=true) the backup adds what is missing, " +
       "including what was deleted since it was made",
+    // The usual hint of this code is meant for a node that joins, and deletes its templates.
+    { meta: { hint: "add --merge, or restore into a cluster without templates" } },
   );
