@@ -97,6 +97,8 @@ it("forms a cluster of the survivors of a majority, with all that any of them ho
   await documented(b, "cluster connect ADDRESS", { ADDRESS: await addressOf(a) });
   await sees(a, 2);
   await until([a, b], "the loss of the quorum", ({ quorum }) => !quorum.available);
+  const { stderr } = await documented(a, "backup FILE", { FILE: `${FILE}.minority` });
+  expect(stderr).toContain("records may be missing: this node has no quorum");
   const sandbox = await runs(b, web);
   const pulls = site.registry.blobRequests;
 

@@ -10,6 +10,7 @@ import {
   type Commands,
 } from "../../domain/index.ts";
 import { Revival } from "../control/backups/revival.ts";
+import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
 import type { Work } from "./builds.ts";
@@ -37,6 +38,7 @@ function headerOf(parts: DaemonParts, state: State, files: BackupFiles): BackupH
   const unread = state.catalog.allSetAside().length;
   const doubts = [
     whyOutOfTouch(state),
+    quorumView(state).available ? "" : "this node has no quorum, and the others may have one",
     unread === 0 ? "" : `${unread} stored rows cannot be read; see \`templatecenter doctor\``,
   ];
   return {
