@@ -9,7 +9,7 @@
  * all of it or nothing. Removal is one rename back into staging.
  */
 import { statSync } from "node:fs";
-import { mkdir, open, readFile, readdir, rename, rm, stat, unlink } from "node:fs/promises";
+import { mkdir, open, readFile, readdir, rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -17,6 +17,7 @@ import {
   chunkCount,
   decodeChunkManifest,
   encodeChunkManifest,
+  errorText,
   isSafeId,
   type ArtifactRecord,
   type ArtifactSidecar,
@@ -28,8 +29,8 @@ import {
   type StoredArtifact,
 } from "../domain/index.ts";
 import { DIGEST, digestHex, hexOf } from "./digest.ts";
-import { Flaws } from "./flaws.ts";
-import { dropFolder, replaceFile, syncFile, syncFolder, writeFileSynced } from "./durable.ts";
+import { Flaws, isLost } from "./flaws.ts";
+import { dropFolder, replaceFile, syncFile, syncFolder } from "./durable.ts";
 import {
   CHUNKS,
   PACKAGES,
@@ -43,6 +44,7 @@ import {
 } from "./inventory.ts";
 import { Partials, readChunksAt } from "./partial.ts";
 import { repairFile } from "./repair.ts";
+import { revealFolder } from "./reveal.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 const FILE_MODE = 0o640;
@@ -185,8 +187,10 @@ class FileArtifactStore implements ArtifactStore {
     await syncFile(scratchPath, FILE_MODE);
     return this.#alone(async () => {
       const text = sidecarCodec.encode(sidecar);
+      const name = `${sidecar.artifact.artifact_id}.json`;
+      const files = { [CHUNKS]: chunks, [name]: text, [PACKAGES]: packages };
       if (this.#held.has(hex)) await this.#adopt(hex, manifest, scratchPath, chunks);
-      else await this.#reveal(hex, scratchPath, { chunks, packages, sidecar, text });
+      else await this.#reveal(hex, scratchPath, sidecar, files);
       if (packages !== undefined) await this.#keepPackages(hex, packages);
       return this.#name(hex, sidecar, text);
     });
@@ -351,6 +355,7 @@ class FileArtifactStore implements ArtifactStore {
   async remove(artifactId: string): Promise<void> {
     await this.#alone(async () => {
       const hex = this.#names.get(artifactId);
+      await this.#dropFormer(artifactId);
       if (hex === undefined) return;
       if (await this.#dropName(artifactId, hex)) this.#names.delete(artifactId);
     });
@@ -378,39 +383,22 @@ class FileArtifactStore implements ArtifactStore {
   /** Publishes the bytes of a new digest, complete, by one rename. */
   async #reveal(
     hex: string,
-    scratchPath: string,
-    {
-      chunks,
-      packages,
-      sidecar,
-      text,
-    }: {
-      readonly chunks: Uint8Array;
-      readonly packages: Uint8Array | undefined;
-      readonly sidecar: ArtifactSidecar;
-      readonly text: string;
-    },
+    rootfs: string,
+    sidecar: ArtifactSidecar,
+    files: Readonly<Record<string, Uint8Array | string | undefined>>,
   ): Promise<void> {
-    const id = sidecar.artifact.artifact_id;
-    const staging = this.#stagingPath();
+    const { artifact_id: id, ext4_size_bytes: sizeBytes } = sidecar.artifact;
+    const dir = this.#path(hex);
+    await revealFolder(dir, { staging: this.#stagingPath(), rootfs, files, mode: FILE_MODE });
+    const sidecars = new Map([[id, sidecar]]);
     try {
-      await mkdir(staging, { mode: 0o750 });
-      await writeFileSynced(join(staging, CHUNKS), chunks, FILE_MODE);
-      await writeFileSynced(join(staging, `${id}.json`), text, FILE_MODE);
-      if (packages !== undefined) {
-        await writeFileSynced(join(staging, PACKAGES), packages, FILE_MODE);
-      }
-      await rename(scratchPath, join(staging, ROOTFS));
-      await syncFolder(staging);
-      await rename(staging, this.#path(hex));
+      await syncFolder(this.#folders.bytes);
+      this.#held.set(hex, { hex, sizeBytes, diskBytes: await spaceOf(dir), sidecars });
     } catch (error) {
-      await rm(staging, { recursive: true, force: true });
+      // An unknown folder would be in the way of the next attempt.
+      this.#held.set(hex, { hex, sizeBytes: -1, sidecars, flaw: errorText(error) });
       throw error;
     }
-    await syncFolder(this.#folders.bytes);
-    const sizeBytes = sidecar.artifact.ext4_size_bytes;
-    const diskBytes = await spaceOf(this.#path(hex));
-    this.#held.set(hex, { hex, sizeBytes, diskBytes, sidecars: new Map([[id, sidecar]]) });
   }
 
   /** Handles bytes that are already held: drops the new copy, or replaces a damaged one with it. */
@@ -431,7 +419,7 @@ class FileArtifactStore implements ArtifactStore {
     const scratch = this.#stagingPath();
     await replaceFile(this.#path(hex, CHUNKS), chunks, { scratch, mode: FILE_MODE });
     await repairFile(this.#path(hex, ROOTFS), scratchPath, manifest, this.#readManifest);
-    await syncFolder(this.#path(hex));
+    for (const folder of [this.#path(hex), this.#folders.bytes]) await syncFolder(folder);
     this.#suspect.delete(hex);
     const sidecars = this.#held.get(hex)?.sidecars ?? new Map<string, ArtifactSidecar>();
     this.#held.set(hex, { hex, sizeBytes, diskBytes: await spaceOf(this.#path(hex)), sidecars });
@@ -448,14 +436,22 @@ class FileArtifactStore implements ArtifactStore {
       await rm(`${path}.bad`, { force: true });
       held.sidecars.set(artifactId, sidecar);
     }
-    const former = this.#names.get(artifactId);
     this.#names.set(artifactId, hex);
-    if (former !== undefined && former !== hex) await this.#dropName(artifactId, former);
+    await this.#dropFormer(artifactId);
     return { artifactId, digest: `sha256:${hex}`, path: this.#path(hex, ROOTFS), sizeBytes };
   }
 
+  /** Removes an id from its earlier bytes, also those that were needed or failed to go before. */
+  async #dropFormer(artifactId: string): Promise<void> {
+    const present = this.#names.get(artifactId);
+    for (const { hex, sidecars } of this.#held.values()) {
+      if (hex !== present && sidecars.has(artifactId)) await this.#dropName(artifactId, hex);
+    }
+  }
+
   /**
-   * Removes an id from a digest, and the bytes with the last id.
+   * Removes an id from a digest, and the bytes with the last id. What is gone already is no error:
+   * an earlier attempt may have failed half way, or an operator has deleted it.
    * @returns false when the bytes are still needed: then both the id and the bytes stay
    */
   async #dropName(artifactId: string, hex: string): Promise<boolean> {
@@ -463,8 +459,8 @@ class FileArtifactStore implements ArtifactStore {
     if (held === undefined) return true;
     const others = [...held.sidecars.keys()].filter((id) => id !== artifactId);
     if (others.length > 0) {
-      await unlink(this.#path(hex, `${artifactId}.json`));
-      await syncFolder(this.#path(hex));
+      await rm(this.#path(hex, `${artifactId}.json`), { force: true });
+      if (!(await isLost(this.#path(hex)))) await syncFolder(this.#path(hex));
       held.sidecars.delete(artifactId);
       return true;
     }
@@ -474,7 +470,7 @@ class FileArtifactStore implements ArtifactStore {
       return false;
     }
     const staging = this.#stagingPath();
-    await rename(this.#path(hex), staging);
+    if (!(await isLost(this.#path(hex)))) await rename(this.#path(hex), staging);
     await syncFolder(this.#folders.bytes);
     this.#held.delete(hex);
     this.#suspect.delete(hex);

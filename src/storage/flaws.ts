@@ -65,7 +65,8 @@ export class Flaws {
   }
 }
 
-const isLost = (path: string): Promise<boolean> =>
+/** Reports whether the path does not exist. Any other error says nothing about that. */
+export const isLost = (path: string): Promise<boolean> =>
   stat(path).then(
     () => false,
     (error: unknown) => error instanceof Error && "code" in error && error.code === "ENOENT",

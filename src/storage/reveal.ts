@@ -1,0 +1,34 @@
+/** Creates the folder of a new digest, complete or not at all. */
+import { mkdir, rename, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { syncFolder, writeFileSynced } from "./durable.ts";
+import { ROOTFS } from "./inventory.ts";
+
+interface NewFolder {
+  /** Where the folder is completed; on the same filesystem. */
+  readonly staging: string;
+  /** The flushed file of the bytes, which is moved. */
+  readonly rootfs: string;
+  /** Content of the other files, by name. */
+  readonly files: Readonly<Record<string, Uint8Array | string | undefined>>;
+  readonly mode: number;
+}
+
+/** The caller has to flush the folder above `dir`. */
+export async function revealFolder(
+  dir: string,
+  { staging, rootfs, files, mode }: NewFolder,
+): Promise<void> {
+  try {
+    await mkdir(staging, { mode: 0o750 });
+    for (const [name, content] of Object.entries(files)) {
+      if (content !== undefined) await writeFileSynced(join(staging, name), content, mode);
+    }
+    await rename(rootfs, join(staging, ROOTFS));
+    await syncFolder(staging);
+    await rename(staging, dir);
+  } catch (error) {
+    await rm(staging, { recursive: true, force: true });
+    throw error;
+  }
+}
