@@ -1,7 +1,7 @@
 /** The catalog and the record files next to artifacts restore each other. */
 import { readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { createArtifacts } from "../../../src/daemon/control/artifacts/artifacts.ts";
 import { createFacts, createRecords } from "../../../src/daemon/control/records/records.ts";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
@@ -40,7 +40,7 @@ async function setUp(root: string) {
       log,
       isBuilding: () => false,
     };
-    return { store, recover: () => createArtifacts(parts as never).recover() };
+    return { store, log, recover: () => createArtifacts(parts as never).recover() };
   };
   const { store, recover } = await open();
   const manifest = manifestOf(imageBytes(1, 3));
@@ -108,4 +108,33 @@ it("an artifact that another node failed to build is READY if its bytes are here
     );
     await (await open()).recover();
     expect(records.get("artifact", "rfs-1")).toMatchObject({ status: "READY", last_error: "" });
+  }));
+
+it("a copy that is known to be damaged is not offered again until it is whole", () =>
+  withFolder(async (root) => {
+    const { open, dir, digest, facts } = await setUp(root);
+    const { store, recover } = await open();
+    await writeFile(join(dir, "rootfs.ext4"), imageBytes(2, 3));
+    await expect(store.verify(digest)).rejects.toMatchObject({ code: "artifact_corrupt" });
+    await facts.put("holding", "rfs-1", undefined);
+    await recover();
+    expect(facts.get("holding", "rfs-1")).toBeUndefined();
+    await writeFile(join(dir, "rootfs.ext4"), imageBytes(1, 3));
+    await store.verify(digest);
+    await recover();
+    expect(facts.get("holding", "rfs-1")?.complete).toBe(true);
+  }));
+
+it("files that the disk refuses to remove delay neither the other artifacts nor the daemon", () =>
+  withFolder(async (root) => {
+    const { open, digest, facts, records } = await setUp(root);
+    const { store, log, recover } = await open();
+    await store.addSidecar(digest, sidecarOf("rfs-2", manifestOf(imageBytes(1, 3))));
+    await records.update("artifact", "rfs-1", () => null);
+    vi.spyOn(store, "remove").mockRejectedValueOnce(new Error("EIO: i/o error"));
+    await recover();
+    expect(facts.get("holding", "rfs-2")?.complete).toBe(true);
+    expect(JSON.stringify(log.lines)).toContain("EIO");
+    await recover();
+    expect(store.find("rfs-1")).toBeUndefined();
   }));

@@ -6,13 +6,11 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
-  CLUSTER,
   LIMITS,
   artifactIdOf,
   artifactMachine,
   errorText,
   fingerprintInput,
-  isRecordKind,
   parseSizeBytes,
   type ArtifactRecord,
   type ArtifactStore,
@@ -34,6 +32,7 @@ import type { Room } from "../disk/space.ts";
 import type { Cleanup, ReleaseOptions } from "./cleanup.ts";
 import { encodePackages } from "./package-lists.ts";
 import { originOf, type Provenances } from "./provenance.ts";
+import { createRecovery } from "./recovery.ts";
 
 export interface BakePlan {
   readonly inputs: BakeInputs;
@@ -79,7 +78,7 @@ export interface Artifacts {
   /**
    * Repairs records and holdings from the files on the disk. Call it at the start and when records
    * can be written again. This node's unfinished builds become FAILED, and files of deleted
-   * artifacts are removed.
+   * artifacts are removed. Errors of the disk are logged, and the next call tries again.
    * @throws AppError no_quorum
    */
   recover(): Promise<void>;
@@ -129,7 +128,7 @@ interface Claimant {
 }
 
 export function createArtifacts(parts: ArtifactParts): Artifacts {
-  const { records, facts, store, clock, log } = parts;
+  const { records, facts, store, clock } = parts;
   const oneBuild = new KeyedQueue();
   const iso = () => new Date(clock.now()).toISOString();
   const deadline = () => Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
@@ -396,52 +395,6 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
       }
     });
 
-  /** Reports whether this node was the builder, under a leadership that has ended. */
-  const isOwnOfFormerLife = ({ builder }: ArtifactRecord): boolean =>
-    builder === undefined || (builder.node_id === facts.nodeId && !parts.isBuilding(builder));
-
-  const recoverHeld = async (artifact: ArtifactRecord): Promise<void> => {
-    const id = artifact.artifact_id;
-    const entry = parts.catalog.get(CLUSTER, "artifact", id);
-    const known = entry?.value;
-    if (entry !== undefined && known === undefined) {
-      await store.remove(id);
-      // The bytes stay while a snapshot uses them.
-      if (store.find(id) !== undefined) return;
-      log.info("files of a deleted artifact were removed", { artifact_id: id });
-      return facts.put("holding", id, undefined);
-    }
-    if (known?.status === "READY" && known.digest !== artifact.digest) return;
-    if (known === undefined) log.warn("artifact found on disk", { artifact_id: id });
-    // The sidecar has the finished record. The daemon may have died before it wrote the record, or
-    // another node may have failed to build an artifact that this node has.
-    const isBehind = (current: ArtifactRecord | undefined) =>
-      current === undefined ||
-      current.status === "FAILED" ||
-      (current.status === "BUILDING" && isOwnOfFormerLife(current));
-    if (isBehind(known)) {
-      await records.update("artifact", id, (current) => (isBehind(current) ? artifact : undefined));
-    }
-    if (facts.get("holding", id)?.complete !== true) await hold(artifact);
-  };
-
-  /** No readable file names the artifact, but its bytes may still be here. */
-  const recoverUnnamed = async (artifact: ArtifactRecord): Promise<void> => {
-    const { artifact_id: id, digest } = artifact;
-    const isTold = facts.get("holding", id)?.complete === true;
-    const isHere = store.findDigest(digest)?.sizeBytes === artifact.ext4_size_bytes;
-    const isLeaving = artifact.cleaned_by?.includes(facts.nodeId) === true;
-    const isNamed = () => store.inventory().some((other) => other.artifact.digest === digest);
-    if (isHere && !isLeaving && (isTold || !isNamed())) {
-      log.info("an artifact's sidecar was restored", { artifact_id: id });
-      await store.addSidecar(digest, { artifact });
-      if (!isTold) await hold(artifact);
-    } else if (isTold && !store.unusable().some((one) => one.digest === digest)) {
-      log.warn("artifact's file is missing", { artifact_id: id });
-      await facts.put("holding", id, undefined);
-    }
-  };
-
   return {
     specOf(image, request, bake) {
       const fingerprint = sha256(
@@ -467,30 +420,6 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
     ensure,
     isAvailable,
     release: (artifactId, options) => parts.cleanup.release(artifactId, options),
-    async recover() {
-      await store.lookAgain();
-      for (const { artifact } of store.inventory()) await recoverHeld(artifact);
-      for (const artifact of [...records.list("artifact")]) {
-        const id = artifact.artifact_id;
-        if (artifact.status === "BUILDING" && isOwnOfFormerLife(artifact)) {
-          await records.update("artifact", id, (current) =>
-            current?.status === "BUILDING" && isOwnOfFormerLife(current)
-              ? {
-                  ...current,
-                  status: artifactMachine.next(id, "BUILDING", "fail"),
-                  last_error: "the daemon stopped during the build",
-                  updated_at: iso(),
-                }
-              : undefined,
-          );
-        } else if (artifact.status === "READY" && store.find(id) === undefined) {
-          await recoverUnnamed(artifact);
-        }
-      }
-      // A quorum may have the record that this node can't read. Reading it there restores it.
-      for (const { kind, id, owner } of parts.catalog.allSetAside()) {
-        if (owner === CLUSTER && isRecordKind(kind)) await records.read(kind, id);
-      }
-    },
+    recover: createRecovery({ ...parts, hold, isHere }),
   };
 }
