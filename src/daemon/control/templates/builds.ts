@@ -173,15 +173,22 @@ export class BuildsWorker {
       if (await run.leave(error)) return await leases.release(job.template_id);
       log.warn("job failed", { job_id: jobId, template_id: job.template_id, err: error });
       // Removes scratch files before the job ends, because a finished job leaves nothing behind.
-      await this.#parts.dropScratch(jobId);
+      await this.#dropScratch(jobId);
       const latest = records.get("job", jobId) ?? job;
       await run.fail(endWith(latest, error, nodes), this.#stop.signal);
     } finally {
       deadline.cancel();
-      await this.#parts.dropScratch(jobId);
+      await this.#dropScratch(jobId);
       const ended = records.get("job", jobId);
       if (ended !== undefined && !isActiveJob(ended)) this.#parts.onJobEnd(ended);
     }
+  }
+
+  /** Never fails, because the job has to end. What stays is removed later as an orphan. */
+  async #dropScratch(jobId: string): Promise<void> {
+    await this.#parts.dropScratch(jobId).catch((error: unknown) => {
+      this.#parts.log.warn("a job's scratch files are not removed", { job_id: jobId, err: error });
+    });
   }
 
   /** Returns this node's credentials for the job, or asks the node that received them. */
