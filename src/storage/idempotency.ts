@@ -122,7 +122,12 @@ class LargeAnswers {
 
   async added(id: string, size: number): Promise<void> {
     if (size < LARGE_CHARACTERS) return;
-    const sizes = await (this.#sizes ??= this.#read());
+    this.#sizes ??= this.#read().catch((error: unknown) => {
+      // The catalog can't be read while it is reopened. The next answer tries again.
+      this.#sizes = undefined;
+      throw error;
+    });
+    const sizes = await this.#sizes;
     sizes.delete(id);
     sizes.set(id, size);
     let total = [...sizes.values()].reduce((sum, one) => sum + one, 0);

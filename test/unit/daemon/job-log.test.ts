@@ -1,7 +1,7 @@
 /**
  * Tests the log of a job on which several nodes have worked: one order, and silent nodes are named.
  */
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, test, vi } from "vitest";
 import { answerAsks, createAsks } from "../../../src/daemon/control/jobs/job-asks.ts";
 import {
   createJobLog,
@@ -214,4 +214,19 @@ describe("a node's log lines of a job whose record another node has deleted", ()
     await log.dropForgotten();
     expect(await kept(catalog)).toContain("job-2");
   });
+});
+
+test("a job's log continues after the catalog could not be read for its first line", async () => {
+  const catalog = await openMemoryCatalog();
+  opened.push(catalog);
+  const table = catalog.table("job-log");
+  vi.spyOn(catalog, "table").mockReturnValue(table);
+  vi.spyOn(table, "range").mockImplementationOnce(() => {
+    throw new AppError("catalog_unavailable");
+  });
+  const jobLog = createJobLog(catalog, hub, clock, quiet);
+  jobLog.startAt(JOB.job_id, now);
+  await jobLog.flush();
+  jobLog.append(JOB.job_id, "info", "continued");
+  expect(texts({ items: await jobLog.read(JOB.job_id) })).toEqual(["continued"]);
 });

@@ -1,4 +1,4 @@
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createAudit, createIdempotencyStore, openCatalog } from "../../../src/storage/index.ts";
 import { manualClock, memoryDatabase, recordedLog } from "../../support/storage.ts";
@@ -46,6 +46,22 @@ describe("idempotency store", () => {
     expect(await store.begin("k", "h")).toEqual({ state: "new" });
     const next = createIdempotencyStore(await open(), clock);
     expect(await next.begin("k", "h")).toEqual({ state: "new" });
+  });
+
+  it("stores large answers again after the catalog could not be read once", async () => {
+    const { catalog, clock } = await setUp();
+    const table = catalog.table("idempotency");
+    vi.spyOn(catalog, "table").mockReturnValue(table);
+    const store = createIdempotencyStore(catalog, clock);
+    const large = "x".repeat(20_000);
+    vi.spyOn(table, "range").mockImplementationOnce(() => {
+      throw new Error("the catalog is being reopened");
+    });
+    await store.begin("first", "h");
+    await expect(store.finish("first", large)).rejects.toThrow("reopened");
+    await store.begin("second", "h");
+    await store.finish("second", large);
+    expect(await store.begin("second", "h")).toEqual({ state: "replay", answer: large });
   });
 
   it("forgets answers when they expire", async () => {

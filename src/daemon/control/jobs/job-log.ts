@@ -82,6 +82,8 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
       return counter;
     })();
     sequences.set(jobId, loaded);
+    // The catalog can't be read while it is reopened. The next line tries again.
+    loaded.catch(() => sequences.delete(jobId));
     return loaded;
   };
 
@@ -130,7 +132,8 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
         .then(() => sequenceOf(jobId))
         .then((counter) => {
           counter.next = Math.max(counter.next, numberAt(milliseconds + 1));
-        });
+        })
+        .catch((error: unknown) => log.warn("job log not read", { job_id: jobId, err: error }));
     },
     async read(jobId, options = {}) {
       await writing;
