@@ -127,6 +127,18 @@ describe("with the reference", () => {
     await driver.removeSnapshot(template);
   });
 
+  test("a rollback that has happened counts, also when its record cannot be written", async () => {
+    const obstacle = join(sandboxesDir, "sb-a", "sandbox.json.new");
+    const driver = await open(await withVerb("rollback", `mkdir ${obstacle}`));
+    const template = await make(driver, "unwritten");
+    await restore(driver, "sb-a", template);
+    const dir = join(templatesDir, "snap");
+    const snapshot = await driver.snapshotSandbox({ sandboxId: "sb-a", snapshotId: "snap-1", dir });
+    const { pid } = await driver.rollback({ sandboxId: "sb-a", snapshot, guest });
+    expect(await driver.list()).toMatchObject([{ snapshotId: "snap-1", pid }]);
+    for (const made of [template, snapshot]) await driver.removeSnapshot(made);
+  });
+
   test("a missing capability is refused by name", async () => {
     const without = ["live_snapshot", "rollback", "transfer", "remove_snapshot"];
     const driver = await open(await referenceDriver(work, without));

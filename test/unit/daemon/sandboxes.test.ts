@@ -72,6 +72,14 @@ it("a sandbox that starts while the driver lists the others does not count as en
   expect(Object.fromEntries(states)).toEqual({ "sb-1": "STOPPED", "sb-2": "RUNNING" });
 });
 
+it("a rollback that its driver finishes late moves the ref, also in the same process", async () => {
+  const { fake, node } = setup;
+  await node.records.update("template", "snap-1", () => templateValue("snap-1"));
+  fake.sandboxes.set("sb-1", { ...fake.sandboxes.get("sb-1")!, snapshotId: "snap-1" });
+  await node.sandboxes.refresh();
+  expect(node.refs.active()).toMatchObject([{ sandbox_id: "sb-1", snapshot_id: "snap-1" }]);
+});
+
 it("a sandbox that is removed while its end is noticed does not come back", async () => {
   const { fake, node } = setup;
   await node.sandboxes.remove("sb-1");

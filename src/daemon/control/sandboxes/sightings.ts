@@ -129,7 +129,7 @@ export const withoutRow = (
 
 /** Reports whether other nodes need to know about the difference. */
 export const hasChanged = (before: SandboxInfo, now: SandboxInfo): boolean =>
-  before.status !== now.status || before.note !== now.note || before.pid !== now.pid;
+  (["status", "note", "pid", "snapshot_id"] as const).some((key) => before[key] !== now[key]);
 
 /** Describes a sandbox without a process whose memory is kept. Its time stands still. */
 export function paused(info: SandboxInfo, at: string): SandboxInfo {

@@ -258,7 +258,7 @@ export class ExecSandboxes {
       }
       const running_ms = Math.round((clock.monotonic() - began) * 10) / 10;
       const rolled = { ...after, timings: { running_ms } };
-      await writeSandbox(own, rolled);
+      await this.#keep(rolled);
       return sandboxOf(rolled) as DriverSandbox;
     });
   }
@@ -298,13 +298,25 @@ export class ExecSandboxes {
         told.instance !== null && isKnown
           ? runningAs(record, told.instance)
           : { ...record, busy: false };
-      await writeSandbox(own, found);
+      await this.#keep(found);
       return told.instance === null ? undefined : found;
     } catch (error) {
       const fields = { sandbox_id: sandboxId, reason: errorText(error) };
       log.error("a sandbox could not be repaired", fields);
       return record;
     }
+  }
+
+  /**
+   * Writes what the executable has done. That has happened even if the disk fails now: the record
+   * then stays busy, and the next `list` asks again.
+   */
+  async #keep(record: SandboxRecord): Promise<void> {
+    const { sandbox_id } = record;
+    await writeSandbox(this.#folder(sandbox_id), record).catch((error: unknown) => {
+      const fields = { sandbox_id, reason: errorText(error) };
+      this.#parts.log.warn("a sandbox's record is not written yet", fields);
+    });
   }
 
   /** Records of all sandboxes on disk that were started, whether or not they are still running. */
