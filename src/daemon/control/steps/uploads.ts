@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
-import { open, readdir, rename, rm, stat, utimes } from "node:fs/promises";
+import { open, readdir, rename, rm, stat, utimes, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, uploadHash, type Clock, type Log, type Random } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
@@ -79,11 +79,12 @@ export class Uploads {
     const { random, space } = this.#parts;
     const path = this.#path(hash);
     const part = `${path}.${random.uuid()}${PART}`;
-    const file = await open(part, "wx", 0o640);
     const seen = createHash("sha256");
     let size = 0;
     let room = await space.hold(HOLD_BYTES, "import");
+    let file: FileHandle | undefined;
     try {
+      file = await open(part, "wx", 0o640);
       let held = HOLD_BYTES;
       for await (const bytes of body) {
         seen.update(bytes);
@@ -105,7 +106,7 @@ export class Uploads {
       return { sha256: hash, size_bytes: size };
     } finally {
       room.release();
-      await file.close();
+      await file?.close();
       await rm(part, { force: true });
     }
   }

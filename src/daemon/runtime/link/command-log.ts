@@ -42,12 +42,16 @@ export class CommandLog {
   static async open(dir: string): Promise<CommandLog> {
     const log = new CommandLog(await open(dir));
     const start = (await partsIn(dir)).at(-1);
-    if (start !== undefined) {
+    if (start === undefined) return log;
+    try {
       log.#file = await open(join(dir, nameOf(start)), "a", 0o640);
       log.#start = start;
       log.#end = start + (await log.#file.stat()).size;
+      return log;
+    } catch (error) {
+      await log.close();
+      throw error;
     }
-    return log;
   }
 
   /** Position after everything that is written or being written. */

@@ -1,0 +1,34 @@
+/** Work that the disk refuses leaves no descriptor open. */
+import { randomUUID } from "node:crypto";
+import { mkdir, readdir, readlink } from "node:fs/promises";
+import { join } from "node:path";
+import { Readable } from "node:stream";
+import { expect, it } from "vitest";
+import { Uploads } from "../../../src/daemon/control/steps/uploads.ts";
+import { CommandLog } from "../../../src/daemon/runtime/link/command-log.ts";
+import { AppError } from "../../../src/domain/index.ts";
+import { realClock, recordedLog, withFolder } from "../../support/storage.ts";
+
+async function openBelow(dir: string): Promise<string[]> {
+  const fds = await readdir("/proc/self/fd");
+  const targets = fds.map((fd) => readlink(`/proc/self/fd/${fd}`).catch(() => ""));
+  return (await Promise.all(targets)).filter((target) => target.startsWith(dir));
+}
+
+it("an upload that finds no room leaves no file", () =>
+  withFolder(async (dir) => {
+    const space = { hold: () => Promise.reject(new AppError("disk_space_low")) };
+    const parts = { dir, space, clock: realClock, random: { uuid: randomUUID } };
+    const uploads = new Uploads({ ...parts, log: recordedLog() });
+    const received = uploads.receive("1".repeat(64), Readable.from([]));
+    await expect(received).rejects.toMatchObject({ code: "disk_space_low" });
+    expect(await openBelow(dir)).toEqual([]);
+    expect(await readdir(dir)).toEqual([]);
+  }));
+
+it("a sandbox's log that cannot be continued closes its folder", () =>
+  withFolder(async (dir) => {
+    await mkdir(join(dir, "command-0.log"));
+    await expect(CommandLog.open(dir)).rejects.toMatchObject({ code: "EISDIR" });
+    expect(await openBelow(dir)).toEqual([]);
+  }));
