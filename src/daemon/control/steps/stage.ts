@@ -132,11 +132,12 @@ export class Stage {
     const { steps, base, place } = this.#input;
     const forced = force ? 0 : steps.findIndex((step) => step.force === true);
     const known = forced < 0 ? steps.length : forced;
+    const again = this.#keys[known + 1];
+    // Before anything is held, because a failing disk may refuse it.
+    if (again !== undefined) await cache.forget(again);
     const found = await cache.find(this.#keys.slice(0, known + 1));
     const result = found ?? (await base.boot());
     const first = found === undefined ? 0 : this.#keys.indexOf(found.key);
-    const again = this.#keys[known + 1];
-    if (again !== undefined) await cache.forget(again);
     if (first > 0) say(`${place(first - 1)} and all before it are known from an earlier build`);
     return steps.slice(first).some(changesFiles) ? this.#run(result, first) : result;
   }
@@ -164,13 +165,16 @@ export class Stage {
         result = next;
         isSaved = true;
       }
-      return result;
     } catch (error) {
       cache.release(result);
-      throw error;
-    } finally {
       await guest?.end();
+      throw error;
     }
+    await guest.end().catch((error: unknown) => {
+      cache.release(result);
+      throw error;
+    });
+    return result;
   }
 
   /** Keys of everything that the state after a step depends on. */
