@@ -392,3 +392,32 @@ it("never deletes a protected template, even when forced or protected meanwhile"
   await remove();
   expect(template()).toBeUndefined();
 });
+
+it("a record that appears after its job has failed is FAILED, and can be deleted", async () => {
+  const deletions = createDeletions(parts());
+  await putJob();
+  await put({ status: "PENDING", job_id: "j1" });
+  await deletions.resume();
+  expect(template()?.status).toBe("PENDING");
+  await putJob({ status: "FAILED", error_message: "no nodes", artifact_fresh: true });
+  await deletions.resume();
+  const failed = { status: "FAILED", last_error: "no nodes", artifact_released: true };
+  expect(template()).toMatchObject(failed);
+  await deletions.remove(ID, { force: false, actor: "me" });
+  expect(template()).toBeUndefined();
+});
+
+it("a record that appears after its failed build was deleted goes again", async () => {
+  const deletions = createDeletions(parts());
+  await putJob({ status: "FAILED" });
+  await deletions.remove(ID, { force: false, actor: "me" });
+  await put({ status: "PENDING", job_id: "j1" });
+  await deletions.resume();
+  expect(template()).toBeUndefined();
+});
+
+it("a PENDING record whose job is lost fails, and stays", async () => {
+  await put({ status: "PENDING", job_id: "j1" });
+  await createDeletions(parts()).resume();
+  expect(template()?.status).toBe("FAILED");
+});

@@ -31,6 +31,7 @@ import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { KeyedQueue, type Records } from "../records/records.ts";
 import type { ClusterRefs } from "../records/ref-asks.ts";
+import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 
 export interface DeletionParts {
@@ -67,8 +68,8 @@ export interface Deletions {
    */
   remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }>;
   /**
-   * Finishes deletions whose node has died, and deletes tags that point to nothing. Failures are
-   * retried the next time.
+   * Finishes deletions whose node has died, ends templates that have outlived their job, and
+   * deletes tags that point to nothing. Failures are retried the next time.
    */
   resume(): Promise<void>;
 }
@@ -107,11 +108,18 @@ class ClusterDeletions implements Deletions {
 
   async resume(): Promise<void> {
     const { records, clock, log } = this.#parts;
-    const deleting: TemplateRecord[] = [];
+    const unsettled: TemplateRecord[] = [];
     for await (const some of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
-      deleting.push(...some.filter(({ status }) => status === "DELETING"));
+      unsettled.push(...some.filter(({ status }) => status === "DELETING" || status === "PENDING"));
     }
-    for (const { template_id } of deleting) {
+    for (const seen of unsettled) {
+      const { template_id } = seen;
+      if (seen.status === "PENDING") {
+        await endLateRecord(this.#parts, seen, () => this.#newClaim()).catch((error: unknown) => {
+          const fields = { template_id, reason: errorText(error) };
+          log.info("a template without a job has not been ended yet", fields);
+        });
+      }
       const template = records.get("template", template_id);
       if (template?.status !== "DELETING" || this.#isAtWork(template.deletion)) continue;
       try {
