@@ -237,13 +237,15 @@ export interface Registers {
    * written.
    * @param options.isNew the caller has just made the id at random: it is written without reading
    * first
+   * @param options.everywhere a value that stays is accepted again. Otherwise an earlier change
+   * that only a minority has accepted can still replace it.
    * @throws AppError no_quorum when no majority answered in time: the change may have happened
    */
   update<K extends RecordKind>(
     kind: K,
     id: string,
     change: Change<K>,
-    options?: { timeoutMs?: number; signal?: AbortSignal; isNew?: boolean },
+    options?: { timeoutMs?: number; signal?: AbortSignal; isNew?: boolean; everywhere?: boolean },
   ): Promise<Entry<K> | undefined>;
   /** The latest chosen value, confirmed by a majority. @throws AppError no_quorum */
   read<K extends RecordKind>(

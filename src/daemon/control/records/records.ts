@@ -56,6 +56,8 @@ export interface Records {
    * for a tombstone, or `undefined` to leave the record alone. It may be called several times, and
    * its errors are thrown here.
    * @param options.isNew the caller has just created the random id, so nobody else knows it
+   * @param options.everywhere also a record that stays as it is overrules earlier changes that
+   * ended with no_quorum. Costs as much as a write.
    * @throws AppError no_quorum, catalog_degraded, catalog_unavailable; with a lease also fenced,
    * leadership_lost
    */
@@ -63,7 +65,7 @@ export interface Records {
     kind: K,
     id: string,
     change: (current: RecordValues[K] | undefined) => RecordValues[K] | null | undefined,
-    options?: { readonly isNew?: boolean },
+    options?: { readonly isNew?: boolean; readonly everywhere?: boolean },
   ): Promise<RecordValues[K] | undefined>;
 }
 

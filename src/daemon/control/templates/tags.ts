@@ -40,6 +40,9 @@ export type TagCommands = Pick<
   | "protectTemplate"
 >;
 
+/** A user who puts a tag back after a move without an answer relies on it staying there. */
+const FINAL = { everywhere: true } as const;
+
 export function createTags(parts: TagParts): TagCommands {
   const { records, queries, clock, random } = parts;
   const now = () => new Date(clock.now()).toISOString();
@@ -54,7 +57,7 @@ export function createTags(parts: TagParts): TagCommands {
     name: string,
     change: (tag: TagRecord | undefined) => TagRecord | undefined,
   ): Promise<TagRecord> => {
-    const tag = await records.update("tag", name, change);
+    const tag = await records.update("tag", name, change, FINAL);
     if (tag !== undefined) return tag;
     throw new AppError("tag_not_found", `tag ${name} is gone`);
   };
@@ -152,11 +155,12 @@ async function takeName(records: Records, id: string, change: TagChange): Promis
     ({ kind, display_name, status }) =>
       kind === "template" && display_name === name && /READY$/.test(status),
   );
-  await records.update("tag", name, (current) => {
+  const take = (current: TagRecord | undefined) => {
     const holder = current?.template_id ?? bearer?.template_id ?? id;
     if (holder !== id && records.get("template", holder) !== undefined) throw taken(holder);
     return promoteTag(current, id, change);
-  });
+  };
+  await records.update("tag", name, take, FINAL);
 }
 
 /** Releases the name. Older templates of that name don't get it back. */
@@ -167,7 +171,7 @@ async function releaseName(records: Records, name: string, at: string): Promise<
       current?.display_name === name ? { ...current, display_name: "", updated_at: at } : undefined,
     );
   }
-  await records.update("tag", name, (current) => (current ? null : undefined));
+  await records.update("tag", name, (current) => (current ? null : undefined), FINAL);
 }
 
 /**
