@@ -3,6 +3,7 @@ import { expect, it } from "vitest";
 import {
   awaitReplicas,
   defineTemplate,
+  registerReplicas,
   type JobSteps,
 } from "../../../src/daemon/control/templates/job-replicas.ts";
 import {
@@ -101,4 +102,24 @@ it("keeps the named nodes when the artifact is built again because one of them i
   expect(await defineAgain({ ...pending, desired_nodes }, desired_nodes)).toMatchObject({
     desired_nodes,
   });
+});
+
+it("finishes a job whose last change is applied again to its own result", async () => {
+  const job = { job_id: "j1", template_id: "tpl-1", status: "RUNNING", phases: [] };
+  const replica = { node_id: "a", generation: 1, status: "READY", phase: "READY" };
+  const held: Record<string, unknown> = { job, template: pending };
+  const steps = {
+    catalog: { list: () => [{ value: replica }] },
+    jobLog: { append: () => undefined },
+    ...{ now: () => "", enter: async () => job, claimName: async () => "" },
+    records: {
+      get: (kind: string) => held[kind],
+      async update(kind: string, _id: string, change: (current: unknown) => unknown) {
+        const first = change(held[kind]);
+        held[kind] = change(first) ?? first;
+      },
+    },
+  } as unknown as JobSteps;
+  await registerReplicas(steps, "j1");
+  expect(held).toMatchObject({ job: { status: "READY" }, template: { status: "READY" } });
 });

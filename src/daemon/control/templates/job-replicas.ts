@@ -351,11 +351,11 @@ export async function registerReplicas(steps: JobSteps, jobId: string): Promise<
     const { status: is, error: why } = now;
     return dropUnused({ ...current, request, status: is, last_error: why, updated_at: at });
   });
-  await records.update(
-    "job",
-    jobId,
-    (current) =>
-      current && { ...finishJob(current, steps.now()), ...counts, template_status: now.status },
+  // The change may meet an earlier attempt of itself.
+  await records.update("job", jobId, (current) =>
+    current === undefined || current.status === "READY"
+      ? undefined
+      : { ...finishJob(current, steps.now()), ...counts, template_status: now.status },
   );
   jobLog.append(jobId, "info", `template ${job.template_id} is ${now.status}`);
 }
