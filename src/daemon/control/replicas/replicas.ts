@@ -109,10 +109,13 @@ export class ReplicasWorker {
 
   /** Loads the existing replicas, and follows changes of templates from now on. */
   async start(): Promise<void> {
-    const { catalog } = this.#parts;
+    const { catalog, facts } = this.#parts;
     await this.#made.load();
     this.#unsubscribe = catalog.subscribe((entry) => {
-      if (entry.kind === "template") this.#consider(entry.id);
+      // The last sandbox on a replaced or unwanted replica may have ended.
+      const isOwnRefs = entry.kind === "refs" && entry.owner === facts.nodeId;
+      if (isOwnRefs) void this.#made.dropRetired();
+      if (isOwnRefs || entry.kind === "template") this.#consider(entry.id);
       if (entry.kind === "artifact" && entry.value?.status === "READY")
         this.#considerUsersOf(entry.id);
     });
