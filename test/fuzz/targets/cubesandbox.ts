@@ -1,4 +1,4 @@
-/** What `import cubesandbox` reads: the service's address, and its answers. */
+/** The address and the answers of the service in `import cubesandbox`. */
 import assert from "node:assert/strict";
 import type { Client } from "../../../src/daemon/cli/client.ts";
 import { planFor, rebuildRequestOf } from "../../../src/daemon/cli/cubesandbox/plan.ts";

@@ -82,7 +82,7 @@ export const overlays: Target = () => ({
 
 type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
 
-/** What the QEMU driver says of the files below. */
+/** The QEMU driver's description of the files below. */
 export const DESCRIPTION = {
   ...{ format: 1, memory_mib: 1, cpus: 2, disk_bytes: DISK_BYTES, rootfs_bytes: 6 },
   ...{ volume_drive_0: 3, volume_drive_1: -1 },
