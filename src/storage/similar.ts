@@ -10,8 +10,8 @@ type Fields = Record<string, unknown>;
 type Parser = (value: unknown, model: unknown) => unknown;
 
 /**
- * Returns a function that gives the result of `parse`, and shares the parts that equal those of its
- * previous result. It takes over its argument, which must come from `JSON.parse`.
+ * Returns a function that gives the result of `parse`, and shares the parts that equal those of an
+ * earlier result. It takes over its argument, which must come from `JSON.parse`.
  * @param parse parses a whole value with `schema`, which must accept its own results unchanged
  */
 export function parserOfSimilar<T>(
@@ -20,7 +20,14 @@ export function parserOfSimilar<T>(
 ): (value: unknown) => T {
   const parser = parserOf(schema, parse);
   let latest: unknown;
-  return (value) => (latest = parser(value, latest)) as T;
+  // Values with and without an optional field alternate, and each needs a model of its own form.
+  const bySize = new Map<number, unknown>();
+  return (value) => {
+    const size = isObject(value) ? Object.keys(value).length : 0;
+    latest = parser(value, bySize.get(size) ?? latest);
+    bySize.set(size, latest);
+    return latest as T;
+  };
 }
 
 function parserOf(schema: z.ZodType, parse = (value: unknown) => schema.parse(value)): Parser {
