@@ -36,7 +36,7 @@ function remainderOf(word: number, zeros: 0 | 4): number {
 
 const addWord = (crc: number, word: number): number => remainderOf(crc ^ word, 0);
 
-/** Creating a view costs as much as summing this many bytes one by one. */
+/** Shorter inputs are summed byte by byte, which needs no view. */
 const VIEW_BYTES = 32;
 
 /** Continues `seed` over the bytes from `start` to `end`. A new checksum begins with 0xffffffff. */

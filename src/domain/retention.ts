@@ -145,7 +145,7 @@ export const lineKey = (template: TemplateRecord): string =>
 /** By `lineKey`: creation time of the last template to keep. Older ones are superseded. */
 export type LineLimits = ReadonlyMap<string, string>;
 
-/** Finds the limit of one line, if it has more than the templates to keep. */
+/** Returns the limit of one line. Undefined if it has fewer usable templates than it keeps. */
 export function limitOfLine(
   { keep_last }: RetentionPolicy,
   line: readonly TemplateRecord[],

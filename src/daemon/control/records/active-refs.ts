@@ -12,7 +12,7 @@ const PLAIN = String.raw`[ !#-\[\]-~]`;
 const TIME = String.raw`\d\d\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d\d\dZ`;
 /**
  * Matches the JSON text of a ref that can be packed, and nothing that is not valid JSON. It has no
- * groups: with a million refs, their copies would take longer than all the rest.
+ * groups, because each would be copied for each of a million refs.
  */
 const PACKABLE = new RegExp(
   String.raw`\{"id":[1-9]\d{0,14},"snapshot_id":"${PLAIN}*",` +

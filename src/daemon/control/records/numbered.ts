@@ -62,7 +62,7 @@ export class Numbered<T> {
     return (this.#latest = shared);
   }
 
-  /** Like `use` for a part of a text, which a Map needs several times as long to find. */
+  /** Like `use`, for a part of a text. A Map is slow to hash such a part, so a cache is first. */
   usePart(text: string, from: number, to: number): Shared<T> {
     const place = hashOf(text, from, to) & (CACHED - 1);
     const key = text.slice(from, to);

@@ -41,8 +41,8 @@ const SETTLE_MS = 250;
 /** Templates to process before other tasks get a turn. */
 const SLICE = 50;
 /**
- * A new node changes every template. With more writes at once each takes longer, until it times
- * out, and its garbage outlives the young generation of the heap.
+ * Bounds the writes when a new node changes every template. More at once take longer each, so they
+ * may time out, and their garbage stays until a full collection.
  */
 const WRITES_AT_ONCE = 10;
 const CROWDED_MS = 20;
