@@ -9,7 +9,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const load = async (path) => import(await compileProgram(`src/${path}`));
 
 const { version } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
-const { openApiDocument } = await load("daemon/http/openapi.ts");
+const { openApiDocument } = await load("daemon/http/v1/openapi.ts");
 const domain = await load("domain/index.ts");
 const metrics = await load("daemon/host/metrics.ts");
 const httpMetrics = await load("daemon/http/middleware/metrics.ts");

@@ -16,10 +16,10 @@ export const AGENT = join(runtime, "assets/agent-x86-64");
 /** The compiled network filter in the repository. */
 export const NETFILTER = join(runtime, "assets/netfilter-x86-64");
 
-/** Compiles the sources in the runtime's folder `agent` to the file `to`. */
-export const compileAgent = (to) => compile("agent", to);
-/** Compiles those in the folder `netfilter`. */
-export const compileNetfilter = (to) => compile("netfilter", to);
+/** Compiles the sources in the runtime's folder `guest/agent` to the file `to`. */
+export const compileAgent = (to) => compile("guest/agent", to);
+/** Compiles those in the folder `guest/netfilter`. */
+export const compileNetfilter = (to) => compile("guest/netfilter", to);
 
 function compile(name, to) {
   const folder = join(runtime, name);

@@ -15,7 +15,7 @@ export const ENTRIES = [
   "daemon/host/bulk/bulk-thread.ts",
   "daemon/images/rootfs-thread.ts",
   "daemon/start/refs-thread.ts",
-  "gossip/lanes/thread.ts",
+  "gossip/channels/thread.ts",
 ];
 
 /**

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import type { AppError, Catalog, Clock, Entry, Holding, Log, Random } from "../domain/index.ts";
 import { createAdmission, type Admission } from "./members/admission.ts";
-import { createChores } from "./chores.ts";
+import { createChores } from "./maintenance.ts";
 import { createLeadership } from "./leaders/leaders.ts";
 import { createLiveness } from "./members/liveness.ts";
 import { createMembers } from "./members/members.ts";
@@ -19,12 +19,12 @@ import type {
   Swarm,
   Transport,
 } from "./ports/ports.ts";
-import { heldUntilProven } from "./proven.ts";
+import { heldUntilProven } from "./identity-check.ts";
 import type { VoteGate } from "./registers/gate.ts";
 import { createRegisters } from "./registers/registers.ts";
 import { recoveryNeeds } from "./registers/restored.ts";
 import { createReplication } from "./sync/index.ts";
-import type { Lanes } from "./lanes/lanes.ts";
+import type { Lanes } from "./channels/data-channels.ts";
 import { createSwarm, type Compressor, type SwarmStore } from "./swarm/swarm.ts";
 import { createTransportSwitch, type TransportSwitch } from "./switch.ts";
 import { createWarnings, type Warnings } from "./members/warnings.ts";

@@ -29,7 +29,7 @@ import {
   type StoredArtifact,
 } from "../domain/index.ts";
 import { DIGEST, digestHex, hexOf } from "./digest.ts";
-import { Flaws, isLost } from "./flaws.ts";
+import { Flaws, isLost } from "./corruption.ts";
 import { dropFolder, replaceFile, syncFile, syncFolder } from "./durable.ts";
 import {
   CHUNKS,
@@ -44,7 +44,7 @@ import {
 } from "./inventory.ts";
 import { Partials, readChunksAt } from "./partial.ts";
 import { repairFile } from "./repair.ts";
-import { revealFolder } from "./reveal.ts";
+import { revealFolder } from "./publish-folder.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 const FILE_MODE = 0o640;

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { Level } from "level";
 import { AppError, isAppError, type Log } from "../domain/index.ts";
 import { syncFolder } from "./durable.ts";
-import { mendFiles } from "./integrity/mend.ts";
+import { mendFiles } from "./integrity/repair.ts";
 import { findLockHolder } from "./lock.ts";
 
 export type Operation =

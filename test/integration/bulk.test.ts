@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createBulk } from "../../src/daemon/host/bulk/bulk.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { sumFile } from "../../src/daemon/host/bulk/file-sum.ts";
-import { createRootfsDriver } from "../../src/daemon/runtime/rootfs.ts";
+import { createRootfsDriver } from "../../src/daemon/runtime/rootfs/driver.ts";
 import { CHUNK_SIZE_BYTES, encodeChunkManifest, type Clock } from "../../src/domain/index.ts";
 import { openArtifactStore } from "../../src/storage/index.ts";
 import { compileSource } from "../support/compile.ts";

@@ -5,9 +5,9 @@ import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { downloadRootfs } from "../../src/daemon/cli/cubesandbox/download.ts";
-import { readExt4, withRoom } from "../../src/daemon/cli/cubesandbox/rootfs.ts";
-import { openCubeService } from "../../src/daemon/cli/cubesandbox/service.ts";
+import { downloadRootfs } from "../../src/daemon/cli/import-cubesandbox/download.ts";
+import { readExt4, withRoom } from "../../src/daemon/cli/import-cubesandbox/rootfs.ts";
+import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import {
   artifactOf,

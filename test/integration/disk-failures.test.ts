@@ -3,7 +3,7 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { mayPass } from "../../src/daemon/control/replicas/retries.ts";
-import { problem } from "../../src/daemon/http/answer.ts";
+import { problem } from "../../src/daemon/http/kit/response.ts";
 import { Executable } from "../../src/daemon/runtime/exec/call.ts";
 import { AppError } from "../../src/domain/index.ts";
 import { referenceDriver } from "../support/exec-driver.ts";

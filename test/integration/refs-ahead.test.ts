@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Level } from "level";
 import { afterAll, afterEach, beforeEach, expect, it } from "vitest";
 import { createFacts } from "../../src/daemon/control/records/records.ts";
-import { openRuntimeRefs } from "../../src/daemon/control/records/runtime-refs.ts";
+import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readRefsAhead } from "../../src/daemon/start/refs-ahead.ts";
 import type { RuntimeRef } from "../../src/domain/index.ts";
 import { openCatalog, type OpenedCatalog, type ReadAhead } from "../../src/storage/index.ts";

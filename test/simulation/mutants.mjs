@@ -5,7 +5,7 @@
 export const MUTANTS = [
   {
     name: "no safety margin for clock rates",
-    file: "src/domain/session.ts",
+    file: "src/domain/cluster/session.ts",
     find: "export const SESSION_MARGIN = 0.2;",
     replace: "export const SESSION_MARGIN = 0;",
     scenario: "drift",
@@ -22,7 +22,7 @@ export const MUTANTS = [
   },
   {
     name: "a node that has just started ends a session that it has not watched",
-    file: "src/domain/session.ts",
+    file: "src/domain/cluster/session.ts",
     find: ": { incarnation, beat, sinceMs: nowMs };",
     replace: ": { incarnation, beat, sinceMs: watched === undefined ? -Infinity : nowMs };",
     scenario: "leaders",
@@ -64,7 +64,7 @@ export const MUTANTS = [
   },
   {
     name: "a minority is enough",
-    file: "src/domain/quorum.ts",
+    file: "src/domain/cluster/quorum.ts",
     find: "export const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;",
     replace:
       "export const majorityOf = (voters: number): number => Math.max(1, Math.floor(voters / 2));",
@@ -89,7 +89,7 @@ export const MUTANTS = [
   },
   {
     name: "facts without versions: a late one overwrites a newer one",
-    file: "src/domain/entry.ts",
+    file: "src/domain/catalog/entry.ts",
     find: "): boolean => current === undefined || incoming.version > current.version;",
     replace: "): boolean => current === undefined || incoming.version !== current.version;",
     scenario: "spread",
@@ -122,7 +122,7 @@ export const MUTANTS = [
   },
   {
     name: "a voter whose disk is an older copy does not find it out",
-    file: "src/gossip/registers/lives.ts",
+    file: "src/gossip/registers/incarnations.ts",
     find: "return number > (known?.[1] ?? oldest);",
     replace: "return number > (known?.[1] ?? oldest) && number < 0;",
     scenario: "copies",
@@ -181,7 +181,7 @@ export const MUTANTS = [
   },
   {
     name: "a proposer goes on from a value that it remembers, without the promise for it",
-    file: "src/domain/quorum.ts",
+    file: "src/domain/cluster/quorum.ts",
     find: "if (isHigher(row.promised, accepted.ballot)) return { ok: false, promised: row.promised };",
     replace: "",
     scenario: "registers",

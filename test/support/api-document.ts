@@ -1,7 +1,7 @@
 /** Checks answers of a daemon against openapi.json. */
 import { Ajv2020 } from "ajv/dist/2020.js";
 import formats from "ajv-formats";
-import { openApiDocument } from "../../src/daemon/http/openapi.ts";
+import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
 
 interface Media {
   readonly schema: Schema;

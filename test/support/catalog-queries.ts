@@ -1,6 +1,6 @@
 /** The real queries over an in-memory catalog, and the API over them. */
 import { createQueries, type QueryParts } from "../../src/daemon/control/queries.ts";
-import type { AppDeps } from "../../src/daemon/http/ports.ts";
+import type { AppDeps } from "../../src/daemon/http/kit/ports.ts";
 import type { ArtifactRecord, JobRecord, NodeFact, Queries } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { aJob, aNode, anArtifact } from "./fake-http-service.ts";

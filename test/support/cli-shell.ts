@@ -3,8 +3,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runCli } from "../../src/daemon/cli/run.ts";
-import type { CliIo } from "../../src/daemon/cli/io.ts";
-import { listen } from "../../src/daemon/http/server.ts";
+import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
+import { listen } from "../../src/daemon/http/server/server.ts";
 import { httpFixture, realClock, type HttpFixture } from "./http-app.ts";
 
 export interface CliShell {

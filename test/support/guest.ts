@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
-import { installGuestAssets } from "../../src/daemon/runtime/guest-assets.ts";
-import { createDriver, type DriverOptions } from "../../src/daemon/runtime/select.ts";
+import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";
+import { createDriver, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 

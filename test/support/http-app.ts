@@ -1,8 +1,8 @@
 /** The real HTTP application over a fake service, with log and audit trail recorded in memory. */
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { Registry } from "prom-client";
-import { createApp, type HttpApp } from "../../src/daemon/http/app.ts";
-import type { AppDeps, AuditRow, StoredAnswer } from "../../src/daemon/http/ports.ts";
+import { createApp, type HttpApp } from "../../src/daemon/http/server/app.ts";
+import type { AppDeps, AuditRow, StoredAnswer } from "../../src/daemon/http/kit/ports.ts";
 import { AppError, type Clock, type Log, type Random } from "../../src/domain/index.ts";
 import { createFakeService, type FakeService } from "./fake-http-service.ts";
 

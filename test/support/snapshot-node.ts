@@ -4,7 +4,7 @@
 import { mkdir, mkdtemp, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { submitCommit } from "../../src/daemon/control/sandboxes/commit-request.ts";
+import { submitCommit } from "../../src/daemon/control/snapshots/commit-request.ts";
 import { createSpace } from "../../src/daemon/control/disk/space.ts";
 import { realFolders } from "../../src/daemon/host/effects/folders.ts";
 import { createEventHub } from "../../src/daemon/control/records/events.ts";
@@ -14,16 +14,16 @@ import {
   createFacts,
   createRecords,
 } from "../../src/daemon/control/records/records.ts";
-import { openRuntimeRefs } from "../../src/daemon/control/records/runtime-refs.ts";
+import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
-import { MemoryRoom } from "../../src/daemon/control/sandboxes/memory-room.ts";
+import { MemoryRoom } from "../../src/daemon/control/sandboxes/memory-admission.ts";
 import { createSandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
-import { createSnapshotQueries } from "../../src/daemon/control/sandboxes/snapshot-queries.ts";
-import { createSnapshots } from "../../src/daemon/control/sandboxes/snapshots.ts";
-import { OwnSnapshots } from "../../src/daemon/control/sandboxes/own-snapshots.ts";
+import { createSnapshotQueries } from "../../src/daemon/control/snapshots/snapshot-queries.ts";
+import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
+import { OwnSnapshots } from "../../src/daemon/control/snapshots/own-snapshots.ts";
 import { ReplicasWorker } from "../../src/daemon/control/replicas/replicas.ts";
-import { SnapshotsWorker } from "../../src/daemon/control/sandboxes/snapshot-work.ts";
+import { SnapshotsWorker } from "../../src/daemon/control/snapshots/snapshot-work.ts";
 import {
   AppError,
   STORAGE_THRESHOLDS,

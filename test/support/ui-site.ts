@@ -3,9 +3,9 @@ import { serve } from "@hono/node-server";
 import { Hono } from "hono";
 import type { AddressInfo } from "node:net";
 import { createUi } from "../../src/ui/index.ts";
-import type { AuthConfig } from "../../src/daemon/http/ports.ts";
-import { readOut, sendBundle } from "../../src/daemon/http/bundle-files.ts";
-import { createPageSessions } from "../../src/daemon/http/page-sessions.ts";
+import type { AuthConfig } from "../../src/daemon/http/kit/ports.ts";
+import { readOut, sendBundle } from "../../src/daemon/http/kit/bundle-files.ts";
+import { createPageSessions } from "../../src/daemon/http/page/page-sessions.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import type {
@@ -33,11 +33,11 @@ import {
   SHA,
   type FakeService,
 } from "./fake-http-service.ts";
-import { createSandboxApi } from "../../src/daemon/http/sandbox-api.ts";
+import { createSandboxApi } from "../../src/daemon/http/page/sandbox-api.ts";
 import {
   createSandboxSockets,
   type SandboxSockets,
-} from "../../src/daemon/http/sandbox-sockets.ts";
+} from "../../src/daemon/http/page/sandbox-sockets.ts";
 import { fakeGuests } from "./fake-guests.ts";
 import { httpFixture } from "./http-app.ts";
 import { compatQueries } from "./compat-input.ts";

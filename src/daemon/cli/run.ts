@@ -1,37 +1,37 @@
 /** The command line: command groups, global options, and how errors are reported. */
 import { Command, CommanderError, type Option } from "commander";
 import { ERRORS, isAppError } from "../../domain/core.ts";
-import { registerArtifact } from "./artifact.ts";
-import { registerAudit } from "./audit.ts";
-import { registerBackup } from "./backup.ts";
-import { registerImport } from "./bundle.ts";
-import { registerCluster } from "./cluster.ts";
-import { registerOldCommands } from "./cube/own.ts";
-import { serverOf } from "./cube/server.ts";
-import { CUBE_NAME, readOldWords, takeAddress } from "./cube/words.ts";
-import { registerCompat } from "./compat.ts";
-import { COMPLETE, registerCompletion } from "./completion.ts";
-import { createContext, Interrupted } from "./context.ts";
-import { registerDebug } from "./debug.ts";
-import { registerDoctor } from "./doctor.ts";
-import { shownError } from "./error-text.ts";
-import { registerGc } from "./gc.ts";
-import { separateWords } from "./separate-words.ts";
-import { ExitCode, type CliIo } from "./io.ts";
-import { registerJob } from "./job.ts";
-import { registerNode } from "./node.ts";
-import { registerResolve } from "./resolve.ts";
-import { registerRetention } from "./retention.ts";
-import { registerSandbox } from "./sandbox.ts";
-import { registerSnapshot } from "./snapshot.ts";
-import { plain } from "./table.ts";
-import { registerStorage } from "./storage.ts";
-import { registerTag } from "./tag.ts";
-import { registerTemplate } from "./template.ts";
-import { registerToken } from "./token.ts";
-import { registerWebhook } from "./webhook.ts";
-import { registerVolume } from "./volume.ts";
-import { unexpectedText } from "./unexpected.ts";
+import { registerArtifact } from "./templates/artifact.ts";
+import { registerAudit } from "./access/audit.ts";
+import { registerBackup } from "./cluster/backup.ts";
+import { registerImport } from "./templates/bundle.ts";
+import { registerCluster } from "./cluster/cluster.ts";
+import { registerOldCommands } from "./cubemastercli/own.ts";
+import { serverOf } from "./cubemastercli/server.ts";
+import { CUBE_NAME, readOldWords, takeAddress } from "./cubemastercli/arguments.ts";
+import { registerCompat } from "./templates/compat.ts";
+import { COMPLETE, registerCompletion } from "./kit/completion.ts";
+import { createContext, Interrupted } from "./kit/context.ts";
+import { registerDebug } from "./host/debug.ts";
+import { registerDoctor } from "./host/doctor.ts";
+import { shownError } from "./kit/error-text.ts";
+import { registerGc } from "./templates/gc.ts";
+import { separateWords } from "./kit/separate-arguments.ts";
+import { ExitCode, type CliIo } from "./kit/io.ts";
+import { registerJob } from "./kit/job.ts";
+import { registerNode } from "./cluster/node.ts";
+import { registerResolve } from "./templates/resolve.ts";
+import { registerRetention } from "./templates/retention.ts";
+import { registerSandbox } from "./sandboxes/sandbox.ts";
+import { registerSnapshot } from "./snapshots/snapshot.ts";
+import { plain } from "./kit/table.ts";
+import { registerStorage } from "./cluster/storage.ts";
+import { registerTag } from "./templates/tag.ts";
+import { registerTemplate } from "./templates/template.ts";
+import { registerToken } from "./access/token.ts";
+import { registerWebhook } from "./cluster/webhook.ts";
+import { registerVolume } from "./sandboxes/volume.ts";
+import { unexpectedText } from "./kit/unexpected.ts";
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
@@ -69,7 +69,7 @@ export async function runCli(
   options: CliOptions,
 ): Promise<number> {
   if (options.calledAs === CUBE_NAME) {
-    const { runCubeCli } = await import("./cube/program.ts");
+    const { runCubeCli } = await import("./cubemastercli/program.ts");
     return await runCubeCli(argv, io, options.version);
   }
   const program = createProgram(io, options);
@@ -79,7 +79,7 @@ export async function runCli(
       return EXIT_USAGE;
     }
     if (argv[0] === COMPLETE) {
-      const { complete } = await import("./complete.ts");
+      const { complete } = await import("./kit/complete.ts");
       io.out(await complete(program, argv.slice(1), io));
       return 0;
     }

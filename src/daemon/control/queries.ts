@@ -34,24 +34,24 @@ import {
   type VolumeQueries,
 } from "../../domain/index.ts";
 import type { Collection } from "./artifacts/collection.ts";
-import type { AuditTrail } from "./cluster/audit-trail.ts";
+import type { AuditTrail } from "./access/audit-trail.ts";
 import type { PackageLists } from "./artifacts/package-lists.ts";
 import type { Provenances } from "./artifacts/provenance.ts";
 import type { Compat } from "./replicas/compat.ts";
 import { onlyCopies } from "./replicas/only-copies.ts";
 import type { StorageView } from "./disk/view.ts";
 import type { EventHub } from "./records/events.ts";
-import type { ClusterRefs } from "./records/ref-asks.ts";
+import type { ClusterRefs } from "./refs/ref-rpc.ts";
 import { readClusterLog, type JobLog, type LogRange } from "./jobs/job-log.ts";
 import type { Nodes } from "./records/nodes.ts";
 import type { ResnapshotWorker } from "./replicas/resnapshot.ts";
 import { createJobList } from "./jobs/job-list.ts";
-import { withoutRecord } from "./jobs/jobs-of.ts";
+import { withoutRecord } from "./jobs/find-jobs.ts";
 import { BY_AGE, keyOfToken, pageOf, pageSize, wantsPage, type Row } from "./records/pages.ts";
 import { replicasOf, type Records } from "./records/records.ts";
 import { previewRedo } from "./templates/redo.ts";
 import { createSandboxQueries, type SandboxQueryParts } from "./sandboxes/sandbox-queries.ts";
-import { createSnapshotQueries } from "./sandboxes/snapshot-queries.ts";
+import { createSnapshotQueries } from "./snapshots/snapshot-queries.ts";
 import { createOverview } from "./overview.ts";
 import {
   createTemplateList,

@@ -3,9 +3,9 @@ import { AppError, type ArchiveChange, type ArchiveEntry } from "../../domain/in
 import { decompress } from "./source/decompress.ts";
 import { Dropped } from "./layers/dropped.ts";
 import { LAYER_LIMITS } from "./layers/limits.ts";
-import type { FileSink, TarEntry, TarHandler } from "./layers/tar-entry.ts";
-import { TarReader } from "./layers/tar-reader.ts";
-import { ARCHIVE_END, paddingFor, tarHeaders } from "./tar-writer.ts";
+import type { FileSink, TarEntry, TarHandler } from "./tar/tar-entry.ts";
+import { TarReader } from "./tar/tar-reader.ts";
+import { ARCHIVE_END, paddingFor, tarHeaders } from "./tar/tar-writer.ts";
 
 type Source = AsyncIterable<Uint8Array>;
 

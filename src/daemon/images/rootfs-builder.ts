@@ -6,7 +6,7 @@ import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
 import { LAYER_LIMITS, type LayerLimits } from "./layers/limits.ts";
 import { evenPieces, ownMemory } from "./source/pieces.ts";
-import { naming } from "./refusal.ts";
+import { naming } from "./image-error.ts";
 import type { RunHooks, RunRequest, RunResult } from "./rootfs-run.ts";
 import { ThreadBuild } from "./thread-build.ts";
 

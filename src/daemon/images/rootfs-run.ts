@@ -14,7 +14,7 @@ import type {
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { LayerLimits } from "./layers/limits.ts";
-import { bake } from "./layers/bake.ts";
+import { bake } from "./layers/inject.ts";
 import { parseCa } from "./layers/ca.ts";
 import { applyLayer } from "./layers/layer-stream.ts";
 import { Overlay } from "./layers/overlay.ts";

@@ -12,7 +12,7 @@ import type { BuildMeter } from "./build-meter.ts";
 import { takeThread } from "./build-threads.ts";
 import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "./source/pieces.ts";
-import { refusal } from "./refusal.ts";
+import { refusal } from "./image-error.ts";
 import type { FromThread, PipeEnd, ThreadInput } from "./rootfs-messages.ts";
 import { errorOf, errorParts } from "./rootfs-messages.ts";
 import type { RunRequest, RunResult } from "./rootfs-run.ts";

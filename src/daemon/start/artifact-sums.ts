@@ -1,7 +1,7 @@
 /** Knows the SHA-256 of stored artifacts, which other programs check their downloads against. */
 import type { ArtifactStore } from "../../domain/index.ts";
 import type { SumFile } from "../host/bulk/file-sum.ts";
-import type { ArtifactSums } from "../http/ports.ts";
+import type { ArtifactSums } from "../http/kit/ports.ts";
 
 /** Each file is read once, when somebody asks: its bytes never change. */
 export function createArtifactSums(parts: {

@@ -9,12 +9,12 @@ import {
   type Backups,
   type Commands,
 } from "../../domain/index.ts";
-import { Revival } from "../control/backups/revival.ts";
+import { Revival } from "../control/backups/rebuild.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
 import type { Work } from "./builds.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { DaemonParts } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 

@@ -10,7 +10,7 @@ import { readPublicKeys } from "../host/public-keys.ts";
 import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { readBytes, readTextFile } from "../host/text-file.ts";
-import { assertDriver } from "../runtime/select.ts";
+import { assertDriver } from "../runtime/drivers.ts";
 import { readTokens, sourceOptions } from "./secrets.ts";
 
 async function checkDataDir({ data_dir: path }: Config): Promise<void> {

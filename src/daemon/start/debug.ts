@@ -1,8 +1,8 @@
 /** Joins the daemon's parts to the report for debug bundles, whose code loads at its first use. */
 import { isAppError, valuesIn, type Queries } from "../../domain/index.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
-import type { AppDeps } from "../http/ports.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { AppDeps } from "../http/kit/ports.ts";
+import type { DaemonParts } from "./deps.ts";
 
 export function createDebugReport(
   { debug, version, clock, metrics, health }: DaemonParts,

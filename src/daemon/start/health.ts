@@ -6,7 +6,7 @@ import {
   type Clock,
   type NodeStorage,
 } from "../../domain/index.ts";
-import type { HealthPort } from "../http/ports.ts";
+import type { HealthPort } from "../http/kit/ports.ts";
 
 /** A loop that stood still this long serves nobody. */
 const MAX_LAG_MS = 5_000;

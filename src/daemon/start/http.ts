@@ -13,37 +13,37 @@ import {
 } from "../../domain/index.ts";
 import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
-import type { Uploads } from "../control/steps/uploads.ts";
+import type { Uploads } from "../control/builds/uploads.ts";
 import type { SandboxGuests } from "../control/sandboxes/guests.ts";
 import type { AwaitAnswer } from "../control/sandboxes/sandbox-traces.ts";
 import { readCertificate, watchCertificate } from "../host/tls-certificate.ts";
-import { createApp } from "../http/app.ts";
-import { createGuessLimit } from "../http/callers.ts";
+import { createApp } from "../http/server/app.ts";
+import { createGuessLimit } from "../http/kit/callers.ts";
 import { createEnvd } from "../http/envd/envd.ts";
 import { createAdmit } from "../http/gateway/admission.ts";
 import { createGateway } from "../http/gateway/gateway.ts";
-import { readOut, sendBundle } from "../http/bundle-files.ts";
-import { openMemberDoor } from "../http/member-door.ts";
+import { readOut, sendBundle } from "../http/kit/bundle-files.ts";
+import { openMemberDoor } from "../http/server/member-listener.ts";
 import type {
   AppDeps,
   AuditPort,
   DriverOffers,
   IssuedTokens,
   SandboxRelay,
-} from "../http/ports.ts";
-import { createSandboxApi } from "../http/sandbox-api.ts";
-import { createSandboxSockets } from "../http/sandbox-sockets.ts";
-import { listen, type Listening } from "../http/server.ts";
-import { createPageSessions } from "../http/page-sessions.ts";
+} from "../http/kit/ports.ts";
+import { createSandboxApi } from "../http/page/sandbox-api.ts";
+import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
+import { listen, type Listening } from "../http/server/server.ts";
+import { createPageSessions } from "../http/page/page-sessions.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
-import { readEgressCa } from "./bake.ts";
+import { readEgressCa } from "./injected-files.ts";
 import { every } from "./core.ts";
-import { createQueriesFor } from "../http/shown.ts";
+import { createQueriesFor } from "../http/middleware/redaction.ts";
 import { readTokens } from "./secrets.ts";
 import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayParts } from "./relay.ts";
 import type { Closers } from "./state.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { DaemonParts } from "./deps.ts";
 
 /** Period in which expired answers to earlier requests are deleted. */
 const SWEEP_MS = 10 * 60_000;

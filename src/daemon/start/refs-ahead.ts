@@ -5,7 +5,7 @@
 import { Worker } from "node:worker_threads";
 import { errorText, type Log } from "../../domain/index.ts";
 import type { ReadAhead } from "../../storage/index.ts";
-import type { ReadRefs } from "../control/records/runtime-refs.ts";
+import type { ReadRefs } from "../control/refs/runtime-refs.ts";
 
 /** About 30,000 refs. Fewer are read in the time that a thread needs to start. */
 const LEAST_BYTES = 1024 * 1024;

@@ -3,8 +3,8 @@ import { parentPort, workerData } from "node:worker_threads";
 import { Level } from "level";
 import type { RuntimeRef } from "../../domain/index.ts";
 import type { SharedTable } from "../../storage/index.ts";
-import { ActiveRefs } from "../control/records/active-refs.ts";
-import type { ReadRefs } from "../control/records/runtime-refs.ts";
+import { ActiveRefs } from "../control/refs/active-refs.ts";
+import type { ReadRefs } from "../control/refs/runtime-refs.ts";
 
 const PAGE = { rows: 1_000, bytes: 512 * 1024 };
 /** Copying more objects to the main thread would cost as much as reading them there. */

@@ -1,9 +1,9 @@
 /** Finds the nodes of sandboxes, and the way to their API. */
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
-import { placeOfSandbox } from "../control/sandboxes/snapshots.ts";
+import { placeOfSandbox } from "../control/snapshots/snapshots.ts";
 import type { VolumeService } from "../control/sandboxes/volume-service.ts";
-import type { SandboxRelay } from "../http/ports.ts";
+import type { SandboxRelay } from "../http/kit/ports.ts";
 
 export type RelayParts = Parameters<typeof placeOfSandbox>[0] & {
   readonly transport: Transport;

@@ -10,14 +10,14 @@ import {
 } from "../../domain/index.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
-import type { DaemonParts } from "./parts.ts";
-import { createClusterRefs, type ClusterRefs } from "../control/records/ref-asks.ts";
-import { createDriver } from "../runtime/select.ts";
-import { createStrangers } from "../runtime/strangers.ts";
-import { openRuntimeRefs, type RuntimeRefs } from "../control/records/runtime-refs.ts";
-import { MemoryRoom } from "../control/sandboxes/memory-room.ts";
+import type { DaemonParts } from "./deps.ts";
+import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
+import { createDriver } from "../runtime/drivers.ts";
+import { createStrangers } from "../runtime/foreign-sandboxes.ts";
+import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
+import { MemoryRoom } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
-import { createSandboxAsks, type SandboxAsks } from "../control/sandboxes/sandbox-asks.ts";
+import { createSandboxAsks, type SandboxAsks } from "../control/sandboxes/sandbox-rpc.ts";
 import { createSandboxes, type Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type VolumeService } from "../control/sandboxes/volume-service.ts";
 import { isolatesGuests } from "./secrets.ts";
@@ -26,7 +26,7 @@ import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
 import { RemovedNodesWorker } from "../control/cluster/removed-nodes.ts";
-import { SnapshotsWorker } from "../control/sandboxes/snapshot-work.ts";
+import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 
 /** The driver, and how this node describes it to others. */
 interface DriverParts {

@@ -2,13 +2,13 @@
 import { createHash } from "node:crypto";
 import { isIPv4 } from "node:net";
 import { AppError, imagePolicy, tokenOf, type PolicyConfig } from "../../domain/index.ts";
-import { loginPlaces, trustPlaces } from "../images/source/places.ts";
+import { loginPlaces, trustPlaces } from "../images/source/search-paths.ts";
 import { proxiesOf } from "../images/source/proxies.ts";
 import type { SourceOptions } from "../images/source/source.ts";
 import { readCertificates } from "../host/certificates.ts";
 import type { Config } from "../host/config.ts";
 import { readTextFile } from "../host/text-file.ts";
-import type { AuthToken } from "../http/ports.ts";
+import type { AuthToken } from "../http/kit/ports.ts";
 
 const isLoopback = (host: string): boolean =>
   host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));

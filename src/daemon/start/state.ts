@@ -20,17 +20,17 @@ import {
   type Swarm,
 } from "../../gossip/index.ts";
 import { createAudit, openArtifactStore } from "../../storage/index.ts";
-import { createAccessTokens, type AccessTokens } from "../control/cluster/access-tokens.ts";
-import { createAuditTrail, type AuditTrail } from "../control/cluster/audit-trail.ts";
-import { createAsks, type Asks } from "../control/jobs/job-asks.ts";
-import { createDiskAsks, type DiskAsks } from "../control/disk/asks.ts";
-import { openFormerFiles, type FormerFiles } from "../control/disk/former.ts";
-import { keepingFolders } from "../control/disk/keeping-folders.ts";
-import { createKeeps, keepsNothing, type Keeps } from "../control/disk/keeps.ts";
+import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
+import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
+import { createAsks, type Asks } from "../control/jobs/job-rpc.ts";
+import { createDiskAsks, type DiskAsks } from "../control/disk/disk-rpc.ts";
+import { openFormerFiles, type FormerFiles } from "../control/disk/preexisting.ts";
+import { keepingFolders } from "../control/disk/pinned-folders.ts";
+import { createKeeps, keepsNothing, type Keeps } from "../control/disk/pins.ts";
 import { noMounts, watchMounts, type Mounts } from "../control/disk/mounts.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
-import { Volumes } from "../control/disk/volumes.ts";
+import { Volumes } from "../control/volumes/volume-store.ts";
 import { createVolumeImages } from "../images/volume-image.ts";
 import { createStorageView, type StorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
@@ -51,7 +51,7 @@ import {
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endProcess, findVms } from "../runtime/qemu/vm-process.ts";
 import { assertKnownFormats } from "./formats.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { DaemonParts } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
 export type Closers = (() => Promise<void>)[];

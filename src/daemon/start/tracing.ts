@@ -1,7 +1,7 @@
 /** Opens the tracer, and loads OpenTelemetry's SDK, only if tracing is on. */
 import type { OpenTracer } from "../host/tracing/otlp.ts";
 import { traceTarget } from "../host/tracing/target.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { DaemonParts } from "./deps.ts";
 
 export async function openTracer(
   {

@@ -7,7 +7,7 @@ import { WEBHOOK_LIMITS, errorText, type Clock, type Log } from "../../domain/in
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
 import { CERTIFICATE_ERRORS, NO_TLS_ERRORS, errorCode } from "../images/source/http.ts";
 import { routeOf } from "../images/source/proxy-route.ts";
-import { trustPlaces } from "../images/source/places.ts";
+import { trustPlaces } from "../images/source/search-paths.ts";
 import { proxiesOf } from "../images/source/proxies.ts";
 import { parseRetryAfter } from "../images/source/retry.ts";
 import { TrustStore } from "../images/source/trust.ts";

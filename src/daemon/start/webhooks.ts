@@ -2,7 +2,7 @@
 import { errorText, type WebhookService } from "../../domain/index.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { startWebhooks } from "../control/webhooks/webhooks.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { DaemonParts } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { WebhookClient } from "./webhook-client.ts";

@@ -5,10 +5,10 @@ import { GcWorker } from "../control/artifacts/gc.ts";
 import { ScrubWorker } from "../control/artifacts/scrub.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { PlacementWorker } from "../control/replicas/placement.ts";
-import { OwnSnapshots } from "../control/sandboxes/own-snapshots.ts";
+import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
-import type { DaemonParts } from "./parts.ts";
+import type { DaemonParts } from "./deps.ts";
 import { createRemovedWork, type Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 

@@ -25,7 +25,7 @@ import {
   removeMember,
   revokeToken,
 } from "./admit.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import {
   createHello,
   helloSchema,

@@ -7,9 +7,9 @@ import { z } from "zod";
 import { AppError } from "../../domain/index.ts";
 import { checkSkew } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import type { Parts, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
-import { createTwinCheck } from "./twins.ts";
+import { createTwinCheck } from "./duplicate-identity.ts";
 
 /** A daemon that is up answers at once. */
 const CHECK_TIMEOUT_MS = 2_000;

@@ -17,7 +17,7 @@ import {
   type LivenessClaim,
   type LivenessState,
 } from "../../domain/index.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import { decodeJson, encodeJson } from "../ports/json-body.ts";
 import type { Liveness, Parts, PeerId, ProbeLoad, Verdict } from "../ports/ports.ts";
 import { stateAnswerSchema } from "../sync/messages.ts";

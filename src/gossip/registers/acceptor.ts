@@ -23,7 +23,7 @@ import {
 } from "../../domain/index.ts";
 import { DumpPages, type DumpPage, type DumpQuestion } from "./dumps.ts";
 import type { VoteGate } from "./gate.ts";
-import type { Lives } from "./lives.ts";
+import type { Lives } from "./incarnations.ts";
 import type { WireOperation, WireResult } from "./messages.ts";
 import {
   fromAccepted,

@@ -19,7 +19,7 @@ import {
 } from "../../domain/index.ts";
 import type { Members, Transport } from "../ports/ports.ts";
 import type { VoteGate } from "./gate.ts";
-import type { Life, Lives } from "./lives.ts";
+import type { Life, Lives } from "./incarnations.ts";
 import type { Meeting, RegisterAnswer } from "./messages.ts";
 
 /** Time for voters to answer at the start. Running ones take a few milliseconds. */

@@ -30,7 +30,7 @@ import {
   type VoterConfig,
 } from "../../domain/index.ts";
 import type { Acceptor } from "./acceptor.ts";
-import type { Life, Lives } from "./lives.ts";
+import type { Life, Lives } from "./incarnations.ts";
 import type { RegisterAnswer, RegisterRequest } from "./messages.ts";
 import { Reader, emptyReading } from "./reading.ts";
 import { together, type Vote } from "./together.ts";

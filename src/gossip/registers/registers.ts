@@ -15,13 +15,13 @@ import {
   type VoterConfig,
 } from "../../domain/index.ts";
 import { Acceptor } from "./acceptor.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import { Counts } from "../ports/counts.ts";
 import type { Change, Liveness, Parts, RegisterCounts, Registers } from "../ports/ports.ts";
 import { Comparing } from "./comparing.ts";
 import { VoteGate } from "./gate.ts";
 import { Learner } from "./learner.ts";
-import { Lives } from "./lives.ts";
+import { Lives } from "./incarnations.ts";
 import { Proposer, type RegisterChange } from "./proposer.ts";
 import {
   answerSchema,

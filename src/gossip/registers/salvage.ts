@@ -13,7 +13,7 @@ import {
   type Catalog,
   type Entry,
 } from "../../domain/index.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import type { Parts } from "../ports/ports.ts";
 import { answerSchema, decodeMessage, encodeMessage, type WireAccepted } from "./messages.ts";
 import type { StoredRow } from "./rows.ts";

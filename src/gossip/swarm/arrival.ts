@@ -2,9 +2,9 @@
  * Requests chunks from a peer: over a lane, which verifies and writes them, or over the transport.
  */
 import { AppError, chunkLength, type ChunkManifest } from "../../domain/index.ts";
-import type { LaneBook } from "../lanes/book.ts";
-import type { ChunkSink, Lane } from "../lanes/lanes.ts";
-import { inflateChunk, type Compressor } from "../lanes/compression.ts";
+import type { LaneBook } from "../channels/connection-pool.ts";
+import type { ChunkSink, Lane } from "../channels/data-channels.ts";
+import { inflateChunk, type Compressor } from "../channels/compression.ts";
 import type { Asker } from "./manifest.ts";
 import {
   chunksAnswerSchema,

@@ -18,11 +18,11 @@ import {
   type ChunkManifest,
   type PartialArtifact,
 } from "../../domain/index.ts";
-import type { LaneBook } from "../lanes/book.ts";
-import { DiskFault, type ChunkSink, type Lanes } from "../lanes/lanes.ts";
+import type { LaneBook } from "../channels/connection-pool.ts";
+import { DiskFault, type ChunkSink, type Lanes } from "../channels/data-channels.ts";
 import type { Liveness, Parts } from "../ports/ports.ts";
 import { askChunks, type Arrival } from "./arrival.ts";
-import type { Compressor } from "../lanes/compression.ts";
+import type { Compressor } from "../channels/compression.ts";
 import type { Limiter } from "./limiter.ts";
 import { Holders } from "./holders.ts";
 import { fetchManifest, type Asker } from "./manifest.ts";

@@ -11,7 +11,7 @@ import {
   type Log,
   type PartialArtifact,
 } from "../../domain/index.ts";
-import type { ChunkSink } from "../lanes/lanes.ts";
+import type { ChunkSink } from "../channels/data-channels.ts";
 import type { SwarmStore } from "./store.ts";
 
 /**

@@ -13,11 +13,11 @@ import {
   type ChunkManifest,
 } from "../../domain/index.ts";
 import type { Clock } from "../../domain/index.ts";
-import type { ChunkFile } from "../lanes/messages.ts";
-import type { Pack } from "../lanes/lanes.ts";
+import type { ChunkFile } from "../channels/messages.ts";
+import type { Pack } from "../channels/data-channels.ts";
 import type { Members, PeerId } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
-import { Deflater, type Compressor } from "../lanes/compression.ts";
+import { Deflater, type Compressor } from "../channels/compression.ts";
 import type { FetchTask } from "./fetcher.ts";
 import type { Limiter } from "./limiter.ts";
 import {

@@ -2,7 +2,7 @@
  * The swarm: exchanges an artifact's chunks between nodes. Each chunk comes from any node that has
  * it, and is served to others as soon as it is here.
  *
- * Chunks travel over lanes (lanes/), from disk to disk in a thread of their own; manifests and
+ * Chunks travel over lanes (channels/), from disk to disk in a thread of their own; manifests and
  * have-maps travel over the members' connections. Measured (`npm run bench -- swarm`): eight
  * daemons on two cores need half the processor time for a chunk that way, because bytes that pass
  * through the main thread make V8 collect its large heap again and again. Where no lane can be
@@ -20,10 +20,10 @@ import {
   type Holding,
   type SwarmView,
 } from "../../domain/index.ts";
-import { LaneBook } from "../lanes/book.ts";
-import type { Lanes, Pack } from "../lanes/lanes.ts";
+import { LaneBook } from "../channels/connection-pool.ts";
+import type { Lanes, Pack } from "../channels/data-channels.ts";
 import type { Liveness, Parts, PeerId, Swarm } from "../ports/ports.ts";
-import type { Compressor } from "../lanes/compression.ts";
+import type { Compressor } from "../channels/compression.ts";
 import { FetchTask } from "./fetcher.ts";
 import { Limiter } from "./limiter.ts";
 import { encodeMessage } from "./messages.ts";
@@ -32,7 +32,7 @@ import { Tallies } from "./tally.ts";
 import type { SwarmStore } from "./store.ts";
 
 export type { SwarmStore } from "./store.ts";
-export { zlibCompressor, type Compressor } from "../lanes/compression.ts";
+export { zlibCompressor, type Compressor } from "../channels/compression.ts";
 
 /** While it fetches, a node writes its own holding fact at most this often. */
 const HOLDING_MS = 2_000;

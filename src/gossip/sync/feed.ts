@@ -12,7 +12,7 @@ import {
   supersedes,
   type EntryKind,
 } from "../../domain/index.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import { Counts } from "../ports/counts.ts";
 import type { Parts, PeerId, RequestOptions, StateMark } from "../ports/ports.ts";
 import type { Intake } from "./intake.ts";

@@ -7,7 +7,7 @@
  * long as a tombstone is kept.
  */
 import { LIMITS, errorText, isRecordKind, type Entry, type EntryKind } from "../../domain/index.ts";
-import { ask } from "../ports/ask.ts";
+import { ask } from "../ports/request.ts";
 import type { Parts, PeerId, RequestOptions } from "../ports/ports.ts";
 import { decode, encode, settledAnswerSchema } from "./messages.ts";
 

@@ -1,12 +1,12 @@
 /** Requests to the three HTTP APIs, and their way into records. */
-import { translated } from "../../../src/daemon/cli/cube/request-file.ts";
+import { translated } from "../../../src/daemon/cli/cubemastercli/request-file.ts";
 import {
   artifactOf,
   imageRequestOf,
   notesOn,
   readOldRequest,
-} from "../../../src/daemon/cli/cubesandbox/request.ts";
-import { parseBody } from "../../../src/daemon/http/body.ts";
+} from "../../../src/daemon/cli/import-cubesandbox/request.ts";
+import { parseBody } from "../../../src/daemon/http/kit/body.ts";
 import { buildRequestOf, startBuildSchema } from "../../../src/daemon/http/e2b/build-request.ts";
 import {
   assertBuild,

@@ -5,7 +5,7 @@ import { rmSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
 import { execFileSync } from "node:child_process";
-import { readExt4 } from "../../../src/daemon/cli/cubesandbox/rootfs.ts";
+import { readExt4 } from "../../../src/daemon/cli/import-cubesandbox/rootfs.ts";
 import { readBundle } from "../../../src/daemon/control/bundles/read.ts";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { listArchive } from "../../../src/daemon/images/archives.ts";
@@ -18,7 +18,7 @@ import type { RootfsTree } from "../../../src/daemon/images/rootfs-tree.ts";
 import { openArchive } from "../../../src/daemon/images/source/archive.ts";
 import { decompress } from "../../../src/daemon/images/source/decompress.ts";
 import { ownMemory } from "../../../src/daemon/images/source/pieces.ts";
-import { encode } from "../../../src/daemon/runtime/link/frames.ts";
+import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
 import {
   decodeChunkManifest,
   encodeChunkManifest,

@@ -1,9 +1,12 @@
 /** The address and the answers of the service in `import cubesandbox`. */
 import assert from "node:assert/strict";
-import type { Client } from "../../../src/daemon/cli/client.ts";
-import { planFor, rebuildRequestOf } from "../../../src/daemon/cli/cubesandbox/plan.ts";
-import { sandboxRequestOf } from "../../../src/daemon/cli/cubesandbox/request.ts";
-import { openCubeService, serviceAddress } from "../../../src/daemon/cli/cubesandbox/service.ts";
+import type { Client } from "../../../src/daemon/cli/kit/client.ts";
+import { planFor, rebuildRequestOf } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
+import { sandboxRequestOf } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
+import {
+  openCubeService,
+  serviceAddress,
+} from "../../../src/daemon/cli/import-cubesandbox/service.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { bytesOf, codes, mapValues, shortText, type Target } from "../target.ts";
 

@@ -5,7 +5,7 @@ import { Duplex, PassThrough } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { entryOf } from "../../../src/daemon/http/envd/entries.ts";
 import { VERBS } from "../../../src/daemon/runtime/exec/contract.ts";
-import { readEntries } from "../../../src/daemon/runtime/link/entries.ts";
+import { readEntries } from "../../../src/daemon/runtime/agent/entries.ts";
 import {
   FRAME_BYTES,
   FrameReader,
@@ -13,13 +13,13 @@ import {
   SAY,
   encode,
   type Part,
-} from "../../../src/daemon/runtime/link/frames.ts";
-import { startCommand } from "../../../src/daemon/runtime/link/guest-commands.ts";
-import { GuestLink } from "../../../src/daemon/runtime/link/guest-link.ts";
-import { measureGuest } from "../../../src/daemon/runtime/link/guest-use.ts";
-import { findUser } from "../../../src/daemon/runtime/link/guest-users.ts";
-import { watchFolder } from "../../../src/daemon/runtime/link/guest-watch.ts";
-import { readNote } from "../../../src/daemon/runtime/link/process-note.ts";
+} from "../../../src/daemon/runtime/agent/frames.ts";
+import { startCommand } from "../../../src/daemon/runtime/agent/guest-commands.ts";
+import { GuestLink } from "../../../src/daemon/runtime/agent/agent-connection.ts";
+import { measureGuest } from "../../../src/daemon/runtime/agent/guest-use.ts";
+import { findUser } from "../../../src/daemon/runtime/agent/guest-users.ts";
+import { watchFolder } from "../../../src/daemon/runtime/agent/guest-watch.ts";
+import { readNote } from "../../../src/daemon/runtime/agent/process-note.ts";
 import { readConsole } from "../../../src/daemon/runtime/qemu/console.ts";
 import { joinStates } from "../../../src/daemon/runtime/qemu/device-state.ts";
 import { readForwards } from "../../../src/daemon/runtime/qemu/machine.ts";

@@ -4,9 +4,9 @@ import { deflateRawSync } from "node:zlib";
 import type { Stream } from "@libp2p/interface";
 import type { ZodType } from "zod";
 import { AppError, ENTRY_SCHEMAS, type EntryKind } from "../../../src/domain/index.ts";
-import { take } from "../../../src/gossip/lanes/fetching.ts";
-import { Sink } from "../../../src/gossip/lanes/sinks.ts";
-import { FrameAssembler } from "../../../src/gossip/lanes/frames.ts";
+import { take } from "../../../src/gossip/channels/fetching.ts";
+import { Sink } from "../../../src/gossip/channels/sinks.ts";
+import { FrameAssembler } from "../../../src/gossip/channels/frames.ts";
 import {
   FRAME_BYTES,
   MESSAGE,

@@ -10,7 +10,7 @@ import {
 } from "../../../src/daemon/images/packages/databases.ts";
 import { readGoModules } from "../../../src/daemon/images/packages/go-binary.ts";
 import { parseRpm } from "../../../src/daemon/images/packages/rpm.ts";
-import { encode } from "../../../src/daemon/runtime/link/frames.ts";
+import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
 import { isPlainError, some, type Parser, type Target } from "../target.ts";
 
 /** Makes an ELF file with two sections: their names, and Go's list of modules. */

@@ -1,15 +1,15 @@
 /** Messages that are nothing but JSON and a schema: of members, terminals and token servers. */
 import * as bundles from "../../../src/daemon/control/bundles/relay.ts";
-import * as audit from "../../../src/daemon/control/cluster/audit-trail.ts";
-import * as storage from "../../../src/daemon/control/disk/asks.ts";
-import * as jobs from "../../../src/daemon/control/jobs/job-asks.ts";
-import * as refs from "../../../src/daemon/control/records/ref-asks.ts";
+import * as audit from "../../../src/daemon/control/access/audit-trail.ts";
+import * as storage from "../../../src/daemon/control/disk/disk-rpc.ts";
+import * as jobs from "../../../src/daemon/control/jobs/job-rpc.ts";
+import * as refs from "../../../src/daemon/control/refs/ref-rpc.ts";
 import * as compat from "../../../src/daemon/control/replicas/compat.ts";
-import * as sandboxes from "../../../src/daemon/control/sandboxes/sandbox-asks.ts";
+import * as sandboxes from "../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
 import * as webhooks from "../../../src/daemon/control/webhooks/progress.ts";
-import * as terminal from "../../../src/daemon/http/terminal-socket.ts";
+import * as terminal from "../../../src/daemon/http/page/terminal-socket.ts";
 import * as registry from "../../../src/daemon/images/source/auth.ts";
-import * as lanes from "../../../src/gossip/lanes/book.ts";
+import * as lanes from "../../../src/gossip/channels/connection-pool.ts";
 import * as admission from "../../../src/gossip/members/admission.ts";
 import * as hello from "../../../src/gossip/members/hello.ts";
 import * as liveness from "../../../src/gossip/members/liveness.ts";

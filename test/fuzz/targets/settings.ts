@@ -1,6 +1,6 @@
 /** Files and values that people write. */
 import assert from "node:assert/strict";
-import { labelsOf } from "../../../src/daemon/cli/pair-files.ts";
+import { labelsOf } from "../../../src/daemon/cli/kit/pair-files.ts";
 import { describeConfig, exampleConfig, loadConfig } from "../../../src/daemon/host/config.ts";
 import { traceTarget } from "../../../src/daemon/host/tracing/target.ts";
 import { findLogin } from "../../../src/daemon/images/source/credentials.ts";

@@ -2,12 +2,16 @@
 import assert from "node:assert/strict";
 import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import { CLUSTER, emptyOverlay } from "../../../src/daemon/runtime/qcow2.ts";
-import { applyOverlay, keepBelow, mergeOverlays } from "../../../src/daemon/runtime/qcow2-merge.ts";
+import { CLUSTER, emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
+import {
+  applyOverlay,
+  keepBelow,
+  mergeOverlays,
+} from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { ROOTFS_BACKING, lackOf } from "../../../src/daemon/runtime/qemu/snapshot.ts";
 import { importFiles, sameFiles } from "../../../src/daemon/runtime/qemu/transfer.ts";
-import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs.ts";
+import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
 import { codes, fileOf, jsonOf, scratchPath, type Parser, type Target } from "../target.ts";

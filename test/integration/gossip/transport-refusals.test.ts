@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "vitest";
 import { z } from "zod";
 import { AppError } from "../../../src/domain/index.ts";
-import { ask } from "../../../src/gossip/ports/ask.ts";
+import { ask } from "../../../src/gossip/ports/request.ts";
 import { decodeJson } from "../../../src/gossip/ports/json-body.ts";
 import type { Transport } from "../../../src/gossip/ports/ports.ts";
 import { PeerWorld, addressBook, bytes, text, until } from "../../support/p2p.ts";

@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { Uploads } from "../../../src/daemon/control/steps/uploads.ts";
+import { Uploads } from "../../../src/daemon/control/builds/uploads.ts";
 import type { BuildTemplateRequest, JobInfo } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { writeFiles } from "../../support/dockerfiles.ts";

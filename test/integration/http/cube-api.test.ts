@@ -4,7 +4,7 @@
  */
 import { beforeEach, describe, expect, it } from "vitest";
 import { createSchema, runRequestOf } from "../../../src/daemon/http/e2b/create-request.ts";
-import type { AppDeps } from "../../../src/daemon/http/ports.ts";
+import type { AppDeps } from "../../../src/daemon/http/kit/ports.ts";
 import { AppError, type AccessToken } from "../../../src/domain/index.ts";
 import { aJob, aTemplate } from "../../support/fake-http-service.ts";
 import { httpFixture, type HttpFixture } from "../../support/http-app.ts";

@@ -2,8 +2,8 @@
 import { request, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import type { AppDeps } from "../../../src/daemon/http/ports.ts";
-import { listen, type Listening } from "../../../src/daemon/http/server.ts";
+import type { AppDeps } from "../../../src/daemon/http/kit/ports.ts";
+import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { httpFixture, realClock } from "../../support/http-app.ts";
 
 const guests = { log: async () => ({ position: 0, bytes: new Uint8Array() }) };

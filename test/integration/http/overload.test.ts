@@ -7,8 +7,8 @@ import { Agent, createServer, request, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterEach, beforeEach, expect, it, onTestFinished } from "vitest";
-import { QUEUE_LIMITS } from "../../../src/daemon/http/overload/queue.ts";
-import { createRefusal } from "../../../src/daemon/http/overload/refusal.ts";
+import { QUEUE_LIMITS } from "../../../src/daemon/http/server/overload/queue.ts";
+import { createRefusal } from "../../../src/daemon/http/server/overload/error-response.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { steppedClock } from "../../support/stepped-clock.ts";
 

@@ -1,9 +1,9 @@
 /** Tests the page of a daemon with tokens over its real listeners. */
 import { Hono } from "hono";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { listen, type Listening } from "../../../src/daemon/http/server.ts";
-import { createQueriesFor } from "../../../src/daemon/http/shown.ts";
-import { createPageSessions } from "../../../src/daemon/http/page-sessions.ts";
+import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
+import { createQueriesFor } from "../../../src/daemon/http/middleware/redaction.ts";
+import { createPageSessions } from "../../../src/daemon/http/page/page-sessions.ts";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
 import { createFakeService, type FakeService } from "../../support/fake-http-service.ts";

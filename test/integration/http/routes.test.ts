@@ -1,8 +1,8 @@
 import { Readable } from "node:stream";
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { Pool } from "undici";
-import { listen, type Listening } from "../../../src/daemon/http/server.ts";
-import { openApiDocument } from "../../../src/daemon/http/openapi.ts";
+import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
+import { openApiDocument } from "../../../src/daemon/http/v1/openapi.ts";
 import { AppError, LIMITS } from "../../../src/domain/index.ts";
 import { aJob, anArtifact, SHA } from "../../support/fake-http-service.ts";
 import { httpFixture, tokenHash, type HttpFixture } from "../../support/http-app.ts";

@@ -4,7 +4,7 @@ import { request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { ROUTES } from "../../../src/daemon/http/routes/all.ts";
+import { ROUTES } from "../../../src/daemon/http/v1/all.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 
 const TPL = "tpl-000000000000000000000001";

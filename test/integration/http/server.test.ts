@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Client, type Dispatcher } from "undici";
 import { createParser } from "eventsource-parser";
-import { listen, type Listening } from "../../../src/daemon/http/server.ts";
+import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { isAppError, LIMITS } from "../../../src/domain/index.ts";
 import { httpFixture, tokenHash, type HttpFixture } from "../../support/http-app.ts";
 

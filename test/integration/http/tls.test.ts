@@ -9,7 +9,7 @@ import { text } from "node:stream/consumers";
 import { connect, type DetailedPeerCertificate } from "node:tls";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { readCertificate, watchCertificate } from "../../../src/daemon/host/tls-certificate.ts";
-import { listen, type Listening } from "../../../src/daemon/http/server.ts";
+import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { waitFor } from "../../support/daemon.ts";
 import { httpFixture, realClock } from "../../support/http-app.ts";
 

@@ -15,10 +15,10 @@ import {
   compilerVersion,
 } from "../../../scripts/lib/agent.mjs";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { ASK, texts, type Part } from "../../../src/daemon/runtime/link/frames.ts";
-import { GuestLink } from "../../../src/daemon/runtime/link/guest-link.ts";
-import type { GuestStream } from "../../../src/daemon/runtime/link/guest-stream.ts";
-import { LinkedGuest } from "../../../src/daemon/runtime/link/linked-guest.ts";
+import { ASK, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
+import { GuestLink } from "../../../src/daemon/runtime/agent/agent-connection.ts";
+import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
+import { LinkedGuest } from "../../../src/daemon/runtime/agent/agent-client.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-agent-"));

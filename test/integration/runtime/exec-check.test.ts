@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { runCli } from "../../../src/daemon/cli/run.ts";
-import { registerRuntime } from "../../../src/daemon/cli/runtime.ts";
+import { registerRuntime } from "../../../src/daemon/cli/host/runtime.ts";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { writeGuestRootfs } from "../../../src/daemon/runtime/exec/check/guest-rootfs.ts";
 import { CHECKS } from "../../../src/daemon/runtime/exec/check/run.ts";

@@ -3,7 +3,7 @@ import { createHash, randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { correctClock, measureClock } from "../../../src/daemon/runtime/link/guest-clock.ts";
+import { correctClock, measureClock } from "../../../src/daemon/runtime/agent/guest-clock.ts";
 import { GuestLinks } from "../../../src/daemon/runtime/qemu/guest-links.ts";
 import { webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";

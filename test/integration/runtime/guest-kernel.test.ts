@@ -5,9 +5,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { kernelPackages, unpackPackages } from "../../../src/daemon/runtime/distribution.ts";
-import { GUEST_MODULES } from "../../../src/daemon/runtime/guest-init.ts";
-import { findKernel, readKernel } from "../../../src/daemon/runtime/guest-kernel.ts";
+import { kernelPackages, unpackPackages } from "../../../src/daemon/runtime/guest/distribution.ts";
+import { GUEST_MODULES } from "../../../src/daemon/runtime/guest/guest-init.ts";
+import { findKernel, readKernel } from "../../../src/daemon/runtime/guest/guest-kernel.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-kernels-"));
 const { APT_CONFIG } = process.env;

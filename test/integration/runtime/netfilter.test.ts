@@ -12,7 +12,7 @@ import {
   compilerVersion,
   compileNetfilter,
 } from "../../../scripts/lib/agent.mjs";
-import { filterText } from "../../../src/daemon/runtime/qemu/filter-rules.ts";
+import { filterText } from "../../../src/daemon/runtime/network/filter-rules.ts";
 import { parseNetwork, type GuestNetwork } from "../../../src/domain/index.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-filter-"));

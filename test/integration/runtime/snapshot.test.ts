@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { emptyOverlay } from "../../../src/daemon/runtime/qcow2.ts";
+import { emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
 import type { DriverSnapshot } from "../../../src/domain/index.ts";
 import { ask, askState } from "../../support/guest.ts";
 import { bootGuests } from "./guests.ts";

@@ -5,11 +5,11 @@ import { truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { FILE_TYPE, makeCpio } from "../../../src/daemon/runtime/cpio.ts";
-import { agentProgram } from "../../../src/daemon/runtime/guest-agent.ts";
-import { isStatic } from "../../../src/daemon/runtime/guest-assets.ts";
-import { emptyOverlay, writeOverlay } from "../../../src/daemon/runtime/qcow2.ts";
-import { applyOverlay, mergeOverlays } from "../../../src/daemon/runtime/qcow2-merge.ts";
+import { FILE_TYPE, makeCpio } from "../../../src/daemon/runtime/guest/cpio.ts";
+import { agentProgram } from "../../../src/daemon/runtime/guest/guest-agent.ts";
+import { isStatic } from "../../../src/daemon/runtime/guest/guest-assets.ts";
+import { emptyOverlay, writeOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
+import { applyOverlay, mergeOverlays } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-tools-"));
 afterAll(() => rmSync(work, { recursive: true }));

@@ -1,7 +1,7 @@
 /** Certificates of registries: which are trusted, and in which forms files have them. */
 import { X509Certificate } from "node:crypto";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { trustPlaces } from "../../../src/daemon/images/source/places.ts";
+import { trustPlaces } from "../../../src/daemon/images/source/search-paths.ts";
 import { readCertificates } from "../../../src/daemon/host/certificates.ts";
 import { makePair } from "../../support/certificates.ts";
 import { putImage, startFakeRegistry } from "../../support/fake-registry.ts";

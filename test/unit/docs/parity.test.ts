@@ -4,11 +4,11 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import ts from "typescript";
 import { expect, test } from "vitest";
-import { registerDaemon } from "../../../src/daemon/cli/daemon.ts";
-import type { CliIo } from "../../../src/daemon/cli/io.ts";
+import { registerDaemon } from "../../../src/daemon/cli/host/daemon.ts";
+import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
 import { runCli } from "../../../src/daemon/cli/run.ts";
-import { ROUTES } from "../../../src/daemon/http/routes/all.ts";
-import { ERRORS } from "../../../src/domain/errors.ts";
+import { ROUTES } from "../../../src/daemon/http/v1/all.ts";
+import { ERRORS } from "../../../src/domain/base/errors.ts";
 import { fakeClock, steadyRandom } from "../../support/source-ports.ts";
 
 const root = join(import.meta.dirname, "../../..");
@@ -151,7 +151,7 @@ test("a constant has its value in the source and on the page", () => {
 });
 
 test("an error is thrown somewhere, with the code and status of the page", () => {
-  const others = sources.filter(({ path }) => path !== "src/domain/errors.ts");
+  const others = sources.filter(({ path }) => path !== "src/domain/base/errors.ts");
   const text = others.map((file) => file.text).join("\n");
   for (const { kind, name } of symbols) {
     const row = rowOf(name);

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { AppError } from "../../../domain/core.ts";
-import { ARCHIVE_END, paddingFor, tarHeaders } from "../../images/tar-writer.ts";
+import { ARCHIVE_END, paddingFor, tarHeaders } from "../../images/tar/tar-writer.ts";
 import type { ContextFile, Tree } from "./context-files.ts";
 
 /** The year 2000. Programs that make ZIP files refuse times before 1980. */

@@ -9,7 +9,7 @@ import {
   type BuildTemplateRequest,
   type FieldProblem,
 } from "../../../domain/index.ts";
-import { invalidFields } from "../../http/answer.ts";
+import { invalidFields } from "../../http/kit/response.ts";
 
 /** Options that fields of the request come from. */
 const OPTIONS: Readonly<Record<string, string>> = {

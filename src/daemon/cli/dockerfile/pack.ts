@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { basename, posix } from "node:path";
 import { IgnorePatterns } from "../../../domain/core.ts";
 import type { BuildStep } from "../../../domain/index.ts";
-import { checksumHolds, isZeroBlock } from "../../images/layers/tar-header.ts";
+import { checksumHolds, isZeroBlock } from "../../images/tar/tar-header.ts";
 import { decompress } from "../../images/source/decompress.ts";
 import { uploadOf, uploadTree, type Upload } from "./archive.ts";
 import { addWithFolders, type ContextFile, type ContextFiles, type Tree } from "./context-files.ts";

@@ -24,7 +24,7 @@ import {
   type GcStep,
   type Log,
 } from "../../../domain/index.ts";
-import type { Keeps } from "../disk/keeps.ts";
+import type { Keeps } from "../disk/pins.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { KeyedQueue, Facts, Records } from "../records/records.ts";

@@ -25,10 +25,10 @@ import {
   type TemplateWhy,
 } from "../../../domain/index.ts";
 import type { Cleanup } from "./cleanup.ts";
-import type { DiskAsks } from "../disk/asks.ts";
+import type { DiskAsks } from "../disk/disk-rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
-import type { ClusterRefs } from "../records/ref-asks.ts";
+import type { ClusterRefs } from "../refs/ref-rpc.ts";
 
 export interface CollectionParts {
   readonly catalog: Catalog;

@@ -17,7 +17,7 @@ import {
   type Log,
   type PackageList,
 } from "../../../domain/index.ts";
-import type { DiskAsks } from "../disk/asks.ts";
+import type { DiskAsks } from "../disk/disk-rpc.ts";
 
 /** The longest list has 20,000 packages of some 60 bytes. */
 const INFLATED_BYTES = 32 * 1024 * 1024;

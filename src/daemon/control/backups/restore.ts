@@ -16,7 +16,7 @@ import { replicasOf } from "../records/records.ts";
 import { readBackup, type Backup } from "./read.ts";
 import { RestoredFiles, type FileParts } from "./restore-files.ts";
 import { restoreRecords, type RecordParts } from "./restore-records.ts";
-import type { Revival } from "./revival.ts";
+import type { Revival } from "./rebuild.ts";
 
 export interface RestoreParts extends FileParts, Pick<RecordParts, "catalog"> {
   readonly artifacts: Pick<Artifacts, "isAvailable">;

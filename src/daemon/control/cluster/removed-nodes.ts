@@ -14,7 +14,7 @@ import {
   type Log,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { failSandboxJob, type SandboxJobParts } from "../sandboxes/sandbox-jobs.ts";
+import { failSandboxJob, type SandboxJobParts } from "../snapshots/sandbox-jobs.ts";
 
 export interface RemovedNodesParts extends SandboxJobParts {
   readonly nodes: Pick<Nodes, "self" | "all" | "wasRemoved" | "onChange">;

@@ -7,7 +7,7 @@ import {
   type Unusable,
   type Waste,
 } from "../../../domain/index.ts";
-import { ALL_FORMER, type FormerFiles } from "./former.ts";
+import { ALL_FORMER, type FormerFiles } from "./preexisting.ts";
 import type { Mounts } from "./mounts.ts";
 import type { Orphans } from "./orphans.ts";
 

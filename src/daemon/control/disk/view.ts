@@ -12,7 +12,7 @@ import {
   type StorageList,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { DiskAsks } from "./asks.ts";
+import type { DiskAsks } from "./disk-rpc.ts";
 
 export interface StorageView {
   /** Current knowledge, by node id. */

@@ -1,7 +1,7 @@
 /** Keeps the order of jobs in lists: newest first. */
 import { CLUSTER, type Catalog, type JobRecord } from "../../../domain/index.ts";
 import type { Row } from "../records/pages.ts";
-import { Places } from "../records/places.ts";
+import { Places } from "../records/sort-order.ts";
 
 export interface JobList {
   /** Jobs behind `key`, newest first. */

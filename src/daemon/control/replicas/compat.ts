@@ -29,8 +29,8 @@ import {
   type Upgrade,
 } from "../../../domain/index.ts";
 import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../records/ask-member.ts";
-import { withoutRecord } from "../jobs/jobs-of.ts";
+import { askMember } from "../rpc/member-request.ts";
+import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { keyOfToken, pageOf, pageSize } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";

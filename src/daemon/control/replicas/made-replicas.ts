@@ -16,7 +16,7 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
-import type { SnapshotCards } from "./snapshot-card.ts";
+import type { SnapshotCards } from "./snapshot-sidecar.ts";
 
 export interface MadeParts {
   readonly catalog: Pick<Catalog, "table">;

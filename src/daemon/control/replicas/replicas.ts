@@ -49,8 +49,8 @@ import {
   tellReplica,
   versionsOf,
   type ReplicaChange,
-} from "./tell-replica.ts";
-import { createSnapshotCards, type SnapshotCards } from "./snapshot-card.ts";
+} from "./publish-replica.ts";
+import { createSnapshotCards, type SnapshotCards } from "./snapshot-sidecar.ts";
 
 export interface ReplicaParts {
   readonly catalog: Catalog;

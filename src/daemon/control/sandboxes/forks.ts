@@ -12,9 +12,9 @@ import {
   type SandboxInfo,
   type SandboxRequest,
 } from "../../../domain/index.ts";
-import type { MemoryRoom } from "./memory-room.ts";
+import type { MemoryRoom } from "./memory-admission.ts";
 import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
-import { running } from "./sightings.ts";
+import { running } from "./observed-state.ts";
 
 export interface ForkParts {
   readonly driver: RuntimeDriver;

@@ -14,7 +14,7 @@ import {
   type SandboxRequest,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import type { SandboxAsks } from "./sandbox-asks.ts";
+import type { SandboxAsks } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { VolumeService } from "./volume-service.ts";
 

@@ -5,7 +5,7 @@ import {
   type SandboxInfo,
   type SandboxQueries,
 } from "../../../domain/index.ts";
-import type { SandboxAsks } from "./sandbox-asks.ts";
+import type { SandboxAsks } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
 export interface SandboxQueryParts {

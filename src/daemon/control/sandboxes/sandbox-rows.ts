@@ -15,7 +15,7 @@ import {
   type SandboxTokens,
 } from "../../../domain/index.ts";
 import type { EventHub } from "../records/events.ts";
-import type { RuntimeRefs } from "../records/runtime-refs.ts";
+import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { EndedSandboxes } from "./ended.ts";
 
 export interface RowParts {

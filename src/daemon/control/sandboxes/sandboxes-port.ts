@@ -19,8 +19,8 @@ import type {
   Tracer,
 } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
-import type { Volumes } from "../disk/volumes.ts";
-import type { MemoryRoom } from "./memory-room.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
+import type { MemoryRoom } from "./memory-admission.ts";
 import type { RowParts } from "./sandbox-rows.ts";
 import type { SignedFile } from "./signed-files.ts";
 

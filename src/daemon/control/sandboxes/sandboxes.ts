@@ -31,13 +31,13 @@ import { KeyedQueue } from "../records/records.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
-import { SandboxLife } from "./sandbox-life.ts";
-import { learnUse, type MemoryHold } from "./memory-room.ts";
+import { SandboxLife } from "./sandbox-lifecycle.ts";
+import { learnUse, type MemoryHold } from "./memory-admission.ts";
 import { SandboxMeter } from "./sandbox-stats.ts";
 import { ROLLBACK_TARGET, SandboxRows, baseOf } from "./sandbox-rows.ts";
 import type { SandboxParts, Sandboxes } from "./sandboxes-port.ts";
 import { signerOf, type SignedFile } from "./signed-files.ts";
-import { assertNoVolumes, takeVolumes } from "./volume-use.ts";
+import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
 import {
   endSeen,
   hasChanged,
@@ -48,7 +48,7 @@ import {
   stopped,
   withClock,
   withoutRow,
-} from "./sightings.ts";
+} from "./observed-state.ts";
 
 export type { Sandboxes } from "./sandboxes-port.ts";
 

@@ -11,9 +11,9 @@ import {
   type VolumeQueries,
 } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
-import type { Volumes } from "../disk/volumes.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
 import type { Sandboxes } from "./sandboxes.ts";
-import { volumeUsers } from "./volume-use.ts";
+import { volumeUsers } from "../volumes/volume-use.ts";
 
 export interface VolumeServiceParts {
   readonly nodeId: string;

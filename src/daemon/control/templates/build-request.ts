@@ -24,7 +24,7 @@ import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
-import { sourceOf } from "../steps/step-builds.ts";
+import { sourceOf } from "../builds/step-builds.ts";
 
 export interface BuildRequestParts {
   readonly records: Records;

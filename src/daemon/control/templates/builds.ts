@@ -15,7 +15,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Lease } from "../../../gossip/index.ts";
 import { JobTimes } from "../jobs/job-record.ts";
-import { endWith, isLeftToOthers } from "./job-room.ts";
+import { endWith, isLeftToOthers } from "./job-capacity.ts";
 import { JobRun, cancelled, type BuildParts } from "./job-run.ts";
 
 interface Running {

@@ -30,7 +30,7 @@ import type { CancelJob } from "../jobs/job-cancel.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { KeyedQueue, type Records } from "../records/records.ts";
-import type { ClusterRefs } from "../records/ref-asks.ts";
+import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 

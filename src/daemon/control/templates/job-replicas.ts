@@ -26,7 +26,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import { askedAt, jobsOf } from "../jobs/jobs-of.ts";
+import { askedAt, jobsOf } from "../jobs/find-jobs.ts";
 import { finishJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";

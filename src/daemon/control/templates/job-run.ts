@@ -30,7 +30,7 @@ import { enterPhase, failJob } from "../jobs/job-record.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { ledRecords, replicasOf, type Facts, type Records } from "../records/records.ts";
-import type { StepBuilds } from "../steps/step-builds.ts";
+import type { StepBuilds } from "../builds/step-builds.ts";
 import { makeFromSteps } from "./job-steps.ts";
 import { claimTemplate, dropLateRedo } from "./redo.ts";
 import { claimTags, claimTemplateName } from "./tags.ts";
@@ -45,7 +45,7 @@ import {
 } from "./job-replicas.ts";
 import { afterFailure } from "./job-failure.ts";
 import { defineImported, sourceIsGone } from "./job-import.ts";
-import { leftToOthers } from "./job-room.ts";
+import { leftToOthers } from "./job-capacity.ts";
 import { recordedSource } from "./job-source.ts";
 import { createProgress, type ProgressReporter } from "./progress.ts";
 

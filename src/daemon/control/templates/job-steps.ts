@@ -18,11 +18,11 @@ import {
   type StoredBuild,
 } from "../../../domain/index.ts";
 import type { Builder } from "../artifacts/builder.ts";
-import { withoutGuests } from "../steps/build-guest.ts";
+import { withoutGuests } from "../builds/build-guest.ts";
 import type { Artifacts, BakePlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Records } from "../records/records.ts";
-import type { StepBuilds } from "../steps/step-builds.ts";
+import type { StepBuilds } from "../builds/step-builds.ts";
 import type { ProgressReporter } from "./progress.ts";
 
 interface StepsParts {

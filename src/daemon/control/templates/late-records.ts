@@ -11,7 +11,7 @@ import {
   type DeletionClaim,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { jobsOf } from "../jobs/jobs-of.ts";
+import { jobsOf } from "../jobs/find-jobs.ts";
 import { replicasOf, type Records } from "../records/records.ts";
 import { afterFailure } from "./job-failure.ts";
 

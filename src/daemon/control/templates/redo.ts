@@ -19,7 +19,7 @@ import {
   type ReplicaStatus,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { jobsOf } from "../jobs/jobs-of.ts";
+import { jobsOf } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";

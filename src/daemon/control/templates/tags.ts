@@ -20,7 +20,7 @@ import {
   type TemplateInfo,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { withoutRecord } from "../jobs/jobs-of.ts";
+import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Records } from "../records/records.ts";
 
 export interface TagParts {

@@ -16,9 +16,9 @@ import {
   type TemplateInfo,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { askedAt } from "../jobs/jobs-of.ts";
+import { askedAt } from "../jobs/find-jobs.ts";
 import type { Row } from "../records/pages.ts";
-import { Places } from "../records/places.ts";
+import { Places } from "../records/sort-order.ts";
 
 export type ListedTemplate = Build & {
   readonly labels: Readonly<Record<string, string>>;

@@ -1,7 +1,7 @@
 /** Joins one kind of outboxes with its recorder, and with a courier for each webhook. */
 import { mapEvents, withoutWebhook, type Outbox } from "../../../domain/index.ts";
-import { Courier, type CourierParts } from "./courier.ts";
-import { inSlices } from "./patience.ts";
+import { Courier, type CourierParts } from "./dispatcher.ts";
+import { inSlices } from "./retry.ts";
 import type { Outboxes } from "./ports.ts";
 import { Recorder } from "./recorder.ts";
 

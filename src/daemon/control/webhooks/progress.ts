@@ -10,7 +10,7 @@ import {
   type WebhookProgress,
 } from "../../../domain/index.ts";
 import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../records/ask-member.ts";
+import { askMember } from "../rpc/member-request.ts";
 import type { Channel } from "./channel.ts";
 import type { History } from "./history.ts";
 

@@ -14,7 +14,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Drop, History } from "./history.ts";
 import { newEventId } from "./message.ts";
-import { pause, untilWritten } from "./patience.ts";
+import { pause, untilWritten } from "./retry.ts";
 import type { Outboxes, WebhookParts } from "./ports.ts";
 
 const { pending: MOST, pendingPerSubject: MOST_PER_SUBJECT } = WEBHOOK_LIMITS;

@@ -6,7 +6,7 @@ import {
   type Webhook,
 } from "../../../domain/index.ts";
 import type { Channel } from "./channel.ts";
-import { inSlices } from "./patience.ts";
+import { inSlices } from "./retry.ts";
 import type { WebhookParts } from "./ports.ts";
 
 export interface SandboxWatchParts extends WebhookParts {

@@ -18,7 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Channel } from "./channel.ts";
 import { OUTBOX_RECORD } from "./outboxes.ts";
-import { inSlices } from "./patience.ts";
+import { inSlices } from "./retry.ts";
 import type { WebhookParts } from "./ports.ts";
 
 export interface TemplateWatchParts extends WebhookParts {

@@ -1,10 +1,10 @@
 /** Reads requests below `/cube/`. Their clients send JSON under any media type, or none. */
 import { z, type ZodType, type output } from "zod";
 import { AppError } from "../../../domain/index.ts";
-import { invalidField, invalidFields } from "../answer.ts";
-import { parseBody, textOf } from "../body.ts";
+import { invalidField, invalidFields } from "../kit/response.ts";
+import { parseBody, textOf } from "../kit/body.ts";
 import { requestIdOf } from "../middleware/request-id.ts";
-import type { AppContext, RouteDeps } from "../ports.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { isFields, type Convert } from "./fields.ts";
 
 const FORM = "multipart/form-data";

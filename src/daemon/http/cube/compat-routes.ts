@@ -2,8 +2,8 @@
 import { z } from "zod";
 import type { TemplateCompatRow } from "../../../domain/index.ts";
 import { AppError } from "../../../domain/index.ts";
-import { callContext } from "../routes/templates.ts";
-import { matrixPages, wholeList } from "../whole-list.ts";
+import { callContext } from "../v1/templates.ts";
+import { matrixPages, wholeList } from "../kit/whole-list.ts";
 import { bodyOf, required } from "./body.ts";
 import { answer, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";

@@ -4,7 +4,7 @@
  */
 import type { Hono } from "hono";
 import type { Log } from "../../../domain/index.ts";
-import type { AppContext, AppEnv, RouteDeps } from "../ports.ts";
+import type { AppContext, AppEnv, RouteDeps } from "../kit/ports.ts";
 import { compatRoutes } from "./compat-routes.ts";
 import { fileRoutes } from "./file-routes.ts";
 import { jobRoutes } from "./job-routes.ts";

@@ -2,9 +2,9 @@
  * Answers below `/cube/`: status 200 with the outcome in `ret`. Only files have real statuses, so
  * that nobody takes an error's text for the file.
  */
-import { json, problem, toAppError } from "../answer.ts";
+import { json, problem, toAppError } from "../kit/response.ts";
 import { routeOf } from "../middleware/metrics.ts";
-import type { AppContext } from "../ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { formerNames } from "./request-view.ts";
 import { isForm, noAgent } from "./body.ts";
 import { retCodeOf, SUCCESS } from "./codes.ts";

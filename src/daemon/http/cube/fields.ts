@@ -3,7 +3,7 @@
  * `RequestID`, `request_id`), with null, "" and 0 for what is not given, and without those that it
  * did not know.
  */
-import { invalidField } from "../answer.ts";
+import { invalidField } from "../kit/response.ts";
 
 export type Fields = Readonly<Record<string, unknown>>;
 

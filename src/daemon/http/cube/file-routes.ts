@@ -1,8 +1,8 @@
 /** Routes for files: root filesystems, and the CA that guests trust. */
 import { AppError } from "../../../domain/index.ts";
-import { API_HEADERS } from "../answer.ts";
-import { param } from "../route.ts";
-import { sendArtifact } from "../routes/artifacts.ts";
+import { API_HEADERS } from "../kit/response.ts";
+import { param } from "../kit/route.ts";
+import { sendArtifact } from "../v1/artifacts.ts";
 import { queryOf, required } from "./body.ts";
 import type { CubeRoute } from "./route.ts";
 

@@ -6,8 +6,8 @@ import {
   redoSchema,
   type JobInfo,
 } from "../../../domain/index.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
 import { bodyOf, queryOf, required } from "./body.ts";
 import { answer } from "./envelope.ts";
 import { fields } from "./fields.ts";

@@ -1,7 +1,7 @@
 /** Shows the nodes of the cluster, which register and report by themselves. */
 import type { NodeFact, Queries } from "../../../domain/index.ts";
-import { param } from "../route.ts";
-import { collect, matrixPages } from "../whole-list.ts";
+import { param } from "../kit/route.ts";
+import { collect, matrixPages } from "../kit/whole-list.ts";
 import { answer } from "./envelope.ts";
 import type { CubeRoute } from "./route.ts";
 

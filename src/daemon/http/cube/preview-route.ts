@@ -1,6 +1,6 @@
 /** Shows the request that a sandbox would be started with. */
 import { ANNOTATIONS } from "../../../domain/index.ts";
-import { SandboxRequestBody } from "../schemas.ts";
+import { SandboxRequestBody } from "../v1/schemas.ts";
 import { bodyOf, required } from "./body.ts";
 import { answer } from "./envelope.ts";
 import { sandboxRequestFields } from "./request-fields.ts";

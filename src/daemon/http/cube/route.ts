@@ -1,7 +1,7 @@
 /** Defines the routes below `/cube/`, whose clients read the outcome from the body. */
 import type { Hono } from "hono";
-import type { AppContext, AppEnv, RouteDeps } from "../ports.ts";
-import { routerPath } from "../route.ts";
+import type { AppContext, AppEnv, RouteDeps } from "../kit/ports.ts";
+import { routerPath } from "../kit/route.ts";
 import { keepRequestId } from "./body.ts";
 
 export interface CubeRoute {

@@ -10,10 +10,10 @@ import {
   type SnapshotInfo,
   type SnapshotOperation,
 } from "../../../domain/index.ts";
-import { invalidField } from "../answer.ts";
-import type { AppContext } from "../ports.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
+import { invalidField } from "../kit/response.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
 import { bodyOf, isOn, queryOf, required } from "./body.ts";
 import { answer } from "./envelope.ts";
 import { fields } from "./fields.ts";

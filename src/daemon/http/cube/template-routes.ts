@@ -1,10 +1,10 @@
 /** Routes for templates: lists, requests for sandboxes that become templates, names, deletion. */
 import { z } from "zod";
 import { LIMITS, createTemplateSchema, slices, type Queries } from "../../../domain/index.ts";
-import type { AppContext } from "../ports.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
-import { collect, pagesOf, wholeList } from "../whole-list.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
+import { collect, pagesOf, wholeList } from "../kit/whole-list.ts";
 import { bodyOf, isOn, queryOf, required } from "./body.ts";
 import { answer, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";

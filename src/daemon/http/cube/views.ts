@@ -6,7 +6,7 @@ import type {
   ReplicaStatus,
   TemplateInfo,
 } from "../../../domain/index.ts";
-import type { RouteDeps } from "../ports.ts";
+import type { RouteDeps } from "../kit/ports.ts";
 
 const replicaView = (templateId: string, instanceType: string) => (replica: ReplicaStatus) => ({
   template_id: templateId,

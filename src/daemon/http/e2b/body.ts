@@ -4,9 +4,9 @@
  */
 import { z, type ZodType, type output } from "zod";
 import { AppError } from "../../../domain/index.ts";
-import { invalidField } from "../answer.ts";
-import { parseBody, textOf } from "../body.ts";
-import type { AppContext } from "../ports.ts";
+import { invalidField } from "../kit/response.ts";
+import { parseBody, textOf } from "../kit/body.ts";
+import type { AppContext } from "../kit/ports.ts";
 
 const asksNothing = (value: unknown): boolean => {
   if (value === undefined || value === null || value === false || value === "") return true;

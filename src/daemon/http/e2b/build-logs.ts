@@ -1,6 +1,6 @@
 /** Reads logs of builds by the number of lines that a client has read already. */
 import { LIMITS, type JobLogLine, type Queries } from "../../../domain/index.ts";
-import { bound } from "../callers.ts";
+import { bound } from "../kit/callers.ts";
 
 const KNOWN_MOST = 1_000;
 

@@ -1,12 +1,12 @@
 /** Routes with which E2B's clients build templates. */
 import { z } from "zod";
 import { guestSpecOf, type JobInfo, type JobLogLine, type Queries } from "../../../domain/index.ts";
-import { json } from "../answer.ts";
-import type { AppContext } from "../ports.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
-import { uploadsOf } from "../routes/uploads.ts";
-import { bytesOf } from "../upload.ts";
+import { json } from "../kit/response.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
+import { uploadsOf } from "../v1/uploads.ts";
+import { bytesOf } from "../kit/upload.ts";
 import { bodyOf } from "./body.ts";
 import { buildRequestOf, startBuildSchema, uploadNameOf } from "./build-request.ts";
 import { createFromCube, isCubeCreate } from "./cube-create.ts";

@@ -8,7 +8,7 @@ import {
   type NetworkConfig,
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
-import { invalidField } from "../answer.ts";
+import { invalidField } from "../kit/response.ts";
 import { notOffered, refuseOthers } from "./body.ts";
 
 /** Seconds that a sandbox lives when its client says nothing. */

@@ -9,10 +9,10 @@ import {
   isAppError,
   type CreateFromImageRequest,
 } from "../../../domain/index.ts";
-import { invalidFields, json } from "../answer.ts";
-import { textOf } from "../body.ts";
-import type { AppContext } from "../ports.ts";
-import { callContext } from "../routes/templates.ts";
+import { invalidFields, json } from "../kit/response.ts";
+import { textOf } from "../kit/body.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { callContext } from "../v1/templates.ts";
 import { bodyOf, notOffered } from "./body.ts";
 import { cubeJob } from "./cube-views.ts";
 import type { E2bDeps } from "./route.ts";

@@ -4,11 +4,11 @@
  */
 import { z } from "zod";
 import { AppError, isAppError, type JobInfo, type Queries } from "../../../domain/index.ts";
-import { json } from "../answer.ts";
-import { textOf } from "../body.ts";
-import type { AppContext } from "../ports.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
+import { json } from "../kit/response.ts";
+import { textOf } from "../kit/body.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
 import { bodyOf, notOffered } from "./body.ts";
 import { cubeCompat, cubeJob } from "./cube-views.ts";
 import { readCount } from "./query.ts";

@@ -7,7 +7,7 @@ import {
   type TemplateCompatMatrix,
   type TemplateInfo,
 } from "../../../domain/index.ts";
-import { matrixPages, wholeList } from "../whole-list.ts";
+import { matrixPages, wholeList } from "../kit/whole-list.ts";
 
 /** Leaves out blank texts, which such clients do not expect. */
 const known = (fields: Readonly<Record<string, string | undefined>>) =>

@@ -1,7 +1,7 @@
 /** The host name by which a client of E2B reaches the daemon, and the domain of its sandboxes. */
 import { isIP } from "node:net";
 import { hostName } from "../middleware/host.ts";
-import { CLIENT_HOST_HEADER, doorOf, type AppContext } from "../ports.ts";
+import { CLIENT_HOST_HEADER, doorOf, type AppContext } from "../kit/ports.ts";
 
 const API = "api.";
 

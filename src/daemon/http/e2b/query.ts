@@ -1,6 +1,6 @@
 /** Reads query parameters of E2B's clients. */
 import { LIMITS } from "../../../domain/index.ts";
-import type { AppContext } from "../ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { notOffered } from "./body.ts";
 
 /** @throws AppError invalid_request */

@@ -1,7 +1,7 @@
 /** Defines the routes of E2B's API, which are the same with and without a version in front. */
 import type { Hono } from "hono";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../ports.ts";
+import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
 import type { BuildLogs } from "./build-logs.ts";
 import type { LogLines } from "./log-lines.ts";
 import type { MetricsHistory } from "./metrics-history.ts";

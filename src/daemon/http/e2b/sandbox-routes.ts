@@ -11,10 +11,10 @@ import {
   type SandboxFilter,
   type SandboxInfo,
 } from "../../../domain/index.ts";
-import { json } from "../answer.ts";
-import { doorOf, type AppContext } from "../ports.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
+import { json } from "../kit/response.ts";
+import { doorOf, type AppContext } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
 import { bodyOf, notOffered } from "./body.ts";
 import {
   createSchema,
@@ -25,7 +25,7 @@ import {
   updateNetworkSchema,
 } from "./create-request.ts";
 import { readPage, readTime } from "./query.ts";
-import { errorOf } from "./refusal.ts";
+import { errorOf } from "./error-response.ts";
 import { pageHeaders, versionOf, type E2bDeps, type E2bRoute } from "./route.ts";
 import { answerWithNamed, assertNetworkRules, nameOfKey, startSandbox } from "./start.ts";
 import { findTemplate } from "./templates.ts";

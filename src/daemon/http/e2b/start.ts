@@ -10,8 +10,8 @@ import {
   type Queries,
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
-import { json } from "../answer.ts";
-import { callerHeader } from "../middleware/passed-caller.ts";
+import { json } from "../kit/response.ts";
+import { callerHeader } from "../middleware/forwarded-caller.ts";
 import { traceHeader } from "../middleware/tracing.ts";
 import {
   CALLER_HEADER,
@@ -19,10 +19,10 @@ import {
   doorOf,
   type AppContext,
   type RouteDeps,
-} from "../ports.ts";
-import { callContext } from "../routes/templates.ts";
+} from "../kit/ports.ts";
+import { callContext } from "../v1/templates.ts";
 import { notOffered } from "./body.ts";
-import type { E2bError } from "./refusal.ts";
+import type { E2bError } from "./error-response.ts";
 import type { E2bDeps } from "./route.ts";
 import { sandboxView } from "./views.ts";
 

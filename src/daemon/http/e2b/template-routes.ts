@@ -1,10 +1,10 @@
 /** Routes for snapshots, and those that list templates and find them by name. */
 import { z } from "zod";
 import type { SnapshotInfo, TemplateInfo } from "../../../domain/index.ts";
-import { json } from "../answer.ts";
-import { pagesOf, wholeList } from "../whole-list.ts";
-import { param } from "../route.ts";
-import { callContext } from "../routes/templates.ts";
+import { json } from "../kit/response.ts";
+import { pagesOf, wholeList } from "../kit/whole-list.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
 import { bodyOf, notOffered } from "./body.ts";
 import { cubeDetail } from "./cube-views.ts";
 import { readPage } from "./query.ts";

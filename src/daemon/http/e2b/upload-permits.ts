@@ -1,6 +1,6 @@
 /** Lets clients upload files without a token, to addresses that nobody can guess. */
 import { AppError, type Clock, type Random } from "../../../domain/index.ts";
-import { bound } from "../callers.ts";
+import { bound } from "../kit/callers.ts";
 
 const PERMIT_MS = 60 * 60_000;
 const PERMITS_MOST = 10_000;

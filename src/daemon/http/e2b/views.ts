@@ -1,6 +1,6 @@
 /** Sandboxes as E2B's clients see them. */
 import type { Queries, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
-import type { AppContext } from "../ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { domainOf } from "./host.ts";
 import type { E2bDeps } from "./route.ts";
 import { diskMbOf } from "./templates.ts";

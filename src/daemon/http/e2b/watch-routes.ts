@@ -1,5 +1,5 @@
 /** Routes that show what a sandbox uses and writes. */
-import { json } from "../answer.ts";
+import { json } from "../kit/response.ts";
 import type { LogLine } from "./log-lines.ts";
 import { metricView } from "./metrics-history.ts";
 import { notOffered } from "./body.ts";

@@ -5,7 +5,7 @@ import type { IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { isSignedWith } from "../../control/sandboxes/signed-files.ts";
-import { sha256, type GuessLimit } from "../callers.ts";
+import { sha256, type GuessLimit } from "../kit/callers.ts";
 import { signedFileOf } from "../gateway/signed-request.ts";
 import { single } from "../gateway/target.ts";
 import { equalSecrets } from "../middleware/auth.ts";

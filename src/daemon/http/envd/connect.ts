@@ -9,7 +9,7 @@ import { gunzip } from "node:zlib";
 import { z, type ZodType } from "zod";
 import type { Clock } from "../../../domain/index.ts";
 import { single } from "../gateway/target.ts";
-import { SAFE_HEADERS } from "./answers.ts";
+import { SAFE_HEADERS } from "./responses.ts";
 import { RpcError, rpcErrorOf } from "./errors.ts";
 
 const MESSAGE_BYTES = 16 * 1_048_576;

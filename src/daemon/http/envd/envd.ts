@@ -11,10 +11,10 @@ import {
   type Random,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import type { GuessLimit } from "../callers.ts";
+import type { GuessLimit } from "../kit/callers.ts";
 import { answerPreflight } from "../gateway/signed-request.ts";
 import { assertAccess } from "./access.ts";
-import { answerJson, SAFE_HEADERS } from "./answers.ts";
+import { answerJson, SAFE_HEADERS } from "./responses.ts";
 import { kindOf, MessageStream, readFirst, readMessage, timeoutOf } from "./connect.ts";
 import type { EnvdCall } from "./envd-call.ts";
 import { orGone } from "./gone.ts";

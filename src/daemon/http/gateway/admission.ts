@@ -4,9 +4,9 @@
  */
 import type { IncomingMessage } from "node:http";
 import type { Caller, Clock } from "../../../domain/index.ts";
-import { createIdentify, createTokenCheck } from "../callers.ts";
-import { callerHeader, readPassedCaller } from "../middleware/passed-caller.ts";
-import { CALLER_HEADER, type AuthConfig, type Door } from "../ports.ts";
+import { createIdentify, createTokenCheck } from "../kit/callers.ts";
+import { callerHeader, readPassedCaller } from "../middleware/forwarded-caller.ts";
+import { CALLER_HEADER, type AuthConfig, type Door } from "../kit/ports.ts";
 import { single } from "./target.ts";
 
 export const TOKEN_HEADER = "x-sandbox-token";

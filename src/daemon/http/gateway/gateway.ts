@@ -7,14 +7,14 @@ import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../../domain/index.ts";
 import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
-import { sha256, type GuessLimit } from "../callers.ts";
+import { sha256, type GuessLimit } from "../kit/callers.ts";
 import { hostName } from "../middleware/host.ts";
-import { answerWith, passRequest, passedHeaders, sendOn } from "../pass-request.ts";
-import { CALLER_HEADER, type Door } from "../ports.ts";
+import { answerWith, passRequest, passedHeaders, sendOn } from "../forward/forward-request.ts";
+import { CALLER_HEADER, type Door } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { TRAFFIC_HEADER, assertMayUsePorts, createPortRules } from "./port-rules.ts";
 import { SandboxPorts, type ReachParts } from "./reach.ts";
-import { refuse } from "./refusal.ts";
+import { refuse } from "./error-response.ts";
 import { answerPreflight, signedFileOf } from "./signed-request.ts";
 import { PORT_HEADER, SANDBOX_HEADER, single, targetOf, type Target } from "./target.ts";
 

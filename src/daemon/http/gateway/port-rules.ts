@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import { sha256, type GuessLimit } from "../callers.ts";
+import { sha256, type GuessLimit } from "../kit/callers.ts";
 import { equalSecrets } from "../middleware/auth.ts";
 import type { Admitted } from "./admission.ts";
 

@@ -2,7 +2,7 @@
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { AppError, isAppError, type Clock, type SandboxInfo } from "../../../domain/index.ts";
-import type { AppDeps } from "../ports.ts";
+import type { AppDeps } from "../kit/ports.ts";
 import { GuestDuplex } from "./duplex.ts";
 
 /** A page of a sandbox sends many requests at once; each would ask the whole cluster. */

@@ -4,8 +4,8 @@
  * token.
  */
 import type { Clock, Log } from "../../../domain/index.ts";
-import { failureText, toAppError } from "../answer.ts";
-import { doorOf, type AppMiddleware } from "../ports.ts";
+import { failureText, toAppError } from "../kit/response.ts";
+import { doorOf, type AppMiddleware } from "../kit/ports.ts";
 import { routeOf } from "./metrics.ts";
 
 const isRead = (method: string): boolean => ["GET", "HEAD", "OPTIONS"].includes(method);

@@ -3,15 +3,15 @@
  * refusal. Refusals that repeat within a minute share a row, so that nobody can fill the disk.
  */
 import { reaches, type Clock, type Log } from "../../../domain/index.ts";
-import { failureText, toAppError } from "../answer.ts";
-import { isChange, needOf } from "../least-roles.ts";
+import { failureText, toAppError } from "../kit/response.ts";
+import { isChange, needOf } from "./least-roles.ts";
 import {
   fromOf,
   type AppContext,
   type AppMiddleware,
   type AuditPort,
   type AuditRow,
-} from "../ports.ts";
+} from "../kit/ports.ts";
 import { isInside } from "./auth.ts";
 import { routeOf } from "./metrics.ts";
 

@@ -4,11 +4,11 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { AppError, assertMayWorkIn, reaches, type Caller } from "../../../domain/index.ts";
-import { isOpen, isTrusted, sha256 } from "../callers.ts";
-import { isChange, needOf } from "../least-roles.ts";
-import { doorOf, fromOf } from "../ports.ts";
-import type { AppContext, AppDeps, AppMiddleware, AuthConfig, Door } from "../ports.ts";
-import { passedCaller } from "./passed-caller.ts";
+import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
+import { isChange, needOf } from "./least-roles.ts";
+import { doorOf, fromOf } from "../kit/ports.ts";
+import type { AppContext, AppDeps, AppMiddleware, AuthConfig, Door } from "../kit/ports.ts";
+import { passedCaller } from "./forwarded-caller.ts";
 
 export type Identify = (
   door: Door,

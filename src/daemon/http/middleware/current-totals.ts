@@ -1,7 +1,7 @@
 /** Holds back reads of totals over all templates while these are being counted again. */
 import type { MiddlewareHandler } from "hono";
 import type { Queries } from "../../../domain/index.ts";
-import type { AppEnv } from "../ports.ts";
+import type { AppEnv } from "../kit/ports.ts";
 
 const SHOWS_TOTALS = /^\/ui\/?$|\/(?:compat|cluster|resnapshot|overview)$/;
 

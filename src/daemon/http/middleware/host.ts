@@ -5,7 +5,7 @@
  */
 import { isIP } from "node:net";
 import { AppError } from "../../../domain/index.ts";
-import { doorOf, type AppMiddleware, type Door } from "../ports.ts";
+import { doorOf, type AppMiddleware, type Door } from "../kit/ports.ts";
 
 /**
  * Extracts the lower-case host name from a Host header, without port, brackets and trailing dot.

@@ -5,10 +5,10 @@
  */
 import { createHash } from "node:crypto";
 import { AppError, sortKeys } from "../../../domain/index.ts";
-import { textOf } from "../body.ts";
-import type { AppContext, AppMiddleware, IdempotencyPort, StoredAnswer } from "../ports.ts";
-import { isUpload } from "../upload.ts";
-import { isChange } from "../least-roles.ts";
+import { textOf } from "../kit/body.ts";
+import type { AppContext, AppMiddleware, IdempotencyPort, StoredAnswer } from "../kit/ports.ts";
+import { isUpload } from "../kit/upload.ts";
+import { isChange } from "./least-roles.ts";
 
 const KEY = /^[\x21-\x7e]{1,255}$/;
 /** Requests or answers of these routes contain a secret, which is shown once and never stored. */

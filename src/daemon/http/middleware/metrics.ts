@@ -3,7 +3,7 @@ import { Counter, Gauge, Histogram, type Registry } from "prom-client";
 import { matchedRoutes } from "hono/route";
 import type { Clock } from "../../../domain/index.ts";
 import { createOverloadMetrics, type OverloadMetrics } from "./overload-metrics.ts";
-import type { AppContext, AppMiddleware } from "../ports.ts";
+import type { AppContext, AppMiddleware } from "../kit/ports.ts";
 
 export interface HttpMetrics extends OverloadMetrics {
   observe(route: string, method: string, status: number, seconds: number): void;

@@ -3,8 +3,8 @@
  * Other programs send neither header.
  */
 import { AppError } from "../../../domain/index.ts";
-import { doorOf, type AppMiddleware } from "../ports.ts";
-import { isChange } from "../least-roles.ts";
+import { doorOf, type AppMiddleware } from "../kit/ports.ts";
+import { isChange } from "./least-roles.ts";
 
 export const sameOrigin: AppMiddleware = async (c, next) => {
   if (isChange(c.req.method) && doorOf(c) === "tcp") {

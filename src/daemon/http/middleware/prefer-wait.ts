@@ -4,9 +4,9 @@
  * second request with the same key waits too, instead of being refused.
  */
 import { isActiveJob, type Clock, type Queries } from "../../../domain/index.ts";
-import { json } from "../answer.ts";
-import type { AppMiddleware, EventStreams } from "../ports.ts";
-import { isUpload } from "../upload.ts";
+import { json } from "../kit/response.ts";
+import type { AppMiddleware, EventStreams } from "../kit/ports.ts";
+import { isUpload } from "../kit/upload.ts";
 
 const MAX_WAIT_SECONDS = 900;
 

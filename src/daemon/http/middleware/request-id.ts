@@ -1,6 +1,6 @@
 /** Gives every request an id: the caller's, if it is valid, or a new one. */
 import type { Random } from "../../../domain/index.ts";
-import type { AppMiddleware } from "../ports.ts";
+import type { AppMiddleware } from "../kit/ports.ts";
 
 const SANE = /^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$/;
 

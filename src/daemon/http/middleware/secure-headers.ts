@@ -2,8 +2,8 @@
  * Adds the common headers to every answer. Headers that a handler has set, such as the page's
  * policy, stay.
  */
-import { API_HEADERS } from "../answer.ts";
-import type { AppMiddleware } from "../ports.ts";
+import { API_HEADERS } from "../kit/response.ts";
+import type { AppMiddleware } from "../kit/ports.ts";
 
 const DEFAULTS = Object.entries(API_HEADERS).filter(([name]) => name !== "content-type");
 

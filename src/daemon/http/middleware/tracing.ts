@@ -4,8 +4,8 @@
  */
 import { spanErrorOf, type Tracer } from "../../../domain/index.ts";
 import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
-import { isChange } from "../least-roles.ts";
-import { doorOf, type AppContext, type AppMiddleware } from "../ports.ts";
+import { isChange } from "./least-roles.ts";
+import { doorOf, type AppContext, type AppMiddleware } from "../kit/ports.ts";
 import { routeOf } from "./metrics.ts";
 
 export const traceRequests =

@@ -3,8 +3,8 @@ import type { Piece } from "./layer-content.ts";
 import type { LayerLimits } from "./limits.ts";
 import type { Overlay } from "./overlay.ts";
 import type { RootfsTree } from "../rootfs-tree.ts";
-import { atPlace, refusal } from "../refusal.ts";
-import { TarReader } from "./tar-reader.ts";
+import { atPlace, refusal } from "../image-error.ts";
+import { TarReader } from "../tar/tar-reader.ts";
 
 export interface LayerRun {
   readonly tree: RootfsTree;

@@ -7,10 +7,10 @@
 import { AUFS_LINKS, AufsLinks } from "./aufs-links.ts";
 import { Dropped } from "./dropped.ts";
 import type { DirectoryRef } from "./tree-path.ts";
-import type { FileSink, TarEntry, TarHandler } from "./tar-entry.ts";
+import type { FileSink, TarEntry, TarHandler } from "../tar/tar-entry.ts";
 import type { LayerLimits } from "./limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { atPlace, readableName, refusal } from "../refusal.ts";
+import { atPlace, readableName, refusal } from "../image-error.ts";
 import { PackageNotes } from "./package-notes.ts";
 import { IMPLIED_DIRECTORY, splitName, TreePaths } from "./tree-path.ts";
 

@@ -4,7 +4,7 @@
  */
 import type { LayerLimits } from "./limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { refusal } from "../refusal.ts";
+import { refusal } from "../image-error.ts";
 
 /** A directory with its parent. The root has none. */
 export interface DirectoryRef {

@@ -4,7 +4,7 @@
  * list, and never fails the build.
  */
 import type { InstalledPackage, PackageList } from "../../../domain/core.ts";
-import { readableName } from "../refusal.ts";
+import { readableName } from "../image-error.ts";
 import type { LayerLimits } from "../layers/limits.ts";
 import { TreePaths } from "../layers/tree-path.ts";
 import type { RootfsTree, TreeNode } from "../rootfs-tree.ts";

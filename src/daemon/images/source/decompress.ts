@@ -8,7 +8,7 @@ import { pipeline, type Transform } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import zlib from "node:zlib";
 import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
-import { refusal } from "../refusal.ts";
+import { refusal } from "../image-error.ts";
 import { CONTENT_PIECE_BYTES } from "./pieces.ts";
 
 /** Number of pieces that may wait for the reader. */

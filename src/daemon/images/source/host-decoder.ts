@@ -5,7 +5,7 @@
 import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import { pipeline } from "node:stream/promises";
 import { AppError } from "../../../domain/core.ts";
-import { refusal } from "../refusal.ts";
+import { refusal } from "../image-error.ts";
 
 export type HostFormat = "xz" | "bzip2";
 

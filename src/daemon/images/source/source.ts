@@ -31,7 +31,7 @@ import type { LocalReference, RegistryReference } from "./reference.ts";
 import type { Proxies } from "./proxies.ts";
 import { RegistrySession } from "./registry.ts";
 import { assertSigned } from "./signatures.ts";
-import { naming } from "../refusal.ts";
+import { naming } from "../image-error.ts";
 import { TrustStore } from "./trust.ts";
 import type { TrustPlaces } from "./trust.ts";
 

@@ -3,7 +3,7 @@
  * `zstddec` never frees the memory of a stream that is damaged or not read to its end.
  */
 import { loadZstd, type ZstdFunctions } from "../../host/zstd-library.ts";
-import { refusal } from "../refusal.ts";
+import { refusal } from "../image-error.ts";
 
 /** Size of the input pieces, each of which is copied into the decoder's memory. */
 const INPUT_BYTES = 256 * 1024;

@@ -5,8 +5,8 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, type Clock, type GuestAccess, type Random } from "../../../domain/index.ts";
-import { GuestLink } from "../link/guest-link.ts";
-import { LinkedGuest } from "../link/linked-guest.ts";
+import { GuestLink } from "../agent/agent-connection.ts";
+import { LinkedGuest } from "../agent/agent-client.ts";
 import { connectUnix } from "../qemu/qmp.ts";
 
 /** Name of the socket in the instance's folder. */

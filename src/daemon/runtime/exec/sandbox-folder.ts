@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { z } from "zod";
 import type { DriverSandbox } from "../../../domain/index.ts";
 import type { Instance, InstanceAnswer } from "./contract.ts";
-import { rootfsFrom } from "../data-paths.ts";
+import { rootfsFrom } from "../vm/data-paths.ts";
 import { versionsSchema } from "./snapshot-folder.ts";
 
 const RECORD = "sandbox.json";

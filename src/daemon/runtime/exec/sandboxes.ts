@@ -12,7 +12,7 @@ import {
   type Log,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { foldersIn, namesIn, starterOf } from "../sandbox-folders.ts";
+import { foldersIn, namesIn, starterOf } from "../vm/sandbox-folders.ts";
 import type { Executable } from "./call.ts";
 import { guestOf, type Instance, type InstanceAnswer } from "./contract.ts";
 import { meaningOf } from "./failure.ts";

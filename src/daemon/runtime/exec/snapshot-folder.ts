@@ -3,7 +3,7 @@ import { lstat, open, readdir, rename, rm, stat, writeFile } from "node:fs/promi
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
-import { lackAmong, readJson, rootfsFrom } from "../data-paths.ts";
+import { lackAmong, readJson, rootfsFrom } from "../vm/data-paths.ts";
 import { FILE_NAME } from "./contract.ts";
 
 /** Starts with a dot, which the executable's own file names may not. */

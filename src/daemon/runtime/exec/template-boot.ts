@@ -11,7 +11,7 @@ import {
   type GuestSpec,
   type Log,
 } from "../../../domain/index.ts";
-import { askHttp, askPort, awaitReady, questionOf } from "../readiness.ts";
+import { askHttp, askPort, awaitReady, questionOf } from "../agent/readiness.ts";
 import type { Executable } from "./call.ts";
 import { guestOf } from "./contract.ts";
 import { meaningOf } from "./failure.ts";

@@ -2,7 +2,7 @@
 import { rm } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { errorText, type Clock, type Log } from "../../../domain/index.ts";
-import { foldersIn } from "../sandbox-folders.ts";
+import { foldersIn } from "../vm/sandbox-folders.ts";
 import type { Executable } from "./call.ts";
 import { instanceOf } from "./sandbox-folder.ts";
 import { workFolder } from "./snapshot-folder.ts";

@@ -4,7 +4,7 @@
  * passed as JSON where QEMU accepts it, so that a comma in a folder's name cannot add an option.
  */
 import type { DriverVolume, GuestSpec } from "../../../domain/index.ts";
-import { AGENT_PORT } from "../guest-agent.ts";
+import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
 import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";
 

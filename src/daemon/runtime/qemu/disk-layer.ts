@@ -6,7 +6,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
-import { writeOverlay } from "../qcow2.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
 import { DISK_NODE, VM_FILES } from "./command.ts";
 import type { Qmp } from "./qmp.ts";
 

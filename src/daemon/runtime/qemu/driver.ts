@@ -45,8 +45,8 @@ import { measureUse } from "./use.ts";
 import { endVm } from "./vm-folder.ts";
 import { assertDrives } from "./volume-drives.ts";
 import { leaveVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
-import { mountVolumes } from "../link/guest-volumes.ts";
-import { readCommandLog } from "../link/command-log.ts";
+import { mountVolumes } from "../agent/guest-volumes.ts";
+import { readCommandLog } from "../agent/command-log.ts";
 import { warnUnlessFresh, type Greeting } from "./greeting.ts";
 import type { Spawned } from "./vm-process.ts";
 

@@ -3,10 +3,10 @@
  * that QEMU gives, and from the last messages of the guest's kernel.
  */
 import type { Clock, DriverEnd } from "../../../domain/index.ts";
-import { readCommandLog } from "../link/command-log.ts";
-import { mainEnd } from "../link/linked-guest.ts";
-import type { End } from "../link/guest-stream.ts";
-import { bootMark, isAlive, type ProcessId } from "../process-id.ts";
+import { readCommandLog } from "../agent/command-log.ts";
+import { mainEnd } from "../agent/agent-client.ts";
+import type { End } from "../agent/guest-stream.ts";
+import { bootMark, isAlive, type ProcessId } from "../vm/process-id.ts";
 import type { Linked } from "./greeting.ts";
 import type { Qmp } from "./qmp.ts";
 import { readVmRecord } from "./sandbox-record.ts";

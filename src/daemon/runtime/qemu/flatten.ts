@@ -13,8 +13,8 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
-import { writeOverlay } from "../qcow2.ts";
-import { applyOverlay, keepBelow } from "../qcow2-merge.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
+import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
 import { VM_FILES } from "./command.ts";
 import { isClean, replayJournal, type ReplayParts } from "./replay.ts";
 import { lackOf, readSnapshot, ROOTFS_BACKING, writeRecord } from "./snapshot.ts";

@@ -1,10 +1,10 @@
 /** Gives a guest that continues from a snapshot its own time, randomness and names. */
 import type { Clock, Log, Random } from "../../../domain/index.ts";
-import { hearDone, restoreMessage } from "../former-agent.ts";
-import { ENTROPY_BYTES, hasLink } from "../guest-agent.ts";
-import { CommandLog } from "../link/command-log.ts";
-import { GuestLink } from "../link/guest-link.ts";
-import { renewalFor } from "../link/identity.ts";
+import { hearDone, restoreMessage } from "../agent/legacy-agent.ts";
+import { ENTROPY_BYTES, hasLink } from "../guest/guest-agent.ts";
+import { CommandLog } from "../agent/command-log.ts";
+import { GuestLink } from "../agent/agent-connection.ts";
+import { renewalFor } from "../agent/identity.ts";
 import type { Machine } from "./machine.ts";
 
 /**

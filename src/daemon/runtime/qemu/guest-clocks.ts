@@ -1,7 +1,7 @@
 /** Corrects the clocks of all running sandboxes from time to time. */
 import { isAppError, type Clock, type Log } from "../../../domain/index.ts";
-import { correctClock } from "../link/guest-clock.ts";
-import type { GuestLink } from "../link/guest-link.ts";
+import { correctClock } from "../agent/guest-clock.ts";
+import type { GuestLink } from "../agent/agent-connection.ts";
 
 /** An unsteady clock loses less than 0.1 s in this time. */
 const PERIOD_MS = 30_000;

@@ -11,10 +11,10 @@ import {
   type LogPart,
   type Random,
 } from "../../../domain/index.ts";
-import { hasLink } from "../guest-agent.ts";
-import { CommandLog, readCommandLog } from "../link/command-log.ts";
-import { GuestLink } from "../link/guest-link.ts";
-import { LinkedGuest } from "../link/linked-guest.ts";
+import { hasLink } from "../guest/guest-agent.ts";
+import { CommandLog, readCommandLog } from "../agent/command-log.ts";
+import { GuestLink } from "../agent/agent-connection.ts";
+import { LinkedGuest } from "../agent/agent-client.ts";
 import { reachAgent } from "./agent-channel.ts";
 import { VM_FILES } from "./command.ts";
 import type { Linked } from "./greeting.ts";

@@ -4,11 +4,11 @@
  */
 import type { Duplex } from "node:stream";
 import { errorText, type Clock, type Random } from "../../../domain/index.ts";
-import { SYNC_WORD_BYTES, syncMessage } from "../former-agent.ts";
-import { AGENT_PORT, canSync } from "../guest-agent.ts";
-import { messageOf } from "../link/errors.ts";
-import { workOn } from "../link/guest-commands.ts";
-import type { GuestLink } from "../link/guest-link.ts";
+import { SYNC_WORD_BYTES, syncMessage } from "../agent/legacy-agent.ts";
+import { AGENT_PORT, canSync } from "../guest/guest-agent.ts";
+import { messageOf } from "../agent/errors.ts";
+import { workOn } from "../agent/guest-commands.ts";
+import type { GuestLink } from "../agent/agent-connection.ts";
 import { reachAgent } from "./agent-channel.ts";
 import type { Qmp } from "./qmp.ts";
 

@@ -13,7 +13,7 @@ import {
   type DriverProbe,
   type Log,
 } from "../../../domain/index.ts";
-import { readGuestAssets, type GuestAssets } from "../guest-assets.ts";
+import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { MACHINE } from "./command.ts";
 import { cpuModel } from "./cpu-model.ts";
 import { canOpenKvm, chooseAccelerator, type Chosen } from "./trial.ts";

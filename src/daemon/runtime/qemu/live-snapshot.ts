@@ -12,12 +12,12 @@ import {
   type Log,
   type Random,
 } from "../../../domain/index.ts";
-import { mergeOverlays } from "../qcow2-merge.ts";
+import { mergeOverlays } from "../disk/qcow2-merge.ts";
 import { ORIGIN_FILES, VM_FILES } from "./command.ts";
 import { foldLayer } from "./disk-layer.ts";
 import { freeze, type Frozen } from "./freeze.ts";
-import { hasLink } from "../guest-agent.ts";
-import type { GuestLink } from "../link/guest-link.ts";
+import { hasLink } from "../guest/guest-agent.ts";
+import type { GuestLink } from "../agent/agent-connection.ts";
 import { syncGuest, syncLinked } from "./guest-sync.ts";
 import type { Qmp } from "./qmp.ts";
 import type { Origin, VmRecord } from "./sandbox-record.ts";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { execa } from "execa";
 import { ALL_TRAFFIC, AppError, type GuestNetwork, type GuestSpec } from "../../../domain/index.ts";
-import { filterText } from "./filter-rules.ts";
+import { filterText } from "../network/filter-rules.ts";
 import { connectUnix, type Qmp } from "./qmp.ts";
 
 const PROGRAM = fileURLToPath(new URL("../assets/netfilter-x86-64", import.meta.url));

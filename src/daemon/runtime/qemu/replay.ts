@@ -6,10 +6,10 @@
 import { mkdir, open, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
-import { FILE_TYPE, makeCpio } from "../cpio.ts";
-import type { GuestAssets } from "../guest-assets.ts";
-import { GUEST_MODULES } from "../guest-init.ts";
-import { writeOverlay } from "../qcow2.ts";
+import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
+import type { GuestAssets } from "../guest/guest-assets.ts";
+import { GUEST_MODULES } from "../guest/guest-init.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
 import { VM_FILES } from "./command.ts";
 import { readConsole } from "./console.ts";
 import { endMachine, startMachine } from "./machine.ts";

@@ -8,7 +8,7 @@ import type {
   GuestNetwork,
   Random,
 } from "../../../domain/index.ts";
-import { writeOverlay } from "../qcow2.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
 import { ORIGIN_FILES, VM_FILES, type Accelerator } from "./command.ts";
 import { greet, type Greeting } from "./greeting.ts";
 import {

@@ -17,7 +17,7 @@ import {
 } from "./machine.ts";
 import { PAUSED } from "./paused-folder.ts";
 import type { Qmp } from "./qmp.ts";
-import { volumesFrom } from "../data-paths.ts";
+import { volumesFrom } from "../vm/data-paths.ts";
 import { greetFrom, keepOrigin, startBeside, type RestoreParts } from "./restore.ts";
 import { swapFolders, type Dirs } from "./rollback.ts";
 import { writeVmRecord, type Origin, type VmRecord } from "./sandbox-record.ts";

@@ -13,14 +13,14 @@ import {
   type GuestSpec,
   type Random,
 } from "../../../domain/index.ts";
-import type { GuestAssets } from "../guest-assets.ts";
-import { askGuestPort } from "../link/ask-port.ts";
-import { GuestLink } from "../link/guest-link.ts";
-import { startBeside } from "../link/guest-beside.ts";
-import { idles, startGuest } from "../link/guest-start.ts";
-import { parkDrives } from "../link/guest-volumes.ts";
-import { writeOverlay } from "../qcow2.ts";
-import { askHttp, awaitReady, questionOf } from "../readiness.ts";
+import type { GuestAssets } from "../guest/guest-assets.ts";
+import { askGuestPort } from "../agent/probe-port.ts";
+import { GuestLink } from "../agent/agent-connection.ts";
+import { startBeside } from "../agent/guest-background.ts";
+import { idles, startGuest } from "../agent/guest-start.ts";
+import { parkDrives } from "../agent/guest-volumes.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
+import { askHttp, awaitReady, questionOf } from "../agent/readiness.ts";
 import { VM_FILES, shapeOf, type VmOptions } from "./command.ts";
 import { readConsole } from "./console.ts";
 import {

@@ -13,7 +13,7 @@ import {
   type SnapshotExport,
 } from "../../../domain/index.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
-import { assertOverlay } from "../qcow2-merge.ts";
+import { assertOverlay } from "../disk/qcow2-merge.ts";
 import { FORMER_CPU, VM_FILES } from "./command.ts";
 import {
   lackOf,

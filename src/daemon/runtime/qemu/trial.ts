@@ -10,8 +10,8 @@ import { constants } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import type { Clock, Log } from "../../../domain/index.ts";
-import type { GuestAssets } from "../guest-assets.ts";
-import { TRIAL_MARK } from "../guest-init.ts";
+import type { GuestAssets } from "../guest/guest-assets.ts";
+import { TRIAL_MARK } from "../guest/guest-init.ts";
 import {
   VM_FDS,
   VM_FILES,

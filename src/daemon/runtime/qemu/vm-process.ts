@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { execa, type Options } from "execa";
 import { AppError, type Clock } from "../../../domain/index.ts";
-import { isAlive, startTicks, type ProcessId } from "../process-id.ts";
+import { isAlive, startTicks, type ProcessId } from "../vm/process-id.ts";
 import { VM_FDS, VM_FILES } from "./command.ts";
 
 export interface Spawned {

@@ -8,10 +8,10 @@ import {
   type DriverVolume,
   type Log,
 } from "../../../domain/index.ts";
-import { closeVolumes } from "../link/guest-volumes.ts";
-import type { GuestLink } from "../link/guest-link.ts";
-import { applyOverlay } from "../qcow2-merge.ts";
-import { isAlive } from "../process-id.ts";
+import { closeVolumes } from "../agent/guest-volumes.ts";
+import type { GuestLink } from "../agent/agent-connection.ts";
+import { applyOverlay } from "../disk/qcow2-merge.ts";
+import { isAlive } from "../vm/process-id.ts";
 import { readVmRecord } from "./sandbox-record.ts";
 import { isClean, replayJournal, type ReplayParts } from "./replay.ts";
 

@@ -9,7 +9,7 @@ import { get } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { AppError, errorText, type Clock, type GuestSpec } from "../../../../domain/index.ts";
-import { askHttp, awaitReady } from "../../readiness.ts";
+import { askHttp, awaitReady } from "../../agent/readiness.ts";
 import type { Executable } from "../call.ts";
 import { guestOf, type Answer, type Capability, type Instance } from "../contract.ts";
 import { instanceOf } from "../sandbox-folder.ts";

@@ -1,0 +1,95 @@
+/** Saves, verifies and describes the file of a backup. */
+import { randomUUID } from "node:crypto";
+import { open, rename, rm } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { addAbortSignal, type Readable } from "node:stream";
+import { stringify } from "smol-toml";
+import { AppError, isAccessTokenKey, isIrreplaceable } from "../../../domain/index.ts";
+import { readBackup, type Backup } from "../../control/backups/read.ts";
+import type { CliIo } from "../kit/io.ts";
+import { writeFailure } from "../kit/output-file.ts";
+import { json, lines } from "../kit/table.ts";
+
+type Download = () => Promise<AsyncIterable<Uint8Array>>;
+
+async function* received(io: CliIo, download: Download): AsyncGenerator<Uint8Array> {
+  const body = await download();
+  try {
+    yield* body;
+  } catch (cause) {
+    io.interrupted.throwIfAborted();
+    const meta = {
+      hint: "its log has the reason, such as a damaged file or a node that went down",
+    };
+    throw new AppError("daemon_unreachable", "the daemon broke off the backup", { cause, meta });
+  }
+}
+
+/** Writes the backup while verifying it. It replaces an older file only when it is whole. */
+export async function saveBackup(io: CliIo, download: Download, file: string): Promise<Backup> {
+  async function* copied(write: (bytes: Uint8Array) => Promise<void>) {
+    for await (const bytes of received(io, download)) {
+      await write(bytes);
+      yield bytes;
+    }
+  }
+  if (file === "-") return readBackup(copied((bytes) => io.write(bytes)));
+  // The name is new each time, so that what a killed run has left never stops the next one.
+  const partial = join(dirname(file), `templatecenter-${randomUUID()}.part`);
+  const handle = await open(partial, "wx", 0o600);
+  try {
+    const backup = await readBackup(copied((bytes) => handle.writeFile(bytes)));
+    await handle.sync();
+    // The older file may have the last copy of what is missing now.
+    await rename(partial, backup.missing.length === 0 ? file : `${file}.incomplete`);
+    const folder = await open(dirname(file), "r");
+    await folder.sync().finally(() => folder.close());
+    if (backup.missing.length > 0) io.err(`written to ${file}.incomplete instead of ${file}\n`);
+    return backup;
+  } catch (error) {
+    throw writeFailure(file, error);
+  } finally {
+    await handle.close();
+    await rm(partial, { force: true });
+  }
+}
+
+/** @throws AppError artifact_source_missing if it lacks files that were asked for */
+export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: true }): void {
+  const { header, records, missing } = backup;
+  const { created_at, node_id, cluster_id, files } = header;
+  const all = [...records.template.values()];
+  const snapshots = all.filter(({ kind }) => kind === "snapshot").length;
+  const summary = {
+    ...{ created_at, node_id, cluster_id, templates: all.length - snapshots, snapshots },
+    tags: records.tag.size,
+    tokens: [...records.cluster.keys()].filter(isAccessTokenKey).length,
+    files,
+  };
+  const warnings = [...header.warnings];
+  const exposed = all.filter((one) => isIrreplaceable(one, records)).length;
+  if (files === "none" && exposed > 0) {
+    warnings.push(
+      `no registry can rebuild ${exposed} of the templates and snapshots: \`backup --irreplaceable\` saves their files`,
+    );
+  }
+  io.out(flags.json ? json({ ...summary, warnings, missing }) : lines(Object.entries(summary)));
+  io.err(lines(warnings.map((warning) => ["warning", warning])));
+  if (missing.length === 0) return;
+  io.err(lines(missing.map(({ template_id, reason }) => ["missing", `${template_id}: ${reason}`])));
+  throw new AppError(
+    "artifact_source_missing",
+    `the backup can be restored, but lacks the files of ${missing.length} of its templates and snapshots`,
+  );
+}
+
+/** Verifies a backup, and prints its summary or its settings. */
+export async function inspectBackup(
+  io: CliIo,
+  input: Readable,
+  flags: { readonly json?: true; readonly settings?: true },
+): Promise<void> {
+  const backup = await readBackup(addAbortSignal(io.interrupted, input));
+  if (!flags.settings) return showBackup(io, backup, flags);
+  io.out((flags.json ? json : stringify)(backup.header.settings));
+}

@@ -1,0 +1,119 @@
+/** `backup` and `restore`. */
+import { Option, type Command } from "commander";
+import { AppError, isAppError } from "../../../domain/core.ts";
+import type { RestoreProgress, Restored } from "../../../domain/index.ts";
+import { openInput } from "../templates/bundle.ts";
+import type { Client } from "../kit/client.ts";
+import { Interrupted, withJson, type CliContext } from "../kit/context.ts";
+import type { CliIo } from "../kit/io.ts";
+import { checkOutput } from "../kit/output-file.ts";
+import { json, lines, table } from "../kit/table.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter backup records.backup
+  templatecenter backup all.backup --artifacts
+  templatecenter restore all.backup --check
+  templatecenter restore all.backup
+`;
+const POLL_MS = 500;
+
+/** Loads the reader only now, because its schemas would slow every other command. */
+const backupFile = () => import("./backup-file.ts");
+
+interface BackupFlags {
+  artifacts?: true;
+  irreplaceable?: true;
+  json?: true;
+}
+
+interface RestoreFlags {
+  merge?: true;
+  detach?: true;
+  check?: true;
+  settings?: true;
+  json?: true;
+}
+
+async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlags): Promise<void> {
+  if (file !== "-") await checkOutput(file, "replace");
+  const { saveBackup, showBackup } = await backupFile();
+  const files = flags.artifacts ? "all" : flags.irreplaceable ? "irreplaceable" : "none";
+  // No time limit on silence: a snapshot's memory is hashed before it is sent.
+  const call = { method: "POST", query: { files }, signal: io.interrupted, silenceMs: 0 } as const;
+  const backup = await saveBackup(io, () => client.open("/v1/backup", call), file);
+  showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags);
+}
+
+/** Waits until no template waits. Returns undefined if this client may no longer ask. */
+async function awaitReplicas(io: CliIo, client: Client): Promise<RestoreProgress | undefined> {
+  try {
+    for (let told = 0; ; await io.clock.sleep(POLL_MS, { signal: io.interrupted })) {
+      const progress = (await client.json("/v1/restore")) as RestoreProgress;
+      if (progress.waiting === 0) return progress;
+      if (progress.waiting !== told) io.err(`templates still to make: ${progress.waiting}\n`);
+      told = progress.waiting;
+    }
+  } catch (error) {
+    const continues = "the restore continues; follow it with: templatecenter tpl list";
+    if (io.interrupted.aborted) throw new Interrupted(continues);
+    if (!isAppError(error, "unauthorized")) throw error;
+    io.err(`requests need one of the restored tokens now; ${continues}\n`);
+    return undefined;
+  }
+}
+
+async function restore(context: CliContext, client: Client, file: string, flags: RestoreFlags) {
+  const { io } = context;
+  const done = (await client.json("/v1/restore", {
+    method: "POST",
+    query: { merge: flags.merge },
+    stream: await openInput(context, file),
+    headers: { "content-type": "application/x-tar" },
+    silenceMs: 0,
+  })) as Restored;
+  const { warnings, ...counts } = done;
+  if (!flags.json) io.out(lines(Object.entries(counts)));
+  io.err(lines(warnings.map((warning) => ["warning", warning])));
+  const progress = flags.detach ? undefined : await awaitReplicas(io, client);
+  io.out(flags.json ? json({ ...done, ...progress }) : lines([["ready", progress?.ready]]));
+  const rows = (progress?.failed ?? []).map(({ template_id, reason }) => [template_id, reason]);
+  if (rows.length === 0) return;
+  if (!flags.json) io.out(`\n${table(["FAILED", "REASON"], rows)}`);
+  const hint = "remove the causes, then run the command again with --merge";
+  throw new AppError(
+    "internal",
+    `the backup is restored, but ${rows.length} of its templates and snapshots cannot be used`,
+    { meta: { hint } },
+  );
+}
+
+export function registerBackup(program: Command, context: CliContext): void {
+  const { io } = context;
+  withJson(program.command("backup"))
+    .description("write the cluster's records and this node's settings to one file")
+    .argument("<file>", "the file, or - for standard output")
+    .option("--irreplaceable", "include snapshots, and templates that no registry can rebuild")
+    .option("--artifacts", "include the files of all templates and snapshots")
+    .addHelpText("beforeAll", EXAMPLES)
+    .action((file: string, flags: BackupFlags, command: Command) =>
+      context.withClient(command, (client) => backUp(io, client, file, flags)),
+    );
+  const only = (flag: string, does: string) =>
+    new Option(flag, `only ${does}; needs no daemon`).conflicts(["merge", "detach"]);
+  withJson(program.command("restore"))
+    .description("restore a backup into this node or its cluster, after verifying all of it")
+    .argument("<file>", "the backup, or - for standard input")
+    .option("--merge", "add what is missing, although there are templates already")
+    .option("--detach", "don't wait until the templates are ready")
+    .addOption(only("--check", "verify the file and show what it has"))
+    .addOption(only("--settings", "print its settings as a configuration file"))
+    .addHelpText("beforeAll", EXAMPLES)
+    .action(async (file: string, flags: RestoreFlags, command: Command) => {
+      if (!flags.check && !flags.settings) {
+        return context.withClient(command, (client) => restore(context, client, file, flags));
+      }
+      const { inspectBackup } = await backupFile();
+      await inspectBackup(io, await openInput(context, file), flags);
+    });
+}

@@ -1,0 +1,41 @@
+import type { Command } from "commander";
+import type { StorageList } from "../../../domain/index.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { json, sizeText, table } from "../kit/table.ts";
+
+/** `storage`: how full the nodes' disks are. */
+export function registerStorage(program: Command, context: CliContext): void {
+  const { io } = context;
+  withJson(program.command("storage"))
+    .description("show how full each node's disk is, and what the node still accepts")
+    .option("--refresh", "ask every node now")
+    .action(async (flags: { json?: boolean; refresh?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const path = flags.refresh === true ? "/v1/storage?refresh=true" : "/v1/storage";
+        const list = (await client.json(path)) as StorageList;
+        io.out(flags.json === true ? json(list) : storageText(list));
+      }),
+    );
+}
+
+function storageText({ items, error }: StorageList): string {
+  const rows = table(
+    ["NODE_ID", "MODE", "USED", "FREE", "TOTAL", "VOLUMES", "SNAPSHOTS", "UPDATED_AT", "ERROR"],
+    items.map((one) => [
+      one.node_id,
+      one.mode,
+      `${one.usage_pct}%`,
+      sizeText(one.free_bytes),
+      sizeText(one.total_bytes),
+      String(one.volume_count ?? "-"),
+      String(one.snapshot_count ?? "-"),
+      new Date(one.last_updated_at * 1_000).toISOString(),
+      one.last_error || "-",
+    ]),
+  );
+  const caches = items.flatMap(({ node_id, build_cache_bytes: bytes = 0 }) =>
+    bytes === 0 ? [] : [`${node_id} keeps ${sizeText(bytes)} of results for later builds\n`],
+  );
+  const missing = error === undefined ? "" : `\nsome nodes did not answer: ${error}\n`;
+  return `${rows}${caches.join("")}${missing}`;
+}

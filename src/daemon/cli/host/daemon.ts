@@ -1,0 +1,103 @@
+/**
+ * The commands `daemon` and `config`. The service's code is loaded only when it runs, so that the
+ * other commands start fast.
+ */
+import type { Command } from "commander";
+import { traceTarget } from "../../host/tracing/target.ts";
+import type { ProcessPorts } from "../../start/serve.ts";
+import type { CliIo } from "../kit/io.ts";
+
+export const DEFAULT_FILE = "/etc/templatecenter/config.toml";
+
+const FLAGS: readonly [flags: string, description: string][] = [
+  ["--node-id <name>", "this node's name (default: the host name)"],
+  ["--listen <host:port>", "HTTP address (default 127.0.0.1:7330; port 0 takes a free one)"],
+  ["--p2p-listen <multiaddr>", "address on which this node listens for other members"],
+  [
+    "--p2p-announce <multiaddrs>",
+    "addresses under which others reach it, if different; comma-separated",
+  ],
+  ["--join <token>", "at the first start, join the cluster that made this token"],
+  ["--session-term <seconds>", "time until another node replaces a lost leader (default 8)"],
+  ["--upload-limit <MiB/s>", "limit for sending artifacts to other nodes (default: none)"],
+  [
+    "--swarm-port <port>",
+    "port that serves artifacts to members: auto (p2p port + 10), off, or a port",
+  ],
+  ["--driver <driver>", "what runs sandboxes: auto, qemu, rootfs (runs none) or exec"],
+  ["--exec-driver <path>", "executable of the exec driver"],
+  ["--guest-dir <dir>", "folder of the guest kernel and initramfs"],
+  ["--guest-cpu <model>", "CPU model of guests, as QEMU names it (default max)"],
+  ["--guest-network <mode>", "auto, open or isolated (auto: open only if an API token is set)"],
+  [
+    "--kvm-trial-timeout <duration>",
+    "time in which a trial guest must boot with KVM (default 10s)",
+  ],
+  ["--log-level <level>", "debug, info, warn or error"],
+  ["--log-format <format>", "auto, json, pretty or journal"],
+  ["--otlp-endpoint <url>", "send traces to this OpenTelemetry collector (OTLP over HTTP)"],
+  ["--api-token-file <file>", "file with the bearer token that HTTP over TCP requires"],
+  ["--job-deadline <duration>", "longest time that a job may run (default 1h)"],
+  [
+    "--artifact-grace <duration>",
+    "delete artifacts that nothing has referred to for this long (default 1h)",
+  ],
+  ["--orphan-grace <duration>", "delete files without a record after this (default 1h)"],
+  [
+    "--retention-keep-last <count>",
+    "templates to keep of each name or image, newest first (default: all)",
+  ],
+  ["--retention-unused-ttl <duration>", "delete templates unused for this long (default: never)"],
+  ["--retention-grace <duration>", "time between announcing and deleting a template (default 24h)"],
+  [
+    "--resnapshot-interval <duration>",
+    "pause between re-creating stale replicas (default: never re-create)",
+  ],
+  [
+    "--storage-thresholds <percents>",
+    "disk use at which warn, reject, delete_only begin (default 70,85,95)",
+  ],
+  ["--concurrent-builds <count>", "builds that run at the same time"],
+  ["--memory-reserve <MiB>", "memory that new sandboxes leave free (default 5 %, at most 256)"],
+  ["--sandbox-pool-size <count>", "VM processes kept ready for each template in use, or auto"],
+];
+
+export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts): void {
+  const daemon = program
+    .command("daemon")
+    .description("run the service in the foreground")
+    .option("--config <file>", `configuration file (default ${DEFAULT_FILE})`);
+  for (const [flags, description] of FLAGS) daemon.option(flags, description);
+  daemon.action(async () => {
+    const [{ readConfig }, { serve }] = await Promise.all([
+      import("./read-config.ts"),
+      import("../../start/serve.ts"),
+    ]);
+    await serve(() => readConfig(daemon, io, DEFAULT_FILE), io.env, ports);
+  });
+
+  const config = program.command("config").description("the daemon's configuration");
+  const check = config
+    .command("check")
+    .description("check flags, environment and file, and show where each value is set")
+    .option("--config <file>", `configuration file (default ${DEFAULT_FILE})`)
+    .action(async () => {
+      const [{ readConfig }, { describeConfig }, { checkDriver, unusableFiles }] =
+        await Promise.all([
+          import("./read-config.ts"),
+          import("../../host/config.ts"),
+          import("../../start/check.ts"),
+        ]);
+      const loaded = await readConfig(check, io, DEFAULT_FILE);
+      io.out(describeConfig(loaded));
+      await checkDriver(loaded.config);
+      for (const note of await unusableFiles(loaded)) io.err(`warning: ${note}\n`);
+      const { problem } = traceTarget(loaded.config.otlp_endpoint, io.env);
+      if (problem !== undefined) io.err(`warning: tracing is off: ${problem}\n`);
+      io.out("the configuration is valid\n");
+    });
+  config
+    .command("example")
+    .description("print an example configuration file with every key and its default")
+    .action(async () => io.out((await import("../../host/config.ts")).exampleConfig()));
+}

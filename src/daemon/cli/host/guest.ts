@@ -1,0 +1,79 @@
+/** `templatecenter guest install|info`: the kernel and initramfs that guests boot. */
+import { resolve } from "node:path";
+import type { Command } from "commander";
+import { AppError } from "../../../domain/core.ts";
+import type { Log } from "../../../domain/index.ts";
+import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
+import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../host/guest-folder.ts";
+import type { CliIo } from "../kit/io.ts";
+
+interface InstallFlags {
+  kernel?: string;
+  modules?: string;
+  refresh?: boolean;
+  json?: boolean;
+}
+
+const path = (text: string): string => resolve(text);
+
+export function registerGuest(program: Command, io: CliIo): void {
+  const guest = program
+    .command("guest")
+    .description("install and show the guest's kernel and initramfs");
+  /** Finds the folder that a daemon with these options would use. */
+  const dirOf = (command: Command): string => {
+    const { dir, dataDir } = command.optsWithGlobals<{ dir?: string; dataDir?: string }>();
+    const given = dir ?? io.env["TEMPLATECENTER_GUEST_DIR"];
+    return resolve(given ?? defaultGuestDir(dataDir ?? io.env["TEMPLATECENTER_DATA_DIR"]));
+  };
+  const show = (dir: string, assets: GuestAssets, json: boolean | undefined) => {
+    const shown = { dir, ...assets.versions };
+    io.out(
+      json === true
+        ? `${JSON.stringify(shown, null, 2)}\n`
+        : Object.entries(shown)
+            .map(([key, value]) => `${key}: ${value}\n`)
+            .join(""),
+    );
+  };
+  guest
+    .command("install")
+    .description(
+      "build them from the small kernel of Debian or Ubuntu, which is not installed on this host, " +
+        "or else from the kernel that this host runs",
+    )
+    .option("--dir <dir>", `where to put them (default ${SYSTEM_GUEST_DIR}, or in --data-dir)`)
+    .option("--kernel <file>", "use this kernel image instead", path)
+    .option("--modules <dir>", "folder with the modules of --kernel, as in /lib/modules", path)
+    .option("--refresh", "build them again, for example with a newer kernel")
+    .option("--json", "print JSON")
+    .action(async (options: InstallFlags, command: Command) => {
+      const { kernel: image, modules, refresh = false } = options;
+      if ((image === undefined) !== (modules === undefined)) {
+        throw new AppError("invalid_request", "--kernel and --modules belong together");
+      }
+      const dir = dirOf(command);
+      const { installGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
+      const own =
+        image === undefined || modules === undefined ? {} : { kernel: { image, modules } };
+      const parts = { dir, log: talk(io), signal: io.interrupted, refresh, ...own };
+      show(dir, await installGuestAssets(parts), options.json);
+    });
+  guest
+    .command("info")
+    .description("show what is installed")
+    .option("--dir <dir>", `where (default ${SYSTEM_GUEST_DIR}, or in --data-dir)`)
+    .option("--json", "print JSON")
+    .action(async (options: { json?: boolean }, command: Command) => {
+      const dir = dirOf(command);
+      const { readGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
+      show(dir, await readGuestAssets(dir), options.json);
+    });
+}
+
+/** Prints the steps to standard error. */
+const talk = (io: CliIo): Log => {
+  const say = (message: string, fields: Record<string, unknown> = {}) =>
+    io.err(`${message} ${Object.keys(fields).length === 0 ? "" : JSON.stringify(fields)}\n`);
+  return { debug: say, info: say, warn: say, error: say, child: () => talk(io) };
+};

@@ -1,0 +1,247 @@
+/**
+ * The HTTP client of the commands. It talks to the daemon's unix socket, or to `--server URL` with
+ * a token, and turns a problem answer back into the AppError that the daemon raised.
+ */
+import { readFile } from "node:fs/promises";
+import { Agent, request, type IncomingMessage, type RequestOptions } from "node:http";
+import { join } from "node:path";
+import { pipeline, type Readable } from "node:stream";
+import { text } from "node:stream/consumers";
+import { AppError, ERRORS, errorText, tokenOf, type ErrorCode } from "../../../domain/core.ts";
+import { readTextFile } from "../../host/text-file.ts";
+import type { CliIo } from "./io.ts";
+import type { Patience } from "./retry.ts";
+
+export interface Target {
+  /** `http://host:port`; a placeholder host when the connection is a unix socket. */
+  readonly origin: string;
+  readonly socketPath?: string;
+  readonly token?: string;
+  /** The address as error messages name it. */
+  readonly name: string;
+  readonly dataDir: string;
+}
+
+export interface ConnectionOptions {
+  readonly dataDir?: string;
+  readonly server?: string;
+  readonly token?: string;
+  readonly tokenFile?: string;
+}
+
+interface Call {
+  readonly method?: "GET" | "POST" | "PUT" | "DELETE";
+  readonly query?: Readonly<
+    Record<string, string | number | boolean | readonly string[] | undefined>
+  >;
+  readonly body?: unknown;
+  /** A body that is streamed instead of `body`; the headers give its type. */
+  readonly stream?: Readable;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly signal?: AbortSignal | undefined;
+  /** Milliseconds without a byte after which the call fails; 0: never. */
+  readonly silenceMs?: number;
+}
+
+export interface Client {
+  readonly target: Target;
+  /** @throws AppError as the daemon answered, or daemon_unreachable */
+  json(path: string, call?: Call): Promise<unknown>;
+  /** Returns the answer as a stream, for downloads and event streams. @throws AppError as `json` */
+  open(path: string, call?: Call): Promise<IncomingMessage>;
+  close(): void;
+}
+
+const DEFAULT_DATA_DIR = "/var/lib/templatecenter";
+const SILENCE_MS = 60_000;
+const CONNECT_MS = 5_000;
+
+/**
+ * The data directory: the option, TEMPLATECENTER_DATA_DIR, that of a daemon which this user runs,
+ * or the service's.
+ */
+async function dataDirOf(io: CliIo, given: string | undefined): Promise<string> {
+  const named = given ?? io.env["TEMPLATECENTER_DATA_DIR"];
+  if (named !== undefined && named !== "") return named;
+  const home = io.env["HOME"] ?? "";
+  const base = io.env["XDG_DATA_HOME"] ?? (home === "" ? "" : join(home, ".local", "share"));
+  if (base === "") return DEFAULT_DATA_DIR;
+  const own = join(base, "templatecenter");
+  return (await daemonFile(own)) === undefined ? DEFAULT_DATA_DIR : own;
+}
+
+/** Reads `<data>/daemon.json`, which the daemon writes when it starts to listen. */
+async function daemonFile(dataDir: string): Promise<{ socket?: string } | undefined> {
+  try {
+    const value = JSON.parse(await readFile(join(dataDir, "daemon.json"), "utf8")) as unknown;
+    const socket = typeof value === "object" && value !== null && "socket" in value && value.socket;
+    return typeof socket === "string" ? { socket } : {};
+  } catch {
+    return undefined;
+  }
+}
+
+/** @throws AppError config_invalid for a token that HTTP cannot carry */
+async function findToken(io: CliIo, options: ConnectionOptions): Promise<string | undefined> {
+  const { tokenFile: file, token } = options;
+  if (file !== undefined) {
+    const name = "the token file";
+    return tokenOf(await readTextFile(file, name, "config_invalid"), `${name} ${file}`);
+  }
+  if (token !== undefined) return tokenOf(token, "--token");
+  const variable = io.env["TEMPLATECENTER_TOKEN"] ?? "";
+  return variable === "" ? undefined : tokenOf(variable, "TEMPLATECENTER_TOKEN");
+}
+
+/** @throws AppError config_invalid when --server is not an HTTP address */
+export async function findTarget(io: CliIo, options: ConnectionOptions): Promise<Target> {
+  const dataDir = await dataDirOf(io, options.dataDir);
+  const server = options.server ?? io.env["TEMPLATECENTER_SERVER"];
+  if (server !== undefined && server !== "") {
+    const url = URL.canParse(server) ? new URL(server) : undefined;
+    if (url === undefined || !/^https?:$/.test(url.protocol)) {
+      const example = "http://127.0.0.1:7330";
+      throw new AppError(
+        "config_invalid",
+        `--server ${server} is not an address such as ${example}`,
+      );
+    }
+    return { origin: url.origin, name: url.origin, token: await findToken(io, options), dataDir };
+  }
+  const socketPath = (await daemonFile(dataDir))?.socket ?? join(dataDir, "templatecenter.sock");
+  return { origin: "http://localhost", socketPath, name: socketPath, dataDir };
+}
+
+/**
+ * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
+ * @param interrupted ends calls of `json` that have no signal of their own
+ * @param patience waits for an overloaded daemon; without it, its refusal is thrown at once
+ */
+export function createClient(
+  target: Target,
+  interrupted?: AbortSignal,
+  patience?: Patience,
+): Client {
+  let agent: Agent | undefined;
+  const open = async (path: string, call: Call = {}, waitedMs = 0): Promise<IncomingMessage> => {
+    const isSecure = target.origin.startsWith("https:");
+    const http = isSecure ? await import("node:https") : { Agent, request };
+    agent ??= new http.Agent();
+    const answer = await exchange(http.request, requestOf(target, path, call, agent), call).catch(
+      (error: unknown) => Promise.reject(unreachable(target, error, call.signal)),
+    );
+    const status = answer.statusCode ?? 0;
+    if (status < 400) return answer;
+    const error = problemError(status, await text(answer));
+    // A streamed body can't be read a second time.
+    if (patience === undefined || call.stream !== undefined) throw error;
+    const refusal = { error, retryAfter: answer.headers["retry-after"], waitedMs };
+    return open(path, call, waitedMs + (await patience(refusal, call.signal ?? interrupted)));
+  };
+  return {
+    target,
+    open,
+    async json(path, given) {
+      const call = { ...given, signal: given?.signal ?? interrupted };
+      const answer = await open(path, call);
+      const body = await text(answer).catch((error: unknown) =>
+        Promise.reject(unreachable(target, error, call.signal)),
+      );
+      return body === "" ? undefined : parse(target, body);
+    },
+    close: () => agent?.destroy(),
+  };
+}
+
+function parse(target: Target, body: string): unknown {
+  try {
+    return JSON.parse(body) as unknown;
+  } catch (cause) {
+    const hint = "another service may listen there: check --server";
+    const text = `${target.name} does not answer like a templatecenter daemon`;
+    throw new AppError("daemon_unreachable", text, { cause, meta: { hint } });
+  }
+}
+
+function requestOf(target: Target, path: string, call: Call, agent: Agent): RequestOptions {
+  const query = Object.entries(call.query ?? {}).filter(([, value]) => value !== undefined);
+  const search = new URLSearchParams(
+    query.flatMap(([name, value]) =>
+      [value].flat().map((one): [string, string] => [name, String(one)]),
+    ),
+  );
+  const headers: Record<string, string> = { accept: "application/json", ...call.headers };
+  if (target.token !== undefined) headers["authorization"] = `Bearer ${target.token}`;
+  if (call.body !== undefined) headers["content-type"] = "application/json";
+  const { hostname, port } = new URL(target.origin);
+  return {
+    // `hostname` takes an IPv6 address without the brackets that it has in a URL.
+    ...(target.socketPath === undefined
+      ? { host: hostname.replace(/^\[(.*)\]$/, "$1"), port }
+      : { socketPath: target.socketPath }),
+    path: search.size === 0 ? path : `${path}?${search.toString()}`,
+    method: call.method ?? "GET",
+    headers,
+    agent,
+    signal: call.signal,
+  };
+}
+
+/** Sends one request. Resolves when the head of the answer has arrived. */
+function exchange(send: typeof request, options: RequestOptions, call: Call) {
+  const silenceMs = call.silenceMs ?? SILENCE_MS;
+  return new Promise<IncomingMessage>((resolve, reject) => {
+    const sent = send(options, resolve);
+    // Errors after the head of the answer show in its body.
+    sent.on("error", reject);
+    sent.once("socket", (socket) => {
+      if (!socket.connecting) return;
+      const late = () => sent.destroy(new Error(`no connection within ${CONNECT_MS / 1_000} s`));
+      const timer = setTimeout(late, CONNECT_MS);
+      socket.once("connect", () => clearTimeout(timer)).once("close", () => clearTimeout(timer));
+    });
+    sent.setTimeout(silenceMs, () => sent.destroy(new Error(`no data for ${silenceMs / 1_000} s`)));
+    if (call.stream !== undefined) {
+      pipeline(call.stream, sent, (error) => {
+        if (error) reject(error);
+      });
+    } else sent.end(call.body === undefined ? undefined : JSON.stringify(call.body));
+  });
+}
+
+function unreachable(target: Target, cause: unknown, signal: AbortSignal | undefined): Error {
+  if (signal?.aborted === true && cause instanceof Error) return cause;
+  const denied = errorText(cause).includes("EACCES");
+  const hint = denied
+    ? "the socket belongs to another user: run as root or join the templatecenter group"
+    : target.socketPath === undefined
+      ? "check the address and that the daemon listens there"
+      : `start it with: templatecenter daemon --data-dir ${target.dataDir}` +
+        ", or: systemctl start templatecenter";
+  return new AppError("daemon_unreachable", `no daemon answers at ${target.name}`, {
+    cause,
+    meta: { hint },
+  });
+}
+
+/**
+ * Turns a problem answer into its AppError. An answer that is not a problem of the daemon becomes
+ * `internal`.
+ */
+function problemError(status: number, body: string): AppError {
+  let value: Record<string, unknown> = {};
+  try {
+    value = JSON.parse(body) as Record<string, unknown>;
+  } catch {
+    // The body is not JSON: the status is all that is known.
+  }
+  const { code, detail, type, title, instance, retryable, status: _status, ...meta } = value;
+  if (typeof code !== "string" || !(code in ERRORS)) {
+    return new AppError("internal", `the server answered ${status} without a known error code`, {
+      meta: { hint: "another service may listen there: check --server" },
+    });
+  }
+  const message = typeof detail === "string" ? detail : undefined;
+  const request = typeof instance === "string" ? { request_id: instance } : {};
+  return new AppError(code as ErrorCode, message, { meta: { ...meta, ...request } });
+}

@@ -1,0 +1,222 @@
+/**
+ * Completes half-typed command lines for shells. Commands, options and arguments come from the tree
+ * of commands itself; ids and names come from the daemon, which must answer quickly.
+ */
+import type { Argument, Command, Option } from "commander";
+import { JOB_STATUSES, TEMPLATE_STATUSES } from "../../../domain/core.ts";
+import { createClient, findTarget, type ConnectionOptions } from "./client.ts";
+import type { CliIo } from "./io.ts";
+import { plain } from "./table.ts";
+
+/** Tells the shell to complete names of files. */
+export const FILES = ":files";
+/** A shell waits for this while somebody types. */
+const DAEMON_MS = 1_000;
+
+interface Candidate {
+  readonly value: string;
+  readonly about: string;
+}
+
+/** The place of the cursor: in which command, and in which of its arguments or options. */
+interface Place {
+  readonly command: Command;
+  /** Number of arguments before the cursor. */
+  readonly args: number;
+  /** The option whose value is being typed. */
+  readonly option?: Option;
+  readonly onlyArgs: boolean;
+  readonly connection: ConnectionOptions;
+}
+
+const chainOf = (command: Command): readonly Command[] =>
+  command.parent === null ? [command] : [command, ...chainOf(command.parent)];
+
+const optionsOf = (command: Command): readonly Option[] =>
+  chainOf(command).flatMap((one) => one.createHelp().visibleOptions(one));
+
+const takesValue = (option: Option): boolean => option.required || option.optional;
+
+/** Reads the words before the cursor, as the parser would. */
+function findPlace(program: Command, typed: readonly string[]): Place {
+  let place: Place = { command: program, args: 0, onlyArgs: false, connection: {} };
+  for (let at = 0; at < typed.length; at++) {
+    const word = typed[at] ?? "";
+    const { command, args, onlyArgs } = place;
+    if (!onlyArgs && word === "--") place = { ...place, onlyArgs: true };
+    else if (!onlyArgs && word.startsWith("-")) {
+      const [name = "", given] = word.split("=", 2);
+      const option = optionsOf(command).find(({ long, short }) => [long, short].includes(name));
+      if (option === undefined || !takesValue(option) || given === "") continue;
+      const value = given ?? typed[++at];
+      if (value === undefined) return { ...place, option };
+      place = { ...place, connection: { ...place.connection, [option.attributeName()]: value } };
+    } else {
+      const child = command.commands.find(
+        (one) => one.name() === word || one.aliases().includes(word),
+      );
+      place = child === undefined ? { ...place, args: args + 1 } : { ...place, command: child };
+    }
+  }
+  return place;
+}
+
+/** Lists what can stand at the cursor, each with a description. */
+async function candidatesAt(place: Place, word: string, io: CliIo): Promise<readonly Candidate[]> {
+  const { command, option, args, onlyArgs } = place;
+  if (option !== undefined) return valuesOf(option, place, word, io);
+  if (!onlyArgs && word.startsWith("-")) {
+    return optionsOf(command).flatMap(({ long, short, description: about }) =>
+      [long, word === "-" ? undefined : short].flatMap((value) =>
+        value === undefined ? [] : [{ value, about }],
+      ),
+    );
+  }
+  const below = args > 0 ? [] : command.createHelp().visibleCommands(command);
+  // `import` takes a file or a command: a typed letter decides.
+  const isCommand = word !== "" && below.some((one) => one.name().startsWith(word));
+  if (command.commands.length > 0 && (command.registeredArguments.length === 0 || isCommand)) {
+    return below.map((one) => ({ value: one.name(), about: one.description() }));
+  }
+  const { registeredArguments: known } = command;
+  const argument = known[args] ?? (known.at(-1)?.variadic === true ? known.at(-1) : undefined);
+  return argument === undefined ? [] : valuesOf(argument, place, word, io);
+}
+
+/** `--template-id <id>` and `<templates...>` are both about templates. */
+function wordsOf(of: Option | Argument): string {
+  if ("long" in of) return `${/[<[](.*)[>\]]/.exec(of.flags)?.[1] ?? ""} ${of.long ?? ""}`;
+  return of.name();
+}
+
+async function valuesOf(
+  of: Option | Argument,
+  place: Place,
+  word: string,
+  io: CliIo,
+): Promise<readonly Candidate[]> {
+  if (of.argChoices !== undefined) return of.argChoices.map((value) => ({ value, about: "" }));
+  const words = wordsOf(of);
+  if (/\b(file|files|dir|folder|path|pem|source|target)\b/.test(words)) {
+    return [{ value: FILES, about: "" }];
+  }
+  if (/\bstatus\b/.test(words)) {
+    const isJob = place.command.parent?.name() === "job";
+    return (isJob ? JOB_STATUSES : TEMPLATE_STATUSES).map((value) => ({ value, about: "" }));
+  }
+  const resource = RESOURCES.find(({ pattern }) => pattern.test(words));
+  if (resource === undefined) return [];
+  return (await ask(io, place.connection, resource.path(word))).flatMap((item) =>
+    resource.candidates(item, word),
+  );
+}
+
+type Item = Readonly<Record<string, unknown>>;
+
+interface Resource {
+  readonly pattern: RegExp;
+  path(word: string): string;
+  candidates(item: Item, word: string): readonly Candidate[];
+}
+
+const textOf = (item: Item, field: string): string => {
+  const value = item[field];
+  return typeof value === "string" ? value : "";
+};
+
+/** Offers names, and ids where there is no name or where one has begun to type an id. */
+const byName =
+  (id: string, ...about: readonly string[]) =>
+  (item: Item, word: string): readonly Candidate[] => {
+    const name = textOf(item, "display_name");
+    const known = textOf(item, id);
+    const described = about.map((field) => textOf(item, field)).join(" ");
+    const ofId = { value: known, about: `${name} ${described}`.trim() };
+    if (name === "") return [ofId];
+    const ofName = { value: name, about: described };
+    return word !== "" && known.startsWith(word) ? [ofName, ofId] : [ofName];
+  };
+
+const byId =
+  (id: string, ...about: readonly string[]) =>
+  (item: Item): readonly Candidate[] => [
+    { value: textOf(item, id), about: about.map((field) => textOf(item, field)).join(" ") },
+  ];
+
+/** The first that matches the name of an argument or option says where its values come from. */
+const RESOURCES: readonly Resource[] = [
+  {
+    pattern: /\bsandbox(es)?\b/,
+    path: () => "/v1/sandboxes",
+    candidates: byId("sandbox_id", "status", "template_id"),
+  },
+  {
+    pattern: /\bsnapshots?\b/,
+    path: () => "/v1/snapshots?limit=100",
+    candidates: byId("snapshot_id", "display_name", "status"),
+  },
+  {
+    pattern: /\btemplates?\b/,
+    // Sandboxes also start from snapshots, which have no unique names.
+    path: (word) =>
+      `/v1/templates?limit=200&kind=${word.startsWith("snap") ? "snapshot" : "template"}`,
+    candidates: byName("template_id", "status", "image_info"),
+  },
+  {
+    pattern: /\bjob\b/,
+    path: () => "/v1/jobs?limit=50",
+    candidates: byId("job_id", "operation", "status"),
+  },
+  { pattern: /\bnode\b/, path: () => "/v1/nodes", candidates: byId("node_id", "driver") },
+  {
+    pattern: /\bartifact\b/,
+    path: () => "/v1/artifacts",
+    candidates: byId("artifact_id", "source_image_ref"),
+  },
+  { pattern: /\btag\b/, path: () => "/v1/tags", candidates: byId("name", "template_id") },
+];
+
+/** Returns nothing when the daemon is away, slow, or refuses to answer. */
+async function ask(io: CliIo, from: ConnectionOptions, path: string): Promise<readonly Item[]> {
+  const late = new AbortController();
+  const timer = io.clock.after(DAEMON_MS, () => late.abort());
+  try {
+    const client = createClient(await findTarget(io, from));
+    try {
+      const answer = (await client.json(path, { signal: late.signal })) as { items?: Item[] };
+      return answer.items ?? [];
+    } finally {
+      client.close();
+    }
+  } catch {
+    return [];
+  } finally {
+    timer.cancel();
+  }
+}
+
+/**
+ * Completes the last of these words, which may be blank.
+ * @returns lines of value, tab and description; or only `:files`
+ */
+export async function complete(
+  program: Command,
+  given: readonly string[],
+  io: CliIo,
+): Promise<string> {
+  // Bash takes `--node=a` for three words.
+  const words = given.filter((word, at) => word !== "=" || at === given.length - 1);
+  const last = words.at(-1) ?? "";
+  const [, option = "", value] = /^(--[\w-]+=)(.*)$/.exec(last) ?? [];
+  const typed = option === "" ? words.slice(0, -1) : [...words.slice(0, -1), option.slice(0, -1)];
+  const word = value ?? (last === "=" ? "" : last);
+  const found = await candidatesAt(findPlace(program, typed), word, io);
+  if (found.some((one) => one.value === FILES)) return `${FILES}\n`;
+  // Several builds may have one name; the first is the newest.
+  const byValue = new Map(found.toReversed().map((one) => [one.value, one]));
+  return [...byValue.values()]
+    .toReversed()
+    .filter((one) => one.value !== "" && one.value.startsWith(word))
+    .map((one) => `${option}${plain(one.value)}\t${plain(one.about).replaceAll("\t", " ")}\n`)
+    .join("");
+}

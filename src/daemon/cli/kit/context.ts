@@ -1,0 +1,103 @@
+/** Shared by all command groups: output, the connection, and waiting for jobs. */
+import { Command } from "commander";
+import { AppError, errorText } from "../../../domain/core.ts";
+import type { JobInfo } from "../../../domain/index.ts";
+import { createClient, findTarget, type Client, type ConnectionOptions } from "./client.ts";
+import type { CliIo } from "./io.ts";
+import { wantsColor } from "./io.ts";
+import { progressBar, progressLine, watchJob } from "./job-watch.ts";
+import { createPatience } from "./retry.ts";
+
+export interface CliContext {
+  readonly io: CliIo;
+  /** Runs `work` with a client made from the program's global options, and closes it afterwards. */
+  withClient<T>(command: Command, work: (client: Client) => Promise<T>): Promise<T>;
+}
+
+export const createContext = (io: CliIo): CliContext => ({
+  io,
+  async withClient(command, work) {
+    const { data, ...rest } = command.optsWithGlobals<ConnectionOptions & { data?: string }>();
+    const target = await findTarget(io, { dataDir: rest.dataDir ?? data, ...rest });
+    const client = createClient(target, io.interrupted, createPatience(io));
+    try {
+      return await work(client);
+    } finally {
+      client.close();
+    }
+  },
+});
+
+/**
+ * Follows a job: with a progress bar on a terminal, with plain lines elsewhere.
+ * @throws AppError the job's own failure; `Interrupted` on Ctrl-C
+ */
+export async function followJob(
+  context: CliContext,
+  client: Client,
+  jobId: string,
+  options: { intervalMs?: number; quiet?: boolean } = {},
+): Promise<JobInfo> {
+  const { io } = context;
+  const show = options.quiet === true ? () => undefined : progressPrinter(io);
+  let drawn = false;
+  const handlers = {
+    onJob(job: JobInfo) {
+      drawn = io.isTty;
+      show(job);
+    },
+    onTrouble: (error: unknown) =>
+      io.err(`${drawn ? "\n" : ""}warning: ${errorText(error)}; still trying\n`),
+  };
+  const signal = io.interrupted;
+  const job = await watchJob(client, io, jobId, handlers, {
+    signal,
+    intervalMs: options.intervalMs ?? 2_000,
+  }).catch((error: unknown) => {
+    if (!signal.aborted) throw error;
+    throw new Interrupted(`the job continues; follow it with: templatecenter tpl watch ${jobId}`);
+  });
+  if (drawn && options.quiet !== true) io.err("\n");
+  return job;
+}
+
+/** The next step after a failed job. */
+export const hintFor = ({ error_code, job_id, template_id }: JobInfo): string =>
+  error_code === "registry_unauthorized"
+    ? `correct the login, which needs no restart, then: templatecenter tpl redo ${template_id}`
+    : `see its log: templatecenter job log ${job_id}`;
+
+/** @throws AppError with the job's error when it ended FAILED */
+export function requireReady(job: JobInfo): void {
+  if (job.status !== "FAILED") return;
+  const code = job.error_code === "job_deadline_exceeded" ? "job_deadline_exceeded" : "internal";
+  throw new AppError(code, `job ${job.job_id} failed in ${job.phase}: ${job.error_message}`, {
+    meta: { hint: hintFor(job) },
+  });
+}
+
+/** Ctrl-C: exit code 130. The message says what continues on the daemon. */
+export class Interrupted extends Error {
+  override readonly name = "Interrupted";
+}
+
+function progressPrinter(io: CliIo): (job: JobInfo) => void {
+  let last = "";
+  return (job) => {
+    const line = io.isTty ? progressBar(job, io.columns || 80, wantsColor(io)) : progressLine(job);
+    if (line === last) return;
+    last = line;
+    if (io.isTty) io.err(`\r\u001b[2K${line}`);
+    else io.out(`${line}\n`);
+  };
+}
+
+/** Parses an option that may be repeated into a list. */
+export const collect = (value: string, all: string[] | undefined): string[] => [
+  ...(all ?? []),
+  value,
+];
+
+/** Adds `--json` to a command. */
+export const withJson = (command: Command): Command =>
+  command.option("--json", "print the API's answer as JSON");

@@ -1,0 +1,219 @@
+/**
+ * The flags of `tpl create-from-image`, which keep the Go package's names, and the request that
+ * they make.
+ */
+import { resolve } from "node:path";
+import { isIP } from "node:net";
+import { InvalidArgumentError, type Command } from "commander";
+import { AppError, LOCAL_IMAGE_FORMS, passwordOf, splitLocalImage } from "../../../domain/core.ts";
+import type { CreateFromImageRequest } from "../../../domain/index.ts";
+import { readTextFile } from "../../host/text-file.ts";
+import { collect } from "./context.ts";
+import type { CliIo } from "./io.ts";
+import { labelsOf, variablesOf, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
+import { mebibytes } from "./quantities.ts";
+
+export interface CreateFlags {
+  readonly image: string;
+  readonly writableLayerSize: string;
+  readonly name?: string;
+  readonly label?: string[];
+  readonly labelFile?: string[];
+  readonly exposePort?: number[];
+  readonly instanceType?: string;
+  readonly networkType?: string;
+  readonly node?: string[];
+  readonly allowInternetAccess?: boolean;
+  readonly allowOutCidr?: string[];
+  readonly denyOutCidr?: string[];
+  readonly registryUsername?: string;
+  readonly registryPassword?: string;
+  readonly registryPasswordStdin?: boolean;
+  readonly registryPasswordFile?: string;
+  readonly cmd?: string[];
+  readonly arg?: string[];
+  readonly env?: string[];
+  readonly envFile?: string[];
+  readonly user?: string;
+  readonly dns?: string[];
+  readonly probe?: number;
+  readonly probePath?: string;
+  readonly cpu: number;
+  readonly memory: number;
+  readonly withCubeCa?: boolean;
+}
+
+export function port(text: string): number {
+  const value = Number(text);
+  if (!/^\d+$/.test(text) || value < 1 || value > 65_535) {
+    throw new InvalidArgumentError("a port is a whole number from 1 to 65535.");
+  }
+  return value;
+}
+
+export function positive(text: string): number {
+  if (!/^[1-9]\d{0,8}$/.test(text))
+    throw new InvalidArgumentError("must be a whole number above 0.");
+  return Number(text);
+}
+
+export function pair(text: string, all: string[] | undefined): string[] {
+  if (!/^[^=]+=/.test(text)) throw new InvalidArgumentError("must be written as KEY=VALUE.");
+  return collect(text, all);
+}
+
+function address(text: string, all: string[] | undefined): string[] {
+  if (isIP(text) === 0) throw new InvalidArgumentError("a DNS server is an IP address.");
+  return collect(text, all);
+}
+
+/** Adds the flags to a command. */
+export function addCreateFlags(command: Command): Command {
+  return withEnvFile(withLabelFile(command))
+    .requiredOption("--image <reference>", `as in docker pull, or ${LOCAL_IMAGE_FORMS}`)
+    .option(
+      "--writable-layer-size <size>",
+      "free space in the sandbox's filesystem, such as 512m or 2g; a bare number is GiB",
+      "1Gi",
+    )
+    .option("--name <name>", "name of the template; commands accept it in place of the id")
+    .option("--label <key=value>", "label (repeat for more)", pair)
+    .option(
+      "--expose-port <port>",
+      "port that the guest serves (repeat for more)",
+      (text, all?: number[]) => [...(all ?? []), port(text)],
+    )
+    .option("--instance-type <type>", "only cubebox, which is the default: a micro-VM")
+    .option("--network-type <type>", "network type (default: tap)")
+    .option("--node <id>", "node that gets a replica (repeat for more; default: all)", collect)
+    .option("--allow-internet-access", "let the guest reach the internet")
+    .option("--no-allow-internet-access", "keep the guest off the internet")
+    .option("--allow-out-cidr <cidr>", "network the guest may reach (repeat for more)", collect)
+    .option("--deny-out-cidr <cidr>", "network the guest may not reach (repeat for more)", collect)
+    .option("--registry-username <name>", "registry user")
+    .option("--registry-password-stdin", "read the registry password from standard input")
+    .option("--registry-password-file <file>", "read the registry password from a file")
+    .option(
+      "--registry-password <password>",
+      "registry password; other users of this host can see it",
+    )
+    .option("--cmd <word>", "word of the command (repeat for more; default: the image's)", collect)
+    .option("--arg <word>", "argument of the command (repeat for more)", collect)
+    .option("--env <key=value>", "environment variable (repeat for more)", pair)
+    .option("--user <user>", "name or number, optionally with :group (default: the image's)")
+    .option("--dns <ip>", "DNS server (repeat)", address)
+    .option("--probe <port>", "HTTP readiness probe on this port (default: first port)", port)
+    .option(
+      "--probe-path <path>",
+      "path that must answer with a status from 200 to 399 (default: any answer is enough)",
+    )
+    .option("--cpu <millicores>", "processor share", positive, 2_000)
+    .option("--memory <size>", "memory, such as 512m or 2g; a bare number is MiB", mebibytes, 2_000)
+    .option(
+      "--with-cube-ca",
+      "add the CubeEgress root CA to the image: the certificate of an egress proxy, which guests " +
+        "must trust if their HTTPS traffic passes it (default: if this node has the file)",
+    )
+    .option("--no-with-cube-ca", "do not add the CubeEgress root CA");
+}
+
+/**
+ * Builds the request from the flags. @throws AppError invalid_request when two flags give a
+ * password
+ */
+export async function createRequest(
+  io: CliIo,
+  flags: CreateFlags,
+): Promise<CreateFromImageRequest> {
+  const password = await registryPassword(io, flags);
+  const network = {
+    allow_internet_access: flags.allowInternetAccess,
+    allow_out: flags.allowOutCidr,
+    deny_out: flags.denyOutCidr,
+  };
+  const hasNetwork = Object.values(network).some((value) => value !== undefined);
+  return {
+    source_image_ref: absoluteReference(flags.image),
+    writable_layer_size: flags.writableLayerSize,
+    display_name: flags.name,
+    labels: await labelsOf(flags),
+    instance_type: flags.instanceType,
+    network_type: flags.networkType,
+    exposed_ports: flags.exposePort,
+    distribution_scope: flags.node,
+    registry_username: flags.registryUsername,
+    registry_password: password,
+    with_cube_ca: flags.withCubeCa,
+    cube_network_config: hasNetwork ? network : undefined,
+    container_overrides: overrides(flags, await variablesOf(io, flags)),
+  };
+}
+
+function overrides(
+  flags: CreateFlags,
+  variables: readonly Pair[] | undefined,
+): CreateFromImageRequest["container_overrides"] {
+  const probePort = flags.probe ?? flags.exposePort?.[0];
+  return {
+    command: flags.cmd,
+    args: flags.arg,
+    envs: variables?.map(([key, value]) => ({ key, value })),
+    security_context: flags.user === undefined ? undefined : { user: flags.user },
+    dns_config: flags.dns === undefined ? undefined : { servers: flags.dns },
+    resources: { cpu: `${flags.cpu}m`, mem: `${flags.memory}Mi` },
+    probe:
+      probePort === undefined
+        ? undefined
+        : {
+            port: probePort,
+            path: flags.probePath,
+            timeout_ms: 30_000,
+            period_ms: 500,
+            success_threshold: 1,
+            failure_threshold: 60,
+          },
+  };
+}
+
+interface PasswordFlags {
+  readonly registryPassword?: string;
+  readonly registryPasswordStdin?: boolean;
+  readonly registryPasswordFile?: string;
+}
+
+/** @throws AppError invalid_request when two flags give a password */
+export async function registryPassword(
+  io: CliIo,
+  flags: PasswordFlags,
+): Promise<string | undefined> {
+  const { registryPassword: typed, registryPasswordFile, registryPasswordStdin } = flags;
+  const given = [typed, registryPasswordFile, registryPasswordStdin];
+  if (given.filter((one) => one !== undefined).length > 1) {
+    throw new AppError("invalid_request", "give the registry password with one option only");
+  }
+  if (registryPasswordStdin === true) return passwordOf(await io.readStdin(), "standard input");
+  if (registryPasswordFile !== undefined) return readPassword(registryPasswordFile);
+  if (typed !== undefined) {
+    io.err(
+      "warning: --registry-password shows in the process list; use --registry-password-stdin\n",
+    );
+    return typed;
+  }
+  return io.env["TEMPLATECENTER_REGISTRY_PASSWORD"];
+}
+
+/** @throws AppError invalid_request */
+export async function readPassword(file: string): Promise<string> {
+  const name = "the password file";
+  return passwordOf(await readTextFile(file, name), `${name} ${file}`);
+}
+
+/** Makes the path of a local image absolute: the daemon runs in another folder than the caller. */
+function absoluteReference(image: string): string {
+  const local = splitLocalImage(image.trim());
+  if (local === undefined || local.rest === "") return image;
+  const { kind, rest } = local;
+  const at = rest.indexOf(":");
+  const path = at < 0 ? rest : rest.slice(0, at);
+  return `${kind}:${resolve(path)}${at < 0 ? "" : rest.slice(at)}`;
+}

@@ -1,0 +1,35 @@
+/** Waits as long as an overloaded daemon asks, so that a command can repeat its request. */
+import { randomInt } from "node:crypto";
+import { OVERLOADED, type AppError } from "../../../domain/core.ts";
+import type { CliIo } from "./io.ts";
+
+/** Longest sum of the pauses for one request. */
+const PATIENCE_MS = 30_000;
+/** Greatest addition to a pause: commands that were refused together must not return together. */
+const JITTER_MS = 500;
+
+interface Refusal {
+  readonly error: AppError;
+  readonly retryAfter: string | undefined;
+  /** Sum of the earlier pauses for this request. */
+  readonly waitedMs: number;
+}
+
+/** Returns the milliseconds that it has paused. @throws the error if a pause is of no use */
+export type Patience = (refusal: Refusal, signal: AbortSignal | undefined) => Promise<number>;
+
+export function createPatience(io: Pick<CliIo, "clock" | "err">): Patience {
+  let hasWarned = false;
+  return async ({ error, retryAfter, waitedMs }, signal) => {
+    // Other errors have the header too, but their request may have had an effect.
+    if (error.meta["reason"] !== OVERLOADED) throw error;
+    const pauseMs = Math.max(1, Number(retryAfter) || 1) * 1_000 + randomInt(JITTER_MS);
+    if (waitedMs + pauseMs > PATIENCE_MS) throw error;
+    if (!hasWarned) {
+      io.err(`warning: the node is overloaded; trying again for up to ${PATIENCE_MS / 1_000} s\n`);
+    }
+    hasWarned = true;
+    await io.clock.sleep(pauseMs, { signal });
+    return pauseMs;
+  };
+}

@@ -1,0 +1,114 @@
+/** Shared by the commands on templates: the template's id, waiting for the job, lists in pages. */
+import { Option, type Command } from "commander";
+import { AppError, isTooDeep, JSON_LEVELS } from "../../../domain/core.ts";
+import type { JobInfo, Page } from "../../../domain/index.ts";
+import { readTextFile } from "../../host/text-file.ts";
+import type { Client } from "./client.ts";
+import { followJob, requireReady, withJson, type CliContext } from "./context.ts";
+import type { CliIo } from "./io.ts";
+import { jobLines } from "./job.ts";
+import { json } from "./table.ts";
+
+export const templatePath = (id: string, rest = ""): string =>
+  `/v1/templates/${encodeURIComponent(id)}${rest}`;
+
+/**
+ * A new idempotency key for each run of a command: the daemon acts once, even if the connection
+ * breaks and the request is repeated.
+ */
+export const newKey = (): string => globalThis.crypto.randomUUID();
+
+/**
+ * The id as an argument, or as the Go package's --template-id. @throws AppError
+ * template_id_required
+ */
+export function idOf(positional: string | undefined, flags: { templateId?: string }): string {
+  const id = positional ?? flags.templateId;
+  if (id === undefined || id.trim() === "") {
+    throw new AppError("template_id_required", "template id is required");
+  }
+  return id;
+}
+
+export const withId = (command: Command): Command =>
+  withJson(command.argument("[template]", "id or name")).option(
+    "--template-id <id>",
+    "the template, as an option",
+  );
+
+export interface WaitFlags {
+  readonly json?: boolean;
+  readonly wait?: boolean;
+  readonly detach?: boolean;
+  readonly interval?: number;
+}
+
+export const withWait = (command: Command): Command =>
+  command
+    .option("--wait", "wait until the job ends (default on a terminal)")
+    .option("--detach", "print the job and return at once")
+    .addOption(new Option("--no-wait", "the same as --detach").hideHelp());
+
+/**
+ * Prints the job at once, or follows it to its end first.
+ * @throws AppError with the job's error when it ended FAILED
+ */
+export async function showJob(
+  context: CliContext,
+  client: Client,
+  job: JobInfo,
+  flags: WaitFlags,
+): Promise<void> {
+  const { io } = context;
+  const print = (one: JobInfo) => io.out(flags.json === true ? json(one) : jobLines(one));
+  if (flags.detach === true || flags.wait === false || (flags.wait !== true && !io.isTty)) {
+    print(job);
+    if (flags.json !== true) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
+    return;
+  }
+  const ended = await followJob(context, client, job.job_id, {
+    ...(flags.json === undefined ? {} : { quiet: flags.json }),
+    ...(flags.interval === undefined ? {} : { intervalMs: Math.max(0.1, flags.interval) * 1_000 }),
+  });
+  print(ended);
+  requireReady(ended);
+}
+
+/** Fetches all pages of a list. */
+export async function allPages<T>(
+  client: Client,
+  of: string,
+  query: Record<string, string | number | undefined> = {},
+): Promise<T[]> {
+  const items: T[] = [];
+  let next_token: string | undefined;
+  do {
+    const page = (await client.json(of, { query: { ...query, next_token } })) as Page<T>;
+    items.push(...page.items);
+    next_token = page.next_token;
+  } while (next_token !== undefined);
+  return items;
+}
+
+/**
+ * Reads a sandbox create request as JSON.
+ * @param file `-`: standard input
+ * @throws AppError invalid_request
+ */
+export async function readRequest(io: CliIo, file: string): Promise<Record<string, unknown>> {
+  const name = file === "-" ? "standard input" : `the request file ${file}`;
+  const refuse = (detail: string, cause?: unknown) =>
+    new AppError("invalid_request", `${name} ${detail}`, cause === undefined ? {} : { cause });
+  const text = file === "-" ? await io.readStdin() : await readTextFile(file, "the request file");
+  if (isTooDeep(text)) throw refuse(`has more than ${JSON_LEVELS} levels of objects and arrays`);
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch (cause) {
+    throw refuse("is not JSON", cause);
+  }
+  if (typeof value === "object" && value !== null && !Array.isArray(value)) {
+    return value as Record<string, unknown>;
+  }
+  throw refuse("must hold one JSON object");
+}

@@ -1,0 +1,140 @@
+/** `sandbox exec` and `sandbox logs`: commands in sandboxes, with the habits of docker exec. */
+import { Readable } from "node:stream";
+import { InvalidArgumentError, type Command } from "commander";
+import { AppError, type ErrorCode } from "../../../domain/core.ts";
+import type { ProcessEvent } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import type { CliContext } from "../kit/context.ts";
+import { pair } from "../kit/create-options.ts";
+import { ExitCode, type CliIo } from "../kit/io.ts";
+import { variablesOf, withEnvFile } from "../kit/pair-files.ts";
+
+interface ExecFlags {
+  readonly interactive?: boolean;
+  readonly tty?: boolean;
+  readonly user?: string;
+  readonly env?: string[];
+  readonly envFile?: string[];
+  readonly workdir?: string;
+}
+
+const SIGINT = 2;
+/** Exit codes of shells for a command that a signal has ended begin here. */
+const SIGNALLED = 128;
+
+export function registerExec(group: Command, context: CliContext): void {
+  withEnvFile(group.command("exec"))
+    .description("run a command in a sandbox; its exit code becomes that of this command")
+    .argument("<sandbox>", "sandbox id")
+    .argument("<command...>", "the command and its words, best after --")
+    .option("-i, --interactive", "pass standard input on")
+    .option("-t, --tty", "run it in a terminal")
+    .option("-u, --user <user>", "name or number, optionally with :group (default: the template's)")
+    .option("-e, --env <key=value>", "environment variable (repeat for more)", pair)
+    .option("-w, --workdir <folder>", "folder to run it in (default: the template's)")
+    .action(async (id: string, words: string[], flags: ExecFlags, command: Command) =>
+      context.withClient(command, (client) => exec(context.io, client, { id, words, flags })),
+    );
+  group
+    .command("logs")
+    .description("print what a sandbox's command has written, also after its end")
+    .argument("<sandbox>", "sandbox id")
+    .option("-f, --follow", "go on with what comes later")
+    .action(async (id: string, { follow }: { follow?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const path = `/v1/sandboxes/${encodeURIComponent(id)}/log`;
+        const { interrupted: signal } = context.io;
+        const answer = await client.open(path, { query: { follow }, signal, silenceMs: 0 });
+        try {
+          for await (const bytes of answer) await context.io.write(bytes as Uint8Array);
+        } catch (error) {
+          if (!signal.aborted) throw error;
+        }
+      }),
+    );
+}
+
+/** @throws ExitCode with the command's own exit code; AppError when it cannot be run */
+async function exec(
+  io: CliIo,
+  client: Client,
+  { id, words, flags }: { id: string; words: string[]; flags: ExecFlags },
+): Promise<void> {
+  const { terminal } = io;
+  if (flags.tty === true && terminal === undefined) {
+    throw new InvalidArgumentError("-t needs a terminal: leave it out in scripts.");
+  }
+  const path = `/v1/sandboxes/${encodeURIComponent(id)}/processes`;
+  const env = await variablesOf(io, flags);
+  const body = {
+    command: words,
+    user: flags.user,
+    working_dir: flags.workdir,
+    env: env === undefined ? undefined : Object.fromEntries(env),
+    stdin: flags.interactive,
+    terminal: flags.tty === true ? terminal?.size() : undefined,
+  };
+  const answer = await client.open(path, { method: "POST", body, silenceMs: 0 });
+  const leave: (() => void)[] = [];
+  try {
+    for await (const event of eventsOf(answer)) {
+      if (event.started !== undefined) {
+        leave.push(...attach(io, client, `${path}/${event.started.pid}`, flags));
+      }
+      if (event.stdout !== undefined) await io.write(Buffer.from(event.stdout, "base64"));
+      if (event.stderr !== undefined) await io.write(Buffer.from(event.stderr, "base64"), "stderr");
+      if (event.error !== undefined) {
+        throw new AppError(event.error.code as ErrorCode, event.error.detail);
+      }
+      const { exited } = event;
+      if (exited === undefined) continue;
+      throw new ExitCode(exited.signal === 0 ? exited.code : SIGNALLED + exited.signal);
+    }
+  } finally {
+    for (const end of leave) end();
+  }
+  throw new AppError("sandbox_unavailable", `the connection to sandbox ${id} was lost`);
+}
+
+/** Passes on input, signals and the terminal's size. Returns what ends that. */
+function attach(io: CliIo, client: Client, path: string, flags: ExecFlags): (() => void)[] {
+  // Ctrl-C goes to the command, and must not end the calls that bring it there.
+  const { signal } = new AbortController();
+  const change = (body: object) =>
+    void client.json(path, { method: "PUT", body, signal }).catch(() => undefined);
+  const onInterrupt = () => change({ signal: SIGINT });
+  io.interrupted.addEventListener("abort", onInterrupt, { once: true });
+  const leave = [() => io.interrupted.removeEventListener("abort", onInterrupt)];
+  const { terminal } = io;
+  if (flags.tty === true && terminal !== undefined) {
+    leave.push(terminal.onResize(() => change({ terminal: terminal.size() })));
+    if (flags.interactive === true) leave.push(terminal.raw());
+  }
+  if (flags.interactive === true) {
+    const input = Readable.from(io.stdin());
+    const headers = { "content-type": "application/octet-stream" };
+    const query = { end: true };
+    client
+      .json(`${path}/input`, {
+        method: "POST",
+        query,
+        stream: input,
+        headers,
+        signal,
+        silenceMs: 0,
+      })
+      // The command may end before its input does.
+      .catch(() => undefined);
+    leave.push(() => input.destroy());
+  }
+  return leave;
+}
+
+async function* eventsOf(answer: AsyncIterable<unknown>): AsyncGenerator<ProcessEvent> {
+  let rest = "";
+  for await (const bytes of answer) {
+    const lines = (rest + String(bytes)).split("\n");
+    rest = lines.pop() ?? "";
+    for (const line of lines) yield JSON.parse(line) as ProcessEvent;
+  }
+}

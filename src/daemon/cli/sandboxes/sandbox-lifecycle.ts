@@ -1,0 +1,131 @@
+/** Commands and flags about how long a sandbox lives. */
+import { InvalidArgumentError, type Command } from "commander";
+import { AppError, isErrorCode } from "../../../domain/core.ts";
+import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { pair, positive } from "../kit/create-options.ts";
+import { labelsOf } from "../kit/pair-files.ts";
+import { json } from "../kit/table.ts";
+
+const UNIT_S = { s: 1, m: 60, h: 3_600, d: 86_400 } as const;
+
+/** Converts `90`, `90s`, `15m`, `2h` or `1d` to seconds. */
+export function secondsOf(text: string): number {
+  const [, amount, unit = "s"] = /^(\d{1,9})([smhd])?$/.exec(text) ?? [];
+  if (amount === undefined) {
+    throw new InvalidArgumentError("must be a time such as 90s, 15m, 2h or 1d.");
+  }
+  return Number(amount) * UNIT_S[unit as keyof typeof UNIT_S];
+}
+
+export interface LifeFlags {
+  readonly name?: string;
+  readonly timeout?: number;
+  readonly onTimeout?: string;
+  readonly autoResume?: boolean;
+}
+
+export const addLifeFlags = (command: Command): Command =>
+  command
+    .option("--name <name>", "name that can be used instead of the id")
+    .option("--timeout <time>", "ends it after this time: 90s, 15m, 2h, 1d", secondsOf)
+    .option("--on-timeout <action>", "stop deletes it then (default); pause keeps its memory")
+    .option("--auto-resume", "resumes it when it is paused and somebody uses it");
+
+/** The fields of a start request that the flags give. */
+export const lifeOf = ({ name, timeout, onTimeout, autoResume }: LifeFlags) => ({
+  name,
+  timeout_s: timeout,
+  on_timeout: onTimeout,
+  auto_resume: autoResume,
+});
+
+export const sandboxPath = (id: string, ...more: string[]): string =>
+  ["/v1/sandboxes", encodeURIComponent(id), ...more].join("/");
+
+export function registerLife(group: Command, context: CliContext): void {
+  const { io } = context;
+  const change = (client: Client, id: string, what: string, body?: object) =>
+    client.json(sandboxPath(id, what), { method: "POST", ...(body && { body }), silenceMs: 0 });
+  group
+    .command("timeout")
+    .description("change when a sandbox ends")
+    .argument("<sandbox>", "sandbox id or name")
+    .argument("<time>", "time from now, such as 90s, 15m, 2h or 1d; none: it has no end")
+    .action(async (id: string, time: string, _flags: unknown, command: Command) => {
+      const timeout_s = time === "none" ? null : secondsOf(time);
+      await context.withClient(command, async (client) => {
+        const call = { method: "PUT", body: { timeout_s } } as const;
+        const { end_at } = (await client.json(sandboxPath(id, "timeout"), call)) as SandboxInfo;
+        io.out(end_at === undefined ? `${id} has no end\n` : `${id} ends at ${end_at}\n`);
+      });
+    });
+  group
+    .command("pause")
+    .description("save sandboxes with their memory, and end their processes on this host")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .action(async (ids: string[], _flags: unknown, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const id of ids) {
+          await change(client, id, "pause");
+          io.out(`sandbox paused: ${id}\n`);
+        }
+      }),
+    );
+  group
+    .command("resume")
+    .description("let paused sandboxes continue where they stood still")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("--timeout <time>", "time from now until they end: 90s, 15m, 2h, 1d", secondsOf)
+    .action(async (ids: string[], { timeout }: LifeFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const id of ids) {
+          await change(client, id, "resume", { timeout_s: timeout });
+          io.out(`sandbox resumed: ${id}\n`);
+        }
+      }),
+    );
+  registerFork(group, context, change);
+}
+
+interface ForkFlags {
+  readonly count?: number;
+  readonly timeout?: number;
+  readonly label?: string[];
+  readonly json?: boolean;
+}
+
+function registerFork(
+  group: Command,
+  context: CliContext,
+  change: (client: Client, id: string, what: string, body: object) => Promise<unknown>,
+): void {
+  const { io } = context;
+  withJson(group.command("fork"))
+    .description("start copies of a running sandbox, with its memory and disk")
+    .argument("<sandbox>", "sandbox id or name")
+    .option("-n, --count <number>", "how many (default: 1)", positive)
+    .option(
+      "--timeout <time>",
+      "ends each copy after this time (default: as the sandbox)",
+      secondsOf,
+    )
+    .option("--label <key=value>", "label of the copies (repeat)", pair)
+    .action(async (id: string, flags: ForkFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { count, timeout: timeout_s, label } = flags;
+        const body = { count, timeout_s, labels: await labelsOf({ label }) };
+        const { items } = (await change(client, id, "fork", body)) as {
+          items: readonly ForkedSandbox[];
+        };
+        if (flags.json === true) io.out(json({ items }));
+        else for (const { sandbox } of items) if (sandbox) io.out(`${sandbox.sandbox_id}\n`);
+        const failed = items.flatMap(({ error }) => error ?? []);
+        const [first] = failed;
+        if (first === undefined) return;
+        const what = `${failed.length} of ${items.length} copies did not start: ${first.detail}`;
+        throw new AppError(isErrorCode(first.code) ? first.code : "internal", what);
+      }),
+    );
+}

@@ -1,0 +1,74 @@
+/** `sandbox network`: shows or replaces the rules for what a running sandbox may reach. */
+import type { Command } from "commander";
+import { AppError } from "../../../domain/core.ts";
+import type { NetworkConfig, SandboxInfo } from "../../../domain/index.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { json, lines } from "../kit/table.ts";
+
+export interface NetworkFlags {
+  allowInternetAccess?: boolean;
+  allowOut?: string[];
+  denyOut?: string[];
+}
+interface Flags extends NetworkFlags {
+  open?: boolean;
+  json?: boolean;
+}
+
+export const addNetworkFlags = (command: Command): Command =>
+  command
+    .option("--allow-out <rule>", "address, network or domain it may reach (repeat)", collect)
+    .option("--deny-out <rule>", "address or network it may not reach (repeat)", collect)
+    .option("--no-allow-internet-access", "deny everything that --allow-out does not name");
+
+export function registerNetwork(group: Command, context: CliContext): void {
+  addNetworkFlags(withJson(group.command("network")))
+    .description("show what a sandbox may reach, or replace all of its rules")
+    .argument("<sandbox>", "sandbox id")
+    .option("--open", "remove all rules")
+    .action(async (id: string, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const path = `/v1/sandboxes/${encodeURIComponent(id)}`;
+        const rules = rulesOf(flags);
+        if (rules !== undefined && flags.open === true) {
+          throw new AppError("invalid_request", "--open removes all rules: give it alone");
+        }
+        const body = rules ?? (flags.open === true ? {} : undefined);
+        const one = (await (body === undefined
+          ? client.json(path)
+          : client.json(`${path}/network`, { method: "PUT", body }))) as SandboxInfo;
+        context.io.out(flags.json === true ? json(one) : networkText(one));
+      }),
+    );
+}
+
+/** Undefined when no flag gives a rule. */
+export function rulesOf(flags: NetworkFlags): NetworkConfig | undefined {
+  const isClosed = flags.allowInternetAccess === false;
+  const hasRules = isClosed || flags.allowOut !== undefined || flags.denyOut !== undefined;
+  if (!hasRules) return undefined;
+  return {
+    ...(isClosed ? { allow_internet_access: false } : {}),
+    ...(flags.allowOut === undefined ? {} : { allow_out: flags.allowOut }),
+    ...(flags.denyOut === undefined ? {} : { deny_out: flags.denyOut }),
+  };
+}
+
+/** Rows about a sandbox's network; empty without rules. */
+export const networkRows = ({ network, warning }: SandboxInfo): [string, string | undefined][] => [
+  ["allow_out", network?.allow_out?.join(", ")],
+  [
+    "deny_out",
+    network?.allow_internet_access === false ? "everything else" : network?.deny_out?.join(", "),
+  ],
+  ["warning", warning],
+];
+
+const networkText = (one: SandboxInfo): string => {
+  const rows = networkRows(one);
+  const hasRules = rows.some(([, value]) => value !== undefined && value !== "");
+  return lines([
+    ["sandbox_id", one.sandbox_id],
+    ...(hasRules ? rows : [["rules", "none"] as const]),
+  ]);
+};

@@ -1,0 +1,204 @@
+import type { Command } from "commander";
+import { AppError, endText } from "../../../domain/core.ts";
+import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
+import { pair } from "../kit/create-options.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { registerCopy } from "./sandbox-copy.ts";
+import { labelsOf, variablesOf, withEnvFile, withLabelFile } from "../kit/pair-files.ts";
+import { registerExec } from "./sandbox-exec.ts";
+import {
+  addLifeFlags,
+  lifeOf,
+  registerLife,
+  sandboxPath,
+  type LifeFlags,
+} from "./sandbox-lifecycle.ts";
+import {
+  addNetworkFlags,
+  networkRows,
+  registerNetwork,
+  rulesOf,
+  type NetworkFlags,
+} from "./sandbox-network.ts";
+import { registerStats } from "./sandbox-stats.ts";
+import { json, lines, table } from "../kit/table.ts";
+import { mountsText, volumeMount } from "./volume.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter sandbox run web
+  templatecenter sandbox list
+  templatecenter sandbox exec -it sb-0123456789abcdef01234567 -- sh
+  templatecenter sandbox logs -f sb-0123456789abcdef01234567
+  templatecenter sandbox info sb-0123456789abcdef01234567
+  templatecenter sandbox delete sb-0123456789abcdef01234567
+`;
+
+/** `sandbox` and its commands. */
+export function registerSandbox(program: Command, context: CliContext): void {
+  const group = program
+    .command("sandbox")
+    .description("run sandboxes on this node")
+    .addHelpText("beforeAll", EXAMPLES);
+  registerRun(group, context);
+  registerExec(group, context);
+  registerCopy(group, context);
+  registerNetwork(group, context);
+  registerLife(group, context);
+  registerList(group, context);
+  registerStats(group, context);
+  withJson(group.command("info"))
+    .description("show one sandbox, its problem if it has one, and why it ended")
+    .argument("<sandbox>", "sandbox id or name")
+    .action(async (id: string, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const query = { all: true };
+        const one = (await client.json(sandboxPath(id), { query })) as SandboxInfo;
+        context.io.out(flags.json === true ? json(one) : sandboxText(one));
+      }),
+    );
+  group
+    .command("delete")
+    .alias("rm")
+    .description("stop and delete sandboxes")
+    .argument("<sandboxes...>", "sandbox ids")
+    .action(async (ids: string[], _flags: unknown, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const id of ids) {
+          await client.json(sandboxPath(id), { method: "DELETE" });
+          context.io.out(`sandbox deleted: ${id}\n`);
+        }
+      }),
+    );
+}
+
+interface ListFlags {
+  all?: boolean;
+  cluster?: boolean;
+  label?: string[];
+  status?: string;
+  json?: boolean;
+}
+
+function registerList(group: Command, context: CliContext): void {
+  withJson(group.command("list").alias("ls"))
+    .description("list this node's sandboxes")
+    .option("-a, --all", "also those that were deleted within the last day, and why")
+    .option("--cluster", "those of all nodes")
+    .option("--label <key=value>", "only those with this label (repeat)", collect)
+    .option("--status <status>", "only RUNNING, PAUSED or STOPPED ones, separated by commas")
+    .action(async (flags: ListFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { json: isJson, ...query } = flags;
+        const page = (await client.json("/v1/sandboxes", { query })) as SandboxPage;
+        context.io.out(isJson === true ? json(page) : sandboxTable(page.items));
+        for (const { node_id, reason } of page.unanswered ?? []) {
+          context.io.err(`warning: no answer from ${node_id}: ${reason}\n`);
+        }
+      }),
+    );
+}
+
+interface RunFlags extends NetworkFlags, LifeFlags {
+  id?: string;
+  templateId?: string;
+  label?: string[];
+  labelFile?: string[];
+  env?: string[];
+  envFile?: string[];
+  publicPorts?: boolean;
+  volume?: VolumeMount[];
+  json?: boolean;
+}
+
+function registerRun(group: Command, context: CliContext): void {
+  addNetworkFlags(addLifeFlags(withEnvFile(withLabelFile(withJson(group.command("run"))))))
+    .description("start a sandbox from a template's snapshot")
+    .argument("[template]", "template id or name")
+    .option("--template-id <id>", "the template, as an option")
+    .option("--id <id>", "id of the sandbox (default: a new one)")
+    .option("--label <key=value>", "label (repeat)", pair)
+    .option("-e, --env <key=value>", "variable for commands in it (repeat)", pair)
+    .option("--public-ports", "its ports need no token")
+    .option(
+      "--volume <name:/folder[:ro]>",
+      "volume of this node, :ro to read (repeat)",
+      volumeMount,
+    )
+    .action(async (template: string | undefined, flags: RunFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const template_id = template ?? flags.templateId;
+        if (template_id === undefined) throw new AppError("template_id_required");
+        const env = await variablesOf(context.io, flags);
+        const body = {
+          template_id,
+          sandbox_id: flags.id,
+          env: env === undefined ? undefined : Object.fromEntries(env),
+          network: rulesOf(flags),
+          labels: await labelsOf(flags),
+          public_ports: flags.publicPorts,
+          volumes: flags.volume,
+          ...lifeOf(flags),
+        };
+        const made = (await client.json("/v1/sandboxes", { method: "POST", body })) as SandboxInfo;
+        context.io.out(flags.json === true ? json(made) : sandboxText(made));
+      }),
+    );
+}
+
+const portsText = (one: SandboxInfo): string =>
+  Object.entries(one.ports)
+    .map(([guest, { host, port }]) => `${guest}->${host}:${port}`)
+    .join(", ");
+
+const sandboxText = (one: SandboxInfo): string =>
+  lines([
+    ["sandbox_id", one.sandbox_id],
+    ["name", one.name],
+    ["template_id", one.template_id],
+    ["node_id", one.node_id],
+    ["status", one.status],
+    ["note", one.note],
+    ["end", one.end && `${endText(one.end)}, at ${one.end.at}`],
+    ["end_at", one.end_at],
+    ["pid", one.pid],
+    ["trace_id", one.trace_id],
+    ["ports", portsText(one)],
+    ["public_ports", one.public_ports],
+    ["volumes", mountsText(one.volumes)],
+    ...networkRows(one),
+    ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
+  ]);
+
+const noteOf = ({ note, end }: SandboxInfo): string | undefined =>
+  note ?? (end === undefined ? undefined : endText(end));
+
+/** The table has columns of names and notes only when a sandbox has one. */
+function sandboxTable(items: readonly SandboxInfo[]): string {
+  const hasNames = items.some(({ name }) => name !== undefined);
+  const hasNotes = items.some((one) => noteOf(one) !== undefined);
+  return table(
+    [
+      ...[
+        "SANDBOX_ID",
+        ...(hasNames ? ["NAME"] : []),
+        "TEMPLATE_ID",
+        "STATUS",
+        "NODE_ID",
+        "PORTS",
+        "CREATED_AT",
+      ],
+      ...(hasNotes ? ["NOTE"] : []),
+    ],
+    items.map((one) => [
+      one.sandbox_id,
+      ...(hasNames ? [one.name ?? ""] : []),
+      one.template_id,
+      one.status,
+      one.node_id,
+      portsText(one),
+      one.created_at,
+      ...(hasNotes ? [noteOf(one) ?? ""] : []),
+    ]),
+  );
+}

@@ -1,0 +1,113 @@
+/** `volume`: folders that outlive sandboxes. */
+import { InvalidArgumentError, type Command } from "commander";
+import { parseSizeBytes } from "../../../domain/core.ts";
+import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { json, lines, sizeText, table } from "../kit/table.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter volume create data --size 10GiB
+  templatecenter sandbox run web --volume data:/data
+  templatecenter volume list
+`;
+
+const volumePath = (name: string): string => `/v1/volumes/${encodeURIComponent(name)}`;
+
+function size(text: string): number {
+  const bytes = parseSizeBytes(text);
+  if (bytes !== undefined) return bytes;
+  throw new InvalidArgumentError("must be a size such as 512MiB or 10GiB.");
+}
+
+/** Reads `NAME:/FOLDER` or `NAME:/FOLDER:ro`, one for each use of the option. */
+export function volumeMount(text: string, before: readonly VolumeMount[] = []): VolumeMount[] {
+  const [, name, path, mode] = /^([^:]+):(\/[^:]*)(?::(ro|rw))?$/.exec(text) ?? [];
+  if (name === undefined || path === undefined) {
+    throw new InvalidArgumentError("must be NAME:/FOLDER or NAME:/FOLDER:ro.");
+  }
+  return [...before, { name, path, ...(mode === "ro" ? { read_only: true } : {}) }];
+}
+
+/** Describes the volumes of a sandbox as the option names them. */
+export const mountsText = (volumes: readonly VolumeMount[] = []): string | undefined =>
+  volumes.length === 0
+    ? undefined
+    : volumes
+        .map(({ name, path, read_only }) => `${name}:${path}${read_only === true ? ":ro" : ""}`)
+        .join(", ");
+
+const usersText = ({ used_by }: VolumeInfo): string =>
+  used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`).join(", ");
+
+const volumeText = (one: VolumeInfo): string =>
+  lines([
+    ["name", one.name],
+    ["node_id", one.node_id],
+    ["size", sizeText(one.size_bytes)],
+    ["used", sizeText(one.used_bytes)],
+    ["used_by", usersText(one)],
+    ["created_at", one.created_at],
+    ["created_by", one.created_by],
+  ]);
+
+export function registerVolume(program: Command, context: CliContext): void {
+  const { io } = context;
+  const group = program
+    .command("volume")
+    .description("folders of a node that outlive sandboxes")
+    .addHelpText("beforeAll", EXAMPLES);
+  withJson(group.command("create"))
+    .description("create an empty volume on this node")
+    .argument("<name>", "lower-case letters, digits and dashes")
+    .option("--size <size>", "most that it can hold (default: 10GiB)", size)
+    .action(async (name: string, flags: { size?: number; json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const body = { name, size_bytes: flags.size };
+        const made = (await client.json("/v1/volumes", { method: "POST", body })) as VolumeInfo;
+        io.out(flags.json === true ? json(made) : volumeText(made));
+      }),
+    );
+  withJson(group.command("list").alias("ls"))
+    .description("list the volumes of all nodes")
+    .action(async (flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const list = (await client.json("/v1/volumes")) as VolumeList;
+        io.out(flags.json === true ? json(list) : volumeTable(list));
+        for (const { node_id, reason } of list.unanswered ?? []) {
+          io.err(`warning: no answer from ${node_id}: ${reason}\n`);
+        }
+      }),
+    );
+  withJson(group.command("info"))
+    .description("show one volume, and the sandboxes that have it")
+    .argument("<name>")
+    .action(async (name: string, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const one = (await client.json(volumePath(name))) as VolumeInfo;
+        io.out(flags.json === true ? json(one) : volumeText(one));
+      }),
+    );
+  group
+    .command("delete")
+    .alias("rm")
+    .description("delete volumes with everything in them")
+    .argument("<names...>")
+    .action(async (names: string[], _flags: unknown, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const name of names) {
+          await client.json(volumePath(name), { method: "DELETE" });
+          io.out(`volume deleted: ${name}\n`);
+        }
+      }),
+    );
+}
+
+const volumeTable = ({ items }: VolumeList): string =>
+  table(
+    ["NAME", "NODE_ID", "SIZE", "USED", "USED_BY", "CREATED_AT"],
+    items.map((one) => [
+      ...[one.name, one.node_id, sizeText(one.size_bytes), sizeText(one.used_bytes)],
+      ...[usersText(one), one.created_at],
+    ]),
+  );

@@ -1,0 +1,260 @@
+import { Option, type Command } from "commander";
+import { ALL_NODES, AppError } from "../../../domain/core.ts";
+import type { LineageEntry, Page, SnapshotInfo, SnapshotOperation } from "../../../domain/index.ts";
+import { registerExport } from "../templates/bundle.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { required } from "../cubemastercli/shell.ts";
+import { registerProtect } from "../templates/tag.ts";
+import { json, lines, sizeText, table } from "../kit/table.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter snapshot create sb-0123456789abcdef01234567 --name before-upgrade
+  templatecenter snapshot list --sandbox sb-0123456789abcdef01234567
+  templatecenter snapshot rollback sb-0123456789abcdef01234567 snap-0123456789abcdef01234567
+  templatecenter snapshot deliver snap-0123456789abcdef01234567 --node cp2 --node cp3
+`;
+
+const path = (...parts: string[]): string => `/v1/${parts.map(encodeURIComponent).join("/")}`;
+
+/** `snapshot`: create, list, info, tree, rollback, deliver, export, delete. */
+export function registerSnapshot(program: Command, context: CliContext): void {
+  const group = program
+    .command("snapshot")
+    .alias("snap")
+    .description("save the state of running sandboxes, and restore it")
+    .addHelpText("beforeAll", EXAMPLES);
+  registerCreate(group, context);
+  registerList(group, context);
+  withJson(group.command("info"))
+    .description("show one snapshot, its replicas and the sandboxes that run on it")
+    .argument("[snapshot]", "snapshot id")
+    .addOption(new Option("--snapshot-id <id>", "the snapshot, as an option").hideHelp())
+    .option("--include-request", "also print the create request for its sandboxes")
+    .action(async (given: string | undefined, flags: InfoFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const id = required(given ?? flags.snapshotId, "snapshot id");
+        const query = flags.includeRequest === true ? "?include_request=true" : "";
+        const found = (await client.json(`${path("snapshots", id)}${query}`)) as SnapshotInfo;
+        context.io.out(flags.json === true ? json(found) : snapshotText(found));
+      }),
+    );
+  registerRollback(group, context);
+  registerDeliver(group, context);
+  registerProtect(group, context, "snapshot");
+  registerExport(group, context, { name: "snapshot", resource: "snapshots" });
+  withJson(group.command("tree"))
+    .description("show which snapshots and templates were made from which")
+    .argument("[id]", "only the tree that contains this template or snapshot")
+    .action(async (id: string | undefined, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const query = id === undefined ? "" : `?id=${encodeURIComponent(id)}`;
+        const page = (await client.json(`/v1/lineage${query}`)) as Page<LineageEntry>;
+        context.io.out(flags.json === true ? json(page) : treeText(page.items));
+      }),
+    );
+  group
+    .command("delete")
+    .alias("rm")
+    .description("delete snapshots; one that a sandbox runs on is refused")
+    .argument("[snapshots...]", "snapshot ids")
+    .addOption(new Option("--snapshot-id <id>", "a snapshot, as an option").hideHelp())
+    .addOption(new Option("--instance-type <type>", "accepted without effect").hideHelp())
+    .action(async (ids: string[], flags: { snapshotId?: string }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const all = flags.snapshotId === undefined ? ids : [...ids, flags.snapshotId];
+        required(all[0], "snapshot id");
+        for (const id of all) {
+          await client.json(path("snapshots", id), { method: "DELETE" });
+          context.io.out(`snapshot deleted: ${id}\n`);
+        }
+      }),
+    );
+}
+
+interface InfoFlags {
+  json?: boolean;
+  includeRequest?: true;
+  snapshotId?: string;
+}
+
+interface RequestFlags {
+  requestId?: string;
+  name?: string;
+  json?: boolean;
+}
+
+interface CreateFlags extends RequestFlags {
+  sandboxId?: string;
+  displayName?: string;
+}
+
+function registerCreate(group: Command, context: CliContext): void {
+  withJson(group.command("create"))
+    .description("save the memory and disk of a running sandbox, which continues to run")
+    .argument("[sandbox]", "sandbox id")
+    .addOption(new Option("--sandbox-id <id>", "the sandbox, as an option").hideHelp())
+    .option("--name <name>", "display name")
+    .addOption(new Option("--display-name <name>", "the same as --name").hideHelp())
+    .option("--request-id <id>", "repeat a request with the same id to get the same snapshot")
+    .action(async (given: string | undefined, flags: CreateFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const sandbox = required(given ?? flags.sandboxId, "sandbox id");
+        const display_name = flags.name ?? flags.displayName;
+        const body = { display_name, request_id: flags.requestId };
+        const done = (await client.json(path("sandboxes", sandbox, "snapshots"), {
+          method: "POST",
+          body,
+        })) as SnapshotOperation;
+        context.io.out(flags.json === true ? json(done) : operationText(done));
+      }),
+    );
+}
+
+interface ListFlags {
+  id?: string;
+  sandbox?: string;
+  name?: string;
+  status?: string;
+  limit?: string;
+  nextToken?: string;
+  json?: boolean;
+}
+
+function registerList(group: Command, context: CliContext): void {
+  withJson(group.command("list").alias("ls"))
+    .description("list snapshots of the whole cluster")
+    .option("--id <snapshot>", "only this one")
+    .option("--sandbox <sandbox>", "only snapshots of this sandbox")
+    .option("--name <name>", "only snapshots with this name")
+    .option(
+      "--status <status>",
+      "only this status; snapshots that are DELETING are listed only this way",
+    )
+    .option("--limit <n>", "at most this many (default 20, maximum 100)")
+    .option("--next-token <token>", "token of the next page, as the previous page printed it")
+    .action(async (flags: ListFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const query = new URLSearchParams();
+        const wanted = {
+          snapshot_id: flags.id,
+          sandbox_id: flags.sandbox,
+          name: flags.name,
+          status: flags.status,
+          limit: flags.limit,
+          next_token: flags.nextToken,
+        };
+        for (const [key, value] of Object.entries(wanted)) {
+          if (value !== undefined) query.set(key, value);
+        }
+        const page = (await client.json(`/v1/snapshots?${query.toString()}`)) as Page<SnapshotInfo>;
+        context.io.out(flags.json === true ? json(page) : snapshotTable(page));
+      }),
+    );
+}
+
+function registerRollback(group: Command, context: CliContext): void {
+  withJson(group.command("rollback"))
+    .description("restore a running sandbox to one of its snapshots")
+    .argument("<sandbox>", "sandbox id")
+    .argument("<snapshot>", "snapshot id")
+    .option("--request-id <id>", "repeat a request with the same id without a second rollback")
+    .action(async (sandbox: string, snapshot: string, flags: RequestFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const done = (await client.json(path("sandboxes", sandbox, "rollback"), {
+          method: "POST",
+          body: { snapshot_id: snapshot, request_id: flags.requestId },
+        })) as SnapshotOperation;
+        context.io.out(flags.json === true ? json(done) : operationText(done));
+      }),
+    );
+}
+
+function registerDeliver(group: Command, context: CliContext): void {
+  withJson(group.command("deliver"))
+    .description("copy a snapshot to other nodes, so that sandboxes can start from it there")
+    .argument("<snapshot>", "snapshot id")
+    .option("--node <node>", "copy to this node, by id or address (repeat for more)", collect)
+    .option("--all", "copy to every node that can run it")
+    .option("--request-id <id>", "repeat a request with the same id without a second delivery")
+    .action(
+      async (
+        id: string,
+        flags: RequestFlags & { node?: string[]; all?: true },
+        command: Command,
+      ) => {
+        const { node: named = [], all } = flags;
+        if ((all === true) === named.length > 0) {
+          throw new AppError("invalid_request", "give --node (once for each node) or --all");
+        }
+        const body = { nodes: all === true ? ALL_NODES : named, request_id: flags.requestId };
+        return context.withClient(command, async (client) => {
+          const options = { method: "POST", body } as const;
+          const done = (await client.json(
+            path("snapshots", id, "nodes"),
+            options,
+          )) as SnapshotOperation;
+          context.io.out(flags.json === true ? json(done) : operationText(done));
+        });
+      },
+    );
+}
+
+const operationText = (one: SnapshotOperation): string =>
+  lines([
+    ["snapshot_id", one.snapshot_id],
+    ["sandbox_id", one.sandbox_id],
+    ["operation", one.operation],
+    ["status", one.status],
+    ["operation_id", one.operation_id],
+    ["nodes", one.nodes?.join(", ") ?? ""],
+    ...(one.skipped ?? []).map(({ reason }) => ["skipped", reason] as const),
+  ]);
+
+const snapshotText = (one: SnapshotInfo): string =>
+  lines([
+    ["snapshot_id", one.snapshot_id],
+    ["display_name", one.display_name],
+    ["protected", one.protected ? "yes" : ""],
+    ["status", one.status],
+    ["last_error", one.last_error],
+    ["origin_sandbox_id", one.origin_sandbox_id],
+    ["origin_node_id", one.origin_node_id],
+    ["parent_id", one.parent_id],
+    ["size_bytes", one.rootfs_size_bytes_at_snapshot],
+    ["on_disk", sizeText(one.rootfs_size_bytes_at_snapshot)],
+    ["runtime_refs", `${one.runtime_ref_count} ${one.runtime_ref_sandboxes.join(", ")}`.trim()],
+    ["replicas", one.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
+    ["created_at", one.created_at],
+    ["updated_at", one.updated_at],
+    ...(one.create_request === undefined
+      ? []
+      : [["create_request", JSON.stringify(one.create_request)] as const]),
+  ]);
+
+const snapshotTable = (page: Page<SnapshotInfo>): string =>
+  table(
+    ["SNAPSHOT_ID", "NAME", "STATUS", "SANDBOX_ID", "NODE_ID", "REFS", "CREATED_AT", "ON_DISK"],
+    page.items.map((one) => [
+      one.snapshot_id,
+      one.display_name,
+      one.status,
+      one.origin_sandbox_id,
+      one.origin_node_id,
+      String(one.runtime_ref_count),
+      one.created_at,
+      sizeText(one.rootfs_size_bytes_at_snapshot),
+    ]),
+  ) + (page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`);
+
+const treeText = (entries: readonly LineageEntry[]): string =>
+  table(
+    ["ID", "NAME", "STATUS", "SANDBOX_ID", "CREATED_AT"],
+    entries.map((one) => [
+      `${"  ".repeat(one.depth)}${one.id}`,
+      one.display_name,
+      one.kind === "gone" ? "deleted" : one.status,
+      one.origin_sandbox_id,
+      one.created_at,
+    ]),
+  );

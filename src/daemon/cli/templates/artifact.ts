@@ -1,0 +1,146 @@
+import { createWriteStream } from "node:fs";
+import { rename, rm } from "node:fs/promises";
+import { pipeline } from "node:stream/promises";
+import type { Command } from "commander";
+import { AppError, provenanceText } from "../../../domain/core.ts";
+import type { ArtifactInfo, Page, SpdxDocument } from "../../../domain/index.ts";
+import { registerUndelete } from "./gc.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { checkOutput, writeFailure } from "../kit/output-file.ts";
+import { diskText, json, lines, sizeText, table } from "../kit/table.ts";
+
+const path = (id: string, rest = ""): string => `/v1/artifacts/${encodeURIComponent(id)}${rest}`;
+
+const EXAMPLES = `
+Examples:
+  templatecenter artifact list
+  templatecenter artifact packages rfs-0123456789abcdef01234567 --json > packages.spdx.json
+  templatecenter artifact download rfs-0123456789abcdef01234567 --output root.ext4
+`;
+
+/** `artifact`: list, info, packages, download, undelete. */
+export function registerArtifact(program: Command, context: CliContext): void {
+  const { io } = context;
+  const group = program
+    .command("artifact")
+    .description("list and download root filesystem artifacts")
+    .addHelpText("beforeAll", EXAMPLES);
+  withJson(group.command("list").alias("ls"))
+    .description("list artifacts")
+    .action(async (flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const page = (await client.json("/v1/artifacts")) as Page<ArtifactInfo>;
+        io.out(flags.json === true ? json(page) : artifactTable(page.items));
+      }),
+    );
+  withJson(group.command("info"))
+    .description("show one artifact")
+    .argument("<artifact>", "artifact id")
+    .action(async (id: string, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const one = (await client.json(path(id))) as ArtifactInfo;
+        io.out(flags.json === true ? json(one) : artifactText(one));
+      }),
+    );
+  withJson(group.command("packages"))
+    .description("list the packages in an artifact; as JSON, an SPDX 2.3 document")
+    .argument("<artifact>", "artifact id")
+    .action(async (id: string, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const document = (await client.json(path(id, "/packages"))) as SpdxDocument;
+        if (flags.json === true) return io.out(json(document));
+        io.out(packageTable(document));
+        if (document.comment !== undefined) io.err(`${document.comment}\n`);
+      }),
+    );
+  registerDownload(group, context);
+  registerUndelete(group, context);
+}
+
+const artifactTable = (items: readonly ArtifactInfo[]): string =>
+  table(
+    ["ARTIFACT_ID", "STATUS", "SIZE", "DIGEST", "IMAGE", "CREATED_AT", "ON_DISK"],
+    items.map((one) => [
+      one.artifact_id,
+      one.status,
+      sizeText(one.ext4_size_bytes),
+      one.digest,
+      one.source_image_ref,
+      one.created_at,
+      diskText(one.disk_bytes),
+    ]),
+  );
+
+const packageTable = ({ packages }: SpdxDocument): string =>
+  table(
+    ["TYPE", "NAME", "VERSION"],
+    packages.flatMap((one) => {
+      if (!("externalRefs" in one)) return [];
+      const type = /^pkg:(\w+)\//.exec(one.externalRefs[0]?.referenceLocator ?? "")?.[1] ?? "";
+      return [[type, one.name, one.versionInfo]];
+    }),
+  );
+
+const artifactText = (one: ArtifactInfo): string =>
+  lines([
+    ["artifact_id", one.artifact_id],
+    ["status", one.status],
+    ["digest", one.digest],
+    ["ext4_size_bytes", one.ext4_size_bytes],
+    ["data_bytes", one.data_bytes],
+    ["disk_bytes", one.disk_bytes],
+    ["entries", one.entries],
+    ["source_image_ref", one.source_image_ref],
+    ["source_image_digest", one.source_image_digest],
+    ["template_spec_fingerprint", one.template_spec_fingerprint],
+    ["writable_layer_size", one.writable_layer_size],
+    ["holders", one.holders.join(", ")],
+    ["last_error", one.last_error],
+    ["created_at", one.created_at],
+    ["provenance", provenanceText(one)],
+    ["built_by", one.provenance?.builder ?? ""],
+    [
+      "built_with",
+      Object.entries(one.provenance?.options ?? {})
+        .join(" ")
+        .replaceAll(",", "="),
+    ],
+  ]);
+
+function registerDownload(group: Command, context: CliContext): void {
+  group
+    .command("download")
+    .description("download an artifact's ext4 file")
+    .argument("<artifact>", "artifact id")
+    .requiredOption("--output <file>", "the file to write; an existing one is replaced")
+    .option("--artifact-token <token>", "download token; not needed over the local socket")
+    .action(async (id: string, flags: { output: string; artifactToken?: string }, command) =>
+      context.withClient(command as Command, async (client) => {
+        await checkOutput(flags.output, "replace");
+        const token = flags.artifactToken;
+        const headers = token === undefined ? undefined : { "x-cube-artifact-token": token };
+        const answer = await client.open(path(id, "/content"), {
+          headers,
+          signal: context.io.interrupted,
+        });
+        const expected = Number(answer.headers["content-length"]);
+        // The file gets its name only when it is complete, so that half a file never passes for the
+        // artifact.
+        const partial = `${flags.output}.part`;
+        try {
+          const file = createWriteStream(partial, { flags: "wx" });
+          await pipeline(answer, file);
+          if (file.bytesWritten !== expected) {
+            const got = `${file.bytesWritten} of ${expected} bytes`;
+            throw new AppError("artifact_corrupt", `artifact ${id} is incomplete: ${got}`);
+          }
+          await rename(partial, flags.output);
+        } catch (error) {
+          const code = error instanceof Error && "code" in error ? error.code : undefined;
+          if (code !== "EEXIST") await rm(partial, { force: true });
+          throw writeFailure(flags.output, error);
+        }
+        context.io.out(`${flags.output}\n`);
+      }),
+    );
+}

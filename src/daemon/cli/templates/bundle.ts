@@ -1,0 +1,140 @@
+/** `tpl export`, `snapshot export` and `import`: templates and snapshots as files. */
+import { once } from "node:events";
+import { createReadStream, createWriteStream } from "node:fs";
+import { open, rename, rm, stat } from "node:fs/promises";
+import { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import type { Command } from "commander";
+import { AppError } from "../../../domain/core.ts";
+import type { Imported } from "../../../domain/index.ts";
+import { registerCubeSandbox } from "../import-cubesandbox/register.ts";
+import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
+import { checkOutput, writeFailure } from "../kit/output-file.ts";
+import { json, lines } from "../kit/table.ts";
+import { withWait } from "../kit/template-args.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter tpl export web -o web.bundle
+  templatecenter import web.bundle --trust 12D3KooWSPxQHe7ExzqzNNaaFBeRAPdCPADExbWjC3ZaYdwHMd1z
+  templatecenter tpl export web -o - | ssh other templatecenter import - --new-id
+`;
+const BUNDLE_TYPE = "application/x-tar";
+const STANDARD = "-";
+
+/** The file gets its name only when it is complete, so that half a bundle never passes for one. */
+async function writeFileWhole(body: Readable, file: string): Promise<void> {
+  const partial = `${file}.part`;
+  try {
+    await pipeline(body, createWriteStream(partial, { flags: "wx" }));
+    const written = await open(partial, "r+");
+    await written.sync().finally(() => written.close());
+    await rename(partial, file);
+  } catch (error) {
+    const code = error instanceof Error && "code" in error ? error.code : undefined;
+    if (code !== "EEXIST") await rm(partial, { force: true });
+    throw writeFailure(file, error);
+  }
+}
+
+/** Adds the `export` command to the group of a resource at `/v1/<resource>`. */
+export function registerExport(
+  group: Command,
+  context: CliContext,
+  what: { readonly name: string; readonly resource: "templates" | "snapshots" },
+): void {
+  group
+    .command("export")
+    .description(`write a ${what.name} to one signed file that \`import\` reads elsewhere`)
+    .argument(`<${what.name}>`, what.resource === "templates" ? "template id or name" : "id")
+    .requiredOption("-o, --output <file>", "the file, or - for standard output")
+    .action(async (id: string, flags: { output: string }, command: Command) =>
+      context.withClient(command, async (client) => {
+        if (flags.output !== STANDARD) await checkOutput(flags.output, "replace");
+        const path = `/v1/${what.resource}/${encodeURIComponent(id)}/export`;
+        const signal = context.io.interrupted;
+        // No time limit on silence: a snapshot's memory is hashed before the first byte is sent.
+        const answer = await client.open(path, { signal, silenceMs: 0 });
+        if (flags.output === STANDARD) {
+          for await (const bytes of answer) await context.io.write(bytes as Uint8Array);
+          return;
+        }
+        await writeFileWhole(answer, flags.output);
+        context.io.out(`${flags.output}\n`);
+      }),
+    );
+}
+
+interface ImportFlags {
+  id?: string;
+  newId?: true;
+  name?: string;
+  node?: string[];
+  trust?: string[];
+  wait?: true;
+  detach?: true;
+  json?: boolean;
+}
+
+export async function openInput(context: CliContext, file: string): Promise<Readable> {
+  if (file === STANDARD) return Readable.from(context.io.stdin());
+  if ((await stat(file).catch(() => undefined))?.isDirectory()) {
+    throw new AppError("invalid_request", `${file} is a folder: name a file in it`);
+  }
+  const stream = createReadStream(file);
+  try {
+    await once(stream, "open");
+  } catch (cause) {
+    throw new AppError("invalid_request", `${file} cannot be read`, { cause });
+  }
+  return stream;
+}
+
+const importedText = (done: Imported): string =>
+  lines([
+    ["template_id", done.template_id],
+    ["kind", done.kind],
+    ["outcome", done.outcome],
+    ["artifact_id", done.artifact_id],
+    ["job_id", done.job_id],
+    ["signed_by", `${done.signed_by.key} (${done.signed_by.node_id})`],
+  ]);
+
+export function registerImport(program: Command, context: CliContext): void {
+  const command = program.command("import");
+  registerCubeSandbox(command, context);
+  withWait(withJson(command))
+    .description("import an exported template or snapshot, after verifying all of it")
+    .argument("<file>", "the bundle, or - for standard input")
+    .option("--id <id>", "give it this id instead of its own")
+    .option("--new-id", "give it a new id")
+    .option("--name <name>", "display name")
+    .option("--node <node>", "only these nodes may hold the template (repeat)", collect)
+    .option("--trust <key>", "trust this signer besides the members of the cluster", collect)
+    .addHelpText("beforeAll", EXAMPLES)
+    .action(async (file: string, flags: ImportFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const stream = await openInput(context, file);
+        const done = (await client.json("/v1/import", {
+          method: "POST",
+          query: {
+            template_id: flags.id,
+            new_id: flags.newId,
+            display_name: flags.name,
+            distribution_scope: flags.node?.join(","),
+            trust: flags.trust?.join(","),
+          },
+          stream,
+          headers: { "content-type": BUNDLE_TYPE },
+          signal: context.io.interrupted,
+          silenceMs: 0,
+        })) as Imported;
+        const isWaiting = flags.detach !== true && (flags.wait === true || context.io.isTty);
+        if (done.outcome === "accepted" && isWaiting) {
+          const quiet = flags.json === true;
+          requireReady(await followJob(context, client, done.job_id, { quiet }));
+        }
+        context.io.out(flags.json === true ? json(done) : importedText(done));
+      }),
+    );
+}

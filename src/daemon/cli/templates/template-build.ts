@@ -1,0 +1,307 @@
+/** `tpl build`: makes a template from a Dockerfile. */
+import { join, resolve } from "node:path";
+import { Readable } from "node:stream";
+import type { Command } from "commander";
+import { AppError, decodeText, ERRORS, errorText, type ErrorCode } from "../../../domain/core.ts";
+import type { BuildTemplateRequest, JobInfo } from "../../../domain/index.ts";
+import { readTextFile } from "../../host/text-file.ts";
+import { hostPlatform } from "../../images/source/platform.ts";
+import type { Client } from "../kit/client.ts";
+import { collect, hintFor, Interrupted, withJson, type CliContext } from "../kit/context.ts";
+import { pair, port, positive, registryPassword } from "../kit/create-options.ts";
+import type { Upload } from "../dockerfile/archive.ts";
+import type { BuildPlan } from "../dockerfile/plan.ts";
+import { prepareBuild, type PreparedBuild } from "../dockerfile/prepare.ts";
+import { BuildProgress } from "../dockerfile/progress.ts";
+import { translateDockerfile } from "../dockerfile/translate.ts";
+import type { CliIo } from "../kit/io.ts";
+import { jobLines } from "../kit/job.ts";
+import { followLog } from "../kit/job-lines.ts";
+import { labelsOf, withLabelFile } from "../kit/pair-files.ts";
+import { mebibytes } from "../kit/quantities.ts";
+import { json, plain, sizeText } from "../kit/table.ts";
+import { newKey } from "../kit/template-args.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter tpl build . --name web
+  templatecenter tpl build . -f docker/Dockerfile --target test --build-arg VERSION=1.2
+  templatecenter tpl build . -q --expose 8080 --memory 4g
+`;
+
+interface BuildFlags {
+  readonly file?: string;
+  readonly name?: string;
+  readonly tag?: string[];
+  readonly buildArg?: string[];
+  readonly target?: string;
+  readonly cache: boolean;
+  readonly label?: string[];
+  readonly labelFile?: string[];
+  readonly cpu: number;
+  readonly memory: number;
+  readonly writableLayerSize?: string;
+  readonly expose?: number[];
+  readonly probe?: number | boolean;
+  readonly idle?: boolean;
+  readonly start?: string;
+  readonly ready?: string;
+  readonly node?: string[];
+  readonly registryUsername?: string;
+  readonly registryPasswordStdin?: boolean;
+  readonly registryPasswordFile?: string;
+  readonly check?: boolean;
+  readonly detach?: boolean;
+  readonly quiet?: boolean;
+  readonly json?: boolean;
+}
+
+export function registerBuild(group: Command, context: CliContext): void {
+  withLabelFile(withJson(group.command("build")))
+    .description("create a template from a Dockerfile, and wait for it")
+    .argument("[dir]", "folder with the files that the Dockerfile copies", ".")
+    .option("-f, --file <file>", "the Dockerfile; - reads standard input (default: DIR/Dockerfile)")
+    .option("--name <name>", "name of the template; commands accept it in place of the id")
+    .option("-t, --tag <tag>", "tag that the template gets when it is ready (repeat)", collect)
+    .option("--build-arg <name=value>", "value of an ARG; NAME alone takes this shell's", collect)
+    .option("--target <stage>", "build this stage (default: the last one)")
+    .option("--no-cache", "do every step again, although its result is known")
+    .option("--label <key=value>", "label of the template (repeat for more)", pair)
+    .option("--cpu <millicores>", "processor share of the build and of sandboxes", positive, 2_000)
+    .option("--memory <size>", "memory of both, such as 2g; a bare number is MiB", mebibytes, 2_000)
+    .option("--writable-layer-size <size>", "free space in the filesystem (default: 10Gi)")
+    .option(
+      "--expose <port>",
+      "port that sandboxes serve, besides those of EXPOSE (repeat for more)",
+      (text, all?: number[]) => [...(all ?? []), port(text)],
+    )
+    .option(
+      "--probe <port>",
+      "HTTP readiness probe on this port (default: HEALTHCHECK, or the first --expose)",
+      port,
+    )
+    .option("--no-probe", "take the snapshot without waiting for an answer")
+    .option("--idle", "let sandboxes idle instead of running the image's command")
+    .option("--start <command>", "let them idle, with this shell command beside")
+    .option("--ready <command>", "take the snapshot when this shell command succeeds")
+    .option("--node <id>", "node that gets a replica (repeat for more; default: all)", collect)
+    .option("--registry-username <name>", "user at the registry of the first image")
+    .option("--registry-password-stdin", "read the registry password from standard input")
+    .option("--registry-password-file <file>", "read the registry password from a file")
+    .option("--check", "check everything, and print the request instead of sending it")
+    .option("--detach", "print the job and return at once")
+    .option("-q, --quiet", "print only the template's id")
+    .addHelpText("beforeAll", EXAMPLES)
+    .action(async (dir: string, flags: BuildFlags, command: Command) => {
+      const { io } = context;
+      const prepared = await readBuild(io, dir, flags);
+      const body = await requestOf(io, flags, prepared);
+      const { checkRequest } = await import("../dockerfile/check-request.ts");
+      checkRequest(body);
+      if (flags.check === true) {
+        io.out(json({ ...body, registry_password: undefined }));
+        return;
+      }
+      await context.withClient(command, async (client) => {
+        const { files } = prepared;
+        await sendUploads(io, client, files.uploads, flags.quiet !== true && flags.json !== true);
+        const headers = { "idempotency-key": newKey() };
+        const call = { method: "POST" as const, body, headers };
+        const job = (await client.json("/v1/templates/build", call)) as JobInfo;
+        await showBuild(io, client, { job, files, flags });
+      });
+    });
+}
+
+interface ReadBuild {
+  readonly plan: BuildPlan;
+  readonly files: PreparedBuild;
+}
+
+/** @throws AppError invalid_request with everything that is wrong, by line */
+async function readBuild(io: CliIo, dir: string, flags: BuildFlags): Promise<ReadBuild> {
+  const isTyped = flags.file === "-";
+  if (dir === "-") {
+    const advice = "-f - reads the Dockerfile from standard input, and a folder has its files";
+    throw new AppError("invalid_request", `- is no folder: ${advice}`);
+  }
+  if (isTyped && flags.registryPasswordStdin === true) {
+    const advice = "give the password with --registry-password-file";
+    throw new AppError("invalid_request", `standard input has the Dockerfile: ${advice}`);
+  }
+  const path = flags.file ?? join(dir, "Dockerfile");
+  const name = "the file";
+  const text = isTyped
+    ? decodeText(Buffer.from(await io.readStdin()), "standard input")
+    : await readTextFile(path, name);
+  const file = isTyped || flags.file === undefined ? "Dockerfile" : flags.file;
+  const plan = translateDockerfile(text, {
+    ...{ file, target: flags.target, buildArgs: buildArguments(io, flags.buildArg) },
+    architecture: hostPlatform(process.arch).architecture,
+  });
+  const dockerfile = isTyped ? undefined : resolve(path);
+  const files = await prepareBuild(plan, { dir, dockerfile, file });
+  if (flags.quiet !== true) {
+    for (const note of plan.notes) io.err(`note: ${plain(note)}\n`);
+    for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
+  }
+  return { plan, files };
+}
+
+function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {
+  return new Map(
+    given.flatMap((text): [string, string][] => {
+      const at = text.indexOf("=");
+      if (at === 0) throw new AppError("invalid_request", `--build-arg ${text} has no name`);
+      const value = at < 0 ? io.env[text] : text.slice(at + 1);
+      return value === undefined ? [] : [[at < 0 ? text : text.slice(0, at), value]];
+    }),
+  );
+}
+
+const MOST_PORTS = 64;
+
+async function requestOf(
+  io: CliIo,
+  flags: BuildFlags,
+  { plan, files }: ReadBuild,
+): Promise<BuildTemplateRequest> {
+  const password = await registryPassword(io, flags);
+  const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
+  const start = startOf(io, flags, plan);
+  const probe = probeOf(flags, plan, start);
+  if (probe !== undefined && probe === plan.probe && flags.quiet !== true) {
+    const what = `port ${probe.port}${probe.path ?? ""} must answer`;
+    const { probeAt: at = "" } = plan;
+    io.err(`note: ${at}: HEALTHCHECK is the readiness probe: ${what}; --no-probe leaves it out\n`);
+  }
+  return {
+    display_name: flags.name,
+    tags: flags.tag,
+    labels: await labelsOf(flags),
+    stages: files.stages,
+    image_changes: plan.image_changes,
+    start,
+    probe,
+    force: flags.cache ? undefined : true,
+    registry_username: flags.registryUsername,
+    registry_password: flags.registryUsername === undefined ? undefined : password,
+    writable_layer_size: flags.writableLayerSize,
+    cpu: `${flags.cpu}m`,
+    memory: `${flags.memory}Mi`,
+    exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MOST_PORTS),
+    distribution_scope: flags.node,
+  };
+}
+
+/** Undefined where the image's own command is the main process. */
+function startOf(
+  io: CliIo,
+  { idle, start: command, ready, quiet }: BuildFlags,
+  plan: BuildPlan,
+): BuildTemplateRequest["start"] {
+  const isAsked = idle === true || command !== undefined || ready !== undefined;
+  if (!isAsked && !plan.idles) return undefined;
+  if (!isAsked && quiet !== true) {
+    const { entrypoint = [], cmd = [] } = plan.image_changes;
+    const isEmpty = entrypoint.length + cmd.length === 0;
+    const why = isEmpty ? "the image has no command" : "the image's command is a prompt";
+    io.err(`note: ${why}, so sandboxes idle\n`);
+  }
+  return { command, ready };
+}
+
+function probeOf(
+  { probe, expose = [] }: BuildFlags,
+  plan: BuildPlan,
+  start: BuildTemplateRequest["start"],
+): BuildPlan["probe"] {
+  if (probe === false) return undefined;
+  if (typeof probe === "number") return { port: probe };
+  // Nothing answers in a guest that only idles.
+  if (start !== undefined && start.command === undefined) return undefined;
+  const [first] = expose;
+  return plan.probe ?? (first === undefined ? undefined : { port: first });
+}
+
+/** Sends what no node has yet. */
+async function sendUploads(
+  io: CliIo,
+  client: Client,
+  uploads: ReadonlyMap<string, Upload>,
+  isShown: boolean,
+): Promise<void> {
+  for (const { hash, sizeBytes, open } of uploads.values()) {
+    const path = `/v1/uploads/${hash}`;
+    const isKnown = await client.json(path).then(
+      () => true,
+      () => false,
+    );
+    if (isKnown) continue;
+    if (isShown) io.err(`sending ${sizeText(sizeBytes)}\n`);
+    const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
+    await client.json(path, {
+      ...{ method: "PUT", headers, silenceMs: 0 },
+      stream: Readable.from(open(), { objectMode: false }),
+    });
+  }
+}
+
+interface RunningBuild {
+  readonly job: JobInfo;
+  readonly files: PreparedBuild;
+  readonly flags: BuildFlags;
+}
+
+async function showBuild(io: CliIo, client: Client, running: RunningBuild): Promise<void> {
+  const { job, files, flags } = running;
+  const isSilent = flags.quiet === true || flags.json === true;
+  const print = (one: JobInfo): void => {
+    if (flags.quiet === true) io.out(`${one.template_id}\n`);
+    else io.out(flags.json === true ? json(one) : jobLines(one));
+  };
+  if (flags.detach === true) {
+    print(job);
+    if (!isSilent) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
+    return;
+  }
+  const progress = new BuildProgress(files.stages, files.labels);
+  const ended = await followLog(
+    io,
+    client,
+    {
+      jobId: job.job_id,
+      print({ message }) {
+        for (const line of isSilent ? [] : progress.read(message)) io.err(`${plain(line)}\n`);
+      },
+    },
+    (error) => io.err(`warning: ${errorText(error)}; still trying\n`),
+  ).catch(async (error: unknown) => {
+    if (!io.interrupted.aborted) throw error;
+    throw new Interrupted(await cancel(client, job.job_id));
+  });
+  if (ended.status !== "FAILED" || flags.json === true) print(ended);
+  if (ended.status === "FAILED") throw failure(io, ended, isSilent);
+}
+
+const CANCEL_MS = 10_000;
+
+/** Ctrl-C ends the build, as it ends one that runs here. Returns what to say. */
+async function cancel(client: Client, jobId: string): Promise<string> {
+  const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
+  return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
+    () => "the build is being cancelled",
+    () => `the build may continue; cancel it with: templatecenter job cancel ${jobId}`,
+  );
+}
+
+/** Names the line of the Dockerfile. The end of the output is shown unless it has been. */
+function failure(io: CliIo, job: JobInfo, isSilent: boolean): AppError {
+  const [first = "", ...output] = (job.error_message ?? "").split("\n");
+  if (isSilent) for (const line of output) io.err(`${plain(line)}\n`);
+  const code = job.error_code ?? "";
+  const known = code in ERRORS ? (code as ErrorCode) : "internal";
+  const hasEnded = first.includes("command ended") && first.includes("before it was ready");
+  const hint = hasEnded ? "if its sandboxes are for other commands, add --idle" : hintFor(job);
+  return new AppError(known, first.replace(/:$/, ""), { meta: { hint } });
+}

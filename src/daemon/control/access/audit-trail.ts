@@ -1,0 +1,202 @@
+/**
+ * The audit trail of the cluster. Each node keeps its own rows, and any node searches them all. A
+ * node's fact tells the end of its trail now and then; the others note it, so that a node whose
+ * trail was cut or written anew is found out.
+ */
+import { z } from "zod";
+import {
+  AppError,
+  LIMITS,
+  auditFilterSchema,
+  auditHeadSchema,
+  auditVerdictSchema,
+  errorText,
+  type AuditHead,
+  type AuditPage,
+  type AuditReport,
+  type AuditRequest,
+  type Clock,
+} from "../../../domain/index.ts";
+import { decodeJson, encodeJson, type Transport } from "../../../gossip/index.ts";
+import type { Audit } from "../../../storage/index.ts";
+import { parseReadTo, readToText } from "../jobs/job-log.ts";
+import { askMember } from "../rpc/member-request.ts";
+import { createWitness, type WitnessParts } from "./audit-witness.ts";
+import { mergeSlices } from "./audit-merge.ts";
+
+const SEARCH_MS = 5_000;
+/** A long trail takes some seconds. */
+const VERIFY_MS = 120_000;
+/** Rows per answer of a node. Keeps answers below the transport's frame limit. */
+const MOST_ROWS = LIMITS.auditPage;
+const MOST_NOTED = 10_000;
+
+const whole = z.number().int().nonnegative();
+export const questionSchema = z.discriminatedUnion("what", [
+  z.looseObject({
+    v: z.literal(1),
+    what: z.literal("search"),
+    filter: auditFilterSchema,
+    before: whole.optional(),
+    after: whole.optional(),
+    limit: whole.max(MOST_ROWS),
+  }),
+  z.looseObject({ v: z.literal(1), what: z.literal("noted"), node_id: z.string() }),
+  z.looseObject({
+    v: z.literal(1),
+    what: z.literal("verify"),
+    noted: z.array(auditHeadSchema).max(MOST_NOTED),
+  }),
+]);
+type Question = z.infer<typeof questionSchema>;
+
+const rowSchema = z.looseObject({
+  sequence: whole,
+  at: z.string(),
+  actor: z.string(),
+  action: z.string(),
+  subject: z.string(),
+  result: z.string(),
+  request_id: z.string(),
+  details: z.record(z.string(), z.unknown()).optional(),
+});
+const sliceSchema = z.looseObject({
+  rows: z.array(rowSchema),
+  reached: whole,
+  reached_at: z.string(),
+  more: z.boolean(),
+  head: whole,
+});
+const notedSchema = z.looseObject({ noted: z.array(auditHeadSchema) });
+
+export interface AuditTrail {
+  readonly log: Audit;
+  search(request: AuditRequest): Promise<AuditPage>;
+  verify(nodeId?: string): Promise<AuditReport>;
+  /** The end of this node's trail, which changes at most once a minute. */
+  toldHead(): Promise<AuditHead | undefined>;
+  stop(): void;
+}
+
+export interface AuditTrailParts extends WitnessParts {
+  readonly audit: Audit;
+  readonly transport: Transport;
+  readonly clock: Clock;
+}
+
+/** Members of earlier releases don't speak the protocol. */
+function reasonOf(error: unknown): string {
+  const text = errorText(error);
+  return text.includes("could not negotiate")
+    ? "it runs an earlier release, which does not show its trail to others"
+    : text;
+}
+
+/** Most nodes have noted the same. */
+const distinct = (heads: readonly AuditHead[]): AuditHead[] =>
+  [...new Map(heads.map((head) => [`${head.sequence} ${head.hash}`, head])).values()]
+    .sort((a, b) => b.sequence - a.sequence)
+    .slice(0, MOST_NOTED);
+
+export function createAuditTrail(parts: AuditTrailParts): AuditTrail {
+  const { audit, transport, members, clock } = parts;
+  const witness = createWitness(parts);
+
+  const answer = async (question: Question): Promise<object> => {
+    switch (question.what) {
+      case "search": {
+        const { filter, what: _what, v: _v, ...range } = question;
+        const { rows, ...slice } = await audit.search(filter, range);
+        return { ...slice, rows: rows.map(({ previous: _chain, ...row }) => row) };
+      }
+      case "noted":
+        return { noted: await witness.noted(question.node_id) };
+      case "verify":
+        return audit.verify(question.noted);
+    }
+  };
+  transport.handle("audit", async (_from, body) =>
+    encodeJson(await answer(decodeJson(questionSchema, body, "a question about the audit trail"))),
+  );
+  const ask = async <T>(nodeId: string, question: Question, schema: z.ZodType<T>): Promise<T> => {
+    if (nodeId === members.self) return schema.parse(await answer(question));
+    const timeoutMs = question.what === "verify" ? VERIFY_MS : SEARCH_MS;
+    return askMember(parts, nodeId, { protocol: "audit", question, answer: schema, timeoutMs });
+  };
+  /** Answers of the nodes, and the reasons of those that gave none. */
+  const askAll = async <T>(nodes: readonly string[], one: (nodeId: string) => Promise<T>) => {
+    const settled = await Promise.allSettled(nodes.map(one));
+    const answers: T[] = [];
+    const unanswered: { node_id: string; reason: string }[] = [];
+    settled.forEach((result, at) => {
+      if (result.status === "fulfilled") answers.push(result.value);
+      else unanswered.push({ node_id: nodes[at] ?? "", reason: reasonOf(result.reason) });
+    });
+    return { answers, unanswered };
+  };
+  const nodesOf = (nodeId: string | undefined): readonly string[] => {
+    const wanted = nodeId === "self" ? members.self : nodeId;
+    if (wanted === undefined) return members.nodes();
+    if (members.nodes().includes(wanted)) return [wanted];
+    throw new AppError("node_not_found", `node ${JSON.stringify(wanted)} is not a member`);
+  };
+
+  const search = async (request: AuditRequest): Promise<AuditPage> => {
+    const { node, limit = LIMITS.pageDefault, next_token, after, ...given } = request;
+    const filter = auditFilterSchema.parse(given);
+    const size = Math.min(Math.max(limit, 1), MOST_ROWS);
+    const from = parseReadTo(after ?? next_token ?? "");
+    const { answers, unanswered } = await askAll(nodesOf(node), async (nodeId) => {
+      const at = from.get(nodeId);
+      // A node that came later has no position yet, and begins with its next row.
+      const range =
+        after === undefined
+          ? { ...(at === undefined ? {} : { before: at }), limit: size }
+          : { after: at ?? Number.MAX_SAFE_INTEGER, limit: size };
+      const question = { v: 1, what: "search", filter, ...range } as const;
+      const slice = await ask(nodeId, question, sliceSchema);
+      return { nodeId, ...slice, rows: slice.rows.map((row) => ({ ...row, node_id: nodeId })) };
+    });
+    const { items, positions } = mergeSlices(answers, size, after !== undefined);
+    if (after !== undefined) {
+      return { items, read_to: readToText(new Map([...from, ...positions])), unanswered };
+    }
+    const isMore = answers.some(({ nodeId }) => (positions.get(nodeId) ?? 0) > 1);
+    return {
+      items,
+      ...(isMore ? { next_token: readToText(positions) } : {}),
+      read_to: readToText(new Map(answers.map(({ nodeId, head }) => [nodeId, head]))),
+      unanswered,
+    };
+  };
+
+  const verify = async (nodeId?: string): Promise<AuditReport> => {
+    const checked = await askAll(nodesOf(nodeId), async (node_id) => {
+      const question = { v: 1, what: "noted", node_id } as const;
+      const others = members.nodes().filter((other) => other !== node_id);
+      const { answers } = await askAll(others, (other) => ask(other, question, notedSchema));
+      const noted = distinct(answers.flatMap((one) => one.noted));
+      const asked = { v: 1, what: "verify", noted } as const;
+      const verdict = await ask(node_id, asked, auditVerdictSchema);
+      return { ...verdict, node_id, witnessed: noted.length };
+    });
+    const { answers: nodes, unanswered } = checked;
+    return { intact: nodes.every((one) => one.intact), nodes, unanswered };
+  };
+
+  let told: AuditHead | undefined;
+  let toldAt = -Infinity;
+  return {
+    log: audit,
+    search,
+    verify,
+    async toldHead() {
+      if (clock.monotonic() - toldAt < LIMITS.auditHeadToldMs) return told;
+      told = await audit.head();
+      // A trail that has just begun is told soon.
+      if (told !== undefined) toldAt = clock.monotonic();
+      return told;
+    },
+    stop: () => witness.stop(),
+  };
+}

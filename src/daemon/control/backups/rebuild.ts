@@ -1,0 +1,125 @@
+/**
+ * Puts restored templates into service by ordinary redo jobs, a few at a time. The list is a row of
+ * this node, so the work continues after a restart.
+ */
+import {
+  awaitsRestore,
+  errorText,
+  isActiveJob,
+  isAppError,
+  isInService,
+  type Catalog,
+  type Clock,
+  type Log,
+  type RestoreProgress,
+} from "../../../domain/index.ts";
+import { jobEnd } from "../jobs/job-end.ts";
+import { jobsOf } from "../jobs/find-jobs.ts";
+import type { Records } from "../records/records.ts";
+
+export interface RevivalParts {
+  readonly catalog: Catalog;
+  readonly records: Records;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Starts a redo, and returns the id of its job. */
+  readonly redo: (templateId: string) => Promise<string>;
+}
+
+/** Row with the ids of the last restore. */
+const ROW = "restored-templates";
+const AT_ONCE = 4;
+const RETRY_MS = 2_000;
+const LOOK_MS = 60_000;
+
+export class Revival {
+  readonly #parts: RevivalParts;
+  readonly #stop = new AbortController();
+  #work: Promise<void> = Promise.resolve();
+
+  constructor(parts: RevivalParts) {
+    this.#parts = parts;
+  }
+
+  /** Takes on these templates, besides those that still wait from an earlier restore. */
+  async begin(ids: readonly string[]): Promise<void> {
+    const all = new Set([...(await this.#waiting()), ...ids]);
+    await this.#parts.catalog.table("setting").put(ROW, [...all]);
+    this.resume();
+  }
+
+  /** Works in the background on whatever waits. */
+  resume(): void {
+    this.#work = this.#work
+      .then(async () => {
+        const queue = (await this.#waiting()).values();
+        const take = async () => {
+          for (const id of queue) await this.#revive(id);
+        };
+        await Promise.all(Array.from({ length: AT_ONCE }, take));
+      })
+      .catch((err: unknown) => this.#parts.log.warn("a restore cannot continue", { err }));
+  }
+
+  stop(): void {
+    this.#stop.abort();
+  }
+
+  async progress(): Promise<RestoreProgress> {
+    const progress: RestoreProgress = { ready: 0, waiting: 0, failed: [] };
+    for (const template_id of await this.#ids()) {
+      const template = this.#parts.records.get("template", template_id);
+      if (template === undefined || template.status === "DELETING") continue;
+      if (isInService(template)) progress.ready++;
+      else if (template.status !== "FAILED" || awaitsRestore(template)) progress.waiting++;
+      else progress.failed.push({ template_id, reason: template.last_error });
+    }
+    return progress;
+  }
+
+  async #ids(): Promise<string[]> {
+    const row = await this.#parts.catalog.table("setting").get(ROW);
+    return Array.isArray(row) ? row.map(String) : [];
+  }
+
+  async #waiting(): Promise<string[]> {
+    return (await this.#ids()).filter((id) => this.#waits(id));
+  }
+
+  #waits(id: string): boolean {
+    return !this.#stop.signal.aborted && awaitsRestore(this.#parts.records.get("template", id));
+  }
+
+  async #revive(id: string): Promise<void> {
+    const { records, clock, log } = this.#parts;
+    while (this.#waits(id)) {
+      try {
+        const last_error = await this.#redo(id);
+        // A job that fails before it asks for replicas leaves the template as it is.
+        await records.update("template", id, (current) =>
+          current && last_error !== "" && awaitsRestore(current)
+            ? { ...current, last_error }
+            : undefined,
+        );
+      } catch (error) {
+        log.debug("a restored template has to wait", { template_id: id, reason: errorText(error) });
+        await clock.sleep(RETRY_MS, { signal: this.#stop.signal }).catch(() => undefined);
+      }
+    }
+  }
+
+  /** @returns the reason of a failure, or blank @throws errors that may pass */
+  async #redo(id: string): Promise<string> {
+    const { records, redo } = this.#parts;
+    try {
+      let job = jobsOf(records, id).find(isActiveJob) ?? records.get("job", await redo(id));
+      while (job !== undefined && isActiveJob(job)) {
+        job = await jobEnd(this.#parts, job, LOOK_MS, this.#stop.signal);
+      }
+      return job?.error_message ?? "";
+    } catch (error) {
+      if (this.#stop.signal.aborted || (isAppError(error) && error.row.retryable)) throw error;
+      return errorText(error);
+    }
+  }
+}

@@ -1,0 +1,167 @@
+/** Defines what each folder of the data folder may contain. Everything else is an orphan. */
+import { readdir } from "node:fs/promises";
+import { basename, join } from "node:path";
+import {
+  isActiveJob,
+  isBuildGuest,
+  type ArtifactStore,
+  type Catalog,
+  type DriverSnapshot,
+} from "../../../domain/index.ts";
+import type { Facts, Records } from "../records/records.ts";
+import type { Keeps } from "./pins.ts";
+import type { Place } from "./orphans.ts";
+
+/** Time to keep damaged artifacts for examination. */
+const DAMAGED_MS = 7 * 24 * 60 * 60_000;
+/** A sandbox's folder exists before its row. */
+const STARTING_MS = 10 * 60_000;
+
+/** Scratch files without a job exist only for a moment. */
+const SCRATCH_MS = 30_000;
+
+export interface PlaceParts {
+  readonly catalog: Catalog;
+  readonly records: Records;
+  readonly facts: Facts;
+  readonly store: Pick<ArtifactStore, "inventory" | "isPartialOpen">;
+  readonly dataDir: string;
+  readonly keeps: Keeps;
+  /**
+   * Reports whether this node is creating, fetching or removing something for the template or
+   * snapshot.
+   */
+  readonly isWorking: (templateId: string) => boolean;
+}
+
+export interface Places {
+  readonly places: readonly Place[];
+  /**
+   * Loads the rows that name folders, and the files beside bytes without a record.
+   * @param withReasons false leaves out what only `whyKept` needs: a look into every folder
+   */
+  prepare(withReasons?: boolean): Promise<void>;
+}
+
+export function createPlaces(parts: PlaceParts): Places {
+  const { catalog, records, facts, store, isWorking, keeps } = parts;
+  let rows: ReadonlySet<string> = new Set();
+  let sandboxes: ReadonlySet<string> = new Set();
+  let held: ReadonlySet<string> = new Set();
+  /** Digests whose only sidecar can't be read. */
+  let unread: ReadonlySet<string> = new Set();
+
+  const isWanted = (digest: string): boolean => {
+    if (store.inventory().some(({ artifact }) => artifact.digest === digest)) return false;
+    const ids = new Set<string>();
+    for (const artifact of records.list("artifact")) {
+      if (artifact.digest === digest) ids.add(artifact.artifact_id);
+    }
+    for (const template of records.list("template")) {
+      const isHere = template.desired_nodes.includes(facts.nodeId);
+      if (isHere && ids.has(template.artifact_id ?? "")) return true;
+    }
+    return false;
+  };
+  const isHeld = (digest: string): boolean =>
+    // A digest that was held a moment ago needs no search: at worst its removal waits for a round.
+    held.has(digest) ||
+    store.inventory().some(({ artifact }) => artifact.digest === digest) ||
+    [...records.list("artifact")].some((artifact) => artifact.digest === digest);
+  const whyBytes = (digest: string): string | undefined =>
+    unread.has(digest) ? "the record beside it cannot be read" : keeps.whyBytes(digest);
+  /**
+   * Recognises a snapshot of a template's guest (`<id>.g<generation>`) or of a sandbox (`<id>`).
+   */
+  const isSnapshot = (name: string): boolean => {
+    if (rows.has(name)) return true;
+    const id = name.replace(/(\.g\d+)?(\.[a-z]+)?$/, "");
+    if (isWorking(id)) return true;
+    for (const job of records.list("job")) {
+      if (isActiveJob(job) && (job.template_id === id || job.resource_id === id)) return true;
+    }
+    // An unfinished folder either belongs to running work or is left from a crash.
+    if (id !== name) return false;
+    if (facts.get("replica", name) !== undefined) return true;
+    const template = records.get("template", name);
+    return template?.desired_nodes.includes(facts.nodeId) === true;
+  };
+  const hex = (name: string): string => `sha256:${name}`;
+  const FOLDERS = new Set(["sha256", "staging", "partial", "damaged"]);
+
+  return {
+    async prepare(withReasons = true) {
+      const found = new Set<string>();
+      for await (const [, row] of catalog.table("driver-snapshot").range()) {
+        found.add(basename((row as DriverSnapshot).dir));
+      }
+      rows = found;
+      const running = new Set<string>();
+      for await (const [id] of catalog.table("sandbox").range()) running.add(id);
+      sandboxes = running;
+      held = new Set(store.inventory().map(({ artifact }) => artifact.digest));
+      unread = await findUnread(join(parts.dataDir, "artifacts/sha256"), (hex) => isHeld(hex));
+      if (withReasons) await keeps.refresh();
+    },
+    places: [
+      { folder: "artifacts", isKnown: (name) => FOLDERS.has(name) },
+      {
+        folder: "artifacts/sha256",
+        isKnown: (name) => isHeld(hex(name)),
+        whyKept: (name) => whyBytes(hex(name)),
+      },
+      { folder: "artifacts/staging", isKnown: () => false },
+      {
+        folder: "artifacts/damaged",
+        isKnown: () => false,
+        // Further copies of the same digest have a number.
+        whyKept: (name) => keeps.whyBytes(hex(name.replace(/\.\d+$/, ""))),
+        leastMs: DAMAGED_MS,
+      },
+      {
+        folder: "artifacts/partial",
+        isKnown: (name) => store.isPartialOpen(hex(name)) || isWanted(hex(name)),
+      },
+      ...["templates", "snapshots"].map((folder) => ({
+        folder,
+        isKnown: isSnapshot,
+        whyKept: (name: string) => keeps.whyFolder(folder, name),
+      })),
+      {
+        folder: "sandboxes",
+        // Names with a leading dot belong to the driver, and `<id>.next` to a sandbox.
+        isKnown: (name) =>
+          name.startsWith(".") || isBuildGuest(name) || sandboxes.has(name.replace(/\..*$/, "")),
+        whyKept: () => "a sandbox's disk may exist only here",
+        quietMs: STARTING_MS,
+      },
+      ...scratchPlaces(parts),
+    ],
+  };
+}
+
+/** A failing disk also refuses to remove scratch files, which would stay until the next start. */
+function scratchPlaces({ records, facts }: PlaceParts): Place[] {
+  // Jobs share builds, so a file may outlive the job that it is named after.
+  const hasJob = () =>
+    [...records.list("job")].some((job) => isActiveJob(job) && job.worked_by === facts.nodeId);
+  const places: Place[] = [
+    { folder: "work", isKnown: (name) => !/^(job|commit|\.trial)-/.test(name) || hasJob() },
+    { folder: "work/artifacts", isKnown: (name) => name.startsWith("import-") || hasJob() },
+    { folder: "work/swept", isKnown: () => false },
+  ];
+  return places.map((place) => ({ ...place, quietMs: SCRATCH_MS }));
+}
+
+async function findUnread(
+  dir: string,
+  isHeld: (digest: string) => boolean,
+): Promise<ReadonlySet<string>> {
+  const found = new Set<string>();
+  for (const hex of await readdir(dir).catch(() => [])) {
+    if (isHeld(`sha256:${hex}`)) continue;
+    const names = await readdir(join(dir, hex)).catch(() => []);
+    if (names.some((name) => /\.json(\.bad)?$/.test(name))) found.add(`sha256:${hex}`);
+  }
+  return found;
+}

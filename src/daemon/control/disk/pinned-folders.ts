@@ -1,0 +1,42 @@
+/** Removes folders without a row, but asks first whether they have to be kept. */
+import { basename, relative } from "node:path";
+import type { Catalog, DriverSnapshot, Folders } from "../../../domain/index.ts";
+import type { Keeps } from "./pins.ts";
+import type { Mounts } from "./mounts.ts";
+
+const OF_SNAPSHOTS = /^(templates|snapshots)\/(.+)$/;
+
+/**
+ * Wraps the daemon's folders for code that removes folders without a row. A folder that has to be
+ * kept stays until it has a row, and nothing is removed after the disk below the folders has
+ * changed.
+ */
+export function keepingFolders(
+  folders: Folders,
+  parts: {
+    readonly dataDir: string;
+    readonly keeps: Pick<Keeps, "whyFolder">;
+    readonly mounts: Pick<Mounts, "assertSame">;
+    readonly catalog: Pick<Catalog, "table">;
+  },
+): Folders {
+  const { dataDir, keeps, mounts, catalog } = parts;
+  const hasRow = async (dir: string): Promise<boolean> => {
+    for await (const [, row] of catalog.table("driver-snapshot").range()) {
+      if (basename((row as DriverSnapshot).dir) === basename(dir)) return true;
+    }
+    return false;
+  };
+  return {
+    ...folders,
+    async remove(path) {
+      const [, folder, name = ""] = OF_SNAPSHOTS.exec(relative(dataDir, path)) ?? [];
+      if (folder !== undefined) {
+        mounts.assertSame();
+        const isKept = !name.includes("/") && keeps.whyFolder(folder, name) !== undefined;
+        if (isKept && !(await hasRow(path))) return;
+      }
+      await folders.remove(path);
+    },
+  };
+}

@@ -1,0 +1,221 @@
+/** Pauses, resumes and ends sandboxes, on request or when their time is over. */
+import {
+  AppError,
+  endAfter,
+  errorText,
+  guestSpecOf,
+  sandboxMachine,
+  type Clock,
+  type Log,
+  type ResumedSandbox,
+  type ResumeSandboxRequest,
+  type RuntimeDriver,
+  type SandboxEnd,
+  type SandboxInfo,
+  type SandboxRequest,
+  type SandboxTimeoutRequest,
+} from "../../../domain/index.ts";
+import { snapshotBytes, type Space } from "../disk/space.ts";
+import type { KeyedQueue } from "../records/records.ts";
+import { Deadlines } from "./deadlines.ts";
+import type { MemoryRoom } from "./memory-admission.ts";
+import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
+import { paused, running } from "./observed-state.ts";
+
+export interface LifeParts {
+  readonly rows: SandboxRows;
+  /** Runs the operations on each sandbox one at a time. */
+  readonly queue: KeyedQueue;
+  readonly driver: RuntimeDriver;
+  readonly space: Pick<Space, "hold">;
+  readonly memory: Pick<MemoryRoom, "hold">;
+  readonly isolateGuests: boolean;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
+  readonly running: (sandboxId: string) => { info: SandboxInfo; spec: SandboxRequest };
+  /** Ends the sandbox and deletes it. Runs within the queue. */
+  readonly remove: (sandboxId: string, end: SandboxEnd) => Promise<void>;
+}
+
+/** Wait before a sandbox whose time is over is ended again, after that has failed. */
+const RETRY_MS = 10_000;
+
+export class SandboxLife {
+  readonly #parts: LifeParts;
+  readonly #deadlines: Deadlines;
+  /** Sandboxes that are being paused. */
+  readonly #pausing = new Map<string, AbortController>();
+  readonly #closing = new AbortController();
+  readonly #working = new Set<Promise<unknown>>();
+
+  constructor(parts: LifeParts) {
+    this.#parts = parts;
+    this.#deadlines = new Deadlines(parts.clock, (id) => void this.#onDue(id));
+  }
+
+  /** Adds the end of a sandbox that begins to run now. */
+  begun(info: SandboxInfo): SandboxInfo {
+    const { end_at: _before, ...rest } = info;
+    const end_at = endAfter(this.#parts.clock.now(), info.timeout_s);
+    return end_at === undefined ? rest : { ...rest, end_at };
+  }
+
+  /** Call this for each new state of a sandbox, and when it is gone. */
+  follow(sandboxId: string): void {
+    this.#deadlines.set(sandboxId, this.#parts.rows.known.get(sandboxId)?.end_at);
+  }
+
+  setTimeout(sandboxId: string, request: SandboxTimeoutRequest): Promise<SandboxInfo> {
+    const { rows, queue } = this.#parts;
+    return queue.run(sandboxId, async () => {
+      const info = rows.find(sandboxId);
+      if (info.status === "STOPPED") {
+        throw new AppError("wrong_status", `sandbox ${sandboxId} is STOPPED: its time is over`);
+      }
+      return this.#store(info, this.#withTimeout(info, request));
+    });
+  }
+
+  pause(sandboxId: string): Promise<SandboxInfo> {
+    return this.#parts.queue.run(sandboxId, () => this.during(() => this.#pause(sandboxId)));
+  }
+
+  resume(sandboxId: string, { timeout_s }: ResumeSandboxRequest = {}): Promise<ResumedSandbox> {
+    const { rows, queue } = this.#parts;
+    return queue.run(sandboxId, async () => {
+      const info = rows.find(sandboxId);
+      if (info.status !== "RUNNING") {
+        const sandbox = await this.during(() => this.#resume(info, timeout_s));
+        return { sandbox, resumed: true };
+      }
+      const isLonger = timeout_s !== undefined;
+      const now = isLonger ? this.#withTimeout(info, { timeout_s, extend_only: true }) : info;
+      return { sandbox: await this.#store(info, now), resumed: false };
+    });
+  }
+
+  /** Resolves when a sandbox that may be paused can be used. */
+  async wake(sandboxId: string): Promise<void> {
+    const info = this.#parts.rows.find(sandboxId);
+    const isPaused = info.status === "PAUSED" || this.#pausing.has(sandboxId);
+    if (isPaused && info.auto_resume === true) await this.resume(sandboxId);
+  }
+
+  /** Ends a pause that is under way. The sandbox runs on. */
+  interrupt(sandboxId: string): void {
+    const what = `sandbox ${sandboxId} is being deleted`;
+    this.#pausing.get(sandboxId)?.abort(new AppError("sandbox_not_found", what));
+  }
+
+  async close(): Promise<void> {
+    this.#deadlines.close();
+    this.#closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
+    await Promise.allSettled(this.#working);
+  }
+
+  /** Does something that ends before the daemon does. */
+  async during<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const { signal } = this.#closing;
+    signal.throwIfAborted();
+    const doing = work(signal);
+    this.#working.add(doing);
+    return doing.finally(() => this.#working.delete(doing));
+  }
+
+  async #store(before: SandboxInfo, now: SandboxInfo): Promise<SandboxInfo> {
+    if (now === before) return before;
+    await this.#parts.rows.store(now);
+    this.follow(now.sandbox_id);
+    return now;
+  }
+
+  /**
+   * Moves only the end. The time that a sandbox gets when it is resumed stays, unless it had none:
+   * one that was paused by a short timeout would otherwise be paused again at once.
+   */
+  #withTimeout(info: SandboxInfo, { timeout_s, extend_only }: SandboxTimeoutRequest): SandboxInfo {
+    const { timeout_s: usual, end_at: former, ...rest } = info;
+    if (timeout_s === null) return extend_only === true && former === undefined ? info : rest;
+    const given = timeout_s > 0 ? { timeout_s } : {};
+    // A paused sandbox has no end. Its time begins when it is resumed.
+    if (info.status === "PAUSED") return { ...info, ...given };
+    const end_at = endAfter(this.#parts.clock.now(), timeout_s) ?? "";
+    if (extend_only === true && (former === undefined || end_at <= former)) return info;
+    return { ...rest, ...(usual === undefined ? given : { timeout_s: usual }), end_at };
+  }
+
+  async #pause(sandboxId: string): Promise<SandboxInfo> {
+    const { driver, space, rows, clock } = this.#parts;
+    sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
+    const { spec } = this.#parts.running(sandboxId);
+    if (driver.pause === undefined) throw unsupported(driver, "pause");
+    const abort = new AbortController();
+    this.#pausing.set(sandboxId, abort);
+    const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
+    try {
+      const bytes = driver.name === "rootfs" ? 0 : snapshotBytes(guestSpecOf(spec));
+      const room = await space.hold(bytes, "snapshot");
+      try {
+        await driver.pause({ sandboxId }, { signal });
+      } finally {
+        room.release();
+      }
+      // The newest state: it may have got a note meanwhile.
+      await rows.see(paused(rows.find(sandboxId), new Date(clock.now()).toISOString()));
+      this.follow(sandboxId);
+      return rows.find(sandboxId);
+    } finally {
+      this.#pausing.delete(sandboxId);
+    }
+  }
+
+  async #resume(info: SandboxInfo, timeoutS = info.timeout_s): Promise<SandboxInfo> {
+    const { driver, rows, memory, isolateGuests } = this.#parts;
+    const { sandbox_id: sandboxId } = info;
+    sandboxMachine.next(`sandbox ${sandboxId}`, info.status, "resume");
+    if (driver.resume === undefined) throw unsupported(driver, "resume");
+    const spec = rows.specs.get(sandboxId);
+    if (spec === undefined) {
+      const what = `sandbox ${sandboxId} cannot be resumed: the request that started it is lost`;
+      throw new AppError("sandbox_unavailable", what);
+    }
+    const guest = guestSpecOf(spec, isolateGuests);
+    const { signal } = this.#closing;
+    const room = await memory.hold(baseOf(info));
+    const found = await driver.resume({ sandboxId, guest }, { signal }).catch((error: unknown) => {
+      room.release();
+      throw error;
+    });
+    room.started();
+    const time = timeoutS === undefined ? {} : { timeout_s: timeoutS };
+    const now = this.begun({ ...running(info, found), ...time });
+    await rows.see(timeoutS === 0 ? { ...now, timeout_s: info.timeout_s } : now);
+    this.follow(sandboxId);
+    return rows.find(sandboxId);
+  }
+
+  async #onDue(sandboxId: string): Promise<void> {
+    const { rows, queue, clock, log, remove } = this.#parts;
+    try {
+      await queue.run(sandboxId, async () => {
+        // The time may have been extended while an operation on the sandbox was under way.
+        const info = rows.known.get(sandboxId);
+        if (info === undefined || !this.#deadlines.isOver(sandboxId)) return;
+        const { status, on_timeout: action = "stop" } = info;
+        log.info("the sandbox's time is over", { sandbox_id: sandboxId, action });
+        const at = new Date(clock.now()).toISOString();
+        if (action === "stop") await remove(sandboxId, { reason: "timed_out", at });
+        else if (status === "RUNNING") await this.during(() => this.#pause(sandboxId));
+      });
+    } catch (error) {
+      if (this.#closing.signal.aborted) return;
+      const fields = { sandbox_id: sandboxId, reason: errorText(error) };
+      log.warn("a sandbox whose time is over could not be ended yet", fields);
+      this.#deadlines.repeat(sandboxId, RETRY_MS);
+    }
+  }
+}
+
+const unsupported = ({ name }: RuntimeDriver, operation: string): AppError =>
+  new AppError("driver_unsupported", `the driver ${name} does not offer ${operation}`);

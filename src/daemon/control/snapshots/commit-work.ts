@@ -1,0 +1,267 @@
+/**
+ * Commits a sandbox, on its node: snapshots memory and disk in one pause, writes the disk to a root
+ * filesystem of its own, and publishes both. The template's record then lets every wanted node make
+ * a replica. Where the snapshot fits, the guest continues from its memory; elsewhere, and after a
+ * redo, it boots from the root filesystem.
+ */
+import { createHash } from "node:crypto";
+import { join } from "node:path";
+import {
+  COMMITTED,
+  artifactIdOf,
+  commitOf,
+  committedSpec,
+  frozenArtifactId,
+  guestSpecOf,
+  mergeRequest,
+  sortKeys,
+  withArtifact,
+  type ArtifactRecord,
+  type DriverSnapshot,
+  type Frozen,
+  type JobPhase,
+  type JobRecord,
+  type RuntimeDriver,
+  type SandboxRequest,
+  type TemplateRecord,
+} from "../../../domain/index.ts";
+import { snapshotBytes, type Space } from "../disk/space.ts";
+import { publishFile, scratchFor, type PublisherParts } from "../artifacts/publish-file.ts";
+import { targetNodes, type Nodes } from "../records/nodes.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+
+export interface CommitWorkParts extends PublisherParts {
+  readonly nodes: Pick<Nodes, "all">;
+  readonly sandboxes: Pick<Sandboxes, "running" | "snapshot">;
+  readonly driver: RuntimeDriver;
+  readonly space: Pick<Space, "hold" | "assertWritable">;
+  /** Folder on the filesystem of the artifacts that is emptied at the start. */
+  readonly workDir: string;
+}
+
+/** Callbacks into the job's worker. */
+export interface CommitSteps {
+  readonly signal: AbortSignal;
+  readonly enter: (
+    phase: JobPhase,
+    progress: number | undefined,
+    change?: Partial<JobRecord>,
+  ) => Promise<void>;
+  readonly say: (message: string, level?: "info" | "warn") => void;
+}
+
+/** First generation of a commit's replicas. */
+const FIRST = 1;
+
+/** Image configuration of a sandbox whose image is unknown. */
+const NO_IMAGE: ArtifactRecord["image_config"] = {
+  architecture: "",
+  os: "linux",
+  entrypoint: [],
+  cmd: [],
+  env: [],
+  working_dir: "",
+  user: "",
+  exposed_ports: [],
+  labels: {},
+};
+
+/** @throws AppError sandbox_not_found, wrong_status, storage_not_writable, snapshot_failed, … */
+export async function commitSandbox(
+  parts: CommitWorkParts,
+  job: JobRecord,
+  steps: CommitSteps,
+): Promise<void> {
+  const { sandboxes, records, driver } = parts;
+  const { resource_id: id, sandbox_id: sandboxId = "" } = job;
+  steps.signal.throwIfAborted();
+  await steps.enter("SNAPSHOTTING", 10);
+  const { info, spec } = sandboxes.running(sandboxId);
+  await parts.space.assertWritable();
+  const parentId = info.snapshot_id ?? info.template_id;
+  const parent = records.get("template", parentId);
+  const base = records.get("artifact", parent?.artifact_id ?? "");
+  const room = await parts.space.hold(
+    (base?.data_bytes ?? 0) + snapshotBytes(guestSpecOf(spec)),
+    "snapshot",
+  );
+  const dir = join(parts.workDir, `commit-${id}`);
+  let frozen: DriverSnapshot | undefined;
+  try {
+    frozen = await sandboxes.snapshot(
+      { sandboxId, snapshotId: id, dir, sync: true },
+      { signal: steps.signal, onStep: (step) => steps.say(step) },
+    );
+    const pause = Math.round(frozen.timings["pause_ms"] ?? 0);
+    steps.say(
+      `memory and disk of ${sandboxId} were snapshotted; the sandbox paused for ${pause} ms`,
+    );
+    const warning = warningOf(frozen);
+    if (warning !== "") steps.say(warning, "warn");
+    const made = await publish(parts, job, { frozen, parent, base, spec, warning }, steps);
+    await define(parts, job, { ...made, parent, parentId, warning });
+  } finally {
+    room.release();
+    // Leftovers are removed at the next start.
+    if (frozen !== undefined) await driver.removeSnapshot(frozen).catch(() => undefined);
+  }
+}
+
+/**
+ * Warning for the job and the template if the guest could not flush its writes before the snapshot.
+ */
+const warningOf = ({ unsynced }: DriverSnapshot): string =>
+  unsynced === undefined
+    ? ""
+    : `${unsynced}: data written in the last seconds before the commit is in the snapshot's ` +
+      "memory, and may be missing on nodes that boot the root filesystem instead";
+
+interface Origin {
+  readonly frozen: DriverSnapshot;
+  readonly parent: TemplateRecord | undefined;
+  readonly base: ArtifactRecord | undefined;
+  readonly spec: SandboxRequest;
+  /** Blank if there is none. */
+  readonly warning: string;
+}
+
+interface Made {
+  readonly artifact: ArtifactRecord;
+  readonly frozen: Frozen;
+  readonly request: SandboxRequest;
+}
+
+async function publish(
+  parts: CommitWorkParts,
+  job: JobRecord,
+  { frozen, parent, base, spec, warning }: Origin,
+  steps: CommitSteps,
+): Promise<Made> {
+  const { resource_id: id } = job;
+  const asked = commitOf(job).create_request ?? {};
+  const request = committedSpec(mergeRequest(asked, spec), id);
+  const fingerprint = sha256(JSON.stringify(sortKeys(request)));
+  const artifactId = artifactIdOf(fingerprint);
+  await steps.enter("BUILDING_EXT4", 40, {
+    artifact_id: artifactId,
+    template_spec_fingerprint: fingerprint,
+    artifact_status: "BUILDING",
+    ...(warning === "" ? {} : { warning }),
+  });
+  const about = {
+    artifact_id: artifactId,
+    template_spec_fingerprint: fingerprint,
+    build_key: `${COMMITTED}${id}`,
+    source_image_ref: parent?.image_info ?? "",
+    writable_layer_size: base?.writable_layer_size ?? "",
+    image_config: base?.image_config ?? NO_IMAGE,
+    cube_egress_ca_baked: base?.cube_egress_ca_baked ?? false,
+    cube_egress_ca_fingerprint: base?.cube_egress_ca_fingerprint ?? "",
+  };
+  const to = await scratchFor(parts, artifactId);
+  try {
+    const made = await publishFiles(parts, { id, frozen, to, about }, steps);
+    return { ...made, request: withArtifact(request, made.artifact) };
+  } finally {
+    await parts.folders.remove(to);
+  }
+}
+
+/**
+ * Publishes the root filesystem, and the files that the driver needs to restore the guest on it.
+ */
+async function publishFiles(
+  parts: CommitWorkParts,
+  of: {
+    readonly id: string;
+    readonly frozen: DriverSnapshot;
+    /** Path to write the root filesystem to, before it is published. */
+    readonly to: string;
+    readonly about: Parameters<typeof publishFile>[2];
+  },
+  { signal, enter, say }: CommitSteps,
+): Promise<Omit<Made, "request">> {
+  const { driver } = parts;
+  const { id, to, about } = of;
+  const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to }, { signal });
+  const exported = await driver.exportSnapshot(flat.snapshot, { signal });
+  const files = exported.files.map((file) => ({
+    ...file,
+    artifact_id: frozenArtifactId(id, file.name),
+  }));
+  // Names the files in the job before they exist, so that they never count as orphans.
+  await enter("GENERATING_JSON", 65, { artifact_ids: files.map((file) => file.artifact_id) });
+  const artifact = await publishFile(parts, { path: to, ...flat.rootfs }, about);
+  for (const file of files) {
+    signal.throwIfAborted();
+    const { artifact_id } = file;
+    await publishFile(parts, file, { artifact_id, build_key: `frozen:${artifact_id}` });
+  }
+  const { artifact_id, data_bytes, digest } = artifact;
+  say(`artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`);
+  const as = { generation: FIRST, templateId: "" };
+  return { artifact, frozen: frozenOf(of.frozen, as, exported.description, files) };
+}
+
+/** Describes the snapshot for the template's record; its files are artifacts. */
+export const frozenOf = (
+  { driver, versions }: DriverSnapshot,
+  of: { readonly generation: number; readonly templateId: string },
+  description: Frozen["description"],
+  files: readonly { readonly name: string; readonly artifact_id: string }[],
+): Frozen => ({
+  generation: of.generation,
+  template_id: of.templateId,
+  driver,
+  guest_image_version: versions.guest_image_version,
+  agent_version: versions.agent_version,
+  kernel_version: versions.kernel_version,
+  versions_extra: { ...versions.extra },
+  description: { ...description },
+  files: files.map(({ name, artifact_id }) => ({ name, artifact_id })),
+});
+
+/** Writes the record. From then on it is a template like any other. */
+async function define(
+  { records, nodes, facts, clock }: CommitWorkParts,
+  job: JobRecord,
+  made: Made & {
+    readonly parent: TemplateRecord | undefined;
+    readonly parentId: string;
+    readonly warning: string;
+  },
+): Promise<void> {
+  const { artifact, frozen, request, parent, parentId, warning } = made;
+  const { display_name, labels = {}, distribution_scope: scope = [] } = commitOf(job);
+  const at = new Date(clock.now()).toISOString();
+  const record: TemplateRecord = {
+    template_id: job.resource_id,
+    instance_type: parent?.instance_type ?? job.instance_type,
+    version: parent?.version ?? "v2",
+    kind: "template",
+    status: "PENDING",
+    ...(display_name === undefined ? {} : { display_name }),
+    labels,
+    origin_sandbox_id: job.sandbox_id ?? "",
+    origin_node_id: facts.nodeId,
+    parent_id: parentId,
+    rootfs_size_bytes_at_snapshot: artifact.ext4_size_bytes,
+    frozen,
+    artifact_id: artifact.artifact_id,
+    ...(parent?.image_info === undefined ? {} : { image_info: parent.image_info }),
+    ...(warning === "" ? {} : { warning }),
+    job_id: job.job_id,
+    generation: FIRST,
+    desired_nodes: targetNodes(nodes.all(), scope),
+    distribution_scope: scope,
+    request,
+    last_error: "",
+    created_at: job.created_at,
+    updated_at: at,
+  };
+  await records.update("template", record.template_id, (current) =>
+    current === undefined ? record : undefined,
+  );
+}
+
+const sha256 = (text: string): string => createHash("sha256").update(text).digest("hex");

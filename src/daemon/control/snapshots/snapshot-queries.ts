@@ -1,0 +1,112 @@
+/** Answers queries about snapshots of sandboxes and their operations, from this node's catalog. */
+import {
+  AppError,
+  CLUSTER,
+  SNAPSHOT_PAGE,
+  lineage,
+  readyNodes,
+  snapshotFilter,
+  snapshotInfo,
+  snapshotOperation,
+  type Catalog,
+  type Queries,
+  type SnapshotInfo,
+  type TemplateRecord,
+} from "../../../domain/index.ts";
+import { BY_AGE, keyOfToken, pageOf, pageSize, type Row } from "../records/pages.ts";
+import { Places } from "../records/sort-order.ts";
+import type { Nodes } from "../records/nodes.ts";
+import { replicasOf, type Records } from "../records/records.ts";
+
+export type SnapshotQueries = Pick<
+  Queries,
+  "listSnapshots" | "snapshot" | "snapshotNodes" | "snapshotOperation" | "lineage"
+>;
+
+/** @throws AppError snapshot_not_found, also for a template's id */
+export function findSnapshot(records: Pick<Records, "get">, id: string): TemplateRecord {
+  const record = records.get("template", id);
+  if (record?.kind === "snapshot") return record;
+  throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
+}
+
+/** Keeps the order of snapshots, newest first. Returns those behind a key that pass a test. */
+function createSnapshotList(catalog: Catalog) {
+  const recordOf = (id: string): TemplateRecord | undefined => {
+    const record = catalog.get(CLUSTER, "template", id)?.value;
+    return record?.kind === "snapshot" ? record : undefined;
+  };
+  const places = new Places(
+    [...catalog.list("template", { owner: CLUSTER })].flatMap(({ id }) => {
+      const record = recordOf(id);
+      return record === undefined ? [] : [{ id, created_at: record.created_at }];
+    }),
+  );
+  catalog.subscribe(({ kind, id }) => {
+    if (kind === "template") places.set(id, recordOf(id)?.created_at);
+  });
+  return function* (
+    after: string | undefined,
+    isWanted: (record: TemplateRecord) => boolean,
+  ): Generator<Row<TemplateRecord>> {
+    for (const { id, key } of places.from(after)) {
+      const item = recordOf(id);
+      if (item !== undefined && isWanted(item)) yield { key, item };
+    }
+  };
+}
+
+export function createSnapshotQueries({
+  catalog,
+  records,
+  nodes,
+}: {
+  readonly catalog: Catalog;
+  readonly records: Records;
+  readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
+}): SnapshotQueries {
+  const view = (record: TemplateRecord, options?: { includeRequest?: boolean }): SnapshotInfo => {
+    const refs = { count: 0, sandboxes: [] as string[] };
+    for (const { owner, value } of catalog.list("refs", { id: record.template_id })) {
+      if (value === undefined || !nodes.isMember(owner)) continue;
+      refs.count += value.count;
+      refs.sandboxes.push(...value.sandboxes);
+    }
+    return snapshotInfo(record, replicasOf(catalog, record.template_id), refs, options);
+  };
+  const newest = createSnapshotList(catalog);
+  return {
+    listSnapshots({ limit, next_token, ...filter } = {}) {
+      const tagged = catalog.get(CLUSTER, "tag", filter.snapshot_id ?? "")?.value?.template_id;
+      const isWanted = snapshotFilter(
+        tagged === undefined ? filter : { ...filter, snapshot_id: tagged },
+      );
+      const after = keyOfToken(next_token === "" ? undefined : next_token, BY_AGE);
+      const page = pageOf(newest(after, isWanted), pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
+      return { ...page, items: page.items.map((record) => view(record)) };
+    },
+    snapshot: (id, options) => view(findSnapshot(records, id), options),
+    snapshotNodes: (id) =>
+      readyNodes({
+        template: findSnapshot(records, id),
+        replicas: replicasOf(catalog, id),
+        nodes: new Map(nodes.all().map((node) => [node.node_id, node])),
+        selfId: nodes.self,
+      }),
+    lineage(id) {
+      if (id !== undefined && records.get("template", id) === undefined) {
+        throw new AppError("template_not_found", `no template or snapshot ${JSON.stringify(id)}`);
+      }
+      return lineage(records.list("template"), id);
+    },
+    snapshotOperation(id) {
+      const job = records.get("job", id);
+      const found = job === undefined ? undefined : snapshotOperation(job);
+      if (found !== undefined) return found;
+      throw new AppError(
+        "snapshot_operation_not_found",
+        `snapshot operation ${JSON.stringify(id)} not found`,
+      );
+    },
+  };
+}

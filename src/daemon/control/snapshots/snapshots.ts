@@ -1,0 +1,304 @@
+/**
+ * Accepts requests for snapshots of running sandboxes, on any node. A request is answered when the
+ * operation has ended, and the operation continues even if its caller no longer waits. The job's id
+ * is derived from the request id. So a quorum decides which of two equal requests was first, and
+ * the second one gets the first one's answer.
+ */
+import { createHash } from "node:crypto";
+import {
+  AppError,
+  LIMITS,
+  assertMayRollback,
+  assertNoOther,
+  assertSameRequest,
+  assertWritable,
+  errorCodeOf,
+  errorText,
+  isAppError,
+  isErrorCode,
+  isSandboxId,
+  newSnapshotId,
+  nodesOfSandboxId,
+  snapshotDeadline,
+  snapshotOperation,
+  type CallContext,
+  type Catalog,
+  type Clock,
+  type CreateSnapshotRequest,
+  type JobRecord,
+  type Random,
+  type RollbackRequest,
+  type SandboxInfo,
+  type SnapshotJobOperation,
+  type SnapshotOperation,
+} from "../../../domain/index.ts";
+import type { Deletions } from "../templates/deletions.ts";
+import { jobEnd } from "../jobs/job-end.ts";
+import { failJob } from "../jobs/job-record.ts";
+import type { Nodes } from "../records/nodes.ts";
+import { replicasOf, type Records } from "../records/records.ts";
+import type { ClusterRefs } from "../refs/ref-rpc.ts";
+import type { SandboxAsks, SandboxPlace } from "../sandboxes/sandbox-rpc.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { findSnapshot } from "./snapshot-queries.ts";
+
+export interface SnapshotParts {
+  readonly catalog: Catalog;
+  readonly records: Records;
+  readonly nodes: Pick<Nodes, "get" | "self" | "isMember">;
+  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly clusterRefs: Pick<ClusterRefs, "find">;
+  /** Absent without other nodes. */
+  readonly sandboxAsks?: Pick<SandboxAsks, "find" | "signerOf">;
+  readonly deletions: Pick<Deletions, "remove">;
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+export interface Snapshots {
+  /**
+   * Resolves when the snapshot is READY on the sandbox's node.
+   * @throws AppError sandbox_not_found, storage_not_writable, request_id_conflict,
+   *   snapshot_operation_in_progress, snapshot_failed, job_deadline_exceeded, peer_unreachable
+   */
+  create(
+    sandboxId: string,
+    request: CreateSnapshotRequest,
+    context: CallContext,
+  ): Promise<SnapshotOperation>;
+  /**
+   * Resolves when the sandbox runs on the snapshot. After a failure the sandbox continues as
+   * before.
+   * @throws AppError like `create`; snapshot_not_found, snapshot_deleting, snapshot_foreign,
+   * wrong_status, template_has_no_ready_replica, restore_failed
+   */
+  rollback(
+    sandboxId: string,
+    request: RollbackRequest,
+    context: CallContext,
+  ): Promise<SnapshotOperation>;
+  /**
+   * Resolves when the snapshot is deleted. Its operations are deleted with it, so a repeated
+   * request finds nothing.
+   * @throws AppError snapshot_not_found, snapshot_in_use, template_attempt_in_progress,
+   * request_id_conflict, peer_unreachable
+   */
+  remove(
+    id: string,
+    request: { readonly request_id?: string },
+    context: CallContext,
+  ): Promise<SnapshotOperation>;
+}
+
+type PlaceParts = Pick<SnapshotParts, "sandboxes" | "nodes" | "clusterRefs" | "sandboxAsks">;
+
+/**
+ * Returns the sandbox's id and node, after asking the other nodes if necessary.
+ * @throws AppError sandbox_not_found, peer_unreachable
+ */
+export async function placeOfSandbox(
+  { sandboxes, nodes, clusterRefs, sandboxAsks }: PlaceParts,
+  idOrName: string,
+): Promise<SandboxPlace> {
+  const isIt = (one: SandboxInfo) => one.sandbox_id === idOrName || one.name === idOrName;
+  const own = sandboxes.list().find(isIt);
+  if (own !== undefined) return { sandboxId: own.sandbox_id, nodeId: nodes.self, isEnded: false };
+  const asked = await sandboxAsks?.find(idOrName);
+  if (asked?.place !== undefined) return asked.place;
+  if (asked?.unanswered.length === 0) throw notFound(idOrName);
+  // Nodes of earlier releases know only this question.
+  const { refs, unanswered } = await clusterRefs.find({ sandboxId: idOrName });
+  const [ref] = refs;
+  if (ref !== undefined) return { sandboxId: idOrName, nodeId: ref.node_id, isEnded: false };
+  const silent = unanswered.map(({ node_id }) => node_id).sort();
+  if (silent.length === 0) throw notFound(idOrName);
+  const [home] = nodesOfSandboxId(idOrName, silent);
+  throw new AppError(
+    "peer_unreachable",
+    home === undefined
+      ? `sandbox ${idOrName} is on none of the nodes that answered; no answer from ${silent.join(", ")}`
+      : `sandbox ${idOrName} is on ${home}, which does not answer`,
+    { meta: { nodes: home === undefined ? silent : [home] } },
+  );
+}
+
+const notFound = (idOrName: string): AppError =>
+  new AppError("sandbox_not_found", `sandbox ${JSON.stringify(idOrName)} not found`);
+
+/** @throws AppError as `placeOfSandbox` */
+export async function nodeOfSandbox(parts: PlaceParts, sandboxId: string): Promise<string> {
+  const { nodeId, isEnded } = await placeOfSandbox(parts, sandboxId);
+  if (isEnded) throw notFound(sandboxId);
+  return nodeId;
+}
+
+/**
+ * Returns the id of a sandbox of the cluster, for a request that may give its name. Returns the
+ * text itself when there is none: a repeated request may be about a sandbox that is gone.
+ */
+export async function idOfSandbox(
+  { sandboxes, sandboxAsks }: Pick<PlaceParts, "sandboxes" | "sandboxAsks">,
+  idOrName: string,
+): Promise<string> {
+  const own = sandboxes.list().find((one) => one.name === idOrName);
+  const isId = sandboxes.list().some((one) => one.sandbox_id === idOrName);
+  if (isId || own !== undefined || isSandboxId(idOrName)) return own?.sandbox_id ?? idOrName;
+  return (await sandboxAsks?.find(idOrName))?.place?.sandboxId ?? idOrName;
+}
+
+const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
+
+/** The same request id always gives the same job id, for any operation. */
+export const operationId = (requestId: string): string => `op-${sha256Hex(requestId).slice(0, 24)}`;
+
+export function createSnapshots(parts: SnapshotParts): Snapshots {
+  const { catalog, records, nodes, clock } = parts;
+  const now = () => new Date(clock.now()).toISOString();
+
+  const newJob = (
+    operation: SnapshotJobOperation,
+    requestId: string,
+    about: Pick<JobRecord, "resource_id" | "phase"> & Partial<JobRecord>,
+  ): JobRecord => ({
+    job_id: operationId(requestId),
+    template_id: about.resource_id,
+    request_id: requestId,
+    resource_type: "snapshot",
+    attempt_no: 1,
+    operation,
+    instance_type: "cubebox",
+    status: "PENDING",
+    progress: 0,
+    error_message: "",
+    expected_node_count: 1,
+    ready_node_count: 0,
+    failed_node_count: 0,
+    runs: 0,
+    phases: [],
+    submitted_to: nodes.self,
+    deadline_at: snapshotDeadline(clock.now()),
+    created_at: now(),
+    updated_at: now(),
+    ...about,
+  });
+
+  /**
+   * Writes the job if it is new, and waits until it has ended. A repeated request is answered even
+   * if the sandbox is gone.
+   */
+  const submit = async (
+    wanted: JobRecord,
+    context: CallContext,
+    guard: (nodeId: string) => void,
+  ): Promise<SnapshotOperation> => {
+    const earlier = await records.read("job", wanted.job_id);
+    if (earlier !== undefined) {
+      assertSameRequest(earlier, wanted);
+      return operationEnd(parts, earlier, context);
+    }
+    const node_id = await nodeOfSandbox(parts, wanted.sandbox_id ?? "");
+    guard(node_id);
+    assertNoOther(records.list("job"), wanted);
+    const job = { ...wanted, node_id };
+    const written = await records.update("job", job.job_id, (current) => {
+      if (current === undefined) return job;
+      assertSameRequest(current, job);
+      return undefined;
+    });
+    return operationEnd(parts, written ?? job, context);
+  };
+
+  const remove: Snapshots["remove"] = async (id, request, context) => {
+    const record = findSnapshot(records, id);
+    const requestId = request.request_id ?? context.requestId;
+    const job = newJob("SNAPSHOT_DELETE", requestId, {
+      resource_id: id,
+      phase: "DELETING",
+      sandbox_id: record.origin_sandbox_id ?? "",
+    });
+    const earlier = await records.read("job", job.job_id);
+    if (earlier !== undefined) {
+      assertSameRequest(earlier, job);
+      return ended(earlier);
+    }
+    try {
+      await parts.deletions.remove(id, { force: false, actor: context.actor });
+    } catch (error) {
+      // Another request has deleted it meanwhile. `findSnapshot` throws the error for snapshots.
+      if (isAppError(error, "template_not_found")) findSnapshot(records, id);
+      const code = errorCodeOf(error);
+      // After a refusal the caller may try again with the same request id.
+      if (!isAppError(error) || error.row.status >= 500) {
+        const failed = failJob(job, "fail", { message: errorText(error), code }, now());
+        await records.update("job", job.job_id, () => failed);
+      }
+      throw error;
+    }
+    const done = snapshotOperation({ ...job, status: "READY", phase: "READY", progress: 100 });
+    if (done === undefined) throw new AppError("internal", "the deletion has no operation");
+    return done;
+  };
+
+  return {
+    create(sandboxId, request, context) {
+      const job = newJob("SNAPSHOT_CREATE", request.request_id ?? context.requestId, {
+        resource_id: newSnapshotId(parts.random),
+        phase: "SNAPSHOTTING",
+        sandbox_id: sandboxId,
+        template_status: "CREATING",
+        ...(request.display_name ? { display_name: request.display_name } : {}),
+      });
+      return submit(job, context, (nodeId) => {
+        assertWritable(nodeId, nodes.get(nodeId)?.storage);
+      });
+    },
+    rollback(sandboxId, { snapshot_id: id, request_id }, context) {
+      const job = newJob("SNAPSHOT_ROLLBACK", request_id ?? context.requestId, {
+        resource_id: id,
+        phase: "ROLLBACK_PREPARING",
+        sandbox_id: sandboxId,
+      });
+      return submit(job, context, (nodeId) => {
+        const sandbox = { sandbox_id: sandboxId, node_id: nodeId };
+        assertMayRollback(findSnapshot(records, id), sandbox, replicasOf(catalog, id));
+        assertWritable(nodeId, nodes.get(nodeId)?.storage);
+      });
+    },
+    remove,
+  };
+}
+
+/**
+ * Waits for the job's result, at most as long as such an operation may take.
+ * @throws AppError the job's error; an error if it has not ended; snapshot_not_found if the job was
+ * deleted with its snapshot
+ */
+export async function operationEnd(
+  parts: Parameters<typeof jobEnd>[0],
+  job: JobRecord,
+  { signal }: Pick<CallContext, "signal">,
+): Promise<SnapshotOperation> {
+  try {
+    return ended(await jobEnd(parts, job, LIMITS.snapshotOperationMs, signal));
+  } catch (cause) {
+    if (!isAppError(cause, "job_not_found")) throw cause;
+    const text = `snapshot ${job.resource_id} was deleted during the operation`;
+    throw new AppError("snapshot_not_found", text, { cause });
+  }
+}
+
+/** @throws AppError the job's error, or an error if it has not ended */
+function ended(job: JobRecord): SnapshotOperation {
+  const operation = snapshotOperation(job);
+  if (operation !== undefined && job.status === "READY") return operation;
+  const meta = { operation_id: job.job_id, status: job.status };
+  if (job.status === "FAILED") {
+    const code = job.error_code ?? "";
+    throw new AppError(isErrorCode(code) ? code : "internal", job.error_message, { meta });
+  }
+  throw new AppError(
+    "job_deadline_exceeded",
+    `operation ${job.job_id} did not reach a terminal status synchronously: it is ${job.status}`,
+    { meta },
+  );
+}

@@ -1,0 +1,49 @@
+/** Finds the users of volumes, which follow from the sandboxes that exist. */
+import {
+  AppError,
+  assertVolumeFree,
+  type DriverVolume,
+  type SandboxInfo,
+  type VolumeMount,
+  type VolumeUser,
+} from "../../../domain/index.ts";
+import type { Volumes } from "./volume-store.ts";
+
+/** A sandbox that has ended by itself keeps its disk, but not its volumes. */
+const HAVING: readonly string[] = ["STARTING", "RUNNING", "PAUSED"];
+
+export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, name: string): VolumeUser[] =>
+  [...sandboxes].flatMap(({ sandbox_id, status, volumes = [] }) => {
+    const mount = HAVING.includes(status) ? volumes.find((one) => one.name === name) : undefined;
+    return mount === undefined ? [] : [{ sandbox_id, read_only: mount.read_only === true }];
+  });
+
+/**
+ * Nothing may happen between this and the moment when the new sandbox is among the others.
+ * @throws AppError volume_not_found, volume_in_use
+ */
+export function takeVolumes(
+  wanted: readonly VolumeMount[],
+  volumes: Pick<Volumes, "has" | "imageOf">,
+  sandboxes: Iterable<SandboxInfo>,
+): DriverVolume[] {
+  const others = [...sandboxes];
+  return wanted.map((mount) => {
+    const { name, path, read_only = false } = mount;
+    if (!volumes.has(name)) throw new AppError("volume_not_found", `volume ${name} not found`);
+    assertVolumeFree(mount, volumeUsers(others, name));
+    return { name, path: volumes.imageOf(name), mountPath: path, readOnly: read_only };
+  });
+}
+
+/**
+ * Memory that is copied knows the volume as it is now. Later it would damage a volume that has
+ * changed.
+ * @throws AppError sandbox_has_volumes
+ */
+export function assertNoVolumes({ sandbox_id, volumes = [] }: SandboxInfo, what: string): void {
+  if (volumes.length === 0) return;
+  const names = volumes.map(({ name }) => name).join(", ");
+  const why = `sandbox ${sandbox_id} has volumes (${names}), so it allows no ${what}`;
+  throw new AppError("sandbox_has_volumes", why);
+}

@@ -1,0 +1,213 @@
+/**
+ * Delivers the events of one kind of outboxes to one webhook. Only the first event of each subject
+ * is ever sent, and it leaves the outbox after its answer: that is what keeps the order. In a
+ * shared outbox a node claims the event by quorum first, so that no other sends it meanwhile.
+ */
+import PQueue from "p-queue";
+import {
+  WEBHOOK_LIMITS,
+  mapEvents,
+  retryPauseMs,
+  withoutWebhook,
+  type Outbox,
+  type QueuedEvent,
+  type Webhook,
+  type WebhookFailure,
+  type WebhookProgress,
+} from "../../../domain/index.ts";
+import type { History } from "./history.ts";
+import { signedPost } from "./message.ts";
+import { pause, untilWritten } from "./retry.ts";
+import type { Outboxes, PostResult, WebhookParts } from "./ports.ts";
+
+/** Time after which another node's claim is void: its request has ended, one way or another. */
+const CLAIM_MS = WEBHOOK_LIMITS.answerMs + 5_000;
+const LOST_CLAIM_MS = 500;
+const REQUESTS = 16;
+
+export interface CourierParts extends WebhookParts {
+  readonly outboxes: Outboxes;
+  readonly history: History;
+}
+
+/** The events of one subject that wait for this webhook. */
+interface Line {
+  first: QueuedEvent;
+  length: number;
+  /** The state for which the timer was set. */
+  planned: string;
+  timer?: { cancel(): void };
+}
+
+export class Courier {
+  readonly #parts: CourierParts;
+  readonly #id: string;
+  readonly #lines = new Map<string, Line>();
+  /** Subjects with an attempt that runs, or waits for a free request. */
+  readonly #busy = new Set<string>();
+  // Separate, so that events at which the receiver hangs don't use up the requests of the others.
+  readonly #firstAttempts = new PQueue({ concurrency: REQUESTS });
+  readonly #retries = new PQueue({ concurrency: REQUESTS });
+  #pending = 0;
+  #isStopped = false;
+
+  constructor(parts: CourierParts, webhookId: string) {
+    this.#parts = parts;
+    this.#id = webhookId;
+  }
+
+  get pending(): number {
+    return this.#pending;
+  }
+
+  /** Plans the subject's next attempt. Call it whenever its outbox or the webhook has changed. */
+  plan(subject: string, outbox: Outbox): void {
+    const webhook = this.#webhook();
+    if (webhook === undefined) return;
+    const events = outbox.events.filter(({ to }) => to.includes(this.#id));
+    const [first] = events;
+    const known = this.#lines.get(subject);
+    this.#pending += events.length - (known?.length ?? 0);
+    if (first === undefined) {
+      known?.timer?.cancel();
+      return void this.#lines.delete(subject);
+    }
+    const line: Line = { planned: "", ...known, first, length: events.length };
+    this.#lines.set(subject, line);
+    const planned = `${this.#stateOf(first)} ${webhook.revision}`;
+    if (this.#busy.has(subject) || planned === line.planned) return;
+    line.timer?.cancel();
+    line.planned = planned;
+    const waitMs = this.#waitMs(webhook, subject, first);
+    line.timer = this.#parts.clock.after(waitMs, () => void this.#run(subject, first));
+  }
+
+  /** @param mostFailures how many of the latest failures to describe */
+  progress(mostFailures: number): WebhookProgress {
+    let oldest: string | undefined;
+    const failing = [];
+    for (const [subject, { first }] of this.#lines) {
+      if (oldest === undefined || first.timestamp < oldest) oldest = first.timestamp;
+      const failed = first.failed[this.#id];
+      if (failed !== undefined) failing.push({ subject, first, failed });
+    }
+    if (mostFailures > 0) failing.sort((a, b) => b.failed.at_ms - a.failed.at_ms);
+    const failures = failing.slice(0, mostFailures).map((one): WebhookFailure => {
+      const { attempts, error, node_id, at_ms, pause_ms } = one.failed;
+      return {
+        ...{ event_id: one.first.id, type: one.first.type, subject: one.subject },
+        ...{ state: "retrying", attempts, error, node_id, at: new Date(at_ms).toISOString() },
+        next_attempt_at: new Date(at_ms + pause_ms).toISOString(),
+      };
+    });
+    const counts = { pending: this.#pending, failing: failing.length, dropped: 0 };
+    return { ...counts, oldest_pending_at: oldest, failures };
+  }
+
+  /** Begins no more attempts, and resolves when the running ones have ended. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    for (const { timer } of this.#lines.values()) timer?.cancel();
+    await Promise.all([this.#firstAttempts.onIdle(), this.#retries.onIdle()]);
+  }
+
+  #webhook(): Webhook | undefined {
+    if (this.#isStopped) return undefined;
+    return this.#parts.webhooks().find(({ webhook_id }) => webhook_id === this.#id);
+  }
+
+  /** Returns a text that changes with each claim of the event, and with each attempt at it. */
+  #stateOf({ id, failed, claims }: QueuedEvent): string {
+    return `${id} ${failed[this.#id]?.attempts ?? 0} ${claims[this.#id]?.id ?? ""}`;
+  }
+
+  /** Reports whether the event is still its subject's next one, and no node has touched it. */
+  #isNext(outbox: Outbox, event: QueuedEvent): boolean {
+    const first = outbox.events.find(({ to }) => to.includes(this.#id));
+    return first !== undefined && this.#stateOf(first) === this.#stateOf(event);
+  }
+
+  #waitMs(webhook: Webhook, subject: string, event: QueuedEvent): number {
+    const { outboxes, clock, nodeId } = this.#parts;
+    const [claim, failed] = [event.claims[this.#id], event.failed[this.#id]];
+    // Attempts go round the nodes, because one of them may have no way to the receiver.
+    const turnMs = outboxes.turnMs(subject, failed?.attempts);
+    if (claim !== undefined) return claim.node_id === nodeId ? 0 : CLAIM_MS + turnMs;
+    if (failed === undefined || failed.revision < webhook.revision) return turnMs;
+    // Bounded on both sides, because the time may be from another clock.
+    const passedMs = Math.min(Math.max(0, clock.now() - failed.at_ms), failed.pause_ms);
+    return failed.pause_ms - passedMs + turnMs;
+  }
+
+  async #run(subject: string, event: QueuedEvent): Promise<void> {
+    const parts = this.#parts;
+    const queue = event.failed[this.#id] === undefined ? this.#firstAttempts : this.#retries;
+    this.#busy.add(subject);
+    const isSent = await queue
+      .add(() => this.#attempt(subject, event))
+      .catch((err: unknown) => parts.log.debug("an event cannot be claimed now", { err }));
+    if (isSent !== true) await pause(parts, LOST_CLAIM_MS);
+    this.#busy.delete(subject);
+    const line = this.#lines.get(subject);
+    if (line !== undefined) line.planned = "";
+    this.plan(subject, parts.outboxes.get(subject));
+  }
+
+  /** @returns false if the event was not this node's to send */
+  async #attempt(subject: string, planned: QueuedEvent): Promise<boolean> {
+    const { outboxes, post, clock, meter } = this.#parts;
+    const webhook = this.#webhook();
+    if (webhook === undefined || !this.#isNext(outboxes.get(subject), planned)) return false;
+    const event = outboxes.isShared ? await this.#claim(subject, planned) : planned;
+    if (event === undefined) return false;
+    const result = await post(signedPost(webhook, subject, event, clock.now()));
+    // The daemon's end may have cut the request, which must not count against the event.
+    if (result.error !== undefined && this.#isStopped) return false;
+    meter.attempted(webhook.name, result.error === undefined ? "delivered" : "failed");
+    await this.#settle(webhook, subject, event, result);
+    return true;
+  }
+
+  /** Returns the event with this node's claim, or undefined if another node was quicker. */
+  async #claim(subject: string, event: QueuedEvent): Promise<QueuedEvent | undefined> {
+    const claim = { id: this.#parts.random.uuid(), node_id: this.#parts.nodeId };
+    const { events } = await this.#change(subject, event, (one) => ({
+      ...one,
+      claims: { ...one.claims, [this.#id]: claim },
+    }));
+    return events.find(({ claims }) => claims[this.#id]?.id === claim.id);
+  }
+
+  async #settle(webhook: Webhook, subject: string, event: QueuedEvent, result: PostResult) {
+    const parts = this.#parts;
+    const { error, retryAfterMs } = result;
+    const attempts = (event.failed[this.#id]?.attempts ?? 0) + 1;
+    const write = (change: (one: QueuedEvent) => QueuedEvent) =>
+      untilWritten(parts, () => this.#change(subject, event, change));
+    if (error === undefined || attempts >= webhook.attempts) {
+      if (error === undefined) parts.history.delivered(webhook);
+      else parts.history.dropped("attempts", { webhook, subject, event, attempts, error });
+      return write((one) => withoutWebhook(one, this.#id));
+    }
+    const fields = { webhook: webhook.name, event_id: event.id, subject, attempts, error };
+    parts.log[attempts === 1 ? "warn" : "debug"]("a webhook did not take an event", fields);
+    const [byte = 0] = parts.random.bytes(1);
+    const failed = {
+      ...{ attempts, error, node_id: parts.nodeId, revision: webhook.revision },
+      ...{ at_ms: parts.clock.now(), pause_ms: retryPauseMs(attempts, byte / 255, retryAfterMs) },
+    };
+    return write((one) => {
+      const { [this.#id]: _claim, ...claims } = one.claims;
+      return { ...one, claims, failed: { ...one.failed, [this.#id]: failed } };
+    });
+  }
+
+  /** Changes the event, unless another node has taken it over. */
+  #change(subject: string, event: QueuedEvent, change: (one: QueuedEvent) => QueuedEvent) {
+    return this.#parts.outboxes.update(subject, (outbox) =>
+      this.#isNext(outbox, event)
+        ? mapEvents(outbox, (one) => (one.id === event.id ? change(one) : one))
+        : outbox,
+    );
+  }
+}

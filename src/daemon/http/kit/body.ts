@@ -1,0 +1,110 @@
+/** Reads request bodies: limits their size, parses JSON, and validates it once. */
+import type { ZodType, output } from "zod";
+import { AppError, decodeText, isTooDeep, JSON_LEVELS, LIMITS } from "../../../domain/index.ts";
+import { invalidFields } from "./response.ts";
+import type { AppContext } from "./ports.ts";
+
+const tooLarge = (): AppError =>
+  new AppError(
+    "payload_too_large",
+    `the request body is larger than ${LIMITS.requestBodyBytes} bytes`,
+    { meta: { limit_bytes: LIMITS.requestBodyBytes } },
+  );
+
+const JSON_TYPE = /^application\/(?:[a-z0-9.-]+\+)?json\s*(?:;|$)/i;
+
+/**
+ * Refuses a body whose declared length exceeds the limit, without reading it.
+ * @throws AppError payload_too_large
+ */
+export function checkDeclaredLength(length: string | undefined): void {
+  if (length !== undefined && Number(length) > LIMITS.requestBodyBytes) throw tooLarge();
+}
+
+/**
+ * Reads a body without a declared length into memory, up to the limit.
+ * @throws AppError payload_too_large
+ */
+export async function countedBody(request: Request): Promise<Buffer> {
+  const parts: Uint8Array[] = [];
+  let size = 0;
+  for await (const part of (request.body ?? []) as AsyncIterable<Uint8Array>) {
+    size += part.byteLength;
+    if (size > LIMITS.requestBodyBytes) throw tooLarge();
+    parts.push(part);
+  }
+  return Buffer.concat(parts);
+}
+
+/**
+ * Limits the body before any handler reads it, by its declared length or by counting it.
+ * @throws AppError payload_too_large
+ */
+export async function boundBody(c: AppContext): Promise<void> {
+  checkDeclaredLength(c.req.header("content-length"));
+  if (c.req.header("transfer-encoding") === undefined) return;
+  const { url, method, headers, signal } = c.req.raw;
+  const body = await countedBody(c.req.raw);
+  c.req.raw = new Request(url, { method, headers, signal, body });
+}
+
+/** @throws AppError unsupported_media_type */
+export function checkJsonType(type: string | undefined): void {
+  if (type !== undefined && (type === "application/json" || JSON_TYPE.test(type))) return;
+  throw new AppError("unsupported_media_type", "the body must be sent as application/json", {
+    meta: { expected: "application/json" },
+  });
+}
+
+/**
+ * Decodes a body as people save it, also with a byte-order mark.
+ * @throws AppError invalid_request naming an encoding that is not marked
+ */
+export const decodeBody = (bytes: Uint8Array): string => decodeText(bytes, "the request body");
+
+/** Returns the request's body as text; it can be called again. @throws AppError invalid_request */
+export const textOf = async (c: AppContext): Promise<string> =>
+  decodeBody(new Uint8Array(await c.req.arrayBuffer()));
+
+/**
+ * Parses and validates a body. Parser messages are hidden, because they quote the body, which may
+ * contain a password.
+ * @throws AppError invalid_request with each invalid field
+ */
+export function parseBody<B extends ZodType>(text: string, schema: B): output<B> {
+  const parsed = schema.safeParse(parseJson(text));
+  if (!parsed.success) throw invalidFields(parsed.error, "the request body", schema);
+  return parsed.data;
+}
+
+function parseJson(text: string): unknown {
+  const refuse = (detail: string) =>
+    new AppError("invalid_request", `the body ${detail}`, {
+      meta: { errors: [{ pointer: "", detail }] },
+    });
+  if (isTooDeep(text)) throw refuse(`has more than ${JSON_LEVELS} levels of objects and arrays`);
+  try {
+    return JSON.parse(text) as unknown;
+  } catch (error) {
+    const at = /at position (\d+)/.exec(String(error))?.[1];
+    throw refuse(`is not well-formed JSON${at === undefined ? "" : ` at character ${at}`}`);
+  }
+}
+
+/** @throws AppError unsupported_media_type, invalid_request */
+export async function readBody<B extends ZodType>(
+  c: AppContext,
+  schema: B,
+  mayBeAbsent = false,
+): Promise<output<B>> {
+  if (mayBeAbsent && (await c.req.arrayBuffer()).byteLength === 0) return parseBody("{}", schema);
+  checkJsonType(c.req.header("content-type"));
+  return parseBody(await textOf(c), schema);
+}
+
+/** @throws AppError invalid_request; its pointers name query parameters, such as `/limit` */
+export function readQuery<Q extends ZodType>(c: AppContext, schema: Q): output<Q> {
+  const parsed = schema.safeParse(c.req.query());
+  if (!parsed.success) throw invalidFields(parsed.error, "the query string", schema, true);
+  return parsed.data;
+}

@@ -1,0 +1,172 @@
+/**
+ * Identifies callers by their token. Wrong tokens are counted by address, and an address that
+ * guesses has to wait.
+ */
+import { createHash, timingSafeEqual } from "node:crypto";
+import {
+  AppError,
+  LIMITS,
+  accessTokenState,
+  reaches,
+  type AccessToken,
+  type Caller,
+  type Clock,
+} from "../../../domain/index.ts";
+import type { AuthConfig, Door } from "./ports.ts";
+
+const WINDOW_MS = 60_000;
+
+export const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
+
+/** Deletes the oldest entries above `most`. A Map keeps its entries in order. */
+export function bound(map: Map<string, unknown>, most: number): void {
+  for (const oldest of map.keys()) {
+    if (map.size <= most) return;
+    map.delete(oldest);
+  }
+}
+
+/** True if callers over TCP are trusted without a token. */
+export const isOpen = ({ tokens, issued }: AuthConfig): boolean =>
+  tokens.length === 0 && issued?.isRequired() !== true;
+
+/** The caller over TCP without a token. */
+export function stranger(auth: AuthConfig): Caller {
+  if (isOpen(auth)) return { actor: "anonymous", role: "admin" };
+  return auth.issued?.isRequired() === true
+    ? { actor: "anonymous" }
+    : { actor: "anonymous", role: "read" };
+}
+
+/** Reports whether the caller was identified and may change something. */
+export const isTrusted = ({ actor, role }: Caller): boolean =>
+  actor !== "anonymous" && reaches(role, "use");
+
+const callerOfToken = ({ name, token_id, role, templates }: AccessToken): Caller => ({
+  actor: `token:${name}`,
+  ...{ role, token_id },
+  ...(templates === undefined ? {} : { templates }),
+});
+
+/** Counts wrong tokens by address. An address that guesses has to wait. */
+export interface GuessLimit {
+  /**
+   * @param secret is let through if it was right before from there, while somebody else guesses
+   * @throws AppError too_many_requests
+   */
+  assertMayTry(from: string, secret: Buffer): void;
+  right(from: string, secret: Buffer): void;
+  wrong(from: string): void;
+}
+
+export function createGuessLimit(clock: Pick<Clock, "monotonic">): GuessLimit {
+  /** By address: times of wrong tokens within the window. */
+  const wrong = new Map<string, number[]>();
+  const seen = new Map<string, true>();
+  const recent = (from: string): number[] =>
+    (wrong.get(from) ?? []).filter((at) => clock.monotonic() - at < WINDOW_MS);
+  const keyOf = (from: string, secret: Buffer) => `${from} ${secret.toString("hex")}`;
+  return {
+    assertMayTry(from, secret) {
+      const before = recent(from);
+      const [oldest] = before;
+      const isGuessing = before.length >= LIMITS.wrongTokensPerMinute;
+      if (!isGuessing || oldest === undefined || seen.has(keyOf(from, secret))) return;
+      const seconds = Math.ceil((oldest + WINDOW_MS - clock.monotonic()) / 1_000);
+      throw new AppError(
+        "too_many_requests",
+        `too many wrong tokens from this address; try again in ${seconds} s`,
+        { meta: { retry_after_s: seconds } },
+      );
+    },
+    right(from, secret) {
+      seen.set(keyOf(from, secret), true);
+      bound(seen, LIMITS.pageSessions);
+    },
+    wrong(from) {
+      const before = recent(from);
+      wrong.delete(from);
+      wrong.set(from, [...before, clock.monotonic()]);
+      bound(wrong, LIMITS.pageSessions);
+    },
+  };
+}
+
+export interface TokenCheck {
+  /** @throws AppError unauthorized, too_many_requests while the address has to wait */
+  identify(token: string, from: string): Caller;
+  /** Checks again a caller that was identified before. Undefined once its token has ended. */
+  renewed(caller: Caller, sha256: string): Caller | undefined;
+}
+
+/** @throws AppError unauthorized */
+function assertValid(token: AccessToken, now: number): void {
+  const state = accessTokenState(token, now);
+  if (state === "active") return;
+  const how = state === "revoked" ? "was revoked" : "expired";
+  const when = (token.revoked_at ?? token.expires_at ?? "").replace(/\.\d+Z$/, "Z");
+  throw new AppError("unauthorized", `the token ${token.name} ${how} on ${when}`);
+}
+
+export function createTokenCheck(
+  auth: AuthConfig,
+  clock: Pick<Clock, "monotonic" | "now">,
+): TokenCheck {
+  const known = auth.tokens.map(({ name, sha256: hash }) => ({
+    name,
+    hash: Buffer.from(hash, "hex"),
+  }));
+  const guesses = createGuessLimit(clock);
+
+  const find = (hash: Buffer): Caller | undefined => {
+    let name: string | undefined;
+    for (const one of known) {
+      if (one.hash.length === hash.length && timingSafeEqual(one.hash, hash)) name ??= one.name;
+    }
+    if (name !== undefined) return { actor: `token:${name}`, role: "admin" };
+    const token = auth.issued?.find(hash.toString("hex"));
+    if (token === undefined) return undefined;
+    assertValid(token, clock.now());
+    auth.issued?.used(token);
+    return callerOfToken(token);
+  };
+
+  return {
+    identify(token, from) {
+      const hash = sha256(token);
+      guesses.assertMayTry(from, hash);
+      const caller = find(hash);
+      if (caller === undefined) {
+        guesses.wrong(from);
+        throw new AppError("unauthorized", "the token is unknown");
+      }
+      guesses.right(from, hash);
+      return caller;
+    },
+    renewed(caller, hash) {
+      if (caller.token_id === undefined) return caller;
+      const token = auth.issued?.find(hash);
+      const isValid = token !== undefined && accessTokenState(token, clock.now()) === "active";
+      return isValid ? callerOfToken(token) : undefined;
+    },
+  };
+}
+
+/** The token in `Authorization: Bearer` or `X-API-Key`; blank for another kind of authorization. */
+export function tokenIn(header: (name: string) => string | undefined): string | undefined {
+  const authorization = header("authorization");
+  const bearer = /^Bearer +(\S+) *$/i.exec(authorization ?? "")?.[1];
+  return bearer ?? header("x-api-key")?.trim() ?? (authorization === undefined ? undefined : "");
+}
+
+/**
+ * Identifies callers over TCP. Without any token in use, the header is ignored.
+ * @throws like `TokenCheck.identify`
+ */
+export const createIdentify =
+  (auth: AuthConfig, check: TokenCheck) =>
+  (door: Door, header: (name: string) => string | undefined, from: string): Caller => {
+    if (door === "unix") return { actor: "socket", role: "admin" };
+    const token = isOpen(auth) ? undefined : tokenIn(header);
+    return token === undefined ? stranger(auth) : check.identify(token, from);
+  };

@@ -1,0 +1,263 @@
+/**
+ * Interfaces that the HTTP layer needs from storage and daemon, and the context that its handlers
+ * share.
+ */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Duplex } from "node:stream";
+import type { Context, Hono, MiddlewareHandler } from "hono";
+import type { Registry } from "prom-client";
+import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
+import type { Uploads } from "../../control/builds/uploads.ts";
+import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
+import type {
+  AccessToken,
+  Backups,
+  Caller,
+  Clock,
+  Commands,
+  Log,
+  Queries,
+  Random,
+  Tracer,
+  WebhookService,
+} from "../../../domain/index.ts";
+
+/** An answer as stored for its Idempotency-Key. */
+export interface StoredAnswer {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+}
+
+export interface IdempotencyPort {
+  /** @throws AppError idempotency_mismatch, idempotency_in_progress */
+  begin(
+    key: string,
+    bodyHash: string,
+  ): Promise<{ state: "new" } | { state: "replay"; answer: unknown }>;
+  finish(key: string, answer: StoredAnswer): Promise<void>;
+  /** Forgets the key of a failed request, so that it can be used again. */
+  abandon(key: string): unknown;
+}
+
+/** A requested change and its result. Never contains a body or a secret. */
+export interface AuditRow {
+  readonly request_id: string;
+  /** `socket`, `token:<name>` or `anonymous`. */
+  readonly actor: string;
+  /** Method and route pattern, such as `DELETE /v1/templates/{id}`. */
+  readonly action: string;
+  readonly subject: string;
+  /** `ok` or the error code. */
+  readonly result: string;
+  readonly details: {
+    /** Remote address or `unix`. */
+    readonly from: string;
+    /** HTTP status of the answer. */
+    readonly status: number;
+    /** Node that has passed the request on. */
+    readonly via?: string;
+    readonly token_id?: string;
+    /** The file, or the program that was run. */
+    readonly object?: string;
+    /** Number of equal refusals that have no row of their own. */
+    readonly repeated?: number;
+  };
+}
+
+export interface AuditPort {
+  append(row: AuditRow): Promise<unknown>;
+}
+
+export interface HealthCheck {
+  readonly name: string;
+  readonly ok: boolean;
+  readonly detail: string;
+}
+
+/** Results of the last health checks. Probes never access the disk. */
+export interface HealthPort {
+  live(): { readonly ok: boolean; readonly checks: readonly HealthCheck[] };
+  ready(): { readonly ok: boolean; readonly checks: readonly HealthCheck[] };
+}
+
+export interface SandboxRelay {
+  /** Undefined for a sandbox of this node, and for one that no node knows. */
+  nodeOf(sandboxId: string): Promise<string | undefined>;
+  /** Finds the sandbox of another node with whose token the request was signed. */
+  signerOf(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;
+  /** The same for a volume. */
+  nodeOfVolume(name: string): Promise<string | undefined>;
+  /** Opens a connection to the node's API. @throws AppError peer_unreachable */
+  connect(nodeId: string): Promise<Duplex>;
+}
+
+export interface AuthToken {
+  readonly name: string;
+  /** Lower-case hex SHA-256 of the token. */
+  readonly sha256: string;
+}
+
+/** Tokens of the cluster, which come and go while the daemon runs. */
+export interface IssuedTokens {
+  /** True since the first one: requests over TCP need a token, also those that only read. */
+  isRequired(): boolean;
+  /** Also finds tokens that have ended. */
+  find(sha256: string): AccessToken | undefined;
+  used(token: AccessToken): void;
+}
+
+export interface AuthConfig {
+  /**
+   * Tokens of the configuration, with the role admin. If there are none, and none was issued, TCP
+   * needs no token. `listen` must then use a loopback address.
+   */
+  readonly tokens: readonly AuthToken[];
+  readonly issued?: IssuedTokens;
+}
+
+/** SHA-256 of whole artifacts as hex; blank for those whose bytes are not on this node. */
+export interface ArtifactSums {
+  /** Waits until the file was read. */
+  sumOf(digest: string): Promise<string>;
+  /** Returns it if it is known, and finds it out otherwise. */
+  known(digest: string): string;
+}
+
+/** Abilities of this node's driver on which requests depend. */
+export interface DriverOffers {
+  readonly networkRules: () => boolean;
+  readonly pause: boolean;
+}
+
+export interface AppDeps {
+  readonly queries: Queries;
+  readonly commands: Commands;
+  readonly idempotency: IdempotencyPort;
+  readonly audit: AuditPort;
+  readonly health: HealthPort;
+  /** The way to other nodes' sandboxes. Absent without other nodes. */
+  readonly relay?: SandboxRelay;
+  /** The way into this node's sandboxes. */
+  readonly guests?: SandboxGuests;
+  /** Both are absent when tracing is off. */
+  readonly tracer?: Tracer;
+  readonly awaitAnswer?: AwaitAnswer;
+  readonly offers?: DriverOffers;
+  readonly webhooks?: WebhookService;
+  readonly backups?: Backups;
+  /** Archives for builds. Absent where no steps run. */
+  readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read"> | undefined;
+  /** Makes the daemon's part of a debug bundle. */
+  readonly debugReport?: (keepsOutput: boolean) => Promise<object>;
+  readonly artifactSums?: ArtifactSums;
+  /** Reads the CA that guests trust besides those of their image. Undefined without one. */
+  readonly egressCa?: () => Promise<{ readonly name: string; readonly pem: string } | undefined>;
+  /** Registry for the HTTP metrics, which `/metrics` prints. */
+  readonly metrics: Registry;
+  /** The status page, mounted at `/ui`. */
+  readonly ui?: Hono;
+  readonly auth: AuthConfig;
+  readonly log: Log;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly version: string;
+  /** Host names that a Host header may contain, besides IP literals and `localhost`. */
+  readonly allowedHosts: readonly string[];
+}
+
+/** Passed to handlers: the dependencies, and the streams that end with the server. */
+export interface RouteDeps extends AppDeps {
+  /** Returns the queries as a caller may see their answers. */
+  readonly queriesFor: (caller: { readonly trusted: boolean }) => Queries;
+  readonly streams: EventStreams;
+  /** The text of openapi.json. */
+  readonly document: () => string;
+}
+
+/** The listener sets `door`, @hono/node-server sets `incoming` and `outgoing`. */
+export interface Bindings {
+  readonly door?: Door;
+  readonly incoming?: IncomingMessage;
+  readonly outgoing?: ServerResponse;
+  /** Error with which the fast path has refused the caller. */
+  readonly refusal?: Error;
+}
+
+export interface AppEnv {
+  Bindings: Bindings;
+  Variables: {
+    requestId: string;
+    /** `socket`, `token:<name>` or `anonymous`. */
+    actor: string;
+    caller: Caller;
+    /** True over the unix socket, or with a token that allows changes. */
+    trusted: boolean;
+    /** Address of the caller, or `unix`. */
+    from: string;
+    /** The handler's error, for the audit row. */
+    failure: unknown;
+    /** The file, or the program that was run, for the audit row. */
+    object: string;
+    /** Id of what the request is about, for the audit row, if its path does not name it. */
+    subject: string;
+    /** The request's id as its client has written it, for the answer. */
+    givenId: string;
+    /** Node that has passed the request on. */
+    via: string;
+    /** Another node answers the request, and has it in its audit trail. */
+    passedOn: boolean;
+    /** The request's span, if it is traced. */
+    span: string | undefined;
+  };
+}
+
+export type AppContext = Context<AppEnv>;
+export type AppMiddleware = MiddlewareHandler<AppEnv>;
+
+/** `member`: another member has checked the caller, and passes the request on. */
+export type Door = "tcp" | "unix" | "member";
+
+/** Describes the caller whom the other member has checked. */
+export const CALLER_HEADER = "x-templatecenter-caller";
+
+/** Path below which E2B's API is served. */
+export const E2B_BASE = "/e2b";
+
+/** Carries the client's Host header to the node that answers. */
+export const CLIENT_HOST_HEADER = "x-templatecenter-client-host";
+
+/** `unix` if the request came through the unix socket. */
+export const doorOf = (c: AppContext): Door => c.env?.door ?? "tcp";
+
+/** Address of the caller, or `unix` for the unix socket. */
+export const fromOf = (c: AppContext): string =>
+  doorOf(c) === "unix" ? "unix" : (c.env?.incoming?.socket.remoteAddress ?? "");
+
+/* ---- event streams ------------------------------------------------------------------------ */
+
+export interface EventFrame {
+  readonly event: string;
+  readonly data: unknown;
+  readonly id?: string;
+}
+
+export interface EventSink {
+  send(frame: EventFrame): void;
+  /** Ends the stream after everything was sent. */
+  end(): void;
+}
+
+export interface EventStreams {
+  /** Aborted when the server stops. Handlers that hold a request must end it then. */
+  readonly closing: AbortSignal;
+  size(): number;
+  /**
+   * Answers with a stream. `start` sends the current state and subscribes; it returns a function
+   * that unsubscribes.
+   * @throws AppError too_many_requests above LIMITS.eventStreams, daemon_draining
+   */
+  open(c: AppContext, start: (sink: EventSink) => () => void): Response;
+  closeAll(): void;
+}

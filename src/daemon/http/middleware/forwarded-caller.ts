@@ -1,0 +1,46 @@
+/** Describes a caller to the member to which a request is passed on. */
+import { z } from "zod";
+import { AppError, ROLES, type Caller } from "../../../domain/index.ts";
+import { CALLER_HEADER, type AppContext } from "../kit/ports.ts";
+
+const schema = z.looseObject({
+  actor: z.string(),
+  /** A role that only later releases know is none. */
+  role: z.enum(ROLES).optional().catch(undefined),
+  token_id: z.string().optional(),
+  templates: z.array(z.string()).optional(),
+  from: z.string(),
+  via: z.string(),
+});
+
+export interface PassedCaller {
+  readonly caller: Caller;
+  /** Address from which the caller has reached the other member. */
+  readonly from: string;
+  /** Node id of the other member. */
+  readonly via: string;
+}
+
+export const callerHeader = ({ caller, from, via }: PassedCaller): string => {
+  const { actor, role, token_id, templates } = caller;
+  const said = { actor, role, token_id, templates, from, via };
+  return Buffer.from(JSON.stringify(said)).toString("base64url");
+};
+
+/** @throws AppError wire_invalid */
+export const passedCaller = (c: AppContext): PassedCaller =>
+  readPassedCaller(c.req.header(CALLER_HEADER) ?? "");
+
+/** @throws AppError wire_invalid */
+export function readPassedCaller(header: string): PassedCaller {
+  try {
+    const text = Buffer.from(header, "base64url").toString();
+    const { from, via, actor, role, token_id, templates } = schema.parse(JSON.parse(text));
+    const limits = templates === undefined ? {} : { templates };
+    return { caller: { actor, role, token_id, ...limits }, from, via };
+  } catch (cause) {
+    throw new AppError("wire_invalid", "a member has passed on a request without its caller", {
+      cause,
+    });
+  }
+}

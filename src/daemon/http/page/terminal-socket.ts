@@ -1,0 +1,198 @@
+/** Connects a WebSocket to a shell in a sandbox, over the API's processes. */
+import type { RawData, WebSocket } from "ws";
+import { z } from "zod";
+import { terminalSchema, type Clock, type ProcessEvent } from "../../../domain/index.ts";
+import type { SandboxApi, SandboxCall, Visitor } from "./sandbox-api.ts";
+import { refusalIn, sendBytes, sendMessage } from "./socket-messages.ts";
+
+export interface TerminalPlan {
+  readonly columns: number;
+  readonly rows: number;
+  /** A shell that runs already, after a lost connection. */
+  readonly pid?: number;
+}
+
+interface TerminalParts {
+  readonly api: SandboxApi;
+  readonly plan: Visitor & { readonly sandboxId: string };
+  readonly terminal: TerminalPlan;
+  readonly socket: WebSocket;
+  readonly clock: Pick<Clock, "after">;
+  /** By shell: the socket that reads it, or did so until its connection was lost. */
+  readonly readers: Map<string, TerminalSocket>;
+}
+
+/** A shell whose connection was lost waits this long for its reader. */
+const LEFT_MS = 10 * 60_000;
+/** Codes of connections that the page has closed itself. */
+const CLOSED = new Set([1_000, 1_001, 1_005]);
+const SIGHUP = 1;
+/** bash where the sandbox has it, because it edits its line better. */
+const SHELL = ["/bin/sh", "-c", "[ -x /bin/bash ] && exec /bin/bash -i; exec /bin/sh -i"];
+
+export const messageSchema = z.looseObject({ size: terminalSchema.optional() });
+
+type Reader = ReadableStreamDefaultReader<Uint8Array>;
+
+async function* eventsIn(reader: Reader): AsyncGenerator<ProcessEvent> {
+  const decoder = new TextDecoder();
+  let held = "";
+  for (let next = await reader.read(); !next.done; next = await reader.read()) {
+    const lines = (held + decoder.decode(next.value, { stream: true })).split("\n");
+    held = lines.pop() ?? "";
+    for (const line of lines) yield JSON.parse(line) as ProcessEvent;
+  }
+}
+
+const bytesOf = (data: RawData): Uint8Array =>
+  Array.isArray(data)
+    ? Buffer.concat(data)
+    : data instanceof ArrayBuffer
+      ? Buffer.from(data)
+      : data;
+
+export class TerminalSocket {
+  readonly #parts: TerminalParts;
+  #pid: number | undefined;
+  #input: WritableStreamDefaultWriter<Uint8Array> | undefined;
+  #output: Reader | undefined;
+  #end: { cancel(): void } | undefined;
+  /** The shell has ended, or another socket has it. */
+  #isOver = false;
+
+  constructor(parts: TerminalParts) {
+    this.#parts = parts;
+    this.#pid = parts.terminal.pid;
+  }
+
+  async run(): Promise<void> {
+    const { socket } = this.#parts;
+    const left = new AbortController();
+    socket.on("message", (data, isBinary) => {
+      if (isBinary) void this.#type(bytesOf(data));
+      else this.#change(new TextDecoder().decode(bytesOf(data)));
+    });
+    socket.once("close", (code) => {
+      left.abort();
+      void this.#close(code);
+    });
+    const answer = await this.#open(left.signal);
+    if (answer.ok && answer.body !== null) await this.#show(answer.body);
+    else sendMessage(socket, { error: await refusalIn(answer) });
+    socket.close();
+  }
+
+  async #open(signal: AbortSignal): Promise<Response> {
+    const { columns, rows } = this.#parts.terminal;
+    if (this.#pid !== undefined) {
+      await this.#parts.readers.get(this.#key())?.giveUp();
+      const answer = await this.#send({ path: `/processes/${this.#pid}/output`, signal });
+      if (answer.ok) this.#resize({ columns, rows });
+      return answer;
+    }
+    const body = JSON.stringify({
+      ...{ command: SHELL, stdin: true, terminal: { columns, rows } },
+      env: { TERM: "xterm-256color", COLORTERM: "truecolor" },
+    });
+    return this.#send({ method: "POST", path: "/processes", body, signal });
+  }
+
+  async #show(body: ReadableStream<Uint8Array>): Promise<void> {
+    const { socket, readers } = this.#parts;
+    this.#output = body.getReader();
+    try {
+      for await (const event of eventsIn(this.#output)) {
+        const { started, stdout, stderr, exited, error } = event;
+        if (started !== undefined) {
+          this.#pid = started.pid;
+          readers.set(this.#key(), this);
+        }
+        const text = stdout ?? stderr;
+        if (text !== undefined) await sendBytes(socket, Buffer.from(text, "base64"));
+        if (exited !== undefined) this.#forget();
+        if (started ?? exited ?? error) sendMessage(socket, event);
+        if (socket.readyState !== socket.OPEN) return;
+      }
+    } catch {
+      // The connection to the sandbox's node was lost: the page tries again.
+    }
+  }
+
+  /** Input is one long request, so that the audit trail has one row for it. */
+  async #type(bytes: Uint8Array): Promise<void> {
+    const { socket } = this.#parts;
+    if (this.#pid === undefined || this.#isOver) return;
+    if (this.#input === undefined) {
+      const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
+      this.#input = writable.getWriter();
+      const path = `/processes/${this.#pid}/input`;
+      const contentType = "application/octet-stream";
+      const sent = this.#send({ method: "POST", path, body: readable, contentType });
+      sent.then((answer) => answer.body?.cancel()).catch(() => undefined);
+    }
+    // A program that does not read stops its typist, and nobody else.
+    socket.pause();
+    await this.#input.write(bytes).catch(() => undefined);
+    socket.resume();
+  }
+
+  #change(text: string): void {
+    try {
+      const { size } = messageSchema.parse(JSON.parse(text));
+      if (size !== undefined) this.#resize(size);
+    } catch {
+      // A message of another version of the page.
+    }
+  }
+
+  #resize(terminal: { readonly columns: number; readonly rows: number }): void {
+    this.#control({ terminal });
+  }
+
+  #control(change: object): void {
+    if (this.#pid === undefined || this.#isOver) return;
+    const path = `/processes/${this.#pid}`;
+    this.#send({ method: "PUT", path, body: JSON.stringify(change) }).catch(() => undefined);
+  }
+
+  /** Leaves the shell to another socket. A connection may be lost long before this is noticed. */
+  async giveUp(): Promise<void> {
+    this.#forget();
+    await this.#stop();
+    this.#parts.socket.terminate();
+  }
+
+  #forget(): void {
+    this.#isOver = true;
+    this.#end?.cancel();
+    const { readers } = this.#parts;
+    if (readers.get(this.#key()) === this) readers.delete(this.#key());
+  }
+
+  async #stop(): Promise<void> {
+    this.#input?.close().catch(() => undefined);
+    await this.#output?.cancel().catch(() => undefined);
+  }
+
+  /** Ends the shell of a closed page. One that was only cut off can be found again. */
+  async #close(code: number): Promise<void> {
+    const end = () => {
+      this.#control({ signal: SIGHUP });
+      this.#forget();
+    };
+    if (this.#pid !== undefined && !this.#isOver) {
+      if (CLOSED.has(code)) end();
+      else this.#end = this.#parts.clock.after(LEFT_MS, end);
+    }
+    await this.#stop();
+  }
+
+  #key(): string {
+    return `${this.#parts.plan.sandboxId}/${this.#pid ?? 0}`;
+  }
+
+  #send(call: Omit<SandboxCall, keyof Visitor>): Promise<Response> {
+    const { api, plan } = this.#parts;
+    return api.send(plan.sandboxId, { caller: plan.caller, from: plan.from, ...call });
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * Assembles the HTTP application: a fast path for resolve, the middleware, the routes, the status
+ * page, and answers for unknown paths.
+ */
+import { Hono } from "hono";
+import { AppError } from "../../../domain/index.ts";
+import { problem } from "../kit/response.ts";
+import { noteUnserved, registerCube } from "../cube/cube.ts";
+import { isForCube, refuse as refuseCube } from "../cube/envelope.ts";
+import { accessLog, logFailure } from "../middleware/access-log.ts";
+import { createPathOf, isForE2b, refuseUnknown, registerE2b } from "../e2b/e2b.ts";
+import { refuse } from "../e2b/error-response.ts";
+import { createIdentify, createTokenCheck } from "../kit/callers.ts";
+import { audit } from "../middleware/audit.ts";
+import { authenticate } from "../middleware/auth.ts";
+import { bodyLimit } from "../middleware/body-limit.ts";
+import { currentTotals } from "../middleware/current-totals.ts";
+import { createHostCheck, hostMiddleware } from "../middleware/host.ts";
+import { idempotency } from "../middleware/idempotency.ts";
+import { createHttpMetrics, measure, routeOf } from "../middleware/metrics.ts";
+import { sameOrigin } from "../middleware/origin.ts";
+import { preferWait } from "../middleware/prefer-wait.ts";
+import { relayToNode } from "../forward/relay.ts";
+import { requestId } from "../middleware/request-id.ts";
+import { secureHeaders } from "../middleware/secure-headers.ts";
+import { noteAnswers, traceRequests } from "../middleware/tracing.ts";
+import { openApiDocument } from "../v1/openapi.ts";
+import { createGate, type Gate } from "./overload/gate.ts";
+import {
+  E2B_BASE,
+  type AppContext,
+  type AppDeps,
+  type AppEnv,
+  type Bindings,
+  type EventStreams,
+  type RouteDeps,
+} from "../kit/ports.ts";
+import { routerPath } from "../kit/route.ts";
+import { ROUTES } from "../v1/all.ts";
+import { createResolve, isResolve, refusalOf } from "../v1/resolve.ts";
+import { createQueriesFor } from "../middleware/redaction.ts";
+import { createEventStreams } from "../kit/streams.ts";
+
+export interface HttpApp {
+  fetch(request: Request, bindings?: Bindings): Response | Promise<Response>;
+  /** Open event streams. `listen` ends them when it closes. */
+  readonly streams: EventStreams;
+  /** Decides when the listeners pass a request on. */
+  readonly gate: Gate;
+}
+
+/** Creates the application without listening. */
+export function createApp(given: AppDeps): HttpApp {
+  const streams = createEventStreams({ clock: given.clock });
+  const queriesFor = createQueriesFor(given.queries, given.auth);
+  let text: string | undefined;
+  const document = () => (text ??= JSON.stringify(openApiDocument(given.version)));
+  const deps: RouteDeps = { ...given, streams, queriesFor, document };
+  const { clock, log } = deps;
+  const metrics = createHttpMetrics(deps.metrics, () => streams.size());
+  const checkHost = createHostCheck(deps.allowedHosts);
+  const app = new Hono<AppEnv>({ getPath: createPathOf(deps.allowedHosts) });
+
+  app.onError((error, c) => {
+    c.set("failure", error);
+    const fields = { request_id: c.get("requestId"), method: c.req.method, route: routeOf(c) };
+    logFailure(log, error, fields);
+    if (isForCube(c)) return refuseCube(c, error);
+    return isForE2b(c) ? refuse(error) : problem(error, c.get("requestId"));
+  });
+  const identify = createIdentify(deps.auth, createTokenCheck(deps.auth, clock));
+  const resolve = createResolve(deps, { checkHost, identify, metrics });
+  if (deps.tracer !== undefined) app.use(traceRequests(deps.tracer));
+  if (deps.awaitAnswer !== undefined) app.use(noteAnswers(deps.awaitAnswer));
+  app.use(
+    requestId(deps.random),
+    accessLog(log, clock),
+    measure(metrics, clock),
+    secureHeaders,
+    audit(deps.audit, log, clock),
+    hostMiddleware(checkHost),
+    sameOrigin,
+    authenticate(identify, deps.queries),
+    relayToNode(deps),
+    bodyLimit,
+  );
+  app.use(currentTotals(deps.queries));
+  app.use("/v1/*", preferWait(deps.queries, clock, streams), idempotency(deps.idempotency));
+  for (const route of ROUTES) route.register(app, deps);
+  app.use(`${E2B_BASE}/*`, idempotency(deps.idempotency));
+  registerE2b(app, deps);
+  registerCube(app, deps);
+  app.get("/", (c) => c.redirect("/ui/", 302));
+  if (deps.ui !== undefined) app.route("/ui", deps.ui);
+  const onUnmatched = unmatched(app);
+  app.notFound((c: AppContext) => {
+    if (isForE2b(c)) return refuseUnknown(c, log);
+    if (isForCube(c)) noteUnserved(c, log);
+    return onUnmatched(c);
+  });
+  return {
+    streams,
+    gate: createGate(deps, metrics),
+    fetch(request, bindings) {
+      if (!isResolve(request)) return app.fetch(request, bindings);
+      const refusal = refusalOf(deps, identify, request, bindings);
+      // The middleware answers refusals, and writes them to log and audit trail.
+      return refusal === undefined
+        ? resolve(request, bindings)
+        : app.fetch(request, { ...bindings, refusal });
+    },
+  };
+}
+
+/** Answers 405 with Allow if the path exists for other methods, otherwise 404. */
+function unmatched(app: Hono<AppEnv>) {
+  let table: { pattern: RegExp; method: string }[] | undefined;
+  const build = () =>
+    app.routes
+      .filter((route) => route.method !== "ALL")
+      .map(({ path, method }) => ({
+        method,
+        pattern: new RegExp(
+          `^${routerPath(path).replaceAll(/:\w+/g, "[^/]+").replace("*", ".*")}$`,
+        ),
+      }));
+  return (c: AppContext): Response => {
+    table ??= build();
+    const methods = new Set(
+      table.filter((row) => row.pattern.test(c.req.path)).map((row) => row.method),
+    );
+    if (methods.has("GET")) methods.add("HEAD");
+    const error =
+      methods.size === 0
+        ? new AppError("not_found", `${c.req.path} does not exist`)
+        : new AppError("method_not_allowed", `${c.req.path} does not support ${c.req.method}`, {
+            meta: { allow: [...methods].sort() },
+          });
+    c.set("failure", error);
+    return problem(error, c.get("requestId"));
+  };
+}

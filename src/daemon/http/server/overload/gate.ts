@@ -1,0 +1,80 @@
+/**
+ * Sorts arriving requests into queues by listener and kind, so that a flood of one kind refuses no
+ * other, and the unix socket stays usable when the port is flooded.
+ */
+import { waitSeconds } from "../../middleware/prefer-wait.ts";
+import { single } from "../../gateway/target.ts";
+import type { AppDeps, Door } from "../../kit/ports.ts";
+import { RESOLVE_PATH } from "../../v1/resolve.ts";
+import { isUpload } from "../../kit/upload.ts";
+import type { OverloadMetrics } from "../../middleware/overload-metrics.ts";
+import { createPaced } from "./paced.ts";
+import type { Queued } from "./queue.ts";
+import { createRefusal, type Arrival } from "./error-response.ts";
+import { Scheduler } from "./scheduler.ts";
+
+/** Paths that never wait. Their answers come from memory, and cost about as much as a refusal. */
+const URGENT: ReadonlySet<string> = new Set([RESOLVE_PATH, "/healthz", "/readyz"]);
+const INSIDE_SANDBOX = /^\/v1\/sandboxes\/[^/]+\/(?:processes|files|log)(?:\/|$)/;
+/** Shortest time between two warnings in the log. */
+const WARN_MS = 60_000;
+
+function kindOf({ request: { method }, path, isForPort }: Arrival) {
+  if (isForPort || INSIDE_SANDBOX.test(path)) return "sandbox";
+  if (path === "/metrics") return "metrics";
+  return method === "GET" || method === "HEAD" ? "read" : "change";
+}
+
+const staysOpen = ({ request, response, path }: Arrival): boolean =>
+  response.headersSent ||
+  isUpload(request.method, path) ||
+  waitSeconds(single(request.headers["prefer"])) !== undefined;
+
+export interface Gate {
+  /** Calls `serve` now or later, or answers 429. Its promise settles at the end of the answer. */
+  enter(arrival: Arrival, door: Door, serve: () => Promise<unknown> | undefined): void;
+  /** Notes a new connection. */
+  accepted(): void;
+}
+
+export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
+  const { clock, log } = deps;
+  const scheduler = new Scheduler(clock);
+  metrics.watchWaiting(() => scheduler.waiting);
+  const refuse = createRefusal(deps);
+  const paced = createPaced();
+  let warnedAt = -Infinity;
+  const note = (door: Door, kind: string): void => {
+    metrics.shed(door, kind);
+    if (clock.monotonic() - warnedAt < WARN_MS) return;
+    warnedAt = clock.monotonic();
+    log.warn("the node is overloaded and refuses requests", { door, kind });
+  };
+  return {
+    accepted: () => scheduler.accepted(),
+    enter(arrival, door, serve) {
+      if (!arrival.isForPort && URGENT.has(arrival.path)) return void serve();
+      const kind = kindOf(arrival);
+      const queue = scheduler.queue(`${door} ${kind}`);
+      const leave = () => queue.remove(queued);
+      const queued: Queued = {
+        start() {
+          arrival.response.off("close", leave);
+          if (arrival.request.destroyed) return undefined;
+          const ended = serve();
+          // A guest takes as long as its user likes, which is no work of this process.
+          return kind === "sandbox" ? undefined : ended;
+        },
+        staysOpen: () => staysOpen(arrival),
+        refuse() {
+          note(door, kind);
+          paced(() => {
+            if (!arrival.request.destroyed) refuse(arrival);
+          });
+        },
+      };
+      arrival.response.on("close", leave);
+      queue.add(queued);
+    },
+  };
+}

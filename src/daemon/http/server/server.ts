@@ -1,0 +1,270 @@
+/** Opens the listeners: TCP, and the unix socket for local administration. */
+import { chmod, lstat, unlink } from "node:fs/promises";
+import {
+  createServer,
+  type IncomingMessage,
+  type RequestListener,
+  type Server,
+  type ServerResponse,
+} from "node:http";
+import { connect } from "node:net";
+import type { Duplex } from "node:stream";
+import { getRequestListener } from "@hono/node-server";
+import { AppError, type Clock, type Log } from "../../../domain/index.ts";
+import { problem } from "../kit/response.ts";
+import type { HttpApp } from "./app.ts";
+import type { Gateway } from "../gateway/gateway.ts";
+import { serveWithoutUpgrade } from "./plain-request.ts";
+import type { Certificate } from "../../host/tls-certificate.ts";
+import type { Bindings, Door } from "../kit/ports.ts";
+import type { SandboxSockets } from "../page/sandbox-sockets.ts";
+import { createTlsDoor, type TlsDoor } from "./tls-listener.ts";
+import { isTyped, isUpload } from "../kit/upload.ts";
+
+/**
+ * A request's headers must arrive within this time, and a body within `REQUEST_MS`. A streamed body
+ * only has to send some data within that time.
+ */
+const HEADERS_MS = 10_000;
+const REQUEST_MS = 30_000;
+/** Clients keep connections for up to 5 minutes, and must not find one closed as they use it. */
+const KEEP_ALIVE_MS = 310_000;
+const MAX_HEADER_BYTES = 16 * 1024;
+/** Connections that the kernel holds until they are accepted. One more is delayed by a second. */
+const BACKLOG = 4_096;
+const SOCKET_MODE = 0o660;
+const PROBE_MS = 1_000;
+const IDLE_LOOK_MS = 25;
+
+export interface DoorParts {
+  readonly app: HttpApp;
+  /** Takes the requests for sandboxes. */
+  readonly gateway?: Gateway;
+  /** Takes the page's WebSockets. */
+  readonly sockets?: SandboxSockets;
+  readonly clock: Clock;
+}
+
+export interface ListenOptions extends DoorParts {
+  readonly host: string;
+  /** 0 selects a free port. */
+  readonly port: number;
+  /** Without a path there is no unix socket. */
+  readonly socketPath?: string;
+  /** Without a certificate the port speaks plain HTTP. */
+  readonly certificate?: Certificate;
+  readonly log: Log;
+}
+
+export interface Listening {
+  readonly address: string;
+  readonly port: number;
+  /** `http://host:port`, as reachable by a browser on this host. */
+  readonly url: string;
+  /** Replaces the certificate. */
+  renew(certificate: Certificate): void;
+  /** Time at which the certificate ends. Undefined without one. */
+  certificateEnd(): number | undefined;
+  /** Path of the unix socket. Client commands find it in `<data>/daemon.json`. */
+  readonly socket?: string;
+  /**
+   * Stops accepting requests, ends event streams, and closes the remaining connections after
+   * `graceMs`.
+   */
+  close(graceMs: number): Promise<void>;
+}
+
+/** @throws AppError config_invalid with the cause when the address or the socket can't be used */
+export async function listen(options: ListenOptions): Promise<Listening> {
+  let { certificate } = options;
+  const secure = certificate === undefined ? undefined : createSecureDoor(options, certificate);
+  const tcp = secure?.server ?? createDoor(options, "tcp");
+  const unix = options.socketPath === undefined ? undefined : createDoor(options, "unix");
+  try {
+    await start(tcp, { host: options.host, port: options.port });
+    if (unix !== undefined && options.socketPath !== undefined) {
+      await startSocket(unix, options.socketPath, options.clock);
+    }
+  } catch (error) {
+    tcp.close();
+    throw error;
+  }
+  const bound = tcp.address();
+  const { address, port } =
+    typeof bound === "object" && bound !== null ? bound : { address: options.host, port: 0 };
+  const shown = address === "0.0.0.0" ? "127.0.0.1" : address === "::" ? "::1" : address;
+  const url = `${secure === undefined ? "http" : "https"}://${shown.includes(":") ? `[${shown}]` : shown}:${port}`;
+  const servers = unix === undefined ? [tcp] : [tcp, unix];
+  for (const server of servers) server.on("connection", () => options.app.gate.accepted());
+  let closing: Promise<void> | undefined;
+  return {
+    address,
+    port,
+    url,
+    ...(options.socketPath === undefined ? {} : { socket: options.socketPath }),
+    renew: (next) => secure?.renew((certificate = next)),
+    certificateEnd: () => certificate?.expiresAt,
+    close: (graceMs) => (closing ??= closeAll(servers, { ...options, secure }, graceMs)),
+  };
+}
+
+/** Node.js has one limit for all requests, which is too short for streamed bodies. */
+function boundBodyTime(request: IncomingMessage, response: ServerResponse, clock: Clock): void {
+  const path = request.url?.split("?")[0] ?? "";
+  if (isTyped(path)) return;
+  if (isUpload(request.method, path)) {
+    // HTTP/2 has many requests on a connection, and the time is that of one.
+    const timed = request.httpVersionMajor > 1 ? request : request.socket;
+    timed.setTimeout(REQUEST_MS, () => void timed.destroy());
+    request.once("end", () => timed.setTimeout(0));
+    return;
+  }
+  const timer = clock.after(REQUEST_MS, () => {
+    if (request.complete) return;
+    if (request.httpVersionMajor > 1) return void request.destroy();
+    const { socket } = request;
+    if (!response.headersSent)
+      socket.write("HTTP/1.1 408 Request Timeout\r\nConnection: close\r\n\r\n");
+    socket.destroy();
+  });
+  const cancel = () => timer.cancel();
+  request.once("end", cancel);
+  response.once("close", cancel);
+}
+
+const OPTIONS = {
+  maxHeaderSize: MAX_HEADER_BYTES,
+  headersTimeout: HEADERS_MS,
+  requestTimeout: 0,
+  keepAliveTimeout: KEEP_ALIVE_MS,
+} as const;
+
+/** Creates a server that does not listen yet. */
+export function createDoor(parts: DoorParts, door: Door): Server {
+  return withUpgrades(createServer(OPTIONS, requestListener(parts, door)), parts, door);
+}
+
+function createSecureDoor(parts: DoorParts, certificate: Certificate): TlsDoor {
+  const secure = createTlsDoor(certificate, OPTIONS, requestListener(parts, "tcp"));
+  withUpgrades(secure.server, parts, "tcp");
+  return secure;
+}
+
+function withUpgrades(server: Server, { gateway, sockets }: DoorParts, door: Door): Server {
+  return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
+    if (gateway?.upgrade(request, socket, head, door) === true) return;
+    if (door !== "member" && sockets?.upgrade(request, socket, head) === true) return;
+    serveWithoutUpgrade(server, request, socket, head);
+  });
+}
+
+function requestListener({ app, gateway, clock }: DoorParts, door: Door): RequestListener {
+  const listener = getRequestListener(
+    (request, env) => app.fetch(request, Object.assign(env, { door }) as Bindings),
+    {
+      // Only malformed requests get here, with an invalid target or Host.
+      errorHandler: (error) =>
+        problem(
+          new AppError("invalid_request", "the request line or Host is malformed", {
+            cause: error,
+          }),
+          "",
+        ),
+    },
+  );
+  return (request, response) => {
+    const isForPort = gateway?.takes(request) === true;
+    const serve = () => {
+      if (isForPort) {
+        gateway.serve(request, response, door);
+        return undefined;
+      }
+      // The other member has set the limits.
+      if (door !== "member" && request.method !== "GET" && request.method !== "HEAD") {
+        boundBodyTime(request, response, clock);
+      }
+      return listener(request, response);
+    };
+    const path = request.url?.split("?", 1)[0] ?? "";
+    app.gate.enter({ request, response, path, isForPort }, door, serve);
+  };
+}
+
+function start(server: Server, where: { host: string; port: number } | { path: string }) {
+  const name = "path" in where ? where.path : `${where.host}:${where.port}`;
+  return new Promise<void>((resolve, reject) => {
+    const fail = (cause: Error): void => {
+      const isTaken = "code" in cause && cause.code === "EADDRINUSE";
+      const hint = "another daemon may run on this host; --listen 127.0.0.1:0 selects a free port";
+      const meta = isTaken ? { hint } : {};
+      reject(new AppError("config_invalid", `cannot listen on ${name}`, { cause, meta }));
+    };
+    server.once("error", fail);
+    server.listen({ ...where, backlog: BACKLOG }, () => {
+      server.off("error", fail);
+      resolve();
+    });
+  });
+}
+
+async function startSocket(server: Server, path: string, clock: Clock): Promise<void> {
+  await removeStale(path, clock);
+  await start(server, { path });
+  await chmod(path, SOCKET_MODE);
+}
+
+/**
+ * Removes the socket file of a dead daemon.
+ * @throws AppError config_invalid when somebody answers on it, or when it is not a socket
+ */
+async function removeStale(path: string, clock: Clock): Promise<void> {
+  const found = await lstat(path).catch(() => undefined);
+  if (found === undefined) return;
+  if (!found.isSocket()) throw new AppError("config_invalid", `${path} exists and is not a socket`);
+  if (await answers(path, clock)) {
+    throw new AppError("config_invalid", `another daemon listens on ${path}`);
+  }
+  await unlink(path);
+}
+
+function answers(path: string, clock: Clock): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect({ path });
+    // Without an answer in time, the daemon is hanging, not gone.
+    const timer = clock.after(PROBE_MS, () => settle(true));
+    const settle = (alive: boolean): void => {
+      timer.cancel();
+      socket.destroy();
+      resolve(alive);
+    };
+    socket.once("connect", () => settle(true));
+    socket.once("error", () => settle(false));
+  });
+}
+
+async function closeAll(
+  servers: readonly Server[],
+  { app, clock, log, secure }: ListenOptions & { readonly secure?: TlsDoor },
+  graceMs: number,
+): Promise<void> {
+  const closed = servers.map(
+    (server) => new Promise<void>((resolve) => server.close(() => resolve())),
+  );
+  app.streams.closeAll();
+  let open = true;
+  // Connections become idle one by one as their last answers are sent.
+  const closeIdle = (): void => {
+    for (const server of servers) server.closeIdleConnections();
+    if (open) clock.after(IDLE_LOOK_MS, closeIdle);
+  };
+  closeIdle();
+  secure?.closeSessions();
+  const timer = clock.after(graceMs, () => {
+    log.warn("closed the remaining connections after the grace period", { grace_ms: graceMs });
+    for (const server of servers) server.closeAllConnections();
+    secure?.destroySessions();
+  });
+  await Promise.all(closed);
+  open = false;
+  timer.cancel();
+}

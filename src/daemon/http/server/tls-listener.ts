@@ -1,0 +1,64 @@
+/**
+ * The server for TLS: HTTP/2 for clients that offer it, HTTP/1.1 for others and for WebSockets.
+ */
+import type { IncomingMessage, RequestListener, ServerOptions, ServerResponse } from "node:http";
+import {
+  createServer as createHttp2Server,
+  type Http2ServerRequest,
+  type Http2ServerResponse,
+  type ServerHttp2Session,
+} from "node:http2";
+import { createServer, type Server } from "node:https";
+import type { TLSSocket } from "node:tls";
+import type { Certificate } from "../../host/tls-certificate.ts";
+
+export interface TlsDoor {
+  readonly server: Server;
+  /** New connections use it. */
+  renew(certificate: Certificate): void;
+  /** Closes HTTP/2 connections as soon as their requests are answered. */
+  closeSessions(): void;
+  destroySessions(): void;
+}
+
+/** Gives an HTTP/2 request the Host header that everything here reads. */
+function withHost(request: Http2ServerRequest): IncomingMessage {
+  if (request.headers.host === undefined) {
+    request.headers.host = request.authority;
+    request.rawHeaders.push("host", request.authority);
+  }
+  // Both classes have the same fields, as far as they are used here.
+  return request as unknown as IncomingMessage;
+}
+
+export function createTlsDoor(
+  { cert, key }: Certificate,
+  options: ServerOptions,
+  onRequest: RequestListener,
+): TlsDoor {
+  const sessions = new Set<ServerHttp2Session>();
+  const http2 = createHttp2Server((request: Http2ServerRequest, response: Http2ServerResponse) =>
+    onRequest(withHost(request), response as unknown as ServerResponse),
+  );
+  http2.on("session", (session) => {
+    sessions.add(session);
+    session.once("close", () => sessions.delete(session));
+  });
+  const secure = { cert, key, minVersion: "TLSv1.2" } as const;
+  const server = createServer(
+    { ...options, ...secure, ALPNProtocols: ["h2", "http/1.1"] },
+    onRequest,
+  );
+  const takeHttp1 = server.listeners("secureConnection") as ((socket: TLSSocket) => void)[];
+  server.removeAllListeners("secureConnection");
+  server.on("secureConnection", (socket) => {
+    if (socket.alpnProtocol === "h2") http2.emit("connection", socket);
+    else for (const take of takeHttp1) take.call(server, socket);
+  });
+  return {
+    server,
+    renew: (next) => server.setSecureContext({ cert: next.cert, key: next.key }),
+    closeSessions: () => sessions.forEach((session) => session.close()),
+    destroySessions: () => sessions.forEach((session) => session.destroy()),
+  };
+}

@@ -1,0 +1,57 @@
+/** Lists every route of the API, in matching order. */
+import type { Route } from "../kit/route.ts";
+import { accessRoutes } from "./tokens.ts";
+import { artifactRoutes } from "./artifacts.ts";
+import { auditRoutes } from "./audit.ts";
+import { backupRoutes } from "./backups.ts";
+import { bundleRoutes } from "./bundles.ts";
+import { clusterRoutes } from "./cluster.ts";
+import { compatRoutes } from "./compat.ts";
+import { debugRoute } from "./debug.ts";
+import { documentRoutes } from "./document.ts";
+import { eventRoutes } from "./events.ts";
+import { gcRoutes } from "./gc.ts";
+import { healthRoutes } from "./health.ts";
+import { jobRoutes } from "./jobs.ts";
+import { nodeRoutes } from "./nodes.ts";
+import { processRoutes } from "./processes.ts";
+import { resolveRoute } from "./resolve.ts";
+import { runtimeRefRoutes } from "./runtime-refs.ts";
+import { retentionRoutes } from "./retention.ts";
+import { snapshotRoutes } from "./snapshots.ts";
+import { sandboxRoutes } from "./sandboxes.ts";
+import { storageRoutes } from "./storage.ts";
+import { tagRoutes } from "./tags.ts";
+import { templateRoutes } from "./templates.ts";
+import { uploadRoutes } from "./uploads.ts";
+import { volumeRoutes } from "./volumes.ts";
+import { webhookRoutes } from "./webhooks.ts";
+
+export const ROUTES: readonly Route[] = [
+  ...templateRoutes,
+  ...uploadRoutes,
+  ...tagRoutes,
+  ...jobRoutes,
+  ...artifactRoutes,
+  ...bundleRoutes,
+  ...backupRoutes,
+  ...gcRoutes,
+  ...retentionRoutes,
+  ...compatRoutes,
+  resolveRoute,
+  ...sandboxRoutes,
+  ...processRoutes,
+  ...volumeRoutes,
+  ...runtimeRefRoutes,
+  ...snapshotRoutes,
+  ...nodeRoutes,
+  ...storageRoutes,
+  ...clusterRoutes,
+  ...accessRoutes,
+  ...auditRoutes,
+  ...eventRoutes,
+  ...webhookRoutes,
+  ...healthRoutes,
+  debugRoute,
+  ...documentRoutes,
+];

@@ -1,0 +1,80 @@
+/** Routes that write a backup and restore one. */
+import { z } from "@hono/zod-openapi";
+import { AppError, BACKUP_FILES, type Backups } from "../../../domain/index.ts";
+import { API_HEADERS, json } from "../kit/response.ts";
+import { BUNDLE_TYPE, archiveHeaders, bodyStream } from "../kit/bundle-files.ts";
+import type { RouteDeps } from "../kit/ports.ts";
+import { flag, route, type Route } from "../kit/route.ts";
+import { RestoreProgressView, RestoredView } from "./schemas.ts";
+import { RESTORE_PATH, bytesOf } from "../kit/upload.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "backups";
+
+function backupsOf({ backups }: RouteDeps): Backups {
+  if (backups !== undefined) return backups;
+  throw new AppError("driver_unsupported", "this node has no backups");
+}
+
+// A POST, so that it needs a token wherever changes do, and has a row in the audit trail.
+const write = route(
+  {
+    method: "post",
+    path: "/v1/backup",
+    summary: "Download the cluster's records and this node's settings as one file",
+    tag,
+    query: z.strictObject({
+      files: z
+        .enum(BACKUP_FILES)
+        .optional()
+        .describe("files to include; irreplaceable: those that no registry's image can rebuild"),
+    }),
+    answers: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
+  },
+  (deps, c, { query }) => {
+    const context = { ...callContext(c), signal: c.req.raw.signal };
+    const body = bodyStream(backupsOf(deps).write(query.files ?? "none", context), (err) => {
+      deps.log.error("a backup was aborted", { request_id: context.requestId, err });
+      c.env?.outgoing?.destroy();
+    });
+    const headers = { ...API_HEADERS, ...archiveHeaders("templatecenter.backup") };
+    return new Response(body, { headers });
+  },
+);
+
+const restore = route(
+  {
+    method: "post",
+    path: RESTORE_PATH,
+    summary: "Restore a backup. Nothing changes until all of it has been verified",
+    tag,
+    query: z.strictObject({
+      merge: flag.optional().describe("add what is missing, although there are templates already"),
+    }),
+    upload: BUNDLE_TYPE,
+    answers: {
+      202: {
+        description: "records and files are restored, and the replicas are being made",
+        schema: RestoredView,
+        headers: { Location: "/v1/restore, which tells the progress" },
+      },
+    },
+  },
+  async (deps, c, { query }) => {
+    const done = await backupsOf(deps).restore(bytesOf(c), { merge: query.merge === true });
+    return json(done, 202, { location: RESTORE_PATH });
+  },
+);
+
+const progress = route(
+  {
+    method: "get",
+    path: RESTORE_PATH,
+    summary: "Show how far this node's last restore has come",
+    tag,
+    answers: { 200: { description: "the progress", schema: RestoreProgressView } },
+  },
+  async (deps) => json(await backupsOf(deps).progress()),
+);
+
+export const backupRoutes: readonly Route[] = [write, restore, progress];

@@ -1,0 +1,185 @@
+import { z } from "zod";
+import { json } from "../kit/response.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
+import {
+  ClusterState,
+  Connect,
+  ConnectedMember,
+  CreatedJoinToken,
+  CreateJoinToken,
+  Join,
+  RefusedMessageView,
+  Swarm,
+  listOf,
+} from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "cluster";
+/** Without this flag a request is refused if it would lose data that nobody can make again. */
+const acceptDataLoss = flag
+  .optional()
+  .describe(
+    "continue even if only that node has some snapshots, or templates that no image can make again",
+  );
+const gone = () => new Response(null, { status: 204 });
+
+const state = route(
+  {
+    method: "get",
+    path: "/v1/cluster",
+    summary: "Members, quorum, leaders and gossip health, as this node sees them",
+    tag,
+    answers: { 200: { description: "the cluster", schema: ClusterState } },
+  },
+  ({ queries }) => json(queries.cluster()),
+);
+
+const refused = route(
+  {
+    method: "get",
+    path: "/v1/cluster/refused",
+    summary: "The last invalid messages from other nodes, newest first",
+    tag,
+    answers: { 200: { description: "the messages", schema: listOf(RefusedMessageView) } },
+  },
+  ({ queries }) => json({ items: queries.refusedMessages() }),
+);
+
+const createToken = route(
+  {
+    method: "post",
+    path: "/v1/cluster/join-tokens",
+    summary: "Create a join token. A node outside of a cluster becomes a cluster of one",
+    tag,
+    body: CreateJoinToken,
+    answers: { 201: { description: "the token, shown once", schema: CreatedJoinToken } },
+  },
+  async ({ commands }, c, { body }) => {
+    const created = await commands.createJoinToken(body, callContext(c));
+    return json(created, 201, { location: `/v1/cluster/join-tokens/${created.token_id}` });
+  },
+);
+
+const revokeToken = route(
+  {
+    method: "delete",
+    path: "/v1/cluster/join-tokens/{id}",
+    summary: "Revoke a join token",
+    tag,
+    answers: { 204: { description: "the token is revoked" } },
+  },
+  async ({ commands }, c) => {
+    await commands.revokeJoinToken(param(c), callContext(c));
+    return gone();
+  },
+);
+
+const join = route(
+  {
+    method: "post",
+    path: "/v1/cluster/join",
+    summary: "Let this node join the cluster that created the token. The node restarts",
+    tag,
+    body: Join,
+    answers: { 202: { description: "admitted; the node restarts", schema: ClusterState } },
+  },
+  async ({ commands }, c, { body }) => json(await commands.joinCluster(body, callContext(c)), 202),
+);
+
+const connect = route(
+  {
+    method: "post",
+    path: "/v1/cluster/connect",
+    summary:
+      "Connect this node to a member whose address has changed. Both then exchange the addresses " +
+      "of the other members",
+    tag,
+    body: Connect,
+    answers: { 200: { description: "the member that answered", schema: ConnectedMember } },
+  },
+  async ({ commands }, c, { body }) => json(await commands.connectMember(body, callContext(c))),
+);
+
+const leave = route(
+  {
+    method: "post",
+    path: "/v1/cluster/leave",
+    summary:
+      "Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only " +
+      "its snapshots of sandboxes. With `force` it leaves even without a quorum, and " +
+      "keeps everything",
+    tag,
+    query: z.strictObject({ force: flag.optional(), accept_data_loss: acceptDataLoss }),
+    answers: { 202: { description: "the node has left" } },
+  },
+  async ({ commands }, c, { query }) => {
+    await commands.leaveCluster(query, callContext(c));
+    return new Response(null, { status: 202 });
+  },
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/nodes/{id}",
+    summary: "Remove a member from the cluster, whether it is up or not",
+    tag,
+    query: z.strictObject({ accept_data_loss: acceptDataLoss }),
+    answers: { 204: { description: "the node is no longer a member" } },
+  },
+  async ({ commands }, c, { query }) => {
+    await commands.removeNode(param(c), query, callContext(c));
+    return gone();
+  },
+);
+
+const drain = route(
+  {
+    method: "post",
+    path: "/v1/nodes/{id}/drain",
+    summary: "Drain a node: it leads no jobs and gets no new templates. Or end the draining",
+    tag,
+    body: z.strictObject({ drained: z.boolean().default(true) }),
+    answers: { 204: { description: "the node's new state is in effect" } },
+  },
+  async ({ commands }, c, { body }) => {
+    await commands.drainNode(param(c), body.drained, callContext(c));
+    return gone();
+  },
+);
+
+const swarms = route(
+  {
+    method: "get",
+    path: "/v1/swarms",
+    summary: "Artifacts that are being distributed, and the share that each node has",
+    tag,
+    answers: { 200: { description: "the distributions", schema: listOf(Swarm) } },
+  },
+  ({ queries }) => json({ items: queries.swarms() }),
+);
+
+const swarmOf = route(
+  {
+    method: "get",
+    path: "/v1/artifacts/{id}/swarm",
+    summary: "The distribution of one artifact",
+    tag,
+    answers: { 200: { description: "its distributions", schema: listOf(Swarm) } },
+  },
+  ({ queries }, c) => json({ items: queries.swarms(param(c)) }),
+);
+
+export const clusterRoutes: readonly Route[] = [
+  state,
+  refused,
+  createToken,
+  revokeToken,
+  join,
+  connect,
+  leave,
+  remove,
+  drain,
+  swarms,
+  swarmOf,
+];

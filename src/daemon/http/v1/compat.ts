@@ -1,0 +1,103 @@
+/**
+ * Routes for compat: which replicas match the versions on their nodes, and what an upgrade would
+ * break.
+ */
+import { z } from "@hono/zod-openapi";
+import { COMPAT_STATUSES, upgradeOf, upgradeQuerySchema } from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import {
+  AdoptedCompatView,
+  CompatMatrix,
+  CompatPreviewView,
+  CompatScanView,
+  RescanCompat,
+  ResnapshotState,
+  pageQuery,
+} from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "compat";
+
+const matrix = route(
+  {
+    method: "get",
+    path: "/v1/compat",
+    summary: "Templates by nodes: whether each replica matches the versions on its node",
+    tag,
+    query: z.strictObject({
+      ...pageQuery,
+      status: z
+        .enum(COMPAT_STATUSES)
+        .optional()
+        .describe("only templates with this overall status"),
+      template_id: z.string().max(256).optional().describe("only this template, by id or name"),
+    }),
+    answers: {
+      200: { description: "one page of templates, and totals over all", schema: CompatMatrix },
+    },
+  },
+  ({ queries }, _c, { query }) => json(queries.compat(query)),
+);
+
+const preview = route(
+  {
+    method: "get",
+    path: "/v1/compat/preview",
+    summary: "Replicas that would be stale if every node had these versions",
+    tag,
+    query: upgradeQuerySchema,
+    answers: { 200: { description: "the changes", schema: CompatPreviewView } },
+  },
+  async ({ queries }, _c, { query }) => json(await queries.compatPreview(upgradeOf(query))),
+);
+
+const rescan = route(
+  {
+    method: "post",
+    path: "/v1/compat/rescan",
+    summary: "Scan the replicas of nodes again, one node after the other, until one fails",
+    tag,
+    body: RescanCompat,
+    answers: { 200: { description: "the result of each scan", schema: CompatScanView } },
+  },
+  async ({ commands }, c, { body }) => json(await commands.rescanCompat(body, callContext(c))),
+);
+
+const adopt = route(
+  {
+    method: "post",
+    path: "/v1/templates/{id}/compat/adopt",
+    summary:
+      "Assume that replicas of unknown versions were made with the current versions of their nodes",
+    tag,
+    answers: {
+      200: { description: "the replicas that have adopted them", schema: AdoptedCompatView },
+    },
+  },
+  async ({ commands }, c) => json(await commands.adoptCompatBaseline(param(c), callContext(c))),
+);
+
+const resnapshot = route(
+  {
+    method: "get",
+    path: "/v1/compat/resnapshot",
+    summary: "Progress of the automatic replacement of stale replicas",
+    tag,
+    answers: { 200: { description: "the current progress", schema: ResnapshotState } },
+  },
+  ({ queries }) => json(queries.resnapshot()),
+);
+
+const resume = route(
+  {
+    method: "post",
+    path: "/v1/compat/resnapshot/resume",
+    summary: "Continue after a failure. Does nothing if it has not stopped",
+    tag,
+    answers: { 200: { description: "the current progress", schema: ResnapshotState } },
+  },
+  async ({ commands }, c) => json(await commands.resumeResnapshot(callContext(c))),
+);
+
+export const compatRoutes: readonly Route[] = [matrix, preview, rescan, adopt, resnapshot, resume];

@@ -1,0 +1,57 @@
+/** Route for the stream of all changes, for pages and scripts. */
+import { z } from "@hono/zod-openapi";
+import { eventSchema, type ChangeEvent, type Queries } from "../../../domain/index.ts";
+import { invalidField } from "../kit/response.ts";
+import { route, type Route } from "../kit/route.ts";
+import type { EventSink } from "../kit/ports.ts";
+
+const TYPES: ReadonlySet<string> = new Set(eventSchema.shape.type.options);
+
+/** @throws AppError invalid_request for an unknown type */
+function typesOf(text: string | undefined): ReadonlySet<string> {
+  if (text === undefined) return TYPES;
+  const types = text.split(",").map((type) => type.trim());
+  const unknown = types.find((type) => !TYPES.has(type));
+  if (unknown !== undefined) {
+    throw invalidField("/types", `has ${JSON.stringify(unknown)}; known: ${[...TYPES].join(", ")}`);
+  }
+  return new Set(types);
+}
+
+function relay(queries: Queries, types: ReadonlySet<string>, after: string | undefined) {
+  return (sink: EventSink): (() => void) => {
+    const send = (event: ChangeEvent): void => {
+      if (types.has(event.type)) sink.send({ event: event.type, id: event.id, data: event });
+    };
+    const missed = after === undefined ? undefined : queries.eventsSince(after);
+    if (missed === undefined) {
+      const id = queries.lastEventId();
+      // `resync` tells the caller that its state is too old and must be loaded again.
+      sink.send({ event: after === undefined ? "hello" : "resync", id, data: { last_id: id } });
+    } else {
+      missed.forEach(send);
+    }
+    return queries.subscribe(send);
+  };
+}
+
+const events = route(
+  {
+    method: "get",
+    path: "/v1/events",
+    summary: "Stream of changes. Begins with hello or resync, then sends one event per change",
+    tag: "events",
+    query: z.strictObject({
+      types: z.string().max(256).optional().describe("event types, separated by commas"),
+      since: z.string().max(128).optional().describe("as Last-Event-ID"),
+    }),
+    headers: { "Last-Event-ID": "id of the last received event" },
+    answers: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
+  },
+  (deps, c, { query }) => {
+    const after = c.req.header("last-event-id") ?? query.since;
+    return deps.streams.open(c, relay(deps.queries, typesOf(query.types), after));
+  },
+);
+
+export const eventRoutes: readonly Route[] = [events];

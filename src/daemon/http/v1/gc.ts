@@ -1,0 +1,71 @@
+/** Routes for garbage collection: what is removed, and why something is kept or missing. */
+import { z } from "@hono/zod-openapi";
+import { json } from "../kit/response.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
+import { Artifact, ArtifactWhyView, GcReportView, TemplateWhyView } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "gc";
+
+const collect = route(
+  {
+    method: "post",
+    path: "/v1/gc",
+    summary: "Remove unreferenced artifacts whose grace period is over, now",
+    tag,
+    query: z.strictObject({
+      dry_run: flag.optional(),
+      remove: z
+        .string()
+        .min(1)
+        .max(1_024)
+        .optional()
+        .describe(
+          "remove only this entry of a dry run, permanently and despite any reason to keep it",
+        ),
+    }),
+    answers: {
+      200: { description: "the removed files, with reason and node", schema: GcReportView },
+    },
+  },
+  async ({ commands }, c, { query: { dry_run, remove } }) => {
+    const named = remove === undefined ? {} : { remove };
+    const options = { dryRun: dry_run === true, ...named };
+    return json(await commands.collectGarbage(options, callContext(c)));
+  },
+);
+
+const whyArtifact = route(
+  {
+    method: "get",
+    path: "/v1/artifacts/{id}/why",
+    summary: "The reasons why an artifact is kept: all references on all nodes",
+    tag,
+    answers: { 200: { description: "its references", schema: ArtifactWhyView } },
+  },
+  async ({ queries }, c) => json(await queries.whyArtifact(param(c))),
+);
+
+const whyTemplate = route(
+  {
+    method: "get",
+    path: "/v1/templates/{id}/why",
+    summary: "The users of a template or snapshot, and the reasons why it is not ready on a node",
+    tag,
+    answers: { 200: { description: "its users and its nodes", schema: TemplateWhyView } },
+  },
+  async ({ queries }, c) => json(await queries.whyTemplate(param(c))),
+);
+
+const undelete = route(
+  {
+    method: "post",
+    path: "/v1/artifacts/{id}/undelete",
+    summary: "Keep an artifact that is about to be removed. Possible until its copies are gone",
+    tag,
+    answers: { 200: { description: "the artifact", schema: Artifact } },
+  },
+  async ({ commands }, c) => json(await commands.undeleteArtifact(param(c), callContext(c))),
+);
+
+export const gcRoutes: readonly Route[] = [collect, whyArtifact, whyTemplate, undelete];

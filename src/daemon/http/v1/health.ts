@@ -1,0 +1,74 @@
+/**
+ * Routes for probes and metrics. They use the results of the last checks and never access the disk.
+ */
+import { z } from "@hono/zod-openapi";
+import { API_HEADERS, json } from "../kit/response.ts";
+import type { AppContext, HealthCheck } from "../kit/ports.ts";
+import { flag, route, type Route } from "../kit/route.ts";
+
+const tag = "operations";
+/** A bare `?verbose`, as people type it, gets text. Programs that send a value get JSON. */
+const verbose = z
+  .union([flag, z.literal("")])
+  .openapi({ type: "boolean" })
+  .describe("also lists the checks; a bare `?verbose` answers with text");
+const query = z.strictObject({ verbose: verbose.optional() });
+const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() }));
+const Health = z.object({ status: z.enum(["ok", "unavailable"]), checks: checks.optional() });
+
+interface Report {
+  readonly ok: boolean;
+  readonly checks: readonly HealthCheck[];
+}
+
+function answer(c: AppContext, report: Report, asked: boolean | "" | undefined): Response {
+  const status = report.ok ? 200 : 503;
+  const word = report.ok ? "ok" : "unavailable";
+  const accept = c.req.header("accept") ?? "";
+  const wantsText = asked === "" ? !accept.includes("json") : accept.startsWith("text/");
+  const isVerbose = asked === "" || asked === true;
+  if (isVerbose && wantsText) {
+    const lines = report.checks.map(
+      ({ name, ok, detail }) => `[${ok ? "+" : "-"}]${name} ${detail || (ok ? "ok" : "failed")}`,
+    );
+    const headers = { ...API_HEADERS, "content-type": "text/plain; charset=utf-8" };
+    return new Response(`${[...lines, word].join("\n")}\n`, { status, headers });
+  }
+  return json({ status: word, ...(isVerbose ? { checks: report.checks } : {}) }, status);
+}
+
+const probe = (path: string, summary: string, read: "live" | "ready"): Route =>
+  route(
+    {
+      method: "get",
+      path,
+      summary,
+      tag,
+      query,
+      answers: {
+        200: { description: "yes", schema: Health },
+        503: { description: "no", schema: Health },
+      },
+    },
+    ({ health }, c, input) => answer(c, health[read](), input.query.verbose),
+  );
+
+const metrics = route(
+  {
+    method: "get",
+    path: "/metrics",
+    summary: "Metrics in Prometheus' text format",
+    tag,
+    answers: { 200: { description: "the metrics", contentType: "text/plain" } },
+  },
+  async (deps) =>
+    new Response(await deps.metrics.metrics(), {
+      headers: { ...API_HEADERS, "content-type": deps.metrics.contentType },
+    }),
+);
+
+export const healthRoutes: readonly Route[] = [
+  probe("/healthz", "Whether the process responds", "live"),
+  probe("/readyz", "Whether the node can take requests", "ready"),
+  metrics,
+];

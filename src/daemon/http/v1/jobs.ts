@@ -1,0 +1,167 @@
+import { z } from "@hono/zod-openapi";
+import {
+  JOB_STATUSES,
+  LIMITS,
+  isActiveJob,
+  type ChangeEvent,
+  type JobInfo,
+} from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { followOthers, parseEventId } from "../../control/jobs/other-lines.ts";
+import type { EventSink, RouteDeps } from "../kit/ports.ts";
+import { count, param, route, type Route } from "../kit/route.ts";
+import { Job, JobLogEntry, pageOf, pageQuery, statusQuery } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "jobs";
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/jobs",
+    summary: "Jobs, newest first",
+    tag,
+    query: z.strictObject({
+      ...pageQuery,
+      status: statusQuery(JOB_STATUSES).optional(),
+      template_id: z.string().max(256).optional().describe("only of this template, by id or name"),
+    }),
+    answers: { 200: { description: "one page of jobs", schema: pageOf(Job) } },
+  },
+  ({ queries }, _c, { query }) => json(queries.listJobs(query)),
+);
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/jobs/{id}",
+    summary: "One job with its progress",
+    tag,
+    answers: { 200: { description: "the job", schema: Job } },
+  },
+  ({ queries }, c) => json(queries.job(param(c))),
+);
+
+const FRAME_OF: Partial<Record<ChangeEvent["type"], string>> = {
+  job: "job",
+  "job-progress": "progress",
+  "job-log": "log",
+};
+
+/**
+ * Streams the events of one job. `job` and `progress` contain the job's state at the time of
+ * sending, because only the latest state matters. `log` contains a log line from any node that
+ * worked on the job. `end` follows the job's end.
+ */
+function follow(deps: RouteDeps, jobId: string, last: string | undefined, sink: EventSink) {
+  const { queries } = deps;
+  let ended = false;
+  const current = (): JobInfo | undefined => {
+    try {
+      return queries.job(jobId);
+    } catch {
+      return undefined;
+    }
+  };
+  const after = parseEventId(last ?? "");
+  const others = followOthers(queries, jobId, after.readTo, (line) =>
+    send("log", queries.lastEventId(), line),
+  );
+  const send = (event: string, id: string, data: unknown): void =>
+    sink.send({ event, id: others.idAt(id), data });
+  const finish = async (job: JobInfo | undefined, id: string): Promise<void> => {
+    ended = true;
+    await others.look({ isLast: true });
+    send("end", id, job ?? { job_id: jobId, deleted: true });
+    sink.end();
+  };
+  const relay = (event: ChangeEvent): void => {
+    const name = FRAME_OF[event.type];
+    if (ended || name === undefined || event.subject !== jobId) return;
+    if (name === "log") return send(name, event.id, event.data);
+    const job = current();
+    if (job !== undefined) send(name, event.id, job);
+    void (job === undefined || !isActiveJob(job) ? finish(job, event.id) : others.look());
+  };
+  const missed = last === undefined ? undefined : queries.eventsSince(after.event);
+  // The ring has the lines since the caller's last event. Everything else is in the current state.
+  if (missed === undefined) {
+    send("snapshot", queries.lastEventId(), current());
+  } else {
+    for (const event of missed) if (event.type === "job-log") relay(event);
+    send("job", queries.lastEventId(), current());
+  }
+  const now = current();
+  void (now === undefined || !isActiveJob(now)
+    ? finish(now, queries.lastEventId())
+    : others.look());
+  return queries.subscribe(relay);
+}
+
+const events = route(
+  {
+    method: "get",
+    path: "/v1/jobs/{id}/events",
+    summary: "Stream of the job's events: snapshot, then job, progress and log, and finally end",
+    tag,
+    headers: { "Last-Event-ID": "id of the last received event" },
+    answers: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
+  },
+  (deps, c) => {
+    const job = deps.queries.job(param(c));
+    const after = c.req.header("last-event-id");
+    return deps.streams.open(c, (sink) => follow(deps, job.job_id, after, sink));
+  },
+);
+
+const logPage = z.object({
+  items: z.array(JobLogEntry),
+  read_to: z
+    .string()
+    .describe("how far each node's lines were read; pass it as `after` to continue"),
+  unanswered: z
+    .array(z.object({ node_id: z.string(), reason: z.string() }))
+    .describe("nodes that may have more lines but did not answer"),
+});
+
+const log = route(
+  {
+    method: "get",
+    path: "/v1/jobs/{id}/log",
+    summary: "The job's log lines from all nodes that worked on it, oldest first",
+    tag,
+    query: z.strictObject({
+      after: z
+        .string()
+        .max(8_192)
+        .regex(
+          /^(\d{1,15}|([^&=]+=\d{1,15}(&|$))*)$/,
+          "must be the read_to of a page, or a sequence",
+        )
+        .optional()
+        .describe("the `read_to` of the previous page, or a line's sequence"),
+      limit: count(1, LIMITS.jobLogLines).optional(),
+      node: z
+        .string()
+        .min(1)
+        .max(256)
+        .optional()
+        .describe("only the lines that this node keeps, by its id or address"),
+    }),
+    answers: { 200: { description: "the lines", schema: logPage } },
+  },
+  async ({ queries }, c, { query }) => json(await queries.jobLog(param(c), query)),
+);
+
+const cancel = route(
+  {
+    method: "post",
+    path: "/v1/jobs/{id}/cancel",
+    summary: "Cancel the job. It ends FAILED",
+    tag,
+    answers: { 202: { description: "the job, which is being cancelled", schema: Job } },
+  },
+  async ({ commands }, c) => json(await commands.cancelJob(param(c), callContext(c)), 202),
+);
+
+export const jobRoutes: readonly Route[] = [list, info, events, log, cancel];

@@ -1,0 +1,43 @@
+import { z } from "@hono/zod-openapi";
+import { pageOfAll } from "../../control/records/pages.ts";
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import { Node, pageOf, pageQuery } from "./schemas.ts";
+
+const tag = "nodes";
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/nodes",
+    summary: "Known nodes by id: all of them, or one page",
+    tag,
+    query: z.strictObject(pageQuery),
+    answers: { 200: { description: "the nodes", schema: pageOf(Node) } },
+  },
+  ({ queries }, _c, { query }) => json(pageOfAll(queries.nodes(), query, ({ node_id }) => node_id)),
+);
+
+const self = route(
+  {
+    method: "get",
+    path: "/v1/nodes/self",
+    summary: "The node that answers",
+    tag,
+    answers: { 200: { description: "this node", schema: Node } },
+  },
+  ({ queries }) => json(queries.node("self")),
+);
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/nodes/{id}",
+    summary: "One node, by id or address",
+    tag,
+    answers: { 200: { description: "the node", schema: Node } },
+  },
+  ({ queries }, c) => json(queries.node(param(c))),
+);
+
+export const nodeRoutes: readonly Route[] = [list, self, info];

@@ -1,0 +1,147 @@
+/** Generates openapi.json from the table of routes. */
+import { OpenAPIHono, z } from "@hono/zod-openapi";
+import { HIDDEN } from "../../../domain/index.ts";
+import { LEAST_ROLES } from "../middleware/least-roles.ts";
+import type { AnswerSpec, Route, RouteSpec } from "../kit/route.ts";
+import { ROUTES } from "./all.ts";
+import { Problem } from "./schemas.ts";
+
+const text = z.string();
+const bytes = z.string().openapi({ format: "binary" });
+const isText = (type: string): boolean => type.startsWith("text/");
+
+function answerOf(spec: AnswerSpec) {
+  const type = spec.contentType ?? (spec.schema === undefined ? undefined : "application/json");
+  const types = type === undefined ? [] : [type, ...(spec.orTypes ?? [])];
+  const bodies = types.map((one) => [one, { schema: spec.schema ?? (isText(one) ? text : bytes) }]);
+  const content = Object.fromEntries(bodies) as Record<string, { schema: z.ZodType }>;
+  const headers = Object.fromEntries(
+    Object.entries(spec.headers ?? {}).map(([name, description]) => [
+      name,
+      { description, schema: { type: "string" as const } },
+    ]),
+  );
+  return {
+    description: spec.description,
+    ...(spec.headers === undefined ? {} : { headers }),
+    ...(types.length === 0 ? {} : { content }),
+  };
+}
+
+function requestHeaders(spec: RouteSpec): z.ZodObject {
+  const changes = spec.method !== "get" && spec.reads !== true;
+  const common: Record<string, string> = {
+    "X-Request-Id": "returned in the answer, and written to logs and audit rows",
+    ...(changes ? { "Idempotency-Key": "the same key gets the same answer for 24 hours" } : {}),
+  };
+  const all = Object.entries({ ...common, ...spec.headers });
+  return z.object(
+    Object.fromEntries(all.map(([name, about]) => [name, text.optional().describe(about)])),
+  );
+}
+
+function operationId({ method, path }: RouteSpec): string {
+  const words = path.replace("/v1/", "/").split(/[^A-Za-z]+/);
+  const name = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1));
+  return method + name.join("");
+}
+
+function bodyOf({ body, upload, mayOmitBody }: RouteSpec) {
+  if (body === undefined && upload === undefined) return {};
+  const type = upload ?? "application/json";
+  const required = mayOmitBody !== true;
+  return { body: { required, content: { [type]: { schema: body ?? bytes } } } };
+}
+
+function accessOf({ method, path }: RouteSpec) {
+  const need = LEAST_ROLES[`${method.toUpperCase()} ${path}`] ?? "admin";
+  return need === "open" ? { security: [] } : { description: `Needs the role ${need}.` };
+}
+
+function register(app: OpenAPIHono, { spec }: Route): void {
+  const names = [...spec.path.matchAll(/\{(\w+)\}/g)].map((match) => match[1] ?? "");
+  const params = z.object(Object.fromEntries(names.map((name) => [name, text])));
+  const answers = Object.entries(spec.answers).map(([status, answer]) => [
+    status,
+    answerOf(answer),
+  ]);
+  const failure = { "application/problem+json": { schema: Problem } };
+  app.openAPIRegistry.registerPath({
+    method: spec.method,
+    path: spec.path,
+    operationId: operationId(spec),
+    summary: spec.summary,
+    tags: [spec.tag],
+    request: {
+      ...(names.length === 0 ? {} : { params }),
+      query: spec.query as z.ZodObject,
+      headers: requestHeaders(spec),
+      ...bodyOf(spec),
+    },
+    responses: {
+      ...(Object.fromEntries(answers) as Record<string, ReturnType<typeof answerOf>>),
+      default: { description: "the error, with its code", content: failure },
+    },
+    ...accessOf(spec),
+  });
+}
+
+type Schema = Record<string, unknown>;
+
+/**
+ * Moves the defaults of requests into descriptions. Generators take a field with a default as one
+ * that always has a value, and would require it from the caller.
+ */
+function describeDefaults(document: Schema): void {
+  const components = (document["components"] as Record<string, Schema>)["schemas"];
+  const seen = new Set<unknown>();
+  const visit = (value: unknown): void => {
+    if (typeof value !== "object" || value === null || seen.has(value)) return;
+    seen.add(value);
+    const schema = value as Schema;
+    const { $ref: reference, default: standard, description } = schema;
+    if (typeof reference === "string") visit(components?.[reference.split("/").at(-1) ?? ""]);
+    if (standard !== undefined && typeof schema["type"] === "string") {
+      const about = typeof description === "string" ? `${description}; ` : "";
+      schema["description"] = `${about}${JSON.stringify(standard)} by default`;
+      delete schema["default"];
+    }
+    Object.values(schema).forEach(visit);
+  };
+  for (const path of Object.values(document["paths"] as Record<string, Record<string, Schema>>)) {
+    for (const operation of Object.values(path)) visit(operation["requestBody"]);
+  }
+}
+
+/** Creates the OpenAPI 3.1 document. It depends only on the version, so it can be committed. */
+export function openApiDocument(version: string): Record<string, unknown> {
+  const app = new OpenAPIHono();
+  app.openAPIRegistry.registerComponent("securitySchemes", "bearer", {
+    type: "http",
+    scheme: "bearer",
+    description:
+      "Access token, needed over TCP as soon as there are any. With only `api_token_file`, reads " +
+      "work without it, but show values of environment variables and annotations as " +
+      `"${HIDDEN}".`,
+  });
+  app.openAPIRegistry.registerComponent("securitySchemes", "apiKey", {
+    type: "apiKey",
+    in: "header",
+    name: "X-API-Key",
+    description: "the same token",
+  });
+  for (const route of ROUTES) register(app, route);
+  const info = {
+    title: "templatecenter",
+    version,
+    description: "Turns OCI images into sandbox templates, on every host of a fleet.",
+    license: { name: "Apache-2.0", identifier: "Apache-2.0" },
+  };
+  const servers = [{ url: "http://127.0.0.1:7330", description: "default listener" }];
+  const security: Record<string, string[]>[] = [{ bearer: [] }, { apiKey: [] }, {}];
+  const document = {
+    ...app.getOpenAPI31Document({ openapi: "3.1.0", info, servers, security }),
+  };
+  describeDefaults(document);
+  return document;
+}

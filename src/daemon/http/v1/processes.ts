@@ -1,0 +1,365 @@
+/**
+ * Routes into sandboxes: processes, files and the command's log. They show everything that is in a
+ * sandbox, so reading needs a token as well if tokens are configured.
+ */
+import { z } from "@hono/zod-openapi";
+import {
+  AppError,
+  changeProcessSchema,
+  errorText,
+  isAppError,
+  processEventSchema,
+  processSchema,
+  sandboxFileSchema,
+  startProcessSchema,
+  type GuestFile,
+  type GuestProcess,
+  type LogPart,
+  type OutputReader,
+  type ProcessEvent,
+} from "../../../domain/index.ts";
+import { API_HEADERS, json } from "../kit/response.ts";
+import { assertMayLookInside } from "../middleware/auth.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
+import { listOf, named } from "./schemas.ts";
+import { bytesOf } from "../kit/upload.ts";
+
+const tag = "sandboxes";
+const LINES = "application/x-ndjson";
+const BYTES = "application/octet-stream";
+const TAR = "application/x-tar";
+const ALIVE_MS = 15_000;
+
+const Process = named("Process", processSchema);
+const File = named("SandboxFile", sandboxFileSchema);
+const Event = named("ProcessEvent", processEventSchema);
+const processPath = "/v1/sandboxes/{id}/processes/{pid}";
+
+function guestsOf(deps: RouteDeps, c: AppContext) {
+  assertMayLookInside(c, deps.auth);
+  if (deps.guests === undefined) throw new AppError("driver_unsupported");
+  return deps.guests;
+}
+
+const pidOf = (c: AppContext): number => {
+  const pid = Number(param(c, "pid"));
+  if (Number.isInteger(pid) && pid > 0) return pid;
+  throw new AppError("invalid_request", "a process is named by its number");
+};
+
+async function* eventsOf(pid: number, output: OutputReader): AsyncGenerator<ProcessEvent> {
+  yield { started: { pid } };
+  try {
+    for (;;) {
+      const next = await output.next();
+      if (next.done === true) {
+        yield { exited: next.value };
+        return;
+      }
+      yield { [next.value.from]: Buffer.from(next.value.bytes).toString("base64") };
+    }
+  } catch (error) {
+    const code = isAppError(error) ? error.code : "internal";
+    yield { error: { code, detail: errorText(error) } };
+  }
+}
+
+/** Streams one event a line, as fast as the client reads. */
+function lines(deps: RouteDeps, process: GuestProcess): Response {
+  const output = process.output();
+  const events = eventsOf(process.pid, output);
+  const encoder = new TextEncoder();
+  const encode = (event: ProcessEvent) => encoder.encode(`${JSON.stringify(event)}\n`);
+  let timer: { cancel(): void } | undefined;
+  const body = new ReadableStream<Uint8Array>(
+    {
+      async pull(controller) {
+        const beat = () => {
+          controller.enqueue(encode({}));
+          timer = deps.clock.after(ALIVE_MS, beat);
+        };
+        timer = deps.clock.after(ALIVE_MS, beat);
+        const next = await events.next().finally(() => timer?.cancel());
+        if (next.done === true) controller.close();
+        else controller.enqueue(encode(next.value));
+      },
+      // The process continues without its reader.
+      cancel: () => {
+        timer?.cancel();
+        output.leave();
+      },
+    },
+    { highWaterMark: 0 },
+  );
+  return new Response(body, { headers: { ...API_HEADERS, "content-type": LINES } });
+}
+
+const streamed = { 200: { description: "one event a line", contentType: LINES, schema: Event } };
+
+const start = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/processes",
+    summary: "Run a command in a sandbox, and stream its output",
+    tag,
+    body: named("StartProcessRequest", startProcessSchema),
+    answers: streamed,
+  },
+  async (deps, c, { body }) => {
+    // Only the program: its words may be secrets.
+    c.set("object", body.command[0] ?? "");
+    return lines(deps, await guestsOf(deps, c).start(param(c), body));
+  },
+);
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/processes",
+    summary: "Processes that were started in a sandbox by this API",
+    tag,
+    answers: { 200: { description: "the processes", schema: listOf(Process) } },
+  },
+  async (deps, c) => {
+    const all = await (await guestsOf(deps, c).access(param(c))).processes();
+    return json({ items: all.map(({ pid, command }) => ({ pid, command })) });
+  },
+);
+
+const attach = route(
+  {
+    method: "get",
+    path: `${processPath}/output`,
+    summary: "Stream the output of a running process, from now on",
+    tag,
+    answers: streamed,
+  },
+  async (deps, c) => lines(deps, await guestsOf(deps, c).process(param(c), pidOf(c))),
+);
+
+const input = route(
+  {
+    method: "post",
+    path: `${processPath}/input`,
+    summary: "Send the body to a process as input, while it arrives",
+    tag,
+    query: z.strictObject({ end: flag.optional().describe("ends the input after the body") }),
+    upload: BYTES,
+    answers: { 204: { description: "the process has taken it, or has ended" } },
+  },
+  async (deps, c, { query }) => {
+    const process = await guestsOf(deps, c).process(param(c), pidOf(c));
+    for await (const part of bytesOf(c)) if (!(await process.write(part))) break;
+    if (query.end === true) process.endInput();
+    return new Response(null, { status: 204 });
+  },
+);
+
+const change = route(
+  {
+    method: "put",
+    path: processPath,
+    summary: "Send a signal to a process, or change the size of its terminal",
+    tag,
+    body: named("ChangeProcessRequest", changeProcessSchema),
+    answers: { 204: { description: "it was sent" } },
+  },
+  async (deps, c, { body }) => {
+    const process = await guestsOf(deps, c).process(param(c), pidOf(c));
+    if (body.terminal !== undefined) process.resize(body.terminal);
+    if (body.signal !== undefined) process.signal(body.signal, { group: true });
+    return new Response(null, { status: 204 });
+  },
+);
+
+const path = z.string().startsWith("/", "must be an absolute path").max(4_096);
+
+/** After the head of the answer, an error can only be shown by closing the connection. */
+const stream = (c: AppContext, parts: AsyncGenerator<Uint8Array, void>) =>
+  new ReadableStream<Uint8Array>(
+    {
+      async pull(controller) {
+        try {
+          const next = await parts.next();
+          if (next.done === true) controller.close();
+          else controller.enqueue(next.value);
+        } catch (error) {
+          controller.error(error);
+          c.env.outgoing?.destroy();
+        }
+      },
+      async cancel() {
+        await parts.return();
+      },
+    },
+    { highWaterMark: 0 },
+  );
+
+const read = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/files",
+    summary: "Read a file of a sandbox, or a file or folder as a tar archive",
+    tag,
+    query: z.strictObject({
+      path,
+      archive: flag.optional().describe("gives a tar archive, whose names begin with the last one"),
+    }),
+    answers: {
+      200: { description: "the bytes, or the archive", contentType: BYTES, orTypes: [TAR] },
+    },
+  },
+  async (deps, c, { query }) => {
+    const guest = await guestsOf(deps, c).access(param(c));
+    if (query.archive === true) {
+      const headers = { ...API_HEADERS, "content-type": TAR };
+      return new Response(stream(c, await guest.pack(query.path)), { headers });
+    }
+    // Without a length, because files grow meanwhile, and those of /sys have a wrong size.
+    const headers = { ...API_HEADERS, "content-type": BYTES };
+    return new Response(stream(c, await guest.read(query.path)), { headers });
+  },
+);
+
+const shownFile = ({ sizeBytes, modifiedMs, targetMode, attributes, ...found }: GuestFile) => ({
+  ...found,
+  size_bytes: sizeBytes,
+  modified_at: new Date(modifiedMs).toISOString(),
+});
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/files/info",
+    summary: "One file or folder of a sandbox",
+    tag,
+    query: z.strictObject({ path }),
+    answers: { 200: { description: "its type, size and owner", schema: File } },
+  },
+  async (deps, c, { query }) => {
+    const guest = await guestsOf(deps, c).access(param(c));
+    return json(shownFile(await guest.stat(query.path)));
+  },
+);
+
+const listFolder = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/files/list",
+    summary: "The files and folders in a folder of a sandbox",
+    tag,
+    query: z.strictObject({ path }),
+    answers: { 200: { description: "in the order of their names", schema: listOf(File) } },
+  },
+  async (deps, c, { query }) => {
+    const guest = await guestsOf(deps, c).access(param(c));
+    return json({ items: (await guest.folders.list(query.path)).map(shownFile) });
+  },
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/sandboxes/{id}/files",
+    summary: "Remove a file of a sandbox, or a folder with everything in it",
+    tag,
+    query: z.strictObject({ path }),
+    answers: { 204: { description: "it does not exist" } },
+  },
+  async (deps, c, { query }) => {
+    const guest = await guestsOf(deps, c).access(param(c));
+    await guest.folders.remove(query.path);
+    return new Response(null, { status: 204 });
+  },
+);
+
+const write = route(
+  {
+    method: "put",
+    path: "/v1/sandboxes/{id}/files",
+    summary: "Write a file of a sandbox, or unpack a tar archive into an existing folder",
+    tag,
+    query: z.strictObject({
+      path,
+      archive: flag.optional().describe("the body is a tar archive, and the path a folder"),
+      create: flag.optional().describe("creates the folder for the archive"),
+      user: z.string().max(256).optional().describe("owner of a new file; root by default"),
+    }),
+    upload: BYTES,
+    answers: { 204: { description: "everything is written" } },
+  },
+  async (deps, c, { query }) => {
+    const guest = await guestsOf(deps, c).access(param(c));
+    const { user = "", create = false } = query;
+    if (query.archive === true) await guest.unpack(query.path, bytesOf(c), { create });
+    else await guest.write(query.path, bytesOf(c), { user });
+    return new Response(null, { status: 204 });
+  },
+);
+
+const log = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/log",
+    summary: "What a sandbox's command has written, and messages of its kernel",
+    tag,
+    query: z.strictObject({ follow: flag.optional().describe("streams what comes later, too") }),
+    answers: { 200: { description: "the last 1 to 2 MiB", contentType: "text/plain" } },
+  },
+  async (deps, c, { query }) => {
+    const guests = guestsOf(deps, c);
+    const headers = { ...API_HEADERS, "content-type": "text/plain; charset=utf-8" };
+    if (query.follow !== true) {
+      const { bytes } = await guests.log(param(c), {});
+      return new Response(Buffer.from(bytes), { headers });
+    }
+    return new Response(await followLog(deps, guests, param(c)), { headers });
+  },
+);
+
+/** Parts that may wait for a reader. A slower one misses some. */
+const WAITING_MOST = 1_000;
+const LOOK_MS = 1_000;
+
+/** Ends when the sandbox does, or when the reader leaves. */
+async function followLog(
+  { clock, queries, streams }: RouteDeps,
+  guests: NonNullable<RouteDeps["guests"]>,
+  sandboxId: string,
+): Promise<ReadableStream<Uint8Array>> {
+  const stop = new AbortController();
+  const signal = AbortSignal.any([stop.signal, streams.closing]);
+  const early: LogPart[] = [];
+  let onPart = (part: LogPart): void => void early.push(part);
+  const first = await guests.log(sandboxId, { onPart: (part) => onPart(part), signal });
+  const known = first.position + first.bytes.length;
+  let isOpen = true;
+  const isRunning = () =>
+    queries.sandboxes().some((one) => one.sandbox_id === sandboxId && one.status === "RUNNING");
+  return new ReadableStream<Uint8Array>({
+    start(controller) {
+      onPart = ({ position, bytes }) => {
+        const hasRoom = (controller.desiredSize ?? 0) > -WAITING_MOST;
+        if (position >= known && hasRoom) controller.enqueue(bytes);
+      };
+      if (first.bytes.length > 0) controller.enqueue(first.bytes);
+      for (const part of early) onPart(part);
+      signal.addEventListener("abort", () => isOpen && controller.close(), { once: true });
+      const look = (): void => {
+        if (signal.aborted) return;
+        if (isRunning()) clock.after(LOOK_MS, look);
+        else stop.abort();
+      };
+      look();
+    },
+    cancel() {
+      isOpen = false;
+      stop.abort();
+    },
+  });
+}
+
+export const processRoutes: readonly Route[] = [
+  ...[start, list, attach, input, change, read, info, listFolder, write, remove, log],
+];

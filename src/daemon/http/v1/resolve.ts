@@ -1,0 +1,172 @@
+/**
+ * Answers resolve requests, which precede every sandbox start, as fast as possible: it bypasses the
+ * middleware chain, makes the same checks with plain calls, and writes the headers once.
+ */
+import { AppError } from "../../../domain/index.ts";
+import { problem } from "../kit/response.ts";
+import {
+  checkDeclaredLength,
+  checkJsonType,
+  countedBody,
+  decodeBody,
+  parseBody,
+} from "../kit/body.ts";
+import { logFailure } from "../middleware/access-log.ts";
+import type { Identify } from "../middleware/auth.ts";
+import type { HostCheck } from "../middleware/host.ts";
+import type { HttpMetrics } from "../middleware/metrics.ts";
+import { requestIdOf } from "../middleware/request-id.ts";
+import { isTrusted } from "../kit/callers.ts";
+import type { Bindings, RouteDeps } from "../kit/ports.ts";
+import { noQuery, type Route } from "../kit/route.ts";
+import { Resolved, SandboxRequestBody } from "./schemas.ts";
+import { hideResolved, maySeeValues, withoutValuesIn } from "../middleware/redaction.ts";
+
+export const RESOLVE_PATH = "/v1/resolve";
+
+const spec: Route["spec"] = {
+  method: "post",
+  path: RESOLVE_PATH,
+  summary:
+    "Find the template or snapshot, node, replica and effective request for a sandbox request",
+  tag: "resolve",
+  query: noQuery,
+  body: SandboxRequestBody,
+  reads: true,
+  answers: { 200: { description: "the node and the effective request", schema: Resolved } },
+};
+
+/**
+ * Only programs read this answer, so it needs no headers for browsers except those for caches and
+ * content sniffing.
+ */
+const HEADERS: Readonly<Record<string, string>> = {
+  "content-type": "application/json",
+  "cache-control": "no-store",
+  "x-content-type-options": "nosniff",
+};
+
+export type ResolveHandler = (request: Request, bindings?: Bindings) => Promise<Response>;
+
+/**
+ * Uses the headers that Node.js has parsed. In tests without a listener it reads those of the
+ * request.
+ */
+const headerOf = (request: Request, bindings: Bindings | undefined, name: string) => {
+  const value =
+    bindings?.incoming === undefined
+      ? (request.headers.get(name) ?? undefined)
+      : bindings.incoming.headers[name];
+  return typeof value === "string" ? value : undefined;
+};
+
+/** Number of cached answers. The other limit is the longest request whose answer is cached. */
+const KEPT_ANSWERS = 1_024;
+const KEPT_REQUEST_CHARACTERS = 4_096;
+
+/**
+ * Caches answers until a template, replica or node changes. The answer depends only on the
+ * request's text and the state, and a fleet sends the same requests over and over.
+ */
+function createAnswers(deps: RouteDeps): (text: string, mayKnow: boolean) => string {
+  const { commands, queries } = deps;
+  const kept = new Map<string, string>();
+  const answerTo = (text: string, mayKnow: boolean): string => {
+    const request = parseBody(text, SandboxRequestBody);
+    try {
+      const answer = commands.resolve(request);
+      return JSON.stringify(mayKnow ? answer : hideResolved(queries, answer, request));
+    } catch (error) {
+      throw mayKnow ? error : withoutValuesIn(queries, error, request.template_id);
+    }
+  };
+  let revision = -1;
+  return (text, mayKnow) => {
+    if (queries.resolveRevision() !== revision) {
+      kept.clear();
+      revision = queries.resolveRevision();
+    }
+    const key = mayKnow ? text : `hidden ${text}`;
+    const known = kept.get(key);
+    if (known !== undefined) return known;
+    const answer = answerTo(text, mayKnow);
+    if (text.length <= KEPT_REQUEST_CHARACTERS && kept.size < KEPT_ANSWERS) kept.set(key, answer);
+    return answer;
+  };
+}
+
+/**
+ * Returns the error for a caller who may not read. The others go on without further checks, and
+ * nobody is identified while tokens are not required for reading.
+ */
+export function refusalOf(
+  { auth }: Pick<RouteDeps, "auth">,
+  identify: Identify,
+  request: Request,
+  bindings: Bindings | undefined,
+): Error | undefined {
+  const door = bindings?.door ?? "tcp";
+  if (door !== "tcp" || auth.issued?.isRequired() !== true) return undefined;
+  const from = bindings?.incoming?.socket.remoteAddress ?? "";
+  try {
+    const { role } = identify(door, (name) => headerOf(request, bindings, name), from);
+    return role === undefined
+      ? new AppError("unauthorized", "requests over TCP need a bearer token")
+      : undefined;
+  } catch (error) {
+    return error as Error;
+  }
+}
+
+/** Answers requests that match `isResolve`, without the middleware chain. */
+export function createResolve(
+  deps: RouteDeps,
+  parts: { checkHost: HostCheck; identify: Identify; metrics: HttpMetrics },
+): ResolveHandler {
+  const { clock, log, random } = deps;
+  const answerTo = createAnswers(deps);
+  const bodyOf = (request: Request, header: (name: string) => string | undefined) => {
+    checkDeclaredLength(header("content-length"));
+    checkJsonType(header("content-type"));
+    if (header("transfer-encoding") !== undefined) return countedBody(request).then(decodeBody);
+    return request.arrayBuffer().then((bytes) => decodeBody(new Uint8Array(bytes)));
+  };
+  return async (request, bindings) => {
+    const started = clock.monotonic();
+    const header = (name: string) => headerOf(request, bindings, name);
+    const requestId = requestIdOf(header("x-request-id"), random);
+    const door = bindings?.door ?? "tcp";
+    let answer: Response;
+    try {
+      parts.checkHost(door, header("host"));
+      const from = bindings?.incoming?.socket.remoteAddress ?? "";
+      const caller = parts.identify(door, header, from);
+      const mayKnow = maySeeValues({ trusted: isTrusted(caller) }, deps.auth);
+      const text = await bodyOf(request, header);
+      const headers = { ...HEADERS, "x-request-id": requestId };
+      answer = new Response(answerTo(text, mayKnow), { headers });
+    } catch (error) {
+      logFailure(log, error, { request_id: requestId, route: RESOLVE_PATH });
+      answer = problem(error, requestId, { "x-request-id": requestId });
+    }
+    const ms = clock.monotonic() - started;
+    parts.metrics.observe(RESOLVE_PATH, "POST", answer.status, ms / 1_000);
+    log.debug("request", { request_id: requestId, route: RESOLVE_PATH, door, ms });
+    return answer;
+  };
+}
+
+/** Reports whether the request goes to this fast path, with any query. */
+export function isResolve(request: Request): boolean {
+  if (request.method !== "POST") return false;
+  const { url } = request;
+  const at = url.indexOf("/", 8);
+  const end = at + RESOLVE_PATH.length;
+  return url.startsWith(RESOLVE_PATH, at) && (url.length === end || url[end] === "?");
+}
+
+/** Only refused requests get here, and the middleware answers them before. */
+export const resolveRoute: Route = {
+  spec,
+  register: (app) => void app.post(RESOLVE_PATH, (c) => problem(c.env.refusal, c.get("requestId"))),
+};

@@ -1,0 +1,112 @@
+import { z } from "@hono/zod-openapi";
+import type { RuntimeRef } from "../../../domain/index.ts";
+import { pageOfAll } from "../../control/records/pages.ts";
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import { AcquireRef, ObservedRefsBody, RuntimeRefView, pageOf, pageQuery } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "runtime-refs";
+
+const ofSandbox = {
+  sandbox_id: z.string().trim().min(1, "must not be blank").max(256),
+};
+
+const refList = pageOf(RuntimeRefView).extend({
+  count: z.number().int().describe("number of all refs"),
+  unanswered: z
+    .array(z.object({ node_id: z.string(), reason: z.string() }))
+    .describe("nodes that did not answer; their refs count as in use"),
+});
+
+const listOfSnapshot = route(
+  {
+    method: "get",
+    path: "/v1/snapshots/{id}/runtime-refs",
+    summary: "Sandboxes that use a snapshot or template now, from all nodes: all, or one page",
+    tag,
+    query: z.strictObject(pageQuery),
+    answers: { 200: { description: "the active refs", schema: refList } },
+  },
+  async ({ queries }, c, { query }) => {
+    const { items, ...rest } = await queries.runtimeRefs(param(c));
+    const keyOf = ({ node_id, id }: RuntimeRef) => `${node_id}/${String(id).padStart(16, "0")}`;
+    return json({ ...pageOfAll(items, query, keyOf), ...rest });
+  },
+);
+
+const ofOne = route(
+  {
+    method: "get",
+    path: "/v1/runtime-refs",
+    summary: "The newest active ref of a sandbox, from any node",
+    tag,
+    query: z.strictObject(ofSandbox),
+    answers: { 200: { description: "the ref", schema: RuntimeRefView } },
+  },
+  async ({ queries }, _c, { query }) => json(await queries.runtimeRefOf(query.sandbox_id)),
+);
+
+const acquire = route(
+  {
+    method: "post",
+    path: "/v1/runtime-refs",
+    summary: "Register that a sandbox of another runtime uses a snapshot",
+    tag,
+    body: AcquireRef,
+    answers: {
+      201: {
+        description: "the ref; the sandbox's other refs are released",
+        schema: RuntimeRefView,
+      },
+    },
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.acquireRuntimeRef(body, callContext(c)), 201),
+);
+
+const release = route(
+  {
+    method: "delete",
+    path: "/v1/runtime-refs",
+    summary: "Release all refs of a sandbox. It is no error if there are none",
+    tag,
+    query: z.strictObject({
+      ...ofSandbox,
+      reason: z.string().min(1).max(1_024).optional(),
+    }),
+    answers: {
+      200: { description: "number of released refs", schema: z.object({ released: z.number() }) },
+    },
+  },
+  async ({ commands }, c, { query }) => {
+    const reason = query.reason ?? "released by request";
+    const released = await commands.releaseRuntimeRefs(query.sandbox_id, reason, callContext(c));
+    return json({ released });
+  },
+);
+
+const observe = route(
+  {
+    method: "put",
+    path: "/v1/nodes/self/runtime-refs",
+    summary: "Report the sandboxes that another runtime has on this node, or why it can't tell",
+    tag,
+    body: ObservedRefsBody,
+    answers: {
+      204: { description: "the refs match the report; after an error they stay unchanged" },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    await commands.observeRuntimeRefs(body, callContext(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
+export const runtimeRefRoutes: readonly Route[] = [
+  listOfSnapshot,
+  ofOne,
+  acquire,
+  release,
+  observe,
+];

@@ -1,0 +1,221 @@
+import { z } from "@hono/zod-openapi";
+import {
+  SANDBOX_STATUSES,
+  mayWorkIn,
+  networkConfigSchema,
+  type SandboxFilter,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { mayChange } from "../middleware/auth.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
+import {
+  ForkSandbox,
+  Forked,
+  ResumeSandbox,
+  RunSandbox,
+  Sandbox,
+  SandboxTimeout,
+  Stats,
+  listOf,
+  named,
+  pageOf,
+  pageQuery,
+} from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "sandboxes";
+const isRunning = (description: string) => ({
+  description,
+  schema: Sandbox,
+  headers: { Location: "/v1/sandboxes/{id} of the sandbox" },
+});
+
+const run = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes",
+    summary: "Start a sandbox on this node from a template's snapshot",
+    tag,
+    body: RunSandbox,
+    answers: { 201: isRunning("the sandbox is running") },
+  },
+  async ({ commands }, c, { body }) => {
+    const context = { ...callContext(c), signal: c.req.raw.signal };
+    const sandbox = await commands.runSandbox(body, context);
+    return json(sandbox, 201, { location: `/v1/sandboxes/${sandbox.sandbox_id}` });
+  },
+);
+
+const ended = flag
+  .optional()
+  .describe("includes those that were deleted within the last day, with the reason of their end");
+const unanswered = z.array(z.object({ node_id: z.string(), reason: z.string() })).optional();
+const word = z.string().min(1).max(256);
+const listQuery = z.strictObject({
+  all: ended,
+  cluster: flag.optional().describe("those of all nodes; `unanswered` names nodes that are silent"),
+  status: z
+    .string()
+    .transform((text) => text.toUpperCase().split(","))
+    .pipe(z.array(z.enum(SANDBOX_STATUSES)))
+    .optional()
+    .describe("one or more, separated by commas"),
+  label: z.string().max(4_608).optional().describe("KEY or KEY=VALUE; repeat it for more"),
+  template: word.optional().describe("id of the template or snapshot that they run on"),
+  name: word.optional(),
+  started_after: z.iso.datetime({ offset: true }).optional(),
+  order: z.enum(["newest", "oldest"]).optional().describe("which come first; newest by default"),
+  ...pageQuery,
+});
+
+function filterOf(c: AppContext, query: z.output<typeof listQuery>): SandboxFilter {
+  const { status, label: _first, order, ...same } = query;
+  const labels = c.req.queries("label");
+  const given = Object.entries(same).filter(([, value]) => value !== undefined);
+  return {
+    ...(Object.fromEntries(given) as SandboxFilter),
+    ...(status === undefined ? {} : { statuses: status }),
+    ...(labels === undefined ? {} : { labels }),
+    oldest_first: order === "oldest",
+  };
+}
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes",
+    summary: "Sandboxes of this node, newest first; all of them unless a limit is given",
+    tag,
+    query: listQuery,
+    answers: {
+      200: { description: "the sandboxes", schema: pageOf(Sandbox).extend({ unanswered }) },
+    },
+  },
+  async ({ queries }, c, { query }) => json(await queries.listSandboxes(filterOf(c, query))),
+);
+
+/** The sandbox's own tokens, for callers who may work in it. */
+async function tokensFor({ guests, auth }: RouteDeps, c: AppContext, sandbox: SandboxInfo) {
+  const isAllowed =
+    mayChange({ trusted: c.get("trusted") }, auth) && mayWorkIn(c.get("caller"), sandbox);
+  if (!isAllowed || guests === undefined || sandbox.status === "DELETED") return {};
+  const { envd, traffic } = await guests.tokens(sandbox.sandbox_id);
+  return { envd_token: envd, traffic_token: traffic };
+}
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}",
+    summary: "One sandbox, by its id or name",
+    tag,
+    query: z.strictObject({ all: ended }),
+    answers: { 200: { description: "the sandbox", schema: Sandbox } },
+  },
+  async (deps, c, { query }) => {
+    const sandbox = deps.queries.sandbox(param(c), { all: query.all === true });
+    return json({ ...sandbox, ...(await tokensFor(deps, c, sandbox)) });
+  },
+);
+
+const stats = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/stats",
+    summary: "What a sandbox uses: processors, memory, disk and network",
+    tag,
+    answers: { 200: { description: "as of now", schema: Stats } },
+  },
+  async ({ queries }, c) => json(await queries.sandboxStats(param(c))),
+);
+
+const pause = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/pause",
+    summary: "Save a sandbox with its memory, and end its process",
+    tag,
+    answers: { 200: { description: "the sandbox is PAUSED", schema: Sandbox } },
+  },
+  async ({ commands }, c) => json(await commands.pauseSandbox(param(c), callContext(c))),
+);
+
+const resume = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/resume",
+    summary: "Let a paused sandbox continue, or give a running one more time",
+    tag,
+    body: ResumeSandbox,
+    mayOmitBody: true,
+    answers: {
+      200: { description: "the sandbox was running already", schema: Sandbox },
+      201: { description: "the sandbox runs again", schema: Sandbox },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    const { sandbox, resumed } = await commands.resumeSandbox(param(c), body, callContext(c));
+    return json(sandbox, resumed ? 201 : 200);
+  },
+);
+
+const fork = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/fork",
+    summary: "Start copies of a running sandbox, with its memory and disk",
+    tag,
+    body: ForkSandbox,
+    mayOmitBody: true,
+    answers: {
+      201: { description: "a sandbox or an error for each copy", schema: listOf(Forked) },
+    },
+  },
+  async ({ commands }, c, { body }) =>
+    json({ items: await commands.forkSandbox(param(c), body, callContext(c)) }, 201),
+);
+
+const setTimeout = route(
+  {
+    method: "put",
+    path: "/v1/sandboxes/{id}/timeout",
+    summary: "Change when a sandbox ends",
+    tag,
+    body: SandboxTimeout,
+    answers: { 200: { description: "the sandbox with its new end", schema: Sandbox } },
+  },
+  async ({ commands }, c, { body }) => json(await commands.setSandboxTimeout(param(c), body)),
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/sandboxes/{id}",
+    summary: "End a sandbox",
+    tag,
+    answers: { 204: { description: "the sandbox was deleted" } },
+  },
+  async ({ commands }, c) => {
+    await commands.deleteSandbox(param(c), callContext(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
+const network = route(
+  {
+    method: "put",
+    path: "/v1/sandboxes/{id}/network",
+    summary: "Replace the rules for what a running sandbox may reach",
+    tag,
+    body: named("NetworkConfig", networkConfigSchema),
+    answers: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.setSandboxNetwork(param(c), body, callContext(c))),
+);
+
+export const sandboxRoutes: readonly Route[] = [
+  ...[run, list, info, stats, setTimeout, pause, resume, fork, remove, network],
+];

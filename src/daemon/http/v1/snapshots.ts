@@ -1,0 +1,175 @@
+import { z } from "@hono/zod-openapi";
+import { TEMPLATE_STATUSES } from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
+import {
+  CreateSnapshot,
+  DeliverSnapshot,
+  Lineage,
+  Rollback,
+  SnapshotOperationView,
+  SnapshotView,
+  pageOf,
+  listOf,
+} from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "snapshots";
+
+/** The request stops waiting when its caller leaves. The operation continues. */
+const waiting = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
+
+const create = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/snapshots",
+    summary: "Snapshot a running sandbox. Answers when the snapshot is READY",
+    tag,
+    body: CreateSnapshot,
+    answers: {
+      201: {
+        description: "the finished operation",
+        schema: SnapshotOperationView,
+        headers: { Location: "/v1/snapshots/{id} of the snapshot" },
+      },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    const done = await commands.createSnapshot(param(c), body, waiting(c));
+    return json(done, 201, { location: `/v1/snapshots/${done.snapshot_id}` });
+  },
+);
+
+const rollback = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/rollback",
+    summary: "Roll a running sandbox back to one of its own snapshots",
+    tag,
+    body: Rollback,
+    answers: {
+      200: { description: "the sandbox runs on the snapshot", schema: SnapshotOperationView },
+    },
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.rollbackSandbox(param(c), body, waiting(c))),
+);
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/snapshots",
+    summary: "Snapshots of sandboxes, newest first",
+    tag,
+    query: z.strictObject({
+      snapshot_id: z.string().max(256).optional().describe("only the snapshot with this id or tag"),
+      sandbox_id: z.string().max(256).optional().describe("only snapshots of this sandbox"),
+      name: z.string().max(256).optional().describe("only snapshots with this display name"),
+      status: z
+        .string()
+        .max(64)
+        .optional()
+        .describe(
+          `one of ${TEMPLATE_STATUSES.join(", ")}; DELETING snapshots are hidden by default`,
+        ),
+      limit: z.coerce.number().int().min(1).optional().describe("20 by default, 100 at most"),
+      next_token: z.string().max(1_024).optional(),
+    }),
+    answers: { 200: { description: "one page of snapshots", schema: pageOf(SnapshotView) } },
+  },
+  ({ queries }, _c, { query }) => json(queries.listSnapshots(query)),
+);
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/snapshots/{id}",
+    summary: "One snapshot, with its replicas and users",
+    tag,
+    query: z.strictObject({ include_request: flag.optional() }),
+    answers: { 200: { description: "the snapshot", schema: SnapshotView } },
+  },
+  ({ queries }, c, { query }) =>
+    json(queries.snapshot(param(c), { includeRequest: query.include_request === true })),
+);
+
+const nodes = route(
+  {
+    method: "get",
+    path: "/v1/snapshots/{id}/nodes",
+    summary: "Nodes that can start a sandbox from the snapshot",
+    tag,
+    answers: { 200: { description: "ids of the nodes", schema: listOf(z.string()) } },
+  },
+  ({ queries }, c) => json({ items: queries.snapshotNodes(param(c)) }),
+);
+
+const deliver = route(
+  {
+    method: "post",
+    path: "/v1/snapshots/{id}/nodes",
+    summary: "Deliver a snapshot to other nodes. Answers when they can start a sandbox from it",
+    tag,
+    body: DeliverSnapshot,
+    answers: { 200: { description: "the nodes have the snapshot", schema: SnapshotOperationView } },
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.deliverSnapshot(param(c), body, waiting(c))),
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/snapshots/{id}",
+    summary: "Delete an unused snapshot. Answers when it is deleted",
+    tag,
+    query: z.strictObject({ request_id: z.string().trim().min(1).max(256).optional() }),
+    answers: { 200: { description: "the snapshot was deleted", schema: SnapshotOperationView } },
+  },
+  async ({ commands }, c, { query }) =>
+    json(await commands.deleteSnapshot(param(c), query, callContext(c))),
+);
+
+const operation = route(
+  {
+    method: "get",
+    path: "/v1/snapshot-operations/{id}",
+    summary: "One operation on a snapshot",
+    tag,
+    answers: { 200: { description: "the operation", schema: SnapshotOperationView } },
+  },
+  ({ queries }, c) => json(queries.snapshotOperation(param(c))),
+);
+
+const tree = route(
+  {
+    method: "get",
+    path: "/v1/lineage",
+    summary: "Ancestry of templates, and of the snapshots of their sandboxes",
+    tag,
+    query: z.strictObject({
+      id: z
+        .string()
+        .max(256)
+        .optional()
+        .describe("only the tree with this template or snapshot, by id or name"),
+    }),
+    answers: {
+      200: { description: "parents before their children", schema: listOf(Lineage) },
+    },
+  },
+  ({ queries }, _c, { query }) => json({ items: queries.lineage(query.id) }),
+);
+
+export const snapshotRoutes: readonly Route[] = [
+  create,
+  rollback,
+  list,
+  info,
+  nodes,
+  deliver,
+  remove,
+  operation,
+  tree,
+];

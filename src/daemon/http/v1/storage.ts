@@ -1,0 +1,25 @@
+/** Route for the disks of all nodes: how full they are, and what may still be written. */
+import { z } from "@hono/zod-openapi";
+import { json } from "../kit/response.ts";
+import { flag, route, type Route } from "../kit/route.ts";
+import { StorageStates } from "./schemas.ts";
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/storage",
+    summary: "The storage of every node. Nodes with an old or unknown state are asked first",
+    tag: "storage",
+    query: z.strictObject({ refresh: flag.optional().describe("ask all nodes") }),
+    answers: {
+      200: {
+        description: "one entry per node; `error` if the node could not be asked",
+        schema: StorageStates,
+      },
+    },
+  },
+  async ({ queries }, _c, { query }) =>
+    json(await queries.refreshStorage({ force: query.refresh === true })),
+);
+
+export const storageRoutes: readonly Route[] = [list];

@@ -1,0 +1,152 @@
+import { z } from "@hono/zod-openapi";
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import {
+  LabelTemplate,
+  PromoteTag,
+  RollbackTag,
+  SnapshotView,
+  Tag,
+  Template,
+  pageOf,
+  pageQuery,
+} from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "tags";
+const one = (description: string) => ({ 200: { description, schema: Tag } });
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/tags",
+    summary: "Tags by name, each with its history",
+    tag,
+    query: z.strictObject(pageQuery),
+    answers: { 200: { description: "one page of tags", schema: pageOf(Tag) } },
+  },
+  ({ queries }, _c, { query }) => json(queries.listTags(query)),
+);
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/tags/{name}",
+    summary: "A tag's template, and its former ones",
+    tag,
+    answers: one("the tag"),
+  },
+  ({ queries }, c) => json(queries.tag(param(c, "name"))),
+);
+
+const promote = route(
+  {
+    method: "put",
+    path: "/v1/tags/{name}",
+    summary:
+      "Create a tag, or move it to another template, optionally only if it points to a given one",
+    tag,
+    body: PromoteTag,
+    answers: one("the tag's new state"),
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.promoteTag(param(c, "name"), body, callContext(c))),
+);
+
+const rollback = route(
+  {
+    method: "post",
+    path: "/v1/tags/{name}/rollback",
+    summary: "Move a tag back to its previous template",
+    tag,
+    body: RollbackTag,
+    answers: one("the tag's new state"),
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.rollbackTag(param(c, "name"), body, callContext(c))),
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/tags/{name}",
+    summary: "Delete a tag. Its template stays",
+    tag,
+    answers: { 204: { description: "the tag was deleted" } },
+  },
+  async ({ commands }, c) => {
+    await commands.deleteTag(param(c, "name"), callContext(c));
+    return c.body(null, 204);
+  },
+);
+
+const template = { 200: { description: "the template", schema: Template } };
+
+const rename = route(
+  {
+    method: "put",
+    path: "/v1/templates/{id}/alias",
+    summary: "Set a template's name, which can be used instead of its id, or remove it",
+    tag: "templates",
+    body: z.strictObject({ alias: z.string().max(64).nullable().optional() }),
+    answers: template,
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.renameTemplate(param(c), body.alias ?? "", callContext(c))),
+);
+
+const label = route(
+  {
+    method: "put",
+    path: "/v1/templates/{id}/labels",
+    summary: "Set labels, and remove those that are null",
+    tag: "templates",
+    body: LabelTemplate,
+    answers: template,
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.labelTemplate(param(c), body, callContext(c))),
+);
+
+const protection = z.strictObject({ protected: z.boolean() });
+
+const protect = route(
+  {
+    method: "put",
+    path: "/v1/templates/{id}/protection",
+    summary: "Protect a template from deletion, even a forced one, or end the protection",
+    tag: "templates",
+    body: protection,
+    answers: template,
+  },
+  async ({ commands }, c, { body }) =>
+    json(await commands.protectTemplate(param(c), body.protected, callContext(c))),
+);
+
+const protectSnapshot = route(
+  {
+    method: "put",
+    path: "/v1/snapshots/{id}/protection",
+    summary: "Protect a snapshot from deletion, or end the protection",
+    tag: "snapshots",
+    body: protection,
+    answers: { 200: { description: "the snapshot", schema: SnapshotView } },
+  },
+  async ({ commands, queries }, c, { body }) => {
+    const { snapshot_id: id } = queries.snapshot(param(c));
+    await commands.protectTemplate(id, body.protected, callContext(c));
+    return json(queries.snapshot(id));
+  },
+);
+
+export const tagRoutes: readonly Route[] = [
+  list,
+  info,
+  promote,
+  rollback,
+  remove,
+  rename,
+  label,
+  protect,
+  protectSnapshot,
+];

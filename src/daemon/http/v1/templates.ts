@@ -1,0 +1,289 @@
+import { z } from "@hono/zod-openapi";
+import { TEMPLATE_STATUSES, type PageRequest } from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import type { AppContext } from "../kit/ports.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
+import {
+  BuildTemplate,
+  CommitTemplate,
+  CreateFromImage,
+  CreateTemplate,
+  Job,
+  RedoTemplate,
+  Rendered,
+  Replica,
+  SandboxRequestBody,
+  Template,
+  pageOf,
+  pageQuery,
+  listOf,
+  statusQuery,
+} from "./schemas.ts";
+import { pageInTurns } from "../kit/whole-list.ts";
+
+const tag = "templates";
+
+/**
+ * Describes the caller to commands. Has no signal, because commands continue when the caller
+ * leaves.
+ */
+export const callContext = (c: AppContext) => ({
+  requestId: c.get("requestId"),
+  actor: c.get("actor") ?? "anonymous",
+  caller: c.get("caller"),
+});
+
+const fromImage = route(
+  {
+    method: "post",
+    path: "/v1/templates/from-image",
+    summary: "Create a template from an OCI image. Answers with the job",
+    tag,
+    body: CreateFromImage,
+    headers: {
+      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+    },
+    answers: {
+      202: {
+        description: "the job has been accepted",
+        schema: Job,
+        headers: { Location: "/v1/jobs/{id} of the job" },
+      },
+      200: { description: "with Prefer: wait, the job has ended", schema: Job },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    const job = await commands.createFromImage(body, callContext(c));
+    return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
+  },
+);
+
+const build = route(
+  {
+    method: "post",
+    path: "/v1/templates/build",
+    summary: "Create a template from an image or template and steps. Answers with the job",
+    tag,
+    body: BuildTemplate,
+    headers: {
+      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+    },
+    answers: {
+      202: {
+        description: "the job has been accepted",
+        schema: Job,
+        headers: { Location: "/v1/jobs/{id} of the job" },
+      },
+      200: { description: "with Prefer: wait, the job has ended", schema: Job },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    const job = await commands.buildTemplate(body, callContext(c));
+    return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
+  },
+);
+
+const create = route(
+  {
+    method: "post",
+    path: "/v1/templates",
+    summary: "Create a template from a prepared request and an existing root filesystem",
+    tag,
+    body: CreateTemplate,
+    answers: {
+      201: {
+        description: "the template; its job has ended",
+        schema: Template,
+        headers: { Location: "/v1/templates/{id} of the template" },
+      },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    // The request stops waiting when its caller leaves. The job continues.
+    const context = { ...callContext(c), signal: c.req.raw.signal };
+    const one = await commands.createTemplate(body, context);
+    return json(one, 201, { location: `/v1/templates/${one.template_id}` });
+  },
+);
+
+const commit = route(
+  {
+    method: "post",
+    path: "/v1/templates/commit",
+    summary: "Create a template from a running sandbox. Answers with the job",
+    tag,
+    body: CommitTemplate,
+    headers: {
+      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+    },
+    answers: {
+      202: {
+        description: "the job was accepted, now or earlier",
+        schema: Job,
+        headers: { Location: "/v1/jobs/{id} of the job" },
+      },
+      200: { description: "with Prefer: wait, the job has ended", schema: Job },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    const job = await commands.commitSandbox(body, callContext(c));
+    return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
+  },
+);
+
+const redo = route(
+  {
+    method: "post",
+    path: "/v1/templates/{id}/redo",
+    summary: "Make replicas again. Existing ones stay in service until the new ones are ready",
+    tag,
+    body: RedoTemplate,
+    headers: {
+      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+    },
+    answers: {
+      202: {
+        description: "the job has been accepted",
+        schema: Job,
+        headers: { Location: "/v1/jobs/{id} of the job" },
+      },
+      200: { description: "with Prefer: wait, the job has ended", schema: Job },
+    },
+  },
+  async ({ commands }, c, { body }) => {
+    const job = await commands.redoTemplate(param(c), body, callContext(c));
+    return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
+  },
+);
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/templates",
+    summary: "Templates and snapshots of sandboxes, newest first",
+    tag,
+    query: z.strictObject({
+      ...pageQuery,
+      status: statusQuery([...TEMPLATE_STATUSES, "RUNNING"]).optional(),
+      label: z.string().max(512).optional().describe("KEY or KEY=VALUE"),
+      text: z.string().max(256).optional().describe("part of the id, name or image"),
+      kind: z.enum(["template", "snapshot"]).optional().describe("without it, both are listed"),
+    }),
+    answers: { 200: { description: "one page of templates", schema: pageOf(Template) } },
+  },
+  async ({ queries }, _c, { query }) => {
+    const read = (page: PageRequest) => queries.listTemplates({ ...query, ...page });
+    return json(await pageInTurns(read, query));
+  },
+);
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/templates/{id}",
+    summary: "One template, by id or display name, with its replicas",
+    tag,
+    query: z.strictObject({ include_request: flag.optional() }),
+    answers: {
+      200: {
+        description: "the template; with include_request=true also its create_request",
+        schema: Template.extend({ create_request: SandboxRequestBody.optional() }),
+      },
+    },
+  },
+  ({ queries }, c, { query }) => {
+    const template = queries.template(param(c));
+    if (query.include_request !== true) return json(template);
+    const create_request = queries.templateRequest(template.template_id);
+    return json({ ...template, create_request });
+  },
+);
+
+const request = route(
+  {
+    method: "get",
+    path: "/v1/templates/{id}/request",
+    summary: "The stored create request, with a fresh request id",
+    tag,
+    answers: { 200: { description: "the request", schema: SandboxRequestBody } },
+  },
+  ({ queries }, c) => json(queries.templateRequest(queries.template(param(c)).template_id)),
+);
+
+const render = route(
+  {
+    method: "post",
+    path: "/v1/templates/{id}/render",
+    summary: "The request that a sandbox would be started with, without starting it",
+    tag,
+    body: SandboxRequestBody,
+    reads: true,
+    answers: {
+      200: { description: "the merged request, and the resulting guest", schema: Rendered },
+    },
+  },
+  ({ queries }, c, { body }) => json(queries.renderRequest(param(c), body)),
+);
+
+const replicas = route(
+  {
+    method: "get",
+    path: "/v1/templates/{id}/replicas",
+    summary: "The template's replicas, by node",
+    tag,
+    answers: { 200: { description: "the replicas", schema: listOf(Replica) } },
+  },
+  ({ queries }, c) => json({ items: queries.replicas(queries.template(param(c)).template_id) }),
+);
+
+const kind = route(
+  {
+    method: "get",
+    path: "/v1/templates/{id}/kind",
+    summary: "Whether the id belongs to a template or a snapshot",
+    tag,
+    answers: {
+      200: {
+        description: "the kind",
+        schema: z.object({ template_id: z.string(), kind: z.enum(["template", "snapshot"]) }),
+      },
+    },
+  },
+  ({ queries }, c) => {
+    const template = queries.template(param(c));
+    return json({ template_id: template.template_id, kind: template.kind });
+  },
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/templates/{id}",
+    summary: "Delete a template and its replicas",
+    tag,
+    query: z.strictObject({ force: flag.optional() }),
+    answers: {
+      200: {
+        description: "the template was deleted",
+        schema: z.object({ template_id: z.string() }),
+      },
+    },
+  },
+  async ({ commands }, c, { query }) =>
+    json(await commands.deleteTemplate(param(c), { force: query.force }, callContext(c))),
+);
+
+export const templateRoutes: readonly Route[] = [
+  create,
+  fromImage,
+  build,
+  commit,
+  redo,
+  list,
+  info,
+  request,
+  render,
+  replicas,
+  kind,
+  remove,
+];

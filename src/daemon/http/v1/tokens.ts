@@ -1,0 +1,65 @@
+/** Routes for access tokens, for people and programs that use the API over TCP. */
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import { AccessTokens, CreateAccessToken, CreatedAccessToken } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "tokens";
+const gone = () => new Response(null, { status: 204 });
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/tokens",
+    summary: "Access tokens with their roles, newest first, without their secrets",
+    tag,
+    answers: { 200: { description: "the tokens", schema: AccessTokens } },
+  },
+  ({ queries }) => json(queries.accessTokens()),
+);
+
+const create = route(
+  {
+    method: "post",
+    path: "/v1/tokens",
+    summary:
+      "Create an access token. From the first one on, requests over TCP need a token at every node",
+    tag,
+    body: CreateAccessToken,
+    answers: { 201: { description: "the token, shown once", schema: CreatedAccessToken } },
+  },
+  async ({ commands }, c, { body }) => {
+    const made = await commands.createAccessToken(body, callContext(c));
+    return json(made, 201, { location: `/v1/tokens/${made.token_id}` });
+  },
+);
+
+const revoke = route(
+  {
+    method: "delete",
+    path: "/v1/tokens/{id}",
+    summary: "Revoke an access token, by its id or name",
+    tag,
+    answers: { 204: { description: "the token is revoked" } },
+  },
+  async ({ commands }, c) => {
+    await commands.revokeAccessToken(param(c), callContext(c));
+    return gone();
+  },
+);
+
+const reset = route(
+  {
+    method: "delete",
+    path: "/v1/tokens",
+    summary: "Delete all access tokens, so that everything is as before the first one",
+    tag,
+    answers: { 204: { description: "there are no access tokens" } },
+  },
+  async ({ commands }, c) => {
+    await commands.resetAccessTokens(callContext(c));
+    return gone();
+  },
+);
+
+export const accessRoutes: readonly Route[] = [list, create, revoke, reset];

@@ -1,0 +1,57 @@
+/** Routes for volumes, which outlive sandboxes. */
+import { json } from "../kit/response.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import { CreateVolume, Volume, VolumeListed } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "volumes";
+
+const create = route(
+  {
+    method: "post",
+    path: "/v1/volumes",
+    summary: "Create an empty volume on this node",
+    tag,
+    body: CreateVolume,
+    answers: { 201: { description: "the volume", schema: Volume } },
+  },
+  async ({ commands }, c, { body }) => json(await commands.createVolume(body, callContext(c)), 201),
+);
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/volumes",
+    summary: "The volumes of all nodes, by name; `unanswered` names nodes that are silent",
+    tag,
+    answers: { 200: { description: "the volumes", schema: VolumeListed } },
+  },
+  async ({ queries }) => json(await queries.listVolumes()),
+);
+
+const info = route(
+  {
+    method: "get",
+    path: "/v1/volumes/{name}",
+    summary: "One volume of any node, and the sandboxes that have it",
+    tag,
+    answers: { 200: { description: "the volume", schema: Volume } },
+  },
+  async ({ queries }, c) => json(await queries.volume(param(c, "name"))),
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path: "/v1/volumes/{name}",
+    summary: "Delete a volume with everything in it",
+    tag,
+    answers: { 204: { description: "the volume was deleted" } },
+  },
+  async ({ commands }, c) => {
+    await commands.deleteVolume(param(c, "name"), callContext(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
+export const volumeRoutes: readonly Route[] = [create, list, info, remove];

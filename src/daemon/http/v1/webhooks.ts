@@ -1,0 +1,132 @@
+/** Routes for webhooks, which tell other programs about templates, snapshots and sandboxes. */
+import {
+  AppError,
+  changeWebhookSchema,
+  createWebhookSchema,
+  createdWebhookSchema,
+  webhookInfoSchema,
+  webhookListSchema,
+  webhookTestSchema,
+  webhookViewSchema,
+  type WebhookService,
+} from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import type { RouteDeps } from "../kit/ports.ts";
+import { param, route, type Route } from "../kit/route.ts";
+import { named } from "./schemas.ts";
+import { callContext } from "./templates.ts";
+
+const tag = "webhooks";
+const path = "/v1/webhooks/{name}";
+
+function serviceOf({ webhooks }: RouteDeps): WebhookService {
+  if (webhooks !== undefined) return webhooks;
+  throw new AppError("webhook_not_found", "this server has no webhooks");
+}
+
+const list = route(
+  {
+    method: "get",
+    path: "/v1/webhooks",
+    summary: "Webhooks with their waiting events and their last failure, without their secrets",
+    tag,
+    answers: {
+      200: { description: "the webhooks", schema: named("WebhookList", webhookListSchema) },
+    },
+  },
+  async (deps) => json(await serviceOf(deps).list()),
+);
+
+const create = route(
+  {
+    method: "post",
+    path: "/v1/webhooks",
+    summary: "Create a webhook for the whole cluster. It receives events from now on",
+    tag,
+    body: named("CreateWebhookRequest", createWebhookSchema),
+    answers: {
+      201: { description: "the webhook", schema: named("CreatedWebhook", createdWebhookSchema) },
+    },
+  },
+  async (deps, c, { body }) => {
+    c.set("subject", body.name);
+    const made = await serviceOf(deps).create(body, callContext(c));
+    c.set("object", made.origin);
+    return json(made, 201, { location: `/v1/webhooks/${made.name}` });
+  },
+);
+
+const info = route(
+  {
+    method: "get",
+    path,
+    summary: "One webhook with its latest failures, from all nodes",
+    tag,
+    answers: {
+      200: { description: "the webhook", schema: named("WebhookInfo", webhookInfoSchema) },
+    },
+  },
+  async (deps, c) => json(await serviceOf(deps).info(param(c, "name"))),
+);
+
+const change = route(
+  {
+    method: "put",
+    path,
+    summary: "Change the given settings of a webhook. Waiting events stay, and are tried at once",
+    tag,
+    body: named("ChangeWebhookRequest", changeWebhookSchema),
+    answers: { 200: { description: "the webhook", schema: named("Webhook", webhookViewSchema) } },
+  },
+  async (deps, c, { body }) => {
+    const changed = await serviceOf(deps).change(param(c, "name"), body);
+    c.set("object", changed.origin);
+    return json(changed);
+  },
+);
+
+const remove = route(
+  {
+    method: "delete",
+    path,
+    summary: "Delete a webhook, and the events that wait for it",
+    tag,
+    answers: { 204: { description: "the webhook is deleted" } },
+  },
+  async (deps, c) => {
+    await serviceOf(deps).remove(param(c, "name"));
+    return new Response(null, { status: 204 });
+  },
+);
+
+const test = route(
+  {
+    method: "post",
+    path: `${path}/test`,
+    summary: "Send the event webhook.test from this node, once",
+    tag,
+    answers: {
+      200: {
+        description: "whether it was delivered",
+        schema: named("WebhookTest", webhookTestSchema),
+      },
+    },
+  },
+  async (deps, c) => json(await serviceOf(deps).test(param(c, "name"))),
+);
+
+const retry = route(
+  {
+    method: "post",
+    path: `${path}/retry`,
+    summary: "End the pauses of the events that wait for another attempt",
+    tag,
+    answers: { 204: { description: "they are tried now" } },
+  },
+  async (deps, c) => {
+    await serviceOf(deps).change(param(c, "name"), {});
+    return new Response(null, { status: 204 });
+  },
+);
+
+export const webhookRoutes: readonly Route[] = [list, create, info, change, remove, test, retry];

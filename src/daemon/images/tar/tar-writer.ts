@@ -1,0 +1,75 @@
+/** Writes the headers of a tar archive, in GNU's format. */
+import type { TarEntry, TarEntryKind } from "./tar-entry.ts";
+
+const BLOCK_BYTES = 512;
+const NAME_BYTES = 100;
+/** Archives end with two empty blocks. */
+export const ARCHIVE_END = Buffer.alloc(2 * BLOCK_BYTES);
+
+const TYPES: Readonly<Record<TarEntryKind, string>> = {
+  file: "0",
+  hardlink: "1",
+  symlink: "2",
+  chardev: "3",
+  blockdev: "4",
+  directory: "5",
+  fifo: "6",
+};
+
+export const paddingFor = (bytes: number): Buffer =>
+  Buffer.alloc((BLOCK_BYTES - (bytes % BLOCK_BYTES)) % BLOCK_BYTES);
+
+/** Writes octal digits, or a binary number where they do not suffice. */
+function putNumber(block: Buffer, value: number, at: number, length: number): void {
+  const digits = Math.max(0, Math.floor(value)).toString(8);
+  if (digits.length < length) {
+    block.write(digits.padStart(length - 1, "0"), at, "latin1");
+    return;
+  }
+  let rest = value;
+  for (let i = at + length - 1; i > at; i--) {
+    block[i] = rest % 256;
+    rest = Math.floor(rest / 256);
+  }
+  block[at] = 0x80;
+}
+
+type Header = Pick<TarEntry, "name" | "linkName" | "mode" | "uid" | "gid" | "sizeBytes"> &
+  Pick<TarEntry, "mtimeSeconds" | "deviceMajor" | "deviceMinor">;
+
+function headerBlock(entry: Header, type: string): Buffer {
+  const block = Buffer.alloc(BLOCK_BYTES);
+  block.write(entry.name.slice(0, NAME_BYTES), 0, "latin1");
+  putNumber(block, entry.mode, 100, 8);
+  putNumber(block, entry.uid, 108, 8);
+  putNumber(block, entry.gid, 116, 8);
+  putNumber(block, entry.sizeBytes, 124, 12);
+  putNumber(block, entry.mtimeSeconds, 136, 12);
+  block.fill(" ", 148, 156);
+  block.write(type, 156, "latin1");
+  block.write(entry.linkName.slice(0, NAME_BYTES), 157, "latin1");
+  block.write("ustar  \0", 257, "latin1");
+  if (type === "3" || type === "4") {
+    putNumber(block, entry.deviceMajor, 329, 8);
+    putNumber(block, entry.deviceMinor, 337, 8);
+  }
+  const sum = block.reduce((total, byte) => total + byte, 0);
+  block.write(`${sum.toString(8).padStart(6, "0")}\0 `, 148, "latin1");
+  return block;
+}
+
+const NOTHING = { mode: 0, uid: 0, gid: 0, mtimeSeconds: 0, deviceMajor: 0, deviceMinor: 0 };
+
+function longText(text: string, type: "L" | "K"): Buffer[] {
+  if (text.length <= NAME_BYTES) return [];
+  const content = Buffer.from(`${text}\0`, "latin1");
+  const header = { ...NOTHING, name: "././@LongLink", linkName: "", sizeBytes: content.length };
+  return [headerBlock(header, type), content, paddingFor(content.length)];
+}
+
+/** Returns everything that precedes the entry's data. */
+export const tarHeaders = (entry: Omit<TarEntry, "xattrs" | "mtimeNanoseconds">): Buffer[] => [
+  ...longText(entry.linkName, "K"),
+  ...longText(entry.name, "L"),
+  headerBlock(entry, TYPES[entry.kind]),
+];

@@ -1,0 +1,260 @@
+/** Processes and files of a sandbox, through the link to its agent. */
+import { constants } from "node:os";
+import { posix } from "node:path";
+import {
+  AppError,
+  type GuestAccess,
+  type GuestAccounts,
+  type GuestCommand,
+  type GuestConnection,
+  type GuestContent,
+  type GuestFile,
+  type GuestProcess,
+  type GuestUse,
+  type OutputReader,
+  type ProcessEnd,
+  type TerminalSize,
+} from "../../../domain/index.ts";
+import { connectPort } from "./port-connection.ts";
+import { fileError } from "./errors.ts";
+import { readEntries } from "./entries.ts";
+import { ASK } from "./frames.ts";
+import { readAccounts } from "./guest-accounts.ts";
+import { LinkedFolders } from "./guest-files.ts";
+import { makeFolder, startCommand, userOf, workOn } from "./guest-commands.ts";
+import type { Found, GuestLink } from "./agent-connection.ts";
+import { measureGuest } from "./guest-use.ts";
+import { GuestError, type End, type GuestStream } from "./guest-stream.ts";
+import { noteFor, readNote, type Note } from "./process-note.ts";
+import { SharedOutput } from "./shared-output.ts";
+
+const { ENOENT, ENOTDIR } = constants.errno;
+const FOR_WRITING = 1;
+const FILE_MODE = 0o644;
+/** Flag of the sandbox's own command, which is not among its `processes`. */
+const IS_MAIN = 4;
+/** Kept for the message when an archive cannot be unpacked. */
+const ERROR_BYTES = 2_000;
+
+/**
+ * Resolves when the sandbox's command has ended. Undefined when the link is lost before that, or
+ * when the command was not running any more.
+ */
+export async function mainEnd(link: GuestLink): Promise<End | undefined> {
+  try {
+    const main = (await link.ready).find(({ flags }) => (flags & IS_MAIN) !== 0);
+    return (await main?.stream.collect())?.end;
+  } catch {
+    return undefined;
+  }
+}
+
+class LinkedProcess implements GuestProcess {
+  readonly pid: number;
+  readonly command: readonly string[];
+  readonly note: unknown;
+  readonly ended: Promise<ProcessEnd | undefined>;
+  readonly #stream: GuestStream;
+  readonly #output: SharedOutput;
+
+  constructor(stream: GuestStream, pid: number, { command, note }: Note) {
+    this.#stream = stream;
+    this.#output = new SharedOutput(stream);
+    this.pid = pid;
+    this.command = command;
+    this.note = note;
+    this.ended = stream.over.then((end) => end && { code: end.code, signal: end.signal });
+  }
+
+  get isOver(): boolean {
+    return this.#stream.isOver;
+  }
+
+  output(): OutputReader {
+    return this.#output.read();
+  }
+
+  write(input: Uint8Array): Promise<boolean> {
+    return this.#stream.write(input);
+  }
+
+  endInput(): void {
+    this.#stream.endInput();
+  }
+
+  signal(number: number, { group = false } = {}): void {
+    this.#stream.ask(ASK.signal, number, group ? 1 : 0);
+  }
+
+  resize({ columns, rows }: TerminalSize): void {
+    this.#stream.ask(ASK.resize, columns, rows);
+  }
+}
+
+export class LinkedGuest implements GuestAccess {
+  readonly #link: GuestLink;
+  readonly #processes = new Map<GuestStream, LinkedProcess>();
+  readonly folders: LinkedFolders;
+
+  private constructor(link: GuestLink, found: readonly Found[]) {
+    this.#link = link;
+    this.folders = new LinkedFolders(link);
+    for (const one of found) {
+      if ((one.flags & IS_MAIN) !== 0) continue;
+      this.#processes.set(one.stream, new LinkedProcess(one.stream, one.pid, readNote(one.note)));
+    }
+  }
+
+  /** Resolves when the guest's agent has answered. */
+  static async of(link: GuestLink): Promise<LinkedGuest> {
+    return new LinkedGuest(link, await link.ready);
+  }
+
+  measure(): Promise<GuestUse> {
+    return measureGuest(this.#link);
+  }
+
+  async start(command: GuestCommand): Promise<GuestProcess> {
+    if (command.words.length === 0) throw new AppError("invalid_request", "there is no command");
+    const note = noteFor(command);
+    const { stream, pid } = await startCommand(this.#link, command, { note });
+    const process = new LinkedProcess(stream, pid, {
+      command: command.words,
+      note: command.notes?.[0],
+    });
+    this.#processes.set(stream, process);
+    return process;
+  }
+
+  accounts(): Promise<GuestAccounts> {
+    return readAccounts(this.#link);
+  }
+
+  connect(port: number): Promise<GuestConnection> {
+    return connectPort(this.#link, port);
+  }
+
+  processes(): Promise<readonly GuestProcess[]> {
+    for (const [stream, process] of this.#processes) {
+      if (process.isOver) this.#processes.delete(stream);
+    }
+    return Promise.resolve([...this.#processes.values()]);
+  }
+
+  async pack(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
+    const { error } = await workOn(this.#link, "e", path);
+    if (error !== 0) throw fileError(path, error);
+    const clean = posix.normalize(path).replace(/(.)\/$/, "$1");
+    const name = posix.basename(clean) || ".";
+    const words = ["tar", "-c", "-f", "-", "-C", posix.dirname(clean), "--", name];
+    const stream = await this.#tool(words);
+    return outputOf(stream, path);
+  }
+
+  async stat(path: string): Promise<GuestFile> {
+    const { error, bytes } = await workOn(this.#link, "e", path);
+    const [entry] = error === 0 ? readEntries(bytes, posix.dirname(path)) : [];
+    if (entry === undefined) throw fileError(path, error || ENOENT);
+    return { ...entry, name: posix.basename(path), path };
+  }
+
+  async unpack(
+    folder: string,
+    archive: AsyncIterable<Uint8Array>,
+    { create = false, keepOwners = false } = {},
+  ): Promise<void> {
+    if (create) await makeFolder(this.#link, folder);
+    else if ((await this.stat(folder)).type !== "folder") throw fileError(folder, ENOTDIR);
+    const stream = await this.#tool(
+      ["tar", "-x", ...(keepOwners ? [] : ["-o"]), "-f", "-", "-C", folder],
+      true,
+    );
+    const { end, said } = await stream.feed(archive, readEnd(stream));
+    if (end.code !== 0) {
+      throw new AppError("file_failed", `the archive was not unpacked in ${folder}: ${said}`);
+    }
+  }
+
+  async read(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
+    return (await this.open(path)).bytes;
+  }
+
+  async open(path: string, { offset = 0 } = {}): Promise<GuestContent> {
+    const stream = this.#link.open(ASK.open, 0, 0, 0, 0, BigInt(offset), path);
+    try {
+      const facts = await stream.started;
+      const number = (at: number) =>
+        facts.length >= at + 8 ? Number(facts.readBigUInt64LE(at)) : 0;
+      return {
+        sizeBytes: number(0),
+        modifiedMs: number(8) * 1_000,
+        bytes: outputOf(stream, path),
+      };
+    } catch (error) {
+      throw error instanceof GuestError ? fileError(path, error.errno) : error;
+    }
+  }
+
+  async write(
+    path: string,
+    content: AsyncIterable<Uint8Array>,
+    { user }: { user: string },
+  ): Promise<void> {
+    const owner = await userOf(this.#link, user);
+    await makeFolder(this.#link, posix.dirname(path), owner);
+    const stream = this.#link.open(
+      ...[ASK.open, FOR_WRITING, FILE_MODE, owner.uid, owner.gid, 0n, path],
+    );
+    const { error } = (await stream.feed(content, stream.collect())).end;
+    if (error !== 0) throw fileError(path, error);
+  }
+
+  /** Runs a part of busybox, which needs nothing of the image. */
+  async #tool(words: readonly string[], hasInput = false): Promise<GuestStream> {
+    const command = { words, env: [], user: "", workingDir: "/", hasInput };
+    return (await startCommand(this.#link, command, { tool: true })).stream;
+  }
+}
+
+/** Collects the end of what a tool reports. */
+async function readEnd(stream: GuestStream): Promise<{ end: End; said: string }> {
+  let said = "";
+  const output = stream.output();
+  for (;;) {
+    const next = await output.next();
+    if (next.done === true) return { end: next.value, said: said.trim() };
+    said = (said + next.value.bytes.toString()).slice(-ERROR_BYTES);
+  }
+}
+
+function outputOf(stream: GuestStream, path: string): AsyncGenerator<Uint8Array, void> {
+  const bytes = readOutput(stream, path);
+  const end = bytes.return.bind(bytes);
+  // A generator that has not begun, or that waits, would leave the stream open.
+  bytes.return = (value) => {
+    stream.drop();
+    return end(value);
+  };
+  return bytes;
+}
+
+async function* readOutput(stream: GuestStream, path: string): AsyncGenerator<Uint8Array, void> {
+  const output = stream.output();
+  let said = "";
+  try {
+    for (;;) {
+      const next = await output.next();
+      if (next.done === true) {
+        const { error, code } = next.value;
+        if (error !== 0) throw fileError(path, error);
+        if (code !== 0) throw new AppError("file_failed", `${path} was not read whole: ${said}`);
+        return;
+      }
+      if (next.value.from === "output") yield next.value.bytes;
+      else said = (said + next.value.bytes.toString()).slice(-ERROR_BYTES);
+    }
+  } finally {
+    // The reader may leave before the end.
+    stream.drop();
+  }
+}

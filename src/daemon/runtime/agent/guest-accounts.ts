@@ -1,0 +1,28 @@
+/** The users and groups of a guest, by its own /etc/passwd and /etc/group. */
+import type { GuestAccounts } from "../../../domain/index.ts";
+import { readText } from "./guest-commands.ts";
+import type { GuestLink } from "./agent-connection.ts";
+import { findUser } from "./guest-users.ts";
+
+/** Names by number. Of several names the first one counts. */
+function namesOf(text: string): ReadonlyMap<string, string> {
+  const names = new Map<string, string>();
+  for (const line of text.split("\n")) {
+    const [name = "", , number = ""] = line.trim().split(":");
+    if (name !== "" && !names.has(number)) names.set(number, name);
+  }
+  return names;
+}
+
+export async function readAccounts(link: GuestLink): Promise<GuestAccounts> {
+  const [passwd, group] = await Promise.all([
+    readText(link, "/etc/passwd"),
+    readText(link, "/etc/group"),
+  ]);
+  const [users, groups] = [namesOf(passwd), namesOf(group)];
+  return {
+    find: (wanted) => findUser(wanted, passwd, group),
+    userName: (uid) => users.get(String(uid)) ?? String(uid),
+    groupName: (gid) => groups.get(String(gid)) ?? String(gid),
+  };
+}

@@ -1,0 +1,50 @@
+/** Reads what a guest uses of its memory, disk and network. */
+import type { GuestUse } from "../../../domain/index.ts";
+import { readText, workOn } from "./guest-commands.ts";
+import type { GuestLink } from "./agent-connection.ts";
+
+const KIBIBYTE = 1_024;
+
+/** Parses lines such as `MemFree:  1234 kB`. */
+function memoryOf(meminfo: string) {
+  const bytes = (name: string): number =>
+    Number(new RegExp(`^${name}:\\s+(\\d{1,15}) kB`, "m").exec(meminfo)?.[1] ?? 0) * KIBIBYTE;
+  const memoryTotalBytes = bytes("MemTotal");
+  const memoryCacheBytes = bytes("Buffers") + bytes("Cached") + bytes("SReclaimable");
+  const free = bytes("MemFree") + memoryCacheBytes;
+  return {
+    memoryTotalBytes,
+    memoryCacheBytes,
+    memoryUsedBytes: Math.max(0, memoryTotalBytes - free),
+  };
+}
+
+const countOf = (text: string): number => (/^\d{1,20}$/.test(text) ? Number(text) : 0);
+
+/** Adds up the interfaces' lines, `eth0: received 7 numbers sent …`, except the loopback's. */
+function networkOf(devices: string): { receivedBytes: number; sentBytes: number } {
+  let [receivedBytes, sentBytes] = [0, 0];
+  for (const [, name, numbers = ""] of devices.matchAll(/^ *([^\s:]+):(.*)$/gm)) {
+    if (name === "lo") continue;
+    const all = numbers.trim().split(/\s+/).map(countOf);
+    receivedBytes += all[0] ?? 0;
+    sentBytes += all[8] ?? 0;
+  }
+  return { receivedBytes, sentBytes };
+}
+
+export async function measureGuest(link: GuestLink): Promise<GuestUse> {
+  const [meminfo, devices, { bytes: disk }] = await Promise.all([
+    readText(link, "/proc/meminfo"),
+    readText(link, "/proc/net/dev"),
+    workOn(link, "d", "/"),
+  ]);
+  const blocks = (at: number): number =>
+    disk.length >= at + 8 ? Number(disk.readBigUInt64LE(at)) : 0;
+  return {
+    ...memoryOf(meminfo),
+    diskTotalBytes: blocks(0),
+    diskUsedBytes: Math.max(0, blocks(0) - blocks(8)),
+    ...networkOf(devices),
+  };
+}

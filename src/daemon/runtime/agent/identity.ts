@@ -1,0 +1,40 @@
+/** Gives each sandbox of a snapshot its own names, time and randomness. */
+import { createHash } from "node:crypto";
+import type { Clock, Random } from "../../../domain/index.ts";
+import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
+import type { Renewal } from "./agent-connection.ts";
+
+/** Name of every guest in addition to its own, also while its template boots. */
+const COMMON_NAME = "sandbox";
+const OWN_ADDRESS = "10.0.2.15";
+const NAME_SERVER = "10.0.2.3";
+/** Longest part of a host name. */
+const NAME_LENGTH = 63;
+
+/** The files that `IDENTITY_FILES` of ../guest-init.ts names. */
+function filesOf(hostName: string, sandboxId: string): Record<string, string> {
+  const names = hostName === COMMON_NAME ? COMMON_NAME : `${hostName} ${COMMON_NAME}`;
+  const machineId = createHash("sha256").update(`templatecenter ${sandboxId}`).digest("hex");
+  return {
+    hostname: `${hostName}\n`,
+    hosts:
+      `127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n` +
+      `${OWN_ADDRESS}\t${names}\n`,
+    "resolv.conf": `nameserver ${NAME_SERVER}\n`,
+    "machine-id": `${machineId.slice(0, 32)}\n`,
+  };
+}
+
+/** @param sandboxId absent for a guest that boots for a template */
+export function renewalFor(
+  sandboxId: string | undefined,
+  { clock, random }: { readonly clock: Clock; readonly random: Random },
+): Renewal {
+  const hostName = sandboxId?.slice(0, NAME_LENGTH).replace(/-+$/, "") || COMMON_NAME;
+  return {
+    epochMs: clock.now(),
+    entropy: random.bytes(ENTROPY_BYTES),
+    hostName,
+    files: filesOf(hostName, sandboxId ?? ""),
+  };
+}

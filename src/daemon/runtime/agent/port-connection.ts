@@ -1,0 +1,39 @@
+/** Connections to ports of a guest, made by its agent. */
+import { AppError, type GuestConnection } from "../../../domain/index.ts";
+import { ASK } from "./frames.ts";
+import type { GuestLink } from "./agent-connection.ts";
+import { GuestError, type GuestStream } from "./guest-stream.ts";
+
+/** Versions of the internet protocol, in the order of the attempts. */
+const FAMILIES = [4, 6] as const;
+
+async function* outputOf(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
+  const output = stream.output();
+  for (;;) {
+    const next = await output.next();
+    if (next.done === true) return;
+    yield next.value.bytes;
+  }
+}
+
+/** @throws AppError port_closed when nothing listens there; the link's failure */
+export async function connectPort(link: GuestLink, port: number): Promise<GuestConnection> {
+  for (const family of FAMILIES) {
+    const stream = link.open(ASK.dial, port, family);
+    try {
+      await stream.started;
+    } catch (error) {
+      if (error instanceof GuestError) continue;
+      throw error;
+    }
+    return {
+      output: () => outputOf(stream),
+      write: (bytes) => stream.write(bytes),
+      endInput: () => stream.endInput(),
+      close: () => stream.drop(),
+    };
+  }
+  throw new AppError("port_closed", `nothing listens on port ${port} of the sandbox`, {
+    meta: { port },
+  });
+}

@@ -1,0 +1,46 @@
+/** Asks a guest's port from inside, where an open port differs from a closed one. */
+import { OPEN_PORT_MS, type Answer, type Ask } from "./readiness.ts";
+import { ASK } from "./frames.ts";
+import type { GuestLink } from "./agent-connection.ts";
+
+const QUESTION = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+/** Versions of the internet protocol, in the order of the attempts. */
+const FAMILIES = [4, 6] as const;
+
+async function askOnce(link: GuestLink, port: number, family: number): Promise<Answer | undefined> {
+  const stream = link.open(ASK.dial, port, family);
+  try {
+    await stream.started;
+  } catch {
+    return undefined;
+  }
+  try {
+    await stream.write(Buffer.from(QUESTION));
+    const first = await stream.output().next();
+    const text = first.done === true ? "" : first.value.bytes.toString("latin1");
+    const status = /^HTTP\/\S+ (\d+)/.exec(text)?.[1];
+    return { isReady: true, said: status === undefined ? "an open port" : `status ${status}` };
+  } finally {
+    stream.drop();
+  }
+}
+
+/** Ready as soon as there is any answer, or a connection that stays open without one. */
+export const askGuestPort =
+  (link: GuestLink, port: number): Ask =>
+  async ({ timeoutMs, signal }) => {
+    const limit = AbortSignal.any([signal, AbortSignal.timeout(Math.min(OPEN_PORT_MS, timeoutMs))]);
+    const late = new Promise<Answer>((resolve) => {
+      const onAbort = () => resolve({ isReady: !signal.aborted, said: "an open port" });
+      limit.addEventListener("abort", onAbort, { once: true });
+    });
+    try {
+      for (const family of FAMILIES) {
+        const found = await Promise.race([askOnce(link, port, family), late]);
+        if (found !== undefined) return found;
+      }
+      return { isReady: false, said: "nothing listens there" };
+    } catch {
+      return { isReady: false, said: "no connection to the guest" };
+    }
+  };

@@ -1,0 +1,34 @@
+/**
+ * The agent that is process 1 of each guest. Its sources are in the folder `agent`, and `link` is
+ * the host's end. It is shipped as a program, so that a host needs no compiler.
+ */
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
+
+/** Name of the virtio-serial port between host and agent. */
+export const AGENT_PORT = "templatecenter.agent";
+/** Bytes of fresh entropy that a restored guest gets. */
+export const ENTROPY_BYTES = 64;
+
+let program: Buffer | undefined;
+
+/** The agent as a static x86-64 executable. */
+export const agentProgram = (): Buffer =>
+  (program ??= readFileSync(new URL("../assets/agent-x86-64", import.meta.url)));
+
+/**
+ * The agent's version. It includes a hash, so that the compatibility check notices every change.
+ */
+export const agentVersion = (): string =>
+  `1.2.0+${createHash("sha256").update(agentProgram()).digest("hex").slice(0, 8)}`;
+
+function isSince(version: string, wanted: number): boolean {
+  const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)\./.exec(version) ?? [];
+  return Number(major) > 1 || (major === "1" && Number(minor) >= wanted);
+}
+
+/** Whether an agent of this version serves processes and files: since 1.2. */
+export const hasLink = (version: string): boolean => isSince(version, 2);
+
+/** Whether an agent of this version can flush the guest's file systems: since 1.1. */
+export const canSync = (version: string): boolean => isSince(version, 1);

@@ -1,0 +1,294 @@
+/**
+ * Installs the guest's kernel and initial root, once per host, from a kernel, a static busybox and
+ * our init script. Packages of the distribution are only unpacked in a temporary folder, so this
+ * needs no root. The versions recorded here are the ones that the compatibility check compares.
+ */
+import { createHash } from "node:crypto";
+import { constants, createReadStream } from "node:fs";
+import { access, mkdir, mkdtemp, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { release } from "node:os";
+import { dirname, join } from "node:path";
+import { pipeline } from "node:stream/promises";
+import { z } from "zod";
+import { AppError, errorText, type ComponentVersions, type Log } from "../../../domain/index.ts";
+import { FILE_TYPE, makeCpio } from "./cpio.ts";
+import { agentProgram, agentVersion } from "./guest-agent.ts";
+import { kernelPackages, unpackPackages, type Packages } from "./distribution.ts";
+import { GUEST_MODULES, INIT_SCRIPT } from "./guest-init.ts";
+import { findKernel, readKernel, type Kernel, type KernelFiles } from "./guest-kernel.ts";
+
+const KERNEL = "vmlinuz";
+const INITRAMFS = "initramfs.cpio";
+const RECORD = "guest.json";
+
+const fileSchema = z.object({ sha256: z.string(), size_bytes: z.number() });
+const recordSchema = z.object({
+  format: z.literal(1),
+  guest_image_version: z.string(),
+  agent_version: z.string(),
+  kernel_version: z.string(),
+  architecture: z.string(),
+  /**
+   * Hash of our init script, agent and module list. If it differs, the assets must be installed
+   * again.
+   */
+  recipe: z.string(),
+  files: z.object({ [KERNEL]: fileSchema, [INITRAMFS]: fileSchema }),
+});
+
+export type GuestRecord = z.infer<typeof recordSchema>;
+
+export interface GuestAssets {
+  /** Paths of the kernel and the initial root. */
+  readonly kernel: string;
+  readonly initramfs: string;
+  readonly versions: Pick<
+    ComponentVersions,
+    "guest_image_version" | "agent_version" | "kernel_version"
+  >;
+  readonly record: GuestRecord;
+}
+
+export interface InstallOptions {
+  readonly dir: string;
+  readonly log: Log;
+  /** Installs the assets again even if they are intact. */
+  readonly refresh?: boolean;
+  /** The operator's own kernel. */
+  readonly kernel?: KernelFiles;
+  readonly signal?: AbortSignal;
+}
+
+const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
+
+const recipe = (): string =>
+  sha256(Buffer.concat([Buffer.from(INIT_SCRIPT + GUEST_MODULES.join()), agentProgram()]));
+
+async function hashFile(path: string): Promise<string> {
+  const hash = createHash("sha256");
+  await pipeline(createReadStream(path), hash);
+  return hash.digest("hex");
+}
+
+const missing = (dir: string, cause?: unknown): AppError =>
+  new AppError(
+    "guest_assets_missing",
+    `no guest kernel and initramfs in ${dir}; run: templatecenter guest install --dir ${dir}`,
+    { meta: { guest_dir: dir }, cause },
+  );
+
+/**
+ * Returns the installed assets after checking their sizes.
+ * @throws AppError guest_assets_missing with the command that installs them
+ */
+export async function readGuestAssets(dir: string): Promise<GuestAssets> {
+  try {
+    const text = await readFile(join(dir, RECORD), "utf8");
+    const record = recordSchema.parse(JSON.parse(text));
+    for (const name of [KERNEL, INITRAMFS] as const) {
+      const { size } = await stat(join(dir, name));
+      if (size !== record.files[name].size_bytes) throw new Error(`${name} has the wrong size`);
+    }
+    const { guest_image_version, agent_version, kernel_version } = record;
+    return {
+      kernel: join(dir, KERNEL),
+      initramfs: join(dir, INITRAMFS),
+      versions: { guest_image_version, agent_version, kernel_version },
+      record,
+    };
+  } catch (cause) {
+    throw missing(dir, cause);
+  }
+}
+
+/**
+ * True when every file matches its recorded SHA-256 and was made by this version of the init
+ * script.
+ */
+async function isWhole(dir: string): Promise<boolean> {
+  try {
+    const { record } = await readGuestAssets(dir);
+    if (record.recipe !== recipe()) return false;
+    for (const name of [KERNEL, INITRAMFS] as const) {
+      if ((await hashFile(join(dir, name))) !== record.files[name].sha256) return false;
+    }
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Installs the assets in `dir` unless they are there and intact. When two installs run at once, the
+ * later rename wins; both results are complete.
+ * @throws AppError guest_assets_missing when a package cannot be downloaded, driver_unavailable on
+ *   other architectures
+ */
+export async function installGuestAssets(
+  options: InstallOptions,
+): Promise<GuestAssets & { readonly installed: boolean }> {
+  const { dir, log, signal } = options;
+  if (process.arch !== "x64") {
+    throw new AppError("driver_unavailable", `sandboxes need an x86-64 host, not ${process.arch}`);
+  }
+  const isWanted = options.refresh === true || options.kernel !== undefined;
+  if (!isWanted && (await isWhole(dir))) {
+    return { ...(await readGuestAssets(dir)), installed: false };
+  }
+  const scratch = await scratchBeside(dir);
+  try {
+    const packages = { scratch, signal };
+    const busybox = await staticBusybox(packages, log);
+    const kernel = await readKernel(await kernelFiles(options, packages), busybox.path);
+    const made = join(scratch, "made");
+    await mkdir(made, { mode: 0o755 });
+    await writeAssets(made, { kernel, busybox: busybox.content });
+    await replaceFolder(made, dir, scratch);
+  } catch (cause) {
+    if (cause instanceof AppError || signal?.aborted === true) throw cause;
+    throw new AppError("guest_assets_missing", "the guest assets could not be installed", {
+      meta: { guest_dir: dir },
+      cause,
+    });
+  } finally {
+    await rm(scratch, { recursive: true, force: true });
+  }
+  const assets = await readGuestAssets(dir);
+  log.info("guest assets installed", { dir, ...assets.versions });
+  return { ...assets, installed: true };
+}
+
+/** @throws AppError guest_assets_missing when this user may not write there */
+async function scratchBeside(dir: string): Promise<string> {
+  try {
+    await mkdir(dirname(dir), { recursive: true });
+    return await mkdtemp(join(dirname(dir), ".guest-"));
+  } catch (cause) {
+    const what = `${dirname(dir)} cannot be written: run this as root, or choose a folder with --dir`;
+    throw new AppError("guest_assets_missing", what, { meta: { guest_dir: dir }, cause });
+  }
+}
+
+/** A static busybox: its bytes for the guest, and its path for running it here. */
+interface Busybox {
+  readonly path: string;
+  readonly content: Buffer;
+}
+
+const BUSYBOX_PATHS = ["bin/busybox", "usr/bin/busybox", "usr/sbin/busybox", "bin/busybox.static"];
+
+async function busyboxIn(root: string): Promise<Busybox | undefined> {
+  for (const name of BUSYBOX_PATHS) {
+    const path = join(root, name);
+    const content = await readFile(path).catch(() => undefined);
+    if (content !== undefined && isStatic(content)) return { path, content };
+  }
+  return undefined;
+}
+
+/** Returns the host's busybox if it is static, otherwise the one of the busybox-static package. */
+async function staticBusybox(packages: Packages, log: Log): Promise<Busybox> {
+  const installed = await busyboxIn("/");
+  if (installed !== undefined) return installed;
+  log.info("downloading busybox", { package: "busybox-static" });
+  const found = await unpackPackages(["busybox-static"], packages).then(
+    busyboxIn,
+    (cause: unknown) => {
+      throw new Error("there is no static busybox: install the package busybox-static", { cause });
+    },
+  );
+  if (found === undefined) throw new Error("package busybox-static has no static busybox");
+  return found;
+}
+
+/**
+ * Returns the operator's kernel if one is given, else the small one of the distribution, else the
+ * one that this host runs.
+ */
+async function kernelFiles(
+  { kernel, log }: Pick<InstallOptions, "kernel" | "log">,
+  packages: Packages,
+): Promise<KernelFiles> {
+  if (kernel !== undefined) return kernel;
+  let why = "apt knows no small kernel (is `apt-get update` needed?)";
+  try {
+    const names = await kernelPackages(packages);
+    if (names.length > 0) {
+      log.info("downloading the guest kernel", { package: names.join(" ") });
+      return await findKernel(await unpackPackages(names, packages));
+    }
+  } catch (error) {
+    if (packages.signal?.aborted === true) throw error;
+    why = errorText(error);
+  }
+  const own = release();
+  log.info("using this host's own kernel for guests", { kernel: own, why });
+  try {
+    const found = await findKernel("/", own);
+    await access(found.image, constants.R_OK);
+    return found;
+  } catch (cause) {
+    throw new AppError(
+      "guest_assets_missing",
+      `there is no kernel for guests: ${why}; ${errorText(cause)}. Run this as root, or give a ` +
+        "kernel with --kernel FILE --modules DIR",
+      { cause },
+    );
+  }
+}
+
+/** True for a 64-bit ELF executable without an interpreter (program header type 3). */
+export function isStatic(elf: Buffer): boolean {
+  if (elf.length < 64 || elf.readUInt32BE(0) !== 0x7f454c46 || elf[4] !== 2) return false;
+  const at = Number(elf.readBigUInt64LE(32));
+  const size = elf.readUInt16LE(54);
+  for (let index = 0; index < elf.readUInt16LE(56); index++) {
+    if (elf.readUInt32LE(at + index * size) === 3) return false;
+  }
+  return true;
+}
+
+function makeInitramfs(kernel: Kernel, busybox: Buffer): Buffer {
+  const folders = ["bin", "dev", "guest", "image", "modules", "proc", "sys"];
+  const file = (path: string, mode: number, content: Uint8Array) => ({
+    path,
+    mode: FILE_TYPE.file | mode,
+    content,
+  });
+  return makeCpio([
+    ...folders.map((path) => ({ path, mode: FILE_TYPE.folder | 0o755 })),
+    // The kernel opens the console for process 1 before anything is mounted.
+    { path: "dev/console", mode: FILE_TYPE.character | 0o600, device: { major: 5, minor: 1 } },
+    file("bin/busybox", 0o755, busybox),
+    file("agent", 0o755, agentProgram()),
+    file("init", 0o755, Buffer.from(INIT_SCRIPT)),
+    ...kernel.modules.map(({ name, content }) => file(`modules/${name}.ko`, 0o644, content)),
+  ]);
+}
+
+async function writeAssets(dir: string, parts: { kernel: Kernel; busybox: Buffer }): Promise<void> {
+  // Not compressed: the guest needs longer to inflate it than the host to read it.
+  const initramfs = makeInitramfs(parts.kernel, parts.busybox);
+  const entry = (bytes: Buffer) => ({ sha256: sha256(bytes), size_bytes: bytes.length });
+  const record: GuestRecord = {
+    format: 1,
+    guest_image_version: `1.0.0+${sha256(initramfs).slice(0, 12)}`,
+    agent_version: agentVersion(),
+    kernel_version: parts.kernel.release,
+    architecture: "amd64",
+    recipe: recipe(),
+    files: { [KERNEL]: entry(parts.kernel.image), [INITRAMFS]: entry(initramfs) },
+  };
+  await writeFile(join(dir, KERNEL), parts.kernel.image, { mode: 0o644, flush: true });
+  await writeFile(join(dir, INITRAMFS), initramfs, { mode: 0o644, flush: true });
+  const json = `${JSON.stringify(record, undefined, 2)}\n`;
+  await writeFile(join(dir, RECORD), json, { mode: 0o644, flush: true });
+}
+
+/** Replaces a folder by a finished one. The old one is removed with the scratch folder. */
+async function replaceFolder(made: string, dir: string, scratch: string): Promise<void> {
+  await rename(dir, join(scratch, "old")).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+  });
+  await rename(made, dir);
+}

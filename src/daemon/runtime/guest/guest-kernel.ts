@@ -1,0 +1,140 @@
+/**
+ * Reads a kernel for guests with the modules that they need. It may come from unpacked packages,
+ * from the host itself, or from files that the operator names. Distributions differ in the places
+ * and the compression of these files.
+ */
+import { readFile, readdir, stat } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { gunzipSync } from "node:zlib";
+import { execa } from "execa";
+import { errorText } from "../../../domain/index.ts";
+import { GUEST_MODULES } from "./guest-init.ts";
+import { loadZstd } from "../../host/zstd-library.ts";
+
+export interface Kernel {
+  readonly release: string;
+  readonly image: Buffer;
+  readonly modules: readonly { readonly name: string; readonly content: Buffer }[];
+}
+
+/** Places of a kernel's files. */
+export interface KernelFiles {
+  readonly image: string;
+  /** Folder with `modules.builtin` and the modules below it. */
+  readonly modules: string;
+}
+
+const IMAGE_NAMES = (release: string): string[] => [
+  `boot/vmlinuz-${release}`,
+  `boot/vmlinuz`,
+  `usr/lib/modules/${release}/vmlinuz`,
+  `lib/modules/${release}/vmlinuz`,
+];
+const MODULE_FOLDERS = ["usr/lib/modules", "lib/modules"];
+
+const exists = (path: string): Promise<boolean> =>
+  stat(path).then(
+    () => true,
+    () => false,
+  );
+
+/** Finds a kernel below a folder such as `/`. @throws Error that names what is missing */
+export async function findKernel(root: string, release?: string): Promise<KernelFiles> {
+  for (const folder of MODULE_FOLDERS) {
+    const releases = release === undefined ? await namesIn(join(root, folder)) : [release];
+    for (const name of releases) {
+      const modules = join(root, folder, name);
+      if (!(await exists(join(modules, "modules.builtin")))) continue;
+      for (const place of IMAGE_NAMES(name)) {
+        const image = join(root, place);
+        if (await exists(image)) return { image, modules };
+      }
+    }
+  }
+  throw new Error(`no kernel${release === undefined ? "" : ` ${release}`} with modules in ${root}`);
+}
+
+const namesIn = (folder: string): Promise<string[]> =>
+  readdir(folder).then(
+    (names) => names.sort(),
+    () => [],
+  );
+
+/** @throws Error when a file cannot be read, is not a kernel, or a module is missing */
+export async function readKernel(files: KernelFiles, busybox: string): Promise<Kernel> {
+  const image = await readFile(files.image);
+  const release = releaseOf(image);
+  if (release === undefined) throw new Error(`${files.image} is not an x86 Linux kernel`);
+  const folder = basename(files.modules);
+  if (/^\d/.test(folder) && folder !== release) {
+    throw new Error(`${files.image} is kernel ${release}, but the modules are those of ${folder}`);
+  }
+  const paths = (await readFile(join(files.modules, "modules.builtin"), "utf8")).split("\n");
+  const builtIn = new Set(paths.map(moduleName));
+  const found = new Map<string, string>();
+  for (const path of await readdir(files.modules, { recursive: true })) {
+    if (MODULE_FILE.test(path)) found.set(moduleName(path), join(files.modules, path));
+  }
+  const modules: { name: string; content: Buffer }[] = [];
+  for (const module of GUEST_MODULES) {
+    const path = found.get(module.replaceAll("-", "_"));
+    if (path !== undefined)
+      modules.push({ name: module, content: await readModule(path, busybox) });
+    else if (!builtIn.has(module.replaceAll("-", "_"))) {
+      throw new Error(`kernel ${release} has no module ${module} in ${files.modules}`);
+    }
+  }
+  return { release, image, modules };
+}
+
+/** Reads the release from the header of an x86 image. Undefined if it is not one. */
+function releaseOf(image: Buffer): string | undefined {
+  const HEADER = 0x202;
+  if (image.toString("latin1", HEADER, HEADER + 4) !== "HdrS") return undefined;
+  const at = image.readUInt16LE(0x20e) + 0x200;
+  return image.toString("latin1", at, at + 128).match(/^[\w.+~-]+/)?.[0];
+}
+
+const MODULE_FILE = /\.ko(\.xz|\.zst|\.gz)?$/;
+
+/**
+ * Converts `drivers/char/hw_random/virtio-rng.ko.xz` to `virtio_rng`: the kernel treats `-` and `_`
+ * alike.
+ */
+const moduleName = (path: string): string =>
+  (path.split("/").at(-1) ?? "").replace(MODULE_FILE, "").replaceAll("-", "_");
+
+/** Decompresses the module here, once, instead of in every guest. */
+async function readModule(path: string, busybox: string): Promise<Buffer> {
+  const bytes = await readFile(path);
+  switch (MODULE_FILE.exec(path)?.[1]) {
+    case ".gz":
+      return gunzipSync(bytes);
+    case ".zst":
+      return decodeZstd(bytes);
+    case ".xz":
+      return decodeXz(bytes, busybox);
+    default:
+      return bytes;
+  }
+}
+
+async function decodeZstd(bytes: Buffer): Promise<Buffer> {
+  const { decoder } = await loadZstd();
+  return Buffer.concat([...decoder.decodeStreaming([bytes])].map((piece) => Buffer.from(piece)));
+}
+
+/** Node.js has no decoder for xz, but busybox does, and the guest needs that anyway. */
+async function decodeXz(bytes: Buffer, busybox: string): Promise<Buffer> {
+  const options = { input: bytes, encoding: "buffer", stripFinalNewline: false } as const;
+  try {
+    return Buffer.from((await execa(busybox, ["unxz", "-c"], options)).stdout);
+  } catch (cause) {
+    // The folder may be mounted with noexec, or the busybox lack this part.
+    const { stdout } = await execa("xz", ["-dc"], options).catch((error: unknown) => {
+      const why = `${errorText(cause)}; ${errorText(error)}`;
+      throw new Error(`a kernel module cannot be decompressed: ${why}`);
+    });
+    return Buffer.from(stdout);
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Access tokens of the cluster. Each is a record that every node has, with the hash of its secret.
+ *
+ * A record has the kind `cluster` and the fields of the cluster's configuration, all of them empty,
+ * because voters of earlier releases refuse messages about a kind that they don't know.
+ */
+import { z } from "zod";
+import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { ROLES } from "./roles.ts";
+
+const shortText = z.string().max(256);
+const rfc3339 = z.string();
+const PATTERN = /^[A-Za-z0-9*][A-Za-z0-9*._:/@-]{0,127}$/;
+const DAY_SECONDS = 24 * 3_600;
+
+const NAME_RULE = "must be letters, digits, dots, dashes and underscores";
+export const tokenNameSchema = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, NAME_RULE);
+
+export const accessTokenSchema = z.looseObject({
+  token_id: shortText,
+  name: shortText,
+  role: z.enum(ROLES),
+  /** Patterns of templates, for the role `use`. */
+  templates: z.array(shortText).max(64).optional(),
+  secret_sha256: shortText,
+  created_at: rfc3339,
+  created_by: shortText,
+  expires_at: rfc3339.optional(),
+  revoked_at: rfc3339.optional(),
+  revoked_by: shortText.optional(),
+  last_used_at: rfc3339.optional(),
+});
+export type AccessToken = z.infer<typeof accessTokenSchema>;
+
+export const createAccessTokenSchema = z
+  .strictObject({
+    name: tokenNameSchema.optional().describe("name in lists and in the audit trail"),
+    role: z.enum(ROLES).describe("read < use < write < admin"),
+    templates: z
+      .array(z.string().regex(PATTERN, "must be a template's id, name or tag; * stands for any"))
+      .min(1)
+      .max(64)
+      .optional()
+      .describe("for the role use: templates that it may run, by id, name or tag; default: all"),
+    ttl_seconds: z
+      .number()
+      .int()
+      .min(1)
+      .max(3_650 * DAY_SECONDS)
+      .optional()
+      .describe("seconds until it expires; default: never"),
+    e2b: z.boolean().optional().describe("makes a token in the form that E2B's SDKs accept"),
+  })
+  .refine(({ role, templates }) => templates === undefined || role === "use", {
+    path: ["templates"],
+    message: "only limit the role use",
+  });
+export type CreateAccessTokenRequest = z.infer<typeof createAccessTokenSchema>;
+
+export const accessTokenViewSchema = accessTokenSchema.omit({ secret_sha256: true }).extend({
+  state: z.enum(["active", "expired", "revoked"]),
+});
+export type AccessTokenView = z.infer<typeof accessTokenViewSchema>;
+
+export const accessTokenListSchema = z.object({
+  items: z.array(accessTokenViewSchema),
+  required: z
+    .boolean()
+    .describe("requests over TCP need a token, also those that only read: since the first one"),
+});
+export type AccessTokenList = z.infer<typeof accessTokenListSchema>;
+
+export const createdAccessTokenSchema = accessTokenViewSchema.extend({
+  token: z.string().describe("the secret, shown only here"),
+  note: z.string().optional().describe("effects of the cluster's first token"),
+});
+export type CreatedAccessToken = z.infer<typeof createdAccessTokenSchema>;
+
+const PREFIX = "token-";
+
+export const accessTokenKey = (tokenId: string): string => PREFIX + tokenId;
+export const isAccessTokenKey = (id: string): boolean => id.startsWith(PREFIX);
+
+/** Wraps the token in the record's form. */
+export const accessTokenRecord = (token: AccessToken): ClusterConfig =>
+  carrierRecord({ created_at: token.created_at, access_token: token });
+
+/** Undefined if a newer release has written something else. */
+export const accessTokenOf = (record: ClusterConfig | undefined): AccessToken | undefined =>
+  accessTokenSchema.safeParse(record?.["access_token"]).data;
+
+export function accessTokenState(
+  token: Pick<AccessToken, "expires_at" | "revoked_at">,
+  now: number,
+): AccessTokenView["state"] {
+  if (token.revoked_at !== undefined) return "revoked";
+  return token.expires_at !== undefined && Date.parse(token.expires_at) <= now
+    ? "expired"
+    : "active";
+}
+
+export const accessTokenView = (
+  { secret_sha256: _secret, ...token }: AccessToken,
+  now: number,
+): AccessTokenView => ({ ...token, state: accessTokenState(token, now) });

@@ -1,0 +1,119 @@
+/** The audit trail: its rows, searches over all nodes, and the result of checking its chains. */
+import { z } from "zod";
+import { AppError } from "../base/errors.ts";
+
+const count = z.number().int().nonnegative();
+
+export const auditEntrySchema = z.looseObject({
+  node_id: z.string().describe("node that did it"),
+  sequence: count,
+  at: z.string(),
+  actor: z.string().describe("socket, token:NAME, page:SESSION, anonymous"),
+  action: z.string().describe("method and route, such as DELETE /v1/templates/{id}"),
+  subject: z.string(),
+  result: z.string().describe("ok, or the error's code"),
+  request_id: z.string(),
+  details: z
+    .record(z.string(), z.unknown())
+    .optional()
+    .describe("from: address of the caller; via: node that passed the request on; …"),
+});
+export type AuditEntry = z.infer<typeof auditEntrySchema>;
+
+/** Texts match when they contain the wanted one, in any case. */
+export const auditFilterSchema = z.object({
+  since: z.string().max(64).optional(),
+  until: z.string().max(64).optional(),
+  actor: z.string().max(256).optional(),
+  action: z.string().max(256).optional(),
+  subject: z.string().max(256).optional(),
+  result: z.string().max(256).optional(),
+});
+export type AuditFilter = z.infer<typeof auditFilterSchema>;
+
+export interface AuditRequest extends AuditFilter {
+  /** Only this node's rows. */
+  readonly node?: string;
+  readonly limit?: number;
+  /** Continues with older rows. */
+  readonly next_token?: string;
+  /** Only rows that came after this `read_to`, oldest first. */
+  readonly after?: string;
+}
+
+const unanswered = z.array(z.object({ node_id: z.string(), reason: z.string() }));
+
+export const auditPageSchema = z.object({
+  items: z.array(auditEntrySchema).describe("newest first; with `after`, oldest first"),
+  next_token: z.string().optional().describe("there may be older rows, even if items is short"),
+  read_to: z.string().describe("pass it as `after` for what comes later"),
+  unanswered: unanswered.describe("nodes whose rows are missing here"),
+});
+export type AuditPage = z.infer<typeof auditPageSchema>;
+
+/** The last row of a node's trail at some time, as other nodes have heard of it. */
+export const auditHeadSchema = z.object({
+  sequence: count,
+  hash: z.string().max(64),
+  at: z.string().max(64),
+});
+export type AuditHead = z.infer<typeof auditHeadSchema>;
+
+export const auditVerdictSchema = z.looseObject({
+  intact: z.boolean(),
+  rows: count.optional().describe("sequence of the last row"),
+  unchained: count.optional().describe("rows from before the chain, which proves nothing of them"),
+  head: z.string().optional(),
+  sequence: count.optional().describe("first row that is wrong or missing"),
+  reason: z.string().optional(),
+});
+
+export const auditReportSchema = z.object({
+  intact: z.boolean(),
+  nodes: z.array(
+    auditVerdictSchema.extend({
+      node_id: z.string(),
+      witnessed: count.describe("earlier states of its trail that other nodes had noted"),
+    }),
+  ),
+  unanswered,
+});
+export type AuditReport = z.infer<typeof auditReportSchema>;
+
+export const matchesAudit = (
+  row: Pick<AuditEntry, "at" | "actor" | "action" | "subject" | "result">,
+  filter: AuditFilter,
+): boolean => {
+  const has = (text: string, wanted: string | undefined) =>
+    wanted === undefined || text.toLowerCase().includes(wanted.toLowerCase());
+  return (
+    (filter.since === undefined || row.at >= filter.since) &&
+    (filter.until === undefined || row.at < filter.until) &&
+    has(row.actor, filter.actor) &&
+    has(row.action, filter.action) &&
+    has(row.subject, filter.subject) &&
+    has(row.result, filter.result)
+  );
+};
+
+const UNIT_MS: Readonly<Record<string, number>> = {
+  s: 1_000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
+};
+
+/**
+ * Converts an age such as `2h`, or a date, to RFC 3339 in UTC, as rows have it.
+ * @throws AppError invalid_request
+ */
+export function auditTime(text: string, now: number, field: string): string {
+  const [, amount, unit] = /^(\d{1,9})([smhd])$/.exec(text.trim()) ?? [];
+  const at = unit === undefined ? Date.parse(text) : now - Number(amount) * (UNIT_MS[unit] ?? 1);
+  const date = new Date(at);
+  if (!Number.isNaN(date.getTime())) return date.toISOString();
+  const detail = "must be an age such as 30m, 2h or 7d, or a date such as 2026-01-31T08:00:00Z";
+  throw new AppError("invalid_request", `${field} ${JSON.stringify(text)} ${detail}`, {
+    meta: { errors: [{ pointer: `/${field}`, detail }] },
+  });
+}

@@ -1,0 +1,74 @@
+/** Roles of callers, and the rules that need no schema. */
+import { AppError } from "../base/errors.ts";
+
+/** Each role includes those before it. */
+export const ROLES = ["read", "use", "write", "admin"] as const;
+export type Role = (typeof ROLES)[number];
+
+/** Tells people who choose a role what it adds to those before it. */
+export const ROLE_WORDS: Readonly<Record<Role, string>> = {
+  read: "see everything but the inside of sandboxes",
+  use: "run sandboxes of its templates, and work in those it started",
+  write: "change templates, snapshots, jobs and all sandboxes",
+  admin: "change the cluster, tokens and everything else",
+};
+
+/** Reports whether the role includes `least`. A caller without a role has none. */
+export const reaches = (role: Role | undefined, least: Role): boolean =>
+  role !== undefined && ROLES.indexOf(role) >= ROLES.indexOf(least);
+
+/** A request's caller, as the listener has identified it. */
+export interface Caller {
+  /** `socket`, `token:<name>`, `anonymous`, … */
+  readonly actor: string;
+  /** Absent if the caller may only do what needs no role. */
+  readonly role?: Role;
+  readonly token_id?: string;
+  /** Patterns of the templates that a caller with the role `use` may run. */
+  readonly templates?: readonly string[];
+}
+
+/** Compares with `*` for any characters, in linear time whatever the pattern. */
+export function matchesPattern(pattern: string, text: string): boolean {
+  const [first = "", ...rest] = pattern.split("*");
+  if (rest.length === 0) return pattern === text;
+  const last = rest.pop() ?? "";
+  if (!text.startsWith(first) || text.length < first.length + last.length) return false;
+  let at = first.length;
+  for (const part of rest) {
+    const found = text.indexOf(part, at);
+    if (found < 0) return false;
+    at = found + part.length;
+  }
+  return at <= text.length - last.length && text.endsWith(last);
+}
+
+/**
+ * @param namesOf gives all names of the template: its id, display name and tags
+ * @throws AppError forbidden
+ */
+export function assertMayRun(caller: Caller | undefined, namesOf: () => readonly string[]): void {
+  if (caller?.role !== "use") return;
+  const patterns = caller.templates ?? [];
+  const names = namesOf();
+  if (names.some((name) => patterns.some((pattern) => matchesPattern(pattern, name)))) return;
+  const mine = patterns.length === 0 ? "no template" : patterns.join(", ");
+  throw new AppError("forbidden", `${caller.actor} may run ${mine}, not ${names[0] ?? "this one"}`);
+}
+
+/** Reports whether the caller may work in the sandbox. */
+export const mayWorkIn = (caller: Caller, sandbox: { readonly token_id?: string }): boolean =>
+  caller.role !== "use" || (caller.token_id !== undefined && caller.token_id === sandbox.token_id);
+
+/** @throws AppError forbidden */
+export function assertMayWorkIn(
+  caller: Caller,
+  sandbox: { readonly sandbox_id: string; readonly token_id?: string },
+): void {
+  if (mayWorkIn(caller, sandbox)) return;
+  throw new AppError(
+    "forbidden",
+    `${caller.actor} did not start ${sandbox.sandbox_id}: other sandboxes need the role write`,
+    { meta: { role_needed: "write" } },
+  );
+}

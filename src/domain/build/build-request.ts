@@ -1,0 +1,168 @@
+/** Requests to make a template from steps: what they must agree on, and their stored form. */
+import { z } from "zod";
+import { buildTemplateSchema, type BuildStage, type BuildTemplateRequest } from "./build-steps.ts";
+import { httpProbeSchema } from "../guest/container.ts";
+import type { FieldProblem } from "../base/errors.ts";
+import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
+import { CPU_DETAIL, MEMORY_DETAIL, assertNoProblems } from "../base/request-rules.ts";
+import type { CreateFromImageRequest, JobRecord } from "../records/schema.ts";
+import { nameSchema } from "../records/tag.ts";
+
+/** The image without any files. */
+export const SCRATCH = "scratch";
+
+const DEFAULTS = { writable_layer_size: "10Gi", cpu: "2000m", memory: "2000Mi" } as const;
+
+/** Ids of guests in which steps run. Users cannot choose such an id for a sandbox. */
+const BUILD_GUEST = "build_";
+export const buildGuestId = (text: string): string => `${BUILD_GUEST}${text}`;
+export const isBuildGuest = (sandboxId: string): boolean => sandboxId.startsWith(BUILD_GUEST);
+
+const storedSchema = buildTemplateSchema.extend({
+  /** Digests of the images that the first run has found, by reference. */
+  image_digests: z.record(z.string(), z.string()).optional(),
+});
+export type StoredBuild = z.infer<typeof storedSchema>;
+
+/** The parts of a build that are known before its steps. */
+const reservedSchema = storedSchema.omit({ stages: true }).partial();
+export type ReservedBuild = z.infer<typeof reservedSchema>;
+
+/** Returns what is known of a build whose steps are still to come. Undefined for other jobs. */
+export function reservedOf({ operation, build }: Pick<JobRecord, "operation" | "build">) {
+  if (operation !== "BUILD" || build?.["stages"] !== undefined) return undefined;
+  return reservedSchema.parse(build ?? {});
+}
+
+/** Returns the request of a build's job. Undefined if it has not come yet, and for other jobs. */
+export const buildOf = (job: Pick<JobRecord, "build">): StoredBuild | undefined =>
+  job.build?.["stages"] === undefined ? undefined : storedSchema.parse(job.build);
+
+/** Values of a build that only its owner should know. */
+export const valuesOfBuild = (job: Pick<JobRecord, "build">): string[] =>
+  (buildOf(job)?.stages ?? []).flatMap(({ steps }) =>
+    steps.flatMap((step) => ("values" in step ? step.values.map(([, value]) => value) : [])),
+  );
+
+/**
+ * Finds an earlier stage by its name, or by its number from 0. Of equal names the last one counts.
+ */
+export function findStage(
+  stages: readonly Pick<BuildStage, "name">[],
+  wanted: string,
+  before: number,
+): number | undefined {
+  const earlier = stages.slice(0, before);
+  const named = earlier.findLastIndex(
+    ({ name }) => name !== undefined && name.toLowerCase() === wanted.toLowerCase(),
+  );
+  if (named >= 0) return named;
+  return /^\d{1,3}$/.test(wanted) && Number(wanted) < before ? Number(wanted) : undefined;
+}
+
+function* stageProblems(stages: readonly BuildStage[], index: number): Generator<FieldProblem> {
+  const stage = stages[index];
+  if (stage === undefined) return;
+  const pointer = `/stages/${index}`;
+  const unknown = (name: string) => `names no earlier stage: ${JSON.stringify(name)}`;
+  const bases = [stage.image, stage.template, stage.stage].filter((one) => one !== undefined);
+  if (bases.length !== 1) {
+    yield { pointer, detail: "must have exactly one of image, template and stage" };
+  }
+  if (stage.stage !== undefined && findStage(stages, stage.stage, index) === undefined) {
+    yield { pointer: `${pointer}/stage`, detail: unknown(stage.stage) };
+  }
+  for (const [at, step] of stage.steps.entries()) {
+    if (step.type !== "copy") continue;
+    const place = `${pointer}/steps/${at}`;
+    if ((step.upload === undefined) === (step.stage === undefined)) {
+      yield { pointer: place, detail: "must have exactly one of upload and stage" };
+    } else if (step.stage !== undefined && findStage(stages, step.stage, index) === undefined) {
+      yield { pointer: `${place}/stage`, detail: unknown(step.stage) };
+    }
+  }
+}
+
+/** @throws AppError invalid_request naming every invalid field */
+export function assertBuild(request: BuildTemplateRequest): void {
+  const { cpu, memory, tags = [], stages } = request;
+  const problems: FieldProblem[] = stages.flatMap((_, index) => [...stageProblems(stages, index)]);
+  if (cpu !== undefined && parseCpuMillis(cpu) === undefined) {
+    problems.push({ pointer: "/cpu", detail: CPU_DETAIL });
+  }
+  if (memory !== undefined && parseMemoryMib(memory) === undefined) {
+    problems.push({ pointer: "/memory", detail: MEMORY_DETAIL });
+  }
+  for (const [index, tag] of tags.entries()) {
+    const { error } = nameSchema.safeParse(tag);
+    if (error === undefined) continue;
+    const detail = error.issues[0]?.message ?? "is not a valid name";
+    problems.push({ pointer: `/tags/${index}`, detail });
+  }
+  assertNoProblems(problems);
+}
+
+/** As it is stored: without the password and what is made up for each request. */
+export function storedBuild(request: BuildTemplateRequest): StoredBuild {
+  const { registry_password: _secret, request_id: _id, ...stored } = request;
+  return stored;
+}
+
+/** The image or template from which the result begins. */
+export function baseOf({ stages }: Pick<BuildTemplateRequest, "stages">): string {
+  for (let at = stages.length - 1; ;) {
+    const { image, template, stage = "" } = stages[at] ?? {};
+    const next = findStage(stages, stage, at);
+    if (next === undefined) return image ?? template ?? SCRATCH;
+    at = next;
+  }
+}
+
+/** Indexes of the stages that the last one needs, in their order. */
+export function neededStages({ stages }: Pick<BuildTemplateRequest, "stages">): number[] {
+  const needed = new Set([stages.length - 1]);
+  for (let at = stages.length - 1; at >= 0; at--) {
+    const one = stages[at];
+    if (one === undefined || !needed.has(at)) continue;
+    const copied = one.steps.map((step) => (step.type === "copy" ? step.stage : undefined));
+    for (const name of [one.stage, ...copied]) {
+      const found = name === undefined ? undefined : findStage(stages, name, at);
+      if (found !== undefined) needed.add(found);
+    }
+  }
+  return [...needed].sort((a, b) => a - b);
+}
+
+/** The sizes of the build's guests and of the template's sandboxes. */
+export const resourcesOf = ({ cpu, memory }: Pick<BuildTemplateRequest, "cpu" | "memory">) => ({
+  cpu: cpu ?? DEFAULTS.cpu,
+  mem: memory ?? DEFAULTS.memory,
+});
+
+/**
+ * Returns the request from which the template is defined when the steps have made its image.
+ * @param source names what it is made from, for lists of templates
+ */
+export const imageRequestOf = (
+  request: BuildTemplateRequest,
+  source: string,
+): CreateFromImageRequest => ({
+  source_image_ref: source,
+  writable_layer_size: request.writable_layer_size ?? DEFAULTS.writable_layer_size,
+  container_overrides: {
+    resources: resourcesOf(request),
+    ...(request.probe === undefined ? {} : { probe: httpProbeSchema.parse(request.probe) }),
+  },
+  ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
+  ...(request.labels === undefined ? {} : { labels: request.labels }),
+  ...(request.exposed_ports === undefined ? {} : { exposed_ports: request.exposed_ports }),
+  ...(request.cube_network_config === undefined
+    ? {}
+    : { cube_network_config: request.cube_network_config }),
+  ...(request.distribution_scope === undefined
+    ? {}
+    : { distribution_scope: request.distribution_scope }),
+  ...(request.registry_username === undefined
+    ? {}
+    : { registry_username: request.registry_username }),
+});

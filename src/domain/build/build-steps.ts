@@ -1,0 +1,143 @@
+/**
+ * Requests to make a template from steps: an image or a template to begin with, and what is done in
+ * it. Dockerfiles and builders of clients are translated into this one form.
+ */
+import { z } from "zod";
+import { networkConfigSchema } from "../guest/network-rules.ts";
+import { nameSchema } from "../records/tag.ts";
+
+const shortText = z.string().max(256);
+/** A script of a here-document may be long. */
+const scriptText = z.string().max(65_536);
+const pathText = z.string().min(1).max(4_096);
+
+const common = {
+  /** The step's place in its author's own file, such as `Dockerfile:12`. Errors begin with it. */
+  at: z.string().max(1_024).optional(),
+  /** Does this step and all later ones again, although their results are known. */
+  force: z.boolean().optional(),
+  /** Belongs together with the next step: no result is kept between them. */
+  partial: z.boolean().optional(),
+};
+
+/** The hex SHA-256 of a tar archive that was uploaded before. */
+export const uploadHash = z.string().regex(/^[0-9a-f]{64}$/, "must be 64 hexadecimal digits");
+
+/**
+ * `$NAME` and `${NAME}` stand for variables of the steps before, of the image, and of `arguments`
+ * steps, also as `${NAME:-default}` and `${NAME:+instead}`. A backslash keeps a dollar sign. Only
+ * the words and the input of `run` are passed on as they are. See `expandVariables`.
+ */
+export const buildStepSchema = z.discriminatedUnion("type", [
+  z.strictObject({
+    ...common,
+    type: z.literal("run"),
+    words: z.array(scriptText).min(1).max(256).describe("program and arguments, not expanded"),
+    user: shortText.optional().describe("instead of the stage's user"),
+    input: scriptText.optional().describe("standard input of the program"),
+  }),
+  z.strictObject({
+    ...common,
+    type: z.literal("env"),
+    values: z.array(z.tuple([shortText.min(1), scriptText])).min(1),
+  }),
+  z.strictObject({
+    ...common,
+    type: z.literal("arguments"),
+    values: z.array(z.tuple([shortText.min(1), scriptText])).min(1),
+  }),
+  z.strictObject({ ...common, type: z.literal("workdir"), path: pathText }),
+  z.strictObject({
+    ...common,
+    type: z.literal("user"),
+    name: shortText.min(1),
+    create: z
+      .boolean()
+      .optional()
+      .describe("creates the user, with a home and all rights of sudo, if there is none"),
+  }),
+  z.strictObject({
+    ...common,
+    type: z.literal("copy"),
+    /** Exactly one of `upload` and `stage`. */
+    upload: uploadHash.optional(),
+    stage: shortText.optional().describe("name or number of an earlier stage"),
+    sources: z
+      .array(pathText)
+      .min(1)
+      .max(1_000)
+      .describe(
+        "paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names",
+      ),
+    to: pathText.describe("a folder if it ends in a slash, is one, or there are several sources"),
+    owner: shortText.optional().describe("user or user:group; the stage's user by default"),
+    keep_owner: z
+      .boolean()
+      .optional()
+      .describe("without `owner`: entries keep theirs from the archive or stage"),
+    exclude: z
+      .array(pathText)
+      .max(1_000)
+      .optional()
+      .describe("paths to leave out, relative to each source, as in .dockerignore"),
+    mode: z
+      .string()
+      .regex(/^0?[0-7]{3,4}$/, "must be octal, such as 755")
+      .optional(),
+  }),
+]);
+export type BuildStep = z.infer<typeof buildStepSchema>;
+
+const stageSchema = z.strictObject({
+  name: shortText.optional(),
+  /** Exactly one of the three. An empty root is the image `scratch`. */
+  image: z.string().trim().min(1).max(1_024).optional(),
+  template: shortText.optional(),
+  stage: shortText.optional().describe("name or number of an earlier stage"),
+  at: z.string().max(1_024).optional(),
+  steps: z.array(buildStepSchema).max(1_000),
+});
+export type BuildStage = z.infer<typeof stageSchema>;
+
+/** Changes to the last stage's image configuration, as an image from its Dockerfile would have. */
+const imageChangesSchema = z.strictObject({
+  entrypoint: z.array(scriptText).optional(),
+  cmd: z.array(scriptText).optional(),
+  exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),
+  labels: z.record(shortText, z.string().max(4_096)).optional(),
+});
+
+export const buildTemplateSchema = z.strictObject({
+  request_id: shortText.optional(),
+  display_name: nameSchema.optional(),
+  tags: z.array(shortText).max(32).optional().describe("promoted to the template when it is READY"),
+  labels: z.record(shortText, z.string().max(4_096)).optional(),
+  stages: z.array(stageSchema).min(1).max(64),
+  image_changes: imageChangesSchema.optional(),
+  /**
+   * A program that runs beside an idle main process, as the stage's last user: the sandbox lives on
+   * when it ends. Without it the image's own command is the sandbox's main process.
+   */
+  start: z
+    .strictObject({
+      command: scriptText.optional(),
+      ready: scriptText
+        .optional()
+        .describe("run every 2 seconds until it ends with 0; then the snapshot is taken"),
+    })
+    .optional(),
+  probe: z
+    .strictObject({ port: z.number().int().min(1).max(65_535), path: pathText.optional() })
+    .optional()
+    .describe("must answer over HTTP before the snapshot is taken; any answer without `path`"),
+  force: z.boolean().optional().describe("does every step again"),
+  registry_username: shortText.optional().describe("for images from the registry of the first one"),
+  registry_password: z.string().max(4_096).optional(),
+  writable_layer_size: z.string().trim().min(1).max(32).optional().describe("10Gi by default"),
+  cpu: shortText.optional().describe("of the build and of sandboxes; 2000m by default"),
+  memory: shortText.optional().describe("of the build and of sandboxes; 2000Mi by default"),
+  exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
+  cube_network_config: networkConfigSchema.optional(),
+  distribution_scope: z.array(shortText).max(1_000).optional(),
+});
+export type BuildTemplateRequest = z.infer<typeof buildTemplateSchema>;

@@ -1,0 +1,97 @@
+/** The rules of .dockerignore files: which paths a build leaves out. Pure. */
+import { ANY_CHARACTER, wildcards, type PatternPart, type Wildcards } from "../base/wildcards.ts";
+
+interface Rule {
+  readonly matches: Wildcards;
+  /** Written with `!`: takes back in what an earlier line left out. */
+  readonly isException: boolean;
+}
+
+/** For each rule, whether it matches a folder or one above it. */
+type Matches = readonly boolean[];
+
+export interface IgnoreResult {
+  readonly isIgnored: boolean;
+  /** Pass it on for what is in this folder. */
+  readonly matches: Matches;
+}
+
+/** Removes what means nothing in a path. */
+function cleanPath(path: string): string {
+  const parts: string[] = [];
+  for (const part of path.split("/")) {
+    if (part === ".." && parts.length > 0) parts.pop();
+    else if (part !== "" && part !== "." && part !== "..") parts.push(part);
+  }
+  return parts.join("/");
+}
+
+/** The limit of a set keeps brackets that are never closed from taking quadratic time. */
+const TOKEN = /\*\*\/?|\\([^])|\[(\^?)((?:\\[^]|[^\\\]]){1,256})\]|[^]/gu;
+
+/** `**` matches any number of folders; `*`, `?` and `[…]` match within one name. */
+const WILDCARDS: Readonly<Record<string, PatternPart>> = {
+  "**/": { many: /[^/]*\//y },
+  "**": { many: ANY_CHARACTER },
+  "*": { many: /[^/]/uy },
+  "?": /[^/]/uy,
+};
+
+const ruleOf = (pattern: string): Wildcards =>
+  wildcards(
+    Array.from(pattern.matchAll(TOKEN), ([token, kept, not = "", set]) =>
+      set === undefined
+        ? (kept ?? WILDCARDS[token] ?? token)
+        : new RegExp(`[${not}${set.replaceAll("[", String.raw`\[`)}]`, "uy"),
+    ),
+  );
+
+export class IgnorePatterns {
+  readonly #rules: readonly Rule[];
+
+  /**
+   * @param lines as in the file: blank lines and comments mean nothing
+   * @throws Error for a pattern that has no meaning
+   */
+  constructor(lines: readonly string[]) {
+    this.#rules = lines.flatMap((line) => {
+      const written = line.startsWith("#") ? "" : line.trim();
+      const isException = written.startsWith("!");
+      const path = cleanPath(isException ? written.slice(1).trim() : written);
+      if (path === "") return [];
+      try {
+        return [{ matches: ruleOf(path), isException }];
+      } catch (cause) {
+        throw new Error(`the pattern ${written} has no meaning`, { cause });
+      }
+    });
+  }
+
+  /** Something in an ignored folder may be taken in again. */
+  get hasExceptions(): boolean {
+    return this.#rules.some(({ isException }) => isException);
+  }
+
+  /** @param above the result for its folder; undefined at the top */
+  check(path: string, above: Matches | undefined): IgnoreResult {
+    const matches = this.#rules.map((rule, at) => above?.[at] === true || rule.matches.test(path));
+    const last = matches.lastIndexOf(true);
+    return { isIgnored: last >= 0 && this.#rules[last]?.isException === false, matches };
+  }
+
+  /** Checks a path after all folders above it. Undefined for the top itself. */
+  checkWhole(path: string): IgnoreResult | undefined {
+    if (path === "") return undefined;
+    const parts = path.split("/");
+    let result: IgnoreResult | undefined;
+    for (const at of parts.keys()) {
+      result = this.check(parts.slice(0, at + 1).join("/"), result?.matches);
+    }
+    return result;
+  }
+
+  /** Reports whether a path is left out, by itself or with a folder above it. */
+  ignores(path: string): boolean {
+    return this.checkWhole(path)?.isIgnored === true;
+  }
+}

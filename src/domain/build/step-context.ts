@@ -1,0 +1,108 @@
+/** Settings that the steps of a build have made so far, and how later steps see them. Pure. */
+import type { BuildStep, BuildTemplateRequest } from "./build-steps.ts";
+import { expandVariables } from "./expand.ts";
+import type { ImageConfig } from "../catalog/ports.ts";
+
+type Values = ReadonlyMap<string, string>;
+
+export interface StepContext {
+  /** Environment of later steps, and of the template's sandboxes. */
+  readonly env: Values;
+  /** Further variables of later steps alone. */
+  readonly args: Values;
+  /** Blank for root. */
+  readonly user: string;
+  readonly workingDir: string;
+}
+
+export const contextOf = ({ env, user, working_dir }: ImageConfig): StepContext => ({
+  env: new Map(
+    env.map((pair): [string, string] => {
+      const at = pair.indexOf("=");
+      return at < 0 ? [pair, ""] : [pair.slice(0, at), pair.slice(at + 1)];
+    }),
+  ),
+  args: new Map(),
+  user,
+  workingDir: working_dir || "/",
+});
+
+/** Replaces the variables that a step sees. @throws AppError invalid_request */
+export const expandText = (text: string, { env, args }: Pick<StepContext, "env" | "args">) =>
+  expandVariables(text, (name) => env.get(name) ?? args.get(name));
+
+/** Completes a path, which may be relative to a folder. The result has no trailing slash. */
+export function absolutePath(folder: string, path: string): string {
+  const parts: string[] = [];
+  const whole = path.startsWith("/") ? path : `${folder}/${path}`;
+  for (const part of whole.split("/")) {
+    if (part === "..") parts.pop();
+    else if (part !== "" && part !== ".") parts.push(part);
+  }
+  return `/${parts.join("/")}`;
+}
+
+function withValues(
+  context: StepContext,
+  before: Values,
+  values: readonly (readonly [string, string])[],
+): Values {
+  // All values of one step see the variables as they were before it.
+  const added = values.map(([name, value]) => [name, expandText(value, context)] as const);
+  return new Map([...before, ...added]);
+}
+
+/** Returns the context of the next step. */
+export function afterStep(context: StepContext, step: BuildStep): StepContext {
+  switch (step.type) {
+    case "env":
+      return { ...context, env: withValues(context, context.env, step.values) };
+    case "arguments":
+      return { ...context, args: withValues(context, context.args, step.values) };
+    case "workdir": {
+      const path = expandText(step.path, context);
+      return { ...context, workingDir: absolutePath(context.workingDir, path) };
+    }
+    case "user":
+      return { ...context, user: expandText(step.name, context) };
+    default:
+      return context;
+  }
+}
+
+/** Reports whether the step changes files, and not only settings. */
+export const changesFiles = (step: BuildStep): boolean =>
+  ["run", "copy", "workdir"].includes(step.type) || (step.type === "user" && step.create === true);
+
+/** The environment of a program that a step runs, as `NAME=value`. */
+export const environmentOf = ({ env, args }: StepContext): string[] =>
+  [...args, ...env].map(([name, value]) => `${name}=${value}`);
+
+/**
+ * Returns the configuration of the image that the steps have made. Its sandboxes idle if something
+ * is started beside their main process.
+ */
+export function builtConfig(
+  base: ImageConfig,
+  context: StepContext,
+  { image_changes: changes = {}, start }: Pick<BuildTemplateRequest, "image_changes" | "start">,
+): ImageConfig {
+  const { entrypoint, cmd, exposed_ports: ports = [], labels } = changes;
+  const { start: inherited, ...rest } = base;
+  const isChanged = entrypoint !== undefined || cmd !== undefined;
+  // An image's arguments belong to its own entrypoint.
+  const command = {
+    entrypoint: entrypoint ?? base.entrypoint,
+    cmd: cmd ?? (entrypoint === undefined ? base.cmd : []),
+  };
+  const kept = isChanged || inherited === undefined ? command : { start: inherited, ...command };
+  return {
+    ...rest,
+    env: [...context.env].map(([name, value]) => `${name}=${value}`),
+    user: context.user,
+    working_dir: context.workingDir,
+    exposed_ports: [...new Set([...base.exposed_ports, ...ports.map((port) => `${port}/tcp`)])],
+    labels: { ...base.labels, ...labels },
+    ...(start === undefined ? kept : { entrypoint: [], cmd: [], start: { ...start } }),
+  };
+}

@@ -1,0 +1,144 @@
+/**
+ * Registers that hold one value each, agreed by a majority of voters: the steps of CASPaxos
+ * (Rystsov 2018) as pure functions, and the choice of voters. gossip/registers/voters.ts changes
+ * the voters.
+ */
+import { candidateOrder } from "../base/rendezvous.ts";
+
+/** Ordered by counter, then by node, so that two nodes never use the same ballot. */
+export interface Ballot {
+  readonly counter: number;
+  readonly node: string;
+}
+
+/** Lower than every ballot in use. Values that a lone node wrote have it. */
+export const NO_BALLOT: Ballot = { counter: 0, node: "" };
+
+/**
+ * Lower than every ballot made from a clock. A proposer that has just invented a register's name
+ * uses it for the first write: nothing can have been accepted below it, so no prepare phase is
+ * needed.
+ */
+const FIRST_COUNTER = 1;
+
+/** The ballot for that first write. Only the proposer that invented the name may use it, once. */
+export const firstBallot = (node: string): Ballot => ({ counter: FIRST_COUNTER, node });
+
+export const isHigher = (a: Ballot, b: Ballot): boolean =>
+  a.counter > b.counter || (a.counter === b.counter && a.node > b.node);
+
+export const isSameBallot = (a: Ballot, b: Ballot): boolean =>
+  a.counter === b.counter && a.node === b.node;
+
+export interface Accepted {
+  readonly ballot: Ballot;
+  /** Version of the entry; 0 when the register was never written. */
+  readonly version: number;
+  /** Absent for a tombstone and for a register that was never written. */
+  readonly value?: unknown;
+}
+
+/** The durable state of a voter for one register. A voter that forgot it could break a promise. */
+export interface RegisterRow {
+  readonly promised: Ballot;
+  readonly accepted: Accepted;
+  /**
+   * Number of the voter configuration in which this voter accepted the value. Absent when the voter
+   * copied it from another one, or a lone node wrote it. Copies on a majority don't make a value
+   * chosen: a voter outside of that majority may hold a higher one.
+   */
+  readonly acceptedIn?: number;
+}
+
+export const EMPTY_ROW: RegisterRow = {
+  promised: NO_BALLOT,
+  accepted: { ballot: NO_BALLOT, version: 0 },
+};
+
+export type Step =
+  | { readonly ok: true; readonly row: RegisterRow }
+  | { readonly ok: false; readonly promised: Ballot };
+
+/** Promises to accept nothing below `ballot`. */
+export function prepareStep(row: RegisterRow, ballot: Ballot): Step {
+  if (!isHigher(ballot, row.promised)) return { ok: false, promised: row.promised };
+  return { ok: true, row: { ...row, promised: ballot } };
+}
+
+/**
+ * Accepts a value under configuration `number`, and at the same time promises `next` to its
+ * proposer. With that promise from a majority the proposer may write again without a prepare phase,
+ * because no other value can have been accepted in between.
+ */
+export function acceptStep(
+  row: RegisterRow,
+  accepted: Accepted,
+  next: Ballot,
+  number: number,
+): Step {
+  if (isHigher(row.promised, accepted.ballot)) return { ok: false, promised: row.promised };
+  // Two nodes invented the same name after all. The existing value needs a proposer that prepares.
+  if (accepted.ballot.counter === FIRST_COUNTER && row.accepted.version > 0) {
+    return { ok: false, promised: row.promised };
+  }
+  return { ok: true, row: { promised: next, accepted, acceptedIn: number } };
+}
+
+/** Picks the value that a proposer must continue from: the one with the highest ballot. */
+export function latestAccepted(answers: readonly Accepted[]): Accepted {
+  return answers.reduce(
+    (best, one) =>
+      isHigher(one.ballot, best.ballot) ||
+      (isSameBallot(one.ballot, best.ballot) && one.version > best.version)
+        ? one
+        : best,
+    EMPTY_ROW.accepted,
+  );
+}
+
+export const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
+
+/** More voters make each update slower without making it safer in practice. */
+const MOST_VOTERS = 7;
+
+/** Number of voters for a cluster size. Always odd above two: an even number tolerates no more. */
+export const voterTarget = (members: number): number =>
+  members >= 9 ? MOST_VOTERS : members >= 5 ? 5 : members === 4 ? 3 : Math.max(1, members);
+
+export interface VoterCandidate {
+  readonly nodeId: string;
+  readonly isUp: boolean;
+  /** Down for so long that it should be replaced. */
+  readonly isLost: boolean;
+  readonly isDrained: boolean;
+}
+
+/**
+ * Gives the next voters, with one added or removed; undefined when no change is needed. A successor
+ * is added before the old voter is removed. Only at the limit the old one goes first, which costs
+ * nothing: a majority is four of six as well as of seven.
+ */
+export function nextVoters(
+  members: readonly VoterCandidate[],
+  current: readonly string[],
+): readonly string[] | undefined {
+  const byId = new Map(members.map((member) => [member.nodeId, member]));
+  const gone = current.find((node) => !byId.has(node));
+  if (gone !== undefined && current.length > 1) return current.filter((node) => node !== gone);
+  const target = voterTarget(members.length);
+  const order = candidateOrder("@voters", byId.keys());
+  const isFit = (node: string) => byId.get(node)?.isUp === true && !byId.get(node)?.isDrained;
+  const spare = order.find((node) => isFit(node) && !current.includes(node));
+  const isUnfit = (node: string) =>
+    byId.get(node)?.isLost === true || byId.get(node)?.isDrained === true;
+  const unfit = [...order].reverse().find((node) => current.includes(node) && isUnfit(node));
+  const isFull = current.length >= MOST_VOTERS && unfit !== undefined && spare !== undefined;
+  if (current.length > target || isFull) {
+    const last = unfit ?? [...order].reverse().find((node) => current.includes(node));
+    return current.filter((node) => node !== last);
+  }
+  if (spare !== undefined && (current.length < target || unfit !== undefined)) {
+    return [...current, spare].sort();
+  }
+  return undefined;
+}

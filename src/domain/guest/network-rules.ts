@@ -1,0 +1,187 @@
+/**
+ * Rules for what a sandbox may reach: how they are written, and how they work together. A
+ * destination in `allow_out` is allowed; another one in `deny_out` is not; the rest is, unless
+ * `allow_internet_access` is false, which means the same as `0.0.0.0/0` in `deny_out`.
+ */
+import { z } from "zod";
+import { AppError, type FieldProblem } from "../base/errors.ts";
+import type { GuestSpec, RuntimeDriver } from "./runtime-driver.ts";
+
+const rulesSchema = z.array(z.string().max(256)).max(1_000);
+export const networkConfigSchema = z.strictObject({
+  allow_internet_access: z
+    .boolean()
+    .optional()
+    .describe("false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does"),
+  allow_out: rulesSchema
+    .optional()
+    .describe("addresses, networks and domains that may be reached, whatever deny_out says"),
+  deny_out: rulesSchema.optional().describe("addresses and networks that can't be reached"),
+});
+export type NetworkConfig = z.infer<typeof networkConfigSchema>;
+
+/** Names every destination, also those with IPv6. */
+export const ALL_TRAFFIC = "0.0.0.0/0";
+const WITHOUT_EFFECT =
+  "a domain has no effect without allow_internet_access=false or 0.0.0.0/0 in deny_out";
+
+/** Addresses with equal first bits. IPv4 is written as `::ffff:a.b.c.d`, with 96 more bits. */
+export interface Network {
+  /** 16 bytes. */
+  readonly address: readonly number[];
+  readonly bits: number;
+}
+
+const MAPPED = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
+const V4_BITS = 8 * MAPPED.length;
+const isV4Text = (text: string): boolean => z.ipv4().safeParse(text).success;
+
+function bytesOfV6(text: string): number[] {
+  // The last two groups may be written as an IPv4 address.
+  const plain = text.replace(/(\d+)\.(\d+)\.(\d+)\.(\d+)$/, (_, ...numbers) => {
+    const [a, b, c, d] = numbers.slice(0, 4).map(Number) as [number, number, number, number];
+    return `${(a * 256 + b).toString(16)}:${(c * 256 + d).toString(16)}`;
+  });
+  const [head = [], tail = []] = plain
+    .split("::")
+    .map((part) => part.split(":").filter((group) => group !== ""));
+  const zeros = Array<string>(8 - head.length - tail.length).fill("0");
+  return [...head, ...zeros, ...tail].flatMap((group) => {
+    const number = Number.parseInt(group, 16);
+    return [number >> 8, number & 0xff];
+  });
+}
+
+/** Reads an address such as `203.0.113.7`, or a network such as `10.0.0.0/8`. */
+export function parseNetwork(text: string): Network | undefined {
+  const [address = "", length, more] = text.trim().split("/");
+  const isV4 = isV4Text(address);
+  if (more !== undefined || !(isV4 || z.ipv6().safeParse(address).success)) return undefined;
+  const most = isV4 ? 32 : 128;
+  if (length !== undefined && !(/^\d{1,3}$/.test(length) && Number(length) <= most)) {
+    return undefined;
+  }
+  const bits = length === undefined ? most : Number(length);
+  return isV4
+    ? { address: [...MAPPED, ...address.split(".").map(Number)], bits: V4_BITS + bits }
+    : { address: bytesOfV6(address), bits };
+}
+
+const isV4Network = ({ address, bits }: Network): boolean =>
+  bits >= V4_BITS && MAPPED.every((byte, at) => address[at] === byte);
+
+/** Whether all addresses of one network are in the other. Nothing of IPv6 contains IPv4. */
+export function isWithin(inner: Network, outer: Network): boolean {
+  if (inner.bits < outer.bits || isV4Network(inner) !== isV4Network(outer)) return false;
+  return outer.address.every((byte, at) => {
+    const shared = Math.min(8, Math.max(0, outer.bits - 8 * at));
+    return (byte ^ (inner.address[at] ?? 0)) >> (8 - shared) === 0;
+  });
+}
+
+/**
+ * Reports whether a network rule names a domain: not an address or CIDR, labels of 1 to 63
+ * characters without leading or trailing dash, shorter than 255, optionally after `*.`.
+ */
+export function isDomain(text: string): boolean {
+  const name = text.startsWith("*.") ? text.slice(2) : text;
+  if (name === "" || text.length >= 255 || /[/:]/.test(name)) return false;
+  // Top-level domains begin with a letter, so this is an address that is mistyped.
+  if (/(^|\.)\d[^.]*$/.test(name)) return false;
+  return name
+    .split(".")
+    .every((label) => /^[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$/.test(label));
+}
+
+const isAll = (rule: string): boolean => {
+  const network = parseNetwork(rule);
+  return network !== undefined && isV4Network(network) && network.bits === V4_BITS;
+};
+
+/** Whether everything is denied that no rule allows. */
+const isClosed = ({ allow_internet_access, deny_out = [] }: NetworkConfig): boolean =>
+  allow_internet_access === false || deny_out.some(isAll);
+
+function problemOf(list: "allow_out" | "deny_out", rule: string, closed: boolean): string {
+  if (parseNetwork(rule) !== undefined) return "";
+  if (list === "allow_out" && isDomain(rule)) return closed ? "" : WITHOUT_EFFECT;
+  if (isDomain(rule)) {
+    return "must be an address or a network: deny 0.0.0.0/0 and allow the domains that are needed";
+  }
+  const domain = list === "allow_out" ? ", or a domain such as *.example.com" : "";
+  return (
+    `must be an address such as 203.0.113.7 or a network such as 10.0.0.0/8 or 2001:db8::/32` +
+    `${domain}; ${JSON.stringify(rule)} is none`
+  );
+}
+
+/** Lists the invalid rules of a request. */
+export function networkProblems(
+  config: NetworkConfig = {},
+  parent = "/cube_network_config",
+): FieldProblem[] {
+  const closed = isClosed(config);
+  return (["allow_out", "deny_out"] as const).flatMap((list) =>
+    (config[list] ?? []).flatMap((rule, index) => {
+      const detail = problemOf(list, rule, closed);
+      const pointer = `${parent}/${list}/${index}`;
+      return detail === "" ? [] : [{ pointer, detail }];
+    }),
+  );
+}
+
+/**
+ * Describes the network of a guest. Rules that are none, which earlier releases accepted, are left
+ * out.
+ * @param isolate cuts the guest off from the network whatever its rules say
+ */
+export function guestNetworkOf(
+  config: NetworkConfig = {},
+  isolate = false,
+): Pick<GuestSpec, "isolated" | "network"> {
+  if (isolate) return { isolated: true };
+  const isAllDenied = isClosed(config);
+  const isNetwork = (rule: string) => parseNetwork(rule) !== undefined;
+  const trimmed = (rules: readonly string[] = []) => rules.map((rule) => rule.trim());
+  const allowOut = trimmed(config.allow_out).filter((rule) => isNetwork(rule) || isDomain(rule));
+  const denyOut = isAllDenied ? [ALL_TRAFFIC] : trimmed(config.deny_out).filter(isNetwork);
+  if (denyOut.length === 0) return { isolated: false };
+  return { isolated: isAllDenied && allowOut.length === 0, network: { allowOut, denyOut } };
+}
+
+const textOf = (problems: readonly FieldProblem[]): string =>
+  problems.map(({ pointer, detail }) => `${pointer} ${detail}`).join("; ");
+
+/** @throws AppError invalid_request naming every invalid rule */
+export function assertNetwork(config: NetworkConfig, parent = ""): void {
+  const errors = networkProblems(config, parent);
+  if (errors.length > 0)
+    throw new AppError("invalid_request", textOf(errors), { meta: { errors } });
+}
+
+/**
+ * Explains which of a guest's rules are not applied on this node; blank if all are. Earlier
+ * releases stored rules that are none.
+ */
+export function networkWarning(
+  config: NetworkConfig | undefined,
+  driver: Pick<RuntimeDriver, "name" | "enforcesNetwork">,
+  isolate = false,
+): string {
+  if (config === undefined) return "";
+  // The rootfs driver cuts nobody off either.
+  const { isolated, network } = guestNetworkOf(config, isolate && driver.name !== "rootfs");
+  const lost = networkProblems(config).filter(({ detail }) => detail !== WITHOUT_EFFECT);
+  const isEnforced = network === undefined || driver.enforcesNetwork?.() === true;
+  // Every executable of an exec driver can cut a guest off from everything.
+  const isCutOff = isolated === true && driver.name === "exec";
+  return [
+    ...(lost.length === 0 ? [] : [`network rules are not applied: ${textOf(lost)}`]),
+    ...(isEnforced || isCutOff
+      ? []
+      : [`network rules are not enforced by this node's driver (${driver.name})`]),
+    ...(isolate && (config.allow_out ?? []).length > 0
+      ? ["allow_out has no effect, because this node isolates all guests (guest_network)"]
+      : []),
+  ].join("; ");
+}

@@ -1,0 +1,384 @@
+/**
+ * The port of runtime drivers, which boot a guest once, snapshot it and start sandboxes from the
+ * snapshot. The daemon's needs define it; the drivers in daemon/runtime implement it.
+ */
+import type { ChunkManifest } from "../base/chunk-manifest.ts";
+import type { ComponentVersions } from "./compat.ts";
+import type { GuestAccess, LogPart } from "./guest-access.ts";
+import type { SandboxEnd } from "./end-reason.ts";
+import type { DriverUse } from "./sandbox-stats.ts";
+
+export interface DriverProbe {
+  readonly available: boolean;
+  /**
+   * Why it is not available, or what it uses: "qemu 7.2 with tcg: /dev/kvm did not boot a guest".
+   */
+  readonly detail: string;
+  readonly accelerator?: "kvm" | "tcg";
+}
+
+/** The program that a guest runs, derived from the template's create request. */
+export interface GuestSpec {
+  readonly command: readonly string[];
+  readonly args: readonly string[];
+  readonly env: readonly string[];
+  readonly workingDir: string;
+  /** Name or number of the command's user, optionally with `:group`. Absent for root. */
+  readonly user?: string;
+  readonly cpuMillis: number;
+  readonly memoryMib: number;
+  readonly exposedPorts: readonly number[];
+  readonly probe?: GuestProbe;
+  /** Runs while a template boots, and goes on in its sandboxes. The main process then idles. */
+  readonly start?: GuestStart;
+  /** Cut off from the network and from services on the host's loopback. */
+  readonly isolated?: boolean;
+  /**
+   * The guest's own rules. Absent if there are none, and if this node isolates all guests: then
+   * `isolated` is true and stays so.
+   */
+  readonly network?: GuestNetwork;
+}
+
+/** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
+export interface GuestStart {
+  readonly command?: string | undefined;
+  /** Repeated until it ends with 0. Only then is the guest ready. */
+  readonly ready?: string | undefined;
+}
+
+/** Destinations: addresses, networks, and in `allowOut` also domains. `allowOut` wins. */
+export interface GuestNetwork {
+  readonly allowOut: readonly string[];
+  /** `0.0.0.0/0` names all destinations, also those with IPv6. */
+  readonly denyOut: readonly string[];
+}
+
+export interface GuestProbe {
+  readonly port: number;
+  /** Absent when any answer on the port is enough. */
+  readonly path?: string;
+  readonly timeoutMs: number;
+  readonly periodMs: number;
+  readonly successThreshold: number;
+  readonly failureThreshold: number;
+}
+
+/** A VM snapshot of a template or a sandbox. Its files are local and never leave the node. */
+export interface DriverSnapshot {
+  readonly templateId: string;
+  /** Only for a snapshot of a running sandbox. */
+  readonly snapshotId?: string;
+  readonly driver: string;
+  /** Holds everything that the driver made for the snapshot, and is removed as a whole. */
+  readonly dir: string;
+  readonly versions: ComponentVersions;
+  readonly bytes: number;
+  /** Why the guest did not flush its file systems although it was asked to. */
+  readonly unsynced?: string;
+  readonly timings: Readonly<Record<string, number>>;
+}
+
+/** A volume of this node for one sandbox. Its image is an ext4 file system. */
+export interface DriverVolume {
+  readonly name: string;
+  /** The image's file. */
+  readonly path: string;
+  /** Absolute folder in the guest. */
+  readonly mountPath: string;
+  readonly readOnly: boolean;
+}
+
+export interface DriverSandbox {
+  readonly sandboxId: string;
+  readonly templateId: string;
+  /** The sandbox's snapshot that its memory is based on; absent when it runs on its template's. */
+  readonly snapshotId?: string;
+  readonly pid?: number;
+  /** Maps guest ports to the host addresses that reach them. */
+  readonly ports: Readonly<Record<string, { host: string; port: number }>>;
+  readonly timings: Readonly<Record<string, number>>;
+  /** Absent without volumes. */
+  readonly volumes?: readonly DriverVolume[];
+  /** The problem of a sandbox that exists but cannot be used. */
+  readonly note?: string;
+  /** Its record cannot be read: template, ports and timings are blank and mean nothing. */
+  readonly hasLostRecord?: true;
+}
+
+/** Why a sandbox's VM ended, as far as the driver could see. */
+export interface DriverEnd {
+  readonly reason: SandboxEnd["reason"];
+  readonly exitCode?: number;
+  readonly signal?: number;
+  readonly detail?: string;
+}
+
+export type GuestLog = (line: string) => void;
+
+/** A file of a snapshot in a form that another host can use: it contains no path of this host. */
+export interface SnapshotFile {
+  /** Name within the snapshot, not a path. */
+  readonly name: string;
+  readonly path: string;
+  /** `sha256:<hex>` of the encoded chunk manifest, as for an artifact. */
+  readonly digest: string;
+  readonly manifest: ChunkManifest;
+}
+
+/** Everything that another host needs to start a snapshot except the root filesystem artifact. */
+export interface SnapshotExport {
+  /** Description of the files for the same driver on the other host. Contains no path. */
+  readonly description: Readonly<Record<string, number>>;
+  readonly files: readonly SnapshotFile[];
+}
+
+export interface RuntimeDriver {
+  readonly name: "qemu" | "rootfs" | "exec";
+  /** Absent in drivers that cannot give volumes to sandboxes. */
+  readonly hasVolumes?: true;
+  probe(options?: { signal?: AbortSignal }): Promise<DriverProbe>;
+  versions(): Promise<ComponentVersions>;
+  /**
+   * Boots the template once on a copy-on-write disk, waits for the readiness probe, snapshots
+   * memory, device state and disk into `dir`, and ends the VM. Creates `dir`, and removes it on
+   * failure.
+   * @throws AppError guest_assets_missing, guest_boot_failed, guest_probe_failed, snapshot_failed
+   */
+  makeSnapshot(
+    input: { templateId: string; rootfsPath: string; guest: GuestSpec; dir: string },
+    options?: { signal?: AbortSignal; onLog?: GuestLog; onStep?: (step: string) => void },
+  ): Promise<DriverSnapshot>;
+  /**
+   * Gives another template the same snapshot, in the new folder `dir`. Shares the files if
+   * possible; each of the two can be removed without the other.
+   */
+  copySnapshot?(
+    input: { templateId: string; snapshot: DriverSnapshot; dir: string },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSnapshot>;
+  /** Removes a snapshot and any process still waiting on it. Does nothing if it is gone. */
+  removeSnapshot(snapshot: DriverSnapshot): Promise<void>;
+  /**
+   * Explains why the snapshot cannot be started now: one of its files, or of those it is based on,
+   * is missing, unreadable or has changed its size. Undefined when it is complete.
+   * @param mayBlock allows synchronous reads, which are several times faster: a daemon that starts
+   * checks all its snapshots, and serves nothing yet
+   */
+  lackOf(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined>;
+  /**
+   * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
+   * caller sees to it that a volume has one user that writes, or only some that read.
+   * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
+   *   template_stale_needs_redo, driver_unsupported
+   */
+  restore(
+    input: {
+      sandboxId: string;
+      snapshot: DriverSnapshot;
+      guest: GuestSpec;
+      dir: string;
+      volumes?: readonly DriverVolume[];
+    },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSandbox>;
+  /**
+   * Freezes a running sandbox into `dir`, which must not exist and must lie beside the templates'
+   * folders. Copies the initial memory while the sandbox runs; then, within a single pause, the
+   * memory written since, the state of the devices and the current disk. The sandbox continues in
+   * any case, also after a failure or an abort. `restore` starts the result like a template's
+   * snapshot. Apart from the root filesystem it needs no file of the sandbox or of what that was
+   * started from. The files are flushed before this resolves; on failure `dir` does not exist.
+   *
+   * With `sync` the guest is asked to flush its file systems right before the pause and for a
+   * bounded time, so that the disk alone has everything its programs wrote. A guest that does not
+   * comply is frozen anyway, and `unsynced` says why.
+   *
+   * `versions` are those that the guest was booted with. `bytes` is the space on disk. `timings`
+   * has `pause_ms`, the length of the pause; `live_ms`, the copying before it; and `total_ms`. A
+   * second call for the same sandbox, or a rollback, waits for the first.
+   * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
+   *   `note`; snapshot_failed; driver_unsupported when the driver's executable lacks the operation,
+   *   which also applies to the next three methods
+   */
+  snapshotSandbox(
+    input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean },
+    options?: { signal?: AbortSignal; onStep?: (step: string) => void },
+  ): Promise<DriverSnapshot>;
+  /**
+   * Returns a running sandbox to a snapshot, its own or any other compatible one. Restores the
+   * snapshot beside the running guest, switches over, and only then drops the old guest. Id, folder
+   * and host ports stay the same, and `list` always has the sandbox. After a crash of this process
+   * it is in one state or the other: `list` completes the switch and reports the state as
+   * `snapshotId`.
+   *
+   * `timings` has `running_ms`, from the call until the new guest ran, and `switch_ms`, during
+   * which neither ran.
+   * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
+   *   `note`; restore_failed when the sandbox continues as it was
+   */
+  rollback(
+    input: { sandboxId: string; snapshot: DriverSnapshot; guest: GuestSpec },
+    options?: { signal?: AbortSignal; onStep?: (step: string) => void },
+  ): Promise<DriverSandbox>;
+  /**
+   * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of
+   * the host. After a failure or an abort the sandbox runs on.
+   * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
+   *   `note`; snapshot_failed; driver_unsupported
+   */
+  pause?(input: { sandboxId: string }, options?: { signal?: AbortSignal }): Promise<DriverSandbox>;
+  /**
+   * Lets a paused sandbox continue where it stood still, with its host ports if they are free.
+   * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
+   */
+  resume?(
+    input: { sandboxId: string; guest: GuestSpec },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSandbox>;
+  /**
+   * Starts copies of a running sandbox, which stands still for a moment. Each begins with its
+   * memory and disk, and gets its own names, randomness and time, like a restored one.
+   * @returns for each copy the sandbox, or why it did not start
+   * @throws AppError as `snapshotSandbox`, when none could be started
+   */
+  fork?(
+    input: {
+      sandboxId: string;
+      copies: readonly { readonly sandboxId: string; readonly dir: string }[];
+      guest: GuestSpec;
+    },
+    options?: { signal?: AbortSignal },
+  ): Promise<readonly (DriverSandbox | Error)[]>;
+  /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
+  paused?(): Promise<readonly DriverSandbox[]>;
+  /**
+   * Makes a sandbox's snapshot independent: writes the disk as its guest saw it to `to`, a new
+   * sparse raw file with its journal replayed. This file becomes the snapshot's root filesystem;
+   * the layer above it only holds what the replay changed. On failure `to` does not exist, and the
+   * snapshot is unusable. With `keep` the snapshot stays as it is in any case.
+   * @throws AppError snapshot_not_found when it is not complete; snapshot_failed
+   */
+  flattenSnapshot(
+    input: { snapshot: DriverSnapshot; to: string; keep?: boolean },
+    options?: { signal?: AbortSignal },
+  ): Promise<{
+    readonly snapshot: DriverSnapshot;
+    readonly rootfs: Pick<SnapshotFile, "digest" | "manifest">;
+  }>;
+  /**
+   * Lists the snapshot's files, which do not change while it exists. Reads all of them.
+   * @throws AppError snapshot_not_found when it is not complete
+   */
+  exportSnapshot(
+    snapshot: DriverSnapshot,
+    options?: { signal?: AbortSignal },
+  ): Promise<SnapshotExport>;
+  /**
+   * Creates a snapshot in the new folder `dir` from another host's export. The caller has checked
+   * the digests of the files. They are hard-linked if possible and copied otherwise, so the caller
+   * may remove its own afterwards. The root filesystem is used in place.
+   * @throws AppError snapshot_failed when a file is missing or does not match the description
+   */
+  importSnapshot(
+    input: {
+      templateId: string;
+      /** Absent for a template's snapshot. */
+      snapshotId?: string;
+      versions: ComponentVersions;
+      description: SnapshotExport["description"];
+      files: readonly Pick<SnapshotFile, "name" | "path">[];
+      rootfsPath: string;
+      dir: string;
+    },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSnapshot>;
+  /**
+   * Changes what a running sandbox may reach to `network` and `isolated` of `guest`. Connections
+   * that are denied from now on end. Absent in drivers that do not enforce such rules.
+   * @throws AppError sandbox_not_found; sandbox_unavailable; driver_unsupported when the sandbox
+   *   was started by a release without this
+   */
+  setNetwork?(sandboxId: string, guest: GuestSpec): Promise<void>;
+  /** Whether guests reach only what their `network` allows. Absent means no. */
+  enforcesNetwork?(): boolean;
+  /**
+   * Opens the way to a running sandbox's processes and files. Absent in drivers without it.
+   * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not answer;
+   *   driver_unsupported when its snapshot is from a release without this
+   */
+  guest?(sandboxId: string): Promise<GuestAccess>;
+  /**
+   * Milliseconds by which a sandbox's clock was ahead of this host's at the last look, which was
+   * followed by a correction. Undefined when that is unknown.
+   */
+  clockOffset?(sandboxId: string): number | undefined;
+  /**
+   * Reads the kept part of the log of a sandbox's command, also after its end. With `onPart`, calls
+   * that for each later part until the signal aborts.
+   * @throws AppError sandbox_not_found, driver_unsupported
+   */
+  commandLog?(
+    sandboxId: string,
+    options?: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
+  ): Promise<LogPart>;
+  /**
+   * Calls the listener right after a sandbox's process has ended, with its pid, unless `stop` ended
+   * it. Without this method, only `list` shows the end.
+   */
+  watchEnds?(listener: (sandboxId: string, pid: number) => void): void;
+  /** Measures what this host spends on a sandbox. */
+  measure?(sandboxId: string): Promise<DriverUse>;
+  /** Tells why a sandbox ended. Call it only for one whose process is gone. */
+  endOf?(sandboxId: string): Promise<DriverEnd>;
+  /**
+   * Ends the sandbox and removes its folder. Does nothing if it is gone.
+   * @param options.onLog gets the log of the sandbox's command, if there is one, before that goes
+   */
+  stop(sandboxId: string, options?: { onLog?: (log: LogPart) => Promise<void> }): Promise<void>;
+  /**
+   * Lists the sandboxes with a living process, including those from before a daemon restart and
+   * those that do not answer; `note` describes the problem. First repairs a sandbox whose snapshot
+   * or rollback the restart interrupted, and resumes one that stopped on a full disk if there is
+   * space again.
+   * @throws Error when the sandboxes cannot be determined, which says nothing about any of them
+   */
+  list(): Promise<readonly DriverSandbox[]>;
+  /**
+   * Lists the sandboxes that ended by themselves and left data written by their guest. Their
+   * folders stay until `stop`.
+   */
+  ended(): Promise<readonly DriverSandbox[]>;
+  /**
+   * Ends the processes and removes the folders that are in this driver's places but belong to no
+   * sandbox. Returns the pids.
+   * @param known ids of sandboxes whose processes and folders are left alone in any case
+   */
+  reap(known?: ReadonlySet<string>): Promise<readonly number[]>;
+  usage(): Promise<{ sandboxes: number; processes: number; memoryBytes: number }>;
+  /** Keeps up to `size` processes ready for the snapshot, so that `restore` is faster. */
+  warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void>;
+  /** Ends helpers and waiting processes. With `keepSandboxes` the sandboxes keep running. */
+  close(options: { keepSandboxes: boolean }): Promise<void>;
+}
+
+/** A sandbox started by a different driver than the current one. */
+export interface Stranger {
+  readonly driver: RuntimeDriver["name"];
+  /** False only when it is certain that none of its processes runs. */
+  readonly isAlive: boolean;
+}
+
+/** Finds and stops sandboxes without the driver that started them. */
+export interface Strangers {
+  /**
+   * Undefined for a sandbox of the current driver, and when nothing is left of it.
+   * @throws Error when its folder cannot be read
+   */
+  find(sandboxId: string): Promise<Stranger | undefined>;
+  /**
+   * Ends the sandbox and removes its folder.
+   * @throws AppError driver_unavailable when only its own driver can do that
+   */
+  stop(sandboxId: string): Promise<void>;
+}

@@ -1,0 +1,190 @@
+/** Conditions that need an operator: each with its cause and the next step. */
+import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
+import type { TemplateCompatMatrix } from "./compat-matrix.ts";
+import type { ResnapshotView } from "./resnapshot.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import type { Attention } from "../records/responses.ts";
+import { storageState } from "../node/storage-state.ts";
+
+type CompatSummary = TemplateCompatMatrix["summary"];
+const plural = (number: number, one: string): string =>
+  `${number} ${one}${number === 1 ? "" : "s"}`;
+
+/**
+ * Reports templates and snapshots with stale replicas, from the summary of the compat matrix. Only
+ * templates can be rebuilt: a snapshot has the memory of one moment.
+ */
+export function compatAttention(
+  { stale_templates: templates, stale_snapshots: snapshots = 0, ...rest }: CompatSummary,
+  { state }: Pick<ResnapshotView, "state">,
+): readonly Attention[] {
+  const about = { kind: "compat", since: "" } as const;
+  // The summary counts the nodes of both together.
+  const isMixed = templates > 0 && snapshots > 0;
+  const on = isMixed ? "" : ` on ${plural(rest.affected_nodes, "node")}`;
+  const stale = (number: number, one: string) =>
+    `${plural(number, one)} ${number === 1 ? "is" : "are"} stale`;
+  const found: Attention[] = [];
+  if (templates > 0) {
+    found.push({
+      ...about,
+      subject: stale(templates, "template"),
+      why:
+        `no sandbox can start from their stale replicas${on}: they were made with other versions ` +
+        "than the nodes have now",
+      next:
+        state === "running" || state === "waiting"
+          ? "they are being rebuilt, one at a time"
+          : "rebuild them: `templatecenter tpl redo`, or set `resnapshot_interval`",
+    });
+  }
+  if (snapshots > 0) {
+    found.push({
+      ...about,
+      subject: stale(snapshots, "snapshot"),
+      why: `no sandbox can start from them${on}: they were taken with other versions`,
+      next:
+        "install these versions on a node again, or delete them: `templatecenter snapshot delete`; " +
+        "the compat page names both",
+    });
+  }
+  return found;
+}
+
+/**
+ * Reports a failed rebuild: it stops all rebuilding of stale replicas until somebody resumes it.
+ * @param name the template's name, blank if it has none
+ */
+export function resnapshotAttention({ failure }: ResnapshotView, name = ""): readonly Attention[] {
+  if (failure === undefined) return [];
+  const { template_id: id, node_id, job_id, error } = failure;
+  const log = job_id === undefined ? "" : ` (\`templatecenter job log ${job_id}\`)`;
+  return [
+    {
+      subject: `${name || id} on ${node_id}`,
+      kind: "compat",
+      since: failure.failed_at,
+      why: `rebuilding stale replicas stopped when this one failed: ${error}`,
+      next: `fix the cause${log}, then run \`templatecenter compat resnapshot --resume\``,
+    },
+  ];
+}
+
+/** Reports problems between members, such as clocks that differ. */
+export const warningAttention = ({ warnings }: ClusterView): readonly Attention[] =>
+  warnings.map((one) => ({
+    subject: one.node_id,
+    kind: "cluster",
+    since: one.since,
+    why: one.detail,
+    next: one.advice,
+  }));
+
+/** Reports a lost quorum, dead members and lasting divergence. A lone node has none of them. */
+export function clusterAttention(view: ClusterView): readonly Attention[] {
+  if (!view.clustered) return [];
+  const down = view.members.filter((member) => member.liveness === "dead");
+  const dead = down.map((member): Attention => ({
+    subject: member.node_id,
+    kind: "cluster",
+    since: member.liveness_since,
+    why: "the member does not answer",
+    next: deadAdvice(member, view),
+  }));
+  const differing = view.divergence.map((one): Attention => ({
+    subject: one.node_id,
+    kind: "cluster",
+    since: one.since,
+    why: `its records differ from those of ${view.node_id} ${differingOn(one)}`,
+    next:
+      "the nodes keep synchronizing; if it lasts, `templatecenter cluster refused` on both names " +
+      "what they cannot read of each other",
+  }));
+  return [...noQuorum(view), ...dead, ...differing];
+}
+
+/** Advises on a dead member. It may be running, but listening at a new address. */
+export function deadAdvice({ node_id, addresses }: MemberView, { quorum }: ClusterView): string {
+  const places = addresses.join(", ") || "no address";
+  const start =
+    `start its daemon; this node tries ${places}; if its address has changed: ` +
+    "`templatecenter cluster connect ADDRESS`";
+  // Removing a member needs a quorum.
+  if (!quorum.available) return start;
+  return `${start}; if it is gone for good: \`templatecenter cluster remove ${node_id}\``;
+}
+
+/** Says how far two nodes differ. Before they have compared entries, the count is still 0. */
+export const differingOn = ({ count }: Pick<Divergence, "count">): string =>
+  count === 0 ? "in entries not compared yet" : `in ${count} ${count === 1 ? "entry" : "entries"}`;
+
+function noQuorum({ quorum, members, cluster_id }: ClusterView): readonly Attention[] {
+  if (quorum.available) return [];
+  const missing = members.filter(
+    ({ node_id }) => quorum.voters.includes(node_id) && !quorum.alive.includes(node_id),
+  );
+  const since = missing.map((member) => member.liveness_since).sort();
+  return [
+    {
+      subject: "no quorum",
+      kind: "cluster",
+      // The majority was lost when the last of them went down.
+      since: since.at(-1) ?? "",
+      why: quorum.note || `a majority of the voters of ${cluster_id} is not up`,
+      next:
+        "bring voters back: nothing can be changed until then; if they are gone for good, " +
+        "`templatecenter cluster leave --force` turns this node into a lone node that keeps its data",
+    },
+  ];
+}
+
+/** Advises on a driver that does not answer. */
+export const driverAdvice = (driver: string): string =>
+  driver === "qemu"
+    ? "install what is missing, and the node recovers by itself; if this host is to run no more " +
+      'guests, delete its sandboxes and set driver = "rootfs"'
+    : "repair its executable, then check it with `templatecenter runtime check`";
+
+/** Reports a driver that does not answer, or a host without one unless that is configured. */
+export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly Attention[] {
+  const { node_id: subject, started_at, driver, driver_error, driver_detail } = node;
+  const about = { subject, kind: "node" } as const;
+  if (driver_error !== undefined) {
+    const why = `the ${driver} driver does not answer: ${driver_error}`;
+    return [{ ...about, since: "", why, next: driverAdvice(driver) }];
+  }
+  if (driver !== "rootfs" || rootfsOnly) return [];
+  const next = "install qemu-system-x86 and run `templatecenter guest install`, then restart";
+  const why = `this host has no micro-VM driver: ${driver_detail}`;
+  return [{ ...about, since: started_at, why, next }];
+}
+
+/** A full disk needs less data on it; every other write error is for the host's operator. */
+export const storageAdvice = (writeError = "ENOSPC"): string =>
+  writeError === "ENOSPC" || writeError === "EDQUOT"
+    ? "free space below the data directory, or delete unused templates: " +
+      "`templatecenter gc --dry-run`, `templatecenter tpl delete`"
+    : "the host's kernel log says why (`dmesg`): repair the file system and mount it writable";
+
+const REFUSES = {
+  warn: "is filling up",
+  reject: "refuses new snapshots, commits and imports",
+  delete_only: "refuses all new data",
+  unknown: "cannot be examined, and refuses new snapshots",
+} as const;
+
+/** Reports a disk that is nearly full, or cannot be written. */
+export function storageAttention({ node_id, storage }: NodeFact): readonly Attention[] {
+  const { mode, write_error, last_error } = storage;
+  // Before the first look at the disk nothing is wrong yet.
+  if (mode === "healthy" || (mode === "unknown" && last_error === "")) return [];
+  return [
+    {
+      subject: node_id,
+      kind: "node",
+      since: "",
+      why: `its disk ${REFUSES[mode]}: ${storageState(storage)}`,
+      next: storageAdvice(write_error),
+    },
+  ];
+}

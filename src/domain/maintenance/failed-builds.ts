@@ -1,0 +1,125 @@
+/** Finds failed templates and snapshots, and those of them that a later build has made good. */
+import type { JobInfo, TemplateInfo } from "../records/schema.ts";
+import type { Attention } from "../records/responses.ts";
+import { byText } from "./compat-matrix.ts";
+
+/** Entry of a list of templates and snapshots. `display_name` is the name that it was made for. */
+export type Build = Pick<
+  TemplateInfo,
+  | "template_id"
+  | "kind"
+  | "status"
+  | "display_name"
+  | "image_info"
+  | "origin_sandbox_id"
+  | "created_at"
+> & {
+  /** The rest, which is read only of failed ones. */
+  view(): TemplateInfo;
+};
+
+type JobOf = (jobId: string) => Pick<JobInfo, "status" | "error_code"> | undefined;
+
+const HAS_FAILED = new Set(["FAILED", "PARTIALLY_READY"]);
+const IS_USABLE = new Set(["READY", "PARTIALLY_READY"]);
+
+/** Builds with a key in common are attempts at the same thing: a name, or else an image. */
+function keysOf(build: Build): readonly string[] {
+  const { kind, display_name: name, image_info: image, origin_sandbox_id: sandbox } = build;
+  if (kind === "snapshot") return [`snapshot ${sandbox} ${name}`];
+  const [reference = ""] = image.split("@");
+  const ofImage = `image ${reference}`;
+  return name === "" ? [ofImage] : [`name ${name}`, ofImage];
+}
+
+/**
+ * Sorts failures into those that need an operator, and those that need nothing because of a later
+ * build. Of several failures in a row only the last one needs somebody.
+ * Both lists begin with the most recent change.
+ */
+export function failedBuilds(
+  builds: readonly Build[],
+  jobOf: JobOf,
+): { readonly attention: readonly Attention[]; readonly settled: readonly Attention[] } {
+  const failed = builds
+    .filter(({ status }) => HAS_FAILED.has(status))
+    .map((build) => ({ build, one: build.view() }))
+    .sort((a, b) => byText(b.one.updated_at, a.one.updated_at));
+  const keys = new Set(failed.flatMap(({ build }) => keysOf(build)));
+  const latest = new Map<string, Build>();
+  const usable = new Map<string, Build>();
+  const keep = (map: Map<string, Build>, key: string, build: Build): void => {
+    const known = map.get(key);
+    if (known === undefined || known.created_at < build.created_at) map.set(key, build);
+  };
+  for (const build of failed.length === 0 ? [] : builds) {
+    if (build.status === "DELETING") continue;
+    for (const key of keysOf(build)) {
+      if (!keys.has(key)) continue;
+      keep(latest, key, build);
+      if (IS_USABLE.has(build.status)) keep(usable, key, build);
+    }
+  }
+  const attention: Attention[] = [];
+  const settled: Attention[] = [];
+  for (const { build, one } of failed) {
+    const job = jobOf(one.job_id);
+    if (wasGivenUp(one, job)) continue;
+    const [key = ""] = keysOf(build);
+    const later = [usable.get(key), latest.get(key)].find(
+      (other) => other !== undefined && other.created_at > build.created_at,
+    );
+    const about = describe(build, one);
+    if (later === undefined) attention.push({ ...about, next: adviceOn(one, job) });
+    else settled.push({ ...about, next: whyItNeedsNothing(later) });
+  }
+  return { attention, settled };
+}
+
+/** A build that somebody cancelled, and of which nothing is left. */
+const wasGivenUp = (one: TemplateInfo, job: ReturnType<JobOf>): boolean =>
+  job?.error_code === "job_cancelled" && one.replicas.length + one.desired_nodes.length === 0;
+
+function describe(build: Build, one: TemplateInfo): Omit<Attention, "next"> {
+  const { template_id: subject, kind, display_name: name } = build;
+  const ready = one.replicas.filter(({ status }) => status === "READY").length;
+  const why =
+    one.status === "PARTIALLY_READY"
+      ? `ready on ${ready} of ${one.desired_nodes.length} nodes` +
+        (one.last_error === "" ? "" : `; elsewhere: ${one.last_error}`)
+      : one.last_error || `no reason was recorded`;
+  return { subject, kind, since: one.updated_at, why, ...(name === "" ? {} : { name }) };
+}
+
+function whyItNeedsNothing({ template_id: id, status }: Build): string {
+  if (IS_USABLE.has(status)) return `made good by a later build, ${id}`;
+  return status === "FAILED" ? `tried again since: see ${id}` : `${id} is being built in its place`;
+}
+
+/** Errors that another attempt with the same request would repeat. */
+const OTHER_REQUEST: Readonly<Record<string, string>> = {
+  image_not_found: "check the image's name, tag or path",
+  image_refused: "the image is damaged or unsafe: its log names the entry",
+  image_too_large: "use a smaller image, or raise the limit in the configuration",
+  image_platform_missing: "publish the image for this platform",
+  invalid_image_reference: "correct the image reference",
+  registry_unauthorized: "give a registry user that may pull the image",
+  guest_probe_failed: "check the port and path of the readiness probe: its log has the console",
+};
+
+function adviceOn(one: TemplateInfo, job: ReturnType<JobOf>): string {
+  const { template_id: id, kind, job_id, status } = one;
+  if (kind === "snapshot") {
+    return one.replicas.some(({ kept }) => kept === true)
+      ? "restore what it needs, such as a disk or a driver; it is checked every 30 s"
+      : `take another one, and delete this: \`templatecenter snapshot delete ${id}\``;
+  }
+  if (status === "PARTIALLY_READY") {
+    return `fix the cause on these nodes, then: \`templatecenter tpl redo ${id} --failed-only\``;
+  }
+  const change = OTHER_REQUEST[job?.error_code ?? ""];
+  const drop = `if nobody needs it: \`templatecenter tpl delete ${id}\``;
+  if (change !== undefined) return `${change}, then create the template again; ${drop}`;
+  const log = job === undefined ? "" : ` (\`templatecenter job log ${job_id}\`)`;
+  return `fix the cause${log}, then: \`templatecenter tpl redo ${id}\`; ${drop}`;
+}

@@ -1,0 +1,184 @@
+/**
+ * How full a node's disk is, and which writes it still accepts. Pure: the caller measures. Code
+ * that is about to write calls `assertWritable` or `assertGrowable`.
+ */
+import { z } from "zod";
+import { AppError } from "../base/errors.ts";
+import { storageState } from "./storage-state.ts";
+
+/**
+ * `warn` only warns. `reject` refuses snapshots, rollbacks, commits and imports. `delete_only`
+ * refuses all new data, including builds and downloads. `unknown` means that the disk could not be
+ * examined, and counts as `reject`. Deletions are always allowed.
+ */
+export const STORAGE_MODES = ["healthy", "warn", "reject", "delete_only", "unknown"] as const;
+export type StorageMode = (typeof STORAGE_MODES)[number];
+
+/** Used percentage of the disk at which each mode begins, ascending. */
+export interface StorageThresholds {
+  readonly warn: number;
+  readonly reject: number;
+  readonly deleteOnly: number;
+}
+
+export const STORAGE_THRESHOLDS: StorageThresholds = { warn: 70, reject: 85, deleteOnly: 95 };
+
+/** The disk's state in the node's fact. */
+export const storageSchema = z.object({
+  /** Used share of the bytes, 0 to 100. */
+  usage_pct: z.number().min(0).max(100),
+  /** Used share of the inodes; absent when the file system has no such limit. */
+  inode_usage_pct: z.number().min(0).max(100).optional(),
+  /** Used and free bytes together, without the file system's reserve. */
+  total_bytes: z.number().nonnegative(),
+  free_bytes: z.number().nonnegative(),
+  mode: z.enum(STORAGE_MODES),
+  /** Why the disk could not be examined or written; blank otherwise. */
+  last_error: z.string(),
+  /** The system's error code while no file can be written, such as `ENOSPC` or `EROFS`. */
+  write_error: z.string().optional(),
+  last_updated_at: z.number().int().nonnegative(),
+  /** Number of root filesystems and volumes, and of VM snapshots of templates and sandboxes. */
+  volume_count: z.number().int().nonnegative().optional(),
+  snapshot_count: z.number().int().nonnegative().optional(),
+  /** Space that the results of build steps take. They go first when space is short. */
+  build_cache_bytes: z.number().nonnegative().optional(),
+});
+export type NodeStorage = z.infer<typeof storageSchema>;
+
+export const storageStatusSchema = storageSchema.extend({
+  node_id: z.string(),
+  node_ip: z.string(),
+  /** False while the node seems to be down or its disk cannot be written. */
+  healthy: z.boolean(),
+  /** True when the node accepts snapshots, rollbacks, commits and imports. */
+  writable: z.boolean(),
+});
+export type StorageStatus = z.infer<typeof storageStatusSchema>;
+
+/** All nodes by id. `error` is the first failure to get a node's state. */
+export const storageListSchema = z.object({
+  items: z.array(storageStatusSchema),
+  error: z.string().optional(),
+});
+export type StorageList = z.infer<typeof storageListSchema>;
+
+/** @returns the used percentage as a whole number, at most 100; 0 when the total is 0 */
+export const usagePercent = (usedBytes: number, totalBytes: number): number =>
+  totalBytes <= 0 ? 0 : Math.min(100, Math.round((usedBytes * 100) / totalBytes));
+
+/** Gives the mode for a used percentage. */
+export function storageMode(
+  usagePct: number,
+  thresholds: StorageThresholds = STORAGE_THRESHOLDS,
+): StorageMode {
+  if (usagePct >= thresholds.deleteOnly) return "delete_only";
+  if (usagePct >= thresholds.reject) return "reject";
+  return usagePct >= thresholds.warn ? "warn" : "healthy";
+}
+
+const METRICS = ["total_bytes", "used_bytes", "volume_count", "snapshot_count"] as const;
+
+/**
+ * Computes the state from measurements.
+ * @param metrics total_bytes, used_bytes, volume_count, snapshot_count; inode_usage_pct if known
+ * @throws AppError invalid_request naming the missing measurement
+ */
+export function storageFrom(
+  metrics: Readonly<Record<string, number | undefined>>,
+  nowSeconds: number,
+  thresholds: StorageThresholds = STORAGE_THRESHOLDS,
+): NodeStorage {
+  const missing = METRICS.find((name) => !Number.isFinite(metrics[name]));
+  if (missing !== undefined) {
+    throw new AppError("invalid_request", `storage metrics lack ${missing}`, {
+      meta: { errors: [{ pointer: `/${missing}`, detail: "is missing" }] },
+    });
+  }
+  const { total_bytes = 0, used_bytes = 0, volume_count = 0, snapshot_count = 0 } = metrics;
+  const usage_pct = usagePercent(used_bytes, total_bytes);
+  const { inode_usage_pct, build_cache_bytes } = metrics;
+  return {
+    usage_pct,
+    total_bytes,
+    free_bytes: Math.max(0, total_bytes - used_bytes),
+    mode: storageMode(Math.max(usage_pct, inode_usage_pct ?? 0), thresholds),
+    last_error: "",
+    last_updated_at: nowSeconds,
+    volume_count,
+    snapshot_count,
+    ...(inode_usage_pct === undefined ? {} : { inode_usage_pct }),
+    ...(build_cache_bytes === undefined ? {} : { build_cache_bytes }),
+  };
+}
+
+/** State of a disk that failed a test write, which counts more than the free space it reports. */
+export const refusingStorage = (
+  measured: NodeStorage,
+  write_error: string,
+  last_error: string,
+): NodeStorage => ({ ...measured, mode: "delete_only", write_error, last_error });
+
+/** True when deleting data would help: the disk is full, rather than read-only or broken. */
+export const lacksRoom = ({ mode, write_error = "ENOSPC" }: NodeStorage): boolean =>
+  (mode === "reject" || mode === "delete_only") && ["ENOSPC", "EDQUOT"].includes(write_error);
+
+/** State of a disk that could not be examined. Earlier measurements stay visible. */
+export const unknownStorage = (
+  error: string,
+  nowSeconds: number,
+  last?: NodeStorage,
+): NodeStorage => ({
+  usage_pct: 0,
+  total_bytes: 0,
+  free_bytes: 0,
+  ...withoutRefusal(last),
+  mode: "unknown",
+  last_error: error,
+  last_updated_at: nowSeconds,
+});
+
+function withoutRefusal(last: NodeStorage | undefined): Partial<NodeStorage> {
+  const { write_error: _refusal, ...rest } = last ?? {};
+  return rest;
+}
+
+/** An older state is refreshed before it is shown. */
+export const STORAGE_TTL_SECONDS = 600;
+
+/**
+ * An unknown state is always refreshed, so that a single failure does not block the node for long.
+ */
+export const needsRefresh = (storage: NodeStorage | undefined, nowSeconds: number): boolean =>
+  storage === undefined ||
+  storage.mode === "unknown" ||
+  nowSeconds - storage.last_updated_at > STORAGE_TTL_SECONDS;
+
+export const isWritable = (mode: StorageMode): boolean => mode === "healthy" || mode === "warn";
+
+/**
+ * Call before a snapshot, rollback, commit or import on that node.
+ * @throws AppError storage_not_writable, with node, mode and error
+ */
+export function assertWritable(nodeId: string, storage: NodeStorage | undefined): void {
+  if (storage !== undefined && isWritable(storage.mode)) return;
+  throw notWritable(nodeId, storage);
+}
+
+/**
+ * Call before a build or a download on that node. Refuses only in mode `delete_only`.
+ * @throws AppError storage_not_writable
+ */
+export function assertGrowable(nodeId: string, storage: NodeStorage | undefined): void {
+  if (storage?.mode === "delete_only") throw notWritable(nodeId, storage);
+}
+
+function notWritable(nodeId: string, storage: NodeStorage | undefined): AppError {
+  const { mode = "unknown", last_error = "" } = storage ?? {};
+  const state = storage === undefined ? "not measured" : storageState(storage);
+  return new AppError(
+    "storage_not_writable",
+    `node ${nodeId} accepts no new data: its storage is ${mode} (${state})`,
+    { meta: { node_id: nodeId, storage_mode: mode, last_error } },
+  );
+}

@@ -1,0 +1,65 @@
+/** Answers of the daemon's queries that combine several records or nodes. */
+import type { JobLogLine } from "../base/event.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import type { RuntimeRef } from "./runtime-ref.ts";
+import type { JobInfo } from "./schema.ts";
+
+export interface Page<T> {
+  readonly items: readonly T[];
+  /** Opaque; absent on the last page. */
+  readonly next_token?: string;
+}
+
+export interface PageRequest {
+  readonly limit?: number;
+  readonly next_token?: string;
+}
+
+export interface Overview {
+  readonly node: NodeFact;
+  readonly templates: Readonly<Record<string, number>>;
+  readonly jobs: Readonly<Record<string, number>>;
+  readonly sandboxes: number;
+  readonly active_jobs: readonly JobInfo[];
+  /**
+   * Conditions that need an operator: no quorum, dead members, lasting divergence, stale or failed
+   * templates and snapshots, low disk space, a driver that cannot run.
+   */
+  readonly attention: readonly Attention[];
+  /** Failures that need nothing: a later build of the same name has succeeded, or is running. */
+  readonly settled?: readonly Attention[];
+}
+
+export interface Attention {
+  /** Id of what the condition is about. */
+  readonly subject: string;
+  /** Its name, if it has one. */
+  readonly name?: string;
+  readonly kind: "template" | "snapshot" | "job" | "node" | "cluster" | "compat";
+  /** Blank when it is not known. */
+  readonly since: string;
+  readonly why: string;
+  readonly next: string;
+}
+
+/** Runtime refs found on all nodes. */
+export interface RuntimeRefList {
+  readonly items: readonly RuntimeRef[];
+  /** Number of all refs, including those that a node has but does not list in its answer. */
+  readonly count: number;
+  /** Nodes that did not answer. Whatever they may hold counts as in use. */
+  readonly unanswered: readonly { readonly node_id: string; readonly reason: string }[];
+}
+
+/** Lines of a job's log, merged from all nodes that worked on it. */
+export interface JobLogPage {
+  readonly items: readonly JobLogLine[];
+  /**
+   * How far each node's lines were read; pass it as `after` to continue. A single sequence would
+   * not do: the nodes' clocks differ, so a later line may have a lower sequence than the last one
+   * here.
+   */
+  readonly read_to: string;
+  /** Nodes that have more lines but did not answer. */
+  readonly unanswered: readonly { readonly node_id: string; readonly reason: string }[];
+}

@@ -1,0 +1,165 @@
+/**
+ * Tags: stable names for templates. A tag moves by changing a single record, which also has the
+ * history of its targets. A template's display name is a tag as well, moved by each build with that
+ * name. Every change has an id, so that applying it twice has no further effect.
+ */
+import { z } from "zod";
+import { AppError } from "../base/errors.ts";
+
+const shortText = z.string().max(256);
+
+/**
+ * Tags and display names. They are accepted wherever a template's id is, so they must not look
+ * alike.
+ */
+export const nameSchema = z
+  .string()
+  .regex(/^[a-z0-9][a-z0-9-]{0,63}$/, "must be lower-case letters, digits and dashes")
+  .refine((name) => !/^(tpl|snap)-/.test(name), "must not start with tpl- or snap-");
+
+export const tagRecordSchema = z.looseObject({
+  name: shortText,
+  template_id: shortText,
+  /** Oldest first; the last one is the current target. */
+  history: z.array(
+    z.looseObject({
+      change_id: shortText,
+      template_id: shortText,
+      /** True when a rollback set it. */
+      rollback: z.boolean().optional(),
+      actor: shortText,
+      at: z.string(),
+      /** When it was requested: a build that began earlier no longer takes the name. */
+      asked_at: z.string(),
+    }),
+  ),
+  created_at: z.string(),
+  updated_at: z.string(),
+});
+export type TagRecord = z.infer<typeof tagRecordSchema>;
+
+const templateId = z
+  .string()
+  .trim()
+  .min(1, "must not be blank")
+  .max(256)
+  .describe("template id or name");
+
+export const promoteTagSchema = z.strictObject({
+  template_id: templateId,
+  expected_template_id: templateId
+    .nullable()
+    .optional()
+    .describe("move the tag only if it points to this template; null: only create it"),
+});
+export type PromoteTagRequest = z.infer<typeof promoteTagSchema>;
+
+export const rollbackTagSchema = z.strictObject({
+  expected_template_id: templateId
+    .optional()
+    .describe("roll back only if the tag points to this template"),
+});
+export type RollbackTagRequest = z.infer<typeof rollbackTagSchema>;
+
+export interface TagChange {
+  readonly name: string;
+  readonly id: string;
+  readonly actor: string;
+  /** RFC 3339. */
+  readonly at: string;
+  /** RFC 3339; defaults to `at`. */
+  readonly askedAt?: string;
+  /**
+   * Required current target. `undefined` accepts any; `null` requires that the tag does not exist.
+   */
+  readonly expected?: string | null | undefined;
+}
+
+const HISTORY_KEPT = 50;
+
+const isApplied = (tag: TagRecord | undefined, { id }: TagChange): boolean =>
+  tag?.history.at(-1)?.change_id === id;
+
+function assertExpected(tag: TagRecord | undefined, { name, expected }: TagChange): void {
+  const current = tag?.template_id ?? null;
+  if (expected === undefined || expected === current) return;
+  const where = current === null ? "there is no such tag" : `it points to ${current}`;
+  throw new AppError("tag_moved", `tag ${name} was not moved: ${where}`, {
+    meta: { expected_template_id: expected, template_id: current },
+  });
+}
+
+function moved(
+  tag: TagRecord | undefined,
+  templateId: string,
+  { name, id, actor, at, askedAt = at }: TagChange,
+  rollback: boolean,
+): TagRecord {
+  const step = { change_id: id, template_id: templateId, actor, at, asked_at: askedAt };
+  const history = [...(tag?.history ?? []), rollback ? { ...step, rollback } : step];
+  return {
+    ...tag,
+    name,
+    template_id: templateId,
+    history: history.slice(-HISTORY_KEPT),
+    created_at: tag?.created_at ?? at,
+    updated_at: at,
+  };
+}
+
+/**
+ * Gives the tag pointing to the template; undefined when nothing changes.
+ * @throws AppError tag_moved when it does not point where the caller expects
+ */
+export function promoteTag(
+  tag: TagRecord | undefined,
+  templateId: string,
+  change: TagChange,
+): TagRecord | undefined {
+  if (isApplied(tag, change)) return undefined;
+  assertExpected(tag, change);
+  return tag?.template_id === templateId ? undefined : moved(tag, templateId, change, false);
+}
+
+/**
+ * Gives the tag pointing to its previous target. A second rollback undoes the first.
+ * @throws AppError tag_not_found, tag_moved, tag_has_no_history
+ */
+export function rollbackTag(tag: TagRecord | undefined, change: TagChange): TagRecord | undefined {
+  if (isApplied(tag, change)) return undefined;
+  if (tag === undefined) throw new AppError("tag_not_found", `tag ${change.name} not found`);
+  assertExpected(tag, change);
+  const before = tag.history.at(-2)?.template_id;
+  if (before === undefined) {
+    throw new AppError(
+      "tag_has_no_history",
+      `tag ${tag.name} has never pointed to another template than ${tag.template_id}`,
+    );
+  }
+  return moved(tag, before, change, true);
+}
+
+/**
+ * Gives the tag after a finished build claims its display name. The build that was requested last
+ * wins, and so does an operator who moved the name meanwhile. Undefined when this build does not
+ * get it.
+ * @param isFree only claim the name if no template has it
+ */
+export function claimName(
+  tag: TagRecord | undefined,
+  templateId: string,
+  change: TagChange & { readonly askedAt: string },
+  isFree = false,
+): TagRecord | undefined {
+  const last = tag?.history.at(-1);
+  if (last !== undefined && (isFree || last.asked_at > change.askedAt)) return undefined;
+  return promoteTag(tag, templateId, change);
+}
+
+/** Reports whether the display name still belongs to the template. */
+export const isNameOf = (tag: TagRecord | undefined, templateId: string): boolean =>
+  tag === undefined || tag.template_id === templateId;
+
+/** Reports whether no template in the tag's history exists any more. */
+export const isForgotten = (tag: TagRecord, isThere: (templateId: string) => boolean): boolean =>
+  !tag.history.some((step) => isThere(step.template_id));

@@ -1,0 +1,20 @@
+/** Says why sandboxes end, in words for people. */
+import type { SandboxEnd } from "../guest/end-reason.ts";
+
+const END_TEXTS = {
+  exited: "its command ended",
+  out_of_memory: "it ran out of memory",
+  powered_off: "it was powered off from inside",
+  timed_out: "its time was over",
+  killed: "it was killed",
+  node_lost: "its host went down",
+  unknown: "it ended by itself, and nobody saw why",
+} as const satisfies Record<SandboxEnd["reason"], string>;
+
+/** Says why a sandbox ended, for people: "its command ended with code 7". */
+export function endText({ reason, exit_code: code, signal, detail }: SandboxEnd): string {
+  const how =
+    signal !== undefined ? ` by signal ${signal}` : code !== undefined ? ` with code ${code}` : "";
+  const more = detail === undefined ? "" : `: ${detail}`;
+  return `${END_TEXTS[reason]}${reason === "exited" ? how : ""}${more}`;
+}

@@ -1,0 +1,119 @@
+/** A sandbox as its own node describes it, and the requests about its life. */
+import { z } from "zod";
+import { sandboxEndSchema } from "../guest/end-reason.ts";
+import { networkConfigSchema } from "../guest/network-rules.ts";
+import { defineMachine } from "../base/state-machine.ts";
+import { traceIdSchema } from "../base/tracing.ts";
+import { volumeMountSchema } from "../guest/volume.ts";
+
+const text = z.string().max(4_096);
+const shortText = z.string().max(256);
+
+/** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
+export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;
+
+export const sandboxMachine = defineMachine("sandbox", {
+  STARTING: { run: "RUNNING", delete: "DELETED" },
+  RUNNING: { pause: "PAUSED", end: "STOPPED", delete: "DELETED" },
+  PAUSED: { resume: "RUNNING", delete: "DELETED" },
+  STOPPED: { delete: "DELETED" },
+  DELETED: {},
+});
+
+const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
+/** A year. A longer time is as good as none. */
+const SANDBOX_TIMEOUT_MOST_S = 366 * 24 * 3_600;
+export const sandboxTimeoutS = z.number().int().min(0).max(SANDBOX_TIMEOUT_MOST_S);
+
+/** Fields of a start request that decide how long the sandbox lives. */
+export const sandboxLifeFields = {
+  name: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes")
+    .optional()
+    .describe("can be used instead of the id; no other sandbox of the cluster may have it"),
+  timeout_s: sandboxTimeoutS
+    .min(1)
+    .optional()
+    .describe("seconds after which the sandbox ends; without it, it has no end"),
+  on_timeout: z
+    .enum(TIMEOUT_ACTIONS)
+    .optional()
+    .describe("stop deletes it when its time is over (default); pause keeps its memory and disk"),
+  auto_resume: z
+    .boolean()
+    .optional()
+    .describe("resumes it when it is paused and somebody uses its processes, files or ports"),
+};
+
+export const publicPorts = z
+  .boolean()
+  .describe("everybody who reaches a node may use its ports, without a token");
+
+export const sandboxSchema = z.looseObject({
+  sandbox_id: shortText,
+  name: shortText.optional(),
+  template_id: shortText,
+  /** Generation of the template's replica that it was started from. */
+  generation: z.number().int().nonnegative().optional(),
+  /** The snapshot it runs on since its last rollback; absent when it runs on its template. */
+  snapshot_id: shortText.optional(),
+  forked_from: shortText.optional().describe("the sandbox that it is a copy of"),
+  node_id: shortText,
+  status: z.enum(SANDBOX_STATUSES),
+  note: text.optional().describe("the problem, if the sandbox exists but cannot be used"),
+  network: networkConfigSchema.optional().describe("what it may reach; absent without rules"),
+  volumes: z.array(volumeMountSchema).optional().describe("those that it was started with"),
+  warning: text.optional().describe("a problem of a sandbox that can be used"),
+  end: sandboxEndSchema.optional().describe("why it ended"),
+  pid: z.number().int().optional(),
+  ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),
+  labels: z.record(shortText, text),
+  /** Duration of each step of the start, in milliseconds. */
+  timings: z.record(z.string(), z.number()),
+  created_at: z.string(),
+  started_by: shortText.optional().describe("caller that started it, as in the audit trail"),
+  token_id: shortText.optional().describe("access token that started it"),
+  trace_id: traceIdSchema.optional(),
+  timeout_s: sandboxTimeoutS.optional(),
+  end_at: z.string().optional().describe("when its time is over; absent while it is paused"),
+  on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
+  auto_resume: z.boolean().optional(),
+  paused_at: z.string().optional(),
+  rolled_back_at: z.string().optional().describe("time of its last rollback"),
+  public_ports: publicPorts.optional(),
+  traffic_token: shortText
+    .optional()
+    .describe("opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it"),
+  envd_token: shortText
+    .optional()
+    .describe("X-Access-Token of envd's protocol at port 49983; for callers who may work in it"),
+  cpu_count: z.number().int().optional(),
+  memory_mib: z.number().int().optional(),
+  clock_offset_ms: z
+    .number()
+    .optional()
+    .describe("by how much its clock was ahead of its host's before the last correction"),
+});
+export type SandboxInfo = z.infer<typeof sandboxSchema>;
+
+/** Secrets of one sandbox, which open only that one. Never part of what other nodes learn. */
+export interface SandboxTokens {
+  /** For envd's protocol: processes and files. */
+  readonly envd: string;
+  /** For its ports. */
+  readonly traffic: string;
+}
+
+/** The port at which each sandbox answers envd's protocol. */
+export const ENVD_PORT = 49_983;
+
+export const sandboxTimeoutSchema = z.strictObject({
+  timeout_s: sandboxTimeoutS.nullable().describe("seconds from now; null: it has no end"),
+  extend_only: z.boolean().optional().describe("never moves the end to an earlier time"),
+});
+export type SandboxTimeoutRequest = z.infer<typeof sandboxTimeoutSchema>;
+
+/** Seconds until the time is over, as an RFC 3339 time. Undefined without a timeout. */
+export const endAfter = (nowMs: number, timeoutS: number | undefined): string | undefined =>
+  timeoutS === undefined ? undefined : new Date(nowMs + timeoutS * 1_000).toISOString();

@@ -1,0 +1,65 @@
+/** The queries and commands about sandboxes. */
+import type { CallContext } from "../access/call-context.ts";
+import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
+import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
+import type {
+  ForkedSandbox,
+  ForkSandboxRequest,
+  ResumedSandbox,
+  ResumeSandboxRequest,
+} from "../sandbox/sandbox-requests.ts";
+import type { SandboxStats } from "../guest/sandbox-stats.ts";
+import type { RunSandboxRequest } from "../records/schema.ts";
+
+export interface SandboxQueries {
+  /** Those of this node, without deleted ones. */
+  sandboxes(): readonly SandboxInfo[];
+  /**
+   * A sandbox of this node by its id or name.
+   * @param options.all also one that was deleted within the last day
+   * @throws AppError sandbox_not_found
+   */
+  sandbox(idOrName: string, options?: { all?: boolean }): SandboxInfo;
+  /** Measures what the sandbox uses now. @throws AppError sandbox_not_found */
+  sandboxStats(idOrName: string): Promise<SandboxStats>;
+  /** Newest first. @throws AppError invalid_request */
+  listSandboxes(filter?: SandboxFilter): Promise<SandboxPage>;
+}
+
+export interface SandboxCommands {
+  /**
+   * @throws AppError template_not_found, template_has_no_ready_replica, sandbox_already_exists,
+   *   no_capacity, restore_failed
+   */
+  runSandbox(request: RunSandboxRequest, context: CallContext): Promise<SandboxInfo>;
+  /** @throws AppError sandbox_not_found */
+  deleteSandbox(id: string, context: CallContext): Promise<void>;
+  /**
+   * Saves a sandbox with its memory, and ends its process.
+   * @throws AppError sandbox_not_found; wrong_status, also when it is paused already;
+   *   disk_space_low, snapshot_failed, driver_unsupported
+   */
+  pauseSandbox(id: string, context: CallContext): Promise<SandboxInfo>;
+  /**
+   * Lets a paused sandbox continue. Of a running one it only changes the end, to a later time.
+   * @throws AppError sandbox_not_found, wrong_status, no_capacity, restore_failed,
+   *   driver_unsupported
+   */
+  resumeSandbox(
+    id: string,
+    request: ResumeSandboxRequest,
+    context: CallContext,
+  ): Promise<ResumedSandbox>;
+  /**
+   * Starts copies of a running sandbox on its node. One may fail alone.
+   * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,
+   *   driver_unsupported
+   */
+  forkSandbox(
+    id: string,
+    request: ForkSandboxRequest,
+    context: CallContext,
+  ): Promise<readonly ForkedSandbox[]>;
+  /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
+  setSandboxTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
+}

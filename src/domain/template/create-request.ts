@@ -1,0 +1,216 @@
+/**
+ * The create request of a template's sandboxes, generated from the image's configuration and the
+ * client's request, and the guest that it describes.
+ */
+import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
+import { guestNetworkOf } from "../guest/network-rules.ts";
+import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
+import type { ImageConfig } from "../catalog/ports.ts";
+import type { GuestSpec } from "../guest/runtime-driver.ts";
+import type { ContainerSpec, CreateFromImageRequest, SandboxRequest } from "../records/schema.ts";
+import { DEFAULT_TEMPLATE_VERSION } from "../records/template.ts";
+
+const KEY = {
+  create: "cube.master.appsnapshot.create",
+  templateId: "cube.master.appsnapshot.template.id",
+  snapshotVersion: "cube.master.appsnapshot.version",
+  templateVersion: "cube.master.appsnapshot.template.version",
+  artifactId: "cube.master.rootfs.artifact.id",
+  artifactDigest: "cube.master.rootfs.artifact.digest",
+  artifactSize: "cube.master.rootfs.artifact.size_bytes",
+  writableLayerSize: "cube.master.rootfs.writable_layer_size",
+  fingerprint: "cube.master.template.spec_fingerprint",
+  systemDiskSize: "cube.master.system_disk_size",
+  injectEnvd: "cube.master.inject_envd",
+  ivshmem: "cube.master.enable_ivshmem",
+  exposedPorts: "com.exposed_ports",
+  envdVersion: "cube.master.components.envd.version",
+} as const;
+export const ANNOTATIONS = KEY;
+
+export interface CreateRequestInput {
+  readonly templateId: string;
+  readonly artifactId: string;
+  readonly fingerprint: string;
+  readonly artifactDigest: string;
+  readonly artifactSizeBytes: number;
+  readonly image: ImageConfig;
+  readonly request: CreateFromImageRequest;
+  /** The template is from a release whose guests ran as root with the image's arguments. */
+  readonly isFormer?: boolean;
+}
+
+/** Reports whether the request is from such a release. New ones always name a user. */
+export const isFormerRequest = (request: SandboxRequest | undefined): boolean => {
+  const container = request?.containers?.find((found) => found !== null);
+  return container !== undefined && container.security_context?.["user"] === undefined;
+};
+
+const sortedEnv = (env: readonly string[]): { key: string; value: string }[] =>
+  env
+    .map((line) => {
+      const at = line.indexOf("=");
+      return at < 0
+        ? { key: line, value: "" }
+        : { key: line.slice(0, at), value: line.slice(at + 1) };
+    })
+    .filter(({ key }) => key !== "")
+    .sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
+
+function annotationsOf(input: CreateRequestInput): Record<string, string> {
+  const { request } = input;
+  const ports = request.exposed_ports ?? [];
+  return {
+    [KEY.templateId]: input.templateId,
+    [KEY.create]: "true",
+    [KEY.snapshotVersion]: DEFAULT_TEMPLATE_VERSION,
+    [KEY.templateVersion]: DEFAULT_TEMPLATE_VERSION,
+    [KEY.artifactId]: input.artifactId,
+    [KEY.writableLayerSize]: request.writable_layer_size,
+    [KEY.fingerprint]: input.fingerprint,
+    [KEY.systemDiskSize]: String(sizeInGib(parseSizeBytes(request.writable_layer_size) ?? 0)),
+    ...(ports.length > 0 ? { [KEY.exposedPorts]: ports.join(":") } : {}),
+    ...(request.enable_ivshmem === true ? { [KEY.ivshmem]: "true" } : {}),
+    ...(request.container_overrides?.annotations ?? {}),
+  };
+}
+
+function containerOf(input: CreateRequestInput): ContainerSpec {
+  const { request, image, isFormer = false } = input;
+  const overrides = request.container_overrides ?? {};
+  const { resources } = overrides;
+  return {
+    name: "cubebox-name-0",
+    image: {
+      image: input.artifactId,
+      storage_media: "ext4",
+      annotations: {
+        [KEY.artifactId]: input.artifactId,
+        [KEY.artifactDigest]: input.artifactDigest,
+        [KEY.artifactSize]: String(input.artifactSizeBytes),
+        [KEY.writableLayerSize]: request.writable_layer_size,
+        [KEY.fingerprint]: input.fingerprint,
+      },
+    },
+    command: overrides.command ?? [...image.entrypoint],
+    // As in container engines, the image's arguments belong to its own command.
+    args: overrides.args ?? (overrides.command === undefined || isFormer ? [...image.cmd] : []),
+    envs: overrides.envs ?? sortedEnv(image.env),
+    working_dir: overrides.working_dir ?? image.working_dir,
+    resources: {
+      cpu: resources?.cpu ?? "2000m",
+      mem: resources?.mem ?? "2000Mi",
+      ...(resources?.limit === undefined ? {} : { limit: resources.limit }),
+    },
+    security_context: {
+      ...(isFormer ? {} : { user: image.user }),
+      ...overrides.security_context,
+      privileged: true,
+      readonly_rootfs: false,
+    },
+    volume_mounts: [
+      { name: "cube_rootfs_rw", mount_path: "/" },
+      ...(overrides.volume_mounts ?? []),
+    ],
+    r_limit: { no_file: overrides.r_limit?.no_file ?? 1_000_000 },
+    ...(overrides.dns_config === undefined ? {} : { dns_config: overrides.dns_config }),
+    ...(overrides.probe === undefined ? {} : { probe: overrides.probe }),
+    ...(image.start === undefined ? {} : { start: { ...image.start } }),
+  };
+}
+
+/** Generates the create request for a template's sandboxes. */
+export function generateCreateRequest(input: CreateRequestInput): SandboxRequest {
+  const { request } = input;
+  const sizeLimit = request.writable_layer_size;
+  return {
+    template_id: input.templateId,
+    instance_type: request.instance_type ?? "cubebox",
+    network_type: request.network_type ?? "tap",
+    annotations: annotationsOf(input),
+    labels: request.labels ?? {},
+    volumes: [{ name: "cube_rootfs_rw", empty_dir: { size_limit: sizeLimit } }],
+    containers: [containerOf(input)],
+    ...(request.cube_network_config === undefined
+      ? {}
+      : { cube_network_config: request.cube_network_config }),
+  };
+}
+
+/**
+ * Reads the guest to run from the first container of a create request.
+ * @param isolate cuts the guest off from the network whatever the request says
+ */
+export function guestSpecOf(request: SandboxRequest, isolate = false): GuestSpec {
+  const container: ContainerSpec = request.containers?.find((found) => found !== null) ?? {};
+  const probe = container.probe;
+  const ports = (request.annotations?.[KEY.exposedPorts] ?? "")
+    .split(":")
+    .map(Number)
+    .filter((port) => Number.isInteger(port) && port > 0);
+  return {
+    command: container.command ?? [],
+    args: container.args ?? [],
+    env: (container.envs ?? []).map(({ key, value }) => `${key}=${value}`),
+    workingDir: container.working_dir || "/",
+    ...userOf(container.security_context?.["user"]),
+    cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,
+    memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
+    ...guestNetworkOf(request.cube_network_config, isolate),
+    ...(container.start === undefined ? {} : { start: container.start }),
+    exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],
+    ...(probe === undefined
+      ? {}
+      : {
+          probe: {
+            port: probe.port,
+            ...(probe.path === undefined ? {} : { path: probe.path }),
+            timeoutMs: probe.timeout_ms,
+            periodMs: probe.period_ms,
+            successThreshold: probe.success_threshold,
+            failureThreshold: probe.failure_threshold,
+          },
+        }),
+  };
+}
+
+const userOf = (user: unknown): { user?: string } =>
+  (typeof user === "string" && user !== "") || typeof user === "number"
+    ? { user: String(user) }
+    : {};
+
+/** Adds variables to the environment; of equal names the last one counts. */
+export function withEnvironment(
+  request: SandboxRequest,
+  env: Readonly<Record<string, string>> = {},
+): SandboxRequest {
+  const added = Object.entries(env).map(([key, value]) => ({ key, value }));
+  if (added.length === 0) return request;
+  const [first, ...others] = (request.containers ?? []).filter((one) => one !== null);
+  return {
+    ...request,
+    containers: [{ ...first, envs: [...(first?.envs ?? []), ...added] }, ...others],
+  };
+}
+
+/**
+ * Adds the version of the in-guest agent: the first `x.y.z` in what the READY replicas report, with
+ * or without other words. Returns the request unchanged if none reports one.
+ * @returns `differing`: the other reported versions, for the log
+ */
+export function withAgentVersion(
+  request: SandboxRequest,
+  replicas: Iterable<{ readonly status: string; readonly agent_version?: string | undefined }>,
+): { request: SandboxRequest; differing: readonly string[] } {
+  const told = new Set<string>();
+  for (const { status, agent_version = "" } of replicas) {
+    const version = status === "READY" ? /\d+\.\d+\.\d+/.exec(agent_version)?.[0] : undefined;
+    if (version !== undefined) told.add(version);
+  }
+  const [first, ...differing] = told;
+  if (first === undefined || request.annotations?.[KEY.envdVersion] === first) {
+    return { request, differing };
+  }
+  const annotations = { ...request.annotations, [KEY.envdVersion]: first };
+  return { request: { ...request, annotations }, differing };
+}

@@ -1,0 +1,98 @@
+/**
+ * Converts a client's request to the form that is stored and compared. Pure: equal requests always
+ * give equal results, and generated ids never become part of them.
+ */
+import { parseSizeBytes, storedSize } from "../records/artifact.ts";
+import { labelProblems } from "../base/labels.ts";
+import {
+  CPU_DETAIL,
+  MEMORY_DETAIL,
+  assertNoProblems,
+  environmentProblems,
+} from "../base/request-rules.ts";
+import type { CreateFromImageRequest } from "../records/schema.ts";
+import { networkProblems } from "../guest/network-rules.ts";
+
+/**
+ * Gives the stored form of a from-image request: with defaults, ports sorted and unique, and
+ * without the password, the ignored template id and the request envelope.
+ * @throws AppError invalid_request naming every invalid field
+ */
+export function normalizeFromImage(request: CreateFromImageRequest): CreateFromImageRequest {
+  const problems = networkProblems(request.cube_network_config);
+  const writable = parseSizeBytes(request.writable_layer_size);
+  if (writable === undefined) {
+    problems.push({
+      pointer: "/writable_layer_size",
+      detail: `${JSON.stringify(request.writable_layer_size)} is not a size such as 1Gi or 512m`,
+    });
+  }
+  request.container_overrides?.volume_mounts?.forEach((mount, index) => {
+    if (mount.mount_path.replace(/(?<!\/)\/+$/, "") === "") {
+      problems.push({
+        pointer: `/container_overrides/volume_mounts/${index}/mount_path`,
+        detail: "must not be /: the writable layer is mounted there",
+      });
+    }
+  });
+  const resources = request.container_overrides?.resources;
+  if (resources?.cpu !== undefined && parseCpuMillis(resources.cpu) === undefined) {
+    problems.push({
+      pointer: "/container_overrides/resources/cpu",
+      detail: CPU_DETAIL,
+    });
+  }
+  if (resources?.mem !== undefined && parseMemoryMib(resources.mem) === undefined) {
+    problems.push({
+      pointer: "/container_overrides/resources/mem",
+      detail: MEMORY_DETAIL,
+    });
+  }
+  problems.push(
+    ...environmentProblems(request.container_overrides?.envs, "/container_overrides/envs"),
+    ...labelProblems(request.labels),
+  );
+  assertNoProblems(problems);
+  const { registry_password, request_id, template_id, wait, enable_ivshmem, ...rest } = request;
+  return {
+    ...rest,
+    ...storedSizes(rest),
+    instance_type: request.instance_type?.trim() || "cubebox",
+    network_type: request.network_type?.trim() || "tap",
+    exposed_ports: [...new Set(request.exposed_ports ?? [])].sort((a, b) => a - b),
+    ...(enable_ivshmem === true ? { enable_ivshmem } : {}),
+  };
+}
+
+function storedSizes({
+  writable_layer_size,
+  container_overrides: overrides,
+}: CreateFromImageRequest): Partial<CreateFromImageRequest> {
+  const { resources } = overrides ?? {};
+  return {
+    writable_layer_size: storedSize(writable_layer_size),
+    ...(resources?.mem === undefined
+      ? {}
+      : {
+          container_overrides: {
+            ...overrides,
+            resources: { ...resources, mem: storedSize(resources.mem) },
+          },
+        }),
+  };
+}
+
+/** Converts `2000m`, `2` or `0.5` to thousandths of a core. */
+export function parseCpuMillis(text: string): number | undefined {
+  const match = /^(\d+(?:\.\d+)?)(m?)$/.exec(text.trim());
+  if (match === null) return undefined;
+  const millis = Math.round(Number(match[1]) * (match[2] === "m" ? 1 : 1_000));
+  return millis > 0 && Number.isSafeInteger(millis) ? millis : undefined;
+}
+
+/** Converts `2000Mi`, `2g` or plain bytes to MiB, rounded down. */
+export function parseMemoryMib(text: string): number | undefined {
+  const bytes = /^\d+$/.test(text.trim()) ? Number(text) : parseSizeBytes(text);
+  const mib = bytes === undefined ? 0 : Math.floor(bytes / 1024 ** 2);
+  return mib > 0 && Number.isSafeInteger(mib) ? mib : undefined;
+}

@@ -1,0 +1,78 @@
+/**
+ * Generations of a template's replicas. The record says which generation each node should hold. A
+ * node with another one rebuilds it beside the old replica, which serves until the new one is
+ * READY.
+ */
+import type { NodeFact } from "../node/node-fact.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+
+type Generations = Pick<TemplateRecord, "generation" | "generations">;
+
+/** The generation that the node should hold. */
+export const wantedGeneration = (template: Generations, nodeId: string): number =>
+  template.generations?.[nodeId] ?? template.generation;
+
+/** The highest generation that any node was asked for. */
+export const latestGeneration = (template: Generations): number =>
+  Math.max(template.generation, ...Object.values(template.generations ?? {}));
+
+type Attempt = Pick<ReplicaStatus, "phase" | "error_message" | "last_error_phase">;
+
+/** Progress of the node with a generation; undefined when it has not started on it. */
+export function attemptAt(
+  replica: ReplicaStatus | undefined,
+  generation: number,
+): Attempt | undefined {
+  if (replica?.generation === generation) return replica;
+  return replica?.redo?.generation === generation ? replica.redo : undefined;
+}
+
+/** Phases of a replica that is still being made. */
+const MAKING: ReadonlySet<ReplicaStatus["phase"]> = new Set([
+  "PENDING",
+  "DISTRIBUTING",
+  "DISTRIBUTED",
+  "SNAPSHOTTING",
+]);
+
+/**
+ * Gives the real state of a replica. `status` has only two values, READY and FAILED, and is FAILED
+ * while the replica is being made as well.
+ */
+export function replicaState({
+  status,
+  phase,
+}: Pick<ReplicaStatus, "status" | "phase">): "READY" | "MAKING" | "FAILED" {
+  if (status === "READY") return status;
+  return MAKING.has(phase) ? "MAKING" : "FAILED";
+}
+
+/** Reports whether a replica counts for the template's status: it serves, or is the wanted one. */
+export const isCounted = (template: Generations, replica: ReplicaStatus): boolean =>
+  replica.status === "READY" || replica.generation === wantedGeneration(template, replica.node_id);
+
+/** True when it is not READY, needs a cleanup, or the last redo on its node failed. */
+export const isFailedReplica = (replica: ReplicaStatus): boolean =>
+  replica.status !== "READY" ||
+  replica.cleanup_required === true ||
+  replica.redo?.phase === "FAILED";
+
+/** Placeholders for the nodes that should hold the template but have not started on it. */
+export function pendingReplicas(
+  template: TemplateRecord,
+  begun: readonly ReplicaStatus[],
+  nodeOf: (nodeId: string) => Pick<NodeFact, "node_ip"> | undefined,
+): ReplicaStatus[] {
+  if (template.status === "FAILED" || template.status === "DELETING") return [];
+  const told = new Set(begun.map((replica) => replica.node_id));
+  return template.desired_nodes
+    .filter((node_id) => !told.has(node_id))
+    .map((node_id) => ({
+      node_id,
+      node_ip: nodeOf(node_id)?.node_ip ?? "",
+      instance_type: template.instance_type,
+      status: "FAILED",
+      phase: "PENDING",
+      generation: wantedGeneration(template, node_id),
+    }));
+}

@@ -1,0 +1,245 @@
+/**
+ * Decides which templates retention deletes: those superseded by newer ones of the same line, and
+ * those unused for long. Pure. The deletion itself still checks everything that protects a
+ * template.
+ */
+import { z } from "zod";
+import { groupBy } from "../base/groups.ts";
+import { LIMITS } from "../base/limits.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import type { TemplateRecord } from "../records/schema.ts";
+import type { TagRecord } from "../records/tag.ts";
+
+export const retentionPolicySchema = z.object({
+  /** Usable templates to keep of each line; 0 keeps all. */
+  keep_last: z.number().int().nonnegative(),
+  /** Milliseconds since the last use or change; 0 disables the rule. */
+  unused_ttl_ms: z.number().nonnegative(),
+});
+export type RetentionPolicy = z.infer<typeof retentionPolicySchema>;
+
+export const retentionReportSchema = z.object({
+  dry_run: z.boolean(),
+  /** False while this node is not in sync with the others: it deletes nothing then. */
+  in_touch: z.boolean(),
+  /** Why nothing is deleted automatically now; absent when nothing prevents it. */
+  held_back: z.string().optional(),
+  policy: retentionPolicySchema,
+  /** Time between announcement and deletion, unless an operator deletes the template earlier. */
+  grace_ms: z.number().optional(),
+  items: z.array(
+    z.object({
+      template_id: z.string(),
+      status: z.string(),
+      /**
+       * Templates of one line are versions of the same thing: a display name, or an image without
+       * tag.
+       */
+      line: z.string(),
+      created_at: z.string(),
+      last_used_at: z.string(),
+      reason: z.enum(["superseded", "unused"]),
+      /** Why it is kept anyway; blank when it will be deleted. */
+      kept_by: z.string(),
+      /** When its deletion was announced, and the earliest time of the automatic deletion. */
+      announced_at: z.string().optional(),
+      due_at: z.string().optional(),
+      deleted: z.boolean(),
+      error: z.string().optional(),
+    }),
+  ),
+});
+export type RetentionReport = z.infer<typeof retentionReportSchema>;
+export type RetentionItem = RetentionReport["items"][number];
+
+export const isRetentionOff = ({ keep_last, unused_ttl_ms }: RetentionPolicy): boolean =>
+  keep_last === 0 && unused_ttl_ms === 0;
+
+/** Reads a node's configured retention from whichever field its release uses. */
+export function retentionOf({
+  retention,
+  retention_rule: rule,
+}: Pick<NodeFact, "retention" | "retention_rule">): Pick<NodeFact, "retention"> {
+  if (retention !== undefined) return { retention };
+  if (rule === undefined || isRetentionOff(rule)) return {};
+  return { retention: { keep_last: rule.keep_last, unused_ttl_ms: rule.unused_ttl_ms } };
+}
+
+/**
+ * The rule for the whole cluster: only limits that every node has, and of each the most lenient
+ * value. Therefore a node that an operator forgot to configure protects its templates.
+ */
+export function policyInForce(nodes: readonly Pick<NodeFact, "retention">[]): RetentionPolicy {
+  const mildest = (of: (policy: RetentionPolicy) => number): number => {
+    const all = nodes.map(({ retention }) => (retention === undefined ? 0 : of(retention)));
+    return all.includes(0) ? 0 : Math.max(0, ...all);
+  };
+  return {
+    keep_last: mildest((policy) => policy.keep_last),
+    unused_ttl_ms: mildest((policy) => policy.unused_ttl_ms),
+  };
+}
+
+/** The longest grace period that any node has configured. */
+export const graceInForce = (nodes: readonly Pick<NodeFact, "retention_rule">[]): number =>
+  Math.max(0, ...nodes.map(({ retention_rule: rule }) => rule?.grace_ms ?? 0));
+
+/** The display name; else the image without tag and digest; else blank. */
+export function lineOf({
+  display_name: name = "",
+  image_info: image = "",
+}: Pick<TemplateRecord, "display_name" | "image_info">): string {
+  if (name !== "") return name;
+  const [reference = ""] = image.split("@");
+  const tag = reference.lastIndexOf(":");
+  return tag > reference.lastIndexOf("/") ? reference.slice(0, tag) : reference;
+}
+
+export interface RetentionSight {
+  readonly templates: Iterable<TemplateRecord>;
+  readonly tags: Iterable<TagRecord>;
+  /** Runtime refs of a template on all nodes, and when one was last acquired or released. */
+  readonly use: (templateId: string) => {
+    readonly count: number;
+    readonly lastUsedAt: string;
+    /** The last use as each node reports it: one wrong clock must not hide behind the others. */
+    readonly saidAt?: readonly string[];
+  };
+  readonly hasActiveJob: (templateId: string) => boolean;
+  /** Milliseconds since the epoch. */
+  readonly now: number;
+}
+
+const isUsable = ({ status }: TemplateRecord): boolean =>
+  status === "READY" || status === "PARTIALLY_READY";
+
+/** Earlier times come from clocks that were never set. */
+const EARLIEST_MS = Date.UTC(2020, 0, 1);
+
+/** Parses a timestamp; undefined when only a wrong clock can have produced it. */
+function plausible(at: string, now: number, earliest = EARLIEST_MS): number | undefined {
+  const ms = Date.parse(at);
+  const isPossible = ms >= earliest - LIMITS.clockSkewMs && ms <= now + LIMITS.clockSkewMs;
+  return isPossible ? ms : undefined;
+}
+
+/** Time of the last use or change; undefined when a wrong clock was involved. */
+function lastUse(
+  { created_at, updated_at }: TemplateRecord,
+  { lastUsedAt, saidAt = [lastUsedAt] }: ReturnType<RetentionSight["use"]>,
+  now: number,
+): number | undefined {
+  const created = plausible(created_at, now);
+  const times = [updated_at, ...saidAt.filter((at) => at !== "")].map((at) =>
+    plausible(at, now, created),
+  );
+  return created === undefined || times.includes(undefined)
+    ? undefined
+    : Math.max(...(times as number[]));
+}
+
+/** A display name and an image are different lines, even when they are spelled alike. */
+export const lineKey = (template: TemplateRecord): string =>
+  `${template.display_name ? "name" : "image"} ${lineOf(template)}`;
+
+/** By `lineKey`: creation time of the last template to keep. Older ones are superseded. */
+export type LineLimits = ReadonlyMap<string, string>;
+
+/** Returns the limit of one line. Undefined if it has fewer usable templates than it keeps. */
+export function limitOfLine(
+  { keep_last }: RetentionPolicy,
+  line: readonly TemplateRecord[],
+  now: number,
+): string | undefined {
+  if (keep_last === 0 || line[0] === undefined || lineOf(line[0]) === "") return undefined;
+  const times = line
+    .filter((one) => one.kind === "template" && isUsable(one))
+    .map(({ created_at }) => created_at)
+    .sort();
+  let left = keep_last;
+  // A template of unknown age is neither older nor newer than others.
+  return times.findLast((at) => plausible(at, now) !== undefined && --left === 0);
+}
+
+function limitsOf(policy: RetentionPolicy, templates: TemplateRecord[], now: number): LineLimits {
+  const limits = new Map<string, string>();
+  for (const [key, line] of groupBy(templates, lineKey)) {
+    limits.set(key, limitOfLine(policy, line, now) ?? "");
+  }
+  return limits;
+}
+
+const UNKNOWN_USE = "its last use is unknown, because a clock was wrong";
+
+/**
+ * Lists everything that the policy selects, with the reason to keep it if there is one; oldest
+ * first.
+ * @param known limits of the templates' lines, if the sight has only a part of a line
+ */
+export function planRetention(
+  policy: RetentionPolicy,
+  sight: RetentionSight,
+  known?: LineLimits,
+): RetentionItem[] {
+  const templates = [...sight.templates].filter(
+    (one) => one.kind === "template" && (isUsable(one) || one.status === "FAILED"),
+  );
+  const limits = known ?? limitsOf(policy, templates, sight.now);
+  const superseded = new Set(
+    templates.filter(
+      (one) =>
+        one.created_at < (limits.get(lineKey(one)) ?? "") &&
+        plausible(one.created_at, sight.now) !== undefined,
+    ),
+  );
+  const tagged = taggedBy(sight.tags);
+  return templates
+    .flatMap((one): RetentionItem[] => {
+      if (policy.unused_ttl_ms === 0 && !superseded.has(one)) return [];
+      const use = sight.use(one.template_id);
+      const since = lastUse(one, use, sight.now);
+      const isUnused =
+        policy.unused_ttl_ms > 0 &&
+        (since === undefined || sight.now - since > policy.unused_ttl_ms);
+      if (!isUnused && !superseded.has(one)) return [];
+      const kept = keptBy(one, use.count, tagged.get(one.template_id), sight);
+      return [
+        {
+          template_id: one.template_id,
+          status: one.status,
+          line: lineOf(one),
+          created_at: one.created_at,
+          last_used_at: use.lastUsedAt,
+          reason: superseded.has(one) ? "superseded" : "unused",
+          kept_by: kept === "" && since === undefined ? UNKNOWN_USE : kept,
+          deleted: false,
+        },
+      ];
+    })
+    .sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
+}
+
+/** Maps template ids to the tag that needs them: it points there, or would after a rollback. */
+function taggedBy(tags: Iterable<TagRecord>): Map<string, string> {
+  const reasons = new Map<string, string>();
+  for (const { name, template_id, history } of tags) {
+    const before = history.at(-2)?.template_id;
+    if (before !== undefined && !reasons.has(before)) {
+      reasons.set(before, `a rollback of tag ${name} needs it`);
+    }
+    reasons.set(template_id, `tag ${name}`);
+  }
+  return reasons;
+}
+
+function keptBy(
+  { protected: isProtected, retain, template_id: id }: TemplateRecord,
+  refs: number,
+  tag: string | undefined,
+  sight: RetentionSight,
+): string {
+  if (isProtected === true || retain === true) return "protected";
+  if (tag !== undefined) return tag;
+  if (refs > 0) return `in use by ${refs} ${refs === 1 ? "sandbox" : "sandboxes"}`;
+  return sight.hasActiveJob(id) ? "a job is working on it" : "";
+}

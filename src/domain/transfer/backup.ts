@@ -1,0 +1,104 @@
+/** The content of a backup, and the answers of a restore. docs/recovery.md describes the file. */
+import { z } from "zod";
+import type { CallContext } from "../access/call-context.ts";
+import type { RecordValues } from "../catalog/entry.ts";
+import { splitLocalImage } from "../image/local-image.ts";
+import type { ArtifactRecord, TemplateRecord } from "../records/schema.ts";
+
+export const BACKUP_FORMAT = "templatecenter-backup";
+export const BACKUP_VERSION = 1;
+
+/** Kinds of records in a backup. Sessions and leaderships mean nothing in another cluster. */
+export const BACKUP_KINDS = ["cluster", "template", "tag", "job", "artifact"] as const;
+export type BackupKind = (typeof BACKUP_KINDS)[number];
+
+/** Records by kind and id. */
+export type BackupRecords = { readonly [K in BackupKind]: Map<string, RecordValues[K]> };
+
+export const emptyBackup = (): BackupRecords => ({
+  cluster: new Map(),
+  template: new Map(),
+  tag: new Map(),
+  job: new Map(),
+  artifact: new Map(),
+});
+
+export const BACKUP_FILES = ["none", "irreplaceable", "all"] as const;
+export type BackupFiles = (typeof BACKUP_FILES)[number];
+
+const shortText = z.string().max(256);
+const count = z.number().int().nonnegative();
+
+export const backupHeaderSchema = z.object({
+  format: z.literal(BACKUP_FORMAT),
+  version: z.literal(BACKUP_VERSION),
+  created_at: shortText,
+  node_id: shortText,
+  /** Blank for a node outside of a cluster. */
+  cluster_id: shortText,
+  program: shortText,
+  files: z.enum(BACKUP_FILES),
+  /** Keys of the node's configuration that differ from their defaults. */
+  settings: z.record(
+    z.string().regex(/^\w{1,64}$/),
+    z.union([z.string(), z.number(), z.boolean(), z.array(z.string())]),
+  ),
+  /** Reasons why the node may have lacked records. */
+  warnings: z.array(z.string()),
+});
+export type BackupHeader = z.infer<typeof backupHeaderSchema>;
+
+const troubleSchema = z.object({ template_id: shortText, reason: z.string() });
+export type BackupTrouble = z.infer<typeof troubleSchema>;
+
+/** The end of a backup: templates and snapshots whose files were asked for in vain. */
+export const backupEndSchema = z.object({ missing: z.array(troubleSchema) });
+
+export const restoredSchema = z.object({
+  templates: count.describe("templates that were added; the other numbers count likewise"),
+  snapshots: count,
+  tags: count,
+  tokens: count,
+  warnings: z.array(z.string()),
+});
+export type Restored = z.infer<typeof restoredSchema>;
+
+export const restoreProgressSchema = z.object({
+  ready: count.describe("templates and snapshots of this node's last restore that can be used"),
+  waiting: count,
+  failed: z.array(troubleSchema),
+});
+export type RestoreProgress = z.infer<typeof restoreProgressSchema>;
+
+export interface Backups {
+  /** Streams a backup of the records as they are at one moment. Needs no quorum. */
+  write(files: BackupFiles, context: CallContext): AsyncIterableIterator<Uint8Array>;
+  /**
+   * Checks the whole backup, then adds what this cluster lacks. Replicas are made afterwards.
+   * @throws AppError backup_invalid, node_has_templates, disk_space_low, too_many_requests,
+   *   no_quorum
+   */
+  restore(
+    source: AsyncIterable<Uint8Array>,
+    options: { readonly merge: boolean },
+  ): Promise<Restored>;
+  progress(): Promise<RestoreProgress>;
+}
+
+/** Reports whether the template's root filesystem was built here from an image alone. */
+export const isFromImage = (template: TemplateRecord, artifact: ArtifactRecord): boolean =>
+  template.kind === "template" &&
+  template.imported_at === undefined &&
+  // Keys of commits and of steps have a prefix.
+  /^[0-9a-f]{64}$/.test(artifact.build_key);
+
+/** Reports whether it is in service, and no registry's image would bring its files back. */
+export function isIrreplaceable(template: TemplateRecord, records: BackupRecords): boolean {
+  const artifact = records.artifact.get(template.artifact_id ?? "");
+  if (artifact === undefined || !isInService(template)) return false;
+  const isLocal = splitLocalImage(artifact.source_image_ref) !== undefined;
+  return isLocal || !isFromImage(template, artifact);
+}
+
+export const isInService = ({ status }: Pick<TemplateRecord, "status">): boolean =>
+  status === "READY" || status === "PARTIALLY_READY";

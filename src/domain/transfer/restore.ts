@@ -1,0 +1,71 @@
+/** Decides what a record of a backup becomes in the cluster that restores it. Pure. */
+import { accessTokenOf } from "../access/access-token.ts";
+import type { ClusterConfig } from "../cluster/cluster.ts";
+import type { NodeFact } from "../node/node-fact.ts";
+import { inScope } from "../template/resolve.ts";
+import type { ArtifactRecord, TemplateRecord } from "../records/schema.ts";
+import type { TagRecord } from "../records/tag.ts";
+
+/**
+ * Error of a template until its turn comes. It is FAILED meanwhile, because no node works on such a
+ * template, and thousands of jobs at once would run into their deadlines.
+ */
+export const AWAITS_RESTORE = "restored from a backup: its replicas are not made yet";
+
+export const NOT_IN_BACKUP =
+  "its files were not in the backup: restore one with files (--merge), or let a node join that has them";
+
+export const awaitsRestore = (template: TemplateRecord | undefined): boolean =>
+  template?.status === "FAILED" && template.last_error === AWAITS_RESTORE;
+
+/** Reports whether a restore should put it into service: it had not failed before the backup. */
+export const isToRevive = (template: TemplateRecord): boolean =>
+  (template.deletion?.from_status ?? template.status) !== "FAILED" || awaitsRestore(template);
+
+/** Reports whether the template is limited to nodes of which this cluster has none. */
+export const isOutOfScope = (template: TemplateRecord, nodes: readonly NodeFact[]): boolean =>
+  template.kind === "template" &&
+  !nodes.some((node) => inScope(node, template.distribution_scope ?? []));
+
+/** Drops what referred to the former cluster's nodes, leaders and work in progress. */
+export function restoredTemplate(
+  saved: TemplateRecord,
+  nodes: readonly NodeFact[],
+): TemplateRecord {
+  const { epoch: _epoch, deletion: _deletion, frozen: _frozen, ...rest } = saved;
+  const { generations: _asked, retention_notice: _notice, ...kept } = rest;
+  const { distribution_scope: _scope, ...request } = saved.request;
+  const waits = saved.kind === "template" ? AWAITS_RESTORE : NOT_IN_BACKUP;
+  return {
+    ...kept,
+    ...(isOutOfScope(saved, nodes) ? { distribution_scope: [], request } : {}),
+    desired_nodes: [],
+    status: "FAILED",
+    last_error: isToRevive(saved) ? waits : saved.last_error,
+  };
+}
+
+/** Gives the record without bytes. A build, a file of the backup or a holder makes it READY. */
+export function restoredArtifact(saved: ArtifactRecord): ArtifactRecord {
+  const { builder: _builder, built_on: _node, cleaned_by: _cleaned, ...rest } = saved;
+  const { unreferenced_at: _since, contested: _contested, ...kept } = rest;
+  return { ...kept, status: "FAILED", last_error: "restored from a backup without its file" };
+}
+
+/** Gives the saved tag if there is none here, or if it has moved on from where this one is. */
+export function restoredTag(saved: TagRecord, here: TagRecord | undefined): TagRecord | undefined {
+  const last = here?.history.at(-1)?.change_id;
+  const isLater = saved.history.slice(0, -1).some(({ change_id }) => change_id === last);
+  return here === undefined || isLater ? saved : undefined;
+}
+
+/** Gives the saved token if it may be added, or if it revokes the one here. */
+export function restoredToken(
+  saved: ClusterConfig,
+  here: ClusterConfig | undefined,
+  mayAdd: boolean,
+): ClusterConfig | undefined {
+  if (here === undefined) return mayAdd ? saved : undefined;
+  const isRevoked = (record: ClusterConfig) => accessTokenOf(record)?.revoked_at !== undefined;
+  return isRevoked(saved) && !isRevoked(here) ? saved : undefined;
+}

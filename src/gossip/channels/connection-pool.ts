@@ -1,0 +1,101 @@
+/**
+ * The lanes that this node has opened to peers. Until a lane is open, and where none can be opened,
+ * chunks travel over the members' own connection, which costs several times the processor time.
+ */
+import { z } from "zod";
+import { errorText, isAppError } from "../../domain/index.ts";
+import { ask } from "../ports/request.ts";
+import { decodeJson, encodeJson } from "../ports/json-body.ts";
+import type { Parts, PeerId } from "../ports/ports.ts";
+import type { Lane, Lanes } from "./data-channels.ts";
+
+const ASK_MS = 5_000;
+const RETRY_MS = 60_000;
+const HOSTS_MOST = 8;
+
+export const invitationSchema = z.object({
+  v: z.literal(1),
+  port: z.number().int().min(1).max(65_535).optional(),
+  id: z.string().max(64).default(""),
+  key: z
+    .string()
+    .regex(/^([0-9a-f]{64})?$/)
+    .default(""),
+  hosts: z.array(z.string().min(1).max(253)).max(HOSTS_MOST).default([]),
+});
+
+interface Known {
+  lane?: Lane;
+  opening: boolean;
+  notBefore: number;
+}
+
+/** The hosts in the multiaddrs, each once. */
+const hostsOf = (addresses: readonly string[]): string[] =>
+  [...new Set(addresses.map((address) => address.split("/")[2] ?? ""))]
+    .filter((host) => host !== "")
+    .slice(0, HOSTS_MOST);
+
+export class LaneBook {
+  readonly #parts: Parts;
+  readonly #lanes: Lanes;
+  readonly #known = new Map<PeerId, Known>();
+
+  constructor(parts: Parts, lanes: Lanes) {
+    this.#parts = parts;
+    this.#lanes = lanes;
+  }
+
+  /** Lets members open lanes to this node, for as long as they are members. */
+  start(): () => void {
+    const { transport, members } = this.#parts;
+    transport.handle("lane", async (from) => {
+      const invitation = await this.#lanes.invite(from);
+      return encodeJson({ v: 1, ...invitation, hosts: hostsOf(transport.addresses()) });
+    });
+    let before = new Set<PeerId>();
+    return members.onChange(() => {
+      const now = new Set(members.others().flatMap((nodeId) => members.peerOf(nodeId) ?? []));
+      for (const peer of before) if (!now.has(peer)) this.#lanes.drop(peer);
+      for (const peer of this.#known.keys()) if (!now.has(peer)) this.#known.delete(peer);
+      before = now;
+    });
+  }
+
+  /** Returns the open lane to that peer. Without one, starts to open it and returns undefined. */
+  to(peer: PeerId): Lane | undefined {
+    const known = this.#known.get(peer) ?? { opening: false, notBefore: 0 };
+    this.#known.set(peer, known);
+    if (known.lane?.isOpen === true) return known.lane;
+    const now = this.#parts.clock.monotonic();
+    if (!known.opening && now >= known.notBefore) void this.#open(peer, known);
+    return undefined;
+  }
+
+  async #open(peer: PeerId, known: Known): Promise<void> {
+    const { transport, clock, members, log } = this.#parts;
+    known.opening = true;
+    const read = (answer: Uint8Array) =>
+      decodeJson(invitationSchema, answer, `the invitation of ${peer}`);
+    try {
+      const { port, ...invitation } = await ask(
+        transport,
+        { to: peer, protocol: "lane", body: encodeJson({ v: 1 }), read },
+        { timeoutMs: ASK_MS },
+      );
+      if (port === undefined) throw new Error("the peer has no port for lanes");
+      known.lane = await this.#lanes.connect(peer, { ...invitation, port });
+    } catch (error) {
+      const isFirst = known.notBefore === 0;
+      known.notBefore = clock.monotonic() + RETRY_MS;
+      if (!isFirst) return;
+      const cause = isAppError(error) && error.cause !== undefined ? error.cause : error;
+      log.info("no lane to a peer: chunks use the members' connection", {
+        node_id: members.nodeOf(peer) ?? peer,
+        reason: errorText(cause),
+      });
+    } finally {
+      known.opening = false;
+    }
+  }
+}

@@ -1,0 +1,209 @@
+/** Chunks sent over lanes between the disks of nodes, with real threads, TLS and files. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { open, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { connect } from "node:tls";
+import { pathToFileURL } from "node:url";
+import { afterAll, describe, expect, it } from "vitest";
+import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
+import { createLanes, type Lanes } from "../../../src/gossip/channels/data-channels.ts";
+import { TLS } from "../../../src/gossip/channels/tls.ts";
+import { compileSource } from "../../support/compile.ts";
+import { realClock } from "../../support/real-clock.ts";
+import { imageBytes, manifestOf, recordedLog, waitFor, withFolder } from "../../support/storage.ts";
+import { SwarmNet, type SwarmNode } from "../../support/swarm.ts";
+
+const MIB = 1024 * 1024;
+const never = new AbortController().signal;
+const compiled = await compileSource("gossip/channels/thread.ts");
+afterAll(() => compiled.remove());
+
+const lanesOf = (ports: readonly number[] = [0], entry = compiled.entry): Lanes =>
+  createLanes({
+    clock: realClock,
+    random: { bytes: (length) => randomBytes(length), uuid: () => randomUUID() },
+    log: recordedLog(),
+    host: "127.0.0.1",
+    ports,
+    entry,
+  });
+
+const withNet = (work: (net: SwarmNet) => Promise<void>): Promise<void> =>
+  withFolder(async (root) => {
+    const net = new SwarmNet(root);
+    try {
+      await work(net);
+    } finally {
+      await net.close();
+    }
+  });
+
+async function expectBytes(node: SwarmNode, artifactId: string, bytes: Uint8Array): Promise<void> {
+  const path = node.store.find(artifactId)?.path;
+  expect((await readFile(path ?? "")).equals(bytes)).toBe(true);
+}
+
+const streamed = (net: SwarmNet): number =>
+  [...net.nodes.values()].reduce((sum, { sentBytes }) => sum + sentBytes, 0);
+
+/** The first artifact opens the lanes. Until then chunks travel over the transport. */
+async function openLanes(net: SwarmNet, from: SwarmNode, to: readonly SwarmNode[]): Promise<void> {
+  let made = 0;
+  await waitFor(async () => {
+    const artifact = await net.seed(from, `warm-${made++}`, randomBytes(2 * CHUNK_SIZE_BYTES));
+    const before = streamed(net);
+    await Promise.all(to.map(({ swarm }) => swarm.fetch(artifact, { signal: never })));
+    return streamed(net) - before < CHUNK_SIZE_BYTES;
+  });
+}
+
+describe("lanes", () => {
+  it("carry an artifact to several nodes; the members' connections only carry small messages", () =>
+    withNet(async (net) => {
+      const ids = ["a", "b", "c", "d"];
+      const opened = await Promise.all(ids.map((id) => net.open(id, { lanes: lanesOf() })));
+      const [builder, ...others] = opened;
+      if (builder === undefined) throw new Error("no builder");
+      await openLanes(net, builder, others);
+      // One lane per pair, because each node has chunks that the others need.
+      const before = streamed(net);
+      const bytes = Buffer.concat([
+        randomBytes(24 * MIB + 17),
+        Buffer.alloc(MIB, "small when sent "),
+      ]);
+      const artifact = await net.seed(builder, "rfs-1", bytes);
+      await Promise.all(others.map(({ swarm }) => swarm.fetch(artifact, { signal: never })));
+      for (const node of others) await expectBytes(node, "rfs-1", bytes);
+      expect(streamed(net) - before).toBeLessThan(bytes.length);
+      const received = others.map(({ swarm }) => swarm.counters()["received_bytes"] ?? 0);
+      // Each node received every chunk once, compressed where that helps.
+      for (const one of received) expect(one).toBeLessThan(1.05 * bytes.length);
+    }));
+
+  it("reuse existing chunks, in an artifact with holes and equal chunks", () =>
+    withNet(async (net) => {
+      const a = await net.open("a", { lanes: lanesOf() });
+      const b = await net.open("b", { lanes: lanesOf() });
+      const bytes = imageBytes(1, 60);
+      await b.swarm.fetch(await net.seed(a, "rfs-1", bytes), { signal: never });
+      await expectBytes(b, "rfs-1", bytes);
+      const before = b.swarm.counters()["received_bytes"] ?? 0;
+      const changed = Uint8Array.from(bytes);
+      changed[3] = 1 ^ (changed[3] ?? 0);
+      await b.swarm.fetch(await net.seed(a, "rfs-2", changed), { signal: never });
+      await expectBytes(b, "rfs-2", changed);
+      const received = (b.swarm.counters()["received_bytes"] ?? 0) - before;
+      expect(received).toBeLessThanOrEqual(CHUNK_SIZE_BYTES);
+    }));
+
+  it("a peer with a damaged file is no longer asked, and the chunks come from others", () =>
+    withNet(async (net) => {
+      const enter = (id: string) => net.open(id, { lanes: lanesOf() });
+      const [good, bad, taker] = [await enter("good"), await enter("bad"), await enter("taker")];
+      await openLanes(net, bad, [taker]);
+      let made = 0;
+      // All chunks of an artifact may come from the good peer before the other one has answered.
+      await waitFor(async () => {
+        const id = `rfs-${++made}`;
+        const bytes = randomBytes(4 * MIB);
+        const artifact = await net.seed(bad, id, bytes);
+        await net.seed(good, id, bytes);
+        const file = await open(bad.store.find(id)?.path ?? "", "r+");
+        await file.write(randomBytes(bytes.length), 0, bytes.length, 0);
+        await file.close();
+        await taker.swarm.fetch(artifact, { signal: never });
+        await expectBytes(taker, id, bytes);
+        return (taker.swarm.counters()["chunk_mismatch"] ?? 0) > 0;
+      });
+    }));
+
+  it("chunks travel over the transport when no lane can be opened", () =>
+    withNet(async (net) => {
+      const taken = lanesOf();
+      const { port = 0 } = (await taken.invite("peer-x")) ?? {};
+      const a = await net.open("a", { lanes: lanesOf([port]) });
+      const b = await net.open("b", { lanes: lanesOf() });
+      const bytes = randomBytes(2 * MIB);
+      await b.swarm.fetch(await net.seed(a, "rfs-1", bytes), { signal: never });
+      await expectBytes(b, "rfs-1", bytes);
+      expect(streamed(net)).toBeGreaterThan(bytes.length);
+      await taken.close();
+    }));
+});
+
+describe("lanes whose thread dies during a transfer", () => {
+  it("leave the remaining chunks to the transport", () =>
+    withNet(async (net) => {
+      const dying = join(net.root, "dying.mjs");
+      const start = `import ${JSON.stringify(compiled.entry.href)};`;
+      await writeFile(dying, `${start} setTimeout(() => process.exit(1), 700);`);
+      const a = await net.open("a", { lanes: lanesOf(), uploadLimitBps: 8 * MIB });
+      const b = await net.open("b", { lanes: lanesOf([0], pathToFileURL(dying)) });
+      const bytes = randomBytes(12 * MIB);
+      await b.swarm.fetch(await net.seed(a, "rfs-1", bytes), { signal: never });
+      await expectBytes(b, "rfs-1", bytes);
+      expect(streamed(net)).toBeGreaterThan(MIB);
+    }));
+});
+
+describe("an invitation to a lane", () => {
+  const sinkOf = async (lanes: Lanes, root: string) => {
+    const manifest = manifestOf(randomBytes(CHUNK_SIZE_BYTES));
+    await writeFile(`${root}/sink`, "");
+    return lanes.open(`${root}/sink`, manifest);
+  };
+
+  it("admits the owner of its key once; others get no answer, and removed members are cut off", () =>
+    withFolder(async (root) => {
+      const [host, guest] = [lanesOf(), lanesOf()];
+      try {
+        const asked: string[] = [];
+        host.serve(async (from) => {
+          asked.push(from);
+          return Uint8Array.from([2, 0, 0, 0, 123, 125]);
+        });
+        const invited = await host.invite("peer-guest");
+        if (invited === undefined) throw new Error("it listens nowhere");
+        const invitation = { ...invited, hosts: ["127.0.0.1"] };
+        const wrong = { ...invitation, key: "00".repeat(32) };
+        await expect(guest.connect("peer-host", wrong)).rejects.toMatchObject({
+          code: "peer_unreachable",
+        });
+        // An attempt with another key has used up the invitation.
+        await expect(guest.connect("peer-host", invitation)).rejects.toMatchObject({
+          code: "peer_unreachable",
+        });
+        const again = { ...(await host.invite("peer-guest")), hosts: ["127.0.0.1"] };
+        const lane = await guest.connect("peer-host", again as typeof invitation);
+        const sink = await sinkOf(guest, root);
+        const fetch = () =>
+          lane.fetch(new Uint8Array(3), sink, { timeoutMs: 9_000, signal: never });
+        expect((await fetch()).outcomes).toEqual([]);
+        expect(asked).toEqual(["peer-guest"]);
+        host.drop("peer-guest");
+        await waitFor(async () => !lane.isOpen);
+        await expect(fetch()).rejects.toMatchObject({ code: "peer_unreachable" });
+      } finally {
+        await Promise.all([host.close(), guest.close()]);
+      }
+    }));
+
+  it("is required: a stranger's handshake fails", async () => {
+    const host = lanesOf();
+    try {
+      const { port = 0 } = (await host.invite("peer-guest")) ?? {};
+      const outcome = await new Promise<string>((resolve) => {
+        const pskCallback = () => ({ psk: randomBytes(32), identity: "stranger" });
+        const options = { ...TLS, host: "127.0.0.1", port, pskCallback };
+        const socket = connect({ ...options, checkServerIdentity: () => undefined }, () =>
+          resolve("let in"),
+        );
+        socket.on("error", () => resolve("refused"));
+        socket.on("close", () => resolve("refused"));
+      });
+      expect(outcome).toBe("refused");
+    } finally {
+      await host.close();
+    }
+  });
+});

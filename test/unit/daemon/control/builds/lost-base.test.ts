@@ -1,0 +1,36 @@
+/** Tests a build that takes over before the only node with its base is known to be dead. */
+import { once } from "node:events";
+import { expect, test } from "vitest";
+import {
+  createStepBuilds,
+  type StepBuildHooks,
+  type StepBuildParts,
+} from "../../../../../src/daemon/control/builds/step-builds.ts";
+import type { JobRecord } from "../../../../../src/domain/index.ts";
+import { manualClock } from "../../../../support/storage.ts";
+
+test("a build stops fetching its base when the holder is lost, and makes it again", async () => {
+  const clock = manualClock();
+  let isHeld = true;
+  const parts = {
+    ...{ clock, driver: { guest: () => undefined } },
+    ...{ records: { get: () => undefined }, store: { find: () => undefined } },
+    swarm: {
+      async fetch(_artifact: unknown, { signal }: { signal: AbortSignal }) {
+        isHeld = false;
+        setImmediate(() => clock.fire());
+        await once(signal, "abort");
+        signal.throwIfAborted();
+      },
+    },
+  } as unknown as StepBuildParts;
+  const hooks = {
+    ...{ signal: new AbortController().signal, enter: () => undefined, isAvailable: () => isHeld },
+    async image() {
+      if (!isHeld) throw new Error("asked to make it again");
+      return { artifact_id: "rfs-base", digest: "sha256:00" };
+    },
+  } as unknown as StepBuildHooks;
+  const job = { build: { stages: [{ image: "debian", steps: [] }] } } as unknown as JobRecord;
+  await expect(createStepBuilds(parts).make(job, hooks)).rejects.toThrow("asked to make it again");
+});

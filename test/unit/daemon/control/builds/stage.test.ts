@@ -1,0 +1,31 @@
+/** A stage that fails lets go of its results, which could otherwise never be evicted. */
+import { expect, test } from "vitest";
+import { Stage } from "../../../../../src/daemon/control/builds/stage.ts";
+
+test.each(["forget", "stop"])("a stage holds no result after %s has failed", async (failing) => {
+  const held = new Set<unknown>();
+  const hold = async (result: object) => (held.add(result), result);
+  const onDisk = (name: string) => async () => {
+    if (name === failing) throw new Error("EIO: i/o error");
+  };
+  const room = { started: () => undefined, release: () => undefined };
+  const parts = {
+    cache: {
+      ...{ find: () => hold({ key: "base", path: [] }), keep: hold, forget: onDisk("forget") },
+      ...{ release: (result: object) => held.delete(result), place: () => ({ id: "x" }) },
+    },
+    driver: {
+      ...{ restore: onDisk("restore"), snapshotSandbox: onDisk("snapshot"), stop: onDisk("stop") },
+      guest: async () => ({ folders: { make: onDisk("make") } }),
+    },
+    ...{ memory: { holdBuild: async () => room }, space: { hold: async () => room } },
+    ...{ guest: { memoryMib: 1 }, sandboxesDir: "/sandboxes", force: true },
+    ...{ signal: new AbortController().signal, say: () => undefined },
+  };
+  const base = { key: "base", image: { env: [], user: "", working_dir: "" } };
+  const input = { steps: [{ type: "workdir", path: "/app" }], base, place: () => "step 1" };
+  const stage = new Stage(parts as never, input as never);
+  await expect(stage.make()).rejects.toThrow("EIO");
+  await stage.release();
+  expect([...held]).toEqual([]);
+});

@@ -1,0 +1,96 @@
+/** Tests which results of build steps are found, and which go first. */
+import { mkdtempSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { StepCache, type StepResult } from "../../../../../src/daemon/control/builds/step-cache.ts";
+import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
+import type { DriverSnapshot } from "../../../../../src/domain/index.ts";
+import { realRandom, recordingLog } from "../../../../support/http-app.ts";
+
+let dir: string;
+let now = 0;
+let lacks: string[] = [];
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), "tc-cache-"));
+  lacks = [];
+});
+afterEach(() => rmSync(dir, { recursive: true }));
+
+const driver = {
+  name: "qemu",
+  lackOf: async ({ dir: own }: DriverSnapshot) => (lacks.includes(own) ? "a file" : undefined),
+  removeSnapshot: ({ dir: own }: DriverSnapshot) => realFolders.remove(own),
+} as const;
+
+const open = (limitBytes = 100) =>
+  new StepCache({
+    ...{ driver, dir, limitBytes, folders: realFolders, random: realRandom },
+    ...{ clock: { now: () => ++now }, log: recordingLog([]) },
+  });
+
+/** Keeps a result of 40 bytes. */
+async function keep(cache: StepCache, ...path: string[]): Promise<StepResult> {
+  const { id, dir: own } = cache.place();
+  mkdirSync(own);
+  const versions = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
+  const snapshot = { templateId: id, driver: "qemu", dir: own, versions, bytes: 40, timings: {} };
+  const made = await cache.keep({ id, key: path.at(-1) ?? "", path, snapshot });
+  cache.release(made);
+  return made;
+}
+
+test("the result of the most steps is found, also by the next daemon", async () => {
+  const cache = open();
+  await keep(cache, "base");
+  const made = await keep(cache, "base", "one");
+  const found = await open().find(["base", "one", "two"]);
+  expect(found).toMatchObject({ id: made.id, key: "one" });
+  expect(await open().find(["other"])).toBeUndefined();
+});
+
+test("the one that was not used for longest goes first, but none that a build holds", async () => {
+  const cache = open();
+  const [a, b] = [await keep(cache, "a"), await keep(cache, "b")];
+  const used = await cache.find(["a"]);
+  await keep(cache, "c");
+  expect(await cache.find(["b"])).toBeUndefined();
+  expect(cache.bytes).toBe(80);
+  await cache.reclaim(1_000);
+  expect(readdirSync(dir)).toEqual([used?.id]);
+  if (used !== undefined) cache.release(used);
+  await cache.reclaim(1);
+  expect(readdirSync(dir)).toEqual([]);
+  expect([a.key, b.key]).toEqual(["a", "b"]);
+});
+
+test("a forgotten result takes those with it that were made from it", async () => {
+  const cache = open(1_000);
+  await keep(cache, "base");
+  await keep(cache, "base", "one");
+  await keep(cache, "base", "one", "two");
+  await cache.forget("one");
+  expect(await cache.find(["base", "one", "two"])).toMatchObject({ key: "base" });
+  expect(readdirSync(dir)).toHaveLength(1);
+});
+
+test("a damaged result is removed, and an earlier one is used", async () => {
+  const cache = open();
+  await keep(cache, "base");
+  lacks.push((await keep(cache, "base", "one")).snapshot.dir);
+  expect(await cache.find(["base", "one"])).toMatchObject({ key: "base" });
+});
+
+test("folders without a record are removed", async () => {
+  mkdirSync(join(dir, "half"));
+  await open().load();
+  expect(readdirSync(dir)).toEqual([]);
+});
+
+test("a result whose record cannot be written is not held", async () => {
+  const cache = open();
+  const { snapshot } = await keep(cache, "base");
+  rmSync(snapshot.dir, { recursive: true });
+  await expect(cache.find(["base"])).rejects.toMatchObject({ code: "ENOENT" });
+  expect(await cache.reclaim(1)).toBe(40);
+});

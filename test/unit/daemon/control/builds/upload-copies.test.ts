@@ -1,0 +1,76 @@
+/** Two nodes keep what a build copies. */
+import { expect, test } from "vitest";
+import { keepUploads, keepersOf } from "../../../../../src/daemon/control/builds/upload-copies.ts";
+import type { Entry, JobRecord } from "../../../../../src/domain/index.ts";
+import { recordingLog } from "../../../../support/http-app.ts";
+
+const node = (node_id: string, change = {}) => ({
+  ...{ node_id, healthy: true, drained: false },
+  ...change,
+});
+
+test.each([
+  ["a", "a b"],
+  ["c", "c a"],
+  ["gone", "a b"],
+])("the uploads of a build that %s took are kept by %s", (submitted_to, expected) => {
+  const nodes = [node("c"), node("b"), node("a")];
+  expect(keepersOf({ submitted_to }, nodes).join(" ")).toBe(expected);
+});
+
+test("nodes that are down or drained keep none", () => {
+  const nodes = [node("a"), node("b", { healthy: false }), node("c", { drained: true }), node("d")];
+  expect(keepersOf({ submitted_to: "a" }, nodes)).toEqual(["a", "d"]);
+  expect(keepersOf({ submitted_to: "b" }, nodes)).toEqual(["d", "a"]);
+});
+
+test("a copy that fails is fetched at the next change, and one that is here is not", async () => {
+  const [one, two] = ["1", "2"].map((digit) => digit.repeat(64));
+  const copy = (upload?: string) => ({ type: "copy", upload, sources: ["."], to: "/" });
+  const steps = [copy(one), copy(two), copy(one), { type: "run", words: ["true"] }];
+  const job = (job_id: string, change = {}) =>
+    ({
+      ...{ job_id, status: "RUNNING", submitted_to: "a", operation: "BUILD" },
+      ...{ build: { stages: [{ image: "x", steps }] }, ...change },
+    }) as unknown as JobRecord;
+  const jobs = [job("j"), job("over", { status: "READY" }), job("plain", { build: undefined })];
+  jobs.push(job("other", { submitted_to: "c" }));
+  let changed: (entry: Entry) => void = () => undefined;
+  const asked: string[] = [];
+  let isThere = false;
+  const end = keepUploads({
+    catalog: {
+      subscribe(listener) {
+        changed = listener;
+        return () => (changed = () => undefined);
+      },
+    },
+    records: { list: () => jobs } as unknown as Parameters<typeof keepUploads>[0]["records"],
+    nodes: {
+      self: "b",
+      all: () => ["a", "b", "c"].map((id) => node(id)) as never,
+      onChange: () => () => undefined,
+    },
+    uploads: {
+      async keep(hash) {
+        asked.push(hash);
+        if (!isThere) throw new Error("no node has it");
+      },
+    },
+    log: recordingLog([]),
+  });
+  const tell = async () => {
+    changed({ kind: "job" } as Entry);
+    await new Promise(setImmediate);
+  };
+  await new Promise(setImmediate);
+  expect(asked.splice(0)).toEqual([one]);
+  isThere = true;
+  await tell();
+  await tell();
+  expect(asked.splice(0)).toEqual([one, two]);
+  end();
+  jobs.push(job("later"));
+  await tell();
+  expect(asked).toEqual([]);
+});

@@ -1,0 +1,72 @@
+import { beforeEach, expect, it } from "vitest";
+import { keepsNothing } from "../../../../../src/daemon/control/disk/pins.ts";
+import { createPlaces, type Places } from "../../../../../src/daemon/control/disk/data-layout.ts";
+import { createFacts, createRecords } from "../../../../../src/daemon/control/records/records.ts";
+import type { ArtifactStore } from "../../../../../src/domain/index.ts";
+import type { OpenedCatalog } from "../../../../../src/storage/index.ts";
+import { loneRegisters, openMemoryCatalog } from "../../../../support/snapshot-node.ts";
+import { realClock } from "../../../../support/real-clock.ts";
+import { replicaEntry, templateEntry } from "../../../../support/storage.ts";
+
+let catalog: OpenedCatalog;
+let places: Places;
+const working = new Set<string>();
+
+beforeEach(async () => {
+  working.clear();
+  catalog = await openMemoryCatalog();
+  places = createPlaces({
+    catalog,
+    records: createRecords(catalog, loneRegisters(catalog) as never),
+    facts: createFacts(catalog, realClock, "a"),
+    store: { inventory: () => [] } as unknown as ArtifactStore,
+    dataDir: "/nowhere",
+    keeps: keepsNothing,
+    isWorking: (id) => working.has(id),
+  });
+});
+
+const row = (key: string, folder: string) =>
+  catalog.table("driver-snapshot").put(key, { dir: `/data/templates/${folder}` });
+async function isKnown(name: string): Promise<boolean> {
+  await places.prepare();
+  const place = places.places.find(({ folder }) => folder === "templates");
+  if (place === undefined) throw new Error("templates are not looked at");
+  return place.isKnown(name);
+}
+
+it("knows the folders of the current generation and of those that sandboxes run on", async () => {
+  await catalog.merge([templateEntry("tpl-1", 1), replicaEntry("tpl-1", "a", 1)]);
+  await row("tpl-1", "tpl-1.g2");
+  await row("tpl-1@1", "tpl-1.g1");
+  expect(await isKnown("tpl-1.g2")).toBe(true);
+  expect(await isKnown("tpl-1.g1")).toBe(true);
+});
+
+it("knows a folder that is being made, but not the remains of a crash", async () => {
+  await catalog.merge([templateEntry("tpl-1", 1), replicaEntry("tpl-1", "a", 1)]);
+  await row("tpl-1", "tpl-1.g2");
+  for (const left of ["tpl-1.g3", "tpl-1.g3.new"]) {
+    expect(await isKnown(left)).toBe(false);
+    working.add("tpl-1");
+    expect(await isKnown(left)).toBe(true);
+    working.clear();
+  }
+});
+
+it("knows the folder of a sandbox's snapshot, which has no generation", async () => {
+  await row("snap-1", "snap-1");
+  expect(await isKnown("snap-1")).toBe(true);
+  expect(await isKnown("snap-2")).toBe(false);
+  await catalog.merge([templateEntry("snap-2", 1)]);
+  expect(await isKnown("snap-2")).toBe(true);
+});
+
+it("does not know the scratch files of ended jobs, and leaves other work alone", () => {
+  const knows = (folder: string, name: string) =>
+    places.places.find((place) => place.folder === folder)?.isKnown(name);
+  for (const name of ["job-1", "commit-1", ".trial-1"]) expect(knows("work", name)).toBe(false);
+  expect(knows("work/artifacts", "rfs-1.ext4")).toBe(false);
+  expect(knows("work", "artifacts")).toBe(true);
+  expect(knows("work/artifacts", "import-1.rootfs")).toBe(true);
+});

@@ -1,0 +1,78 @@
+/** Tests when the placement worker checks all templates again, and how many in one turn. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { expect, test } from "vitest";
+import {
+  PlacementWorker,
+  type PlacementParts,
+} from "../../../../../src/daemon/control/replicas/placement.ts";
+import type { NodeFact } from "../../../../../src/domain/index.ts";
+import { aNode } from "../../../../support/fake-http-service.ts";
+import { realClock } from "../../../../support/real-clock.ts";
+import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
+import { manualClock } from "../../../../support/storage.ts";
+
+test("a change of free disk space does not trigger a check, other changes do", async () => {
+  const catalog = await openMemoryCatalog();
+  let looks = 0;
+  const worker = new PlacementWorker({
+    catalog,
+    records: { list: () => (looks++, []) },
+    nodes: {
+      get: (id: string) => catalog.get(id, "node", id)?.value,
+      onChange: () => () => undefined,
+    },
+    leases: { onOpportunity: () => () => undefined },
+    clock: realClock,
+  } as unknown as PlacementParts);
+  worker.start();
+  let version = 0;
+  const looksAfter = async (value: NodeFact | undefined): Promise<number> => {
+    const before = looks;
+    const entry = { owner: "b", kind: "node", id: "b", version: ++version } as const;
+    await catalog.merge([value === undefined ? entry : { ...entry, value }]);
+    return looks - before;
+  };
+  const fact = (free_bytes: number, more = {}): NodeFact =>
+    aNode({ node_id: "b", storage: { ...aNode().storage, free_bytes }, ...more });
+  expect(await looksAfter(fact(9))).toBe(1);
+  expect(await looksAfter(fact(5))).toBe(0);
+  expect(await looksAfter(fact(5, { warm: true }))).toBe(1);
+  expect(await looksAfter(fact(5, { warm: true, drained: true }))).toBe(1);
+  expect(await looksAfter(fact(1, { warm: true, drained: true }))).toBe(0);
+  expect(await looksAfter(undefined)).toBe(1);
+  worker.stop();
+  await catalog.close();
+});
+
+test("changes during a pass over all templates share its turns, and wait for no other", async () => {
+  const catalog = await openMemoryCatalog();
+  const clock = manualClock();
+  const all = Array.from({ length: 1_000 }, (_, at) => ({ template_id: `tpl-${at}` }));
+  const turns: string[][] = [[]];
+  const sleeping: (() => void)[] = [];
+  let look: (templateId: string) => void = () => undefined;
+  const worker = new PlacementWorker({
+    catalog,
+    records: {
+      list: (kind: string) => (kind === "template" ? all : []),
+      get: (_kind: string, id: string) => void turns.at(-1)?.push(id),
+    },
+    nodes: { all: () => [], onChange: () => () => undefined },
+    leases: { onOpportunity: (listener: typeof look) => ((look = listener), () => undefined) },
+    clock: { ...clock, sleep: () => new Promise<void>((resolve) => sleeping.push(resolve)) },
+  } as unknown as PlacementParts);
+  worker.start();
+  clock.fire();
+  for (let at = 0; at < 200; at++) look(`changed-${at}`);
+  clock.fire();
+  while (sleeping.length > 0) {
+    turns.push([]);
+    for (const wake of sleeping.splice(0)) wake();
+    await nextTurn();
+  }
+  expect(Math.max(...turns.map((ids) => ids.length))).toBe(50);
+  expect(turns[1]).toEqual(expect.arrayContaining(["changed-0", "tpl-50"]));
+  expect(new Set(turns.flat()).size).toBe(1_200);
+  worker.stop();
+  await catalog.close();
+});

@@ -1,0 +1,52 @@
+/** Sandboxes start only where there is memory for them. */
+import { expect, it } from "vitest";
+import { MemoryRoom } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
+import { LIMITS } from "../../../../../src/domain/index.ts";
+
+const MEBIBYTE = 1_048_576;
+
+function roomOf(freeMib: number, reserveMib = 0) {
+  const timers: (() => void)[] = [];
+  const host = { free: freeMib * MEBIBYTE };
+  const room = new MemoryRoom({
+    nodeId: "a",
+    available: () => Promise.resolve(host.free),
+    reserveBytes: reserveMib * MEBIBYTE,
+    clock: {
+      after(_ms, call) {
+        timers.push(call);
+        return { cancel: () => undefined };
+      },
+    },
+  });
+  return { room, host, settle: () => timers.splice(0).forEach((call) => call()) };
+}
+const accepted = (results: PromiseSettledResult<unknown>[]) =>
+  results.filter(({ status }) => status === "fulfilled").length;
+
+it("as many sandboxes start at once as have room together", async () => {
+  const need = LIMITS.sandboxMemoryBytes / MEBIBYTE;
+  const { room, host, settle } = roomOf(3.5 * need + 100, 100);
+  const holds = await Promise.allSettled(Array.from({ length: 20 }, () => room.hold("tpl-1")));
+  expect(accepted(holds)).toBe(3);
+  const refused = holds.find((one) => one.status === "rejected");
+  expect(refused?.reason).toMatchObject({
+    code: "no_capacity",
+    message: expect.stringMatching(/^node a has no memory for another sandbox: about 48 MiB/),
+  });
+  for (const one of holds) if (one.status === "fulfilled") one.value.started();
+  await expect(room.hold("tpl-1")).rejects.toThrow();
+  // They turned out to need little, and the measurement includes that.
+  host.free -= 3 * MEBIBYTE;
+  settle();
+  room.learn("tpl-1", MEBIBYTE);
+  const more = Array.from({ length: 500 }, () => room.hold("tpl-1"));
+  expect(accepted(await Promise.allSettled(more))).toBe(Math.floor(3.5 * need - 3));
+});
+
+it("copies have room together or not at all, and a failed start gives its room back", async () => {
+  const { room } = roomOf(100);
+  await expect(room.hold("tpl-1", 3)).rejects.toThrow("no memory for 3 more sandboxes");
+  (await room.hold("tpl-1", 2)).release();
+  await room.hold("tpl-1", 2);
+});

@@ -1,0 +1,68 @@
+/** Tests how many VM processes a node asks its driver to keep waiting. */
+import { setImmediate } from "node:timers/promises";
+import { expect, test } from "vitest";
+import { PoolDemand } from "../../../../../src/daemon/control/sandboxes/pool-demand.ts";
+import { guestSpecOf, type DriverSnapshot } from "../../../../../src/domain/index.ts";
+import { manualClock, recordedLog } from "../../../../support/storage.ts";
+
+function node(poolSize: number | "auto" = "auto") {
+  const sizes: Record<string, number> = {};
+  const host = { freeBytes: 2 ** 31, isBroken: false };
+  const [clock, log] = [manualClock(), recordedLog()];
+  const demand = new PoolDemand({
+    ...{ poolSize, clock, log, memory: { free: async () => host.freeBytes } },
+    driver: {
+      async warm({ dir }, _guest, size) {
+        if (host.isBroken) throw new Error("no QEMU");
+        sizes[dir] = size;
+      },
+    },
+  });
+  const start = async (dir: string, count: number, exposedPorts = [80]) => {
+    const guest = { ...guestSpecOf({ containers: [] }), exposedPorts };
+    for (let n = 0; n < count; n++) demand.note({ dir } as DriverSnapshot, guest);
+    await setImmediate();
+  };
+  return { sizes, host, clock, log, demand, start };
+}
+
+test("processes come with demand, and go when it is over", async () => {
+  const { sizes, clock, start } = node();
+  await start("a", 3);
+  await start("a", 3, [81]);
+  expect(sizes).toEqual({});
+  await start("a", 1);
+  expect(sizes).toEqual({ a: 1 });
+  await start("a", 50);
+  expect(sizes).toEqual({ a: 4 });
+  while (clock.timers.length > 0) clock.fire();
+  await setImmediate();
+  expect(sizes).toEqual({ a: 0 });
+});
+
+test("a node keeps 16 at most, and gives them up when memory is short", async () => {
+  const { sizes, host, start } = node();
+  await Promise.all(["a", "b", "c", "d", "e"].map((dir) => start(dir, 20)));
+  expect(sizes).toEqual({ a: 4, b: 4, c: 4, d: 4 });
+  host.freeBytes = 2 ** 29;
+  await start("a", 1);
+  expect(sizes["a"]).toBe(0);
+});
+
+test("a fixed number stays from the first sandbox on, and is tried again after a failure", async () => {
+  const { sizes, host, clock, log, start } = node(2);
+  host.isBroken = true;
+  await start("a", 1);
+  expect(log.lines).toMatchObject([{ level: "warn" }]);
+  host.isBroken = false;
+  await start("a", 1);
+  expect([sizes, clock.timers]).toEqual([{ a: 2 }, []]);
+});
+
+test("nothing waits with a size of 0, or at a node that stops", async () => {
+  const [off, stopping] = [node(0), node()];
+  const starts = [off.start("a", 20), stopping.start("a", 20)];
+  stopping.demand.close();
+  await Promise.all(starts);
+  expect([off.sizes, stopping.sizes, stopping.clock.timers]).toEqual([{}, {}, []]);
+});

@@ -1,0 +1,249 @@
+/** How long sandboxes live, and what stays of them. */
+import { rm } from "node:fs/promises";
+import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
+import { Deadlines } from "../../../../../src/daemon/control/sandboxes/deadlines.ts";
+import type {
+  AppError,
+  DriverSnapshot,
+  RunSandboxRequest,
+} from "../../../../../src/domain/index.ts";
+import { startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
+
+let setup: Awaited<ReturnType<typeof startWithSandbox>>;
+beforeEach(async () => {
+  setup = await startWithSandbox("sb-1");
+  const { dir } = setup;
+  onTestFinished(() => rm(dir, { recursive: true, force: true }));
+});
+
+const run = (request: Partial<RunSandboxRequest>) => {
+  const asked = { template_id: "tpl-1", ...request };
+  const snapshot = { templateId: "tpl-1", dir: "template" } as DriverSnapshot;
+  const { sandboxes } = setup.node;
+  return sandboxes.run({ request: asked, templateId: "tpl-1", effective: asked, snapshot });
+};
+const restart = () => startNode(setup.catalog, setup.fake, setup.dir);
+
+describe("a sandbox with a timeout", () => {
+  it("ends when its time is over, and its record says so", async () => {
+    const { sandboxes } = setup.node;
+    const began = Date.now();
+    const { end_at } = await run({ sandbox_id: "short", timeout_s: 1, name: "brief" });
+    expect(Date.parse(end_at!) - began).toBeGreaterThanOrEqual(1_000);
+    await expect.poll(() => sandboxes.ended().length).toBe(1);
+    expect(Date.now()).toBeLessThan(Date.parse(end_at!) + 1_000);
+    const [ended] = sandboxes.ended();
+    expect(ended).toMatchObject({ sandbox_id: "short", name: "brief", status: "DELETED" });
+    expect(ended!.end).toMatchObject({ reason: "timed_out" });
+    expect(setup.fake.sandboxes.has("short")).toBe(false);
+    expect(setup.node.refs.active().map(({ sandbox_id }) => sandbox_id)).toEqual(["sb-1"]);
+  });
+
+  it("can get more or less time, or none", async () => {
+    const { sandboxes } = setup.node;
+    await run({ sandbox_id: "short", timeout_s: 60 });
+    const later = await sandboxes.setTimeout("short", { timeout_s: 90, extend_only: true });
+    const same = await sandboxes.setTimeout("short", { timeout_s: 30, extend_only: true });
+    expect(same.end_at).toBe(later.end_at);
+    const never = await sandboxes.setTimeout("short", { timeout_s: null });
+    expect(never).not.toHaveProperty("end_at");
+    const still = await sandboxes.setTimeout("short", { timeout_s: 5, extend_only: true });
+    expect(still).not.toHaveProperty("end_at");
+    await sandboxes.setTimeout("short", { timeout_s: 0 });
+    await expect.poll(() => sandboxes.ended().length).toBe(1);
+  });
+
+  it("ends right after the next start of the daemon if its time was over before", async () => {
+    await run({ sandbox_id: "short", timeout_s: 1 });
+    await run({ sandbox_id: "long", timeout_s: 3_600 });
+    await setup.node.sandboxes.close();
+    const { end_at = "" } = setup.node.sandboxes.list().find((one) => one.timeout_s === 1)!;
+    await expect.poll(() => Date.now()).toBeGreaterThan(Date.parse(end_at) + 50);
+    expect(setup.fake.sandboxes.has("short")).toBe(true);
+    const again = await restart();
+    await expect.poll(() => again.sandboxes.ended().length).toBe(1);
+    const left = again.sandboxes.list().map(({ sandbox_id }) => sandbox_id);
+    expect(left.sort()).toEqual(["long", "sb-1"]);
+  });
+});
+
+/** Holds the driver's next step until `end` is called. */
+function holdStep(): { begun: Promise<void>; end: () => void } {
+  let end = (): void => undefined;
+  const held = new Promise<void>((resolve) => (end = resolve));
+  const begun = new Promise<void>((resolve) => {
+    setup.fake.before = () => {
+      resolve();
+      return held;
+    };
+  });
+  return { begun, end };
+}
+
+describe("a paused sandbox", () => {
+  const statusOf = (node: { sandboxes: typeof setup.node.sandboxes }, id = "sb-1") =>
+    node.sandboxes.list().find(({ sandbox_id }) => sandbox_id === id)?.status;
+
+  it("has no end, and gets its time again when it is resumed once by two requests", async () => {
+    const { sandboxes, refs } = setup.node;
+    await run({ sandbox_id: "short", timeout_s: 1, on_timeout: "pause", auto_resume: true });
+    await expect.poll(() => statusOf(setup.node, "short")).toBe("PAUSED");
+    const paused = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
+    expect(paused).not.toHaveProperty("end_at");
+    expect(refs.active({ sandboxId: "short" })).toHaveLength(1);
+    await sandboxes.refresh();
+    await sandboxes.setTimeout("short", { timeout_s: 600 });
+    const woken = await Promise.all([sandboxes.resume("short"), sandboxes.resume("short")]);
+    expect(woken.map(({ resumed }) => resumed)).toEqual([true, false]);
+    const { end_at = "", status } = woken[1].sandbox;
+    expect(status).toBe("RUNNING");
+    expect(Date.parse(end_at) - Date.now()).toBeGreaterThan(590_000);
+    const longer = await sandboxes.resume("short", { timeout_s: 5 });
+    expect(longer.sandbox.end_at).toBe(end_at);
+    // A request to end it now does not shorten its next life.
+    await sandboxes.setTimeout("short", { timeout_s: 0 });
+    await expect.poll(() => statusOf(setup.node, "short")).toBe("PAUSED");
+    await sandboxes.wake("short");
+    const next = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
+    expect(Date.parse(next.end_at!) - Date.now()).toBeGreaterThan(590_000);
+  });
+
+  it("refuses what needs a running one, and wakes by itself only if it may", async () => {
+    const { sandboxes } = setup.node;
+    await sandboxes.pause("sb-1");
+    await expect(sandboxes.pause("sb-1")).rejects.toMatchObject({ code: "wrong_status" });
+    expect(() => sandboxes.running("sb-1")).toThrow("is PAUSED, not RUNNING: resume it first");
+    await sandboxes.wake("sb-1");
+    expect(statusOf(setup.node)).toBe("PAUSED");
+    await run({ sandbox_id: "sb-2", name: "sleeper", auto_resume: true });
+    await sandboxes.pause("sb-2");
+    await Promise.all([sandboxes.wake("sleeper"), sandboxes.wake("sleeper")]);
+    expect(statusOf(setup.node, "sb-2")).toBe("RUNNING");
+  });
+
+  it("is used as soon as it can be when somebody comes while it is being paused", async () => {
+    const { sandboxes } = setup.node;
+    await run({ sandbox_id: "sb-2", auto_resume: true });
+    const { begun, end } = holdStep();
+    const pausing = sandboxes.pause("sb-2");
+    await begun;
+    const woken = sandboxes.wake("sb-2");
+    setup.fake.before = () => Promise.resolve();
+    end();
+    await pausing;
+    await woken;
+    expect(statusOf(setup.node, "sb-2")).toBe("RUNNING");
+  });
+
+  it("is found as it is after the daemon has died during a pause or a resumption", async () => {
+    const { fake } = setup;
+    const dieDuring = async (what: "pause" | "resume", node = setup.node) => {
+      const reached = new Promise<void>((resolve) => {
+        fake.after = async () => {
+          fake.die();
+          resolve();
+        };
+      });
+      void node.sandboxes[what]("sb-1");
+      await reached;
+      fake.after = () => Promise.resolve();
+      return restart();
+    };
+    const next = await dieDuring("pause");
+    expect(statusOf(next)).toBe("PAUSED");
+    const last = await dieDuring("resume", next);
+    expect(statusOf(last)).toBe("RUNNING");
+  });
+
+  it("can be deleted, also while it is being paused", async () => {
+    const { sandboxes } = setup.node;
+    const { begun } = holdStep();
+    const pausing = sandboxes.pause("sb-1");
+    const refused = expect(pausing).rejects.toThrow("sandbox sb-1 is being deleted");
+    await begun;
+    await sandboxes.remove("sb-1");
+    await refused;
+    expect(sandboxes.list()).toEqual([]);
+  });
+});
+
+it("an id and a name are given out once, also to requests at the same moment", async () => {
+  const same = await Promise.allSettled([
+    ...[run({ sandbox_id: "same" }), run({ sandbox_id: "same" })],
+    ...[run({ name: "once" }), run({ name: "once" }), run({ name: "same" })],
+  ]);
+  const codes = same.map((one) =>
+    one.status === "rejected" ? (one.reason as AppError).code : "started",
+  );
+  const taken = "sandbox_already_exists";
+  expect(codes).toEqual(["started", taken, "started", taken, taken]);
+});
+
+describe("copies of a sandbox", () => {
+  it("have their own ids and time, and one may fail alone", async () => {
+    const { sandboxes, refs } = setup.node;
+    await run({ sandbox_id: "origin", name: "first", labels: { a: "1" } });
+    setup.fake.failingCopy = 1;
+    const made = await sandboxes.fork("origin", { count: 3, timeout_s: 60, labels: { b: "2" } });
+    expect(made.map(({ error }) => error?.code)).toEqual([undefined, "restore_failed", undefined]);
+    const copies = made.flatMap(({ sandbox }) => sandbox ?? []);
+    for (const copy of copies) {
+      expect(copy).toMatchObject({ forked_from: "origin", status: "RUNNING", timeout_s: 60 });
+      expect(copy.labels).toEqual({ a: "1", b: "2" });
+      expect(copy).not.toHaveProperty("name");
+      expect(refs.active({ sandboxId: copy.sandbox_id })).toHaveLength(1);
+    }
+    expect(new Set(copies.map(({ sandbox_id }) => sandbox_id)).size).toBe(2);
+    expect(sandboxes.list()).toHaveLength(4);
+  });
+});
+
+describe("a deleted sandbox", () => {
+  it("leaves its record and the end of its log, also after a restart", async () => {
+    const { sandboxes } = setup.node;
+    const log = Buffer.concat([Buffer.alloc(300_000, "x"), Buffer.from([0, 0xff, 0x41])]);
+    setup.fake.logs.set("sb-1", log);
+    await sandboxes.remove("sb-1", "token:ops");
+    for (const { sandboxes: now } of [setup.node, await restart()]) {
+      const end = { reason: "killed", detail: "deleted by token:ops" };
+      expect(now.ended()).toMatchObject([{ sandbox_id: "sb-1", status: "DELETED", end }]);
+      const { bytes } = await now.endedLog("sb-1");
+      expect(Buffer.from(bytes).equals(log.subarray(-262_144))).toBe(true);
+    }
+  });
+
+  it("is hidden by a new one with its id", async () => {
+    const { sandboxes } = setup.node;
+    await sandboxes.remove("sb-1");
+    await run({ sandbox_id: "sb-1" });
+    expect(sandboxes.ended()).toEqual([]);
+  });
+});
+
+describe("a deadline", () => {
+  it("may be further away than a timer of the host can be", () => {
+    let now = 0;
+    const timers: { at: number; call: () => void }[] = [];
+    const clock = {
+      now: () => now,
+      monotonic: () => now,
+      sleep: () => Promise.resolve(),
+      after(ms: number, call: () => void) {
+        const timer = { at: now + ms, call };
+        timers.push(timer);
+        return { cancel: () => void timers.splice(timers.indexOf(timer), 1) };
+      },
+    };
+    const due: number[] = [];
+    const deadlines = new Deadlines(clock, () => void due.push(now));
+    const end = 90 * 24 * 3_600_000;
+    deadlines.set("one", new Date(end).toISOString());
+    while (timers.length > 0) {
+      const next = timers.shift()!;
+      expect(next.at - now).toBeLessThan(2 ** 31);
+      now = next.at;
+      next.call();
+    }
+    expect(due).toEqual([end]);
+  });
+});

@@ -1,0 +1,125 @@
+/** Tests a job's steps when its records are changed or deleted meanwhile. */
+import { expect, it } from "vitest";
+import {
+  awaitReplicas,
+  defineTemplate,
+  registerReplicas,
+  type JobSteps,
+} from "../../../../../src/daemon/control/templates/job-replicas.ts";
+import {
+  AppError,
+  type ArtifactRecord,
+  type JobRecord,
+  type TemplateRecord,
+} from "../../../../../src/domain/index.ts";
+import { artifactRecord } from "../../../../support/catalog-queries.ts";
+import { templateValue } from "../../../../support/storage.ts";
+
+it("stops waiting when the job's record is gone but the template is still there", async () => {
+  const template: TemplateRecord = {
+    ...templateValue("tpl-1"),
+    generation: 1,
+    desired_nodes: ["a"],
+  };
+  const entered: string[] = [];
+  const steps = {
+    // The replica has the artifact and makes its snapshot.
+    catalog: {
+      list: () => [{ id: "tpl-1", value: { node_id: "a", generation: 1, phase: "SNAPSHOTTING" } }],
+      subscribe: () => () => undefined,
+    },
+    nodes: { get: () => ({ healthy: true }), onChange: () => () => undefined },
+    artifacts: { isAvailable: () => true },
+    records: { get: (kind: string) => (kind === "template" ? template : undefined) },
+    enter: (_id: string, phase: string) => {
+      entered.push(phase);
+      if (entered.length > 3) throw new Error("it goes round and round");
+      return Promise.reject(new AppError("job_not_active", "the job has ended"));
+    },
+  } as unknown as JobSteps;
+  const job = { job_id: "j1", template_id: "tpl-1" } as JobRecord;
+  const progress = { replicas: () => undefined } as never;
+  await expect(
+    awaitReplicas(steps, job, new AbortController().signal, progress),
+  ).rejects.toMatchObject({ code: "job_not_active" });
+  expect(entered).toHaveLength(1);
+});
+
+/** Repeats the step that creates the record, and returns what it writes. */
+async function defineAgain(
+  current: TemplateRecord | undefined,
+  distribution_scope: string[] = [],
+): Promise<unknown> {
+  const phases = [{ phase: "DISTRIBUTING" as const, started_at: "" }];
+  const request = {
+    source_image_ref: "i",
+    writable_layer_size: "1Gi",
+    display_name: "first",
+    distribution_scope,
+  };
+  const job = { job_id: "j1", template_id: "tpl-1", request, phases } as unknown as JobRecord;
+  let written: unknown;
+  const steps = {
+    nodes: { all: () => [{ node_id: "a", healthy: true, drained: false }] },
+    now: () => "",
+    enter: async () => job,
+    records: {
+      get: (kind: string) => (kind === "job" ? job : current),
+      update: async (_kind: string, _id: string, change: (now: typeof current) => unknown) =>
+        (written = change(current)),
+    },
+  } as unknown as JobSteps;
+  const image_config = {
+    entrypoint: [],
+    cmd: ["serve"],
+    env: [],
+    exposed_ports: [],
+    labels: {},
+    user: "",
+    working_dir: "",
+  };
+  const artifact = { ...artifactRecord("rfs-1"), image_config } as unknown as ArtifactRecord;
+  await defineTemplate(steps, "j1", artifact, true);
+  return written;
+}
+
+const pending: TemplateRecord = { ...templateValue("tpl-1"), job_id: "j1", status: "PENDING" };
+
+it.each([
+  ["was deleted", undefined],
+  ["is being deleted", { ...pending, status: "DELETING" } as const],
+])("does not recreate a template that %s after the job had made it", async (_, current) => {
+  await expect(defineAgain(current)).rejects.toMatchObject({ code: "template_not_found" });
+});
+
+it("keeps the labels, name and protection that a template got while its job ran", async () => {
+  const edits = { labels: { team: "a" }, display_name: "second", protected: true };
+  expect(await defineAgain({ ...pending, ...edits })).toMatchObject(edits);
+});
+
+it("keeps the named nodes when the artifact is built again because one of them is down", async () => {
+  const desired_nodes = ["a", "down"];
+  expect(await defineAgain({ ...pending, desired_nodes }, desired_nodes)).toMatchObject({
+    desired_nodes,
+  });
+});
+
+it("finishes a job whose last change is applied again to its own result", async () => {
+  const job = { job_id: "j1", template_id: "tpl-1", status: "RUNNING", phases: [] };
+  const replica = { node_id: "a", generation: 1, status: "READY", phase: "READY" };
+  const held: Record<string, unknown> = { job, template: pending };
+  const steps = {
+    catalog: { list: () => [{ value: replica }] },
+    jobLog: { append: () => undefined },
+    ...{ now: () => "", enter: async () => job, claimName: async () => "" },
+    records: {
+      get: (kind: string) => held[kind],
+      async update(kind: string, _id: string, change: (current: unknown) => unknown) {
+        const first = change(held[kind]);
+        held[kind] = change(first) ?? first;
+      },
+    },
+  } as unknown as JobSteps;
+  await registerReplicas(steps, "j1");
+  expect(held).toMatchObject({ job: { status: "READY" }, template: { status: "READY" } });
+});

@@ -1,0 +1,336 @@
+/**
+ * Tests retention over a catalog in memory: which node does it, when, and what may happen
+ * meanwhile.
+ */
+import { beforeEach, describe, expect, it } from "vitest";
+import type { RemoveOptions } from "../../../../../src/daemon/control/templates/deletions.ts";
+import { planAll } from "../../../../../src/daemon/control/templates/retention-plan.ts";
+import type { Records } from "../../../../../src/daemon/control/records/records.ts";
+import {
+  createRetention,
+  type RetentionParts,
+} from "../../../../../src/daemon/control/templates/retention.ts";
+import {
+  AppError,
+  candidateOrder,
+  type NodeFact,
+  type TagRecord,
+} from "../../../../../src/domain/index.ts";
+import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
+import { memoryRecords } from "../../../../support/records.ts";
+import {
+  manualClock,
+  memoryDatabase,
+  realClock,
+  recordedLog,
+  templateValue,
+} from "../../../../support/storage.ts";
+
+let catalog: OpenedCatalog;
+let records: Records;
+let nodes: NodeFact[];
+let outOfTouch: string;
+let clockWarning: string;
+let clock: ReturnType<typeof testClock>;
+/** Called when a deletion was requested but has claimed nothing yet. */
+let between: (id: string) => Promise<void> | void;
+
+const HOUR_MS = 3_600_000;
+const MINUTE_MS = 60_000;
+const node = (node_id: string, retention?: NodeFact["retention"], grace_ms = 24 * HOUR_MS) =>
+  ({
+    ...{ node_id, healthy: true, drained: false, retention },
+    retention_rule: { keep_last: 0, unused_ttl_ms: 0, ...retention, grace_ms },
+  }) as NodeFact;
+const configured = { keep_last: 1, unused_ttl_ms: 0 };
+const testClock = () => {
+  const passed = { ms: 0, offsetMs: Date.UTC(2026, 0, 31) };
+  return {
+    ...manualClock(),
+    passed,
+    now: () => passed.offsetMs + passed.ms,
+    monotonic: () => passed.ms,
+  };
+};
+
+beforeEach(async () => {
+  outOfTouch = "";
+  clockWarning = "";
+  clock = testClock();
+  between = () => undefined;
+  nodes = [node("a", configured)];
+  catalog = await openCatalog({
+    dir: "unused",
+    log: recordedLog(),
+    clock: realClock,
+    openDatabase: async () => memoryDatabase(),
+  });
+  records = memoryRecords(catalog);
+  for (const n of [1, 2, 3]) {
+    const created_at = `2026-01-0${n}T00:00:00Z`;
+    await records.update("template", `tpl-${n}`, () => ({
+      ...templateValue(`tpl-${n}`),
+      ...{ display_name: "web", created_at, updated_at: created_at },
+    }));
+  }
+});
+
+const parts = (self: string): RetentionParts => ({
+  catalog,
+  records,
+  nodes: { self, all: () => nodes, isMember: () => true },
+  deletions: {
+    async remove(template_id: string, { mayGo }: RemoveOptions) {
+      await between(template_id);
+      await records.update("template", template_id, (current) => {
+        if (current !== undefined) mayGo?.(current);
+        return null;
+      });
+      return { template_id };
+    },
+  },
+  whyOutOfTouch: () => outOfTouch,
+  clockWarning: () => clockWarning,
+  clock,
+  log: recordedLog(),
+});
+const retention = (self = "a") => createRetention(parts(self));
+const left = () => [...records.list("template")].map(({ template_id }) => template_id).sort();
+const tag = (template_id: string): TagRecord => ({
+  name: "prod",
+  template_id,
+  history: [{ change_id: "1", template_id, actor: "me", at: "", asked_at: "" }],
+  created_at: "",
+  updated_at: "",
+});
+
+it("a dry run deletes nothing and accepts another policy", async () => {
+  const report = await retention().apply({ dryRun: true, policy: { keep_last: 2 }, actor: "me" });
+  expect(report).toMatchObject({
+    dry_run: true,
+    policy: { keep_last: 2, unused_ttl_ms: 0 },
+    items: [{ template_id: "tpl-1", reason: "superseded", kept_by: "", deleted: false }],
+  });
+  expect(left()).toHaveLength(3);
+});
+
+/** Runs the daemon's passes, one per `step`, for `ms` milliseconds. */
+const rounds = async (one: ReturnType<typeof retention>, ms: number, step = MINUTE_MS) => {
+  for (let at = 0; at < ms; at += step) {
+    clock.passed.ms += step;
+    await one.pass();
+  }
+};
+const noticeOf = (id: string) => records.get("template", id)?.retention_notice;
+
+describe("the automatic retention", () => {
+  it("announces each deletion, and deletes after the grace period", async () => {
+    const one = retention();
+    await one.pass();
+    const { items } = await one.apply({ dryRun: true, actor: "me" });
+    expect(items).toMatchObject([
+      { template_id: "tpl-1", announced_at: "2026-01-31T00:00:00.000Z" },
+      { template_id: "tpl-2", due_at: "2026-02-01T00:00:00.000Z" },
+    ]);
+    await rounds(one, 24 * HOUR_MS - MINUTE_MS);
+    expect(left()).toHaveLength(3);
+    await rounds(one, MINUTE_MS);
+    expect(left()).toEqual(["tpl-3"]);
+  });
+
+  it("does not change the template's updated_at", async () => {
+    await retention().pass();
+    expect(records.get("template", "tpl-1")?.updated_at).toBe("2026-01-01T00:00:00Z");
+  });
+
+  it("runs on one node, and only when every node is configured for it", async () => {
+    nodes = [node("a", configured, 0), node("b", configured, 0), node("c", undefined, 0)];
+    const all = ["a", "b", "c"].map((self) => ({ self, one: retention(self) }));
+    const twice = async () => {
+      for (const { one } of [...all, ...all]) await one.pass();
+    };
+    await twice();
+    expect(left()).toHaveLength(3);
+    nodes[2] = node("c", configured, 0);
+    outOfTouch = "b holds other records";
+    await twice();
+    expect(left()).toHaveLength(3);
+    outOfTouch = "";
+    await twice();
+    expect(left()).toEqual(["tpl-3"]);
+  });
+
+  it("is done by a node that can announce it, even if an older release comes first", async () => {
+    const [first = "", second = ""] = candidateOrder("retention", ["a", "b"]);
+    const { retention_rule: _none, ...older } = node(first, configured);
+    nodes = [older, node(second, configured)];
+    await retention(second).pass();
+    expect(noticeOf("tpl-1")).toBeDefined();
+  });
+
+  it.each<[string, (one: ReturnType<typeof retention>) => Promise<void> | void]>([
+    [
+      "the policy changes",
+      () => void (nodes = [node("a", { ...configured, unused_ttl_ms: 1e12 })]),
+    ],
+    ["the wall clock jumps ahead", () => void (clock.passed.offsetMs += 2 * HOUR_MS)],
+    ["the wall clock jumps back", () => void (clock.passed.offsetMs -= 2 * HOUR_MS)],
+    [
+      "clocks of members differ for a while",
+      async (one) => {
+        clockWarning = "the clocks of a and b differ";
+        await rounds(one, MINUTE_MS);
+        clockWarning = "";
+      },
+    ],
+    [
+      "it is tagged for a while",
+      async (one) => {
+        await records.update("tag", "prod", () => tag("tpl-1"));
+        await rounds(one, MINUTE_MS);
+        await records.update("tag", "prod", () => null);
+      },
+    ],
+    [
+      "a sandbox of it ran between two rounds",
+      async () => {
+        const value = { template_id: "tpl-1", count: 0, sandboxes: [] };
+        const last_used_at = new Date(clock.now()).toISOString();
+        const entry = { owner: "a", kind: "refs", id: "tpl-1", version: 1 } as const;
+        await catalog.merge([{ ...entry, value: { ...value, last_used_at } }]);
+      },
+    ],
+  ])("restarts the grace period when %s", async (_name, happens) => {
+    const one = retention();
+    await one.pass();
+    await rounds(one, 23 * HOUR_MS);
+    await happens(one);
+    await rounds(one, 23 * HOUR_MS);
+    expect(left()).toContain("tpl-1");
+    await rounds(one, 2 * HOUR_MS);
+    expect(left()).toEqual(["tpl-3"]);
+  });
+
+  it("deletes nothing that only a short-lived policy has selected", async () => {
+    const one = retention();
+    await rounds(one, 10 * MINUTE_MS);
+    nodes = [node("a", { keep_last: 3, unused_ttl_ms: 0 })];
+    await rounds(one, 2 * MINUTE_MS);
+    expect(noticeOf("tpl-1")).toBeUndefined();
+    await rounds(one, 48 * HOUR_MS, 5 * MINUTE_MS);
+    expect(left()).toHaveLength(3);
+  });
+
+  it("deletes nothing while the clocks of members differ, and says so", async () => {
+    clockWarning = "the clocks of a and b differ";
+    const one = retention();
+    await rounds(one, 48 * HOUR_MS, 5 * MINUTE_MS);
+    expect(left()).toHaveLength(3);
+    expect(await one.apply({ dryRun: true, actor: "me" })).toMatchObject({
+      in_touch: true,
+      held_back: clockWarning,
+    });
+  });
+
+  it("completes the grace period although daemons restart every few hours", async () => {
+    nodes = [node("a", configured), node("b", configured)];
+    const down = (id: string) => nodes.map((one) => ({ ...one, healthy: one.node_id !== id }));
+    let hours = 0;
+    for (const self of ["a", "b", "a", "b", "a", "b"]) {
+      nodes = down(self === "a" ? "b" : "a");
+      if (hours < 24) expect(left()).toHaveLength(3);
+      await rounds(retention(self), 6 * HOUR_MS);
+      hours += 6;
+    }
+    expect(left()).toEqual(["tpl-3"]);
+  });
+
+  it("does not count time in which no daemon ran", async () => {
+    const one = retention();
+    await one.pass();
+    // The process was suspended, or the host slept while its clocks went on.
+    await rounds(one, 23 * HOUR_MS, 23 * HOUR_MS);
+    await rounds(one, 2 * HOUR_MS);
+    expect(left()).toHaveLength(3);
+    // After days without a daemon the grace period starts again.
+    await rounds(one, 20 * HOUR_MS);
+    clock.passed.ms += 48 * HOUR_MS;
+    await rounds(retention(), 10 * HOUR_MS);
+    expect(left()).toHaveLength(3);
+  });
+
+  it("does not change the record of a template that is being deleted", async () => {
+    const one = retention();
+    await one.pass();
+    await records.update("template", "tpl-1", (now) => now && { ...now, status: "DELETING" });
+    const version = catalog.get("@cluster", "template", "tpl-1")?.version;
+    await rounds(one, 2 * HOUR_MS);
+    expect(catalog.get("@cluster", "template", "tpl-1")?.version).toBe(version);
+  });
+});
+
+it("an operator's request deletes at once, announced or not", async () => {
+  clockWarning = "the clocks of a and b differ";
+  await retention().apply({ dryRun: false, actor: "me" });
+  expect(left()).toEqual(["tpl-3"]);
+});
+
+it("a template that is tagged before the claim is kept, and the others are deleted", async () => {
+  between = async (id) => {
+    if (id === "tpl-1") await records.update("tag", "prod", () => tag("tpl-1"));
+  };
+  const { items } = await retention().apply({ dryRun: false, actor: "me" });
+  expect(items).toMatchObject([
+    { template_id: "tpl-1", deleted: false, error: "template tpl-1 is kept: tag prod" },
+    { template_id: "tpl-2", deleted: true },
+  ]);
+  expect(left()).toEqual(["tpl-1", "tpl-3"]);
+});
+
+it("a template that is in use, or was used meanwhile, is kept", async () => {
+  const refs = async (id: string, count: number, last_used_at: string) => {
+    const version = (catalog.get("b", "refs", id)?.version ?? 0) + 1;
+    const value = { template_id: id, count, sandboxes: [], last_used_at };
+    await catalog.merge([{ owner: "b", kind: "refs", id, version, value }]);
+  };
+  nodes = [node("a", { keep_last: 0, unused_ttl_ms: 24 * 60 * 60_000 })];
+  await refs("tpl-1", 1, "2026-01-01T00:00:00Z");
+  await refs("tpl-2", 0, "2026-01-30T12:00:00Z");
+  between = (id) => refs(id, 0, "2026-01-30T23:00:00Z");
+  const { items } = await retention().apply({ dryRun: false, actor: "me" });
+  expect(items).toMatchObject([
+    { template_id: "tpl-1", kept_by: "in use by 1 sandbox", deleted: false },
+    { template_id: "tpl-3", error: "template tpl-3 is kept: it is used or has changed" },
+  ]);
+  between = () => {
+    throw new AppError("template_in_use", "tpl-3 is in use");
+  };
+  await refs("tpl-3", 0, "");
+  const again = await retention().apply({ dryRun: false, actor: "me" });
+  expect(again.items[1]).toMatchObject({ template_id: "tpl-3", error: "tpl-3 is in use" });
+  expect(left()).toHaveLength(3);
+});
+
+it("a plan that takes several turns keeps the newest template of each line", async () => {
+  const ids = Array.from({ length: 1_200 }, (_, at) => `many-${at}`);
+  for (const [at, id] of ids.entries()) {
+    const created_at = new Date(Date.UTC(2026, 0, 10) + at * 1_000).toISOString();
+    const value = { ...templateValue(id), display_name: `line-${at % 400}`, created_at };
+    await records.update("template", id, () => value);
+  }
+  const parts = { catalog, records, nodes: { isMember: () => true } };
+  const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
+  expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, 800)]);
+});
+
+it("a line that is longer than a turn keeps its newest template only", async () => {
+  const ids = Array.from({ length: 1_200 }, (_, at) => `many-${at}`);
+  for (const [at, id] of ids.entries()) {
+    const created_at = new Date(Date.UTC(2026, 0, 10) + at * 1_000).toISOString();
+    const value = { ...templateValue(id), display_name: "nightly", created_at };
+    await records.update("template", id, () => value);
+  }
+  const parts = { catalog, records, nodes: { isMember: () => true } };
+  const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
+  expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, -1)]);
+});

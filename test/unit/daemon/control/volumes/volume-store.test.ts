@@ -1,0 +1,115 @@
+/** Volumes of a node and their users. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { readdir, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import {
+  Volumes,
+  type VolumeImages,
+} from "../../../../../src/daemon/control/volumes/volume-store.ts";
+import { createVolumeService } from "../../../../../src/daemon/control/sandboxes/volume-service.ts";
+import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
+import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
+import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
+import type { RuntimeDriver, SandboxInfo, VolumeInfo } from "../../../../../src/domain/index.ts";
+import { recordingLog } from "../../../../support/source-ports.ts";
+
+let dir: string;
+beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "tc-volumes-"))));
+afterEach(() => rmSync(dir, { recursive: true }));
+
+const images: VolumeImages = {
+  make: (path) => writeFile(path, "image", { flag: "wx" }),
+  measure: () => Promise.resolve({ sizeBytes: 7, usedBytes: 5 }),
+};
+const open = async (more: Partial<ConstructorParameters<typeof Volumes>[0]> = {}) => {
+  const log = recordingLog();
+  const volumes = new Volumes({
+    folders: realFolders,
+    images,
+    dir,
+    clock: realClock,
+    log,
+    ...more,
+  });
+  await volumes.load();
+  return volumes;
+};
+const sandbox = (sandbox_id: string, status: string, read_only?: boolean) =>
+  ({
+    ...{ sandbox_id, status },
+    volumes: [{ name: "data", path: "/data", ...(read_only && { read_only }) }],
+  }) as SandboxInfo;
+const context = { requestId: "r", actor: "socket" };
+
+interface Other {
+  readonly driver?: Pick<RuntimeDriver, "name" | "hasVolumes">;
+  readonly ask?: () => Promise<readonly VolumeInfo[]>;
+}
+const serve = async ({ driver = { name: "qemu", hasVolumes: true }, ask }: Other = {}) =>
+  createVolumeService({
+    ...{ nodeId: "a", volumes: await open(), sandboxes: { list: () => [] }, driver },
+    space: { assertWritable: () => Promise.resolve() },
+    others: () => (ask === undefined ? [] : ["b"]),
+    ask: ask ?? (() => Promise.resolve([])),
+  });
+
+describe("the volumes of a node", () => {
+  test("are there after a restart, and leave nothing when they are deleted", async () => {
+    const first = await open();
+    await Promise.all([first.create("b", 100, "socket"), first.create("a", 200, "socket")]);
+    const twice = first.create("a", 1, "socket");
+    await expect(twice).rejects.toMatchObject({ code: "volume_already_exists" });
+    await writeFile(join(dir, "half.ext4.new"), "unfinished");
+    const next = await open();
+    expect(next.list()).toEqual(first.list());
+    expect(next.list()).toMatchObject([{ name: "a", size_bytes: 200 }, { name: "b" }]);
+    await next.remove("a");
+    await next.remove("b");
+    await expect(next.remove("b")).rejects.toMatchObject({ code: "volume_not_found" });
+    expect(await readdir(dir)).toEqual([]);
+  });
+
+  test("are not there when the disk had no room for them", async () => {
+    const make = () => Promise.reject(new Error("ENOSPC"));
+    const volumes = await open({ images: { ...images, make } });
+    await expect(volumes.create("a", 100, "socket")).rejects.toThrow("ENOSPC");
+    expect([volumes.list(), await readdir(dir)]).toEqual([[], []]);
+  });
+});
+
+test("a sandbox that has ended by itself has its volume no more, a paused one keeps it", async () => {
+  const volumes = await open();
+  await volumes.create("data", 100, "socket");
+  const take = (read_only: boolean, ...others: SandboxInfo[]) =>
+    takeVolumes([{ name: "data", path: "/data", read_only }], volumes, others);
+  const mine = { name: "data", path: join(dir, "data.ext4"), mountPath: "/data" };
+  expect(take(false, sandbox("one", "STOPPED"))).toEqual([{ ...mine, readOnly: false }]);
+  expect(take(true, sandbox("one", "PAUSED", true))).toEqual([{ ...mine, readOnly: true }]);
+  for (const status of ["STARTING", "RUNNING", "PAUSED"]) {
+    expect(() => take(true, sandbox("one", status))).toThrow("sandbox one has the volume data");
+    expect(() => take(false, sandbox("one", status, true))).toThrow("to read; others can only");
+  }
+});
+
+describe("a request about a volume", () => {
+  test("is refused by a driver that has none", async () => {
+    const service = await serve({ driver: { name: "exec" } });
+    const refusal = { code: "driver_unsupported", message: expect.stringContaining("driver exec") };
+    const creating = service.createVolume({ name: "data" }, context);
+    await expect(creating).rejects.toMatchObject(refusal);
+    const starting = service.assertHere([{ name: "data", path: "/data" }]);
+    await expect(starting).rejects.toMatchObject(refusal);
+    await service.assertHere([]);
+  });
+
+  test("names the nodes that did not answer", async () => {
+    const service = await serve({ ask: () => Promise.reject(new Error("it is down")) });
+    await service.createVolume({ name: "data" }, context);
+    const unanswered = [{ node_id: "b", reason: "it is down" }];
+    expect(await service.listVolumes()).toMatchObject({ items: [{ name: "data" }], unanswered });
+    const starting = service.assertHere([{ name: "other", path: "/data" }]);
+    await expect(starting).rejects.toThrow("it may be on b, which did not answer");
+  });
+});

@@ -1,0 +1,26 @@
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../../../src/daemon/host/guest-folder.ts";
+
+const dir = mkdtempSync(join(tmpdir(), "tc-guest-folder-"));
+afterAll(() => rmSync(dir, { recursive: true }));
+
+test("guest assets are in the data folder if the system's folder cannot be written", () => {
+  // Not even root can create a folder below a file.
+  writeFileSync(join(dir, "file"), "");
+  const closed = join(dir, "file/guest");
+  expect(defaultGuestDir("/data", closed)).toBe("/data/guest");
+  expect(defaultGuestDir(undefined, closed)).toBe(closed);
+});
+
+test("guest assets that are installed for all daemons are used by each", () => {
+  const shared = join(dir, "shared");
+  expect(defaultGuestDir("/data", shared)).toBe(shared);
+  mkdirSync(shared);
+  writeFileSync(join(shared, "guest.json"), "{}");
+  chmodSync(shared, 0o555);
+  expect(defaultGuestDir("/data", shared)).toBe(shared);
+  expect(defaultGuestDir(undefined)).toBe(SYSTEM_GUEST_DIR);
+});

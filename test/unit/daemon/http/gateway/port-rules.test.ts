@@ -1,0 +1,48 @@
+import { expect, test } from "vitest";
+import { createGuessLimit } from "../../../../../src/daemon/http/kit/callers.ts";
+import type { Admitted } from "../../../../../src/daemon/http/gateway/admission.ts";
+import { createPortRules } from "../../../../../src/daemon/http/gateway/port-rules.ts";
+import { LIMITS, type Caller, type SandboxInfo } from "../../../../../src/domain/index.ts";
+
+const sandbox = { sandbox_id: "one", token_id: "t1" } as unknown as SandboxInfo;
+const open = { ...sandbox, public_ports: true };
+const by = (caller: Caller, from = "10.0.0.1"): Admitted => ({ caller, from, header: "" });
+const nobody = by({ actor: "anonymous", role: "read" });
+
+function rules() {
+  let now = 0;
+  const tokens = async () => ({ envd: "e", traffic: "right" });
+  const check = createPortRules({ tokens }, createGuessLimit({ monotonic: () => now }));
+  const ask = (...input: Parameters<typeof check>) =>
+    check(...input).then(
+      () => "allowed",
+      (error: unknown) => (error as { code: string }).code,
+    );
+  return { ask, pass: (ms: number) => (now += ms) };
+}
+
+test("ports are for those who may work in the sandbox, and for holders of its token", async () => {
+  const { ask } = rules();
+  const owner = by({ actor: "token:a", role: "use", token_id: "t1" });
+  const other = by({ actor: "token:b", role: "use", token_id: "t2" });
+  expect(await ask(sandbox, nobody, undefined)).toBe("unauthorized");
+  expect(await ask(open, nobody, undefined)).toBe("allowed");
+  expect(await ask(sandbox, owner, undefined)).toBe("allowed");
+  expect(await ask(sandbox, other, undefined)).toBe("forbidden");
+  expect(await ask(sandbox, other, "right")).toBe("allowed");
+  // Without any token in use, callers have every role.
+  expect(await ask(sandbox, by({ actor: "anonymous", role: "admin" }), "wrong")).toBe("allowed");
+});
+
+test("an address that guesses has to wait, and no other", async () => {
+  const { ask, pass } = rules();
+  expect(await ask(sandbox, nobody, "right")).toBe("allowed");
+  for (let n = 0; n < LIMITS.wrongTokensPerMinute; n++) {
+    expect(await ask(sandbox, nobody, `wrong ${n}`)).toBe("unauthorized");
+  }
+  expect(await ask(sandbox, nobody, "another")).toBe("too_many_requests");
+  expect(await ask(sandbox, nobody, "right")).toBe("allowed");
+  expect(await ask(sandbox, by(nobody.caller, "10.0.0.2"), "another")).toBe("unauthorized");
+  pass(60_001);
+  expect(await ask(sandbox, nobody, "another")).toBe("unauthorized");
+});

@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+import { heldUntilProven } from "../../../src/gossip/identity-check.ts";
+import type { OpenedRegisters } from "../../../src/gossip/registers/registers.ts";
+import { MemberNet } from "../../support/members.ts";
+
+test("a node that may be a copy neither votes nor writes until a member has answered", async () => {
+  const net = new MemberNet();
+  const { cluster } = await net.found("a");
+  let isProven = false;
+  const { registers, identity, hold } = heldUntilProven(cluster.registers as OpenedRegisters, {
+    isProven: () => isProven,
+    prove: async () => void (isProven = true),
+  });
+  hold();
+  const write = () =>
+    net.run(
+      registers.update("session", "s1", () => ({
+        ...{ node_id: "s1", incarnation: 1, beat: 0, term_ms: 1_000, ended: false },
+      })),
+    );
+  await expect(write()).rejects.toMatchObject({
+    code: "no_quorum",
+    message: expect.stringContaining("another daemon may run") as string,
+  });
+  expect(cluster.voteGate.isOpen).toBe(false);
+  await identity.prove();
+  expect(cluster.voteGate.isOpen).toBe(true);
+  expect(await write()).toMatchObject({ id: "s1" });
+  await net.stop();
+});

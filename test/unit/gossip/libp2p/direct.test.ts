@@ -1,0 +1,143 @@
+import type { Stream } from "@libp2p/interface";
+import { expect, test } from "vitest";
+import type { Clock } from "../../../../src/domain/index.ts";
+import { DirectStreams, type Message } from "../../../../src/gossip/libp2p/direct.ts";
+
+const settle = () => new Promise((resolve) => setImmediate(resolve));
+const change = (text: string): Message => ({
+  topic: "changes",
+  body: new TextEncoder().encode(text),
+});
+
+/** A clock that the test advances. */
+function handClock() {
+  let nowMs = 0;
+  let timers: { atMs: number; callback: () => void }[] = [];
+  const clock: Clock = {
+    now: () => nowMs,
+    monotonic: () => nowMs,
+    sleep: () => Promise.resolve(),
+    after(ms, callback) {
+      timers.push({ atMs: nowMs + ms, callback });
+      return { cancel: () => undefined };
+    },
+  };
+  const move = (ms: number) => {
+    nowMs += ms;
+    const due = timers.filter(({ atMs }) => atMs <= nowMs);
+    timers = timers.filter(({ atMs }) => atMs > nowMs);
+    for (const { callback } of due) callback();
+  };
+  return { clock, move };
+}
+
+/** Makes streams that record what is sent on them. Opening one waits until the test allows it. */
+function setUp() {
+  const { clock, move } = handClock();
+  const sent: string[] = [];
+  const unsent: string[] = [];
+  const openings: { peer: string; resolve: () => void; reject: () => void }[] = [];
+  const streamTo = (peer: string) =>
+    ({
+      status: "open",
+      addEventListener: () => undefined,
+      abort: () => undefined,
+      send(bytes: Uint8Array) {
+        // Skips the header of the frame.
+        sent.push(`${peer} ${new TextDecoder().decode(bytes.subarray(9))}`);
+        return true;
+      },
+    }) as unknown as Stream;
+  const direct = new DirectStreams({
+    clock,
+    open: (peer) =>
+      new Promise((resolve, reject) =>
+        openings.push({
+          peer,
+          resolve: () => resolve(streamTo(peer)),
+          reject: () => reject(new Error("not known there")),
+        }),
+      ),
+    onUnsent: ({ body }) => void unsent.push(new TextDecoder().decode(body)),
+  });
+  const connect = (...peers: string[]) => peers.forEach((peer) => direct.onPeer(peer, true));
+  const openAll = async () => {
+    for (const { resolve } of openings.splice(0)) resolve();
+    await settle();
+  };
+  return { direct, sent, unsent, openings, openAll, connect, move };
+}
+
+test("sends each message once to each peer, also after waiting for a stream", async () => {
+  const { direct, sent, openAll, connect, openings } = setUp();
+  connect("a", "b");
+  expect(direct.publish(change("one"), ["a", "b"])).toBe(true);
+  expect(direct.publish(change("two"), ["a", "b"])).toBe(true);
+  expect(openings).toHaveLength(2);
+  expect(sent).toEqual([]);
+  await openAll();
+  direct.publish(change("three"), ["a", "b"]);
+  await settle();
+  const text = sent.join(" ");
+  for (const word of ["one", "two", "three"]) expect(text.split(word)).toHaveLength(3);
+  expect(openings).toHaveLength(0);
+});
+
+test("sends nothing directly while one member is not connected", async () => {
+  const { direct, openings, connect } = setUp();
+  connect("a");
+  expect(direct.publish(change("one"), ["a", "b"])).toBe(false);
+  connect("b");
+  expect(direct.publish(change("one"), ["a", "b"])).toBe(true);
+  direct.onPeer("b", false);
+  expect(direct.publish(change("two"), ["a", "b"])).toBe(false);
+  expect(openings).toHaveLength(2);
+});
+
+test("uses another way for a peer that refuses the stream, and tries it again later", async () => {
+  const { direct, unsent, openings, openAll, connect, move, sent } = setUp();
+  connect("a");
+  expect(direct.publish(change("one"), ["a"])).toBe(true);
+  openings.splice(0)[0]?.reject();
+  await settle();
+  expect(unsent).toEqual(["one"]);
+  expect(direct.publish(change("two"), ["a"])).toBe(false);
+  move(5_000);
+  expect(direct.publish(change("three"), ["a"])).toBe(true);
+  await openAll();
+  expect(sent).toEqual(["a three"]);
+});
+
+test("a message that several peers refuse is sent another way only once", async () => {
+  const { direct, unsent, openings, connect } = setUp();
+  connect("a", "b", "c");
+  direct.publish(change("one"), ["a", "b", "c"]);
+  direct.publish(change("two"), ["a", "b", "c"]);
+  for (const { reject } of openings.splice(0)) reject();
+  await settle();
+  expect(unsent).toEqual(["one", "two"]);
+});
+
+test("does not rely on a peer that has been silent for long, until it is heard again", () => {
+  const { direct, connect, move } = setUp();
+  connect("a");
+  move(30_001);
+  expect(direct.publish(change("one"), ["a"])).toBe(false);
+  direct.heard("a");
+  expect(direct.publish(change("two"), ["a"])).toBe(true);
+  // A late message from a connection that has ended does not count.
+  direct.onPeer("a", false);
+  direct.heard("a");
+  expect(direct.publish(change("three"), ["a"])).toBe(false);
+});
+
+test("in a large cluster, peers may be silent until their next turn to be compared", async () => {
+  const { direct, connect, move } = setUp();
+  const peers = Array.from({ length: 60 }, (_, index) => `p${index}`);
+  connect(...peers);
+  move(60_000);
+  expect(direct.publish(change("one"), ["p0", "p1"])).toBe(false);
+  expect(direct.publish(change("two"), peers)).toBe(true);
+  move(61_000);
+  expect(direct.publish(change("three"), peers)).toBe(false);
+});

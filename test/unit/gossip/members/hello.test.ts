@@ -1,0 +1,190 @@
+import { expect, test } from "vitest";
+import { isAppError } from "../../../../src/domain/index.ts";
+import { createHello } from "../../../../src/gossip/members/hello.ts";
+import { createWarnings } from "../../../../src/gossip/members/warnings.ts";
+import type { Transport } from "../../../../src/gossip/ports/ports.ts";
+import { hostParts, Net } from "../../../support/fake-net-membership.ts";
+import { bytes, text } from "../../../support/p2p.ts";
+
+/**
+ * Sets up the members a and b. `start` starts one more daemon with b's identity, and `connected`
+ * lists the daemons that a has a connection to, oldest first.
+ */
+function setUp() {
+  const net = new Net();
+  const clusters: Record<string, string | undefined> = { a: "c1", b: "c1" };
+  const connected: string[] = [];
+  const host = (name: string, { isInDoubt = false, isEarlierVersion = false } = {}) => {
+    const config = () => {
+      const cluster_id = clusters[name === "a" ? "a" : "b"];
+      return (cluster_id === undefined ? undefined : { cluster_id, removed: {} }) as never;
+    };
+    const parts = hostParts(net, name, ["a", "b"], config);
+    const sent = (body: Uint8Array) =>
+      isEarlierVersion ? bytes(text(body).replace(/"uptime_ms":[^,]+,/, "")) : body;
+    const transport: Transport = {
+      ...parts.transport,
+      // Two members that dial at the same moment have two connections.
+      connectionsTo: () => (name === "a" ? connected.map((one) => `p${one}`) : ["pa", "pa"]),
+      request: (to, protocol, body, options) =>
+        parts.transport.request(options.connection ?? to, protocol, body, options),
+    };
+    const hello = createHello({ ...parts, transport, bootId: name, isInDoubt: () => isInDoubt });
+    transport.handle("join", async (_from, body) =>
+      sent(await hello.answer(name === "a" ? "pb" : "pa", JSON.parse(text(body)) as never)),
+    );
+    const say = async () => {
+      const verdict = hello.ask("pa", { timeoutMs: 4_000 }).then(
+        () => "well",
+        (error: unknown) => {
+          if (!isAppError(error, "identity_copied")) throw error;
+          return error.meta["newcomer"] === true ? "newcomer" : "conflict";
+        },
+      );
+      await net.line.run(5_000);
+      return verdict;
+    };
+    if (name !== "a") connected.push(name);
+    return { hello, parts, say };
+  };
+  const a = host("a");
+  const b = host("b");
+  const heard: (string | undefined)[] = [];
+  a.hello.onHeard = (_peer, problem) => heard.push(problem?.code);
+  const start = async (...choices: Parameters<typeof host>) => {
+    await net.line.run(1_000);
+    return host(...choices);
+  };
+  return { net, a, b, clusters, heard, connected, start };
+}
+
+test("a restarted daemon is not taken for a copy, also while its old connection lasts", async () => {
+  const { net, b, start, connected, heard } = setUp();
+  expect(await b.say()).toBe("well");
+  net.down.add("pb");
+  const next = await start("next");
+  expect(await next.say()).toBe("well");
+  connected.shift();
+  expect(await next.say()).toBe("well");
+  expect(heard).toEqual([undefined, undefined, undefined]);
+});
+
+test("two connections to one daemon cost one question each, and one connection none", async () => {
+  const { net, b, connected } = setUp();
+  expect(await b.say()).toBe("well");
+  expect(net.messages).toBe(2);
+  connected.push("b");
+  expect(await b.say()).toBe("well");
+  expect(net.messages).toBe(2 + 6);
+});
+
+test("a second daemon with the same identity learns at once that it came second", async () => {
+  const { b, start, connected, heard } = setUp();
+  expect(await b.say()).toBe("well");
+  expect(await (await start("copy")).say()).toBe("newcomer");
+  connected.pop();
+  // The first daemon learns it too, but only once, as the copy is gone by then.
+  expect(await b.say()).toBe("conflict");
+  expect(await b.say()).toBe("well");
+  expect(heard).toEqual([undefined, "identity_copied", "identity_copied", undefined]);
+});
+
+test("a copy that passed while the original did not answer is found at its next hello", async () => {
+  const { net, start } = setUp();
+  const copy = await start("copy");
+  net.down.add("pb");
+  expect(await copy.say()).toBe("well");
+  net.down.clear();
+  expect(await copy.say()).toBe("newcomer");
+});
+
+test("the daemon that started first stays, whatever its connection and the wall clocks", async () => {
+  const { b, start, connected } = setUp();
+  const copy = await start("copy");
+  copy.parts.clock.skewMs = -3_600_000;
+  connected.reverse();
+  expect([await b.say(), await copy.say()]).toEqual(["conflict", "newcomer"]);
+});
+
+test("neither daemon has to exit while answers are too slow to tell which came first", async () => {
+  const { net, b, start } = setUp();
+  const copy = await start("copy");
+  net.delayMs = () => 900;
+  expect([await b.say(), await copy.say()]).toEqual(["conflict", "conflict"]);
+  net.delayMs = () => 5;
+  expect([await b.say(), await copy.say()]).toEqual(["conflict", "newcomer"]);
+});
+
+test("a daemon in doubt does not displace one that started later", async () => {
+  const { start, connected } = setUp();
+  connected.pop();
+  const moved = await start("moved", { isInDoubt: true });
+  const home = await start("home");
+  expect([await home.say(), await moved.say()]).toEqual(["conflict", "newcomer"]);
+});
+
+test("daemons of an earlier version are judged by the order of their connections", async () => {
+  const { start, connected } = setUp();
+  connected.pop();
+  const first = await start("first", { isEarlierVersion: true });
+  const second = await start("second", { isEarlierVersion: true });
+  connected.reverse();
+  expect([await first.say(), await second.say()]).toEqual(["newcomer", "conflict"]);
+});
+
+test("a member that has not entered its cluster yet is not in another one", async () => {
+  const { net, a, clusters } = setUp();
+  const ask = async () => {
+    const asked = a.hello.ask("pb", { timeoutMs: 1_000 }).catch((error: unknown) => error);
+    await net.line.run(1_000);
+    return asked;
+  };
+  clusters["b"] = undefined;
+  expect(await ask()).toMatchObject({ code: "peer_unreachable" });
+  clusters["b"] = "c2";
+  expect(await ask()).toMatchObject({ code: "cluster_mismatch" });
+});
+
+test("clocks an hour apart are noticed by both sides of a hello", async () => {
+  const { net, a, b, heard } = setUp();
+  b.parts.clock.skewMs = 3_600_000;
+  const asked = b.hello.ask("pa", { timeoutMs: 1_000 }).then(
+    () => undefined,
+    (error: unknown) => error,
+  );
+  await net.line.run(1_000);
+  expect(await asked).toMatchObject({ code: "clock_skew", meta: { difference_ms: -3_600_005 } });
+  expect(heard).toEqual(["clock_skew"]);
+  b.parts.clock.skewMs = 0;
+  const again = b.hello.ask("pa", { timeoutMs: 1_000 });
+  await net.line.run(1_000);
+  expect((await again).status).toBe("member");
+  expect(heard).toEqual(["clock_skew", undefined]);
+  expect(a.parts.members.nodeOf("pb")).toBe("b");
+});
+
+test("a warning is listed until it is cleared, and logged at most once a minute", async () => {
+  const { net, a } = setUp();
+  const lines: string[] = [];
+  const log = {
+    ...a.parts.log,
+    error: (text: string) => lines.push(text),
+    info: (text: string) => lines.push(text),
+  };
+  const warnings = createWarnings({ clock: a.parts.clock, log: log });
+  const warning = { code: "clock_skew", node_id: "b", detail: "", advice: "" } as const;
+  warnings.raise("asked b", warning);
+  warnings.raise("heard b", warning);
+  const [standing] = warnings.list();
+  expect(warnings.list()).toHaveLength(1);
+  await net.line.run(30_000);
+  warnings.raise("asked b", warning);
+  expect(warnings.list()[0]?.since).toBe(standing?.since);
+  expect(lines).toHaveLength(1);
+  await net.line.run(40_000);
+  warnings.raise("asked b", warning);
+  expect(lines).toHaveLength(2);
+  warnings.clear("asked b");
+  warnings.clear("heard b");
+  expect(warnings.list()).toEqual([]);
+});

@@ -1,0 +1,121 @@
+import { expect, test } from "vitest";
+import { AppError } from "../../../../src/domain/index.ts";
+import { createWarnings } from "../../../../src/gossip/members/warnings.ts";
+import { createWelcome, type WelcomeParts } from "../../../../src/gossip/members/welcome.ts";
+import { HostClock, Timeline } from "../../../support/fake-net-membership.ts";
+import { MemberNet } from "../../../support/members.ts";
+import { quietLog } from "../../../support/p2p.ts";
+
+const ROUND_MS = 20_000;
+
+function setUp(peers: readonly string[], isProven = true, first: Record<string, AppError> = {}) {
+  const copies: string[] = [];
+  const identity = {
+    isProven: () => isProven,
+    prove: async () => void (isProven = true),
+  };
+  const line = new Timeline();
+  const clock = new HostClock(line);
+  const warnings = createWarnings({ clock, log: quietLog });
+  const answers = new Map(Object.entries(first));
+  const asked: string[] = [];
+  const welcome = createWelcome({
+    clock,
+    log: quietLog,
+    // Random choices always take the first peer.
+    random: { bytes: (count: number) => new Uint8Array(count) },
+    members: {
+      self: "me",
+      nodeOf: (peer: string) => `node-${peer}`,
+      has: () => true,
+      config: () => undefined,
+      onChange: () => () => undefined,
+    },
+    transport: {
+      peerId: "self",
+      addresses: () => [],
+      connections: () => peers,
+      onConnection: () => () => undefined,
+    },
+    admission: {
+      onHello: () => () => undefined,
+      hello: async (peer: string) => {
+        asked.push(peer);
+        const error = answers.get(peer);
+        if (error !== undefined) throw error;
+      },
+    },
+    warnings,
+    onCopy: (error: AppError) => copies.push(error.code),
+    identity,
+  } as unknown as WelcomeParts);
+  welcome.start();
+  return { line, warnings, answers, asked, welcome, copies, identity };
+}
+
+test("peers that connected before the start are asked at once, then a random one in each round", async () => {
+  const { line, asked, welcome } = setUp(["a", "b", "c"]);
+  expect(asked.splice(0)).toEqual(["a", "b", "c"]);
+  await line.run(2 * ROUND_MS + 2_000);
+  expect(asked).toEqual(["a", "a"]);
+  welcome.stop();
+});
+
+test("a peer with a problem is asked in each round until the problem is gone", async () => {
+  const { line, warnings, answers, asked, welcome } = setUp(["a", "b", "c"]);
+  await line.run(1);
+  asked.length = 0;
+  const skew = { code: "clock_skew", node_id: "node-c", detail: "", advice: "" } as const;
+  warnings.raise("asked node-c", skew);
+  answers.set("c", new AppError("clock_skew", "the clocks are 7200 s apart"));
+  await line.run(ROUND_MS + 2_000);
+  expect(asked).toEqual(["c", "a"]);
+  expect(warnings.list()).toMatchObject([{ code: "clock_skew", node_id: "node-c" }]);
+  answers.clear();
+  await line.run(ROUND_MS);
+  expect(warnings.list()).toEqual([]);
+  await line.run(ROUND_MS);
+  expect(asked).toEqual(["c", "a", "c", "a", "a"]);
+  welcome.stop();
+});
+
+test("a node that may run twice asks all peers at once until one answers", async () => {
+  const away = new AppError("peer_unreachable");
+  const set = setUp(["a", "b"], false, { a: away, b: away });
+  const { line, answers, asked, welcome, copies, identity } = set;
+  await line.run(1);
+  expect(asked).toEqual(["a", "b"]);
+  await line.run(7_000);
+  expect(asked).toEqual(["a", "b", "a", "b"]);
+  expect(identity.isProven()).toBe(false);
+  // The peer's clock differs, but it has compared the identities.
+  answers.set("a", new AppError("clock_skew"));
+  await line.run(7_000);
+  expect(identity.isProven()).toBe(true);
+  expect(copies).toEqual([]);
+  welcome.stop();
+});
+
+test("of two daemons with one identity, the one at a new place stops", async () => {
+  const conflict = new AppError("identity_copied", "two", { meta: { newcomer: false } });
+  for (const isProven of [true, false]) {
+    const { line, welcome, copies } = setUp(["a"], isProven, { a: conflict });
+    await line.run(ROUND_MS + 2_000);
+    expect(copies.includes("identity_copied")).toBe(!isProven);
+    welcome.stop();
+  }
+});
+
+test("warnings about a member end when it is removed", async () => {
+  const net = new MemberNet();
+  const a = await net.found("a");
+  const b = await net.join(a, "b");
+  await net.until("b to vote", () => a.config().voters.nodes.length === 2);
+  b.clock.skewMs = 3_600_000;
+  await net.until("a warning", () => a.cluster.warnings.list().length > 0);
+  await net.run(a.cluster.admission.removeMember("b"));
+  expect(a.cluster.warnings.list()).toEqual([]);
+  await net.line.run(3 * ROUND_MS);
+  expect(a.cluster.warnings.list()).toEqual([]);
+  await net.stop();
+});

@@ -1,0 +1,69 @@
+/** Tests how a voter handles its disk. */
+import { expect, test } from "vitest";
+import { AppError, type Catalog, type LocalTable } from "../../../../src/domain/index.ts";
+import { Acceptor } from "../../../../src/gossip/registers/acceptor.ts";
+import { memorySettings } from "../../../support/fake-net-membership.ts";
+import { realClock } from "../../../support/real-clock.ts";
+import { openMemoryCatalog } from "../../../support/snapshot-node.ts";
+
+const lives = {
+  step: () => ({ write: { table: "setting", key: "voter.lives" } as const, done: () => undefined }),
+};
+
+// Otherwise each request from a proposer would read the whole table while the disk is full.
+test("a voter that cannot write refuses requests without reading its registers again", async () => {
+  let readings = 0;
+  const table = {
+    async *range() {
+      readings++;
+    },
+  } as unknown as LocalTable;
+  const catalog: Catalog = {
+    ...memorySettings(),
+    table: () => table,
+    get: () => undefined,
+    merge: async (_, { local = [] } = {}) => {
+      if (local.some(({ key }) => key !== "@voters")) throw new AppError("catalog_degraded");
+      return [];
+    },
+    health: () => ({ writable: false, reason: "the disk is full", entries: 0 }),
+  };
+  const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, lives);
+  await acceptor.load();
+  await acceptor.install({ number: 1, nodes: ["a"], previous: [] });
+  await acceptor.activate(1, []);
+  for (let turn = 0; turn < 3; turn++) {
+    const asked = acceptor.perform(1, [{ k: "template/one", p: [1, "a"] }]);
+    await expect(asked).rejects.toMatchObject({ code: "catalog_degraded" });
+  }
+  expect(readings).toBe(1);
+});
+
+test("a voter that took over only some registers does not serve, and continues after a restart", async () => {
+  const catalog = await openMemoryCatalog();
+  const start = async () => {
+    const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, lives);
+    await acceptor.load();
+    await acceptor.install({ number: 2, nodes: ["a", "b"], previous: ["b"] });
+    return acceptor;
+  };
+  const ballot = { counter: 7, node: "b" };
+  const numbers = Array.from({ length: 500 }, (_, at) => at);
+  const rowOf = (at: number, isBare: boolean) => ({
+    promised: ballot,
+    accepted: { ballot, version: 1, value: { at } },
+    isBare,
+  });
+  const dump = (bare?: number) =>
+    new Map(numbers.map((at) => [`job/${at}`, rowOf(at, at === bare)]));
+  await expect((await start()).activate(2, [dump(499)])).rejects.toThrow("job/499 is missing");
+  const second = await start();
+  expect([second.row("job/0").accepted.version, second.isServing(2)]).toEqual([1, false]);
+  await second.activate(2, [dump()]);
+  const third = await start();
+  expect(third.isServing(2)).toBe(true);
+  expect(numbers.map((at) => third.row(`job/${at}`).accepted.value)).toEqual(
+    numbers.map((at) => ({ at })),
+  );
+  await catalog.close();
+});

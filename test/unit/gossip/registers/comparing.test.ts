@@ -1,0 +1,32 @@
+/** Tests that other voters learn of a voter's start, by which they tell an older copy of it. */
+import { expect, test } from "vitest";
+import type { VoterConfig } from "../../../../src/domain/index.ts";
+import { Comparing } from "../../../../src/gossip/registers/comparing.ts";
+import { VoteGate } from "../../../../src/gossip/registers/gate.ts";
+import { Lives, type Life } from "../../../../src/gossip/registers/incarnations.ts";
+import { MemberNet } from "../../../support/members.ts";
+
+test("a start is told soon to a voter that was met before the start was on the disk", async () => {
+  const net = new MemberNet();
+  const { catalog, clock, log, config } = await net.found("a");
+  const voters: VoterConfig = { ...config().voters, nodes: ["a", "b"] };
+  const told: (Life | undefined)[] = [];
+  const never = () => () => undefined;
+  const comparing = new Comparing({
+    ...{ clock, log, gate: new VoteGate(clock), lives: new Lives(catalog, clock, "new") },
+    members: { self: "a", peerOf: () => "pb", nodeOf: () => "b", onChange: never },
+    transport: { onConnection: never },
+    ...{ isUp: () => true, restored: () => [], voters: () => voters, onForgotten: () => undefined },
+    async ask(_voter, { life }) {
+      told.push(life);
+      await clock.sleep(200);
+      return { v: 1, served: false };
+    },
+  });
+  comparing.start();
+  comparing.again();
+  for (let ms = 0; ms < 5_000; ms += 50) await net.line.run(50);
+  comparing.stop();
+  await net.stop();
+  expect(told).toEqual([undefined, ["new", 1]]);
+});
