@@ -1,5 +1,5 @@
 import { AppError } from "./errors.ts";
-import type { Random } from "../catalog/ports.ts";
+import type { Random } from "./effects.ts";
 import { rendezvousWeight } from "./rendezvous.ts";
 
 const hex24 = (random: Random): string => random.uuid().replaceAll("-", "").slice(0, 24);

@@ -1,5 +1,5 @@
 /** Splits long work, so that requests and gossip get their turn in between. */
-import type { Clock } from "../catalog/ports.ts";
+import type { Clock } from "./effects.ts";
 
 /** Entries per turn for a pass that reads a few fields of each: about 2 ms. */
 export const SCANNED_PER_TURN = 500;

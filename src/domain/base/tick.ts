@@ -2,7 +2,7 @@
  * Aligns periodic work. Waking an idle process costs more than most of this work itself, so all of
  * it is done together, at common ticks.
  */
-import type { Clock } from "../catalog/ports.ts";
+import type { Clock } from "./effects.ts";
 
 const TICK_MS = 1_000;
 

@@ -5,7 +5,8 @@ import { httpProbeSchema } from "../guest/container.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, assertNoProblems } from "../base/request-rules.ts";
-import type { CreateFromImageRequest, JobRecord } from "../records/schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
+import type { CreateFromImageRequest } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
 
 /** The image without any files. */

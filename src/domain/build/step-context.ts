@@ -1,7 +1,7 @@
 /** Settings that the steps of a build have made so far, and how later steps see them. Pure. */
 import type { BuildStep, BuildTemplateRequest } from "./build-steps.ts";
 import { expandVariables } from "./expand.ts";
-import type { ImageConfig } from "../catalog/ports.ts";
+import type { ImageConfig } from "../image/image-ports.ts";
 
 type Values = ReadonlyMap<string, string>;
 

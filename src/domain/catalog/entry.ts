@@ -5,19 +5,23 @@
  */
 import { nodeFactSchema, type NodeFact } from "../node/node-fact.ts";
 import {
-  artifactRecordSchema,
-  holdingSchema,
-  jobProgressSchema,
-  jobRecordSchema,
   replicaSchema,
   templateRecordSchema,
-  type ArtifactRecord,
-  type Holding,
-  type JobProgress,
-  type JobRecord,
   type ReplicaStatus,
   type TemplateRecord,
-} from "../records/schema.ts";
+} from "../records/template-schema.ts";
+import {
+  jobProgressSchema,
+  jobRecordSchema,
+  type JobProgress,
+  type JobRecord,
+} from "../records/job-schema.ts";
+import {
+  artifactRecordSchema,
+  holdingSchema,
+  type ArtifactRecord,
+  type Holding,
+} from "../records/artifact-schema.ts";
 import {
   clusterConfigSchema,
   leaderSchema,

@@ -13,7 +13,7 @@ import {
 } from "../guest/compat.ts";
 import { inScope } from "../template/resolve.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 
 const text = z.string();
 const count = z.number().int().nonnegative();

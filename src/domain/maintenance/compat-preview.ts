@@ -3,7 +3,7 @@ import { z } from "zod";
 import { evaluateCompat, type CompatPolicy, type PublishedVersions } from "../guest/compat.ts";
 import { byText, readyReplicas, type CompatInput } from "./compat-matrix.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { ReplicaStatus } from "../records/schema.ts";
+import type { ReplicaStatus } from "../records/template-schema.ts";
 
 const text = z.string();
 const count = z.number().int().nonnegative();

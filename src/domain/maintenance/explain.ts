@@ -1,10 +1,10 @@
 /** Explains why an artifact still exists, and why a template is not ready on a node. */
 import { effectiveCompat } from "../guest/compat.ts";
 import { wantedGeneration } from "../template/replica.ts";
-import type { ArtifactSight, GcStep } from "./gc.ts";
-import { keptUntil, remainingHolders } from "./gc.ts";
+import { type ArtifactSight, type GcStep, keptUntil, remainingHolders } from "./gc.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { ArtifactRecord, ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import { storageState } from "../node/storage-state.ts";
 
 const at = (unixSeconds: number): string => new Date(unixSeconds * 1_000).toISOString();

@@ -1,5 +1,6 @@
 /** Finds failed templates and snapshots, and those of them that a later build has made good. */
-import type { JobInfo, TemplateInfo } from "../records/schema.ts";
+import type { TemplateInfo } from "../records/template-schema.ts";
+import type { JobInfo } from "../records/job-schema.ts";
 import type { Attention } from "../records/responses.ts";
 import { byText } from "./compat-matrix.ts";
 

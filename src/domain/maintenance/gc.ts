@@ -7,7 +7,9 @@
 import { artifactMachine } from "../records/artifact.ts";
 import { isActiveJob } from "../records/job.ts";
 import { LIMITS } from "../base/limits.ts";
-import type { ArtifactRecord, JobRecord, TemplateRecord } from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
+import type { ArtifactRecord } from "../records/artifact-schema.ts";
 
 export interface ArtifactReference {
   readonly kind: "template" | "snapshot" | "job";

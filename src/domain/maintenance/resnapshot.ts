@@ -8,7 +8,8 @@ import { z } from "zod";
 import { scanCompat } from "../guest/compat.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { JobRecord, ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
 
 export const RESNAPSHOT = "cluster";
 /** How long a turn may wait for a chance to start its redo. */

@@ -2,7 +2,7 @@
 import type { JobLogLine } from "../base/event.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { RuntimeRef } from "./runtime-ref.ts";
-import type { JobInfo } from "./schema.ts";
+import type { JobInfo } from "./job-schema.ts";
 
 export interface Page<T> {
   readonly items: readonly T[];

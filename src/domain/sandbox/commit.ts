@@ -9,13 +9,13 @@ import { AppError } from "../base/errors.ts";
 import { labelProblems } from "../base/labels.ts";
 import { containerProblems } from "../template/prepared.ts";
 import { assertNoProblems } from "../base/request-rules.ts";
+import type { JobRecord } from "../records/job-schema.ts";
+import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import {
   createFromImageSchema,
   sandboxRequestSchema,
-  type ArtifactRecord,
-  type JobRecord,
   type SandboxRequest,
-} from "../records/schema.ts";
+} from "../records/request-schema.ts";
 import { isSnapshotJob } from "./snapshot.ts";
 
 const { display_name, labels, distribution_scope } = createFromImageSchema.shape;

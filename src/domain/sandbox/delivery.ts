@@ -9,7 +9,8 @@ import { misfit } from "../guest/frozen.ts";
 import { ALL_NODES } from "../base/ids.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { JobRecord, ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
 import { assertWritable } from "../node/storage-status.ts";
 
 const name = z.string().trim().min(1, "must not be blank").max(256);

@@ -1,6 +1,10 @@
 /** Requests and answers about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
-import { sandboxSchema, sandboxTimeoutS } from "./sandbox.ts";
+import { sandboxSchema, sandboxTimeoutS, publicPorts, sandboxLifeFields } from "./sandbox.ts";
+import { environmentSchema } from "../guest/process-requests.ts";
+import { networkConfigSchema } from "../guest/network-rules.ts";
+import { volumeMountsSchema } from "../guest/volume.ts";
+import { stringMap } from "../base/schema-fields.ts";
 
 export const resumeSandboxSchema = z.strictObject({
   timeout_s: sandboxTimeoutS
@@ -34,3 +38,22 @@ export const forkedSchema = z.object({
   error: z.object({ code: z.string(), detail: z.string() }).optional(),
 });
 export type ForkedSandbox = z.infer<typeof forkedSchema>;
+
+export const runSandboxSchema = z.strictObject({
+  template_id: z.string().trim().min(1, "must not be blank").max(256),
+  sandbox_id: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes")
+    .optional(),
+  labels: stringMap.optional(),
+  env: environmentSchema
+    .optional()
+    .describe("environment of commands that are started in it, added to the template's"),
+  network: networkConfigSchema
+    .optional()
+    .describe("what it may reach, instead of the template's rules"),
+  public_ports: publicPorts.optional(),
+  volumes: volumeMountsSchema.optional(),
+  ...sandboxLifeFields,
+});
+export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;

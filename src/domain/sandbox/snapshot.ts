@@ -11,11 +11,11 @@ import { knownStatus } from "../base/status-filter.ts";
 import { TEMPLATE_STATUSES } from "../records/template.ts";
 import {
   replicaSchema,
-  sandboxRequestSchema,
-  type JobRecord,
   type ReplicaStatus,
   type TemplateRecord,
-} from "../records/schema.ts";
+} from "../records/template-schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
+import { sandboxRequestSchema } from "../records/request-schema.ts";
 
 const text = z.string();
 const name = z.string().trim().min(1, "must not be blank").max(256);

@@ -7,9 +7,9 @@ import type {
   ForkSandboxRequest,
   ResumedSandbox,
   ResumeSandboxRequest,
+  RunSandboxRequest,
 } from "../sandbox/sandbox-requests.ts";
 import type { SandboxStats } from "../guest/sandbox-stats.ts";
-import type { RunSandboxRequest } from "../records/schema.ts";
 
 export interface SandboxQueries {
   /** Those of this node, without deleted ones. */

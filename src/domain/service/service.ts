@@ -20,15 +20,10 @@ import type { NetworkConfig } from "../guest/network-rules.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
 import type { SandboxCommands, SandboxQueries } from "./sandbox-service.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type {
-  ArtifactInfo,
-  CreateFromImageRequest,
-  JobInfo,
-  ReplicaStatus,
-  ResolveResult,
-  SandboxRequest,
-  TemplateInfo,
-} from "../records/schema.ts";
+import type { ReplicaStatus, ResolveResult, TemplateInfo } from "../records/template-schema.ts";
+import type { JobInfo } from "../records/job-schema.ts";
+import type { ArtifactInfo } from "../records/artifact-schema.ts";
+import type { CreateFromImageRequest, SandboxRequest } from "../records/request-schema.ts";
 import type { ReservedBuild } from "../build/build-request.ts";
 import type { BuildTemplateRequest } from "../build/build-steps.ts";
 import type { BundleManifest, Imported, ImportRequest } from "../transfer/bundle.ts";

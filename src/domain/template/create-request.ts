@@ -5,9 +5,13 @@
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
 import { guestNetworkOf } from "../guest/network-rules.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
-import type { ImageConfig } from "../catalog/ports.ts";
+import type { ImageConfig } from "../image/image-ports.ts";
 import type { GuestSpec } from "../guest/runtime-driver.ts";
-import type { ContainerSpec, CreateFromImageRequest, SandboxRequest } from "../records/schema.ts";
+import type {
+  ContainerSpec,
+  CreateFromImageRequest,
+  SandboxRequest,
+} from "../records/request-schema.ts";
 import { DEFAULT_TEMPLATE_VERSION } from "../records/template.ts";
 
 const KEY = {

@@ -5,7 +5,7 @@
  * users one wins.
  */
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import type { TemplateRecord } from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
 import { templateMachine } from "../records/template.ts";
 
 /** One attempt to delete; ids are never used again, so that a late step of another is noticed. */

@@ -10,7 +10,7 @@ import {
   assertNoProblems,
   environmentProblems,
 } from "../base/request-rules.ts";
-import type { CreateFromImageRequest } from "../records/schema.ts";
+import type { CreateFromImageRequest } from "../records/request-schema.ts";
 import { networkProblems } from "../guest/network-rules.ts";
 
 /**

@@ -10,14 +10,14 @@ import { newTemplateId, parseTemplateId } from "../base/ids.ts";
 import { labelProblems } from "../base/labels.ts";
 import { networkProblems } from "../guest/network-rules.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
-import type { Random } from "../catalog/ports.ts";
+import type { Random } from "../base/effects.ts";
 import {
   CPU_DETAIL,
   MEMORY_DETAIL,
   assertNoProblems,
   environmentProblems,
 } from "../base/request-rules.ts";
-import { sandboxRequestSchema, type SandboxRequest } from "../records/schema.ts";
+import { sandboxRequestSchema, type SandboxRequest } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
 import { DEFAULT_TEMPLATE_VERSION } from "../records/template.ts";
 

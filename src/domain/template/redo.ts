@@ -7,7 +7,8 @@ import { AppError } from "../base/errors.ts";
 import { frozenFor } from "../guest/frozen.ts";
 import type { JobPhase } from "../records/job.ts";
 import { isFailedReplica, latestGeneration, wantedGeneration } from "./replica.ts";
-import type { JobRecord, ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
 import { templateMachine } from "../records/template.ts";
 
 export const REDO_MODES = ["ALL", "NODES", "FAILED_ONLY", "FAILED_NODES"] as const;

@@ -4,7 +4,7 @@
  */
 import { AppError } from "../base/errors.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { CreateFromImageRequest } from "../records/schema.ts";
+import type { CreateFromImageRequest } from "../records/request-schema.ts";
 
 /**
  * Level of the records that this release understands. Level 2 adds builds from steps and probes

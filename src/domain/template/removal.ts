@@ -1,7 +1,7 @@
 /** Determines what the cluster loses when a member is removed, and what prevents the removal. */
 import type { ClusterView, SwarmView } from "../cluster/cluster.ts";
 import { AppError } from "../base/errors.ts";
-import type { ReplicaStatus, TemplateInfo, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateInfo, TemplateRecord } from "../records/template-schema.ts";
 
 /** Something that only one node has and that cannot be rebuilt. */
 export interface OnlyCopy {

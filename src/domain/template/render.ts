@@ -4,11 +4,8 @@ import { guestSpecOf } from "./create-request.ts";
 import { networkWarning } from "../guest/network-rules.ts";
 import { mergeRequest } from "./resolve.ts";
 import type { RuntimeDriver } from "../guest/runtime-driver.ts";
-import {
-  sandboxRequestSchema,
-  type SandboxRequest,
-  type TemplateRecord,
-} from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
+import { sandboxRequestSchema, type SandboxRequest } from "../records/request-schema.ts";
 
 export const renderedSchema = z.object({
   template_id: z.string(),

@@ -4,7 +4,7 @@
  * READY.
  */
 import type { NodeFact } from "../node/node-fact.ts";
-import type { ReplicaStatus, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 
 type Generations = Pick<TemplateRecord, "generation" | "generations">;
 

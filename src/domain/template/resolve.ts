@@ -5,7 +5,8 @@
 import { effectiveCompat } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { ReplicaStatus, SandboxRequest, TemplateRecord } from "../records/schema.ts";
+import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import type { SandboxRequest } from "../records/request-schema.ts";
 
 export interface ResolveInput {
   readonly template: TemplateRecord;

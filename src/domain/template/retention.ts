@@ -7,7 +7,7 @@ import { z } from "zod";
 import { groupBy } from "../base/groups.ts";
 import { LIMITS } from "../base/limits.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import type { TemplateRecord } from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
 import type { TagRecord } from "../records/tag.ts";
 
 export const retentionPolicySchema = z.object({

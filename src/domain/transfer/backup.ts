@@ -3,7 +3,8 @@ import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import type { RecordValues } from "../catalog/entry.ts";
 import { splitLocalImage } from "../image/local-image.ts";
-import type { ArtifactRecord, TemplateRecord } from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
+import type { ArtifactRecord } from "../records/artifact-schema.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
 export const BACKUP_VERSION = 1;

@@ -9,12 +9,11 @@ import { artifactIdOf, isSafeId } from "../base/ids.ts";
 import { sortKeys } from "../records/artifact.ts";
 import { provenanceSchema } from "../records/provenance.ts";
 import {
-  artifactRecordSchema,
   replicaSchema,
   templateRecordSchema,
-  type ArtifactRecord,
   type TemplateRecord,
-} from "../records/schema.ts";
+} from "../records/template-schema.ts";
+import { artifactRecordSchema, type ArtifactRecord } from "../records/artifact-schema.ts";
 import { isTooDeep, JSON_LEVELS } from "../base/text.ts";
 
 export const BUNDLE_FORMAT = "templatecenter-bundle";

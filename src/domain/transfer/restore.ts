@@ -3,7 +3,8 @@ import { accessTokenOf } from "../access/access-token.ts";
 import type { ClusterConfig } from "../cluster/cluster.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
-import type { ArtifactRecord, TemplateRecord } from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
+import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { TagRecord } from "../records/tag.ts";
 
 /**

@@ -5,7 +5,8 @@
 import { isActiveJob } from "../records/job.ts";
 import { awaitsRestore } from "../transfer/restore.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
-import type { JobRecord, TemplateRecord } from "../records/schema.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
+import type { JobRecord } from "../records/job-schema.ts";
 import { WEBHOOK_LIMITS, type WebhookEventType } from "./webhook.ts";
 
 export type EventData = Readonly<Record<string, unknown>>;

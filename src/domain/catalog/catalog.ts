@@ -1,0 +1,130 @@
+/** The port of the catalog: replicated entries and local tables. */
+import type { Entry, EntryKind } from "./entry.ts";
+
+/** A write to a local table, whose rows never leave this node. */
+export interface LocalWrite {
+  readonly table: LocalTableName;
+  readonly key: string;
+  /** Absent to delete the row. */
+  readonly value?: unknown;
+}
+
+export type LocalTableName =
+  /** template id → DriverSnapshot: where this node keeps a template's VM snapshot. */
+  | "driver-snapshot"
+  /** sandbox id → SandboxInfo and its folder. */
+  | "sandbox"
+  /** job id / zero-padded sequence → JobLogLine. */
+  | "job-log"
+  /** idempotency key → stored answer */
+  | "idempotency"
+  /** zero-padded sequence → audit row. */
+  | "audit"
+  /** single values: node incarnation, result of the KVM trial, … */
+  | "setting"
+  /** kind NUL id → this voter's promised and accepted values; "@voters" → its configuration */
+  | "register"
+  /** peer id → position up to which this node has read that peer's change feed */
+  | "checkpoint"
+  /** zero-padded number → RuntimeRef. */
+  | "runtime-ref";
+
+export interface LocalTable {
+  get(key: string): Promise<unknown>;
+  put(key: string, value: unknown): Promise<void>;
+  delete(key: string): Promise<void>;
+  /** Rows whose key starts with `prefix`, in key order, beginning after `after`. */
+  range(options?: {
+    prefix?: string;
+    after?: string;
+    limit?: number;
+    reverse?: boolean;
+    /** May be offered a row's unchecked JSON text. A row that it takes (true) is not returned. */
+    take?: (json: string) => boolean;
+  }): AsyncIterable<readonly [key: string, value: unknown]>;
+}
+
+/** A stored row that cannot be read. It is kept, and counts as an existing record of its id. */
+export interface SetAside {
+  /** Kind of the entry, or the local table; `unknown` when the key cannot be read either. */
+  readonly kind: string;
+  readonly id: string;
+  /** Entries only. */
+  readonly owner?: string;
+  readonly reason: string;
+  readonly since: string;
+  /** The raw row as text, so that parts of it may still be recovered. */
+  readonly text: string;
+}
+
+export interface CatalogHealth {
+  readonly writable: boolean;
+  /** Blank when writable. */
+  readonly reason: string;
+  readonly entries: number;
+}
+
+/**
+ * The node's copy of all replicated entries, held in memory and durable in LevelDB, and its local
+ * tables. Reads are synchronous. Callers must not change the values they get.
+ */
+export interface Catalog {
+  get<K extends EntryKind>(owner: string, kind: K, id: string): Entry<K> | undefined;
+  /**
+   * Live entries (no tombstones) of a kind, ordered by id, then by owner. Begins behind the id
+   * `after`, so that a later page costs no more than the first.
+   */
+  list<K extends EntryKind>(
+    kind: K,
+    options?: { id?: string; owner?: string; after?: string },
+  ): Iterable<Entry<K>>;
+  /**
+   * Applies entries that supersede the current ones, and local writes, in one durable batch.
+   * Parallel calls share a sync. Returns the entries that were applied; subscribers hear of them
+   * after the sync. With `sync: false`, as for progress facts, the batch is not flushed.
+   * @throws AppError catalog_degraded when the disk refuses, catalog_unavailable after close
+   */
+  merge(
+    entries: readonly Entry[],
+    options?: { local?: readonly LocalWrite[]; sync?: boolean },
+  ): Promise<readonly Entry[]>;
+  /**
+   * Removes entries without a tombstone, and tombstones themselves, once no node spreads them any
+   * more. An entry given with a version is kept if it has a different one by then.
+   * @throws as merge
+   */
+  purge(
+    entries: readonly {
+      readonly owner: string;
+      readonly kind: EntryKind;
+      readonly id: string;
+      readonly version?: number;
+    }[],
+    options?: { local?: readonly LocalWrite[] },
+  ): Promise<void>;
+  /** Up to `limit` tombstones with a local sequence of at most `sequence`. */
+  tombstones(sequence: number, limit: number): Promise<Entry[]>;
+  subscribe(listener: (entry: Entry) => void): () => void;
+  /** Changes after the local sequence `since`, only the latest of each entry, oldest first. */
+  changes(since: number, limit: number): Promise<readonly { sequence: number; entry: Entry }[]>;
+  /** The local sequence of the newest change. */
+  sequence(): number;
+  /** Order-independent hash of (owner, kind, id, version) of all live entries, hex. */
+  stateHash(): string;
+  table(name: LocalTableName): LocalTable;
+  /**
+   * Finds an unreadable row of that id that no readable one has replaced. When a record is missing,
+   * check this before removing anything that the unreadable row may describe.
+   */
+  setAside(kind: EntryKind | LocalTableName, id: string): SetAside | undefined;
+  /** All unreadable rows. */
+  allSetAside(): readonly SetAside[];
+  /**
+   * Deletes the unreadable rows of that id for good. For a record this leaves a tombstone.
+   * @returns false when there are none
+   * @throws as merge
+   */
+  dropSetAside(kind: string, id: string): Promise<boolean>;
+  health(): CatalogHealth;
+  close(): Promise<void>;
+}

@@ -1,0 +1,155 @@
+/** Ports that read OCI images and build root filesystems from them. */
+import type { ChunkManifest } from "../base/chunk-manifest.ts";
+import type { PackageList } from "./packages.ts";
+import type { GuestStart } from "../guest/runtime-driver.ts";
+
+/** Registry credentials are used and then dropped: never stored, never logged. */
+export interface RegistryCredentials {
+  readonly username: string;
+  readonly password: string;
+}
+
+export interface Platform {
+  readonly os: "linux";
+  /** OCI architecture: amd64, arm64, … */
+  readonly architecture: string;
+  readonly variant?: string;
+}
+
+export interface LayerDescriptor {
+  /** `sha256:<hex>` of the blob as stored (compressed); blank if the source does not name it. */
+  readonly digest: string;
+  readonly sizeBytes: number;
+  readonly mediaType: string;
+  readonly compression: "gzip" | "zstd" | "xz" | "bzip2" | "none";
+  /** `sha256:<hex>` of the uncompressed tar, from the image config. */
+  readonly diffId: string;
+}
+
+/** The parts of the OCI image config that are kept. */
+export interface ImageConfig {
+  readonly architecture: string;
+  readonly os: string;
+  readonly entrypoint: readonly string[];
+  readonly cmd: readonly string[];
+  readonly env: readonly string[];
+  readonly working_dir: string;
+  readonly user: string;
+  readonly exposed_ports: readonly string[];
+  readonly labels: Readonly<Record<string, string>>;
+  /** Only in images that a build has made. */
+  readonly start?: GuestStart;
+}
+
+/** An image whose manifest and config have been fetched and verified; its layers can be opened. */
+export interface ResolvedImage {
+  /** The bare digest of the platform's manifest, `sha256:<hex>`, for every kind of source. */
+  readonly digest: string;
+  /** Digest of the index that the reference names, if it names one. */
+  readonly indexDigest?: string;
+  /** The reference for display: normalised, without credentials. */
+  readonly reference: string;
+  readonly config: ImageConfig;
+  /** Lowest first. */
+  readonly layers: readonly LayerDescriptor[];
+  /**
+   * Streams the blob of layer `index` as stored. Checks its length (`image_digest_mismatch`), but
+   * leaves the digest to the reader, because a build computes it in its own thread. Layers can be
+   * opened in parallel.
+   */
+  openLayer(
+    index: number,
+    options?: { signal?: AbortSignal; onBytes?: (bytes: number) => void },
+  ): AsyncIterable<Uint8Array>;
+  /** Releases scratch files and connections; may be called twice. */
+  close(): Promise<void>;
+}
+
+export interface ImageSource {
+  /**
+   * @param reference `host/name:tag`, `…@sha256:…`, `oci:DIR[:tag]`, `oci-archive:FILE`,
+   * `docker-archive:FILE`.
+   * @throws AppError invalid_image_reference, image_not_found, image_platform_missing,
+   *   registry_unauthorized, registry_unavailable, image_digest_mismatch, image_refused,
+   *   image_not_allowed, image_digest_required, image_unsigned, image_signature_invalid
+   */
+  resolve(
+    reference: string,
+    options: {
+      platform: Platform;
+      credentials?: RegistryCredentials;
+      /** The job's own folder for files that must be on disk. `close` empties it. */
+      scratchDir: string;
+      signal?: AbortSignal;
+      /** Digest of an index that lists the image. Its signature counts for the image too. */
+      listedBy?: string;
+    },
+  ): Promise<ResolvedImage>;
+}
+
+/** Files to add to the image's root filesystem. */
+export interface BakeInputs {
+  /** PEM of the CubeEgress root CA; absent when it is not requested. */
+  readonly caPem?: Uint8Array;
+  /** The in-guest agent for /usr/local/bin/envd; absent when it is not requested. */
+  readonly envd?: Uint8Array;
+}
+
+export interface BakeResult {
+  readonly ca_baked: boolean;
+  readonly ca_seeded: boolean;
+  readonly ca_targets_written: number;
+  readonly envd_installed: boolean;
+}
+
+export interface RootfsBuildOptions {
+  /** Bytes that a guest can write. 256 MiB by default. */
+  readonly freeBytes?: number;
+  readonly bake?: BakeInputs;
+}
+
+export interface RootfsBuildProgress {
+  /** Compressed bytes read so far and in total; finished layers and their total. */
+  readonly downloadedBytes: number;
+  readonly totalBytes: number;
+  readonly completedLayers: number;
+  readonly totalLayers: number;
+  /** Entries and bytes written to the filesystem so far. */
+  readonly entries: number;
+  readonly writtenBytes: number;
+  /** The job's phase that the work has reached. */
+  readonly phase: "PULLING" | "UNPACKING" | "BUILDING_EXT4";
+}
+
+export interface RootfsBuildResult {
+  /** `sha256:<hex>` of the encoded chunk manifest. */
+  readonly digest: string;
+  readonly manifest: ChunkManifest;
+  readonly sizeBytes: number;
+  /** Bytes of regular files in the image. */
+  readonly dataBytes: number;
+  readonly entries: number;
+  readonly bake: BakeResult;
+  /** A line for each kind of thing that the image has and the filesystem does not. */
+  readonly notes: readonly string[];
+  readonly packages?: PackageList;
+  readonly timings: Readonly<Record<string, number>>;
+}
+
+export interface RootfsBuilder {
+  /**
+   * Streams the layers into a new ext4 file at `outputPath`, and flushes it if `sync` is set.
+   * Removes the file on failure.
+   * @throws AppError image_refused, image_digest_mismatch, image_too_large, disk_space_low,
+   * ca_invalid
+   */
+  build(
+    image: ResolvedImage,
+    outputPath: string,
+    options: RootfsBuildOptions & {
+      sync: boolean;
+      signal?: AbortSignal;
+      onProgress?: (progress: RootfsBuildProgress) => void;
+    },
+  ): Promise<RootfsBuildResult>;
+}

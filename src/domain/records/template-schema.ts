@@ -1,0 +1,168 @@
+/** Schemas of a template's record, of its replica facts, and of their API views. */
+import { z } from "zod";
+import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
+import { frozenSchema } from "../guest/frozen.ts";
+import { retentionNoticeSchema } from "./retention-notice.ts";
+import { TEMPLATE_STATUSES } from "./template.ts";
+import { text, shortText, stringMap, unixSeconds, rfc3339 } from "../base/schema-fields.ts";
+import { sandboxRequestSchema } from "./request-schema.ts";
+
+const REPLICA_PHASES = [
+  "PENDING",
+  "DISTRIBUTING",
+  "DISTRIBUTED",
+  "SNAPSHOTTING",
+  "READY",
+  "FAILED",
+  "CLEANING",
+] as const;
+
+export const replicaSchema = z.looseObject({
+  node_id: shortText,
+  node_ip: shortText.default(""),
+  instance_type: shortText.optional(),
+  spec: shortText.optional(),
+  status: z.enum(["READY", "FAILED"]),
+  phase: z.enum(REPLICA_PHASES),
+  artifact_id: shortText.optional(),
+  last_job_id: shortText.optional(),
+  /** The template's generation that this replica belongs to. */
+  generation: z.number().int().nonnegative().optional(),
+  last_error_phase: shortText.optional(),
+  cleanup_required: z.boolean().optional(),
+  error_code: shortText.optional(),
+  error_message: z.string().optional(),
+  kept: z.boolean().optional().describe("the replica's files exist but cannot be used now"),
+  guest_image_version: shortText.optional(),
+  agent_version: shortText.optional(),
+  kernel_version: shortText.optional(),
+  versions_extra: stringMap.optional(),
+  compat_status: z.enum(COMPAT_STATUSES).optional(),
+  compat_policy: z.enum(COMPAT_POLICIES).optional(),
+  compat_checked_unix: unixSeconds.optional(),
+  /**
+   * A rebuild in progress or failed, while this replica serves; removed when the new one is READY.
+   */
+  redo: z
+    .looseObject({
+      generation: z.number().int().nonnegative(),
+      phase: z.enum(REPLICA_PHASES),
+      job_id: shortText.optional(),
+      last_error_phase: shortText.optional(),
+      error_code: shortText.optional(),
+      error_message: z.string().optional(),
+    })
+    .optional(),
+  /** Duration of each step on that node in milliseconds: boot, probe, snapshot. */
+  timings: z.record(z.string(), z.number()).optional(),
+});
+export type ReplicaStatus = z.infer<typeof replicaSchema>;
+
+const deletionSchema = z.looseObject({
+  id: shortText,
+  node_id: shortText,
+  from_status: z.enum(["READY", "PARTIALLY_READY", "FAILED"]),
+  begun_at: rfc3339,
+});
+export type Deletion = z.infer<typeof deletionSchema>;
+
+export const templateRecordSchema = z.looseObject({
+  template_id: shortText,
+  instance_type: shortText,
+  version: shortText,
+  kind: z.enum(["template", "snapshot"]),
+  status: z.enum(TEMPLATE_STATUSES),
+  display_name: shortText.optional(),
+  labels: stringMap.optional(),
+  origin_sandbox_id: shortText.optional(),
+  origin_node_id: shortText.optional(),
+  /** The snapshot or template that the sandbox ran on when it was frozen. */
+  parent_id: shortText.optional(),
+  storage_backend: shortText.optional(),
+  retain: z.boolean().optional(),
+  /** Deletion is refused, even with force, until this is unset. */
+  protected: z.boolean().optional(),
+  rootfs_size_bytes_at_snapshot: z.number().nonnegative().optional(),
+  frozen: frozenSchema.optional(),
+  artifact_id: shortText.optional(),
+  image_info: text.optional(),
+  /** A problem in how it was made that its users should know. */
+  warning: text.optional(),
+  job_id: shortText.optional(),
+  /** Its build failed and released the artifact: the id no longer counts as a reference. */
+  artifact_released: z.boolean().optional(),
+  /** Imported from a file: there may be no image to rebuild it from. */
+  imported_at: rfc3339.optional(),
+  /** Number of the attempt at its replicas. A node rebuilds a replica with a lower one. */
+  generation: z.number().int().nonnegative(),
+  /** Overrides `generation` for single nodes. */
+  generations: z.record(shortText, z.number().int().nonnegative()).optional(),
+  /** Nodes that should hold a replica. */
+  desired_nodes: z.array(shortText),
+  /** Node ids or addresses that may hold it; empty for every node, including later members. */
+  distribution_scope: z.array(shortText).optional(),
+  /**
+   * Epoch of the leader that wrote the record last. A leader with a lower one must not write it.
+   */
+  epoch: z.number().int().nonnegative().optional(),
+  /** While DELETING: the node that deletes it, the attempt, and the status to return to. */
+  deletion: deletionSchema.optional(),
+  /** Retention has selected it, and deletes it if it is still selected after a grace period. */
+  retention_notice: retentionNoticeSchema.optional(),
+  request: sandboxRequestSchema,
+  last_error: z.string(),
+  created_at: rfc3339,
+  updated_at: rfc3339,
+});
+export type TemplateRecord = z.infer<typeof templateRecordSchema>;
+
+export const templateInfoSchema = z.object({
+  template_id: z.string(),
+  instance_type: z.string(),
+  version: z.string(),
+  status: z.string(),
+  kind: z.enum(["template", "snapshot"]),
+  display_name: z.string(),
+  labels: stringMap,
+  protected: z.boolean(),
+  last_error: z.string(),
+  /** A problem in how it was made that its users should know; blank when there is none. */
+  warning: z.string(),
+  retention: z
+    .object({ reason: z.string(), announced_at: z.string(), due_at: z.string() })
+    .optional()
+    .describe(
+      "retention will delete it, not before due_at, unless it is used, tagged or protected",
+    ),
+  /**
+   * The sandbox it was made from, and what that ran on; blank for a template made from an image.
+   */
+  origin_sandbox_id: z.string(),
+  parent_id: z.string(),
+  created_at: z.string(),
+  updated_at: z.string(),
+  image_info: z.string(),
+  job_id: z.string(),
+  artifact_id: z.string(),
+  artifact_digest: z.string(),
+  artifact_size_bytes: z.number().describe("size of the root filesystem, with its free space"),
+  artifact_disk_bytes: z
+    .number()
+    .optional()
+    .describe("what the root filesystem takes on the disk of the answering node, if it is there"),
+  replicas: z.array(replicaSchema),
+  desired_nodes: z.array(z.string()),
+  cube_egress_ca_baked: z.boolean(),
+  cube_egress_ca_fingerprint: z.string(),
+  cube_egress_ca_targets_written: z.number(),
+});
+export type TemplateInfo = z.infer<typeof templateInfoSchema>;
+
+export const resolveResultSchema = z.object({
+  template_id: z.string(),
+  kind: z.enum(["template", "snapshot"]),
+  node_id: z.string(),
+  replica: replicaSchema,
+  request: sandboxRequestSchema,
+});
+export type ResolveResult = z.infer<typeof resolveResultSchema>;
