@@ -6,9 +6,18 @@ const only = (from, allowed, comment) => ({
   to: { path: "^src/", pathNot: `^src/(${allowed.join("|")})/` },
 });
 
+/** The domain's folders. Each imports only from itself and from the folders before it. */
+const DOMAIN = `base cluster access node guest image records template build sandbox maintenance
+  catalog transfer webhook service`
+  .split(/\s+/)
+  .map((folder) => `domain/${folder}`);
+
 export default {
   forbidden: [
     only("domain", ["domain"], "the domain imports nothing but itself"),
+    ...DOMAIN.map((folder, index) =>
+      only(folder, DOMAIN.slice(0, index + 1), "the domain's folders have a fixed order"),
+    ),
     only("storage", ["storage", "domain"], "storage knows the domain only"),
     only("gossip", ["gossip", "domain"], "gossip knows the domain only"),
     {
@@ -39,7 +48,7 @@ export default {
     { name: "no-circular", severity: "error", from: {}, to: { circular: true } },
     {
       name: "folders-form-no-circle",
-      comment: "a room can be read, and changed, without those above it",
+      comment: "a folder can be read and changed without the folders that import it",
       severity: "error",
       scope: "folder",
       from: { path: "^src/" },
@@ -54,7 +63,7 @@ export default {
     },
     {
       name: "http-drives-nothing",
-      comment: "the API asks control for everything",
+      comment: "the API reaches images and guests only through control",
       severity: "error",
       from: { path: "^src/daemon/http/" },
       to: { path: "^src/daemon/(cli|start|images|runtime)/" },

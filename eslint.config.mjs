@@ -22,6 +22,13 @@ export default tseslint.config(
       // A port hands out an opaque node; its adapter knows its own class again.
       "@typescript-eslint/no-unsafe-class-instance-assignment": "off",
       "@typescript-eslint/no-unused-vars": ["error", { ignoreRestSiblings: true }],
+      "no-restricted-syntax": [
+        "error",
+        {
+          selector: "ObjectExpression > SpreadElement > ObjectExpression",
+          message: "write the properties out: a spread literal escapes the excess property check",
+        },
+      ],
       "max-len": [
         "error",
         {

@@ -24,7 +24,10 @@ export async function benchBuilds() {
     const { reference: image } = await assembleDemoImage(join(work, "image"));
     const steps = [{ type: "workdir", path: "/srv" }, sh(INSTALL), sh("busybox du -s > size")];
     const request = {
-      ...{ stages: [{ image, steps }], start: {}, cpu: "1000m", memory: "256Mi" },
+      stages: [{ image, steps }],
+      start: {},
+      cpu: "1000m",
+      memory: "256Mi",
       writable_layer_size: "256Mi",
     };
     const build = async () => {
@@ -37,9 +40,11 @@ export async function benchBuilds() {
     return [
       printRow({
         name: "A build whose steps are known, against its first time",
-        ...{ ours: `${again.toFixed(1)} s`, reference: `${first.toFixed(1)} s` },
+        ours: `${again.toFixed(1)} s`,
+        reference: `${first.toFixed(1)} s`,
         ratio: `${(first / again).toFixed(0)} times faster`,
-        ...{ target: "10", met: again <= first / 10 },
+        target: "10",
+        met: again <= first / 10,
       }),
     ];
   } finally {

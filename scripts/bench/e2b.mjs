@@ -12,8 +12,11 @@ const TOGETHER = 20;
 
 const row = (name, ms, most) =>
   printRow({
-    ...{ name, ours: `${Math.round(ms)} ms`, ratio: `${Math.round(ms)} ms` },
-    ...{ target: `at most ${most} ms`, met: ms <= most },
+    name,
+    ours: `${Math.round(ms)} ms`,
+    ratio: `${Math.round(ms)} ms`,
+    target: `at most ${most} ms`,
+    met: ms <= most,
   });
 
 export async function benchE2b() {

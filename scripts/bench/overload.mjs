@@ -92,19 +92,22 @@ async function measure(name, load, { daemons, registry, resolve }) {
       name: `${name}: requests a second, ${times.toFixed(1)} times the ${capacity.toFixed(0)} it can serve`,
       ours: `${rate(counts.served)} served, ${rate(counts.refused)} refused with Retry-After`,
       ratio: `${faults} other answers, failed resolves or probes, suspected nodes or lost leases`,
-      ...{ target: "none", met: faults === 0 && counts.refused > 0 && times > 9.5 },
+      target: "none",
+      met: faults === 0 && counts.refused > 0 && times > 9.5,
     },
     {
       name: `${name}: resolve meanwhile, 100 a second on open connections, p99`,
       ours: `/healthz on a new connection at most ${probes.p99.toFixed(0)} ms; resolve`,
       ratio: `${resolves.p99.toFixed(0)} ms`,
-      ...{ target: "under 100 ms", met: resolves.p99 < 100 },
+      target: "under 100 ms",
+      met: resolves.p99 < 100,
     },
     {
       name: `${name}: from the end of the flood until nothing waits`,
       ours: `${after.served} of the next ${after.sent} requests served`,
       ratio: `${counts.drainS.toFixed(1)} s`,
-      ...{ target: "under 5 s", met: counts.drainS < 5 && after.served === after.sent },
+      target: "under 5 s",
+      met: counts.drainS < 5 && after.served === after.sent,
     },
   ].map(printRow);
 }

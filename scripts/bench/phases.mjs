@@ -39,9 +39,12 @@ export async function benchPhases() {
     // A daemon's first template also waits for the trial of the host.
     await makeDemoTemplate(daemon, (await assembleDemoImage(join(work, "image"))).reference);
     const asked = await daemon.call("POST", "/v1/templates/from-image", {
-      ...{ source_image_ref: references.v1, writable_layer_size: "1Gi", exposed_ports: [8080] },
+      source_image_ref: references.v1,
+      writable_layer_size: "1Gi",
+      exposed_ports: [8080],
       container_overrides: {
-        ...{ command: ["/usr/bin/python3"], args: ["-m", "http.server", "8080"] },
+        command: ["/usr/bin/python3"],
+        args: ["-m", "http.server", "8080"],
         resources: { cpu: "1000m", mem: "256Mi" },
         probe: { port: 8080, path: "/" },
       },

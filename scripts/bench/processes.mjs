@@ -38,7 +38,10 @@ async function assembleSshImage(dir, publicKey) {
           ...[folder("root", 0o700), folder("root/.ssh", 0o700)],
           file("bin/busybox", readFileSync("/bin/busybox")),
           ...["sh", "cat", "true"].map((name) => ({
-            ...{ path: `bin/${name}`, type: "symlink", mode: 0o777, target: "busybox" },
+            path: `bin/${name}`,
+            type: "symlink",
+            mode: 0o777,
+            target: "busybox",
           })),
           file("usr/sbin/dropbear", readFileSync("/usr/sbin/dropbear")),
           ...libraries.map((path) => file(path.slice(1), readFileSync(path))),
@@ -94,9 +97,12 @@ async function compare(daemon, sandbox, ssh) {
   const fromSsh = rate(await timed(() => Promise.resolve(ssh(["cat /tmp/b"]))));
   const row = (name, own, other, unit, isBetter) =>
     printRow({
-      ...{ name, ours: `${own.toFixed(1)} ${unit}`, reference: `${other.toFixed(1)} ${unit}` },
+      name,
+      ours: `${own.toFixed(1)} ${unit}`,
+      reference: `${other.toFixed(1)} ${unit}`,
       ratio: (unit === "ms" ? other / own : own / other).toFixed(1),
-      ...{ target: "at least as fast", met: isBetter },
+      target: "at least as fast",
+      met: isBetter,
     });
   return [
     row("A command from start to end, against ssh", ours, theirs, "ms", ours <= theirs),
@@ -132,7 +138,9 @@ export async function benchProcesses() {
   const daemon = await startDaemon();
   try {
     const job = await daemon.call("POST", "/v1/templates/from-image", {
-      ...{ source_image_ref: reference, writable_layer_size: "512Mi", exposed_ports: [22] },
+      source_image_ref: reference,
+      writable_layer_size: "512Mi",
+      exposed_ports: [22],
       container_overrides: { resources: { cpu: "1000m", mem: "256Mi" }, probe: { port: 22 } },
     });
     const template = await daemon.finish(job);

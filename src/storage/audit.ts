@@ -179,7 +179,11 @@ export function createAudit(
       const details = { through, hash: isAuditRow(last) ? last.hash : START };
       // This row is durable first: without it, the missing rows would look like a cut.
       await append({
-        ...{ actor: "daemon", request_id: "", action: TRIM, subject: "audit", result: "ok" },
+        actor: "daemon",
+        request_id: "",
+        action: TRIM,
+        subject: "audit",
+        result: "ok",
         details,
       });
       const keys: string[] = [];

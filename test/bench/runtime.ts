@@ -111,7 +111,10 @@ export async function benchRuntime(
       coldFirstAnswerMs: snapshot.timings["first_answer_ms"] ?? Number.NaN,
       snapshotMs: snapshot.timings["snapshot_ms"] ?? Number.NaN,
       flushMs: snapshot.timings["flush_ms"] ?? Number.NaN,
-      ...{ restoreRunningMs, restoreFirstAnswerMs, pooledRunningMs, pooledFirstAnswerMs },
+      restoreRunningMs,
+      restoreFirstAnswerMs,
+      pooledRunningMs,
+      pooledFirstAnswerMs,
       shared: {
         sandboxes,
         files: new Set(mappings.flatMap(({ files }) => [...files])).size,

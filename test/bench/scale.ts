@@ -129,7 +129,10 @@ await inBatches(ids.slice(1), (some) =>
         registers.update("template", id, () => ({
           ...rename(template, id),
           // A new member of another name only fetches the catalog.
-          ...{ ...times, ...named, labels, distribution_scope: [...all, "in-scope"] },
+          ...times,
+          ...named,
+          labels,
+          distribution_scope: [...all, "in-scope"],
         })),
         ...(hasJob
           ? [registers.update("job", `job-${id}`, () => ({ ...rename(job, id), ...times }))]

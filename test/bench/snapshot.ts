@@ -37,7 +37,9 @@ async function cycle(sandbox: DriverSandbox, number: number) {
   await ask(sandbox, `/cgi-bin/state?cycle-${number}`);
   const snapshotId = `snap-${number}`;
   const snapshot = await driver.snapshotSandbox({
-    ...{ sandboxId, snapshotId, dir: templateDir(snapshotId) },
+    sandboxId,
+    snapshotId,
+    dir: templateDir(snapshotId),
   });
   await ask(sandbox, "/cgi-bin/state?later");
   const began = performance.now();
@@ -50,7 +52,10 @@ async function cycle(sandbox: DriverSandbox, number: number) {
 
 try {
   const template = await driver.makeSnapshot({
-    ...{ templateId: "bench", rootfsPath, guest, dir: templateDir("bench") },
+    templateId: "bench",
+    rootfsPath,
+    guest,
+    dir: templateDir("bench"),
   });
   const dir = join(dataDir, "sandboxes", "bench");
   const sandbox = await driver.restore({ sandboxId: "bench", snapshot: template, guest, dir });

@@ -37,9 +37,18 @@ const AT = "2026-01-01T00:00:00.000Z";
 
 /** A network without faults. The benchmark drops gossip itself, see `metered`. */
 const CALM: Faults = {
-  ...{ loss: 0, doubling: 0, late: 0, lateMs: 0, latencyMs: 5, syncMs: 5 },
-  ...{ crashEveryMs: 0, pauseEveryMs: 0, cutEveryMs: 0, diskFullEveryMs: 0 },
-  ...{ drift: 0.02, skewMs: 60_000 },
+  loss: 0,
+  doubling: 0,
+  late: 0,
+  lateMs: 0,
+  latencyMs: 5,
+  syncMs: 5,
+  crashEveryMs: 0,
+  pauseEveryMs: 0,
+  cutEveryMs: 0,
+  diskFullEveryMs: 0,
+  drift: 0.02,
+  skewMs: 60_000,
 };
 
 const nodeName = (index: number): string => `node-${String(index).padStart(4, "0")}`;
@@ -51,15 +60,23 @@ function templateValue(index: number): TemplateRecord {
   const image = `registry.example.org/team-${index % 50}/service-${index}:1.${index % 9}`;
   return {
     template_id: templateId(index),
-    ...{ instance_type: "cubebox", version: "v1", kind: "template", status: "READY" },
+    instance_type: "cubebox",
+    version: "v1",
+    kind: "template",
+    status: "READY",
     artifact_id: `rfs-${String(index).padStart(24, "0")}`,
-    ...{ image_info: image, job_id: `job-${index}`, generation: 1, epoch: 1 },
+    image_info: image,
+    job_id: `job-${index}`,
+    generation: 1,
+    epoch: 1,
     desired_nodes: [0, 1, 2].map((n) => nodeName((index + n) % count)),
     request: {
       containers: [{ name: "main", image: { image }, envs, command: ["/usr/bin/server"] }],
       labels: { team: `team-${index % 50}` },
     },
-    ...{ last_error: "", created_at: AT, updated_at: AT },
+    last_error: "",
+    created_at: AT,
+    updated_at: AT,
   };
 }
 

@@ -82,7 +82,9 @@ it("are FAILED, like snapshots, when the sandbox's node is removed during the fr
   expect(removed.status, JSON.stringify(removed.body)).toBeLessThan(300);
   const reason = `${gone}, which had to carry it out, was removed from the cluster`;
   expect(await cluster.node(1).ended(job_id)).toMatchObject({
-    ...{ status: "FAILED", error_code: "job_interrupted", error_message: reason },
+    status: "FAILED",
+    error_code: "job_interrupted",
+    error_message: reason,
   });
   expect((await snapshot).body).toMatchObject({ code: "job_interrupted", detail: reason });
   const [record] = await cluster.node(0).items("/v1/snapshots");

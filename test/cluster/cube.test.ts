@@ -74,7 +74,10 @@ it("the other node's answer is about a sandbox of this one", async () => {
   const made = await askOther("POST /cube/sandbox/commit", commit);
   expect((await ask("POST /cube/sandbox/commit", commit)).body).toEqual(made.body);
   expect(await ended(made.body["build_id"])).toMatchObject({
-    ...{ operation: "COMMIT", status: "READY", sandbox_id: "sb-1", request_id: "commit" },
+    operation: "COMMIT",
+    status: "READY",
+    sandbox_id: "sb-1",
+    request_id: "commit",
     template_id: made.body["template_id"],
   });
 });

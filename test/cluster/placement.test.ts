@@ -48,14 +48,20 @@ const replicasOf = async (job: Job): Promise<Row[]> =>
 it("makes the template partially ready if one of three nodes fails, and says at which step", async () => {
   const job = await made();
   expect(job).toMatchObject({
-    ...{ status: "READY", template_status: "PARTIALLY_READY" },
-    ...{ expected_node_count: 3, ready_node_count: 2, failed_node_count: 1 },
+    status: "READY",
+    template_status: "PARTIALLY_READY",
+    expected_node_count: 3,
+    ready_node_count: 2,
+    failed_node_count: 1,
   });
   const failed = (await replicasOf(job)).filter(({ status }) => status !== "READY");
   expect(failed).toMatchObject([
     {
-      ...{ node_id: FULL, status: "FAILED", phase: "FAILED" },
-      ...{ last_error_phase: "DISTRIBUTING", cleanup_required: true },
+      node_id: FULL,
+      status: "FAILED",
+      phase: "FAILED",
+      last_error_phase: "DISTRIBUTING",
+      cleanup_required: true,
     },
   ]);
   expect(failed[0]?.["error_message"]).toContain(FULL);

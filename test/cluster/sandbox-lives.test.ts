@@ -19,7 +19,7 @@ afterAll(() => own.remove());
 
 async function run(index: number, more: Row = {}): Promise<string> {
   const { status, body } = await cluster.node(index).ask("POST", "/v1/sandboxes", {
-    ...{ template_id },
+    template_id,
     ...more,
   });
   expect(status, JSON.stringify(body)).toBe(201);

@@ -203,14 +203,23 @@ describe("a template made from a sandbox", () => {
     expect(new Set(asked.map(({ job_id }) => job_id)).size).toBe(1);
     const job = await cluster.node(2).ended(String(asked[0]?.job_id));
     expect(job).toMatchObject({
-      ...{ status: "READY", operation: "COMMIT", node_id: "node-1", template_status: "READY" },
-      ...{ expected_node_count: 3, ready_node_count: 3, failed_node_count: 0, progress: 100 },
+      status: "READY",
+      operation: "COMMIT",
+      node_id: "node-1",
+      template_status: "READY",
+      expected_node_count: 3,
+      ready_node_count: 3,
+      failed_node_count: 0,
+      progress: 100,
     });
     const id = job.template_id;
     await cluster.inSync();
     expect(await cluster.node(0).get("/v1/templates/mine")).toMatchObject({
-      ...{ template_id: id, kind: "template", status: "READY" },
-      ...{ parent_id: parent, origin_sandbox_id: "sb-3" },
+      template_id: id,
+      kind: "template",
+      status: "READY",
+      parent_id: parent,
+      origin_sandbox_id: "sb-3",
     });
     const tree = await cluster.node(2).items(`/v1/lineage?id=${id}`);
     expect(tree.map((one) => [one["id"], one["depth"]])).toEqual([

@@ -223,7 +223,8 @@ describe("tags", () => {
     const { annotations } = request as { annotations: Row };
     const key = "cube.master.appsnapshot.template.id";
     const body = {
-      ...{ ...request, display_name: "prepared" },
+      ...request,
+      display_name: "prepared",
       annotations: { ...annotations, [key]: " tpl-prepared " },
     };
     const both = await Promise.all(

@@ -59,7 +59,8 @@ async function ask(at: string, method: string, path: string, body?: Row) {
 }
 
 const request = (more: Row = {}) => ({
-  ...{ source_image_ref: `oci:${join(dir, "image")}:demo`, writable_layer_size: "64Mi" },
+  source_image_ref: `oci:${join(dir, "image")}:demo`,
+  writable_layer_size: "64Mi",
   exposed_ports: [8080],
   container_overrides: { envs: [{ key: "KEY", value: SECRET }], resources: { mem: "128Mi" } },
   ...more,

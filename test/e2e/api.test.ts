@@ -114,7 +114,8 @@ it("refuses bad input to every operation as the document says", async () => {
 it("reads names in paths as the client writes them", async () => {
   for (const id of ["a/b", "100% ü", "a%2Fb", "?#"]) {
     const answer = await send(a, {
-      ...{ method: "GET", url: "/v1/jobs/{id}" },
+      method: "GET",
+      url: "/v1/jobs/{id}",
       path: { id },
       status: 404,
     });

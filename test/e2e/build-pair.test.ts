@@ -37,8 +37,12 @@ it("a build finds an upload at the other node, and both nodes get the template",
   // Either node may lead the build, so each lacks one upload.
   const steps = [await upload("a.txt", there, here), await upload("b.txt", here, there)];
   const { body } = await here.ask("POST", "/v1/templates/build", {
-    ...{ stages: [{ image, steps }], display_name: "far", exposed_ports: [8080] },
-    ...{ cpu: "1", memory: "128Mi", writable_layer_size: "64Mi" },
+    stages: [{ image, steps }],
+    display_name: "far",
+    exposed_ports: [8080],
+    cpu: "1",
+    memory: "128Mi",
+    writable_layer_size: "64Mi",
   });
   const job = await here.ended(String(body["job_id"]));
   expect(job).toMatchObject({ status: "READY", ready_node_count: 2 });

@@ -30,7 +30,8 @@ afterAll(async () => {
 
 const SMALL = { cpu: "1000m", memory: "128Mi", writable_layer_size: "64Mi" };
 const sh = (command: string, at?: string) => ({
-  ...{ type: "run", words: ["/bin/sh", "-c", command] },
+  type: "run",
+  words: ["/bin/sh", "-c", command],
   ...(at === undefined ? {} : { at }),
 });
 
@@ -45,12 +46,16 @@ async function build(request: Row): Promise<Job> {
 
 async function upload(files: Readonly<Record<string, string>>): Promise<string> {
   const entries = Object.entries(files).map(([path, content]) => ({
-    ...{ path, type: "file", mode: 0o640, content },
+    path,
+    type: "file",
+    mode: 0o640,
+    content,
   }));
   const archive = gzipSync(await makeTar(entries as Parameters<typeof makeTar>[0]));
   const hash = createHash("sha256").update(archive).digest("hex");
   const answer = await daemon.fetch(daemon.url, `/v1/uploads/${hash}`, {
-    ...{ method: "PUT", body: archive },
+    method: "PUT",
+    body: archive,
   });
   expect(answer.status, await answer.text()).toBe(201);
   return hash;
@@ -129,7 +134,8 @@ describe("a build", () => {
 
   it("copies from other stages, and begins with templates and with nothing", async () => {
     const tools = {
-      ...{ name: "tools", image },
+      name: "tools",
+      image,
       steps: [
         sh("mkdir -p /out/sub; echo a > /out/sub/a.txt; echo b > /out/b.txt; ln -s b.txt /out/l"),
       ],
@@ -171,7 +177,9 @@ describe("a build", () => {
   it("ends an older one of the same name", async () => {
     const stages = [{ image, steps: [sh("sleep 600")] }];
     const { body } = await daemon.ask("POST", "/v1/templates/build", {
-      ...{ ...SMALL, stages, display_name: "same" },
+      ...SMALL,
+      stages,
+      display_name: "same",
     });
     const job = await build({ stages: [{ image, steps: [] }], display_name: "same", start: {} });
     expect(job).toMatchObject({ status: "READY" });

@@ -35,8 +35,12 @@ it("a build whose node is lost for good is finished by another one, with the fil
   const wait = { type: "run", words: ["/bin/sh", "-c", "echo begun; sleep 5"] };
   const copy = { type: "copy", upload: hash, sources: ["a.txt"], to: "/www/" };
   const request = {
-    ...{ stages: [{ image, steps: [wait, copy] }], display_name: "saved" },
-    ...{ cpu: "1", memory: "128Mi", writable_layer_size: "64Mi", exposed_ports: [8080] },
+    stages: [{ image, steps: [wait, copy] }],
+    display_name: "saved",
+    cpu: "1",
+    memory: "128Mi",
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
   };
   // Any node may lead a build. A newer one of the same name ends the one before.
   const id = await waitFor("a build that the first node leads", async () => {

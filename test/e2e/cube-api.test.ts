@@ -39,8 +39,12 @@ it("makes a template, rolls a sandbox back to its snapshot, and deletes everythi
   const { reference } = await assembleDemoImage(join(dir, "image"));
   const probe = { probe_handler: { http_get: { path: "/health", port: 8080, host: "" } } };
   const { job } = await ask("POST /cube/template/from-image", {
-    ...{ requestID: "build-1", source_image_ref: reference, writable_layer_size: "64Mi" },
-    ...{ exposed_ports: [8080], instance_type: "cubebox", network_type: "tap" },
+    requestID: "build-1",
+    source_image_ref: reference,
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
+    instance_type: "cubebox",
+    network_type: "tap",
     container_overrides: {
       resources: { cpu: "1000m", mem: "128Mi" },
       probe: { ...probe, timeout_ms: 60_000, period_ms: 500, failure_threshold: 240 },

@@ -33,8 +33,13 @@ const probe = {
   timeout_ms: 60_000,
 };
 const template = (template_id: string, more: Row = {}) => ({
-  ...{ template_id, instance_type: "cubebox", version: "v2", status: "READY" },
-  ...{ created_at: "2026-06-28T10:00:00Z", job_id: `job of ${template_id}`, ...more },
+  template_id,
+  instance_type: "cubebox",
+  version: "v2",
+  status: "READY",
+  created_at: "2026-06-28T10:00:00Z",
+  job_id: `job of ${template_id}`,
+  ...more,
 });
 /** The report by the templates' old ids. */
 const run = async (...args: string[]) => {

@@ -102,9 +102,13 @@ EXPOSE 8080
 CMD ["httpd", "-f", "-p", "8080"]
 `;
   const files = {
-    ...{ Dockerfile, ".env": "SECRET=1", "notes/x": "" },
+    Dockerfile,
+    ".env": "SECRET=1",
+    "notes/x": "",
     ".dockerignore": "*\n!public\npublic/**/*.key\n!public/shown.key\n",
-    ...{ "public/a.txt": "a\n", "public/b/hidden.key": "", "public/shown.key": "" },
+    "public/a.txt": "a\n",
+    "public/b/hidden.key": "",
+    "public/shown.key": "",
   };
   await build("owned", files, "--expose", "8080");
   const words =

@@ -51,7 +51,10 @@ async function ask(index: number, request: string, body?: Row, more: Row = {}): 
 
 async function create(index: number, more: Row = {}): Promise<Row> {
   const { status, body } = await ask(index, "POST /sandboxes", {
-    ...{ templateID: "web", timeout: 600, autoPause: false, secure: true },
+    templateID: "web",
+    timeout: 600,
+    autoPause: false,
+    secure: true,
     ...more,
   });
   expect(status, JSON.stringify(body)).toBe(201);
@@ -78,8 +81,13 @@ describe("a sandbox", () => {
       expect(await ask(index, `GET /sandboxes/${id}`)).toMatchObject({
         status: 200,
         body: {
-          ...{ sandboxID: id, templateID: template, state: "running", metadata: { app: "a=b c" } },
-          ...{ cpuCount: 1, memoryMB: 128, volumeMounts: [] },
+          sandboxID: id,
+          templateID: template,
+          state: "running",
+          metadata: { app: "a=b c" },
+          cpuCount: 1,
+          memoryMB: 128,
+          volumeMounts: [],
           lifecycle: { onTimeout: "pause", autoResume: true },
           network: { allowOut: ["10.1.0.0/16"], denyOut: ["0.0.0.0/0"], allowPublicTraffic: true },
         },

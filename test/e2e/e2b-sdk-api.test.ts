@@ -74,11 +74,17 @@ describe.each(["address", "domain"] as const)("by %s", (mode) => {
     )) as Row;
     expect(found).toMatchObject({
       info: {
-        ...{ templateId: template, name: "web", metadata: { app: "sdk" }, state: "running" },
+        templateId: template,
+        name: "web",
+        metadata: { app: "sdk" },
+        state: "running",
         lifecycle: { onTimeout: "pause", autoResume: true },
         network: { denyOut: ["10.9.0.0/16"], allowPublicTraffic: true },
       },
-      ...{ running: true, isSame: true, killed: true, again: false },
+      running: true,
+      isSame: true,
+      killed: true,
+      again: false,
     });
     const id = (found["info"] as Row)["sandboxId"];
     expect(found["host"]).toBe(`3000-${String(id)}.sandbox.localhost:${portOf(mode)}`);
@@ -225,7 +231,8 @@ it("the README's lines work as they are", async () => {
   const cwd = await installSdk();
   const path = `${join(cwd, "node_modules", `node-linux-${process.arch}`, "bin")}:${process.env["PATH"]}`;
   const { stdout } = await promisify(execFile)("sh", ["-ec", lines], {
-    ...{ cwd, timeout: 60_000 },
+    cwd,
+    timeout: 60_000,
     env: { ...process.env, PATH: path },
   });
   expect(stdout).toMatch(/^hello from sb-[0-9a-f]{24}\n/);

@@ -167,8 +167,12 @@ describe("files", () => {
     expect(found).toEqual({
       written: { name: "ä b.txt", type: "file", path: "/tmp/new/folder/ä b.txt" },
       many: ["1", "2"],
-      ...{ text: "content", zipped: "zipped", empty: "", made: [true, false] },
-      ...{ missing: "FileNotFoundError", folder: "InvalidArgumentError" },
+      text: "content",
+      zipped: "zipped",
+      empty: "",
+      made: [true, false],
+      missing: "FileNotFoundError",
+      folder: "InvalidArgumentError",
       info: ["3", "file", 6, 0o644, "-rw-r--r--", "root", { owner: "me" }],
       list: [
         ["/tmp/new/1", "file", 3],
@@ -180,7 +184,9 @@ describe("files", () => {
         ["/tmp/new/folder", "dir", expect.any(Number)],
         ["/tmp/new/folder/ä b.txt", "file", 7],
       ],
-      ...{ renamed: "/tmp/new/moved/1", before: true, after: false },
+      renamed: "/tmp/new/moved/1",
+      before: true,
+      after: false,
     });
   });
 

@@ -54,7 +54,9 @@ describe("a daemon with an exec driver", () => {
   it("is shown by its node and by doctor", async () => {
     const detail = "reference 1.0: processes of this host";
     expect(await daemon.get("/v1/nodes/self")).toMatchObject({
-      ...{ driver: "exec", driver_detail: detail, guest_image_version: "reference-1" },
+      driver: "exec",
+      driver_detail: detail,
+      guest_image_version: "reference-1",
       versions_extra: { reference: "1.0" },
     });
     const { stdout } = await daemon.cli(["doctor"]);

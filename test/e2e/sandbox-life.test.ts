@@ -30,7 +30,9 @@ beforeAll(async () => {
   daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
   await daemon.start();
   const job = await daemon.submit({
-    ...{ source_image_ref: reference, writable_layer_size: "64Mi", exposed_ports: [8080] },
+    source_image_ref: reference,
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
     container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
   });
   expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });

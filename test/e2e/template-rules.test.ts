@@ -289,7 +289,11 @@ describe("queries of a template", () => {
     const { template_id, artifact_id } = job;
     const template = await daemon.get("/v1/templates/asked");
     expect(template).toMatchObject({
-      ...{ template_id, artifact_id, job_id: job.job_id, status: "READY", labels: { team: "a" } },
+      template_id,
+      artifact_id,
+      job_id: job.job_id,
+      status: "READY",
+      labels: { team: "a" },
       replicas: [{ node_id: "here", status: "READY" }],
     });
     const [one, two] = [await createRequest(job), await createRequest(job)];
@@ -299,8 +303,13 @@ describe("queries of a template", () => {
     expect(artifact).toMatchObject({ artifact_id, status: "READY" });
     expect(artifact["digest"]).toBe(template["artifact_digest"]);
     expect(await daemon.get(`/v1/jobs/${job.job_id}`)).toMatchObject({
-      ...{ operation: "CREATE", resource_type: "template", resource_id: template_id },
-      ...{ phase: "READY", progress: 100, ready_node_count: 1, failed_node_count: 0 },
+      operation: "CREATE",
+      resource_type: "template",
+      resource_id: template_id,
+      phase: "READY",
+      progress: 100,
+      ready_node_count: 1,
+      failed_node_count: 0,
     });
   });
 

@@ -32,8 +32,11 @@ beforeAll(async () => {
     return nodes.filter((node) => node["healthy"]).length === 2;
   });
   const job = await a.submit({
-    ...{ source_image_ref: reference, writable_layer_size: "64Mi", exposed_ports: [8080] },
-    ...{ display_name: "web", distribution_scope: ["a"] },
+    source_image_ref: reference,
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
+    display_name: "web",
+    distribution_scope: ["a"],
     container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
   });
   expect(await a.ended(job.job_id)).toMatchObject({ status: "READY" });
@@ -81,7 +84,8 @@ describe("a volume", () => {
     const commit = { sandbox_id: "one", display_name: "copy" };
     const { body: job } = await a.ask("POST", "/v1/templates/commit", commit);
     expect(await a.ended(String(job["job_id"]))).toMatchObject({
-      ...{ status: "FAILED", error_code: "sandbox_has_volumes" },
+      status: "FAILED",
+      error_code: "sandbox_has_volumes",
       error_message: expect.stringContaining("sandbox one has volumes (data)"),
     });
     await cli("sandbox", "timeout", "one", "1s");

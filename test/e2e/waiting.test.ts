@@ -25,7 +25,9 @@ beforeAll(async () => {
   ]);
   await daemon.start();
   const job = await daemon.submit({
-    ...{ source_image_ref: reference, writable_layer_size: "64Mi", exposed_ports: [8080] },
+    source_image_ref: reference,
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
     container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
   });
   expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });

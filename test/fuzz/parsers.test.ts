@@ -10,9 +10,18 @@ import { TARGETS } from "./targets/all.ts";
 const HANG_MS = 10_000;
 /** Targets that need milliseconds for an input. */
 const FEWER: Readonly<Record<string, number>> = {
-  ...{ ext4: 100, compression: 200, page: 200, dockerfile: 200 },
-  ...{ tar: 400, manifests: 400, backup: 300, multipart: 400, configuration: 300 },
-  ...{ overlays: 100, snapshots: 100, cubesandbox: 300 },
+  ext4: 100,
+  compression: 200,
+  page: 200,
+  dockerfile: 200,
+  tar: 400,
+  manifests: 400,
+  backup: 300,
+  multipart: 400,
+  configuration: 300,
+  overlays: 100,
+  snapshots: 100,
+  cubesandbox: 300,
 };
 
 const supervisor = new Supervisor(await compileProgram("test/fuzz/thread.ts"), HANG_MS);

@@ -29,7 +29,10 @@ function configOf(...names: string[]): Entry<"cluster"> {
     { node_id, peer_id: `p${node_id}`, addresses: [], joined_at: "", drained: false },
   ]);
   const value: ClusterConfig = {
-    ...{ cluster_id: "c1", created_at: "", removed: {}, tokens: {} },
+    cluster_id: "c1",
+    created_at: "",
+    removed: {},
+    tokens: {},
     members: Object.fromEntries(members) as ClusterConfig["members"],
     voters: { number: 1, nodes: names, previous: [] },
   };

@@ -388,8 +388,12 @@ const purge: Scenario = {
           if (!live) return current === undefined ? undefined : null;
           const epoch = (current?.epoch ?? 0) + 1;
           return {
-            ...{ template_id: id, node_id: node.name, incarnation: 1, epoch },
-            ...{ released: false, since: "" },
+            template_id: id,
+            node_id: node.name,
+            incarnation: 1,
+            epoch,
+            released: false,
+            since: "",
           };
         },
         { timeoutMs: 3_000 },

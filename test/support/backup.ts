@@ -6,9 +6,15 @@ import { aManifest, bundleOf, type TestFile } from "./bundle.ts";
 import { templateValue } from "./storage.ts";
 
 export const HEADER: BackupHeader = {
-  ...{ format: "templatecenter-backup", version: 1, created_at: "2026-11-21T12:00:00.000Z" },
-  ...{ node_id: "a", cluster_id: "", program: "test", files: "all" },
-  ...{ settings: { audit_rows: 5_000, allowed_hosts: ["a.example"] }, warnings: [] },
+  format: "templatecenter-backup",
+  version: 1,
+  created_at: "2026-11-21T12:00:00.000Z",
+  node_id: "a",
+  cluster_id: "",
+  program: "test",
+  files: "all",
+  settings: { audit_rows: 5_000, allowed_hosts: ["a.example"] },
+  warnings: [],
 };
 
 export async function* piecesOf(bytes: Uint8Array): AsyncGenerator<Uint8Array> {

@@ -94,10 +94,17 @@ export const manyReplicas = (templates: number, nodes: number): CompatInput => {
 const stopped = (template_id: string): ResnapshotView => ({
   state: "stopped",
   failure: {
-    ...{ template_id, node_id: "node-b", request_id: "resnapshot-3-node-b", job_id: "job-9" },
-    ...{ started_at: AT, failed_at: AT, error: "guest did not answer GET /health in 30 s" },
+    template_id,
+    node_id: "node-b",
+    request_id: "resnapshot-3-node-b",
+    job_id: "job-9",
+    started_at: AT,
+    failed_at: AT,
+    error: "guest did not answer GET /health in 30 s",
   },
-  ...{ pending: 1, done: 2, failed: 1 },
+  pending: 1,
+  done: 2,
+  failed: 1,
 });
 
 type CompatQueries = Pick<Queries, "compat" | "compatPreview" | "resnapshot">;

@@ -32,7 +32,10 @@ export const cubeClient =
     const read = (type.includes("json") ? JSON.parse(text) : { text }) as Row;
     const { ret_code: code = 0, ret_msg: message = "" } = (read["ret"] ?? {}) as Row;
     return {
-      ...{ status: answer.status, code: Number(code), message: String(message) },
-      ...{ body: read, headers: answer.headers },
+      status: answer.status,
+      code: Number(code),
+      message: String(message),
+      body: read,
+      headers: answer.headers,
     };
   };

@@ -86,8 +86,11 @@ export function createRequest(artifact: CubeArtifact, change: Row = {}, containe
 
 export async function startCubeService(): Promise<CubeService> {
   const state = {
-    ...{ templates: [] as CubeTemplate[], artifacts: [] as CubeArtifact[], hasRanges: true },
-    ...{ breaks: [] as number[], downloads: [] as number[] },
+    templates: [] as CubeTemplate[],
+    artifacts: [] as CubeArtifact[],
+    hasRanges: true,
+    breaks: [] as number[],
+    downloads: [] as number[],
   };
 
   const say = (response: ServerResponse, code: number, message: string, more: Row = {}) => {

@@ -10,8 +10,14 @@ import {
 const MODIFIED = Date.parse("2026-01-02T03:04:05Z");
 
 const entry = (path: string, type: GuestFile["type"], sizeBytes: number): GuestFile => ({
-  ...{ name: path.slice(path.lastIndexOf("/") + 1), path, type, sizeBytes },
-  ...{ mode: type === "folder" ? 0o755 : 0o644, uid: 0, gid: 0, modifiedMs: MODIFIED },
+  name: path.slice(path.lastIndexOf("/") + 1),
+  path,
+  type,
+  sizeBytes,
+  mode: type === "folder" ? 0o755 : 0o644,
+  uid: 0,
+  gid: 0,
+  modifiedMs: MODIFIED,
 });
 
 export interface FakeGuests extends SandboxGuests {

@@ -371,8 +371,15 @@ const anOpenNode = {
   driver: { name: "qemu", enforcesNetwork: () => true },
 } as const;
 const aStored = {
-  ...{ instance_type: "cubebox", version: "v2", kind: "template", status: "READY" },
-  ...{ generation: 1, desired_nodes: [], last_error: "", created_at: AT, updated_at: AT },
+  instance_type: "cubebox",
+  version: "v2",
+  kind: "template",
+  status: "READY",
+  generation: 1,
+  desired_nodes: [],
+  last_error: "",
+  created_at: AT,
+  updated_at: AT,
 } as const satisfies Partial<TemplateRecord>;
 
 const byId = <T>(items: readonly T[], match: (item: T) => boolean, error: () => AppError): T => {
@@ -484,8 +491,10 @@ function queriesOf(
     refreshStorage: async () => aStorageList(),
     sandboxes: () => service.sandboxes,
     sandboxStats: async (id) => ({
-      ...{ sandbox_id: id, at: "2026-01-02T03:04:05.000Z" },
-      ...{ cpu_count: 1, memory_total_bytes: 2 ** 27 },
+      sandbox_id: id,
+      at: "2026-01-02T03:04:05.000Z",
+      cpu_count: 1,
+      memory_total_bytes: 2 ** 27,
     }),
     listSandboxes: async (filter = {}) => selectSandboxes(service.sandboxes, filter),
     sandbox: (id) =>

@@ -7,8 +7,12 @@ import type {
 } from "../../src/domain/index.ts";
 
 const volume: VolumeInfo = {
-  ...{ name: "data", node_id: "node-a", size_bytes: 2 ** 30, used_bytes: 4_096 },
-  ...{ created_at: "2026-01-01T00:00:00.000Z", used_by: [] },
+  name: "data",
+  node_id: "node-a",
+  size_bytes: 2 ** 30,
+  used_bytes: 4_096,
+  created_at: "2026-01-01T00:00:00.000Z",
+  used_by: [],
 };
 
 export const fakeVolumeQueries: VolumeQueries = {

@@ -56,7 +56,9 @@ export class GuestPair {
   async template(name: string, nodes: readonly number[] = [0, 1]): Promise<string> {
     const { reference } = await assembleDemoImage(join(this.#dir, name), { text: name });
     const job = await this.node(0).submit({
-      ...{ source_image_ref: reference, writable_layer_size: "64Mi", exposed_ports: [8080] },
+      source_image_ref: reference,
+      writable_layer_size: "64Mi",
+      exposed_ports: [8080],
       display_name: name,
       distribution_scope: nodes.map((index) => GuestPair.nodeId(index)),
       container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },

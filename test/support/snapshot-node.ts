@@ -322,12 +322,10 @@ export async function startNode(
     hub,
     space,
     memory: new MemoryRoom({
-      ...{
-        nodeId: NODE,
-        clock,
-        reserveBytes: 0,
-        available: () => Promise.resolve(fake.freeMemory),
-      },
+      nodeId: NODE,
+      clock,
+      reserveBytes: 0,
+      available: () => Promise.resolve(fake.freeMemory),
     }),
     clock,
     random,
@@ -407,7 +405,12 @@ export async function startNode(
     },
   });
   const own = new OwnSnapshots({
-    ...{ catalog, records, facts, replicas, clock, log },
+    catalog,
+    records,
+    facts,
+    replicas,
+    clock,
+    log,
     isInTouch: () => true,
   });
   const clusterRefs = { find: () => Promise.resolve({ refs: [], count: 0, unanswered: [] }) };

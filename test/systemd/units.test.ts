@@ -62,7 +62,10 @@ describe("a daemon with a join token in its configuration", () => {
   const tokenUntil = (expires_at: string) =>
     encodeJoinToken(
       {
-        ...{ cluster_id: "c1", psk: "a".repeat(43), token_id: "t1", secret: "s".repeat(32) },
+        cluster_id: "c1",
+        psk: "a".repeat(43),
+        token_id: "t1",
+        secret: "s".repeat(32),
         // No node answers at this address.
         addresses: [
           "/ip4/127.0.0.1/tcp/1/p2p/12D3KooWLZ5dYqsLCVSRLTcNzCDVkgRGxbxsuXXjRmZPnZ5QCPkS",

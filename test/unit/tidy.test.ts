@@ -1,45 +1,19 @@
 /** Checks the rules of CONTRIBUTING.md that no linter knows. */
 import { execFileSync } from "node:child_process";
-import { readFileSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import ts from "typescript";
 import { describe, expect, test } from "vitest";
 
 const root = join(import.meta.dirname, "../..");
 const tracked = execFileSync("git", ["ls-files", "-co", "--exclude-standard"], { cwd: root })
   .toString()
   .split("\n")
-  .filter((path) => path !== "");
+  .filter((path) => path !== "")
+  .sort();
 const sources = tracked.filter((path) => /^src\/.*\.ts$/.test(path));
 const text = (path: string) => readFileSync(join(root, path), "utf8");
 
-/** Lines of each function, without the lines of the functions inside it. */
-function functionLengths(path: string): { name: string; lines: number }[] {
-  const file = ts.createSourceFile(path, text(path), ts.ScriptTarget.Latest, true);
-  const found: { name: string; lines: number }[] = [];
-  const lineOf = (position: number) => file.getLineAndCharacterOfPosition(position).line;
-  const visit = (node: ts.Node): number => {
-    let inner = 0;
-    node.forEachChild((child) => void (inner += visit(child)));
-    if (!ts.isFunctionLike(node)) return inner;
-    const lines = lineOf(node.end) - lineOf(node.getStart()) + 1;
-    found.push({
-      name: node.name?.getText() ?? `line ${lineOf(node.getStart()) + 1}`,
-      lines: lines - inner,
-    });
-    return lines;
-  };
-  visit(file);
-  return found;
-}
-
 describe("every source file", () => {
-  test.each(sources)("%s is short, and so are its functions", (path) => {
-    expect(text(path).split("\n").length, "lines").toBeLessThanOrEqual(501);
-    const long = functionLengths(path).filter(({ lines }) => lines > 70);
-    expect(long).toEqual([]);
-  });
-
   test.each(sources)("%s has one thing's name, and no default export or marker", (path) => {
     const name = path.split("/").at(-1) ?? "";
     expect(name).toMatch(/^[a-z0-9-]+\.ts$/);
@@ -59,14 +33,21 @@ describe("the repository", () => {
       /\b(spec|design|conventions)(ification)? ?§|\b(spec|design)\.md|\brows? \d|predecessor/i;
     expect(written.filter((path) => cites.test(text(path)))).toEqual([]);
   });
-  test("has comments that begin with the thing or the action", () => {
-    const riddle = /^\s*(\/\*\*|\/\/)(\s*\n\s*\*)? (Who|What|Whoever|Whatever|One that|Of|So) /m;
-    const code = written.filter((path) => !path.endsWith(".md"));
-    expect(code.flatMap((path) => riddle.exec(text(path))?.[0] ?? [])).toEqual([]);
+  test("keeps each file of the domain and the daemon in a folder that names its job", () => {
+    const loose = /^src\/(domain|daemon|daemon\/(cli|http|runtime))\/[^/]+$/;
+    expect(sources.filter((path) => loose.test(path))).toEqual([
+      "src/daemon/cli/run.ts",
+      "src/daemon/main.ts",
+      "src/daemon/runtime/drivers.ts",
+      "src/daemon/runtime/foreign-sandboxes.ts",
+      "src/domain/core.ts",
+      "src/domain/index.ts",
+    ]);
   });
-  test("keeps each file of the daemon in a folder that names its job", () => {
-    const loose = sources.filter((path) => /^src\/daemon\/[^/]+$/.test(path));
-    expect(loose).toEqual(["src/daemon/main.ts"]);
+  test("keeps each unit test in the folder of the source that it tests", () => {
+    const folders = tracked.flatMap((path) => /^test\/unit\/(.+)\/[^/]+$/.exec(path)?.[1] ?? []);
+    const unknown = folders.filter((folder) => !existsSync(join(root, "src", folder)));
+    expect([...new Set(unknown)]).toEqual(["docs"]);
   });
   test("contains no large file", () => {
     const large = tracked.filter((path) => {

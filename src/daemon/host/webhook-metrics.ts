@@ -17,7 +17,10 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
   let now = () => 0;
   const counter = (name: string, help: string, label: string, values: readonly string[]) =>
     new Counter({
-      ...{ name: prefix + name, help, labelNames: ["webhook", label], registers },
+      name: prefix + name,
+      help,
+      labelNames: ["webhook", label],
+      registers,
       collect() {
         // A series must begin at 0, or its first increase goes unseen.
         for (const { webhook } of backlog()) {
@@ -27,7 +30,10 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
     });
   const gauge = (name: string, help: string, read: (one: Backlog) => number) =>
     new Gauge({
-      ...{ name: prefix + name, help, labelNames: ["webhook", "scope"], registers },
+      name: prefix + name,
+      help,
+      labelNames: ["webhook", "scope"],
+      registers,
       collect() {
         this.reset();
         for (const one of backlog()) this.labels(one.webhook, one.scope).set(read(one));

@@ -79,7 +79,15 @@ function openSteps(parts: DaemonParts, state: State, { driver, memory }: Guests)
   state.buildCache.bytes = () => stepCache.bytes;
   const uploads = new Uploads({ ...common, space, dir: dirs.uploads });
   const steps = createStepBuilds({
-    ...{ ...common, driver, memory, space, swarm, records, facts, store, provenances },
+    ...common,
+    driver,
+    memory,
+    space,
+    swarm,
+    records,
+    facts,
+    store,
+    provenances,
     cache: stepCache,
     archives: { list: listArchive, change: changeArchive },
     upload: (hash) => uploads.read(hash),
@@ -179,7 +187,11 @@ export function createBuilds(
     credentialsOf: (jobId) => builds.credentialsOf(jobId),
   });
   return {
-    ...{ artifacts, builds, cleanup, grace, files },
+    artifacts,
+    builds,
+    cleanup,
+    grace,
+    files,
     ...(stepCache === undefined ? {} : { stepCache }),
     ...(uploads === undefined ? {} : { uploads }),
   };

@@ -11,7 +11,10 @@ export function createDebugReport(
 ): AppDeps["debugReport"] {
   if (debug === undefined) return undefined;
   const parts = {
-    ...{ ...debug, queries, version, clock },
+    ...debug,
+    queries,
+    version,
+    clock,
     metrics: () => metrics.registry.metrics(),
     readiness: () => health.ready(),
     valuesOfSandbox(id: string) {

@@ -88,11 +88,14 @@ export async function openDoor(
   const relay = createRelay(core);
   shareUploads({ ...core, clock }, relay);
   const sandboxApi = createSandboxApi({
-    ...{ queries, relay },
+    queries,
+    relay,
     fetch: (request, bindings) => app.fetch(request, bindings),
   });
   const sockets = createSandboxSockets({
-    ...{ api: sandboxApi, clock, random },
+    api: sandboxApi,
+    clock,
+    random,
     log: log.child({ module: "ui" }),
   });
   closing.signal.addEventListener("abort", () => sockets.close());
@@ -103,7 +106,9 @@ export async function openDoor(
     queriesFor: createQueriesFor(queries, auth),
     commands,
     signIns: createPageSessions({ auth, clock, random }),
-    ...{ version, clock, random },
+    version,
+    clock,
+    random,
     bundleFiles: { send: sendBundle, read: readOut },
     log: log.child({ module: "ui" }),
     signal: closing.signal,
@@ -112,26 +117,48 @@ export async function openDoor(
   const stopSweep = every(parts, SWEEP_MS, () => idempotency.sweep());
   opened.push(async () => stopSweep());
   const app = createApp({
-    ...{ queries, commands, idempotency, health, guests, relay, uploads: core.uploads },
-    ...{ audit: core.audit, webhooks: core.webhooks, backups: core.backups },
-    ...{ offers: offersOf(core.driver), ...filesOf(parts, core.store) },
+    queries,
+    commands,
+    idempotency,
+    health,
+    guests,
+    relay,
+    uploads: core.uploads,
+    audit: core.audit,
+    webhooks: core.webhooks,
+    backups: core.backups,
+    offers: offersOf(core.driver),
+    ...filesOf(parts, core.store),
     metrics: metrics.registry,
     ui,
     auth,
     log: log.child({ module: "http" }),
-    ...{ clock, random, version, tracer: parts.tracer, awaitAnswer, debugReport: core.debugReport },
+    clock,
+    random,
+    version,
+    tracer: parts.tracer,
+    awaitAnswer,
+    debugReport: core.debugReport,
     allowedHosts: config.allowed_hosts,
   });
   const guesses = createGuessLimit(clock);
   const gateway = createGateway({
     envd: createEnvd({
-      ...{ guests, queries, clock, random, guesses },
+      guests,
+      queries,
+      clock,
+      random,
+      guesses,
       log: log.child({ module: "envd" }),
       closing: closing.signal,
     }),
     guesses,
     admit: createAdmit(auth, clock, queries.nodeId),
-    ...{ queries, guests, relay, clock, awaitAnswer },
+    queries,
+    guests,
+    relay,
+    clock,
+    awaitAnswer,
     log: log.child({ module: "gateway" }),
     ownNames: config.allowed_hosts,
   });

@@ -156,7 +156,9 @@ export async function createRuntime(
     space,
     volumes,
     memory,
-    ...{ clock, random, tracer },
+    clock,
+    random,
+    tracer,
     log: log.child({ module: "sandboxes" }),
     nodeId: config.node_id,
     dir: dirs.sandboxes,
@@ -220,12 +222,19 @@ function createQuestions(
   }: Pick<OpenedRuntime, "driver" | "sandboxes" | "replicas"> & { readonly memory: MemoryRoom },
 ): Pick<OpenedRuntime, "sandboxAsks" | "volumeService"> {
   const sandboxAsks = createSandboxAsks({
-    ...{ nodes, sandboxes, transport: cluster.transport, members: cluster.members },
+    nodes,
+    sandboxes,
+    transport: cluster.transport,
+    members: cluster.members,
     ownVolumes: () => volumeService.own(),
     roomFor: async (templateId) => (replicas.made(templateId) === undefined ? 0 : memory.free()),
   });
   const volumeService = createVolumeService({
-    ...{ nodeId: config.node_id, volumes, sandboxes, driver, space },
+    nodeId: config.node_id,
+    volumes,
+    sandboxes,
+    driver,
+    space,
     others: () => cluster.members.others(),
     ask: (nodeId) => sandboxAsks.volumes(nodeId),
   });
@@ -241,8 +250,18 @@ export function createSnapshotWork(
 ): SnapshotsWorker {
   const { catalog, records, facts, jobLog, dirs, store, folders, space, nodes } = state;
   return new SnapshotsWorker({
-    ...{ catalog, records, facts, jobLog, store, folders, space, nodes },
-    ...{ driver, sandboxes, replicas, refs },
+    catalog,
+    records,
+    facts,
+    jobLog,
+    store,
+    folders,
+    space,
+    nodes,
+    driver,
+    sandboxes,
+    replicas,
+    refs,
     files,
     provenances: state.provenances,
     clock,

@@ -313,10 +313,33 @@ export function createState(parts: DaemonParts, ground: Ground, opened: Closers)
     auditTrail.stop();
   });
   return {
-    ...{ catalog, records, facts, hub, jobLog },
-    ...{ dirs, store, folders, meter, space, volumes, keeps, former, mounts, waste, buildCache },
-    ...{ cluster, membership, nodes, leases, asks, diskAsks, storage, ...origins },
-    ...{ accessTokens, auditTrail, coverage: createCoverage({ catalog, nodes, clock }) },
+    catalog,
+    records,
+    facts,
+    hub,
+    jobLog,
+    dirs,
+    store,
+    folders,
+    meter,
+    space,
+    volumes,
+    keeps,
+    former,
+    mounts,
+    waste,
+    buildCache,
+    cluster,
+    membership,
+    nodes,
+    leases,
+    asks,
+    diskAsks,
+    storage,
+    ...origins,
+    accessTokens,
+    auditTrail,
+    coverage: createCoverage({ catalog, nodes, clock }),
   };
 }
 

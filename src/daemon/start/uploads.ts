@@ -21,7 +21,8 @@ export function createOtherUploads(parts: {
     const connection = await relay.connect(nodeId);
     const caller = { actor: `node:${via}`, role: "write" } as const;
     const headers = {
-      ...{ host: "localhost", connection: "close" },
+      host: "localhost",
+      connection: "close",
       [CALLER_HEADER]: callerHeader({ caller, from: via, via }),
     };
     connection.on("error", () => undefined);

@@ -59,7 +59,11 @@ export function createWebhookClient(parts: WebhookClientParts): WebhookClient {
     const to = new URL(url);
     const agent = await agentFor(to);
     const answer = await agent.request({
-      ...{ origin: to.origin, path: to.pathname + to.search, method: "POST", body, signal },
+      origin: to.origin,
+      path: to.pathname + to.search,
+      method: "POST",
+      body,
+      signal,
       headers: { ...headers, "user-agent": `templatecenter/${version}` },
     });
     // The status decides. A body that is still arriving would only keep the connection busy.

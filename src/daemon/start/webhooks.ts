@@ -17,7 +17,16 @@ export async function openWebhooks(
   const { transport, members, liveness } = cluster;
   let client: WebhookClient | undefined;
   const webhooks = await startWebhooks({
-    ...{ catalog, records, hub, sandboxes, transport, members, liveness, clock, random, log },
+    catalog,
+    records,
+    hub,
+    sandboxes,
+    transport,
+    members,
+    liveness,
+    clock,
+    random,
+    log,
     nodeId: config.node_id,
     meter: metrics.webhooks,
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",

@@ -1,7 +1,12 @@
 /** Durations as people write them: `90s`, `5m`, `1h30m`, `1.5h`, `500ms`, `7d`. */
 const UNITS: Readonly<Record<string, number>> = {
-  ...{ ms: 1, s: 1_000, sec: 1_000, m: 60_000, min: 60_000 },
-  ...{ h: 3_600_000, d: 86_400_000 },
+  ms: 1,
+  s: 1_000,
+  sec: 1_000,
+  m: 60_000,
+  min: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
 };
 const PART = String.raw`(\d+(?:\.\d+)?)\s*(ms|sec|s|min|m|h|d)`;
 const WHOLE = new RegExp(`^(?:${PART}\\s*)+$`);

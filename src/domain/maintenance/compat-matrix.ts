@@ -233,8 +233,13 @@ export function getCompatMatrix(
       const described = cells.map(cellOf);
       const { display_name = "", origin_sandbox_id = "" } = template;
       templates.push({
-        ...{ template_id, instance_type, kind, display_name, origin_sandbox_id },
-        ...{ overall, nodes: described },
+        template_id,
+        instance_type,
+        kind,
+        display_name,
+        origin_sandbox_id,
+        overall,
+        nodes: described,
       });
     }
   }

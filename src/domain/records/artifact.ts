@@ -27,7 +27,12 @@ const SIZE = /^\s*(\d+(?:\.\d+)?)\s*([kmgtp]i?b?|b)?\s*$/i;
 /** Sizes as requests have always had them, which other programs read as well. */
 const PLAIN_SIZE = /^\s*\d+(?:\.\d+)?\s*(?:(?:Ki|Mi|Gi|Ti|K|M|G|T)B?)?\s*$/;
 const SIZE_UNITS: Readonly<Record<string, number>> = {
-  ...{ b: 1, k: 1024, m: MIB, g: GIB, t: 1024 * GIB, p: MIB * GIB },
+  b: 1,
+  k: 1024,
+  m: MIB,
+  g: GIB,
+  t: 1024 * GIB,
+  p: MIB * GIB,
 };
 
 /**

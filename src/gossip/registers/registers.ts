@@ -115,13 +115,22 @@ class NodeRegisters implements OpenedRegisters {
       ask: (voter, voters, operation) => this.#outbox(voter).ask(voters, operation),
     });
     this.#recovery = new Recovery({
-      ...{ nodeId: members.self, acceptor: this.#acceptor, lives: this.#lives, clock, log },
+      nodeId: members.self,
+      acceptor: this.#acceptor,
+      lives: this.#lives,
+      clock,
+      log,
       isMember: (voter) => members.has(voter),
       ask: (voter, request, timeoutMs) => this.#send(voter, request, timeoutMs),
       onChange: (isRestored) => this.restored.note(members.self, isRestored),
     });
     this.#comparing = new Comparing({
-      ...{ members, transport, clock, log, lives: this.#lives, gate: this.gate },
+      members,
+      transport,
+      clock,
+      log,
+      lives: this.#lives,
+      gate: this.gate,
       isUp: (voter) => parts.liveness.isUp(voter),
       restored: () => this.restored.list(),
       voters: () => this.#known(),
@@ -138,7 +147,9 @@ class NodeRegisters implements OpenedRegisters {
     });
     this.restored.onChange(() => this.#comparing.plan());
     this.#learner = new Learner({
-      ...{ clock, random, log },
+      clock,
+      random,
+      log,
       isUnlearned: (key) => this.#acceptor.isUnlearned(key),
       read: (kind, id) => this.update(kind, id, () => undefined, { everywhere: true }),
     });

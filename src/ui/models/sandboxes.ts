@@ -109,10 +109,15 @@ export function readSandboxQuery(
   const status = SANDBOX_STATUSES.find((one) => one === word("status").toUpperCase()) ?? "";
   const all = word("all") !== "" || status === "DELETED";
   return {
-    ...{ status, label, template, all },
+    status,
+    label,
+    template,
+    all,
     isFiltered: status !== "" || label !== "" || template !== "" || all,
     filter: {
-      ...{ cluster: true, all, limit: ROWS },
+      cluster: true,
+      all,
+      limit: ROWS,
       ...(status === "" ? {} : { statuses: [status] }),
       ...(label === "" ? {} : { labels: [label] }),
       ...(template === "" ? {} : { template: idOf(template) }),

@@ -100,7 +100,10 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.compat(),
       streamUrl: stream,
       body: compatPage({
-        ...{ matrix, resnapshot, nodes, status },
+        matrix,
+        resnapshot,
+        nodes,
+        status,
         upgrade: { form: readUpgrade(c), now: currentVersions(queries) },
         path: pathOf(c),
         now: clock.now(),

@@ -162,7 +162,9 @@ function register(
     const box = await boxOf(ui, c);
     const path = sandboxPath(box.sandbox_id);
     return ask(ui, c, "sandboxes", {
-      ...{ kind: "primary", action: `${path}/${name}`, back: path },
+      kind: "primary",
+      action: `${path}/${name}`,
+      back: path,
       ...words(box),
     });
   });

@@ -48,7 +48,9 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
     const bytes = await beginning(answer.body);
     const text = textOf(bytes.subarray(0, VIEW_BYTES));
     return ui.show(c, {
-      ...{ title: path, tone: "idle", section: "sandboxes" },
+      title: path,
+      tone: "idle",
+      section: "sandboxes",
       path: filesPath(id, path, "/view"),
       command: commandLines.copyFrom(id, path),
       body: filePage({ id, path, text, isCut: bytes.length > VIEW_BYTES }),
@@ -75,7 +77,9 @@ async function showFolder(ui: Ui, c: UiContext): Promise<Response> {
   const answer = await callApi(ui, c, id, { path: `/files/list${query(path)}` });
   const { items } = (await answer.json()) as { items: readonly SandboxFile[] };
   return ui.show(c, {
-    ...{ title: `Files of ${id}`, tone: "idle", section: "sandboxes" },
+    title: `Files of ${id}`,
+    tone: "idle",
+    section: "sandboxes",
     path: filesPath(id, path),
     extras: ["sandboxScript"],
     body: folderPage({ page: ui.pageOf(c), id, path, files: items }),

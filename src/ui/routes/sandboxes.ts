@@ -70,7 +70,9 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.allSandboxes(query.all),
       streamUrl: stream,
       body: sandboxesPage({
-        ...{ page, query, path },
+        page,
+        query,
+        path,
         rows: {
           nameOf: nameOfTemplate(queries),
           use: isMeasured ? await measure(ui, own) : new Map(),
@@ -104,7 +106,8 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
         streamUrl: stream.replace("sandbox%3A", `sandbox%3A${encodeURIComponent(id)}`),
         extras: refusal === undefined ? ["terminalStyle", "terminalScript", "sandboxScript"] : [],
         body: sandboxPage({
-          ...{ box, refusal },
+          box,
+          refusal,
           templateName: nameOfTemplate(queries)(box.template_id) || box.template_id,
           visit: visitOf(ui, c),
           now: clock.now(),

@@ -37,7 +37,9 @@ export function findAccess(c: UiContext, nodeId: string, signIns: SignIns): Acce
   const need = actionRole(c.req.method, new URL(c.req.url).pathname);
   const mayChange = need === "open" || reaches(caller?.role, need);
   return {
-    ...{ required, mayChange, caller },
+    required,
+    mayChange,
+    caller,
     mayRead: !signIns.requiredToRead || reaches(caller?.role, "read"),
     ...(name === undefined ? {} : { name }),
     ...(mayChange || name === undefined

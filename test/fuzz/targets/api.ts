@@ -28,12 +28,16 @@ import { FORM_TYPE, part } from "./http.ts";
 const TEMPLATE = "tpl-000000000000000000000001";
 const IMAGE = { source_image_ref: "a.test/web:1", writable_layer_size: "1Gi" };
 const CONTAINER = {
-  ...{ command: ["sh"], envs: [{ key: "A", value: "b" }], resources: { cpu: "1", mem: "1Gi" } },
+  command: ["sh"],
+  envs: [{ key: "A", value: "b" }],
+  resources: { cpu: "1", mem: "1Gi" },
   security_context: { run_as_user: { value: 1 }, run_as_group: 2 },
   probe: { probe_handler: { http_get: { port: 80, path: "/", scheme: "HTTP" } }, period_ms: 500 },
 };
 const CUBE = {
-  ...{ requestID: "r", exposed_ports: [80], cubevs_context: { denyOut: ["192.0.2.0/24"] } },
+  requestID: "r",
+  exposed_ports: [80],
+  cubevs_context: { denyOut: ["192.0.2.0/24"] },
   annotations: { "cube.master.rootfs.artifact.size_bytes": "1" },
   volumes: [{ name: "v", volume_source: { empty_dir: { size_limit: "1Gi" } } }],
   containers: [{ image: { image: "rfs-1" }, ...CONTAINER }],
@@ -51,7 +55,10 @@ const OTHER_BODIES = {
     env: ["A=b"],
   },
   "POST /e2b/sandboxes": {
-    ...{ templateID: TEMPLATE, timeout: 60, metadata: { a: "b" }, envVars: { C: "d" } },
+    templateID: TEMPLATE,
+    timeout: 60,
+    metadata: { a: "b" },
+    envVars: { C: "d" },
     network: { denyOut: ["0.0.0.0/0"] },
   },
 };
@@ -63,8 +70,11 @@ const OTHER_ADDRESSES = [
 ];
 const HEADERS = { host: "localhost", "content-type": "application/json" };
 const HEADER_SAMPLES = {
-  ...{ ...HEADERS, origin: "http://localhost", "idempotency-key": "key-12345678" },
-  ...{ "x-request-id": "r-1", prefer: "respond-async" },
+  ...HEADERS,
+  origin: "http://localhost",
+  "idempotency-key": "key-12345678",
+  "x-request-id": "r-1",
+  prefer: "respond-async",
 };
 
 /** Without guests, the routes of E2B are not served. */

@@ -168,11 +168,15 @@ export const bundle: Target = async () => {
   const refuses = codes("bundle_invalid");
   return {
     whole: {
-      ...{ samples: [whole], repair, refuses, isStream: true },
+      samples: [whole],
+      repair,
+      refuses,
+      isStream: true,
       read: ({ pieces }) => readBundle(streamOf(pieces), reader),
     },
     manifest: {
-      ...{ samples: [aManifest(file)], refuses },
+      samples: [aManifest(file)],
+      refuses,
       read: ({ bytes }) => JSON.stringify(parseBundleManifest(bytes)),
     },
     chunks: {

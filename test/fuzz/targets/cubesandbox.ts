@@ -20,7 +20,8 @@ const REQUEST = {
   containers: [
     {
       image: { annotations: { [`${ARTIFACT}.size_bytes`]: "4096", [`${ARTIFACT}.token`]: "t" } },
-      ...{ envs: [{ key: "A", value: "b" }], security_context: { run_as_user: { value: 1 } } },
+      envs: [{ key: "A", value: "b" }],
+      security_context: { run_as_user: { value: 1 } },
       probe: { probe_handler: { tcp_socket: { port: 80 } }, timeout_seconds: 3 },
     },
   ],

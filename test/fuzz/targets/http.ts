@@ -71,8 +71,12 @@ export const headers: Target = () => ({
 });
 
 const JOIN = {
-  ...{ cluster_id: "c", psk: "k".repeat(43), token_id: "t", secret: "s".repeat(16) },
-  ...{ addresses: ["/ip4/127.0.0.1/tcp/7331/p2p/12D3"], expires_at: "2026-01-02T03:04:05Z" },
+  cluster_id: "c",
+  psk: "k".repeat(43),
+  token_id: "t",
+  secret: "s".repeat(16),
+  addresses: ["/ip4/127.0.0.1/tcp/7331/p2p/12D3"],
+  expires_at: "2026-01-02T03:04:05Z",
 };
 const joinOf = (text: string) => decodeJoinToken(text, tokenHash);
 
@@ -137,14 +141,18 @@ async function contentsOf(files: AsyncIterable<{ name: string; content: AsyncIte
 
 export const multipart: Target = () => ({
   page: {
-    ...{ samples: [FORM], isStream: true, refuses: codes("invalid_request") },
+    samples: [FORM],
+    isStream: true,
+    refuses: codes("invalid_request"),
     async read({ pieces }) {
       const { fields, files } = await openUpload(streamOf(pieces), FORM_TYPE);
       return [fields, await contentsOf(files())];
     },
   },
   envd: {
-    ...{ samples: [FORM], isStream: true, refuses: isRpcError },
+    samples: [FORM],
+    isStream: true,
+    refuses: isRpcError,
     read: ({ pieces }) => contentsOf(filesOf(Readable.from(pieces), FORM_TYPE)),
   },
 });
@@ -158,7 +166,8 @@ export const connect: Target = () => {
   return {
     stream: {
       samples: [Buffer.concat([envelope(0, body), envelope(1, gzipSync(body)), envelope(2, body)])],
-      ...{ isStream: true, refuses: isRpcError },
+      isStream: true,
+      refuses: isRpcError,
       read: ({ pieces }) => collect(readMessages(requestOf(pieces, encoding))).then(some),
     },
     ...mapValues(schemasIn(messages), (schema) => ({

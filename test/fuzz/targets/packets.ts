@@ -63,7 +63,9 @@ export const packets: Target = () => {
   send(QUESTION);
   return {
     frame: {
-      ...{ samples: FRAMES, repair, mostBytes: 65_535 },
+      samples: FRAMES,
+      repair,
+      mostBytes: 65_535,
       async read({ bytes }) {
         for (const handle of handles) handle.ref();
         send(bytes);

@@ -18,8 +18,20 @@ import { mapValues, type Target } from "../target.ts";
 import { jsonMessage } from "./members.ts";
 
 const MODULES = {
-  ...{ bundles, audit, storage, jobs, refs, compat, sandboxes, webhooks },
-  ...{ terminal, registry, lanes, admission, hello, liveness },
+  bundles,
+  audit,
+  storage,
+  jobs,
+  refs,
+  compat,
+  sandboxes,
+  webhooks,
+  terminal,
+  registry,
+  lanes,
+  admission,
+  hello,
+  liveness,
 };
 
 export const questions: Target = () => {

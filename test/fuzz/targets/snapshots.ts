@@ -88,14 +88,21 @@ type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
 
 /** The QEMU driver's description of the files below. */
 export const DESCRIPTION = {
-  ...{ format: 1, memory_mib: 1, cpus: 2, disk_bytes: DISK_BYTES, rootfs_bytes: 6 },
-  ...{ volume_drive_0: 3, volume_drive_1: -1 },
+  format: 1,
+  memory_mib: 1,
+  cpus: 2,
+  disk_bytes: DISK_BYTES,
+  rootfs_bytes: 6,
+  volume_drive_0: 3,
+  volume_drive_1: -1,
 };
 
 export const snapshots: Target = () => {
   const extra = { guest_cpu: "qemu64 abc" };
   const given = {
-    ...{ templateId: "snap-a", dir: scratchPath("snapshot"), rootfsPath: fileOf("rootfs", "ext4") },
+    templateId: "snap-a",
+    dir: scratchPath("snapshot"),
+    rootfsPath: fileOf("rootfs", "ext4"),
     versions: { guest_image_version: "1", agent_version: "1", kernel_version: "1", extra },
   };
   const memory = { name: VM_FILES.memory, path: fileOf(Buffer.alloc(1024 ** 2), "memory") };
@@ -110,7 +117,8 @@ export const snapshots: Target = () => {
     return importFiles({ ...again, dir: scratchPath("copy") }, undefined);
   };
   const described = (sample: object, take: (found: Import["description"]) => unknown): Parser => ({
-    ...{ samples: [sample], refuses },
+    samples: [sample],
+    refuses,
     read({ text }) {
       const { data } = frozenSchema.shape.description.safeParse(jsonOf(text));
       return data && take(data);

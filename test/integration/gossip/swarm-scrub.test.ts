@@ -133,7 +133,10 @@ describe("scrubbing", () => {
       await net.seed(b, "rfs-1", bytes);
       const { path } = await deliverArtifact(
         {
-          ...{ store: a.store, swarm: a.swarm, log: a.log, clock: realClock },
+          store: a.store,
+          swarm: a.swarm,
+          log: a.log,
+          clock: realClock,
           records: { get: () => artifact as never },
           facts: { put: () => Promise.resolve() } as never,
           jobLog: { append: () => undefined },

@@ -15,8 +15,11 @@ test("a token is created, and only the token goes to standard output", async () 
   expect(made.err).toContain("sdk has the role use; expires: 2099-01-01");
   expect(made.err).toContain("note: first\n");
   expect(argument()).toEqual({
-    ...{ role: "use", name: "sdk", templates: ["web", "py-*"] },
-    ...{ ttl_seconds: 30 * 86_400, e2b: true },
+    role: "use",
+    name: "sdk",
+    templates: ["web", "py-*"],
+    ttl_seconds: 30 * 86_400,
+    e2b: true,
   });
 });
 

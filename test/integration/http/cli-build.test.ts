@@ -61,9 +61,15 @@ describe("tpl build", () => {
       "--name web -t web-v2 --tag latest --label team=a --cpu 500 --memory 1g " +
       "--writable-layer-size 512m --expose 9000 --node node-a --no-cache";
     expect(await requestOf(WEB, options)).toMatchObject({
-      ...{ display_name: "web", tags: ["web-v2", "latest"], labels: { team: "a" } },
-      ...{ cpu: "500m", memory: "1024Mi", writable_layer_size: "512m", force: true },
-      ...{ exposed_ports: [9000, 3000], distribution_scope: ["node-a"] },
+      display_name: "web",
+      tags: ["web-v2", "latest"],
+      labels: { team: "a" },
+      cpu: "500m",
+      memory: "1024Mi",
+      writable_layer_size: "512m",
+      force: true,
+      exposed_ports: [9000, 3000],
+      distribution_scope: ["node-a"],
     });
   });
 

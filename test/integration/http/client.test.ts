@@ -28,8 +28,13 @@ async function errorsOf(source: string): Promise<string[]> {
   const file = join(dir, "client.ts");
   await writeFile(file, source);
   const options: ts.CompilerOptions = {
-    ...{ strict: true, noEmit: true, skipLibCheck: true, exactOptionalPropertyTypes: false },
-    ...{ target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.NodeNext, types: ["node"] },
+    strict: true,
+    noEmit: true,
+    skipLibCheck: true,
+    exactOptionalPropertyTypes: false,
+    target: ts.ScriptTarget.ES2022,
+    module: ts.ModuleKind.NodeNext,
+    types: ["node"],
     moduleResolution: ts.ModuleResolutionKind.NodeNext,
   };
   return ts

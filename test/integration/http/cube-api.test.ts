@@ -78,7 +78,11 @@ describe("POST /templates with an image", () => {
     const { status, body } = await ask("POST /templates", whole);
     expect(status).toBe(202);
     expect(body).toEqual({
-      ...{ jobID: "job-2", templateID: TPL, status: "PENDING", phase: "PULLING", progress: 0 },
+      jobID: "job-2",
+      templateID: TPL,
+      status: "PENDING",
+      phase: "PULLING",
+      progress: 0,
     });
     expect(lastCall()).toMatchObject({ name: "createFromImage" });
     expect(lastCall()?.argument).toEqual({
@@ -109,8 +113,12 @@ describe("POST /templates with an image", () => {
         dns_config: { servers: ["10.0.0.53"] },
         resources: { cpu: "1000m", mem: "512Mi" },
         probe: {
-          ...{ port: 8080, path: "/health", timeout_ms: 30_000, period_ms: 500 },
-          ...{ success_threshold: 1, failure_threshold: 60 },
+          port: 8080,
+          path: "/health",
+          timeout_ms: 30_000,
+          period_ms: 500,
+          success_threshold: 1,
+          failure_threshold: 60,
         },
       },
     });
@@ -162,11 +170,19 @@ describe("templates", () => {
     expect(status).toBe(200);
     expect(body).toMatchObject([
       {
-        ...{ templateID: TPL, instanceType: "cubebox", version: "v2", status: "PARTIALLY_READY" },
-        ...{ lastError: "one node is full", createdAt: AT, jobID: "job-1" },
+        templateID: TPL,
+        instanceType: "cubebox",
+        version: "v2",
+        status: "PARTIALLY_READY",
+        lastError: "one node is full",
+        createdAt: AT,
+        jobID: "job-1",
         imageInfo: service.templates[0].image_info,
-        ...{ aliases: ["web"], names: ["web"] },
-        ...{ buildID: "job-1", buildStatus: "ready", public: false },
+        aliases: ["web"],
+        names: ["web"],
+        buildID: "job-1",
+        buildStatus: "ready",
+        public: false,
       },
     ]);
   });
@@ -180,7 +196,10 @@ describe("templates", () => {
       const { status, body } = await ask(`GET /templates/${name}`);
       expect(status).toBe(200);
       expect(body).toMatchObject({
-        ...{ templateID: TPL, instanceType: "cubebox", version: "v2", status: "READY" },
+        templateID: TPL,
+        instanceType: "cubebox",
+        version: "v2",
+        status: "READY",
         replicas: [{ node_id: "node-a", node_ip: "127.0.0.1", status: "READY", phase: "READY" }],
         createRequest: { template_id: TPL },
         builds: [{ buildID: "job-1", status: "ready" }],
@@ -197,7 +216,8 @@ describe("templates", () => {
   it("are found by the id of a snapshot, too", async () => {
     fixture.service.templates.push(aTemplate({ template_id: "snap-1", kind: "snapshot" }));
     expect(await ask("GET /templates/snap-1")).toMatchObject({
-      ...{ status: 200, body: { templateID: "snap-1", status: "READY" } },
+      status: 200,
+      body: { templateID: "snap-1", status: "READY" },
     });
   });
   it("cannot be patched, and the answer says what can be done", async () => {
@@ -228,16 +248,24 @@ describe("compat", () => {
     expect(status).toBe(200);
     expect(body).toEqual({
       summary: {
-        ...{ staleTemplates: 0, staleReplicas: 0, affectedNodes: 0 },
-        ...{ missingReplicas: 0, unknownReplicas: 1 },
+        staleTemplates: 0,
+        staleReplicas: 0,
+        affectedNodes: 0,
+        missingReplicas: 0,
+        unknownReplicas: 1,
       },
       templates: [
         {
-          ...{ templateID: TPL, instanceType: "cubebox", overall: "UNKNOWN" },
+          templateID: TPL,
+          instanceType: "cubebox",
+          overall: "UNKNOWN",
           nodes: [
             {
-              ...{ nodeID: "node-a", nodeIP: "127.0.0.1", compatStatus: "UNKNOWN" },
-              ...{ currentGuestImageVersion: "g1", currentAgentVersion: "a1" },
+              nodeID: "node-a",
+              nodeIP: "127.0.0.1",
+              compatStatus: "UNKNOWN",
+              currentGuestImageVersion: "g1",
+              currentAgentVersion: "a1",
               currentKernelVersion: "k1",
             },
           ],
@@ -262,7 +290,9 @@ describe("a rebuild", () => {
     const body = { distribution_scope: ["node-a"], failed_only: true, wait: true, other: { a: 1 } };
     expect((await ask("POST /templates/web", body)).status).toBe(202);
     expect(lastCall()?.argument).toEqual({
-      ...{ id: TPL, distribution_scope: ["node-a"], failed_only: true },
+      id: TPL,
+      distribution_scope: ["node-a"],
+      failed_only: true,
     });
     await ask("POST /templates/web", { nodes: ["node-a"], failedOnly: false });
     expect(lastCall()?.argument).toEqual({ id: TPL, distribution_scope: ["node-a"] });
@@ -306,14 +336,22 @@ describe("a build", () => {
         aJob({ job_id: "job-b", status, progress: 30.7, error_message: message }),
       );
       expect((await ask(`GET ${path}/status`)).body).toMatchObject({
-        ...{ buildID: "job-b", templateID: TPL, status: own, progress: 30, message },
+        buildID: "job-b",
+        templateID: TPL,
+        status: own,
+        progress: 30,
+        message,
       });
       const polled = await ask(`GET ${path}/status?logsOffset=0`, undefined, E2B);
       expect(polled.body).toMatchObject({ status: e2b, logs: [], logEntries: [] });
       const line = status === "FAILED" ? "[error] no space" : `[${own}] progress=30%`;
       const logs = await ask(`GET ${path}/logs?limit=5`);
       expect(logs.body).toEqual({
-        ...{ buildID: "job-b", status: own, progress: 30, lines: [line], logs: [] },
+        buildID: "job-b",
+        status: own,
+        progress: 30,
+        lines: [line],
+        logs: [],
       });
     },
   );

@@ -45,7 +45,10 @@ describe("a request for a template of an image", () => {
         r_limit: { no_file: 0, no_proc: 10 },
         probe: {
           probe_handler: { http_get: { path: "/health", port: 49_983, host: "", scheme: "HTTP" } },
-          ...{ timeout_ms: 0, period_ms: 500, success_threshold: 1, failure_threshold: 240 },
+          timeout_ms: 0,
+          period_ms: 500,
+          success_threshold: 1,
+          failure_threshold: 240,
         },
       },
     });
@@ -53,9 +56,14 @@ describe("a request for a template of an image", () => {
     expect(body).toMatchObject({ requestID: "r-1", job: { status: "PENDING", phase: "PULLING" } });
     expect(called()).toMatchObject({ name: "createFromImage", context: { requestId: "r-1" } });
     expect(called()?.argument).toEqual({
-      ...{ request_id: "r-1", source_image_ref: image.source_image_ref, template_id: "tpl-mine" },
-      ...{ writable_layer_size: "1G", instance_type: "cubebox", exposed_ports: [49_999, 49_983] },
-      ...{ display_name: "web", wait: true },
+      request_id: "r-1",
+      source_image_ref: image.source_image_ref,
+      template_id: "tpl-mine",
+      writable_layer_size: "1G",
+      instance_type: "cubebox",
+      exposed_ports: [49_999, 49_983],
+      display_name: "web",
+      wait: true,
       cube_network_config: { allow_internet_access: false, allow_out: ["a.example"] },
       container_overrides: {
         envs: [{ key: "A", value: "" }],
@@ -64,8 +72,12 @@ describe("a request for a template of an image", () => {
         security_context: { user: 0 },
         volume_mounts: [{ name: "data", mount_path: "/data", read_only: true }],
         probe: {
-          ...{ path: "/health", port: 49_983, timeout_ms: 30_000, period_ms: 500 },
-          ...{ success_threshold: 1, failure_threshold: 240 },
+          path: "/health",
+          port: 49_983,
+          timeout_ms: 30_000,
+          period_ms: 500,
+          success_threshold: 1,
+          failure_threshold: 240,
         },
       },
     });
@@ -223,8 +235,11 @@ describe("a request for a sandbox", () => {
           name: "main",
           image: { image: "rfs-1", storage_media: "ext4" },
           probe: {
-            ...{ port: 80, timeout_ms: 30_000, period_ms: 100 },
-            ...{ success_threshold: 1, failure_threshold: 60 },
+            port: 80,
+            timeout_ms: 30_000,
+            period_ms: 100,
+            success_threshold: 1,
+            failure_threshold: 60,
           },
           volume_mounts: [{ name: "w", mount_path: "/" }],
         },
@@ -250,7 +265,8 @@ describe("a request for a sandbox", () => {
     const made = await ask("POST /cube/sandbox/commit", body);
     expect(made.body).toMatchObject({ template_id: TPL, build_id: service.jobs.at(-1)?.job_id });
     expect(called()?.argument).toMatchObject({
-      ...{ request_id: "r-3", sandbox_id: "sb-1" },
+      request_id: "r-3",
+      sandbox_id: "sb-1",
       create_request: { containers: [{ probe: { port: 80 } }] },
     });
     for (const name of ["requestID", "sandbox_id"]) {
@@ -325,7 +341,9 @@ describe("an error", () => {
       "secret path",
     );
     expect(fixture.audit.at(-1)).toMatchObject({
-      ...{ action: "DELETE /cube/template", request_id: "r", result: "internal" },
+      action: "DELETE /cube/template",
+      request_id: "r",
+      result: "internal",
       subject: TPL,
     });
   });
@@ -350,7 +368,8 @@ describe("a download", () => {
     ]) {
       expect(got.status).toBe(200);
       expect(Object.fromEntries(got.headers)).toMatchObject({
-        ...{ "content-type": "application/octet-stream", "content-length": "1000" },
+        "content-type": "application/octet-stream",
+        "content-length": "1000",
         "x-cube-artifact-id": "rfs-1",
       });
     }
@@ -398,7 +417,9 @@ it("needs a token for changes as everywhere, which may be in X-API-Key", async (
     const made = await guardedAsk("POST /cube/template/from-image", image, { [name]: value });
     expect(made.code).toBe(200);
     expect(guarded.audit.at(-1)).toMatchObject({
-      ...{ action: "POST /cube/template/from-image", actor: "token:ci", result: "ok" },
+      action: "POST /cube/template/from-image",
+      actor: "token:ci",
+      result: "ok",
     });
   }
   expect((await guardedAsk("GET /cube/template")).code).toBe(200);
@@ -414,11 +435,9 @@ it("numbers of a job are whole, and a failed one says why", async () => {
   service.jobs.push(aJob({ job_id: "job-odd", ...more }));
   const { body } = await ask("GET /cube/template/from-image?job_id=job-odd");
   expect(body["job"]).toMatchObject({
-    ...{
-      progress: 30,
-      pull_speed_bps: 13,
-      operation: "CREATE",
-      error_message: "the job has failed",
-    },
+    progress: 30,
+    pull_speed_bps: 13,
+    operation: "CREATE",
+    error_message: "the job has failed",
   });
 });

@@ -72,42 +72,90 @@ const run = async (sandbox_id: string, template_id = template) => {
 
 describe("a template", () => {
   const replica = () => ({
-    ...{ template_id: template, node_id: node, node_ip: TEXT, instance_type: "cubebox" },
-    ...{ spec: TEXT, status: "READY", phase: "READY", artifact_id: artifact },
-    ...{ last_job_id: TEXT, last_error_phase: "", cleanup_required: false, error_message: "" },
-    ...{ guest_image_version: "reference-1", agent_version: TEXT, kernel_version: TEXT },
-    ...{ compat_status: "OK", compat_policy: "STRICT", compat_checked_unix: expect.any(Number) },
+    template_id: template,
+    node_id: node,
+    node_ip: TEXT,
+    instance_type: "cubebox",
+    spec: TEXT,
+    status: "READY",
+    phase: "READY",
+    artifact_id: artifact,
+    last_job_id: TEXT,
+    last_error_phase: "",
+    cleanup_required: false,
+    error_message: "",
+    guest_image_version: "reference-1",
+    agent_version: TEXT,
+    kernel_version: TEXT,
+    compat_status: "OK",
+    compat_policy: "STRICT",
+    compat_checked_unix: expect.any(Number),
   });
   const summary = () => ({
-    ...{ template_id: template, instance_type: "cubebox", version: "v2", status: "READY" },
-    ...{ last_error: "", display_name: "web", created_at: TIME, job_id: job["job_id"] },
+    template_id: template,
+    instance_type: "cubebox",
+    version: "v2",
+    status: "READY",
+    last_error: "",
+    display_name: "web",
+    created_at: TIME,
+    job_id: job["job_id"],
     image_info: expect.stringMatching(/^oci:.*@sha256:[0-9a-f]{64}$/),
   });
   const detail = () => ({
-    ...{ ...summary(), replicas: [replica()] },
-    ...{ cube_egress_ca_baked: false, cube_egress_ca_fingerprint: "" },
+    ...summary(),
+    replicas: [replica()],
+    cube_egress_ca_baked: false,
+    cube_egress_ca_fingerprint: "",
     cube_egress_ca_targets_written: 0,
   });
   const stored = () => ({
-    ...{ artifact_id: artifact, template_spec_fingerprint: HEX, master_node_id: node },
-    ...{ source_image_ref: request["source_image_ref"], source_image_digest: TEXT },
-    ...{ master_node_ip: expect.stringMatching(/^http:\/\//), ext4_path: "", ext4_sha256: TEXT },
-    ...{ ext4_size_bytes: expect.any(Number), writable_layer_size: "64Mi" },
-    ...{ status: "READY", last_error: "" },
+    artifact_id: artifact,
+    template_spec_fingerprint: HEX,
+    master_node_id: node,
+    source_image_ref: request["source_image_ref"],
+    source_image_digest: TEXT,
+    master_node_ip: expect.stringMatching(/^http:\/\//),
+    ext4_path: "",
+    ext4_sha256: TEXT,
+    ext4_size_bytes: expect.any(Number),
+    writable_layer_size: "64Mi",
+    status: "READY",
+    last_error: "",
   });
 
   it("comes from a job with all its fields", () => {
     expect(job).toEqual({
-      ...{ job_id: TEXT, template_id: template, request_id: "make-1", sandbox_id: "" },
-      ...{ resource_type: "template", resource_id: template, attempt_no: 1, retry_of_job_id: "" },
-      ...{ operation: "CREATE", redo_mode: "", redo_scope: [], resume_phase: "" },
-      ...{ artifact_id: artifact, template_spec_fingerprint: HEX },
-      ...{ status: "READY", phase: "READY", progress: 100, error_message: "" },
-      ...{ expected_node_count: 1, ready_node_count: 1, failed_node_count: 0 },
-      ...{ template_status: "READY", artifact_status: "READY" },
-      ...{ pull_total_bytes: expect.any(Number), pull_downloaded_bytes: expect.any(Number) },
-      ...{ pull_total_layers: 1, pull_completed_layers: 1, pull_speed_bps: expect.any(Number) },
-      ...{ artifact: stored(), template: detail() },
+      job_id: TEXT,
+      template_id: template,
+      request_id: "make-1",
+      sandbox_id: "",
+      resource_type: "template",
+      resource_id: template,
+      attempt_no: 1,
+      retry_of_job_id: "",
+      operation: "CREATE",
+      redo_mode: "",
+      redo_scope: [],
+      resume_phase: "",
+      artifact_id: artifact,
+      template_spec_fingerprint: HEX,
+      status: "READY",
+      phase: "READY",
+      progress: 100,
+      error_message: "",
+      expected_node_count: 1,
+      ready_node_count: 1,
+      failed_node_count: 0,
+      template_status: "READY",
+      artifact_status: "READY",
+      pull_total_bytes: expect.any(Number),
+      pull_downloaded_bytes: expect.any(Number),
+      pull_total_layers: 1,
+      pull_completed_layers: 1,
+      pull_speed_bps: expect.any(Number),
+      artifact: stored(),
+      template: detail(),
     });
   });
 
@@ -150,7 +198,7 @@ describe("a template", () => {
     const made = await right("POST /cube/template", copied);
     expect(made).toMatchObject({
       ...detail(),
-      ...{ template_id: "tpl-copied" },
+      template_id: "tpl-copied",
       display_name: "",
       job_id: TEXT,
       replicas: [{ status: "READY" }],
@@ -200,8 +248,13 @@ describe("a template", () => {
     const scope = { ...body, failed_only: false, distribution_scope: [node], wait: true };
     const { job: begun } = await right("POST /cube/template/redo", scope);
     expect(begun).toMatchObject({
-      ...{ operation: "REDO", redo_mode: "NODES", attempt_no: 2, retry_of_job_id: job["job_id"] },
-      ...{ redo_scope: [node], resume_phase: "SNAPSHOTTING", request_id: "redo-1" },
+      operation: "REDO",
+      redo_mode: "NODES",
+      attempt_no: 2,
+      retry_of_job_id: job["job_id"],
+      redo_scope: [node],
+      resume_phase: "SNAPSHOTTING",
+      request_id: "redo-1",
     });
     const id = String((begun as Row)["job_id"]);
     expect(await ended(id)).toMatchObject({ status: "READY" });
@@ -211,8 +264,13 @@ describe("a template", () => {
       ...status
     } = await right(`GET /cube/template/build/${id}/status`);
     expect(status).toEqual({
-      ...{ build_id: id, template_id: template, attempt_no: 2, retry_of_job_id: job["job_id"] },
-      ...{ status: "ready", progress: 100, message: "READY" },
+      build_id: id,
+      template_id: template,
+      attempt_no: 2,
+      retry_of_job_id: job["job_id"],
+      status: "ready",
+      progress: 100,
+      message: "READY",
     });
     expect((await ask("GET /cube/template/build/none/status")).code).toBe(130_404);
   });
@@ -262,19 +320,28 @@ describe("compat", () => {
     const { data } = await right("GET /cube/template/compat");
     expect(data).toEqual({
       summary: {
-        ...{ stale_templates: 0, stale_replicas: 0, affected_nodes: 0 },
-        ...{ missing_replicas: 0, unknown_replicas: 0 },
+        stale_templates: 0,
+        stale_replicas: 0,
+        affected_nodes: 0,
+        missing_replicas: 0,
+        unknown_replicas: 0,
       },
       templates: [
         {
-          ...{ template_id: template, instance_type: "cubebox", overall: "OK" },
+          template_id: template,
+          instance_type: "cubebox",
+          overall: "OK",
           nodes: [
             {
-              ...{ node_id: node, node_ip: TEXT, compat_status: "OK" },
+              node_id: node,
+              node_ip: TEXT,
+              compat_status: "OK",
               bound_guest_image_version: "reference-1",
               current_guest_image_version: "reference-1",
-              ...{ bound_agent_version: TEXT, current_agent_version: TEXT },
-              ...{ bound_kernel_version: TEXT, current_kernel_version: TEXT },
+              bound_agent_version: TEXT,
+              current_agent_version: TEXT,
+              bound_kernel_version: TEXT,
+              current_kernel_version: TEXT,
             },
           ],
         },
@@ -293,17 +360,37 @@ describe("compat", () => {
 describe("a snapshot", () => {
   let snapshot: string;
   const view = () => ({
-    ...{ snapshot_id: snapshot, instance_type: "cubebox", version: "v2", status: "READY" },
-    ...{ display_name: "before", origin_sandbox_id: "sb-1", origin_node_id: node },
-    ...{ storage_backend: "local", retain: expect.any(Boolean), last_error: "" },
-    ...{ rootfs_size_bytes_at_snapshot: expect.any(Number), created_at: TIME, updated_at: TIME },
-    ...{ runtime_ref_count: 0, runtime_ref_sandboxes: [] },
+    snapshot_id: snapshot,
+    instance_type: "cubebox",
+    version: "v2",
+    status: "READY",
+    display_name: "before",
+    origin_sandbox_id: "sb-1",
+    origin_node_id: node,
+    storage_backend: "local",
+    retain: expect.any(Boolean),
+    last_error: "",
+    rootfs_size_bytes_at_snapshot: expect.any(Number),
+    created_at: TIME,
+    updated_at: TIME,
+    runtime_ref_count: 0,
+    runtime_ref_sandboxes: [],
     replicas: [expect.objectContaining({ template_id: snapshot, node_id: node, status: "READY" })],
   });
   const operation = (name: string, id: string) => ({
-    ...{ operation_id: TEXT, snapshot_id: snapshot, sandbox_id: "sb-1", request_id: id },
-    ...{ operation: name, status: "READY", phase: "READY", progress: 100, error_message: "" },
-    ...{ attempt_no: 1, retry_of_job_id: "", resource_type: "snapshot", resource_id: snapshot },
+    operation_id: TEXT,
+    snapshot_id: snapshot,
+    sandbox_id: "sb-1",
+    request_id: id,
+    operation: name,
+    status: "READY",
+    phase: "READY",
+    progress: 100,
+    error_message: "",
+    attempt_no: 1,
+    retry_of_job_id: "",
+    resource_type: "snapshot",
+    resource_id: snapshot,
   });
 
   beforeAll(async () => {
@@ -324,8 +411,10 @@ describe("a snapshot", () => {
     const made = await right("POST /cube/snapshot", body);
     snapshot = String((made["snapshot"] as Row)["snapshot_id"]);
     expect(made).toEqual({
-      ...{ requestID: "snap-it", ret: { ret_code: 200, ret_msg: "success" } },
-      ...{ snapshot: view(), operation: operation("CREATE", "snap-it") },
+      requestID: "snap-it",
+      ret: { ret_code: 200, ret_msg: "success" },
+      snapshot: view(),
+      operation: operation("CREATE", "snap-it"),
     });
     expect(await right("POST /cube/snapshot", body)).toEqual(made);
     const other = await ask("POST /cube/snapshot", { ...body, display_name: "other" });
@@ -378,14 +467,19 @@ describe("a snapshot", () => {
   it("tells which nodes can run it, and how full they are", async () => {
     const fits = await right(`GET /cube/snapshot/${snapshot}/compatible-nodes`);
     expect(fits).toMatchObject({
-      ...{ snapshot_id: snapshot, origin_node: node },
+      snapshot_id: snapshot,
+      origin_node: node,
       nodes: [{ node_id: node, compatible: true, has_snapshot: true }],
     });
     const { data } = await right("GET /cube/snapshot/storage?refresh=true");
     expect(data).toEqual([
       {
-        ...{ node_id: node, node_ip: TEXT, usage_pct: expect.any(Number), mode: "healthy" },
-        ...{ last_error: "", last_updated_at: expect.any(Number) },
+        node_id: node,
+        node_ip: TEXT,
+        usage_pct: expect.any(Number),
+        mode: "healthy",
+        last_error: "",
+        last_updated_at: expect.any(Number),
       },
     ]);
   });
@@ -442,7 +536,10 @@ it("nodes are shown with their versions and templates", async () => {
   const { data } = await right("GET /internal/meta/nodes");
   expect(data).toMatchObject([
     {
-      ...{ node_id: node, host_ip: TEXT, healthy: true, instance_type: "cubebox" },
+      node_id: node,
+      host_ip: TEXT,
+      healthy: true,
+      instance_type: "cubebox",
       conditions: [{ type: "Ready", status: "True" }],
       capacity: { milli_cpu: expect.any(Number), memory_mb: expect.any(Number) },
     },

@@ -59,11 +59,24 @@ const endJobs = (status: "READY" | "FAILED", error_message = "") => {
 
 const whole = () =>
   aJob({
-    ...{ job_id: "job-9", attempt_no: 2, retry_of_job_id: "job-8", operation: "REDO" },
-    ...{ redo_mode: "NODES", redo_scope: ["a", "b"], resume_phase: "DISTRIBUTING" },
-    ...{ artifact_id: "rfs-1", template_spec_fingerprint: "ff", artifact_status: "READY" },
-    ...{ artifact_digest: SHA, template_status: "READY", status: "FAILED", phase: "DISTRIBUTING" },
-    ...{ progress: 100, error_message: "no space", expected_node_count: 2, failed_node_count: 2 },
+    job_id: "job-9",
+    attempt_no: 2,
+    retry_of_job_id: "job-8",
+    operation: "REDO",
+    redo_mode: "NODES",
+    redo_scope: ["a", "b"],
+    resume_phase: "DISTRIBUTING",
+    artifact_id: "rfs-1",
+    template_spec_fingerprint: "ff",
+    artifact_status: "READY",
+    artifact_digest: SHA,
+    template_status: "READY",
+    status: "FAILED",
+    phase: "DISTRIBUTING",
+    progress: 100,
+    error_message: "no space",
+    expected_node_count: 2,
+    failed_node_count: 2,
   });
 const WHOLE = [
   ...["job_id: job-9", `template_id: ${TPL}`, "attempt_no: 2", "retry_of_job_id: job-8"],
@@ -78,11 +91,17 @@ describe("jobs", () => {
   test("tpl status prints each line of a job, and its JSON below `job`", async () => {
     shell.fixture.service.jobs.push(whole());
     expect(await old("tpl status --job-id job-9")).toEqual({
-      ...{ code: 0, out: "", details: WHOLE, errors: [] },
+      code: 0,
+      out: "",
+      details: WHOLE,
+      errors: [],
     });
     expect(await jsonOf("template status -job-id=job-9 -json")).toMatchObject({
       job: {
-        ...{ job_id: "job-9", redo_scope: ["a", "b"], status: "FAILED", progress: 100 },
+        job_id: "job-9",
+        redo_scope: ["a", "b"],
+        status: "FAILED",
+        progress: 100,
         artifact: { artifact_id: "rfs-1", ext4_sha256: HEX, status: "READY" },
       },
     });
@@ -126,7 +145,10 @@ describe("jobs", () => {
     ];
     expect((await old("tpl build-status --build-id job-9")).details).toEqual(lines);
     expect(await jsonOf("tpl build-status --build-id job-9 --json")).toMatchObject({
-      ...{ build_id: "job-9", status: "error", progress: 100, message: "gone" },
+      build_id: "job-9",
+      status: "error",
+      progress: 100,
+      message: "gone",
     });
     const watched = await old("tpl build-watch --build-id job-9");
     expect(watched).toMatchObject({ code: 1, details: lines });
@@ -186,8 +208,11 @@ describe("templates", () => {
       "cube_network_config: allow_internet_access=default(true) allow_out=[] deny_out=[] rules=0",
     );
     expect(await jsonOf("tpl info web --json --include-request")).toMatchObject({
-      ...{ template_id: TPL, status: "READY", cube_egress_ca_baked: true },
-      ...{ replicas: [{ node_id: "node-a" }, {}], create_request: { template_id: TPL } },
+      template_id: TPL,
+      status: "READY",
+      cube_egress_ca_baked: true,
+      replicas: [{ node_id: "node-a" }, {}],
+      create_request: { template_id: TPL },
     });
   });
   test("tpl delete continues after a failure, and ends with 1", async () => {
@@ -247,20 +272,34 @@ describe("making templates", () => {
       "--memory 256 --with-cube-ca=false --enable-ivshmem=false --no-wait";
     expect((await old(line)).code).toBe(0);
     expect(lastCall()?.argument).toEqual({
-      ...{ source_image_ref: "registry.example/web:1", writable_layer_size: "1G" },
-      ...{ display_name: "site", exposed_ports: [80, 443], distribution_scope: ["a", "b"] },
-      ...{ instance_type: "cubebox", network_type: "tap", with_cube_ca: false },
-      ...{ registry_username: "me", registry_password: "pw" },
+      source_image_ref: "registry.example/web:1",
+      writable_layer_size: "1G",
+      display_name: "site",
+      exposed_ports: [80, 443],
+      distribution_scope: ["a", "b"],
+      instance_type: "cubebox",
+      network_type: "tap",
+      with_cube_ca: false,
+      registry_username: "me",
+      registry_password: "pw",
       cube_network_config: {
-        ...{ allow_internet_access: false, allow_out: ["10.0.0.0/8"], deny_out: ["0.0.0.0/0"] },
+        allow_internet_access: false,
+        allow_out: ["10.0.0.0/8"],
+        deny_out: ["0.0.0.0/0"],
       },
       container_overrides: {
-        ...{ command: ["sh"], args: ["-c"], envs: [{ key: "A", value: "b=c" }] },
+        command: ["sh"],
+        args: ["-c"],
+        envs: [{ key: "A", value: "b=c" }],
         dns_config: { servers: ["10.0.0.1"] },
         resources: { cpu: "500m", mem: "256Mi" },
         probe: {
-          ...{ port: 80, path: "/health", timeout_ms: 30_000, period_ms: 500 },
-          ...{ success_threshold: 1, failure_threshold: 60 },
+          port: 80,
+          path: "/health",
+          timeout_ms: 30_000,
+          period_ms: 500,
+          success_threshold: 1,
+          failure_threshold: 60,
         },
       },
     });
@@ -283,7 +322,9 @@ describe("making templates", () => {
     const file = join(dir, "create.json");
     const probe = { probe_handler: { http_get: { port: 80, path: "/up" } }, timeout_ms: 500 };
     const request = {
-      ...{ requestID: "old", instance_type: "other", annotations: { a: "b" } },
+      requestID: "old",
+      instance_type: "other",
+      annotations: { a: "b" },
       cubevs_context: { allowInternetAccess: false, allowOut: ["10.0.0.0/8"], denyOut: [] },
       containers: [{ name: "main", probe }],
     };
@@ -294,13 +335,16 @@ describe("making templates", () => {
       expect((await shell.run(line, "", { calledAs: name })).code).toBe(0);
       expect(lastCall()?.argument).not.toHaveProperty("containers.0.probe.probe_handler");
       expect(lastCall()?.argument).toMatchObject({
-        ...{ instance_type: "cubebox", distribution_scope: ["a"] },
+        instance_type: "cubebox",
+        distribution_scope: ["a"],
         annotations: {
-          ...{ a: "b", "cube.master.appsnapshot.version": "v3" },
+          a: "b",
+          "cube.master.appsnapshot.version": "v3",
           "cube.master.appsnapshot.template.version": "v3",
         },
         cube_network_config: {
-          ...{ allow_internet_access: false, allow_out: ["10.0.0.0/8", "10.1.0.0/16"] },
+          allow_internet_access: false,
+          allow_out: ["10.0.0.0/8", "10.1.0.0/16"],
         },
         containers: [{ name: "main", probe: { port: 80, path: "/up", timeout_ms: 500 } }],
       });
@@ -316,7 +360,8 @@ describe("making templates", () => {
     expect([code, details]).toEqual([1, [`template_id: ${TPL}`, "build_id: job-2"]]);
     expect(errors).toEqual(["cubemastercli run fail: the sandbox is gone"]);
     expect(await jsonOf("tpl commit --sandbox-id sb-1 --json")).toMatchObject({
-      ...{ template_id: TPL, build_id: "job-3" },
+      template_id: TPL,
+      build_id: "job-3",
     });
     const open = await old("tpl commit --sandbox-id sb-1 --allow-internet-access");
     expect(open.errors[0]).toContain("need --file");
@@ -439,7 +484,8 @@ describe("the address", () => {
   });
   test("stands before the command: later, the words belong to that", () => {
     expect(takeAddress(["--data-dir", "/d", "-p", "1", "runtime", "--port", "2"])).toEqual({
-      ...{ addressed: { port: "1" }, words: ["--data-dir", "/d", "runtime", "--port", "2"] },
+      addressed: { port: "1" },
+      words: ["--data-dir", "/d", "runtime", "--port", "2"],
     });
     const line = ["sandbox", "exec", "sb-1", "tpl", "-json", "--wait=false"];
     expect(readOldWords(line)).toEqual(line);
@@ -456,7 +502,8 @@ describe("the address", () => {
 test("errors of every kind end with 1, and unknown commands with 3", async () => {
   shell.fixture.service.failWith = new AppError("template_in_use", "web is used by sb-1");
   expect(await old("tpl delete web")).toMatchObject({
-    ...{ code: 1, errors: ["cubemastercli run fail: web is used by sb-1"] },
+    code: 1,
+    errors: ["cubemastercli run fail: web is used by sb-1"],
   });
   expect((await old("tpl info --unknown")).code).toBe(1);
   expect((await old("tpl unheard")).code).toBe(3);

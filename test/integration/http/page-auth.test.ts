@@ -40,8 +40,13 @@ beforeEach(async () => {
   });
   const queriesFor = createQueriesFor(queries, auth);
   const common = {
-    ...{ queries, queriesFor, commands, version: "1" },
-    ...{ clock: realClock, random: realRandom, log },
+    queries,
+    queriesFor,
+    commands,
+    version: "1",
+    clock: realClock,
+    random: realRandom,
+    log,
   };
   ui = createUi({ ...common, ...sandboxParts(service), signIns, bundleFiles });
   fixture = httpFixture({ queries, commands, auth, ui });

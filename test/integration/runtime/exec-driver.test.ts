@@ -90,8 +90,13 @@ describe("with the reference", () => {
     expect(snapshot).toMatchObject({ snapshotId: "snap-1", versions: await driver.versions() });
     const { files, description } = await driver.exportSnapshot(snapshot);
     const input = {
-      ...{ templateId: "tpl-x", snapshotId: "snap-1", versions: snapshot.versions, rootfsPath },
-      ...{ description, files, dir: join(templatesDir, "elsewhere") },
+      templateId: "tpl-x",
+      snapshotId: "snap-1",
+      versions: snapshot.versions,
+      rootfsPath,
+      description,
+      files,
+      dir: join(templatesDir, "elsewhere"),
     };
     const there = await driver.importSnapshot(input);
     const two = await restore(driver, "sb-b", there);

@@ -10,7 +10,10 @@ const SCRIPT = "httpd -p 80 -h /srv; until [ -e /srv/end ]; do sleep 0.1; done; 
 const on = bootGuests(webGuest({ command: ["/bin/sh"], args: ["-c", SCRIPT] }));
 
 const command = (script: string, more: Partial<GuestCommand> = {}): GuestCommand => ({
-  ...{ words: ["/bin/sh", "-c", script], env: [], user: "", workingDir: "/" },
+  words: ["/bin/sh", "-c", script],
+  env: [],
+  user: "",
+  workingDir: "/",
   ...more,
 });
 async function read(process: GuestProcess) {
@@ -30,7 +33,8 @@ describe("a command in a sandbox", () => {
     await on.restore("named");
     const guest = await on.driver.guest!("named");
     const found = await run(guest, 'hostname; echo $$; pwd; echo "$A"; exit 3', {
-      ...{ env: ["A=b c"], workingDir: "/srv" },
+      env: ["A=b c"],
+      workingDir: "/srv",
     });
     expect(found).toMatchObject({ code: 3, signal: 0 });
     const [host, pid, folder, value] = found.text.split("\n");

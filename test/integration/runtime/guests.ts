@@ -50,7 +50,10 @@ export class Guests {
 
   /** Arguments of `makeSnapshot` for a template. */
   bootOf = (templateId: string, guest: GuestSpec) => ({
-    ...{ templateId, guest, rootfsPath: this.rootfsPath, dir: this.templateDir(templateId) },
+    templateId,
+    guest,
+    rootfsPath: this.rootfsPath,
+    dir: this.templateDir(templateId),
   });
 
   restore = (sandboxId: string, snapshot = this.template, guest = this.guest) =>

@@ -23,7 +23,8 @@ const SCRIPT =
   "exec httpd -f -p 80 -h /srv";
 const guestOf = (rules: Rules | "isolated"): GuestSpec =>
   webGuest({
-    ...{ command: ["/bin/sh"], args: ["-c", SCRIPT] },
+    command: ["/bin/sh"],
+    args: ["-c", SCRIPT],
     ...guestNetworkOf(rules === "isolated" ? {} : rules, rules === "isolated"),
   });
 

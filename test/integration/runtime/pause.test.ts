@@ -12,7 +12,10 @@ const on = bootGuests();
 const { guest, restore, processes, sandboxDir } = on;
 
 const command = (...words: string[]): GuestCommand => ({
-  ...{ words, env: [], user: "", workingDir: "/" },
+  words,
+  env: [],
+  user: "",
+  workingDir: "/",
 });
 
 /** Runs a command in the sandbox, and returns what it prints. */

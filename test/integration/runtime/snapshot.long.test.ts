@@ -104,8 +104,13 @@ describe("a snapshot of a running sandbox", () => {
     copyFileSync(on.rootfsPath, rootfs);
     const { driver: other } = await openDriver(otherDir);
     const input = {
-      ...{ templateId: "tpl", snapshotId: "carried", versions: snapshot.versions, description },
-      ...{ files, rootfsPath: rootfs, dir: join(otherDir, "templates/carried") },
+      templateId: "tpl",
+      snapshotId: "carried",
+      versions: snapshot.versions,
+      description,
+      files,
+      rootfsPath: rootfs,
+      dir: join(otherDir, "templates/carried"),
     };
     const lacking = { ...input, files: files.slice(1) };
     await expect(other.importSnapshot(lacking)).rejects.toMatchObject({ code: "snapshot_failed" });

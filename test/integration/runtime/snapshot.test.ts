@@ -67,7 +67,12 @@ describe("a snapshot that is made self-contained", () => {
     const dir = templateDir("tpl-2");
     const { versions } = snapshot;
     const made = await on.driver.importSnapshot({
-      ...{ templateId: "tpl-2", versions, description, files, rootfsPath: to, dir },
+      templateId: "tpl-2",
+      versions,
+      description,
+      files,
+      rootfsPath: to,
+      dir,
     });
     expect(made).not.toHaveProperty("snapshotId");
     await on.driver.removeSnapshot(flat);

@@ -131,7 +131,8 @@ describe("merged overlays, read by qemu-img", () => {
     // The result can be written to and merged again.
     write("one.qcow2", 12_000, 21);
     await mergeOverlays([join(work, "one.qcow2")], join(work, "again.qcow2"), size, {
-      ...{ path: base, format: "raw" },
+      path: base,
+      format: "raw",
     });
     expect(compare("one.qcow2", "again.qcow2")).toContain("Images are identical");
   });
@@ -178,7 +179,8 @@ describe("merged overlays, read by qemu-img", () => {
     ]);
     const merge = (name: string, bytes: number) =>
       mergeOverlays([join(work, name)], join(work, "no.qcow2"), bytes, {
-        ...{ path: base, format: "raw" },
+        path: base,
+        format: "raw",
       });
     await expect(merge("small.qcow2", 1_048_576)).rejects.toThrow("not an overlay");
     await expect(merge("high.qcow2", 1_048_576)).rejects.toThrow("another size");

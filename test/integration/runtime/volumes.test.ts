@@ -25,7 +25,11 @@ async function volume(name: string, more: Partial<DriverVolume> = {}): Promise<D
 
 const start = (sandboxId: string, ...volumes: readonly DriverVolume[]) =>
   on.driver.restore({
-    ...{ sandboxId, snapshot: on.template, guest, dir: on.sandboxDir(sandboxId), volumes },
+    sandboxId,
+    snapshot: on.template,
+    guest,
+    dir: on.sandboxDir(sandboxId),
+    volumes,
   });
 
 /** Runs a line of shell in the sandbox, and returns what it prints. */
@@ -140,8 +144,13 @@ describe("a volume", () => {
     const snapshot = await on.take("plain", "snap-2");
     const { description, files } = await on.driver.exportSnapshot(snapshot);
     const moved = await on.driver.importSnapshot({
-      ...{ templateId: "tpl", snapshotId: "snap-3", versions: snapshot.versions, description },
-      ...{ files, rootfsPath: on.rootfsPath, dir: on.templateDir("snap-3") },
+      templateId: "tpl",
+      snapshotId: "snap-3",
+      versions: snapshot.versions,
+      description,
+      files,
+      rootfsPath: on.rootfsPath,
+      dir: on.templateDir("snap-3"),
     });
     const volumes = [await volume("moved")];
     for (const [sandboxId, of] of [

@@ -55,7 +55,8 @@ async function resolve(reference: string, environment: Record<string, string>) {
   const options = { proxies: proxiesOf(environment) };
   const ports = { clock: fakeClock(), random: steadyRandom, log: recordingLog() };
   const image = await createImageSource({ ...ports, options }).resolve(reference, {
-    ...{ platform, scratchDir },
+    platform,
+    scratchDir,
   });
   await image.close();
   return image.digest;

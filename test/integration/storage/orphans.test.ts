@@ -114,7 +114,9 @@ it("files that may be the only copy are never removed by age, only by name", asy
     for (const urgent of [false, true]) {
       expect(await orphans.sweep({ urgent })).toMatchObject(
         ["snap-1", "snap-2"].map((name) => ({
-          ...{ name, removed: false, kept: "it may be nowhere else" },
+          name,
+          removed: false,
+          kept: "it may be nowhere else",
           due_at: "9999-12-31T23:59:59.999Z",
         })),
       );

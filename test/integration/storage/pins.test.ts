@@ -52,7 +52,12 @@ const withKeeps = (work: (tools: Tools) => Promise<void>, former: readonly strin
   });
 
 const asideOf = (kind: string, id: string, text: string): SetAside => ({
-  ...{ kind, id, text, reason: "torn", since: "", owner: "@cluster" },
+  kind,
+  id,
+  text,
+  reason: "torn",
+  since: "",
+  owner: "@cluster",
 });
 
 describe("an artifact's bytes stay without a record of it", () => {

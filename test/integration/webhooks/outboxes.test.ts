@@ -61,7 +61,13 @@ const types = () => sent.map(({ type }) => type);
 const put = (id: string, fields: Partial<TemplateRecord> | null = {}) =>
   records.update("template", id, () => fields && { ...templateValue(id), ...fields });
 const sandbox = (sandbox_id: string, status: SandboxInfo["status"]): SandboxInfo => ({
-  ...{ sandbox_id, status, template_id: "t", node_id: "a", ports: {}, labels: {}, timings: {} },
+  sandbox_id,
+  status,
+  template_id: "t",
+  node_id: "a",
+  ports: {},
+  labels: {},
+  timings: {},
   created_at: new Date().toISOString(),
 });
 
@@ -76,7 +82,13 @@ async function start(nodeId: string, all = [nodeId], sandboxes: SandboxInfo[] = 
     return written;
   };
   const webhooks = await startWebhooks({
-    ...{ nodeId, catalog, hub, clock, random, log, records: { ...records, update } },
+    nodeId,
+    catalog,
+    hub,
+    clock,
+    random,
+    log,
+    records: { ...records, update },
     transport: { handle: () => undefined } as unknown as Transport,
     members: { nodes: () => all, others: () => [] } as unknown as Members,
     liveness: { isUp: () => true },

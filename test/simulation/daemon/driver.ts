@@ -126,7 +126,10 @@ export function simDriver(machine: Machine): RuntimeDriver {
         throw new AppError("restore_failed", `${dir} is not there`);
       }
       const sandbox: DriverSandbox = {
-        ...{ sandboxId, templateId, ports: {}, timings: {} },
+        sandboxId,
+        templateId,
+        ports: {},
+        timings: {},
         ...(snapshotId === undefined ? {} : { snapshotId }),
       };
       const { guest_image_version: guest } = snapshot.versions;

@@ -109,8 +109,13 @@ export function simBuilder(machine: Machine, underWay: Set<BuildUnderWay>): Root
       try {
         for (const phase of ["PULLING", "UNPACKING", "BUILDING_EXT4"] as const) {
           onProgress?.({
-            ...{ downloadedBytes: 0, totalBytes: 0, completedLayers: 0, totalLayers: 0 },
-            ...{ entries: 1, writtenBytes: 0, phase },
+            downloadedBytes: 0,
+            totalBytes: 0,
+            completedLayers: 0,
+            totalLayers: 0,
+            entries: 1,
+            writtenBytes: 0,
+            phase,
           });
           await machine.takes(10, 150, signal === undefined ? {} : { signal });
         }

@@ -70,16 +70,18 @@ const COMMANDS: Readonly<Record<string, readonly [can: Can, act: Act]>> = {
 
 /** Commands that others depend on, and commands that only some states allow. */
 const OFTEN = {
-  ...{
-    create: 3,
-    run: 3,
-    snapshot: 3,
-    rollback: 3,
-    rollbackAgainstSnapshot: 2,
-    rollbackAgainstRemove: 3,
-    remove: 2,
-  },
-  ...{ removeAgainstAcquire: 2, removeAgainstRedo: 2, crashDuring: 4, commit: 2, promote: 2 },
+  create: 3,
+  run: 3,
+  snapshot: 3,
+  rollback: 3,
+  rollbackAgainstSnapshot: 2,
+  rollbackAgainstRemove: 3,
+  remove: 2,
+  removeAgainstAcquire: 2,
+  removeAgainstRedo: 2,
+  crashDuring: 4,
+  commit: 2,
+  promote: 2,
 } as Readonly<Record<string, number>>;
 const WEIGHED = Object.keys(COMMANDS).flatMap((name) =>
   Array.from({ length: OFTEN[name] ?? 1 }, () => name),

@@ -55,7 +55,12 @@ export interface State {
 }
 
 export const emptyState = (members: readonly string[]): State => ({
-  ...{ members, templates: {}, snapshots: {}, sandboxes: {}, refs: {}, tags: {} },
+  members,
+  templates: {},
+  snapshots: {},
+  sandboxes: {},
+  refs: {},
+  tags: {},
 });
 
 /** Equal for equal states. */

@@ -15,7 +15,11 @@ test("a node that may be a copy neither votes nor writes until a member has answ
   const write = () =>
     net.run(
       registers.update("session", "s1", () => ({
-        ...{ node_id: "s1", incarnation: 1, beat: 0, term_ms: 1_000, ended: false },
+        node_id: "s1",
+        incarnation: 1,
+        beat: 0,
+        term_ms: 1_000,
+        ended: false,
       })),
     );
   await expect(write()).rejects.toMatchObject({

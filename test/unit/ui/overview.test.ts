@@ -10,11 +10,20 @@ import { aJob, aNode, aTemplate } from "../../support/fake-http-service.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
 const problem = (subject: string, name?: string): Overview["attention"][number] => ({
-  ...{ subject, kind: "template", since: AT, why: "no <such> image", next: "run `tpl redo x`" },
+  subject,
+  kind: "template",
+  since: AT,
+  why: "no <such> image",
+  next: "run `tpl redo x`",
   ...(name === undefined ? {} : { name }),
 });
 const overview = (change: Partial<Overview>): Overview => ({
-  ...{ node: aNode(), templates: {}, jobs: {}, sandboxes: 0, active_jobs: [], attention: [] },
+  node: aNode(),
+  templates: {},
+  jobs: {},
+  sandboxes: 0,
+  active_jobs: [],
+  attention: [],
   ...change,
 });
 const markup = async (content: unknown): Promise<string> => String(await content);
@@ -46,8 +55,15 @@ test.each([
 
 const operation = (name: JobInfo["operation"], change: Partial<JobInfo> = {}): JobInfo =>
   aJob({
-    ...{ operation: name, resource_type: "snapshot", resource_id: "snap-1", status: "READY" },
-    ...{ phase: "READY", progress: 100, ended_at: AT, phases: [], ...change },
+    operation: name,
+    resource_type: "snapshot",
+    resource_id: "snap-1",
+    status: "READY",
+    phase: "READY",
+    progress: 100,
+    ended_at: AT,
+    phases: [],
+    ...change,
   });
 
 test.each([

@@ -70,8 +70,12 @@ test("the filter reads only what it knows, and finds templates by name", () => {
     );
   expect(read({ status: "nonsense" })).toMatchObject({ isFiltered: false, all: false });
   expect(read({ status: "running", label: " app=web ", template: "web" }).filter).toEqual({
-    ...{ cluster: true, all: false, limit: 100 },
-    ...{ statuses: ["RUNNING"], labels: ["app=web"], template: "tpl-1" },
+    cluster: true,
+    all: false,
+    limit: 100,
+    statuses: ["RUNNING"],
+    labels: ["app=web"],
+    template: "tpl-1",
   });
   expect(read({ status: "DELETED" }).filter.all).toBe(true);
 });

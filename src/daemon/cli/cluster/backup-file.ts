@@ -61,7 +61,11 @@ export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: t
   const all = [...records.template.values()];
   const snapshots = all.filter(({ kind }) => kind === "snapshot").length;
   const summary = {
-    ...{ created_at, node_id, cluster_id, templates: all.length - snapshots, snapshots },
+    created_at,
+    node_id,
+    cluster_id,
+    templates: all.length - snapshots,
+    snapshots,
     tags: records.tag.size,
     tokens: [...records.cluster.keys()].filter(isAccessTokenKey).length,
     files,

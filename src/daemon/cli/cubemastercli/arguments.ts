@@ -40,9 +40,14 @@ export interface OldWords {
 }
 
 const GLOBAL: Readonly<Record<string, keyof Addressed>> = {
-  ...{ "--address": "address", "-address": "address", "-a": "address" },
-  ...{ "--port": "port", "-port": "port", "-p": "port" },
-  ...{ "--timeout": "timeout", "-timeout": "timeout" },
+  "--address": "address",
+  "-address": "address",
+  "-a": "address",
+  "--port": "port",
+  "-port": "port",
+  "-p": "port",
+  "--timeout": "timeout",
+  "-timeout": "timeout",
 };
 
 /**

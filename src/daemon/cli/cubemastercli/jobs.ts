@@ -12,8 +12,13 @@ import { command, required, type CubeShell } from "./shell.ts";
 
 const STEPS = 7;
 const STEP: Readonly<Record<string, number>> = {
-  ...{ PULLING: 1, UNPACKING: 2, BUILDING_EXT4: 3, GENERATING_JSON: 4 },
-  ...{ DISTRIBUTING: 5, CREATING_TEMPLATE: 6, READY: STEPS },
+  PULLING: 1,
+  UNPACKING: 2,
+  BUILDING_EXT4: 3,
+  GENERATING_JSON: 4,
+  DISTRIBUTING: 5,
+  CREATING_TEMPLATE: 6,
+  READY: STEPS,
 };
 
 const distribution = (job: JobInfo): string =>

@@ -20,7 +20,8 @@ const textOf = ([name, value]: Detail): string => `${name}: ${plain(String(value
 export function ownOutput(io: CliIo): OldOutput {
   const details = (all: readonly Detail[]) => io.out(all.map((one) => `${textOf(one)}\n`).join(""));
   return {
-    ...{ details, heading: details },
+    details,
+    heading: details,
     line: (text) => io.out(`${plain(text)}\n`),
     table: (head, rows) => io.out(table(head, rows)),
     json: (value) => io.out(json(value)),

@@ -51,7 +51,8 @@ const snapshotDetails = (one: SnapshotInfo): readonly Detail[] => [
 
 const post = async (client: Client, to: string, body: object): Promise<SnapshotOperation> =>
   (await client.json(to, {
-    ...{ method: "POST", body: { ...body, request_id: newKey() } },
+    method: "POST",
+    body: { ...body, request_id: newKey() },
   })) as SnapshotOperation;
 
 const readSnapshot = async (client: Client, id: string, query = {}): Promise<SnapshotInfo> =>

@@ -123,8 +123,15 @@ export function volumeSteps({ line, rest }: Instruction, place: Place): PlannedS
 }
 
 const emptyCopy = (at: string, line: number): Omit<ContextCopy, "to"> => ({
-  ...{ type: "context", at, line, sources: [], inline: [], exclude: [] },
-  ...{ parents: false, unpacks: false, owner: ROOT },
+  type: "context",
+  at,
+  line,
+  sources: [],
+  inline: [],
+  exclude: [],
+  parents: false,
+  unpacks: false,
+  owner: ROOT,
 });
 
 /** Copies of one path for a mount, at a place that only the build uses. */

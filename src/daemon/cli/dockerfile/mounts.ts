@@ -21,7 +21,11 @@ interface Mount {
 }
 
 const ALIASES: Readonly<Record<string, string>> = {
-  ...{ dst: "target", destination: "target", src: "source", ro: "readonly", rw: "readwrite" },
+  dst: "target",
+  destination: "target",
+  src: "source",
+  ro: "readonly",
+  rw: "readwrite",
 };
 const COMMON = ["type", "target", "readonly", "readwrite"];
 const OPTIONS: Readonly<Record<Mount["type"], readonly string[]>> = {
@@ -114,7 +118,9 @@ function putLines(mount: Mount, number: number): string {
 }
 
 const asRoot = (at: string, script: string): PlannedStep => ({
-  ...{ type: "run", at, user: "0" },
+  type: "run",
+  at,
+  user: "0",
   words: ["/bin/sh", "-c", script.trim()],
 });
 

@@ -85,7 +85,8 @@ const asFolder = (to: string): string => (to.endsWith("/") ? to : `${to}/`);
 export async function packCopy(copy: ContextCopy, context: ContextFiles): Promise<PackedCopy> {
   const { at, to, owner, mode, partial } = copy;
   const common = {
-    ...{ type: "copy" as const, at },
+    type: "copy" as const,
+    at,
     ...(mode === undefined ? {} : { mode }),
     ...(partial === undefined ? {} : { partial }),
   };

@@ -193,7 +193,9 @@ class Translator {
     const before = parent === undefined ? undefined : this.#make(parent);
     const scope = new Scope(this.#findings, this.#escape, before?.scope);
     const made = stageSteps(stage.instructions, {
-      ...{ scope, findings: this.#findings, escape: this.#escape },
+      scope,
+      findings: this.#findings,
+      escape: this.#escape,
       values: {
         given: (name) => this.#options.buildArgs.get(name),
         global: (name) => this.#globals.args.get(name),
@@ -205,7 +207,8 @@ class Translator {
     const hasCache = made.hasCache || before?.hasCache === true;
     const name = nameOf(stage);
     this.#made.set(name, {
-      ...{ name, at },
+      name,
+      at,
       ...(parent === undefined ? { image: stage.base } : { stage: nameOf(parent) }),
       steps: [
         ...(proxies.length === 0

@@ -74,7 +74,9 @@ export async function buildImage(
   await checkOutputs(options);
   const began = clock.monotonic();
   const source = createImageSource({
-    ...{ clock, random, log: SILENT },
+    clock,
+    random,
+    log: SILENT,
     options: await registryOptions(command, io),
   });
   const login = await givenLogin(options, io);

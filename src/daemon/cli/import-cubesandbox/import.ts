@@ -186,7 +186,9 @@ async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Resu
   if (plan.do === "rebuild") {
     const { template_id, job_id } = await rebuild(run, found, name);
     return resultOf(one, "rebuilding", {
-      ...{ local_template_id: template_id, job_id, note: notes.join("; ") },
+      local_template_id: template_id,
+      job_id,
+      note: notes.join("; "),
     });
   }
   const { job, note: room } = await take(run, found, plan.file, name);

@@ -63,7 +63,10 @@ function imageConfigOf({ containers }: SandboxRequest): BundleManifest["artifact
   const container = containers?.[0] ?? {};
   const user = container.security_context?.["user"];
   return {
-    ...{ architecture: "amd64", os: "linux", exposed_ports: [], labels: {} },
+    architecture: "amd64",
+    os: "linux",
+    exposed_ports: [],
+    labels: {},
     entrypoint: container.command ?? [],
     cmd: container.args ?? [],
     env: (container.envs ?? []).map(({ key, value }) => `${key}=${value}`),

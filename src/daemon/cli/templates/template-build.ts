@@ -136,7 +136,9 @@ async function readBuild(io: CliIo, dir: string, flags: BuildFlags): Promise<Rea
     : await readTextFile(path, name);
   const file = isTyped || flags.file === undefined ? "Dockerfile" : flags.file;
   const plan = translateDockerfile(text, {
-    ...{ file, target: flags.target, buildArgs: buildArguments(io, flags.buildArg) },
+    file,
+    target: flags.target,
+    buildArgs: buildArguments(io, flags.buildArg),
     architecture: hostPlatform(process.arch).architecture,
   });
   const dockerfile = isTyped ? undefined : resolve(path);
@@ -241,7 +243,9 @@ async function sendUploads(
     if (isShown) io.err(`sending ${sizeText(sizeBytes)}\n`);
     const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
     await client.json(path, {
-      ...{ method: "PUT", headers, silenceMs: 0 },
+      method: "PUT",
+      headers,
+      silenceMs: 0,
       stream: Readable.from(open(), { objectMode: false }),
     });
   }

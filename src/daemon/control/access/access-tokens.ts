@@ -156,7 +156,9 @@ export function createAccessTokens(parts: AccessTokenParts): AccessTokens {
       const isFirst = !isRequired;
       const secret = `${request.e2b === true ? "e2b" : "tct"}_${hex(random.bytes(20))}`;
       const token: AccessToken = {
-        ...{ token_id, name, role },
+        token_id,
+        name,
+        role,
         ...(role === "use" ? { templates: request.templates ?? ["*"] } : {}),
         secret_sha256: sha256Hex(secret),
         created_at: now(),

@@ -79,8 +79,10 @@ export class RestoredFiles {
     // The files that were published for deliveries are lost as well.
     const here = ({ frozen: _lost, ...known }: TemplateRecord): TemplateRecord => ({
       ...known,
-      ...{ status: "READY", last_error: "" },
-      ...{ desired_nodes: [nodes.self], distribution_scope: [nodes.self] },
+      status: "READY",
+      last_error: "",
+      desired_nodes: [nodes.self],
+      distribution_scope: [nodes.self],
     });
     const make = () => placeSnapshot(this.#parts, id, manifest, this.#staged.get(id) ?? []);
     await replicas.take(here(record), make, async () => {

@@ -47,7 +47,8 @@ async function unpackTo(
       () => false,
     ));
   const plan = planCopy(entries, sources.map(asBytes), {
-    ...{ to: asBytes(path), isFolder },
+    to: asBytes(path),
+    isFolder,
     ...(exclude === undefined ? {} : { exclude }),
   });
   if (typeof plan === "string") throw new AppError("build_step_failed", asText(plan));

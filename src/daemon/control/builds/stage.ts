@@ -231,7 +231,8 @@ export class Stage {
     const given = expandText(step.to, context);
     const slash = given.endsWith("/") || given === "." || given.endsWith("/.") ? "/" : "";
     const input = {
-      ...{ access, archives },
+      access,
+      archives,
       sources: step.sources.map((source) => expandText(source, context)),
       to: `${absolutePath(context.workingDir, given)}${slash}`,
       ...ownerOf(step, context),

@@ -141,7 +141,8 @@ class StepBuild {
     const { steps = [], stage = "", at = "" } = stages[index] ?? {};
     const parts: StageParts = {
       ...this.#parts,
-      ...{ guest: this.#guest, force },
+      guest: this.#guest,
+      force,
       signal: this.#hooks.signal,
       say: (message) => this.#hooks.say(message),
       flush: () => this.#hooks.flush(),

@@ -206,7 +206,9 @@ export async function openMembership(
     let key = file?.preshared_key ?? "";
     let isProven = true;
     const identity = async (): Promise<IdentityInput> => ({
-      ...{ dataDir, nodeId: config.node_id, ...(await homeOf(dataDir)) },
+      dataDir,
+      nodeId: config.node_id,
+      ...(await homeOf(dataDir)),
       // Members know a key by its name. A node outside of a cluster may have been renamed since.
       mayRename: file === undefined,
       isAlone: file === undefined || !hasOthers(catalog),

@@ -28,7 +28,10 @@ export function findUnusable(parts: {
       ? []
       : [
           {
-            ...{ node_id, what: "folders", name: "data folder", reason: moved },
+            node_id,
+            what: "folders",
+            name: "data folder",
+            reason: moved,
             advice: "mount its disks before the daemon starts (RequiresMountsFor= in its unit)",
           },
         ]),
@@ -36,7 +39,9 @@ export function findUnusable(parts: {
       ? []
       : [
           {
-            ...{ node_id, what: "files", name: ALL_FORMER },
+            node_id,
+            what: "files",
+            name: ALL_FORMER,
             reason: `${former?.count} are older than this catalog, and are kept`,
             advice:
               "restore the catalog that knew them; or allow the collection of those that nothing uses: " +
@@ -44,14 +49,19 @@ export function findUnusable(parts: {
           },
         ]),
     ...catalog.allSetAside().map(({ kind, id, reason, since }) => ({
-      ...{ node_id, what: "record", name: `catalog/${kind}/${id}` },
+      node_id,
+      what: "record",
+      name: `catalog/${kind}/${id}`,
       reason: `${reason}, since ${since}`,
       advice:
         "what it describes is kept: restore the catalog from a copy, or drop both for good: " +
         `\`templatecenter gc --remove catalog/${kind}/${id}\``,
     })),
     ...store.unusable().map(({ digest, reason }) => ({
-      ...{ node_id, what: "artifact", name: digest, reason },
+      node_id,
+      what: "artifact",
+      name: digest,
+      reason,
       advice: "its bytes are kept and checked again: examine the disk that has them",
     })),
   ];

@@ -56,8 +56,13 @@ function recordSpans(tracer: Tracer, job: JobRecord, proposals: readonly Proposa
     name: `job ${job.operation}`,
     startMs: Date.parse(job.created_at),
     attributes: {
-      ...{ job_id, template_id, artifact_id, sandbox_id },
-      ...{ runs, ready_node_count, failed_node_count },
+      job_id,
+      template_id,
+      artifact_id,
+      sandbox_id,
+      runs,
+      ready_node_count,
+      failed_node_count,
     },
     errorCode: errorOf(job),
   });

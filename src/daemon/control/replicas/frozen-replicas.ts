@@ -160,7 +160,9 @@ function putTogether(
         : { templateId: id }),
       versions: { guest_image_version, agent_version, kernel_version, extra: versions_extra },
       description: frozen.description,
-      ...{ files, rootfsPath, dir },
+      files,
+      rootfsPath,
+      dir,
     },
     { signal },
   );

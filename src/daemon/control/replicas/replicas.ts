@@ -452,7 +452,9 @@ export class ReplicasWorker {
     const generation = wantedGeneration(template, this.#parts.facts.nodeId);
     const dir = this.#made.folder(template.template_id, generation);
     const known = await copyKnownGuest(this.#parts, template, this.#made, {
-      ...{ dir, generation, signal },
+      dir,
+      generation,
+      signal,
     });
     return known ?? bootReplica(this.#parts, template, { rootfsPath, dir, signal });
   }

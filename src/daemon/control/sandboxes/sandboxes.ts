@@ -81,7 +81,14 @@ class NodeSandboxes implements Sandboxes {
     this.#demand = new PoolDemand(parts);
     this.#meter = new SandboxMeter(parts);
     this.#life = new SandboxLife({
-      ...{ rows: this.#rows, queue: this.#queue, clock, log, driver, space, memory, isolateGuests },
+      rows: this.#rows,
+      queue: this.#queue,
+      clock,
+      log,
+      driver,
+      space,
+      memory,
+      isolateGuests,
       remove: (sandboxId, end) => this.#delete(sandboxId, end),
       running: (sandboxId) => this.running(sandboxId),
     });
@@ -205,7 +212,12 @@ class NodeSandboxes implements Sandboxes {
   fork(sandboxId: string, request: ForkSandboxRequest): Promise<readonly ForkedSandbox[]> {
     const { driver, dir, isolateGuests, random, nodeId, memory } = this.#parts;
     const parts = {
-      ...{ driver, dir, isolateGuests, memory, rows: this.#rows, starts: this.#starts },
+      driver,
+      dir,
+      isolateGuests,
+      memory,
+      rows: this.#rows,
+      starts: this.#starts,
       traced: traceIdField(this.#parts.tracer?.current()),
       newId: () => newSandboxId(random, nodeId),
       now: () => this.#now(),

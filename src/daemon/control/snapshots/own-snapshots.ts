@@ -212,7 +212,10 @@ export class OwnSnapshots {
     const fields = { snapshot_id: id, reason: error_message };
     log.error("a snapshot cannot be started here", fields);
     await facts.put("replica", id, {
-      ...{ node_id: facts.nodeId, node_ip: "", instance_type, generation },
+      node_id: facts.nodeId,
+      node_ip: "",
+      instance_type,
+      generation,
       ...replica,
       status: "FAILED",
       phase: "FAILED",

@@ -76,9 +76,15 @@ export async function reserveBuild(
   const job = pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: jobDeadlineMs },
     {
-      ...{ job_id: newJobId(random), template_id: templateId, resource_id: templateId },
-      ...{ request_id: context.requestId, resource_type: "template", operation: "BUILD" },
-      ...{ instance_type: "cubebox", phase: "PULLING", build: about },
+      job_id: newJobId(random),
+      template_id: templateId,
+      resource_id: templateId,
+      request_id: context.requestId,
+      resource_type: "template",
+      operation: "BUILD",
+      instance_type: "cubebox",
+      phase: "PULLING",
+      build: about,
     },
   );
   await records.update("job", job.job_id, () => job, { isNew: true });
@@ -142,7 +148,9 @@ export async function submitBuild(
     parts.builds.keepCredentials(jobId, { username, password });
   }
   await fill(parts, jobId, {
-    ...{ build, request: image, source_image_ref: image.source_image_ref },
+    build,
+    request: image,
+    source_image_ref: image.source_image_ref,
     ...(asked.request_id === undefined ? {} : { request_id: asked.request_id }),
     writable_layer_size: image.writable_layer_size,
     network_type: image.network_type ?? "tap",

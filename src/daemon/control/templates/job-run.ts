@@ -261,7 +261,9 @@ export class JobRun {
   async #runSteps(jobId: string, progress: ProgressReporter) {
     const { credentials, signal, lease } = this.#input;
     const made = await makeFromSteps(this.#parts, this.#records.get("job", jobId), {
-      ...{ credentials, signal, progress },
+      credentials,
+      signal,
+      progress,
       builder: {
         node_id: this.#parts.facts.nodeId,
         template_id: lease.templateId,

@@ -47,8 +47,15 @@ interface StepsInput {
 /** An image without files, of any platform. */
 function emptyImage({ platform }: Pick<StepsParts, "platform">): ResolvedImage {
   const config = {
-    ...{ architecture: platform.architecture, os: platform.os, working_dir: "", user: "" },
-    ...{ entrypoint: [], cmd: [], env: [], exposed_ports: [], labels: {} },
+    architecture: platform.architecture,
+    os: platform.os,
+    working_dir: "",
+    user: "",
+    entrypoint: [],
+    cmd: [],
+    env: [],
+    exposed_ports: [],
+    labels: {},
   };
   return {
     digest: `sha256:${createHash("sha256").update(SCRATCH).digest("hex")}`,

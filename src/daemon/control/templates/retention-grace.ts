@@ -114,13 +114,20 @@ export class RetentionGrace {
     const { template_id, reason, line } = item;
     const at = new Date(clock.now()).toISOString();
     const notice: RetentionNotice = {
-      ...{ basis, reason, grace_ms, counted_ms: 0 },
-      ...{ announced_at: at, counted_at: at },
+      basis,
+      reason,
+      grace_ms,
+      counted_ms: 0,
+      announced_at: at,
+      counted_at: at,
     };
     if ((await this.#write(template_id, () => notice)) !== true) return;
     this.#counted.set(template_id, { announced_at: at, ms: 0 });
     log.warn("retention is going to delete a template: use, tag or protect it to keep it", {
-      ...{ template_id, line, reason, due_at: goesAt(notice) },
+      template_id,
+      line,
+      reason,
+      due_at: goesAt(notice),
     });
   }
 

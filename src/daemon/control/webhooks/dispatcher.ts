@@ -95,8 +95,14 @@ export class Courier {
     const failures = failing.slice(0, mostFailures).map((one): WebhookFailure => {
       const { attempts, error, node_id, at_ms, pause_ms } = one.failed;
       return {
-        ...{ event_id: one.first.id, type: one.first.type, subject: one.subject },
-        ...{ state: "retrying", attempts, error, node_id, at: new Date(at_ms).toISOString() },
+        event_id: one.first.id,
+        type: one.first.type,
+        subject: one.subject,
+        state: "retrying",
+        attempts,
+        error,
+        node_id,
+        at: new Date(at_ms).toISOString(),
         next_attempt_at: new Date(at_ms + pause_ms).toISOString(),
       };
     });
@@ -193,8 +199,12 @@ export class Courier {
     parts.log[attempts === 1 ? "warn" : "debug"]("a webhook did not take an event", fields);
     const [byte = 0] = parts.random.bytes(1);
     const failed = {
-      ...{ attempts, error, node_id: parts.nodeId, revision: webhook.revision },
-      ...{ at_ms: parts.clock.now(), pause_ms: retryPauseMs(attempts, byte / 255, retryAfterMs) },
+      attempts,
+      error,
+      node_id: parts.nodeId,
+      revision: webhook.revision,
+      at_ms: parts.clock.now(),
+      pause_ms: retryPauseMs(attempts, byte / 255, retryAfterMs),
     };
     return write((one) => {
       const { [this.#id]: _claim, ...claims } = one.claims;

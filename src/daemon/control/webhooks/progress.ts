@@ -40,7 +40,9 @@ function sumOf(some: readonly (WebhookProgress | undefined)[], failures: number)
   const times = (field: "oldest_pending_at" | "last_delivered_at") =>
     all.flatMap((one) => one[field] ?? []).sort();
   return {
-    ...{ pending: count("pending"), failing: count("failing"), dropped: count("dropped") },
+    pending: count("pending"),
+    failing: count("failing"),
+    dropped: count("dropped"),
     oldest_pending_at: times("oldest_pending_at")[0],
     last_delivered_at: times("last_delivered_at").at(-1),
     failures: all

@@ -38,7 +38,12 @@ function changed(
   const { attempts = before.attempts, secret = before.secret } = request;
   const until = new Date(nowMs + WEBHOOK_LIMITS.formerSecretMs).toISOString();
   return {
-    ...{ ...before, url, events, attempts, secret, revision: before.revision + 1 },
+    ...before,
+    url,
+    events,
+    attempts,
+    secret,
+    revision: before.revision + 1,
     ...(secret === before.secret ? {} : { former_secret: { secret: before.secret, until } }),
     ...(wantsSandboxes(before) ? {} : { sandboxes_since: new Date(nowMs).toISOString() }),
   };
@@ -83,8 +88,14 @@ export function createWebhookService(parts: ServiceParts): WebhookService {
       const { secret = WEBHOOK_SECRET_PREFIX + made } = request;
       const webhook: Webhook = {
         webhook_id: Buffer.from(random.bytes(6)).toString("hex"),
-        ...{ name, secret, url, events, attempts, revision: 1 },
-        ...{ created_at: now(), created_by: context.actor.slice(0, 256) },
+        name,
+        secret,
+        url,
+        events,
+        attempts,
+        revision: 1,
+        created_at: now(),
+        created_by: context.actor.slice(0, 256),
       };
       const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) =>
         record === undefined ? carrierRecord({ webhook }) : undefined,

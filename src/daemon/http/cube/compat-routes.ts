@@ -10,7 +10,9 @@ import { fields } from "./fields.ts";
 import type { CubeRoute } from "./route.ts";
 
 const rowView = ({ template_id, instance_type, overall, nodes }: TemplateCompatRow) => ({
-  ...{ template_id, instance_type, overall },
+  template_id,
+  instance_type,
+  overall,
   nodes: nodes.map(
     ({ healthy: _healthy, compat_policy: _policy, deltas: _deltas, ...versions }) => versions,
   ),
@@ -33,8 +35,11 @@ const matrix: CubeRoute = {
 };
 
 const changeFields = fields({
-  ...{ requestID: "request_id", action: "action", template_id: "template_id" },
-  ...{ node_ids: "node_ids", all_nodes: "all_nodes" },
+  requestID: "request_id",
+  action: "action",
+  template_id: "template_id",
+  node_ids: "node_ids",
+  all_nodes: "all_nodes",
 });
 const changeSchema = z.object({
   action: z.string().default(""),

@@ -36,9 +36,13 @@ const showJob: CubeRoute = {
 };
 
 const redoFields = fields({
-  ...{ requestID: "request_id", template_id: "template_id", failed_only: "failed_only" },
-  ...{ distribution_scope: "distribution_scope", wait: "wait" },
-  ...{ registry_username: "registry_username", registry_password: "registry_password" },
+  requestID: "request_id",
+  template_id: "template_id",
+  failed_only: "failed_only",
+  distribution_scope: "distribution_scope",
+  wait: "wait",
+  registry_username: "registry_username",
+  registry_password: "registry_password",
 });
 
 const redo: CubeRoute = {
@@ -72,8 +76,13 @@ const buildStatus: CubeRoute = {
 };
 
 const commitFields = fields({
-  ...{ requestID: "request_id", sandbox_id: "sandbox_id", template_id: false },
-  ...{ alias: "display_name", name: "display_name", wait: false, instance_type: false },
+  requestID: "request_id",
+  sandbox_id: "sandbox_id",
+  template_id: false,
+  alias: "display_name",
+  name: "display_name",
+  wait: false,
+  instance_type: false,
   create_request: ["create_request", sandboxRequestFields],
 });
 

@@ -17,8 +17,13 @@ function nodeView(node: NodeFact) {
     memory_mb: Math.floor(memory_bytes / MEBIBYTE),
   };
   return {
-    ...{ node_id, host_ip: node_ip, instance_type, healthy },
-    ...{ labels: {}, capacity, allocatable: capacity },
+    node_id,
+    host_ip: node_ip,
+    instance_type,
+    healthy,
+    labels: {},
+    capacity,
+    allocatable: capacity,
     conditions: [{ type: "Ready", status: healthy ? "True" : "False" }],
     versions: [
       ...version("guest-image", node.guest_image_version),

@@ -40,8 +40,12 @@ const probeFields = fields({
       grpc: ["grpc", noProbe],
     }),
   ],
-  ...{ port: "port", path: "path", timeout_ms: "timeout_ms", period_ms: "period_ms" },
-  ...{ success_threshold: "success_threshold", failure_threshold: "failure_threshold" },
+  port: "port",
+  path: "path",
+  timeout_ms: "timeout_ms",
+  period_ms: "period_ms",
+  success_threshold: "success_threshold",
+  failure_threshold: "failure_threshold",
 });
 
 /** Clients send a probe without a port for none. */
@@ -57,8 +61,11 @@ const probe: Convert = (value, pointer, ignored) => {
 const noMount = notOffered("is not supported: sandboxes have volumes instead");
 const mounts = each(
   fields({
-    ...{ name: "name", container_path: "mount_path", mount_path: "mount_path" },
-    ...{ readonly: "read_only", host_path: ["host_path", noMount] },
+    name: "name",
+    container_path: "mount_path",
+    mount_path: "mount_path",
+    readonly: "read_only",
+    host_path: ["host_path", noMount],
   }),
 );
 
@@ -84,7 +91,10 @@ const limits: Convert = (value, pointer, ignored) => {
 };
 
 const CONTAINER = {
-  ...{ command: "command", args: "args", working_dir: "working_dir", envs: "envs" },
+  command: "command",
+  args: "args",
+  working_dir: "working_dir",
+  envs: "envs",
   annotations: "annotations",
   dns_config: [
     "dns_config",
@@ -98,13 +108,24 @@ const CONTAINER = {
 } as const;
 
 export const fromImageFields = fields({
-  ...{ requestID: "request_id", source_image_ref: "source_image_ref", template_id: "template_id" },
-  ...{ registry_username: "registry_username", registry_password: "registry_password" },
-  ...{ instance_type: "instance_type", network_type: "network_type", ...NETWORK },
-  ...{ writable_layer_size: "writable_layer_size", exposed_ports: "exposed_ports" },
-  ...{ distribution_scope: "distribution_scope", wait: "wait", labels: "labels" },
-  ...{ with_cube_ca: "with_cube_ca", enable_ivshmem: "enable_ivshmem" },
-  ...{ alias: "display_name", name: "display_name", display_name: "display_name" },
+  requestID: "request_id",
+  source_image_ref: "source_image_ref",
+  template_id: "template_id",
+  registry_username: "registry_username",
+  registry_password: "registry_password",
+  instance_type: "instance_type",
+  network_type: "network_type",
+  ...NETWORK,
+  writable_layer_size: "writable_layer_size",
+  exposed_ports: "exposed_ports",
+  distribution_scope: "distribution_scope",
+  wait: "wait",
+  labels: "labels",
+  with_cube_ca: "with_cube_ca",
+  enable_ivshmem: "enable_ivshmem",
+  alias: "display_name",
+  name: "display_name",
+  display_name: "display_name",
   container_overrides: ["container_overrides", fields(CONTAINER)],
 });
 
@@ -122,14 +143,28 @@ const volumes = each((value, pointer, ignored) => {
 
 const sandboxFields = fields(
   {
-    ...{ requestID: "request_id", template_id: "template_id", annotations: "annotations" },
-    ...{ instance_type: "instance_type", network_type: "network_type", ...NETWORK },
-    ...{ distribution_scope: "distribution_scope", labels: "labels", namespace: "namespace" },
-    ...{ runtime_handler: "runtime_handler", exposed_ports: "exposed_ports" },
-    ...{ alias: "display_name", display_name: "display_name" },
+    requestID: "request_id",
+    template_id: "template_id",
+    annotations: "annotations",
+    instance_type: "instance_type",
+    network_type: "network_type",
+    ...NETWORK,
+    distribution_scope: "distribution_scope",
+    labels: "labels",
+    namespace: "namespace",
+    runtime_handler: "runtime_handler",
+    exposed_ports: "exposed_ports",
+    alias: "display_name",
+    display_name: "display_name",
     // These are about one sandbox, or one call.
-    ...{ timeout: false, snapshot_dir: false, ins_id: false, ins_ip: false },
-    ...{ auto_pause: false, auto_resume: false, sync: false, wait: false },
+    timeout: false,
+    snapshot_dir: false,
+    ins_id: false,
+    ins_ip: false,
+    auto_pause: false,
+    auto_resume: false,
+    sync: false,
+    wait: false,
     volumes: ["volumes", volumes],
     containers: ["containers", each(fields(CONTAINER, "kept"))],
   },

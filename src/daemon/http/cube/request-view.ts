@@ -65,7 +65,10 @@ export function hostRequestView({ merged_request: merged, host_request: host }: 
   const [first] = containers;
   const { command, args, working_dir, env, cpu_millis, memory_mib, exposed_ports } = host;
   const own = {
-    ...{ command, args, working_dir, envs: env.map(variable) },
+    command,
+    args,
+    working_dir,
+    envs: env.map(variable),
     resources: { cpu: `${cpu_millis}m`, mem: `${memory_mib}Mi` },
   };
   return { ...rest, exposed_ports, containers: [{ ...first, ...own }] };

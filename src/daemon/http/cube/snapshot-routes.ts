@@ -30,10 +30,21 @@ function snapshotView(snapshot: SnapshotInfo) {
   const { rootfs_size_bytes_at_snapshot, last_error, created_at, updated_at } = snapshot;
   const { runtime_ref_count, runtime_ref_sandboxes, replicas, create_request } = snapshot;
   return {
-    ...{ snapshot_id, instance_type, version, status, display_name },
-    ...{ origin_sandbox_id, origin_node_id, storage_backend, retain },
-    ...{ rootfs_size_bytes_at_snapshot, last_error, created_at, updated_at },
-    ...{ runtime_ref_count, runtime_ref_sandboxes },
+    snapshot_id,
+    instance_type,
+    version,
+    status,
+    display_name,
+    origin_sandbox_id,
+    origin_node_id,
+    storage_backend,
+    retain,
+    rootfs_size_bytes_at_snapshot,
+    last_error,
+    created_at,
+    updated_at,
+    runtime_ref_count,
+    runtime_ref_sandboxes,
     replicas: replicaViews(snapshot_id, instance_type, replicas),
     ...(create_request === undefined ? {} : { create_request: requestView(create_request) }),
   };
@@ -45,8 +56,11 @@ const operationView = ({ nodes: _nodes, skipped: _skipped, ...operation }: Snaps
 });
 
 const createFields = fields({
-  ...{ requestID: "request_id", sandbox_id: "sandbox_id", instance_type: false },
-  ...{ display_name: "display_name", name: "display_name" },
+  requestID: "request_id",
+  sandbox_id: "sandbox_id",
+  instance_type: false,
+  display_name: "display_name",
+  name: "display_name",
   // A snapshot always has the request that its sandbox was started with.
   create_request: false,
 });
@@ -93,7 +107,12 @@ const storage: CubeRoute = {
     const { items, error } = await queries.refreshStorage({ force: isOn(c, "refresh") });
     const data = items.map(
       ({ node_id, node_ip, usage_pct, mode, last_error, last_updated_at }) => ({
-        ...{ node_id, node_ip, usage_pct, mode, last_error, last_updated_at },
+        node_id,
+        node_ip,
+        usage_pct,
+        mode,
+        last_error,
+        last_updated_at,
       }),
     );
     return answer(c, { data }, error);
@@ -127,8 +146,11 @@ const compatibleNodes: CubeRoute = {
     const fits = fitOf(queries, snapshot);
     const held = new Set(snapshot.replicas.map(({ node_id }) => node_id));
     const nodes = queries.nodes().map((node) => ({
-      ...{ node_id: node.node_id, node_ip: node.node_ip, healthy: node.healthy },
-      ...{ compatible: fits(node), has_snapshot: held.has(node.node_id) },
+      node_id: node.node_id,
+      node_ip: node.node_ip,
+      healthy: node.healthy,
+      compatible: fits(node),
+      has_snapshot: held.has(node.node_id),
     }));
     const { snapshot_id, origin_node_id } = snapshot;
     return answer(c, { snapshot_id, origin_node: origin_node_id, nodes });
@@ -150,7 +172,9 @@ const remove: CubeRoute = {
 };
 
 const rollbackFields = fields({
-  ...{ requestID: "request_id", sandbox_id: "sandbox_id", snapshot_id: "snapshot_id" },
+  requestID: "request_id",
+  sandbox_id: "sandbox_id",
+  snapshot_id: "snapshot_id",
   instance_type: false,
 });
 

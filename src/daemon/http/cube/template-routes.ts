@@ -52,8 +52,11 @@ const show: CubeRoute = {
 };
 
 const deletionFields = fields({
-  ...{ requestID: "request_id", template_id: "template_id", force: "force" },
-  ...{ instance_type: false, sync: false },
+  requestID: "request_id",
+  template_id: "template_id",
+  force: "force",
+  instance_type: false,
+  sync: false,
 });
 const deletion = z.object({
   request_id: z.string().optional(),

@@ -40,8 +40,15 @@ export const summaryView = (template: TemplateInfo) => {
   const { template_id, instance_type, version, status, last_error } = template;
   const { display_name, created_at, image_info, job_id } = template;
   return {
-    ...{ template_id, instance_type, version, status, last_error },
-    ...{ display_name, created_at, image_info, job_id },
+    template_id,
+    instance_type,
+    version,
+    status,
+    last_error,
+    display_name,
+    created_at,
+    image_info,
+    job_id,
   };
 };
 
@@ -51,7 +58,8 @@ export const templateView = (template: TemplateInfo) => {
   return {
     ...summaryView(template),
     replicas: replicaViews(template_id, instance_type, replicas),
-    ...{ cube_egress_ca_baked, cube_egress_ca_fingerprint },
+    cube_egress_ca_baked,
+    cube_egress_ca_fingerprint,
     cube_egress_ca_targets_written: template.cube_egress_ca_targets_written,
   };
 };
@@ -72,14 +80,20 @@ export function artifactView(queries: Queries, artifact: ArtifactInfo, sum: stri
   const { ext4_size_bytes, writable_layer_size, status, last_error } = artifact;
   const holder = artifact.built_on ?? artifact.holders[0] ?? "";
   return {
-    ...{ artifact_id, template_spec_fingerprint, source_image_ref, source_image_digest },
+    artifact_id,
+    template_spec_fingerprint,
+    source_image_ref,
+    source_image_digest,
     master_node_id: holder,
     /** The address for downloads. */
     master_node_ip: found(() => queries.node(holder).address) ?? "",
     // Each node has a path of its own.
     ext4_path: "",
     ext4_sha256: sum,
-    ...{ ext4_size_bytes, writable_layer_size, status, last_error },
+    ext4_size_bytes,
+    writable_layer_size,
+    status,
+    last_error,
   };
 }
 
@@ -102,15 +116,23 @@ export function jobView({ queries, artifactSums }: RouteDeps, job: JobInfo) {
   const template = isBuilt(job) ? found(() => queries.template(template_id)) : undefined;
   const ended = job.status === "FAILED" ? "the job has failed" : "";
   return {
-    ...{ job_id: job.job_id, template_id, request_id: job.request_id },
+    job_id: job.job_id,
+    template_id,
+    request_id: job.request_id,
     sandbox_id: job.sandbox_id ?? "",
-    ...{ resource_type: job.resource_type, resource_id: job.resource_id },
-    ...{ attempt_no: job.attempt_no, retry_of_job_id: job.retry_of_job_id ?? "" },
+    resource_type: job.resource_type,
+    resource_id: job.resource_id,
+    attempt_no: job.attempt_no,
+    retry_of_job_id: job.retry_of_job_id ?? "",
     operation: OPERATION[job.operation] ?? job.operation,
-    ...{ redo_mode: job.redo_mode ?? "", redo_scope: job.redo_scope ?? [] },
-    ...{ resume_phase: job.resume_phase ?? "", artifact_id },
+    redo_mode: job.redo_mode ?? "",
+    redo_scope: job.redo_scope ?? [],
+    resume_phase: job.resume_phase ?? "",
+    artifact_id,
     template_spec_fingerprint: job.template_spec_fingerprint ?? "",
-    ...{ status: job.status, phase: job.phase, progress: whole(job.progress) },
+    status: job.status,
+    phase: job.phase,
+    progress: whole(job.progress),
     error_message: job.error_message || ended,
     expected_node_count: job.expected_node_count,
     ready_node_count: job.ready_node_count,

@@ -130,7 +130,8 @@ function stepOf({ type, args, filesHash }: Step, place: Place): [BuildStep, Plac
     case "COPY": {
       const slash = second.endsWith("/") ? "/" : "";
       const copy = {
-        ...{ type: "copy" as const, upload: uploadNameOf(filesHash ?? "") },
+        type: "copy" as const,
+        upload: uploadNameOf(filesHash ?? ""),
         sources: [folderOf(first)],
         to: `${pathIn(place, second)}${slash}`,
         ...(owner === "" ? {} : { owner }),

@@ -150,8 +150,12 @@ const status: E2bRoute = {
     const isE2b = c.req.query("logsOffset") !== undefined;
     const shown = isE2b ? STATUS[job.status] : cubeBuildStatus(job);
     return json({
-      ...{ templateID: job.template_id, buildID: job.job_id, status: shown, ...cubeBuild(job) },
-      ...{ logs: logEntries.map(({ message }) => message), logEntries },
+      templateID: job.template_id,
+      buildID: job.job_id,
+      status: shown,
+      ...cubeBuild(job),
+      logs: logEntries.map(({ message }) => message),
+      logEntries,
       ...(job.status === "FAILED" ? { reason: reasonOf(job) } : {}),
     });
   },

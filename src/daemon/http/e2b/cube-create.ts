@@ -91,8 +91,12 @@ function overridesOf(body: CreateBody): CreateFromImageRequest["container_overri
       ? {}
       : {
           probe: {
-            ...{ port: probePort, path: body.probePath ?? DEFAULT_PROBE_PATH },
-            ...{ timeout_ms: 30_000, period_ms: 500, success_threshold: 1, failure_threshold: 60 },
+            port: probePort,
+            path: body.probePath ?? DEFAULT_PROBE_PATH,
+            timeout_ms: 30_000,
+            period_ms: 500,
+            success_threshold: 1,
+            failure_threshold: 60,
           },
         }),
   };

@@ -126,11 +126,15 @@ const logs: E2bRoute = {
     const status = cubeBuildStatus(job);
     const { progress, message } = cubeBuild(job);
     return json({
-      ...{ buildID: job.job_id, status, progress },
+      buildID: job.job_id,
+      status,
+      progress,
       // Always one line, which clients read as a summary. The log itself is in E2B's field.
       lines: [`[${status}] ${message || `progress=${progress}%`}`],
       logs: lines.map(({ at: timestamp, level, message: text }) => ({
-        ...{ timestamp, level, message: text },
+        timestamp,
+        level,
+        message: text,
       })),
     });
   },

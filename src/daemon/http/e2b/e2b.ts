@@ -49,7 +49,10 @@ export const isForE2b = (c: AppContext): boolean => isE2bPath(c.req.path) || isE
 export function refuseUnknown(c: AppContext, log: Log): Response {
   const { method, path } = c.req;
   log.warn("a client of E2B asked for a route that is not served", {
-    ...{ method, path, client: clientOf(c), sdk_version: c.req.header("package_version") },
+    method,
+    path,
+    client: clientOf(c),
+    sdk_version: c.req.header("package_version"),
   });
   const route = `${method} ${path.replace(E2B_BASE, "")}`;
   const error = new AppError("not_found", `${route} is not served here`);

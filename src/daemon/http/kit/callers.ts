@@ -44,7 +44,8 @@ export const isTrusted = ({ actor, role }: Caller): boolean =>
 
 const callerOfToken = ({ name, token_id, role, templates }: AccessToken): Caller => ({
   actor: `token:${name}`,
-  ...{ role, token_id },
+  role,
+  token_id,
   ...(templates === undefined ? {} : { templates }),
 });
 

@@ -25,12 +25,16 @@ export const traceRequests =
     const failure = c.get("failure");
     const code = failure === undefined ? undefined : spanErrorOf(failure);
     tracer.record(context, {
-      ...{ name: `${method} ${route}`, startMs, isRequest: true },
+      name: `${method} ${route}`,
+      startMs,
+      isRequest: true,
       attributes: {
         "http.request.method": method,
         "http.route": route,
         "http.response.status_code": status,
-        ...{ request_id: c.get("requestId"), door: doorOf(c), error_code: code },
+        request_id: c.get("requestId"),
+        door: doorOf(c),
+        error_code: code,
       },
       errorCode: status >= 500 ? (code ?? String(status)) : undefined,
     });

@@ -79,7 +79,9 @@ async function askNode(relay: SandboxRelay, node: string, asked: Asked): Promise
   connection.once("close", () => signal?.removeEventListener("abort", end));
   const outgoing = request({
     createConnection: () => connection,
-    ...{ method, path, headers: { ...headers, connection: "close" } },
+    method,
+    path,
+    headers: { ...headers, connection: "close" },
   });
   const answered = new Promise<IncomingMessage>((resolve, reject) => {
     outgoing.once("response", resolve);

@@ -91,7 +91,9 @@ export class TerminalSocket {
       return answer;
     }
     const body = JSON.stringify({
-      ...{ command: SHELL, stdin: true, terminal: { columns, rows } },
+      command: SHELL,
+      stdin: true,
+      terminal: { columns, rows },
       env: { TERM: "xterm-256color", COLORTERM: "truecolor" },
     });
     return this.#send({ method: "POST", path: "/processes", body, signal });

@@ -188,7 +188,11 @@ export class ExecDriver implements RuntimeDriver {
     return this.#work.use(workFolder(input.dir), async () =>
       bootTemplate({
         ...input,
-        ...{ executable: this.#executable, runtime: this.#runtime, clock, log, signal },
+        executable: this.#executable,
+        runtime: this.#runtime,
+        clock,
+        log,
+        signal,
         versions: await this.#ask(),
         onLog: options.onLog ?? (() => undefined),
         onStep: options.onStep ?? (() => undefined),

@@ -99,7 +99,11 @@ export class ExecSandboxes {
       await mkdir(instance.dir, { mode: 0o750 });
       const generation = 1;
       const record: SandboxRecord = {
-        ...{ format: 1, sandbox_id: sandboxId, generation, busy: false, timings: {} },
+        format: 1,
+        sandbox_id: sandboxId,
+        generation,
+        busy: false,
+        timings: {},
         runtime: this.#parts.runtime,
         origins: { [generation]: originOf(snapshot, from) },
       };
@@ -207,7 +211,9 @@ export class ExecSandboxes {
         const about = { runtime, rootfs_path, description, versions, files };
         const bytes = await publishSnapshot(target, dir, about);
         const timings = {
-          ...{ pause_ms: 0, live_ms: 0, ...told.timings },
+          pause_ms: 0,
+          live_ms: 0,
+          ...told.timings,
           total_ms: Math.round(clock.monotonic() - began),
         };
         return { templateId, snapshotId, driver: "exec", dir, versions, bytes, timings };
@@ -240,8 +246,12 @@ export class ExecSandboxes {
       const between: SandboxRecord = { ...record, origins, busy: true };
       await writeSandbox(own, between);
       const request = {
-        ...{ instance, generation, snapshot: snapshotOf(snapshot.dir, from) },
-        ...{ rootfs_path: from.rootfs_path, guest: guestOf(guest), ports: record.ports ?? {} },
+        instance,
+        generation,
+        snapshot: snapshotOf(snapshot.dir, from),
+        rootfs_path: from.rootfs_path,
+        guest: guestOf(guest),
+        ports: record.ports ?? {},
       };
       const options = { signal, dir: instance.dir, onLine: this.#say(sandboxId) };
       let after: SandboxRecord;
@@ -436,7 +446,11 @@ const withoutRecord = (
   sandboxId: string,
   { ports, pid }: Pick<InstanceAnswer, "ports" | "pid">,
 ): DriverSandbox => ({
-  ...{ sandboxId, templateId: "", ports, timings: {}, hasLostRecord: true },
+  sandboxId,
+  templateId: "",
+  ports,
+  timings: {},
+  hasLostRecord: true,
   ...(pid === undefined ? {} : { pid }),
   note: "its record sandbox.json cannot be read",
 });

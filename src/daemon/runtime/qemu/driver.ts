@@ -90,16 +90,24 @@ export class QemuDriver implements RuntimeDriver {
       this.#clocks.soon(id);
     });
     this.#links = new GuestLinks(this.#sandboxes.folder, {
-      ...{ clock, random },
+      clock,
+      random,
       withQmp: (id, use) => this.#sandboxes.withQmp(id, use),
       onLinked: (id, linked) => this.#ends.hear(id, linked),
     });
     this.#clocks = new GuestClocks({
-      ...{ clock: parts.clock, log: parts.log, ids: () => this.#sandboxes.known() },
+      clock: parts.clock,
+      log: parts.log,
+      ids: () => this.#sandboxes.known(),
       linkOf: async (sandboxId) => (await this.#links.of(sandboxId)).link,
     });
     this.#pauses = new Pauses({
-      ...{ running: this.#sandboxes, links: this.#links, ends: this.#ends, clock, random, log },
+      running: this.#sandboxes,
+      links: this.#links,
+      ends: this.#ends,
+      clock,
+      random,
+      log,
       ownDirs: this.#ownDirs,
       restoreParts: () => this.#restoreParts(),
       take: (id, machine, greeting) => this.#take(id, machine, greeting),
@@ -139,7 +147,12 @@ export class QemuDriver implements RuntimeDriver {
     return this.#writeSnapshot(input.dir, () =>
       bootTemplate({
         ...input,
-        ...{ program, chosen, assets, clock, signal, cpu: this.#parts.cpu },
+        program,
+        chosen,
+        assets,
+        clock,
+        signal,
+        cpu: this.#parts.cpu,
         random: this.#parts.random,
         versions: { ...assets.versions, extra: this.#host.recordedVersions() },
         onLog: options.onLog ?? (() => undefined),
@@ -236,7 +249,8 @@ export class QemuDriver implements RuntimeDriver {
     try {
       const drives = volumes.length === 0 ? [] : await this.#drivesFor(input, options.signal);
       const starting = {
-        ...{ pool: this.#pool, log },
+        pool: this.#pool,
+        log,
         restoreParts: () => this.#restoreParts(),
         inputOf: (one: RestoreInput) => this.#input(one),
       };
@@ -313,7 +327,12 @@ export class QemuDriver implements RuntimeDriver {
         await this.#host.chosen();
         return await snapshotLive({
           ...on,
-          ...{ snapshotId, dir, sync: sync === true, clock, random, log },
+          snapshotId,
+          dir,
+          sync: sync === true,
+          clock,
+          random,
+          log,
           vmDir: this.#sandboxes.folder(sandboxId),
           link: async () => (await this.#links.of(sandboxId, on.qmp)).link,
           extra: this.#host.recordedVersions(),
@@ -343,7 +362,7 @@ export class QemuDriver implements RuntimeDriver {
         const input = await this.#input({ snapshot, guest });
         const onStep = options.onStep ?? (() => undefined);
         const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
-        const back = await rollBack({ ...on, ...{ parts, input, dirs, log, onStep, onSwitch } });
+        const back = await rollBack({ ...on, parts, input, dirs, log, onStep, onSwitch });
         const old = running.get(sandboxId)?.machine;
         if (old !== undefined) releaseMachine(old);
         this.#take(sandboxId, back.machine, back);

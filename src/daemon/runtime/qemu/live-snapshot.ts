@@ -119,7 +119,16 @@ export async function freezeInto(
     if (live.sync) unsynced = await flush(live, origin);
   };
   const frozen = await freeze({
-    ...{ qmp, pid, vmDir, memoryBytes, diskBytes, beforePause, to: work, clock, signal, hold },
+    qmp,
+    pid,
+    vmDir,
+    memoryBytes,
+    diskBytes,
+    beforePause,
+    to: work,
+    clock,
+    signal,
+    hold,
   });
   onStep(`the guest was paused for ${tenths(frozen.pauseMs)} ms; copying its disk`);
   const layers = [VM_FILES.disk, ORIGIN_FILES.disk].map((name) => join(vmDir, name));

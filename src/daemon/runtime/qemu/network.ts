@@ -91,8 +91,13 @@ export async function withFilter(
  */
 async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
   const child = execa(PROGRAM, [], {
-    ...{ cwd: dir, detached: true, cleanup: false, reject: false, buffer: false },
-    ...{ extendEnv: false, stdio: ["pipe", "pipe", "ignore"] },
+    cwd: dir,
+    detached: true,
+    cleanup: false,
+    reject: false,
+    buffer: false,
+    extendEnv: false,
+    stdio: ["pipe", "pipe", "ignore"],
   });
   const { stdin, stdout } = child;
   try {

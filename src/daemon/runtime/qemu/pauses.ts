@@ -40,7 +40,11 @@ export class Pauses {
       const vmDir = running.folder(sandboxId);
       await pauseGuest({
         ...on,
-        ...{ vmDir, clock, random, log, onStep: () => undefined },
+        vmDir,
+        clock,
+        random,
+        log,
+        onStep: () => undefined,
         link: async () => (await links.of(sandboxId, on.qmp)).link,
       });
       // The end of its process is not the sandbox's.
@@ -66,7 +70,10 @@ export class Pauses {
       for (const dir of [dirs.next, dirs.gone]) ownDirs.add(dir);
       try {
         const { machine, sandbox, ...greeting } = await resumeGuest({
-          ...{ record, guest, dirs, signal: either },
+          record,
+          guest,
+          dirs,
+          signal: either,
           parts: await this.#parts.restoreParts(),
           onSwitch: (one) => running.switching(one),
         });

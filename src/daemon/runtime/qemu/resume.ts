@@ -44,11 +44,18 @@ export async function resumeGuest(resume: Resume): Promise<Resumed> {
   const { diskBytes, rootfsPath, versions, ...shape } = record.origin;
   const began = parts.clock.monotonic();
   const snapshot = {
-    ...{ templateId, driver: "qemu", dir: join(dirs.own, PAUSED), versions, bytes: 0, timings: {} },
+    templateId,
+    driver: "qemu",
+    dir: join(dirs.own, PAUSED),
+    versions,
+    bytes: 0,
+    timings: {},
     ...(snapshotId === undefined ? {} : { snapshotId }),
   };
   const input = {
-    ...{ snapshot, record: { shape, diskBytes, rootfsPath }, ports: [] },
+    snapshot,
+    record: { shape, diskBytes, rootfsPath },
+    ports: [],
     ...networkOf(guest),
     volumes: volumesFrom(dirs.own, record.sandbox.volumes),
   };

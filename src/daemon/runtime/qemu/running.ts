@@ -52,7 +52,11 @@ interface Look extends Condition {
 type Living = Pick<VmRecord, "process" | "sandbox"> & { readonly record?: VmRecord };
 
 const withoutRecord = (sandboxId: string): DriverSandbox => ({
-  ...{ sandboxId, templateId: "", ports: {}, timings: {}, hasLostRecord: true },
+  sandboxId,
+  templateId: "",
+  ports: {},
+  timings: {},
+  hasLostRecord: true,
   note: `its record ${VM_FILES.record} cannot be read`,
 });
 

@@ -191,7 +191,9 @@ function follow(boot: TemplateBoot, machine: Machine, onTail: (tail: readonly st
   });
   machine.process.console.on("data", (bytes: Buffer) => lines.write(bytes));
   const link = new GuestLink(machine.process.agent, {
-    ...{ clock, random, onLog: (_, bytes) => void lines.write(bytes) },
+    clock,
+    random,
+    onLog: (_, bytes) => void lines.write(bytes),
   });
   const commandStarted = new Promise<void>((resolve, reject) => {
     const timer = clock.after(COMMAND_START_MS, () =>
@@ -229,7 +231,10 @@ function follow(boot: TemplateBoot, machine: Machine, onTail: (tail: readonly st
   });
   const beside = { clock, signal, onStep: boot.onStep, onOutput: (b: Buffer) => lines.write(b) };
   return {
-    ...{ link, commandStarted, signal, stop: () => (stopped = true) },
+    link,
+    commandStarted,
+    signal,
+    stop: () => (stopped = true),
     startBeside: async () =>
       boot.guest.start === undefined ? () => undefined : startBeside(link, boot.guest, beside),
   };

@@ -81,7 +81,11 @@ const isUnreadable = (path: string): Promise<boolean> =>
   );
 
 const withoutRecord = (sandboxId: string): DriverSandbox => ({
-  ...{ sandboxId, templateId: "", ports: {}, timings: {}, hasLostRecord: true },
+  sandboxId,
+  templateId: "",
+  ports: {},
+  timings: {},
+  hasLostRecord: true,
   note: `its record ${SANDBOX} cannot be read`,
 });
 

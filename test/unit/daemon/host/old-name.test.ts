@@ -56,7 +56,9 @@ describe("the link", () => {
     const made = await linkOldName({ called: main, path: "/nowhere" });
     const own = join(main, "../cubemastercli");
     expect(made).toEqual({
-      ...{ link: own, isNew: true, next: [`ln -s ${own} /usr/local/bin/cubemastercli`] },
+      link: own,
+      isNew: true,
+      next: [`ln -s ${own} /usr/local/bin/cubemastercli`],
     });
     expect(readlinkSync(own)).toBe("main.js");
   });

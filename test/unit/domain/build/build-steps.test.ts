@@ -16,8 +16,15 @@ import {
 } from "../../../../src/domain/index.ts";
 
 const image: ImageConfig = {
-  ...{ architecture: "amd64", os: "linux", entrypoint: ["/bin/httpd"], cmd: ["-f"] },
-  ...{ env: ["PATH=/bin", "EMPTY="], working_dir: "", user: "", exposed_ports: [], labels: {} },
+  architecture: "amd64",
+  os: "linux",
+  entrypoint: ["/bin/httpd"],
+  cmd: ["-f"],
+  env: ["PATH=/bin", "EMPTY="],
+  working_dir: "",
+  user: "",
+  exposed_ports: [],
+  labels: {},
 };
 
 test.each([

@@ -379,7 +379,9 @@ describe("preview of an upgrade", () => {
 
 describe("versions of this project's own guests", () => {
   const made = (guest: string, agent: string) => ({
-    ...{ guest_image_version: guest, agent_version: agent, kernel_version: "k" },
+    guest_image_version: guest,
+    agent_version: agent,
+    kernel_version: "k",
   });
   const old = made("1.0.0+30e06c74cce9", "1.1.0+f1ea1218");
 

@@ -50,7 +50,8 @@ describe("a guest's network", () => {
     expect(guestNetworkOf({ deny_out: ["10.0.0.0/8", "0.0.0.0/0"] })).toEqual(closed);
     const allow_out = ["10.0.0.1"];
     expect(guestNetworkOf({ allow_internet_access: false, allow_out })).toEqual({
-      ...{ isolated: false, network: { allowOut: allow_out, denyOut } },
+      isolated: false,
+      network: { allowOut: allow_out, denyOut },
     });
     expect(guestNetworkOf({ allow_out }, true)).toEqual({ isolated: true });
   });

@@ -16,7 +16,10 @@ import { aCluster, aJob, aNode, aReplica, aTemplate } from "../../../support/fak
 const at = (minute: number): string => `2026-01-02T03:${String(minute).padStart(2, "0")}:00.000Z`;
 const build = (id: string, minute: number, change: Partial<TemplateInfo> = {}): Build => {
   const one = aTemplate({
-    ...{ template_id: id, created_at: at(minute), updated_at: at(minute), job_id: `job-${id}` },
+    template_id: id,
+    created_at: at(minute),
+    updated_at: at(minute),
+    job_id: `job-${id}`,
     ...(change.status === "FAILED" ? { replicas: [], desired_nodes: [] } : {}),
     ...change,
   });
@@ -61,7 +64,8 @@ describe("failed builds", () => {
   test("that somebody cancelled need nobody", () => {
     const jobOf = () => aJob({ status: "FAILED", error_code: "job_cancelled" });
     expect(ids(failedBuilds([build("a", 1, failed)], jobOf))).toEqual({
-      ...{ attention: [], settled: [] },
+      attention: [],
+      settled: [],
     });
   });
   test("name the command that fits: another request, a redo, or only the nodes that failed", () => {

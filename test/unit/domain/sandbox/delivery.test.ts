@@ -176,8 +176,14 @@ describe("refusals before anything is copied", () => {
 
   it("the snapshot's record counts more than the report of a node that has it", () => {
     const frozen = {
-      ...{ generation: 1, template_id: "tpl-1", driver: "qemu", ...versions },
-      ...{ guest_image_version: "g0", versions_extra: {}, description: {}, files: [] },
+      generation: 1,
+      template_id: "tpl-1",
+      driver: "qemu",
+      ...versions,
+      guest_image_version: "g0",
+      versions_extra: {},
+      description: {},
+      files: [],
     };
     expect(refusal({ snapshot: aSnapshot("snap-1", { frozen }) })).toMatchObject({
       code: "snapshot_incompatible",
@@ -189,8 +195,12 @@ describe("refusals before anything is copied", () => {
 
 describe("a delivery in progress", () => {
   const job = aSnapshotJob({
-    ...{ operation: "SNAPSHOT_DELIVER", job_id: "op-2", status: "RUNNING", sandbox_id: "" },
-    ...{ target_nodes: ["a", "b", "c", "d", "e"], skipped_nodes: [] },
+    operation: "SNAPSHOT_DELIVER",
+    job_id: "op-2",
+    status: "RUNNING",
+    sandbox_id: "",
+    target_nodes: ["a", "b", "c", "d", "e"],
+    skipped_nodes: [],
   });
 
   it("waits for nodes that are up and have not failed", () => {
@@ -271,13 +281,16 @@ describe("the status of a snapshot", () => {
   it("is READY as long as one node has it, whatever happens to other copies", () => {
     const under = replica("c", { status: "FAILED", phase: "DISTRIBUTING" });
     expect(snapshotStatus([replica("a"), under, replica("b", failed)])).toEqual({
-      ...{ status: "READY", ready: 1, error: "" },
+      status: "READY",
+      ready: 1,
+      error: "",
     });
   });
 
   it("is FAILED with a reason if no node has it", () => {
     expect(snapshotStatus([replica("b", failed)])).toMatchObject({
-      ...{ status: "FAILED", error: "no space" },
+      status: "FAILED",
+      error: "no space",
     });
     expect(snapshotStatus([])).toMatchObject({ status: "FAILED", error: "no node has its files" });
   });

@@ -28,8 +28,14 @@ describe("a new sandbox's id", () => {
 describe("a list of sandboxes", () => {
   const at = (second: number) => new Date(Date.UTC(2026, 0, 1, 0, 0, second)).toISOString();
   const one = (id: string, second: number, more: Partial<SandboxInfo> = {}): SandboxInfo => ({
-    ...{ sandbox_id: id, template_id: "tpl-1", node_id: "a", status: "RUNNING" },
-    ...{ ports: {}, labels: {}, timings: {}, created_at: at(second) },
+    sandbox_id: id,
+    template_id: "tpl-1",
+    node_id: "a",
+    status: "RUNNING",
+    ports: {},
+    labels: {},
+    timings: {},
+    created_at: at(second),
     ...more,
   });
   const all = [

@@ -8,11 +8,21 @@ import {
 } from "../../../../src/domain/index.ts";
 
 const input: CreateRequestInput = {
-  ...{ templateId: "tpl-1", artifactId: "rfs-1", fingerprint: "f", artifactDigest: "d" },
+  templateId: "tpl-1",
+  artifactId: "rfs-1",
+  fingerprint: "f",
+  artifactDigest: "d",
   artifactSizeBytes: 1,
   image: {
-    ...{ architecture: "amd64", os: "linux", env: ["A=1"], working_dir: "/srv", user: "app" },
-    ...{ entrypoint: ["serve"], cmd: ["--all"], exposed_ports: [], labels: {} },
+    architecture: "amd64",
+    os: "linux",
+    env: ["A=1"],
+    working_dir: "/srv",
+    user: "app",
+    entrypoint: ["serve"],
+    cmd: ["--all"],
+    exposed_ports: [],
+    labels: {},
   },
   request: { source_image_ref: "image", writable_layer_size: "1Gi" },
 };

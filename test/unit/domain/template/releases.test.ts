@@ -19,7 +19,8 @@ it("refuses builds from steps until all nodes are upgraded, and names the others
 
 it("gives a probe the former default path only beside nodes that would insert it", () => {
   const request = createFromImageSchema.parse({
-    ...{ source_image_ref: "web", writable_layer_size: "1Gi" },
+    source_image_ref: "web",
+    writable_layer_size: "1Gi",
     container_overrides: { probe: { port: 80 } },
   });
   expect(withCommonProbe(request, mixed).container_overrides?.probe?.path).toBe("/health");

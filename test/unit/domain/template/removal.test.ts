@@ -121,7 +121,8 @@ describe("data that exists on one node only and cannot be made again", () => {
   test("is listed in the refusal, with what to do", () => {
     expect(() => assertNothingLost("a", [])).not.toThrow();
     const copies = Array.from({ length: 21 }, (_, index) => ({
-      ...{ kind: "snapshot" as const, template_id: `snap-${index}` },
+      kind: "snapshot" as const,
+      template_id: `snap-${index}`,
       display_name: index === 0 ? "before" : "",
     }));
     const refusal = () => assertNothingLost("a", copies);

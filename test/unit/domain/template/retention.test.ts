@@ -28,7 +28,11 @@ const tag = (name: string, ...ids: string[]): TagRecord => ({
   name,
   template_id: ids.at(-1) ?? "",
   history: ids.map((id) => ({
-    ...{ change_id: id, template_id: id, actor: "me", at: day(1), asked_at: day(1) },
+    change_id: id,
+    template_id: id,
+    actor: "me",
+    at: day(1),
+    asked_at: day(1),
   })),
   created_at: day(1),
   updated_at: day(1),

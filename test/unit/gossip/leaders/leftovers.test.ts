@@ -13,10 +13,20 @@ import { hostParts, Net } from "../../../support/fake-net-membership.ts";
 
 const TERM_MS = 1_000;
 const leader = (id: string, node: string, released = false): LeaderRecord => ({
-  ...{ template_id: id, node_id: node, incarnation: 2, epoch: 5, released, since: "" },
+  template_id: id,
+  node_id: node,
+  incarnation: 2,
+  epoch: 5,
+  released,
+  since: "",
 });
 const session = (node: string, more: Partial<SessionRecord> = {}): SessionRecord => ({
-  ...{ node_id: node, incarnation: 2, beat: 1, term_ms: TERM_MS, ended: false, ...more },
+  node_id: node,
+  incarnation: 2,
+  beat: 1,
+  term_ms: TERM_MS,
+  ended: false,
+  ...more,
 });
 
 /** Sets up node `a` with member `b` and the given records. */

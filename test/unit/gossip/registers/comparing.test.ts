@@ -13,10 +13,16 @@ test("a start is told soon to a voter that was met before the start was on the d
   const told: (Life | undefined)[] = [];
   const never = () => () => undefined;
   const comparing = new Comparing({
-    ...{ clock, log, gate: new VoteGate(clock), lives: new Lives(catalog, clock, "new") },
+    clock,
+    log,
+    gate: new VoteGate(clock),
+    lives: new Lives(catalog, clock, "new"),
     members: { self: "a", peerOf: () => "pb", nodeOf: () => "b", onChange: never },
     transport: { onConnection: never },
-    ...{ isUp: () => true, restored: () => [], voters: () => voters, onForgotten: () => undefined },
+    isUp: () => true,
+    restored: () => [],
+    voters: () => voters,
+    onForgotten: () => undefined,
     async ask(_voter, { life }) {
       told.push(life);
       await clock.sleep(200);

@@ -28,7 +28,11 @@ test("a node does not vote until every hold on its gate is released", async () =
   const write = (id: string) =>
     net.run(
       a.cluster.registers.update("session", id, () => ({
-        ...{ node_id: id, incarnation: 1, beat: 0, term_ms: 1_000, ended: false },
+        node_id: id,
+        incarnation: 1,
+        beat: 0,
+        term_ms: 1_000,
+        ended: false,
       })),
     );
   await write("before");

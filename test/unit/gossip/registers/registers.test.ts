@@ -38,7 +38,8 @@ test("a tag that is put back stays, although one voter had accepted a failed mov
       // Lets a node that is cut off get as far as the tag.
       records: { ...records, read: async () => undefined },
       queries: { template: () => ({ template_id, status: "READY" }) } as never,
-      ...{ clock, random: realRandom },
+      clock,
+      random: realRandom,
     });
     return net.run(tags.promoteTag("prod", { template_id }, { actor: "me", requestId: "r" }));
   };

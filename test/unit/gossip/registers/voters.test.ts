@@ -49,7 +49,12 @@ test("a voter asks only for values that it lacks, and for each once", async () =
   for (let index = 0; index < REGISTERS; index++) {
     const id = `r${index}`;
     void registers.update("leader", id, () => ({
-      ...{ template_id: id, node_id: VALUE, incarnation: 1, epoch: 1, released: true, since: "" },
+      template_id: id,
+      node_id: VALUE,
+      incarnation: 1,
+      epoch: 1,
+      released: true,
+      since: "",
     }));
   }
   await run();

@@ -92,11 +92,18 @@ test("records that are written again soon have no echo", async () => {
   const { net, nodes } = await cluster(2, { rounds: false });
   const [writer, other] = nodes;
   const value = {
-    ...{ node_id: "n0", incarnation: 1, beat: 1, term_ms: 8_000 },
-    ...{ ended: false, since: "" },
+    node_id: "n0",
+    incarnation: 1,
+    beat: 1,
+    term_ms: 8_000,
+    ended: false,
+    since: "",
   };
   const session: Entry<"session"> = {
-    ...{ owner: "@cluster", kind: "session", id: "n0", version: 1 },
+    owner: "@cluster",
+    kind: "session",
+    id: "n0",
+    version: 1,
     value,
   };
   await writer.write(session);

@@ -183,8 +183,11 @@ export class CheckContext {
   }
 
   restoreRequest = (instance: Instance, snapshot: Frozen, generation = 1) => ({
-    ...{ instance, generation, snapshot },
-    ...{ rootfs_path: this.rootfsPath, guest: guestOf(this.guest) },
+    instance,
+    generation,
+    snapshot,
+    rootfs_path: this.rootfsPath,
+    guest: guestOf(this.guest),
   });
 
   async restore(snapshot: Frozen): Promise<Running> {

@@ -50,13 +50,19 @@ export const checkGuest = (options: {
 
 const meta = (mode: number): NodeMetadata => ({
   mode,
-  ...{ uid: 0, gid: 0, mtimeSeconds: 0, mtimeNanoseconds: 0, xattrs: new Map() },
+  uid: 0,
+  gid: 0,
+  mtimeSeconds: 0,
+  mtimeNanoseconds: 0,
+  xattrs: new Map(),
 });
 
 /** @throws AppError guest_assets_missing when this host has no busybox */
 export async function writeGuestRootfs(path: string): Promise<void> {
   const writer = await Ext4Writer.create(path, {
-    ...{ uuid: UUID, freeBytes: FREE_BYTES, sync: false },
+    uuid: UUID,
+    freeBytes: FREE_BYTES,
+    sync: false,
   });
   const folder = (parent: TreeNode, name: string) => writer.addDirectory(parent, name, meta(0o755));
   const file = (parent: TreeNode, name: string, content: Uint8Array, mode = 0o644) => {

@@ -32,7 +32,9 @@ const write = (files: Record<string, string | Buffer>) => {
 
 async function prepare(steps: string, dockerfile = join(dir, "Dockerfile")) {
   const plan = translateDockerfile(`FROM scratch\n${steps}`, {
-    ...{ file: "Dockerfile", architecture: "amd64", buildArgs: new Map() },
+    file: "Dockerfile",
+    architecture: "amd64",
+    buildArgs: new Map(),
   });
   return prepareBuild(plan, { dir, dockerfile, file: "Dockerfile" });
 }

@@ -8,7 +8,9 @@ const translate = (
   { args = {}, target }: { args?: Record<string, string>; target?: string } = {},
 ) =>
   translateDockerfile(text, {
-    ...{ file: "Dockerfile", architecture: "amd64", target },
+    file: "Dockerfile",
+    architecture: "amd64",
+    target,
     buildArgs: new Map(Object.entries(args)),
   });
 
@@ -161,7 +163,9 @@ RUN false | true
 ENTRYPOINT ["/entry"]
 `;
     expect(translate(text).image_changes).toEqual({
-      ...{ cmd: [], entrypoint: ["/entry"], exposed_ports: [8000, 8001, 8002] },
+      cmd: [],
+      entrypoint: ["/entry"],
+      exposed_ports: [8000, 8001, 8002],
     });
     const run = translate(text).stages[1]?.steps[0];
     expect(run).toMatchObject({ words: ["/bin/bash", "-o", "pipefail", "-c", "false | true"] });
@@ -218,10 +222,12 @@ RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod \\
   test("takes a health check by HTTP for the readiness probe", () => {
     const check = (rest: string) => translate(`FROM x\nARG PORT=81\nHEALTHCHECK ${rest}\n`).probe;
     expect(check("--interval=5s CMD curl -f http://localhost:8080/up || exit 1")).toEqual({
-      ...{ port: 8080, path: "/up" },
+      port: 8080,
+      path: "/up",
     });
     expect(check('CMD ["wget", "--spider", "http://127.0.0.1:$PORT"]')).toEqual({
-      ...{ port: 81, path: "/" },
+      port: 81,
+      path: "/",
     });
     expect(check("CMD curl http://localhost")).toEqual({ port: 80 });
     expect(check("CMD pg_isready")).toBeUndefined();

@@ -60,8 +60,11 @@ const own = { id: "rfs-new", digest: "sha256:new", fingerprint: "f".repeat(64), 
 describe("a stored request", () => {
   it("names its root filesystem", () => {
     expect(artifactOf(read())).toEqual({
-      ...{ id: "rfs-old", token: "secret", sha256: "ab".repeat(32) },
-      ...{ sizeBytes: 1_073_741_824, writableLayerSize: "20Gi" },
+      id: "rfs-old",
+      token: "secret",
+      sha256: "ab".repeat(32),
+      sizeBytes: 1_073_741_824,
+      writableLayerSize: "20Gi",
     });
     expect(artifactOf(read({ containers: null }))).toMatchObject({ id: "", sizeBytes: 0 });
   });

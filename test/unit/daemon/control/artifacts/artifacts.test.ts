@@ -170,7 +170,12 @@ it("builds the artifact itself when a quorum says that the other's lease has end
 
 it("reports the artifact that it holds even if marking the record READY fails", async () => {
   built = {
-    ...{ digest: "sha256:01", sizeBytes: 1, dataBytes: 1, entries: 1, notes: [], timings: {} },
+    digest: "sha256:01",
+    sizeBytes: 1,
+    dataBytes: 1,
+    entries: 1,
+    notes: [],
+    timings: {},
     manifest: { sizeBytes: 1, chunkSizeBytes: 65_536, hashes: new Uint8Array(32) },
     bake: { ca_baked: false, ca_seeded: false, ca_targets_written: 0, envd_installed: false },
   };

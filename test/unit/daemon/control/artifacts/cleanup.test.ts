@@ -289,7 +289,12 @@ describe("when the first node in order cannot see the reference", () => {
     const { facts, cleanup, grace } = sides[self];
     const all = ["a", "b"].map((node_id) => ({ node_id, healthy: true, drained: false }));
     return new GcWorker({
-      ...{ catalog, records: records(), facts, cleanup, grace, log: recordedLog() },
+      catalog,
+      records: records(),
+      facts,
+      cleanup,
+      grace,
+      log: recordedLog(),
       nodes: { self, all: () => all } as never,
       clock: { ...manualClock(), sleep: () => Promise.resolve() },
       isInTouch: () => !apart.has(self),

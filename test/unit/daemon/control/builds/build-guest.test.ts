@@ -15,7 +15,8 @@ const NEED = LIMITS.buildMemoryBytes / MEBIBYTE;
 function nodeWith(freeMib: number, memoryMib = 2_000) {
   const host = { used: 0, running: [] as string[] };
   const memory = new MemoryRoom({
-    ...{ nodeId: "a", reserveBytes: 0 },
+    nodeId: "a",
+    reserveBytes: 0,
     available: async () => (freeMib - host.used) * MEBIBYTE,
     clock: { after: () => ({ cancel: () => undefined }) },
   });
@@ -33,8 +34,12 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     },
   };
   const parts = {
-    ...{ driver, memory, guest: { memoryMib }, sandboxesDir: "/sandboxes" },
-    ...{ cache: { place: () => ({ id: "x", dir: "/x" }) }, signal: new AbortController().signal },
+    driver,
+    memory,
+    guest: { memoryMib },
+    sandboxesDir: "/sandboxes",
+    cache: { place: () => ({ id: "x", dir: "/x" }) },
+    signal: new AbortController().signal,
   } as unknown as GuestParts;
   const start = (key = "base") => BuildGuest.start(parts, { key } as StepResult);
   const free = async () => Math.round((await memory.free()) / MEBIBYTE);
@@ -88,8 +93,11 @@ test("a guest that does not start gives its memory back", async () => {
   const { host, memory, free } = nodeWith(1_000);
   const failing = { restore: () => Promise.reject(new Error("no")), stop: async () => undefined };
   const parts = {
-    ...{ driver: { guest: () => undefined, ...failing }, memory, guest: { memoryMib: 512 } },
-    ...{ cache: { place: () => ({ id: "x", dir: "/x" }) }, sandboxesDir: "/sandboxes" },
+    driver: { guest: () => undefined, ...failing },
+    memory,
+    guest: { memoryMib: 512 },
+    cache: { place: () => ({ id: "x", dir: "/x" }) },
+    sandboxesDir: "/sandboxes",
     signal: new AbortController().signal,
   } as unknown as GuestParts;
   await expect(BuildGuest.start(parts, { key: "k" } as StepResult)).rejects.toThrow("no");

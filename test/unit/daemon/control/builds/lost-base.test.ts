@@ -13,8 +13,10 @@ test("a build stops fetching its base when the holder is lost, and makes it agai
   const clock = manualClock();
   let isHeld = true;
   const parts = {
-    ...{ clock, driver: { guest: () => undefined } },
-    ...{ records: { get: () => undefined }, store: { find: () => undefined } },
+    clock,
+    driver: { guest: () => undefined },
+    records: { get: () => undefined },
+    store: { find: () => undefined },
     swarm: {
       async fetch(_artifact: unknown, { signal }: { signal: AbortSignal }) {
         isHeld = false;
@@ -25,7 +27,9 @@ test("a build stops fetching its base when the holder is lost, and makes it agai
     },
   } as unknown as StepBuildParts;
   const hooks = {
-    ...{ signal: new AbortController().signal, enter: () => undefined, isAvailable: () => isHeld },
+    signal: new AbortController().signal,
+    enter: () => undefined,
+    isAvailable: () => isHeld,
     async image() {
       if (!isHeld) throw new Error("asked to make it again");
       return { artifact_id: "rfs-base", digest: "sha256:00" };

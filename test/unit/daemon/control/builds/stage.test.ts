@@ -11,16 +11,25 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
   const room = { started: () => undefined, release: () => undefined };
   const parts = {
     cache: {
-      ...{ find: () => hold({ key: "base", path: [] }), keep: hold, forget: onDisk("forget") },
-      ...{ release: (result: object) => held.delete(result), place: () => ({ id: "x" }) },
+      find: () => hold({ key: "base", path: [] }),
+      keep: hold,
+      forget: onDisk("forget"),
+      release: (result: object) => held.delete(result),
+      place: () => ({ id: "x" }),
     },
     driver: {
-      ...{ restore: onDisk("restore"), snapshotSandbox: onDisk("snapshot"), stop: onDisk("stop") },
+      restore: onDisk("restore"),
+      snapshotSandbox: onDisk("snapshot"),
+      stop: onDisk("stop"),
       guest: async () => ({ folders: { make: onDisk("make") } }),
     },
-    ...{ memory: { holdBuild: async () => room }, space: { hold: async () => room } },
-    ...{ guest: { memoryMib: 1 }, sandboxesDir: "/sandboxes", force: true },
-    ...{ signal: new AbortController().signal, say: () => undefined },
+    memory: { holdBuild: async () => room },
+    space: { hold: async () => room },
+    guest: { memoryMib: 1 },
+    sandboxesDir: "/sandboxes",
+    force: true,
+    signal: new AbortController().signal,
+    say: () => undefined,
   };
   const base = { key: "base", image: { env: [], user: "", working_dir: "" } };
   const input = { steps: [{ type: "workdir", path: "/app" }], base, place: () => "step 1" };

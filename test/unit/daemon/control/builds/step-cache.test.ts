@@ -25,8 +25,13 @@ const driver = {
 
 const open = (limitBytes = 100) =>
   new StepCache({
-    ...{ driver, dir, limitBytes, folders: realFolders, random: realRandom },
-    ...{ clock: { now: () => ++now }, log: recordingLog([]) },
+    driver,
+    dir,
+    limitBytes,
+    folders: realFolders,
+    random: realRandom,
+    clock: { now: () => ++now },
+    log: recordingLog([]),
   });
 
 /** Keeps a result of 40 bytes. */

@@ -5,7 +5,9 @@ import type { Entry, JobRecord } from "../../../../../src/domain/index.ts";
 import { recordingLog } from "../../../../support/http-app.ts";
 
 const node = (node_id: string, change = {}) => ({
-  ...{ node_id, healthy: true, drained: false },
+  node_id,
+  healthy: true,
+  drained: false,
   ...change,
 });
 
@@ -30,8 +32,12 @@ test("a copy that fails is fetched at the next change, and one that is here is n
   const steps = [copy(one), copy(two), copy(one), { type: "run", words: ["true"] }];
   const job = (job_id: string, change = {}) =>
     ({
-      ...{ job_id, status: "RUNNING", submitted_to: "a", operation: "BUILD" },
-      ...{ build: { stages: [{ image: "x", steps }] }, ...change },
+      job_id,
+      status: "RUNNING",
+      submitted_to: "a",
+      operation: "BUILD",
+      build: { stages: [{ image: "x", steps }] },
+      ...change,
     }) as unknown as JobRecord;
   const jobs = [job("j"), job("over", { status: "READY" }), job("plain", { build: undefined })];
   jobs.push(job("other", { submitted_to: "c" }));

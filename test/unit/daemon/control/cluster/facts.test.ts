@@ -37,7 +37,10 @@ it("a node that has forgotten a published fact writes a newer version, once", as
   const facts = createFacts(catalog, clock, "a");
   const told: Promise<void>[] = [];
   const intake = new Intake({
-    ...{ catalog, clock, log: recordedLog(), members: { self: "a", has: () => true } },
+    catalog,
+    clock,
+    log: recordedLog(),
+    members: { self: "a", has: () => true },
     onForgotten: (entry: Entry) => void told.push(facts.restate(entry)),
   } as never);
   const address = { owner: "a", kind: "refs", id: "tpl-1" } as const;

@@ -60,12 +60,17 @@ const template = (id: string) => catalog.get(CLUSTER, "template", id)?.value;
 async function put(id: string, change: Partial<JobRecord>): Promise<void> {
   const resource_id = `of-${id}`;
   const about: Parameters<typeof pendingJob>[1] = {
-    ...{ job_id: id, template_id: resource_id, resource_id, request_id: id },
+    job_id: id,
+    template_id: resource_id,
+    resource_id,
+    request_id: id,
     resource_type: "snapshot",
     operation: "SNAPSHOT_CREATE",
     phase: "SNAPSHOTTING",
     status: "RUNNING",
-    ...{ instance_type: "cubebox", sandbox_id: "sb-1", node_id: "gone" },
+    instance_type: "cubebox",
+    sandbox_id: "sb-1",
+    node_id: "gone",
   };
   const value = { ...pendingJob({ node: "a", nowMs: 0, limitMs: 60_000 }, about), ...change };
   await catalog.merge([{ owner: CLUSTER, kind: "job", id, version: 1, value }]);
@@ -73,16 +78,33 @@ async function put(id: string, change: Partial<JobRecord>): Promise<void> {
 const putTemplate = (id: string, jobId: string) =>
   catalog.merge([
     {
-      ...{ owner: CLUSTER, kind: "template", id, version: 1 },
+      owner: CLUSTER,
+      kind: "template",
+      id,
+      version: 1,
       value: { ...templateValue(id), status: "CREATING", kind: "snapshot", job_id: jobId },
     },
   ]);
 const artifact = (artifact_id: string): ArtifactRecord => ({
-  ...{ artifact_id, template_spec_fingerprint: "", build_key: artifact_id, status: "READY" },
-  ...{ source_image_ref: "", source_image_digest: "", digest: "", ext4_size_bytes: 0 },
-  ...{ data_bytes: 0, entries: 0, writable_layer_size: "", last_error: "", gc_deadline: 0 },
-  ...{ cube_egress_ca_baked: false, cube_egress_ca_fingerprint: "", download_token: "" },
-  ...{ cube_egress_ca_targets_written: 0, created_at: "", updated_at: "" },
+  artifact_id,
+  template_spec_fingerprint: "",
+  build_key: artifact_id,
+  status: "READY",
+  source_image_ref: "",
+  source_image_digest: "",
+  digest: "",
+  ext4_size_bytes: 0,
+  data_bytes: 0,
+  entries: 0,
+  writable_layer_size: "",
+  last_error: "",
+  gc_deadline: 0,
+  cube_egress_ca_baked: false,
+  cube_egress_ca_fingerprint: "",
+  download_token: "",
+  cube_egress_ca_targets_written: 0,
+  created_at: "",
+  updated_at: "",
 });
 const removal = () => {
   members = ["a"];
@@ -123,8 +145,14 @@ describe("when a node is removed", () => {
     await putTemplate("of-d", "d");
     const told = template("of-d") as TemplateRecord;
     const frozen = {
-      ...{ generation: 0, template_id: "tpl-1", driver: "qemu", description: {} },
-      ...{ guest_image_version: "", agent_version: "", kernel_version: "", versions_extra: {} },
+      generation: 0,
+      template_id: "tpl-1",
+      driver: "qemu",
+      description: {},
+      guest_image_version: "",
+      agent_version: "",
+      kernel_version: "",
+      versions_extra: {},
       files: [{ name: "memory", artifact_id: "told" }],
     };
     const value = { ...told, status: "READY", frozen } as const;

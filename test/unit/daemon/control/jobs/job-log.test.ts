@@ -161,7 +161,10 @@ test("the log keeps only its newest lines", async () => {
 
 describe("a node's log lines of a job whose record another node has deleted", () => {
   const record = (id: string, version: number, value?: JobRecord) => ({
-    ...{ owner: CLUSTER, kind: "job" as const, id, version },
+    owner: CLUSTER,
+    kind: "job" as const,
+    id,
+    version,
     ...(value === undefined ? {} : { value }),
   });
 

@@ -46,7 +46,8 @@ const records: [string, RecordKind, string, (id: string, index: number) => objec
     "template",
     "template_id",
     (id, index) => ({
-      ...{ ...templateValue(id), created_at: at(index) },
+      ...templateValue(id),
+      created_at: at(index),
     }),
   ],
   [
@@ -54,7 +55,9 @@ const records: [string, RecordKind, string, (id: string, index: number) => objec
     "template",
     "snapshot_id",
     (id, index) => ({
-      ...{ ...templateValue(id), kind: "snapshot", created_at: at(index) },
+      ...templateValue(id),
+      kind: "snapshot",
+      created_at: at(index),
     }),
   ],
   ["/v1/jobs", "job", "job_id", (id, index) => jobRecord(id, { created_at: at(index) })],
@@ -64,7 +67,11 @@ const records: [string, RecordKind, string, (id: string, index: number) => objec
     "tag",
     "name",
     (name, index) => ({
-      ...{ name, template_id: "t", history: [], created_at: at(index), updated_at: at(index) },
+      name,
+      template_id: "t",
+      history: [],
+      created_at: at(index),
+      updated_at: at(index),
     }),
   ],
 ];
@@ -191,7 +198,9 @@ describe("filters", () => {
       await node.records.update("tag", tag.name, () => tag);
     }
     await node.records.update("template", "snap-1", () => ({
-      ...{ ...templateValue("snap-1"), kind: "snapshot" as const, parent_id: "tpl-one" },
+      ...templateValue("snap-1"),
+      kind: "snapshot" as const,
+      parent_id: "tpl-one",
     }));
     const tag = { name: "frozen", template_id: "snap-1", history: [] };
     const times = { created_at: "", updated_at: "" };

@@ -9,9 +9,19 @@ const SANDBOXES = ["a", "b", "c", "d", "e", "f", "x".repeat(36), "x".repeat(37),
 const RUNS = { seed: 1, numRuns: 100 };
 
 const aRef = (id: number, over: Partial<RuntimeRef> = {}): RuntimeRef => ({
-  ...{ id, snapshot_id: "snap-1", sandbox_id: `sb-${id}`, node_id: "a", node_ip: "10.0.0.1" },
-  ...{ binding_type: "memory_backing", sandbox_gen: 0, status: "ACTIVE", attached_at: AT },
-  ...{ last_seen_at: AT, last_error: "", source: "runtime", ...over },
+  id,
+  snapshot_id: "snap-1",
+  sandbox_id: `sb-${id}`,
+  node_id: "a",
+  node_ip: "10.0.0.1",
+  binding_type: "memory_backing",
+  sandbox_gen: 0,
+  status: "ACTIVE",
+  attached_at: AT,
+  last_seen_at: AT,
+  last_error: "",
+  source: "runtime",
+  ...over,
 });
 
 const step = fc.tuple(

@@ -25,7 +25,11 @@ beforeEach(async () => {
   records = createRecords(catalog, cluster.registers);
   isInTouch = true;
   placement = new PlacementWorker({
-    ...{ catalog, records, clock, log, isInTouch: () => isInTouch },
+    catalog,
+    records,
+    clock,
+    log,
+    isInTouch: () => isInTouch,
     nodes: createNodes(catalog, cluster.members, cluster.liveness),
     leases: createLeases(cluster.leadership, clock, log),
   });

@@ -45,7 +45,9 @@ it("waits before it retries when the catalog refuses its facts", async () => {
   const records = createRecords(catalog, { update: () => Promise.reject(new Error("none")) });
   const later: (() => void)[] = [];
   const worker = new ReplicasWorker({
-    ...{ catalog, facts, folders: { names: async () => [], remove: async () => undefined } },
+    catalog,
+    facts,
+    folders: { names: async () => [], remove: async () => undefined },
     records: {
       ...records,
       get: (kind: "artifact", id: string) =>
@@ -96,7 +98,11 @@ it("removes the files of a replica after an earlier attempt has failed", async (
   };
   const made = new MadeReplicas({
     clock: { sleep: () => Promise.resolve() },
-    ...{ catalog, driver, log: recordedLog(), templatesDir: "/templates", inUse: () => false },
+    catalog,
+    driver,
+    log: recordedLog(),
+    templatesDir: "/templates",
+    inUse: () => false,
     folders: { names: async () => [], remove: async () => undefined },
     facts: { get: () => undefined },
   } as never);

@@ -10,7 +10,10 @@ function node(poolSize: number | "auto" = "auto") {
   const host = { freeBytes: 2 ** 31, isBroken: false };
   const [clock, log] = [manualClock(), recordedLog()];
   const demand = new PoolDemand({
-    ...{ poolSize, clock, log, memory: { free: async () => host.freeBytes } },
+    poolSize,
+    clock,
+    log,
+    memory: { free: async () => host.freeBytes },
     driver: {
       async warm({ dir }, _guest, size) {
         if (host.isBroken) throw new Error("no QEMU");

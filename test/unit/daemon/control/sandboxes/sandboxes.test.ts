@@ -16,7 +16,10 @@ const run = (sandbox_id: string, generation: number | undefined, more = {}) => {
   const request = { template_id: "tpl-1", sandbox_id };
   const snapshot = { templateId: "tpl-1", dir: "template", ...more } as DriverSnapshot;
   return setup.node.sandboxes.run({
-    ...{ request, templateId: "tpl-1", effective: request, snapshot },
+    request,
+    templateId: "tpl-1",
+    effective: request,
+    snapshot,
     ...(generation === undefined ? {} : { generation }),
   });
 };

@@ -21,8 +21,14 @@ let versions = 0;
 
 const factOf = (node_id: string): NodeFact =>
   ({
-    ...{ node_id, node_ip: "", healthy: true, drained: false, driver: "rootfs" },
-    ...{ ...VERSIONS, versions_extra: {}, storage: STORAGE },
+    node_id,
+    node_ip: "",
+    healthy: true,
+    drained: false,
+    driver: "rootfs",
+    ...VERSIONS,
+    versions_extra: {},
+    storage: STORAGE,
   }) as unknown as NodeFact;
 
 beforeEach(async () => {
@@ -50,8 +56,13 @@ const jobOf = (request_id: string) =>
 /** Publishes the other node's fact about its copy. */
 async function tell(change: Partial<ReplicaStatus>): Promise<void> {
   const value: ReplicaStatus = {
-    ...{ node_id: "b", node_ip: "", status: "FAILED", phase: "DISTRIBUTING", generation: 1 },
-    ...{ last_job_id: record()?.job_id ?? "", ...VERSIONS },
+    node_id: "b",
+    node_ip: "",
+    status: "FAILED",
+    phase: "DISTRIBUTING",
+    generation: 1,
+    last_job_id: record()?.job_id ?? "",
+    ...VERSIONS,
     ...change,
   };
   const entry = { owner: "b", kind: "replica", id: snapshotId, version: ++versions } as const;
@@ -79,7 +90,10 @@ describe("a delivery", () => {
       distribution_scope: [NODE, "b"],
       job_id: jobOf("d1")?.job_id,
       frozen: {
-        ...{ generation: 1, template_id: "tpl-1", driver: "rootfs", ...VERSIONS },
+        generation: 1,
+        template_id: "tpl-1",
+        driver: "rootfs",
+        ...VERSIONS,
         files: [{ name: "memory", artifact_id: fileId() }],
       },
     });

@@ -88,8 +88,12 @@ describe("a sandbox's snapshot", () => {
     const before = record();
     await restart(() => undefined, await openMemoryCatalog());
     expect(record()).toMatchObject({
-      ...{ kind: "snapshot", status: "READY", desired_nodes: [NODE] },
-      ...{ request: before?.request, origin_sandbox_id: "sb-1", created_at: before?.created_at },
+      kind: "snapshot",
+      status: "READY",
+      desired_nodes: [NODE],
+      request: before?.request,
+      origin_sandbox_id: "sb-1",
+      created_at: before?.created_at,
     });
     expect(replica()).toMatchObject({ status: "READY" });
     expect(node.replicas.snapshot(id)?.dir).toBe(dir);
@@ -98,7 +102,8 @@ describe("a sandbox's snapshot", () => {
   it("adds its node to the record again when that was removed", async () => {
     await node.records.update("template", id, (now) => ({
       ...now!,
-      ...{ desired_nodes: ["b"], distribution_scope: ["b"] },
+      desired_nodes: ["b"],
+      distribution_scope: ["b"],
     }));
     await node.own.look();
     expect(record()).toMatchObject({ desired_nodes: ["a", "b"], distribution_scope: ["a", "b"] });
@@ -109,7 +114,9 @@ describe("a sandbox's snapshot", () => {
     await restart(() =>
       setup.catalog.merge([
         {
-          ...{ owner: CLUSTER, kind: "template", id },
+          owner: CLUSTER,
+          kind: "template",
+          id,
           version: (setup.catalog.get(CLUSTER, "template", id)?.version ?? 0) + 1,
         },
       ]),

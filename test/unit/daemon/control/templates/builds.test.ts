@@ -14,9 +14,15 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
   const job = pendingJob(
     { node: "a", nowMs: clock.now(), limitMs: 60_000 },
     {
-      ...{ job_id: "j1", template_id: "tpl-1", request_id: "r1", resource_id: "tpl-1" },
-      ...{ resource_type: "template", operation: "CREATE", instance_type: "cubebox" },
-      ...{ phase: "PULLING", cancel_requested: true },
+      job_id: "j1",
+      template_id: "tpl-1",
+      request_id: "r1",
+      resource_id: "tpl-1",
+      resource_type: "template",
+      operation: "CREATE",
+      instance_type: "cubebox",
+      phase: "PULLING",
+      cancel_requested: true,
     },
   );
   await records.update("job", job.job_id, () => job);
@@ -24,7 +30,12 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
   const lease = { templateId: "tpl-1", epoch: 1, signal, isValid: () => true };
   const onJobEnd = vi.fn();
   const worker = new BuildsWorker({
-    ...{ catalog, records, clock, onJobEnd, log: recordedLog(), concurrency: 1 },
+    catalog,
+    records,
+    clock,
+    onJobEnd,
+    log: recordedLog(),
+    concurrency: 1,
     facts: createFacts(catalog, clock, "a"),
     nodes: { self: "a", all: () => [] },
     leases: { use: (_: string, work: (held: unknown) => Promise<void>) => work(lease) },

@@ -15,7 +15,9 @@ const tooSmall = new AppError("disk_space_low", "100 are needed", { meta: { need
 /** Returns the nodes: this one is `a`, and the others have the given MiB free. */
 function nodes(free: Record<string, number>, change: Record<string, object> = {}): Nodes {
   const all = Object.entries({ a: 1, ...free }).map(([node_id, mib]) => ({
-    ...{ node_id, healthy: true, drained: false },
+    node_id,
+    healthy: true,
+    drained: false,
     storage: { mode: "healthy" satisfies StorageMode, free_bytes: mib * MIB },
     ...change[node_id],
   }));

@@ -111,7 +111,9 @@ it("finishes a job whose last change is applied again to its own result", async 
   const steps = {
     catalog: { list: () => [{ value: replica }] },
     jobLog: { append: () => undefined },
-    ...{ now: () => "", enter: async () => job, claimName: async () => "" },
+    now: () => "",
+    enter: async () => job,
+    claimName: async () => "",
     records: {
       get: (kind: string) => held[kind],
       async update(kind: string, _id: string, change: (current: unknown) => unknown) {

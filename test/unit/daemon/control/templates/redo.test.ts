@@ -34,7 +34,11 @@ async function redo(before: Before, hasRecord = true) {
   const node = { node_id: "a", node_ip: "10.0.0.1", healthy: true, drained: false };
   const records = memoryRecords(catalog, (kind) => before(catalog, kind));
   const parts = {
-    ...{ catalog, records, clock: manualClock(), jobDeadlineMs: 1_000, onJob: () => undefined },
+    catalog,
+    records,
+    clock: manualClock(),
+    jobDeadlineMs: 1_000,
+    onJob: () => undefined,
     nodes: { self: "a", all: () => [node] },
     queries: { template: () => ({ template_id: "tpl-1" }) },
     random: { uuid: randomUUID, bytes: (length: number) => new Uint8Array(length) },

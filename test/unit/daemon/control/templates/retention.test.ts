@@ -39,7 +39,10 @@ const HOUR_MS = 3_600_000;
 const MINUTE_MS = 60_000;
 const node = (node_id: string, retention?: NodeFact["retention"], grace_ms = 24 * HOUR_MS) =>
   ({
-    ...{ node_id, healthy: true, drained: false, retention },
+    node_id,
+    healthy: true,
+    drained: false,
+    retention,
     retention_rule: { keep_last: 0, unused_ttl_ms: 0, ...retention, grace_ms },
   }) as NodeFact;
 const configured = { keep_last: 1, unused_ttl_ms: 0 };
@@ -70,7 +73,9 @@ beforeEach(async () => {
     const created_at = `2026-01-0${n}T00:00:00Z`;
     await records.update("template", `tpl-${n}`, () => ({
       ...templateValue(`tpl-${n}`),
-      ...{ display_name: "web", created_at, updated_at: created_at },
+      display_name: "web",
+      created_at,
+      updated_at: created_at,
     }));
   }
 });

@@ -38,7 +38,8 @@ const open = async (more: Partial<ConstructorParameters<typeof Volumes>[0]> = {}
 };
 const sandbox = (sandbox_id: string, status: string, read_only?: boolean) =>
   ({
-    ...{ sandbox_id, status },
+    sandbox_id,
+    status,
     volumes: [{ name: "data", path: "/data", ...(read_only && { read_only }) }],
   }) as SandboxInfo;
 const context = { requestId: "r", actor: "socket" };
@@ -49,7 +50,10 @@ interface Other {
 }
 const serve = async ({ driver = { name: "qemu", hasVolumes: true }, ask }: Other = {}) =>
   createVolumeService({
-    ...{ nodeId: "a", volumes: await open(), sandboxes: { list: () => [] }, driver },
+    nodeId: "a",
+    volumes: await open(),
+    sandboxes: { list: () => [] },
+    driver,
     space: { assertWritable: () => Promise.resolve() },
     others: () => (ask === undefined ? [] : ["b"]),
     ask: ask ?? (() => Promise.resolve([])),

@@ -77,8 +77,10 @@ function countedCluster(): ClusterMeters {
     },
     swarm: {
       counters: () => ({
-        ...{ sent_bytes: 1_000, received_bytes: 2_000 },
-        ...{ chunk_mismatch: 1, wire_invalid: 0 },
+        sent_bytes: 1_000,
+        received_bytes: 2_000,
+        chunk_mismatch: 1,
+        wire_invalid: 0,
       }),
     },
   };

@@ -57,8 +57,15 @@ beforeAll(async () => {
     jobRecord("job-1", { template_id: "tpl-1", operation: "COMMIT", commit }),
   );
   const image_config = {
-    ...{ architecture: "amd64", os: "linux", entrypoint: [], cmd: [], working_dir: "/", user: "" },
-    ...{ env: ["TOKEN=image-hunter2"], exposed_ports: [], labels: {} },
+    architecture: "amd64",
+    os: "linux",
+    entrypoint: [],
+    cmd: [],
+    working_dir: "/",
+    user: "",
+    env: ["TOKEN=image-hunter2"],
+    exposed_ports: [],
+    labels: {},
   };
   await records.update("artifact", "rfs-1", () => ({ ...artifactRecord("rfs-1"), image_config }));
   const replica = aReplica({ status: "FAILED", error_message: said });
@@ -90,8 +97,11 @@ beforeAll(async () => {
   const commands = {
     ...service.commands,
     resolve: (asked: SandboxRequest) => ({
-      ...{ template_id: "tpl-1", kind: "template" as const, node_id: "node-a" },
-      ...{ replica: aReplica(), request: mergeRequest(asked, request) },
+      template_id: "tpl-1",
+      kind: "template" as const,
+      node_id: "node-a",
+      replica: aReplica(),
+      request: mergeRequest(asked, request),
     }),
   };
   const auth = { tokens: [{ name: "ci", sha256: tokenHash("right") }] };
@@ -103,7 +113,8 @@ beforeAll(async () => {
 async function read(from: HttpApp, path: string, token?: string, body?: unknown): Promise<string> {
   const stop = new AbortController();
   const headers: Record<string, string> = {
-    ...{ host: "localhost", "content-type": "application/json" },
+    host: "localhost",
+    "content-type": "application/json",
   };
   if (token !== undefined) headers["authorization"] = `Bearer ${token}`;
   const method = body === undefined ? "GET" : "POST";
@@ -163,7 +174,8 @@ describe.each<[string, unknown?]>([
 });
 
 const own = {
-  ...{ template_id: "tpl-1", annotations: { mine: "my-annotation" } },
+  template_id: "tpl-1",
+  annotations: { mine: "my-annotation" },
   containers: [{ envs: [{ key: "MINE", value: "my-value" }] }],
 };
 

@@ -45,7 +45,9 @@ test("has the free space that was asked for, in steps of 16 MiB", () => {
 
 test("an image with many empty files has enough groups for their inodes", () => {
   const bytes = imageBytes({
-    ...{ freeBytes: 0, usedBytes: 0, inodes: 300_011 },
+    freeBytes: 0,
+    usedBytes: 0,
+    inodes: 300_011,
   });
   const geometry = geometryOf(bytes, 300_011);
   expect(geometry.inodesPerGroup).toBeLessThanOrEqual(32_768);
