@@ -4,7 +4,7 @@ import { printRow } from "./table.mjs";
 import { runTypeScript } from "./typescript.mjs";
 
 const MAIN = fileURLToPath(new URL("../../dist/daemon/main.js", import.meta.url));
-const MOST = 12;
+const MAX_RATIO = 12;
 
 export async function benchBackup() {
   const few = await runTypeScript("backup.ts", [MAIN, 1_000]);
@@ -15,8 +15,8 @@ export async function benchBackup() {
       ours: `${many[step].toFixed(0)} ms`,
       reference: `of 1,000, ${few[step].toFixed(0)} ms`,
       ratio: (many[step] / few[step]).toFixed(1),
-      target: `at most ${MOST}`,
-      met: many[step] / few[step] <= MOST,
+      target: `at most ${MAX_RATIO}`,
+      met: many[step] / few[step] <= MAX_RATIO,
     }),
   );
 }

@@ -8,7 +8,7 @@ import { makeDemoTemplate, root, startDaemon } from "./daemon-process.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 15;
-const MOST = 3;
+const MAX_RATIO = 3;
 const TIMED = 'TIMEFORMAT="%U %S"; time "$@" >/dev/null 2>&1';
 
 /** Processor time of one Node.js process, in milliseconds. */
@@ -52,8 +52,8 @@ export async function benchCommands() {
         ours: `${median(taken[at]).toFixed(0)} ms`,
         reference: `${median(empty).toFixed(0)} ms of node -e 0`,
         ratio: ratio.toFixed(2),
-        target: `at most ${MOST} times`,
-        met: ratio <= MOST,
+        target: `at most ${MAX_RATIO} times`,
+        met: ratio <= MAX_RATIO,
       });
     });
   } finally {

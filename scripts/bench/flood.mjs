@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** Requests beyond this many unanswered ones are not sent, and the result shows the lower rate. */
-const OPEN_MOST = 10_000;
+const MAX_OPEN = 10_000;
 const CLIENTS = 16;
 
 /** Opens a connection, and returns a function that sends one request and awaits its answer. */
@@ -56,7 +56,7 @@ async function flood({ port, method, path, body = "", reconnects, rate, seconds 
   if (rate === undefined) await Promise.all(Array.from({ length: CLIENTS }, client));
   for (; passed() < seconds; await sleep(2)) {
     const due = passed() * rate;
-    while (counts.sent < due && unanswered() < OPEN_MOST) void send();
+    while (counts.sent < due && unanswered() < MAX_OPEN) void send();
   }
   while (unanswered() > 0 && passed() < seconds + 30) await sleep(5);
   return { ...counts, failed: counts.failed + unanswered(), drainS: passed() - seconds };

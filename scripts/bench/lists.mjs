@@ -3,7 +3,7 @@ import { printRow } from "./table.mjs";
 import { runTypeScript } from "./typescript.mjs";
 
 const SIZES = [1_000, 10_000];
-const MOST = 2;
+const MAX_RATIO = 2;
 
 export async function benchLists() {
   const rows = await runTypeScript("lists.ts", SIZES);
@@ -13,8 +13,8 @@ export async function benchLists() {
       ours: `${long.toFixed(2)} ms`,
       reference: `100 of ${SIZES[0]}, ${short.toFixed(2)} ms`,
       ratio: `${(long / short).toFixed(2)}`,
-      target: `at most ${MOST}`,
-      met: long / short <= MOST,
+      target: `at most ${MAX_RATIO}`,
+      met: long / short <= MAX_RATIO,
     }),
   );
 }

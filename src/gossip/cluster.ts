@@ -85,20 +85,20 @@ export function createCluster(options: ClusterOptions): Cluster {
   const { nodeId, catalog, clock, random, log } = options;
   const transport = createTransportSwitch();
   const members = createMembers(catalog, nodeId);
-  const parts = { transport, members, catalog, clock, random, log };
-  const liveness = createLiveness(parts);
-  const held = heldUntilProven(createRegisters({ ...parts, liveness }), options.identity ?? PROVEN);
+  const deps = { transport, members, catalog, clock, random, log };
+  const liveness = createLiveness(deps);
+  const held = heldUntilProven(createRegisters({ ...deps, liveness }), options.identity ?? PROVEN);
   const { registers, identity } = held;
   const leadership = createLeadership({
-    ...parts,
+    ...deps,
     registers,
     liveness,
     termMs: options.sessionTermMs,
   });
   const { onForgotten } = options;
-  const replication = createReplication({ ...parts, registers, liveness, onForgotten });
+  const replication = createReplication({ ...deps, registers, liveness, onForgotten });
   const admission = createAdmission({
-    ...parts,
+    ...deps,
     registers,
     sha256Hex: (text) => createHash("sha256").update(text).digest("hex"),
     bootId: random.uuid(),
@@ -106,7 +106,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     psk: () => Buffer.from(options.presharedKey(), "hex").toString("base64url"),
   });
   const swarm = createSwarm({
-    ...parts,
+    ...deps,
     liveness,
     store: options.store,
     ...(options.compress === undefined ? {} : { compress: options.compress }),
@@ -114,11 +114,11 @@ export function createCluster(options: ClusterOptions): Cluster {
     uploadLimitBps: options.uploadLimitBps,
     publishHolding: options.publishHolding,
   });
-  const chores = createChores({ ...parts, registers, leadership, liveness });
-  const warnings = createWarnings(parts);
+  const chores = createChores({ ...deps, registers, leadership, liveness });
+  const warnings = createWarnings(deps);
   let onCopy: (error: AppError) => void = () => undefined;
   const copied = new Promise<AppError>((resolve) => (onCopy = resolve));
-  const welcome = createWelcome({ ...parts, admission, warnings, onCopy, identity });
+  const welcome = createWelcome({ ...deps, admission, warnings, onCopy, identity });
 
   registers.restored.onChange((voter, isRestored) => {
     const voters = members.voters();

@@ -15,9 +15,9 @@ import {
 } from "../domain/index.ts";
 import { keptTokens } from "./members/admit.ts";
 import { Leftovers } from "./leaders/leftovers.ts";
-import type { Leadership, Lease, Liveness, Parts, Registers } from "./ports/ports.ts";
+import type { Leadership, Lease, Liveness, Deps, Registers } from "./ports/ports.ts";
 
-export interface ChoresParts extends Parts {
+export interface ChoresDeps extends Deps {
   readonly registers: Registers;
   readonly leadership: Leadership;
   readonly liveness: Liveness;
@@ -27,9 +27,9 @@ const ROUND_MS = 5_000;
 /** Delay after a change of the members or their health. */
 const SETTLE_MS = 300;
 
-export function createChores(parts: ChoresParts): { start(): void; stop(): void } {
-  const { catalog, members, liveness, leadership, registers, clock, log } = parts;
-  const leftovers = new Leftovers(parts);
+export function createChores(deps: ChoresDeps): { start(): void; stop(): void } {
+  const { catalog, members, liveness, leadership, registers, clock, log } = deps;
+  const leftovers = new Leftovers(deps);
   const off: (() => void)[] = [];
   let timer: { cancel(): void } | undefined;
   /**
@@ -55,7 +55,7 @@ export function createChores(parts: ChoresParts): { start(): void; stop(): void 
 
   /** After a start all members count as alive, and a dead one as a voter may cost the quorum. */
   const isConnected = (nodeId: string): boolean =>
-    nodeId === members.self || parts.transport.connections().includes(members.peerOf(nodeId) ?? "");
+    nodeId === members.self || deps.transport.connections().includes(members.peerOf(nodeId) ?? "");
 
   const candidates = (config: ClusterConfig): VoterCandidate[] =>
     Object.values(config.members).map(({ node_id: nodeId, drained }) => ({

@@ -163,7 +163,7 @@ async function readHave(
   return have;
 }
 
-interface PartialParts {
+interface PartialDeps {
   readonly hex: string;
   readonly dir: string;
   readonly manifest: ChunkManifest;
@@ -178,21 +178,21 @@ class PartialFile implements PartialArtifact {
   readonly manifest: ChunkManifest;
   readonly have: Bitfield;
   readonly path: string;
-  readonly #parts: PartialParts;
+  readonly #deps: PartialDeps;
   #unsaved = 0;
   #saving: Promise<void> | undefined;
   #closed = false;
 
-  constructor(parts: PartialParts) {
-    this.#parts = parts;
-    this.digest = `sha256:${parts.hex}`;
-    this.manifest = parts.manifest;
-    this.have = parts.have;
-    this.path = join(parts.dir, ROOTFS);
+  constructor(deps: PartialDeps) {
+    this.#deps = deps;
+    this.digest = `sha256:${deps.hex}`;
+    this.manifest = deps.manifest;
+    this.have = deps.have;
+    this.path = join(deps.dir, ROOTFS);
   }
 
   async writeChunk(index: number, bytes: Uint8Array): Promise<void> {
-    const { file, manifest } = this.#parts;
+    const { file, manifest } = this.#deps;
     if (bytes.length !== chunkLength(manifest, index)) {
       throw new AppError("chunk_mismatch", `chunk ${index} of ${this.digest} has the wrong length`);
     }
@@ -220,7 +220,7 @@ class PartialFile implements PartialArtifact {
       );
     }
     try {
-      return await readChunksAt(this.#parts.file, this.manifest, indexes);
+      return await readChunksAt(this.#deps.file, this.manifest, indexes);
     } catch (cause) {
       throw new AppError("artifact_source_missing", `${this.digest} cannot be read`, { cause });
     }
@@ -238,9 +238,9 @@ class PartialFile implements PartialArtifact {
     // Copied before the flush: a chunk written meanwhile waits for the next checkpoint.
     const claimed = Uint8Array.from(this.have.bytes);
     const saved = this.#unsaved;
-    await this.#parts.file.datasync();
-    const scratch = join(this.#parts.dir, `${HAVE}.new`);
-    await replaceFile(join(this.#parts.dir, HAVE), claimed, { scratch, mode: FILE_MODE });
+    await this.#deps.file.datasync();
+    const scratch = join(this.#deps.dir, `${HAVE}.new`);
+    await replaceFile(join(this.#deps.dir, HAVE), claimed, { scratch, mode: FILE_MODE });
     this.#unsaved -= saved;
   }
 
@@ -248,7 +248,7 @@ class PartialFile implements PartialArtifact {
     if (!this.have.isFull) {
       throw new AppError("artifact_corrupt", `${this.digest} does not have all its chunks yet`);
     }
-    const { dir, file, publish, release } = this.#parts;
+    const { dir, file, publish, release } = this.#deps;
     await this.#saving;
     this.#closed = true;
     try {
@@ -268,7 +268,7 @@ class PartialFile implements PartialArtifact {
     } finally {
       // Also on a failing disk: a partial that stays open can't be continued or removed.
       this.#closed = true;
-      await this.#parts.file.close().finally(this.#parts.release);
+      await this.#deps.file.close().finally(this.#deps.release);
     }
   }
 }

@@ -83,8 +83,8 @@ async function inBatches<T>(items: readonly T[], work: (some: readonly T[]) => P
 
 const members = createMembers(catalog, self);
 const transport = createTransportSwitch();
-const parts = { transport, members, catalog, clock: realClock, random: realRandom, log };
-const registers = createRegisters({ ...parts, liveness: { isUp: () => true } });
+const deps = { transport, members, catalog, clock: realClock, random: realRandom, log };
+const registers = createRegisters({ ...deps, liveness: { isUp: () => true } });
 await registers.start();
 const added = await Promise.all(
   others.map(async (node_id) => {

@@ -163,10 +163,10 @@ class Fleet {
     const bare = this.#network.transport(host);
     const transport = metered(bare, this.world, () => this.#isOpen);
     const [clock, random, log] = [host.clock(), host.random(), host.log()];
-    const parts = { catalog, members, transport, clock, random, log };
-    const liveness = createLiveness(parts);
-    const registers = createRegisters({ ...parts, liveness });
-    const replication = createReplication({ ...parts, registers, liveness });
+    const deps = { catalog, members, transport, clock, random, log };
+    const liveness = createLiveness(deps);
+    const registers = createRegisters({ ...deps, liveness });
+    const replication = createReplication({ ...deps, registers, liveness });
     const start = async () => {
       await registers.start();
       liveness.start();

@@ -10,7 +10,14 @@ import { ABSENT, PRESENT, type Ledger, type Outcome } from "./ledger.ts";
 const PACE_MS = 150;
 /** Requests in progress per node. A node that hangs must not keep users from the others. */
 const AT_ONCE = 3;
-const MOST = { templates: 6, snapshots: 4, sandboxes: 6, jobs: 2, images: 8, tags: 4 } as const;
+const MAX_OBJECTS = {
+  templates: 6,
+  snapshots: 4,
+  sandboxes: 6,
+  jobs: 2,
+  images: 8,
+  tags: 4,
+} as const;
 const PORT = 8080;
 /** The word of a guest that was started from damaged memory. */
 const ANY_WORD = "any word";
@@ -48,7 +55,7 @@ export class Users {
   }
 
   async makeImages(): Promise<void> {
-    for (let index = 0; index < MOST.images; index++) {
+    for (let index = 0; index < MAX_OBJECTS.images; index++) {
       const file = { path: "data", type: "file" as const, content: this.#dice.bytes(150_000) };
       const image = { layers: [{ entries: [file] }], tag: "demo" };
       await assembleOciLayout(join(this.#fleet.dir, `image-${index}`), image);
@@ -155,14 +162,14 @@ export class Users {
 
   get #mayBuild(): boolean {
     const asked = [...this.waiting].filter(({ what }) => /from-image|redo/.test(what));
-    return asked.length + this.#building.size < MOST.jobs;
+    return asked.length + this.#building.size < MAX_OBJECTS.jobs;
   }
 
   async #build(host: Host): Promise<void> {
-    if (this.#templates().length >= MOST.templates || !this.#mayBuild) return;
+    if (this.#templates().length >= MAX_OBJECTS.templates || !this.#mayBuild) return;
     const nodes = this.#dice.shuffled(this.#fleet.hosts).slice(this.#dice.below(3));
     const { outcome, body } = await this.#ask("build", host, "POST /v1/templates/from-image", {
-      source_image_ref: `oci:${this.#fleet.dir}/image-${this.#dice.below(MOST.images)}:demo`,
+      source_image_ref: `oci:${this.#fleet.dir}/image-${this.#dice.below(MAX_OBJECTS.images)}:demo`,
       writable_layer_size: "16Mi",
       exposed_ports: [PORT],
       container_overrides: { probe: { port: PORT, path: "/" }, resources: { mem: "64Mi" } },
@@ -194,7 +201,7 @@ export class Users {
   }
 
   #tag(host: Host): Promise<void> {
-    return this.#withOne([`tag-${this.#dice.below(MOST.tags)}`], async (name) => {
+    return this.#withOne([`tag-${this.#dice.below(MAX_OBJECTS.tags)}`], async (name) => {
       const id = this.#dice.pick([ABSENT, ...this.#templates()]);
       const { outcome } = await (id === ABSENT
         ? this.#ask("delete tag", host, `DELETE /v1/tags/${name}`)
@@ -219,7 +226,8 @@ export class Users {
   /** Sandboxes race with deletions on purpose, so their template is not reserved. */
   async #start(host: Host): Promise<void> {
     const from = this.#dice.pick(this.#ledger.templates.living());
-    if (from === undefined || this.#ledger.sandboxes.living().length >= MOST.sandboxes) return;
+    if (from === undefined || this.#ledger.sandboxes.living().length >= MAX_OBJECTS.sandboxes)
+      return;
     await this.#run(isSnapshot(from) && this.#dice.below(2) === 0 ? this.#home(from) : host, from);
   }
 
@@ -282,7 +290,7 @@ export class Users {
 
   async #snapshot(host: Host): Promise<void> {
     const { sandboxes, words, templates, homes } = this.#ledger;
-    if (this.#snapshots().length >= MOST.snapshots) return;
+    if (this.#snapshots().length >= MAX_OBJECTS.snapshots) return;
     await this.#withOne(sandboxes.living(), async (id) => {
       const word = `w${++this.#count}`;
       // A rollback without an answer may still replace the word.

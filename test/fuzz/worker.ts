@@ -26,7 +26,7 @@ interface Prepared {
 }
 
 /** Enough for quadratic time to take seconds. */
-const MOST_BYTES = 65_536;
+const MAX_BYTES = 65_536;
 
 export const problemOf = (error: unknown): string =>
   error instanceof Error ? (error.stack ?? error.message) : String(error);
@@ -69,10 +69,10 @@ async function run(batch: Batch, all: readonly Prepared[], progress: Progress): 
   const pools = all.map((one) => ({ ...one, samples: [...one.samples] }));
   for (let left = batch.count; left > 0; left--) {
     const one = pick(draw, pools);
-    const input = mutate(draw, one.samples, one.parser.mostBytes ?? MOST_BYTES);
+    const input = mutate(draw, one.samples, one.parser.mostBytes ?? MAX_BYTES);
     if (draw(8) > 0) one.parser.repair?.(input);
     // Some accepted inputs become samples, so that changes add up.
-    const isKept = draw(8) === 0 && input.length < MOST_BYTES / 4;
+    const isKept = draw(8) === 0 && input.length < MAX_BYTES / 4;
     if ((await attempt(one, input)) && isKept) one.samples.push(input);
   }
 }

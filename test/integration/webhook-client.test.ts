@@ -4,15 +4,15 @@ import { join } from "node:path";
 import { describe, expect, it, onTestFinished } from "vitest";
 import {
   createWebhookClient,
-  type WebhookClientParts,
+  type WebhookClientDeps,
 } from "../../src/daemon/start/webhook-client.ts";
 import { makePair } from "../support/certificates.ts";
 import { manualClock, recordedLog, withFolder } from "../support/storage.ts";
 import { startReceiver } from "../support/webhook-receiver.ts";
 
-function post(url: string, over: Partial<WebhookClientParts> = {}) {
-  const parts = { caFile: "", environment: {}, version: "1", clock: manualClock() };
-  const client = createWebhookClient({ ...parts, log: recordedLog(), ...over });
+function post(url: string, over: Partial<WebhookClientDeps> = {}) {
+  const deps = { caFile: "", environment: {}, version: "1", clock: manualClock() };
+  const client = createWebhookClient({ ...deps, log: recordedLog(), ...over });
   onTestFinished(() => client.close());
   return client.post({ url, headers: {}, body: "{}" });
 }

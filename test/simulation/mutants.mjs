@@ -141,9 +141,9 @@ export const MUTANTS = [
     file: "src/gossip/registers/proposer.ts",
     find: "    await this.#accept(round, accepted);\n    const later =",
     replace:
-      "    const early = this.#parts.votersIn(round.key, value);\n" +
+      "    const early = this.#deps.votersIn(round.key, value);\n" +
       "    if (early !== undefined && early.number > round.voters.number) {\n" +
-      "      await this.#parts.learn(early);\n    }\n" +
+      "      await this.#deps.learn(early);\n    }\n" +
       "    await this.#accept(round, accepted);\n    const later =",
     scenario: "voters",
     seeds: 200,

@@ -82,14 +82,14 @@ export class SimNode {
     const members = createMembers(catalog, host.name);
     const transport = this.network.transport(host);
     const clock = host.clock();
-    const parts = { catalog, members, transport, clock, random: host.random(), log: host.log() };
+    const deps = { catalog, members, transport, clock, random: host.random(), log: host.log() };
     const liveness = this.#liveness();
-    const registers = createRegisters({ ...parts, liveness });
+    const registers = createRegisters({ ...deps, liveness });
     registers.restored.onChange((voter, isRestored) => {
       if (isRestored && voter === host.name) host.world.count("older copies found");
     });
-    const leadership = createLeadership({ ...parts, registers, liveness, termMs: this.termMs });
-    const replication = createReplication({ ...parts, registers, liveness, purge: PURGE });
+    const leadership = createLeadership({ ...deps, registers, liveness, termMs: this.termMs });
+    const replication = createReplication({ ...deps, registers, liveness, purge: PURGE });
     const life = { catalog, transport, registers, leadership };
     this.life = life;
     const started = host.life;

@@ -47,7 +47,7 @@ export class Chance {
 }
 
 /** Far more microtasks than any event needs. */
-const MOST_TURNS = 2_000_000;
+const MAX_TURNS = 2_000_000;
 
 interface Event {
   readonly at: number;
@@ -120,7 +120,7 @@ export class World {
 
   /** Called by repeated work, because an event that never ends would stop the world. */
   turn(): void {
-    if (++this.#turns < MOST_TURNS) return;
+    if (++this.#turns < MAX_TURNS) return;
     this.#turns = 0;
     const { stack } = new Error("something spins without waiting");
     console.error(`${this.trace.slice(-20).join("\n")}\n${String(stack)}`);

@@ -1,5 +1,5 @@
 /** The real queries over an in-memory catalog, and the API over them. */
-import { createQueries, type QueryParts } from "../../src/daemon/control/queries.ts";
+import { createQueries, type QueryDeps } from "../../src/daemon/control/queries.ts";
 import type { AppDeps } from "../../src/daemon/http/kit/ports.ts";
 import type { ArtifactRecord, JobRecord, NodeFact, Queries } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
@@ -41,7 +41,7 @@ export async function catalogQueries(nodes: readonly NodeFact[] = [aNode()]) {
       isMember: () => true,
       onChange: () => () => undefined,
     },
-  } as unknown as QueryParts);
+  } as unknown as QueryDeps);
   return {
     catalog,
     records,

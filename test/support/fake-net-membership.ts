@@ -2,7 +2,7 @@
  * In-memory clock, network and settings for gossip tests: 5 ms per message each way, no randomness.
  */
 import { AppError, type Catalog, type Clock, type ClusterConfig } from "../../src/domain/index.ts";
-import type { Members, Parts, PeerId, Registers, Transport } from "../../src/gossip/ports/ports.ts";
+import type { Members, Deps, PeerId, Registers, Transport } from "../../src/gossip/ports/ports.ts";
 
 export class Timeline {
   at = 0;
@@ -149,13 +149,13 @@ export function memorySettings(): Catalog {
 const silent = { debug: () => 0, info: () => 0, warn: () => 0, error: () => 0 };
 
 /** Creates the parts of one host; node `n1` has the peer id `pn1`. */
-export function hostParts(
+export function hostDeps(
   net: Net,
   self: string,
   nodes: readonly string[],
   config: () => ClusterConfig | undefined = () => undefined,
   catalog = memorySettings(),
-): Parts & { clock: HostClock } {
+): Deps & { clock: HostClock } {
   const clock = new HostClock(net.line);
   let seed = Buffer.from(self).reduce((sum, byte) => sum * 31 + byte, 7);
   const bytes = (length: number) =>
@@ -176,7 +176,7 @@ export function hostParts(
     onChange: () => () => undefined,
   };
   const random = { bytes, uuid: () => Buffer.from(bytes(8)).toString("hex") };
-  const log = { ...silent, child: () => log } as unknown as Parts["log"];
+  const log = { ...silent, child: () => log } as unknown as Deps["log"];
   return { transport: net.transport(`p${self}`, clock), members, catalog, clock, random, log };
 }
 

@@ -7,7 +7,7 @@ import {
 } from "../../src/domain/index.ts";
 import { createCluster, type Cluster } from "../../src/gossip/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
-import { hostParts, Net, type HostClock } from "./fake-net-membership.ts";
+import { hostDeps, Net, type HostClock } from "./fake-net-membership.ts";
 import { memoryDatabase, recordedLog, type MemoryDatabase, type RecordedLog } from "./storage.ts";
 
 export interface Member {
@@ -74,7 +74,7 @@ export class MemberNet extends Net {
 
   /** Creates a host that is not in a cluster. Its peer id is `p` and its name. */
   async host(name: string, database = memoryDatabase()): Promise<Member> {
-    const { transport, clock, random: chance } = hostParts(this, name, [name]);
+    const { transport, clock, random: chance } = hostDeps(this, name, [name]);
     // A node must draw different ids after each restart.
     const random = { ...chance, uuid: () => `${++this.#uuids}-${name}` };
     const log = recordedLog();

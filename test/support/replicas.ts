@@ -1,6 +1,6 @@
 /** Nodes that replicate: the real catalog over an in-memory store, on a test network and clock. */
 import type { ClusterConfig, Entry, Log } from "../../src/domain/index.ts";
-import type { Liveness, Parts, ProbeLoad, Verdict } from "../../src/gossip/ports/ports.ts";
+import type { Liveness, Deps, ProbeLoad, Verdict } from "../../src/gossip/ports/ports.ts";
 import { createRegisters } from "../../src/gossip/registers/registers.ts";
 import { createReplication } from "../../src/gossip/sync/index.ts";
 import {
@@ -13,7 +13,7 @@ import {
 } from "../../src/gossip/sync/messages.ts";
 import type { PurgeTimes } from "../../src/gossip/sync/purge.ts";
 import { openCatalog } from "../../src/storage/index.ts";
-import { Net, hostParts, type HostClock } from "./fake-net-membership.ts";
+import { Net, hostDeps, type HostClock } from "./fake-net-membership.ts";
 import {
   memoryDatabase,
   recordedLog,
@@ -62,14 +62,14 @@ export class ReplicaNet extends Net {
     if (!this.members.includes(name)) this.setMembers([...this.members, name]);
     const database = options.database ?? memoryDatabase();
     const log = recordedLog();
-    const base = hostParts(this, name, this.members);
+    const base = hostDeps(this, name, this.members);
     const catalog = await openCatalog({
       dir: "unused",
       log,
       clock: base.clock,
       openDatabase: async () => database,
     });
-    const members: Parts["members"] = {
+    const members: Deps["members"] = {
       ...base.members,
       config: () => ({}) as ClusterConfig,
       onChange: (listener) => {
@@ -91,7 +91,7 @@ export class ReplicaNet extends Net {
 export class Replica {
   readonly name: string;
   readonly clock: HostClock;
-  readonly catalog: Parts["catalog"];
+  readonly catalog: Deps["catalog"];
   readonly replication: ReturnType<typeof createReplication>;
   readonly database: ReturnType<typeof memoryDatabase>;
   readonly log: Log & { readonly lines: ReturnType<typeof recordedLog>["lines"] };
@@ -104,17 +104,17 @@ export class Replica {
 
   constructor(
     net: ReplicaNet,
-    parts: Omit<Parts, "log"> & { log: Replica["log"]; clock: HostClock },
+    deps: Omit<Deps, "log"> & { log: Replica["log"]; clock: HostClock },
     { database, purge, rounds = true }: ReplicaOptions & Pick<Replica, "database">,
   ) {
     this.#net = net;
-    this.name = parts.members.self;
-    this.clock = parts.clock;
-    this.catalog = parts.catalog;
+    this.name = deps.members.self;
+    this.clock = deps.clock;
+    this.catalog = deps.catalog;
     this.database = database;
-    this.log = parts.log;
-    const transport = this.#recording(parts.transport);
-    const watched = { ...parts, transport };
+    this.log = deps.log;
+    const transport = this.#recording(deps.transport);
+    const watched = { ...deps, transport };
     const carry = (load: ProbeLoad) => (this.#load = load);
     const liveness = { isUp: () => rounds, carry } as unknown as Liveness;
     const registers = createRegisters({ ...watched, liveness });
@@ -171,7 +171,7 @@ export class Replica {
     await this.catalog.close();
   }
 
-  #recording(transport: Parts["transport"]): Parts["transport"] {
+  #recording(transport: Deps["transport"]): Deps["transport"] {
     return {
       ...transport,
       publish: (topic, body) => {

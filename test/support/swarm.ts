@@ -11,7 +11,7 @@ import {
   type Holding,
 } from "../../src/domain/index.ts";
 import type { Liveness, Members, Transport } from "../../src/gossip/ports/ports.ts";
-import { createSwarm, type RunningSwarm, type SwarmParts } from "../../src/gossip/swarm/swarm.ts";
+import { createSwarm, type RunningSwarm, type SwarmDeps } from "../../src/gossip/swarm/swarm.ts";
 import { openArtifactStore } from "../../src/storage/index.ts";
 import { manifestOf, recordedLog, sidecarOf, writeSparse } from "./storage.ts";
 import { realClock } from "./real-clock.ts";
@@ -52,7 +52,7 @@ export class SwarmNet {
   async open(
     id: string,
     options: Partial<
-      Pick<SwarmParts, "uploadLimitBps" | "downloadLimitBps" | "compress" | "lanes">
+      Pick<SwarmDeps, "uploadLimitBps" | "downloadLimitBps" | "compress" | "lanes">
     > = {},
   ): Promise<SwarmNode> {
     const log = recordedLog();

@@ -44,7 +44,7 @@ import { compatQueries } from "./compat-input.ts";
 import { aSnapshot, fakeSnapshotQueries } from "./fake-snapshots.ts";
 
 /** The way to a sandbox's API, over a fake service. */
-export function sandboxParts({ queries, commands }: Pick<FakeService, "queries" | "commands">) {
+export function sandboxDeps({ queries, commands }: Pick<FakeService, "queries" | "commands">) {
   const { app } = httpFixture({ queries, commands, guests: fakeGuests() });
   const sandboxApi = createSandboxApi({ queries, fetch: (...call) => app.fetch(...call) });
   const timed = { clock: realClock, random: realRandom, log: silentLog };
@@ -474,9 +474,9 @@ export function createUiApp(
   service.sandboxes.length = 0;
   if (kind === "full") fill(service);
   const swarms = kind === "full" ? aSwarms() : [];
-  const parts = sandboxParts(service);
+  const deps = sandboxDeps(service);
   const ui = createUi({
-    ...parts,
+    ...deps,
     queries: withOverview(service, kind, swarms),
     commands: service.commands,
     signIns: createPageSessions({ auth, clock: realClock, random: realRandom }),
@@ -487,7 +487,7 @@ export function createUiApp(
     log: silentLog,
   });
   const app = new Hono().route("/ui", ui);
-  return { service, swarms, app, sockets: parts.sandboxSockets };
+  return { service, swarms, app, sockets: deps.sandboxSockets };
 }
 
 export async function serveUi(kind: SiteKind = "full", auth?: AuthConfig): Promise<UiSite> {

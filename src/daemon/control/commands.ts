@@ -69,7 +69,7 @@ export type ClusterCommands = Pick<
 /** Commands that export and import templates and snapshots. */
 export type BundleCommands = Pick<Commands, "exportBundle" | "importBundle">;
 
-export interface CommandParts {
+export interface CommandDeps {
   readonly catalog: Catalog;
   readonly nodes: Nodes;
   readonly cluster: ClusterCommands;
@@ -105,20 +105,20 @@ export interface CommandParts {
 
 const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
 
-export function createCommands(parts: CommandParts): Commands {
-  const { catalog, records, queries, builds, clock } = parts;
+export function createCommands(deps: CommandDeps): Commands {
+  const { catalog, records, queries, builds, clock } = deps;
   const refuseWhenDraining = () => {
-    if (parts.isDraining()) {
+    if (deps.isDraining()) {
       throw new AppError("daemon_draining", "the daemon is stopping and takes no new work");
     }
   };
 
   const newJob = (stored: CreateFromImageRequest, requestId: string): JobRecord =>
     pendingJob(
-      { node: parts.nodes.self, nowMs: clock.now(), limitMs: parts.jobDeadlineMs },
+      { node: deps.nodes.self, nowMs: clock.now(), limitMs: deps.jobDeadlineMs },
       {
-        job_id: newJobId(parts.random),
-        template_id: newTemplateId(parts.random),
+        job_id: newJobId(deps.random),
+        template_id: newTemplateId(deps.random),
         request_id: requestId,
         resource_type: "template",
         resource_id: "",
@@ -148,16 +148,16 @@ export function createCommands(parts: CommandParts): Commands {
     const id = known?.template_id ?? queries.template(wanted).template_id;
     const template = known ?? catalog.get(CLUSTER, "template", id)?.value;
     if (template === undefined) {
-      throw withoutRecord(parts.records, id, "template_has_no_ready_replica");
+      throw withoutRecord(deps.records, id, "template_has_no_ready_replica");
     }
     const located = clock.monotonic();
-    parts.onResolveStage("request", located - began);
+    deps.onResolveStage("request", located - began);
     const nodes = new Map<string, NonNullable<ReturnType<Nodes["get"]>>>();
     const all = [];
     for (const { value } of catalog.list("replica", { id: template.template_id })) {
       if (value === undefined) continue;
       all.push(value);
-      const node = parts.nodes.get(value.node_id);
+      const node = deps.nodes.get(value.node_id);
       if (node !== undefined) nodes.set(node.node_id, node);
     }
     const replica = chooseReplica({
@@ -171,7 +171,7 @@ export function createCommands(parts: CommandParts): Commands {
       ...(request.distribution_scope === undefined ? {} : { scope: request.distribution_scope }),
     });
     const chosen = clock.monotonic();
-    parts.onResolveStage("locality", chosen - located);
+    deps.onResolveStage("locality", chosen - located);
     const result: ResolveResult = {
       template_id: template.template_id,
       kind: template.kind,
@@ -179,30 +179,30 @@ export function createCommands(parts: CommandParts): Commands {
       replica,
       request: { ...mergeRequest(request, template.request), template_id: template.template_id },
     };
-    parts.onResolveStage("bind", clock.monotonic() - chosen);
+    deps.onResolveStage("bind", clock.monotonic() - chosen);
     return result;
   };
 
   return {
-    ...parts.cluster,
-    createAccessToken: (request, context) => parts.accessTokens.createAccessToken(request, context),
-    revokeAccessToken: (id, context) => parts.accessTokens.revokeAccessToken(id, context),
-    resetAccessTokens: (context) => parts.accessTokens.resetAccessTokens(context),
-    ...createTags(parts),
-    exportBundle: (id, context) => parts.bundles.exportBundle(id, context),
+    ...deps.cluster,
+    createAccessToken: (request, context) => deps.accessTokens.createAccessToken(request, context),
+    revokeAccessToken: (id, context) => deps.accessTokens.revokeAccessToken(id, context),
+    resetAccessTokens: (context) => deps.accessTokens.resetAccessTokens(context),
+    ...createTags(deps),
+    exportBundle: (id, context) => deps.bundles.exportBundle(id, context),
     async importBundle(source, request, context) {
       refuseWhenDraining();
-      return parts.bundles.importBundle(source, request, context);
+      return deps.bundles.importBundle(source, request, context);
     },
     async createTemplate(request, context) {
       refuseWhenDraining();
-      return createTemplate(parts, request, context);
+      return createTemplate(deps, request, context);
     },
     async createFromImage(request, context) {
       refuseWhenDraining();
-      parts.checkReference(request.source_image_ref);
-      const stored = normalizeFromImage(withCommonProbe(request, parts.nodes.all()));
-      targetNodes(parts.nodes.all(), stored.distribution_scope ?? []);
+      deps.checkReference(request.source_image_ref);
+      const stored = normalizeFromImage(withCommonProbe(request, deps.nodes.all()));
+      targetNodes(deps.nodes.all(), stored.distribution_scope ?? []);
       const requestId = request.request_id ?? context.requestId;
       const isShared = context.joins === true;
       const job = {
@@ -219,17 +219,17 @@ export function createCommands(parts: CommandParts): Commands {
       const write = (current: JobRecord | undefined) =>
         current === undefined ? record : undefined;
       await records.update("job", job.job_id, write, { isNew: !isShared });
-      parts.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
+      deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
       builds.reconcile();
       return queries.job(job.job_id);
     },
     async buildTemplate(request, context, job) {
       refuseWhenDraining();
-      return queries.job(await submitBuild(parts, request, context, job));
+      return queries.job(await submitBuild(deps, request, context, job));
     },
     async reserveBuild(context, about) {
       refuseWhenDraining();
-      return queries.job(await reserveBuild(parts, context, about));
+      return queries.job(await reserveBuild(deps, context, about));
     },
     async redoTemplate(id, request, context) {
       refuseWhenDraining();
@@ -238,67 +238,67 @@ export function createCommands(parts: CommandParts): Commands {
         const username = job.request?.registry_username ?? "";
         if (password !== undefined) builds.keepCredentials(job.job_id, { username, password });
       };
-      const jobId = await submitRedo({ ...parts, onJob: keep }, id, request, context);
-      parts.jobLog.append(jobId, "info", `requested by ${context.actor}`);
+      const jobId = await submitRedo({ ...deps, onJob: keep }, id, request, context);
+      deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
       builds.reconcile();
       return queries.job(jobId);
     },
     async commitSandbox(request, context) {
       refuseWhenDraining();
-      const sandbox_id = await idOfSandbox(parts, request.sandbox_id);
-      const jobId = await submitCommit(parts, { ...request, sandbox_id }, context);
-      parts.jobLog.append(jobId, "info", `requested by ${context.actor}`);
+      const sandbox_id = await idOfSandbox(deps, request.sandbox_id);
+      const jobId = await submitCommit(deps, { ...request, sandbox_id }, context);
+      deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
       return queries.job(jobId);
     },
     async cancelJob(id, context) {
-      await parts.cancelJob(id, context.actor);
+      await deps.cancelJob(id, context.actor);
       return queries.job(id);
     },
     deleteTemplate: (id, { force = false }, { actor }) =>
-      parts.deletions.remove(id, { force, actor }),
+      deps.deletions.remove(id, { force, actor }),
     resolve,
     ...createSandboxCommands({
-      ...parts,
+      ...deps,
       namesOf: (id) => namesOf(catalog, id),
       resolve,
       refuseWhenDraining,
     }),
     async createVolume(request, context) {
       refuseWhenDraining();
-      return parts.volumeService.createVolume(request, context);
+      return deps.volumeService.createVolume(request, context);
     },
-    deleteVolume: (name, context) => parts.volumeService.deleteVolume(name, context),
+    deleteVolume: (name, context) => deps.volumeService.deleteVolume(name, context),
     async createSnapshot(sandboxId, request, context) {
       refuseWhenDraining();
-      return parts.snapshots.create(await idOfSandbox(parts, sandboxId), request, context);
+      return deps.snapshots.create(await idOfSandbox(deps, sandboxId), request, context);
     },
     async rollbackSandbox(sandboxId, request, context) {
       refuseWhenDraining();
-      return parts.snapshots.rollback(await idOfSandbox(parts, sandboxId), request, context);
+      return deps.snapshots.rollback(await idOfSandbox(deps, sandboxId), request, context);
     },
     async deliverSnapshot(id, request, context) {
       refuseWhenDraining();
-      return deliverSnapshot(parts, id, request, context);
+      return deliverSnapshot(deps, id, request, context);
     },
-    deleteSnapshot: (id, request, context) => parts.snapshots.remove(id, request, context),
+    deleteSnapshot: (id, request, context) => deps.snapshots.remove(id, request, context),
     async setSandboxNetwork(id, network) {
       assertNetwork(network);
-      return parts.sandboxes.setNetwork(parts.sandboxes.idOf(id), network);
+      return deps.sandboxes.setNetwork(deps.sandboxes.idOf(id), network);
     },
-    collectGarbage: (options) => parts.collection.collect(options),
-    applyRetention: (options, { actor }) => parts.retention.apply({ ...options, actor }),
-    rescanCompat: (request) => parts.compat.rescan(request),
-    adoptCompatBaseline: (id) => parts.compat.adopt(queries.template(id).template_id),
-    resumeResnapshot: () => parts.resnapshot.resume(),
+    collectGarbage: (options) => deps.collection.collect(options),
+    applyRetention: (options, { actor }) => deps.retention.apply({ ...options, actor }),
+    rescanCompat: (request) => deps.compat.rescan(request),
+    adoptCompatBaseline: (id) => deps.compat.adopt(queries.template(id).template_id),
+    resumeResnapshot: () => deps.resnapshot.resume(),
     async undeleteArtifact(id) {
-      await parts.cleanup.undelete(id);
+      await deps.cleanup.undelete(id);
       return queries.artifact(id);
     },
-    acquireRuntimeRef: (request) => parts.clusterRefs.acquire(request),
-    releaseRuntimeRefs: (sandboxId, reason) => parts.clusterRefs.release(sandboxId, reason),
+    acquireRuntimeRef: (request) => deps.clusterRefs.acquire(request),
+    releaseRuntimeRefs: (sandboxId, reason) => deps.clusterRefs.release(sandboxId, reason),
     async observeRuntimeRefs(observed) {
-      if ("error" in observed) await parts.refs.fail(observed.error, "runtime");
-      else await parts.refs.refresh(observed.observed, "runtime");
+      if ("error" in observed) await deps.refs.fail(observed.error, "runtime");
+      else await deps.refs.refresh(observed.observed, "runtime");
     },
     async openArtifact(id, token, range) {
       const artifact = records.get("artifact", id);
@@ -310,7 +310,7 @@ export function createCommands(parts: CommandParts): Commands {
       if (info.status !== "READY") {
         throw new AppError("artifact_not_ready", `artifact ${id} is ${info.status}`);
       }
-      return { info, body: await parts.store.read(id, range) };
+      return { info, body: await deps.store.read(id, range) };
     },
     artifactToken: (id) => {
       queries.artifact(id);

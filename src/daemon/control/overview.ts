@@ -18,7 +18,7 @@ import {
   type Queries,
 } from "../../domain/index.ts";
 
-export interface OverviewParts {
+export interface OverviewDeps {
   readonly queries: Queries;
   /** Templates and snapshots, in any order. */
   readonly builds: readonly Build[];
@@ -34,8 +34,8 @@ const countBy = <T>(items: readonly T[], of: (item: T) => string): Record<string
   return counts;
 };
 
-export function createOverview(parts: OverviewParts): Overview {
-  const { queries, builds, jobs, jobOf, rootfsOnly } = parts;
+export function createOverview(deps: OverviewDeps): Overview {
+  const { queries, builds, jobs, jobOf, rootfsOnly } = deps;
   const node = queries.node("self");
   const failed = failedBuilds(builds, jobOf);
   const templates = builds.filter(({ kind }) => kind === "template");

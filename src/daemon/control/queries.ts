@@ -50,7 +50,7 @@ import { withoutRecord } from "./jobs/find-jobs.ts";
 import { BY_AGE, keyOfToken, pageOf, pageSize, wantsPage, type Row } from "./records/pages.ts";
 import { replicasOf, type Records } from "./records/records.ts";
 import { previewRedo } from "./templates/redo.ts";
-import { createSandboxQueries, type SandboxQueryParts } from "./sandboxes/sandbox-queries.ts";
+import { createSandboxQueries, type SandboxQueryDeps } from "./sandboxes/sandbox-queries.ts";
 import { createSnapshotQueries } from "./snapshots/snapshot-queries.ts";
 import { createOverview } from "./overview.ts";
 import {
@@ -60,7 +60,7 @@ import {
 } from "./templates/template-list.ts";
 import { createTagQueries, displayName, taggedId, tagOf } from "./templates/tag-queries.ts";
 
-export interface QueryParts extends SandboxQueryParts {
+export interface QueryDeps extends SandboxQueryDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
@@ -95,9 +95,9 @@ export interface QueryParts extends SandboxQueryParts {
   readonly rootfsOnly: boolean;
 }
 
-export function createQueries(parts: QueryParts): Queries {
-  const { catalog, hub, jobLog } = parts;
-  const nodeId = parts.nodes.self;
+export function createQueries(deps: QueryDeps): Queries {
+  const { catalog, hub, jobLog } = deps;
+  const nodeId = deps.nodes.self;
   const record = {
     template: (id: string) => catalog.get(CLUSTER, "template", id)?.value,
     job: (id: string) => catalog.get(CLUSTER, "job", id)?.value,
@@ -107,12 +107,12 @@ export function createQueries(parts: QueryParts): Queries {
 
   /** Adds network rules that this node does not apply to a stored warning. */
   const warningOf = (stored = "", network?: NetworkConfig): string | undefined =>
-    [stored, networkWarning(network, parts.driver, parts.isolateGuests)]
+    [stored, networkWarning(network, deps.driver, deps.isolateGuests)]
       .filter((part) => part !== "")
       .join("; ") || undefined;
   /** Space on this node's disk; nothing if the bytes are not here. */
   const onDisk = (digest = ""): number | undefined =>
-    digest === "" ? undefined : parts.store.diskBytes(digest);
+    digest === "" ? undefined : deps.store.diskBytes(digest);
   const templateInfo = (template: TemplateRecord): TemplateInfo => {
     const artifact = record.artifact(template.artifact_id ?? "");
     const artifact_disk_bytes = onDisk(artifact?.digest);
@@ -183,21 +183,21 @@ export function createQueries(parts: QueryParts): Queries {
     if (template !== undefined) return template;
     throw new AppError("template_not_found", `template ${id} has no stored request yet`);
   };
-  const snapshots = createSnapshotQueries(parts);
+  const snapshots = createSnapshotQueries(deps);
   let revision = 0;
   catalog.subscribe(({ kind }) => {
     if (["template", "replica", "node", "tag"].includes(kind)) revision++;
   });
-  parts.nodes.onChange(() => revision++);
+  deps.nodes.onChange(() => revision++);
   const queries: Queries = {
     nodeId,
     overview: () =>
       createOverview({
         queries,
         builds: templates.builds(),
-        jobs: [...parts.records.list("job")],
+        jobs: [...deps.records.list("job")],
         jobOf: record.job,
-        rootfsOnly: parts.rootfsOnly,
+        rootfsOnly: deps.rootfsOnly,
       }),
     listTemplates({ limit, next_token, ...filter } = {}) {
       const rows = matching(templates.from(keyOfToken(next_token, BY_AGE)), templateFilter(filter));
@@ -207,7 +207,7 @@ export function createQueries(parts: QueryParts): Queries {
     template: findTemplate,
     templateRequest: (id) => ({
       ...structuredClone(stored(id).request),
-      request_id: parts.random.uuid(),
+      request_id: deps.random.uuid(),
     }),
     givenValues(idOrTag) {
       const id = tagOf(catalog, idOrTag)?.template_id ?? idOrTag;
@@ -218,14 +218,14 @@ export function createQueries(parts: QueryParts): Queries {
       return [...valuesIn([record.template(id)?.request, asked]), ...ofSteps];
     },
     renderRequest: (id, request) =>
-      renderRequest({ request_id: parts.random.uuid(), ...request }, stored(id), parts),
+      renderRequest({ request_id: deps.random.uuid(), ...request }, stored(id), deps),
     replicas(id) {
       const template = record.template(findTemplate(id).template_id);
       if (template === undefined) return [];
       const begun = replicas(template.template_id);
-      return [...begun, ...pendingReplicas(template, begun, (node) => parts.nodes.get(node))];
+      return [...begun, ...pendingReplicas(template, begun, (node) => deps.nodes.get(node))];
     },
-    redoPreview: (id, request) => previewRedo({ ...parts, queries }, id, request),
+    redoPreview: (id, request) => previewRedo({ ...deps, queries }, id, request),
     listJobs({ limit, next_token, ...filter } = {}) {
       const status = knownStatus(filter.status, JOB_STATUSES);
       const id = filter.template_id === undefined ? undefined : idMeant(filter.template_id);
@@ -248,12 +248,12 @@ export function createQueries(parts: QueryParts): Queries {
     async jobLog(id, options = {}) {
       const job = queries.job(id);
       const node = options.node === undefined ? {} : { node: queries.node(options.node).node_id };
-      const sources = { self: nodeId, jobLog, ask: parts.askJobLog };
+      const sources = { self: nodeId, jobLog, ask: deps.askJobLog };
       return readClusterLog(sources, job, { ...options, ...node });
     },
     artifact: (id) => artifactInfo(knownArtifact(id)),
-    provenanceStatus: async (id) => parts.provenances.statusOf(knownArtifact(id)),
-    packages: async (id) => parts.packageLists.read(knownArtifact(id)),
+    provenanceStatus: async (id) => deps.provenances.statusOf(knownArtifact(id)),
+    packages: async (id) => deps.packageLists.read(knownArtifact(id)),
     listArtifacts(page = {}) {
       const after = keyOfToken(page.next_token);
       const rows = artifactsFrom(catalog, after);
@@ -263,19 +263,19 @@ export function createQueries(parts: QueryParts): Queries {
     ...snapshots,
     lineage: (id) => snapshots.lineage(id === undefined ? undefined : idMeant(id)),
     ...createTagQueries(catalog),
-    whyArtifact: (id) => parts.collection.whyArtifact(id),
+    whyArtifact: (id) => deps.collection.whyArtifact(id),
     async whyTemplate(id) {
       const template = record.template(findTemplate(id).template_id);
-      if (template !== undefined) return parts.collection.whyTemplate(template);
-      throw withoutRecord(parts.records, findTemplate(id).template_id);
+      if (template !== undefined) return deps.collection.whyTemplate(template);
+      throw withoutRecord(deps.records, findTemplate(id).template_id);
     },
     async runtimeRefs(id) {
-      const found = await parts.clusterRefs.find({ templateId: findTemplate(id).template_id });
+      const found = await deps.clusterRefs.find({ templateId: findTemplate(id).template_id });
       const { refs, count, unanswered } = found;
       return { items: refs, count, unanswered };
     },
     async runtimeRefOf(sandboxId) {
-      const { refs, unanswered } = await parts.clusterRefs.find({ sandboxId });
+      const { refs, unanswered } = await deps.clusterRefs.find({ sandboxId });
       const [newest] = [...refs].sort((a, b) => (a.attached_at < b.attached_at ? 1 : -1));
       if (newest !== undefined) return newest;
       const silent = unanswered.map(({ node_id }) => node_id).sort();
@@ -286,39 +286,39 @@ export function createQueries(parts: QueryParts): Queries {
         { meta: { unanswered: silent } },
       );
     },
-    cluster: () => parts.cluster(),
-    onlyCopies: (node) => onlyCopies(parts, node),
-    refusedMessages: () => parts.refusedMessages(),
-    caughtUp: parts.caughtUp,
+    cluster: () => deps.cluster(),
+    onlyCopies: (node) => onlyCopies(deps, node),
+    refusedMessages: () => deps.refusedMessages(),
+    caughtUp: deps.caughtUp,
     swarms(artifactId) {
-      const all = parts.swarms();
+      const all = deps.swarms();
       if (artifactId === undefined) return all;
       queries.artifact(artifactId);
       return all.filter((swarm) => swarm.artifact_id === artifactId);
     },
     compat: ({ template_id, ...page } = {}) =>
-      parts.compat.matrix(
+      deps.compat.matrix(
         template_id === undefined ? page : { ...page, template_id: idMeant(template_id) },
       ),
-    compatPreview: (upgrade) => parts.compat.preview(upgrade),
-    resnapshot: () => parts.resnapshot.view(),
-    nodes: () => parts.nodes.all(),
+    compatPreview: (upgrade) => deps.compat.preview(upgrade),
+    resnapshot: () => deps.resnapshot.view(),
+    nodes: () => deps.nodes.all(),
     node(idOrAddress) {
-      const node = parts.nodes.get(idOrAddress === "self" ? nodeId : idOrAddress);
+      const node = deps.nodes.get(idOrAddress === "self" ? nodeId : idOrAddress);
       if (node !== undefined) return node;
-      const [found, other] = parts.nodes.all().filter(({ node_ip }) => node_ip === idOrAddress);
+      const [found, other] = deps.nodes.all().filter(({ node_ip }) => node_ip === idOrAddress);
       if (found !== undefined && other === undefined) return found;
       const why = found === undefined ? "not found" : "is the address of several nodes: give an id";
       throw new AppError("node_not_found", `node ${JSON.stringify(idOrAddress)} ${why}`);
     },
-    storage: () => parts.storage.list(),
-    refreshStorage: (options) => parts.storage.refresh(options),
-    ...createSandboxQueries(parts),
-    listVolumes: () => parts.volumeService.listVolumes(),
-    volume: (name) => parts.volumeService.volume(name),
-    accessTokens: () => parts.accessTokens(),
-    audit: (request) => parts.auditTrail.search(request),
-    verifyAudit: (id) => parts.auditTrail.verify(id),
+    storage: () => deps.storage.list(),
+    refreshStorage: (options) => deps.storage.refresh(options),
+    ...createSandboxQueries(deps),
+    listVolumes: () => deps.volumeService.listVolumes(),
+    volume: (name) => deps.volumeService.volume(name),
+    accessTokens: () => deps.accessTokens(),
+    audit: (request) => deps.auditTrail.search(request),
+    verifyAudit: (id) => deps.auditTrail.verify(id),
     subscribe: (listener) => hub.subscribe(listener),
     eventsSince: (id) => hub.since(id),
     lastEventId: () => hub.lastId(),

@@ -37,10 +37,10 @@ const NESTED = words(`
 `);
 
 /** A line of a log file may be any JSON, also one that is too deep for the stack. */
-const MOST_LEVELS = 16;
+const MAX_LEVELS = 16;
 
 function shownField(name: string, value: unknown, clean: CleanText, level: number): unknown {
-  if (level > MOST_LEVELS) return HIDDEN;
+  if (level > MAX_LEVELS) return HIDDEN;
   if (Array.isArray(value)) return value.map((one) => shownField(name, one, clean, level + 1));
   if (typeof value === "string") {
     return value === "" || PLAIN.has(name) ? value : TEXTS.has(name) ? clean(value) : HIDDEN;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { errorText } from "../../domain/index.ts";
 import { variableNames } from "./settings.ts";
 
-const MOST_NAMES = 200;
+const MAX_NAMES = 200;
 
 const lineOf = async (path: string, pattern: RegExp): Promise<string | undefined> =>
   pattern.exec(await readFile(path, "utf8").catch(() => ""))?.[1];
@@ -54,7 +54,7 @@ export const hostFacts = async (version: string, environment: NodeJS.ProcessEnv)
 export async function folderFacts(path: string) {
   const { bsize, blocks, bavail, ffree, type } = await statfs(path);
   const entries: Record<string, string> = {};
-  for (const name of [".", ...(await readdir(path)).sort().slice(0, MOST_NAMES)]) {
+  for (const name of [".", ...(await readdir(path)).sort().slice(0, MAX_NAMES)]) {
     entries[name] = await entryText(join(path, name));
   }
   const space = { total_bytes: bsize * blocks, free_bytes: bsize * bavail, free_inodes: ffree };

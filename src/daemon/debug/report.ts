@@ -15,11 +15,11 @@ import { secretsOf } from "./settings.ts";
 import { createCleanText, withoutShapes, type CleanText } from "./texts.ts";
 
 /** Keeps a bundle small enough for an attachment, whatever the size of the cluster. */
-const MOST = { records: 200, jobLogs: 20, jobLines: 500 } as const;
+const MAX_ITEMS = { records: 200, jobLogs: 20, jobLines: 500 } as const;
 /** Time after which gossip and other requests get their turn. */
 const TURN_MS = 5;
 
-export interface ReportParts {
+export interface ReportDeps {
   readonly queries: Queries;
   readonly loaded: LoadedConfig;
   readonly environment: NodeJS.ProcessEnv;
@@ -47,18 +47,20 @@ async function mapInTurns<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) =>
 
 /** Lists the newest jobs, and older ones that have failed or still run. */
 function jobsOf(queries: Queries): JobInfo[] {
-  const filters = ["RUNNING", "FAILED"].map((status) => ({ status, limit: MOST.jobLogs }));
-  const jobs = [{ limit: MOST.records }, ...filters].flatMap((one) => queries.listJobs(one).items);
+  const filters = ["RUNNING", "FAILED"].map((status) => ({ status, limit: MAX_ITEMS.jobLogs }));
+  const jobs = [{ limit: MAX_ITEMS.records }, ...filters].flatMap(
+    (one) => queries.listJobs(one).items,
+  );
   return [...new Map(jobs.map((job) => [job.job_id, job])).values()];
 }
 
 async function jobLogText(
-  { queries, clock }: ReportParts,
+  { queries, clock }: ReportDeps,
   jobId: string,
   { clean, keepsOutput }: { readonly clean: CleanText; readonly keepsOutput: boolean },
 ): Promise<string> {
   const { items, unanswered } = await queries.jobLog(jobId);
-  const lines = items.filter((line) => keepsOutput || isOwnLine(line)).slice(-MOST.jobLines);
+  const lines = items.filter((line) => keepsOutput || isOwnLine(line)).slice(-MAX_ITEMS.jobLines);
   const textOf = ({ at, level, message }: JobLogLine) => `${at} ${level} ${clean(message)}\n`;
   return [
     ...(await mapInTurns(clock, lines, textOf)),
@@ -68,9 +70,9 @@ async function jobLogText(
 }
 
 /** @param keepsOutput also includes what guests have printed in jobs */
-export async function debugReport(parts: ReportParts, keepsOutput: boolean) {
-  const { queries, loaded, environment, clock } = parts;
-  const limit = MOST.records;
+export async function debugReport(deps: ReportDeps, keepsOutput: boolean) {
+  const { queries, loaded, environment, clock } = deps;
+  const limit = MAX_ITEMS.records;
   const jobs = jobsOf(queries);
   const templates = queries.listTemplates({ limit }).items;
   const snapshots = queries.listSnapshots({ limit }).items;
@@ -80,12 +82,12 @@ export async function debugReport(parts: ReportParts, keepsOutput: boolean) {
   const secrets = [
     ...secretsOf(loaded, environment),
     ...(await mapInTurns(clock, ids, (id) => queries.givenValues(id))).flat(),
-    ...sandboxes.flatMap(({ sandbox_id }) => parts.valuesOfSandbox(sandbox_id)),
+    ...sandboxes.flatMap(({ sandbox_id }) => deps.valuesOfSandbox(sandbox_id)),
   ];
   const clean = createCleanText(secrets);
   const listed = (all: readonly object[]) => mapInTurns(clock, all, (it) => shownFields(it, clean));
   const readers = {
-    "readiness.json": () => shownFields(parts.readiness(), clean),
+    "readiness.json": () => shownFields(deps.readiness(), clean),
     "cluster.json": () => shownFields(queries.cluster(), clean),
     "nodes.json": () => listed(queries.nodes()),
     "refused-messages.json": () => listed(queries.refusedMessages()),
@@ -94,20 +96,20 @@ export async function debugReport(parts: ReportParts, keepsOutput: boolean) {
     "snapshots.json": () => listed(snapshots),
     "sandboxes.json": () => listed(sandboxes),
     "metrics.txt": async () =>
-      (await mapInTurns(clock, (await parts.metrics()).split("\n"), withoutShapes)).join("\n"),
+      (await mapInTurns(clock, (await deps.metrics()).split("\n"), withoutShapes)).join("\n"),
     "log.jsonl": async () =>
-      (await mapInTurns(clock, parts.recentLog(), (line) => shownLogLine(line, clean))).join(""),
+      (await mapInTurns(clock, deps.recentLog(), (line) => shownLogLine(line, clean))).join(""),
   };
   const bundle = new DebugFiles(clock, clean);
-  await bundle.addHost({ ...parts, dataDir: loaded.config.data_dir });
+  await bundle.addHost({ ...deps, dataDir: loaded.config.data_dir });
   for (const [name, read] of Object.entries(readers)) await bundle.add(name, read);
   const ofJobs = { clean: keepsOutput ? createCleanText(secrets, true) : clean, keepsOutput };
   const troubled = jobs.filter((job) => job.status === "FAILED" || isActiveJob(job));
   // Reads them side by side, because each may wait for a member that is down.
   await Promise.all(
     troubled
-      .slice(0, MOST.jobLogs)
-      .map(({ job_id: id }) => bundle.add(`jobs/${id}.log`, () => jobLogText(parts, id, ofJobs))),
+      .slice(0, MAX_ITEMS.jobLogs)
+      .map(({ job_id: id }) => bundle.add(`jobs/${id}.log`, () => jobLogText(deps, id, ofJobs))),
   );
   return { files: bundle.files, missing: bundle.missing };
 }

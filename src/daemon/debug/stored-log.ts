@@ -5,20 +5,20 @@ import { text } from "node:stream/consumers";
 import { execa } from "execa";
 import { AppError } from "../../domain/index.ts";
 
-const MOST_LINES = 5_000;
-const MOST_BYTES = 4 * 1024 ** 2;
+const MAX_LINES = 5_000;
+const MAX_BYTES = 4 * 1024 ** 2;
 const JOURNAL_MS = 10_000;
 
 const lastLines = (all: string): string[] =>
   all
     .split(/\r\n?|\n/)
     .filter((line) => line.trim() !== "")
-    .slice(-MOST_LINES);
+    .slice(-MAX_LINES);
 
 /** Also reads a pipe. @throws AppError invalid_request */
 export async function readLogFile(path: string): Promise<string[]> {
   try {
-    const start = (await stat(path)).size - MOST_BYTES;
+    const start = (await stat(path)).size - MAX_BYTES;
     if (start <= 0) return lastLines(await text(createReadStream(path)));
     // The first line is cut, and may begin inside a field that must be hidden.
     return lastLines((await text(createReadStream(path, { start }))).replace(/^[^\n]*/, ""));
@@ -29,7 +29,7 @@ export async function readLogFile(path: string): Promise<string[]> {
 
 /** @throws AppError not_found */
 export async function readJournal(env: NodeJS.ProcessEnv): Promise<string[]> {
-  const words = ["--unit=templatecenter", `--lines=${MOST_LINES}`, "--output=short-iso-precise"];
+  const words = ["--unit=templatecenter", `--lines=${MAX_LINES}`, "--output=short-iso-precise"];
   const options = { env, reject: false, timeout: JOURNAL_MS } as const;
   const ended = await execa("journalctl", [...words, "--all", "--quiet", "--no-pager"], options);
   const lines = ended.failed ? [] : lastLines(ended.stdout);

@@ -6,7 +6,7 @@ export type CleanText = (text: string) => string;
 /** Shorter values are parts of too many words. */
 const LEAST_LENGTH = 6;
 /** Bounds the time that the patterns take. */
-const MOST_CHARACTERS = 2_000;
+const MAX_CHARACTERS = 2_000;
 
 const SHAPES: readonly (readonly [RegExp, string])[] = [
   [/-----BEGIN [\s\S]*/g, HIDDEN],
@@ -57,8 +57,8 @@ export function createCleanText(secrets: Iterable<string>, keepsOutput = false):
   return (text) => {
     const rest = known.reduce((all, one) => all.replaceAll(one, HIDDEN), text);
     const short =
-      rest.length > MOST_CHARACTERS
-        ? `${rest.slice(0, rest.lastIndexOf(" ", MOST_CHARACTERS) + 1)}…`
+      rest.length > MAX_CHARACTERS
+        ? `${rest.slice(0, rest.lastIndexOf(" ", MAX_CHARACTERS) + 1)}…`
         : rest;
     if (keepsOutput) return withoutShapes(short);
     return withoutShapes(short.replace(/\n[\s\S]*/, ` ${HIDDEN}`).replace(QUOTE, `$1 ${HIDDEN}`));

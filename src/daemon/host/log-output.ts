@@ -26,7 +26,7 @@ export interface LogOutput {
   lostLines(): number;
 }
 
-export interface LogOutputParts {
+export interface LogOutputDeps {
   /** Writes as many bytes as possible without blocking, and returns their number. */
   readonly sink: (bytes: Uint8Array) => number;
   readonly clock: Pick<Clock, "after">;
@@ -38,7 +38,7 @@ export interface LogOutputParts {
 const isSlow = (error: unknown): boolean =>
   error instanceof Error && "code" in error && error.code === "EAGAIN";
 
-export function createLogOutput({ sink, clock, onLost }: LogOutputParts): LogOutput {
+export function createLogOutput({ sink, clock, onLost }: LogOutputDeps): LogOutput {
   let kept: Uint8Array[] = [];
   let keptBytes = 0;
   let retry: { cancel(): void } | undefined;

@@ -1,7 +1,7 @@
 /** Keeps the log's last lines in memory for debug bundles, wherever the log itself goes. */
 
 /** Characters that are kept of warnings and errors, and again of the other lines. */
-const MOST_CHARACTERS = 256 * 1024;
+const MAX_CHARACTERS = 256 * 1024;
 const PROBLEM = /^\{"level":"(warn|error)"/;
 
 const emptyQueue = () => ({ lines: [] as { number: number; text: string }[], characters: 0 });
@@ -13,11 +13,11 @@ export function createRecentLog() {
   return {
     /** Takes a line of JSON. */
     keep: (text: string): void => {
-      if (text.length > MOST_CHARACTERS) return;
+      if (text.length > MAX_CHARACTERS) return;
       const queue = PROBLEM.test(text) ? problems : others;
       queue.lines.push({ number: count++, text });
       queue.characters += text.length;
-      while (queue.characters > MOST_CHARACTERS) {
+      while (queue.characters > MAX_CHARACTERS) {
         queue.characters -= queue.lines.shift()?.text.length ?? 0;
       }
     },

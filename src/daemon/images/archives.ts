@@ -1,8 +1,8 @@
 /** Lists tar archives, and changes names and owners of their entries while they pass by. */
 import { AppError, type ArchiveChange, type ArchiveEntry } from "../../domain/index.ts";
 import { decompress } from "./source/decompress.ts";
-import { Dropped } from "./layers/dropped.ts";
-import { LAYER_LIMITS } from "./layers/limits.ts";
+import { Dropped } from "./tar/dropped.ts";
+import { LAYER_LIMITS } from "./tar/limits.ts";
 import type { FileSink, TarEntry, TarHandler } from "./tar/tar-entry.ts";
 import { TarReader } from "./tar/tar-reader.ts";
 import { ARCHIVE_END, paddingFor, tarHeaders } from "./tar/tar-writer.ts";

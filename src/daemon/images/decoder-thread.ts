@@ -1,7 +1,7 @@
 /** Decompresses and verifies the layers that the main thread sends, for the tree thread. */
 import { PipeReader, PipeWriter } from "./layer-pipe.ts";
 import { layerContent, type LayerFacts } from "./layers/layer-content.ts";
-import { errorParts, type DecoderInput } from "./rootfs-messages.ts";
+import { serializeError, type DecoderInput } from "./rootfs-messages.ts";
 
 /** Ends when a pipe is closed or a layer fails. */
 export async function runDecoder({ layers, blobs, contents }: DecoderInput): Promise<void> {
@@ -17,7 +17,7 @@ export async function runDecoder({ layers, blobs, contents }: DecoderInput): Pro
       }
       writer.end(at);
     } catch (error) {
-      writer.end(at, errorParts(error));
+      writer.end(at, serializeError(error));
       break;
     }
   }

@@ -7,7 +7,7 @@ import assert from "node:assert";
 import { MessageChannel } from "node:worker_threads";
 import type { Piece } from "./layers/layer-content.ts";
 import { copyInto, type Lend } from "./source/pieces.ts";
-import { errorOf, type ErrorParts, type PipeEnd } from "./rootfs-messages.ts";
+import { errorOf, type SerializedError, type PipeEnd } from "./rootfs-messages.ts";
 
 type Message =
   | {
@@ -18,7 +18,7 @@ type Message =
       blobBytes: number;
       isAnswered: boolean;
     }
-  | { kind: "end"; layer: number; error: ErrorParts | undefined };
+  | { kind: "end"; layer: number; error: SerializedError | undefined };
 
 export function createPipe(bytes: number): { writing: PipeEnd; reading: PipeEnd } {
   const memory = new SharedArrayBuffer(bytes);
@@ -74,7 +74,7 @@ export class PipeWriter {
   }
 
   /** Ends a layer. The reader gets the error after the pieces before it. */
-  end(layer: number, error?: ErrorParts): void {
+  end(layer: number, error?: SerializedError): void {
     this.#post({ kind: "end", layer, error });
   }
 

@@ -4,7 +4,7 @@ import type { Clock, ResolvedImage, RootfsBuilder, RootfsBuildResult } from "../
 import { BuildMeter } from "./build-meter.ts";
 import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
-import { LAYER_LIMITS, type LayerLimits } from "./layers/limits.ts";
+import { LAYER_LIMITS, type LayerLimits } from "./tar/limits.ts";
 import { evenPieces, ownMemory } from "./source/pieces.ts";
 import { naming } from "./image-error.ts";
 import type { RunHooks, RunRequest, RunResult } from "./rootfs-run.ts";
@@ -12,7 +12,7 @@ import { ThreadBuild } from "./thread-build.ts";
 
 type BuildOptions = Parameters<RootfsBuilder["build"]>[2];
 
-export interface RootfsBuilderParts {
+export interface RootfsBuilderDeps {
   readonly clock: Clock;
   readonly limits?: Partial<LayerLimits>;
   /**
@@ -24,12 +24,12 @@ export interface RootfsBuilderParts {
   readonly cores?: number;
 }
 
-export function createRootfsBuilder(parts: RootfsBuilderParts): RootfsBuilder {
-  const threadEntry = parts.threadEntry === undefined ? THREAD_ENTRY : parts.threadEntry;
+export function createRootfsBuilder(deps: RootfsBuilderDeps): RootfsBuilder {
+  const threadEntry = deps.threadEntry === undefined ? THREAD_ENTRY : deps.threadEntry;
   return {
     async build(image, outputPath, options) {
       options.signal?.throwIfAborted();
-      const meter = new BuildMeter(parts.clock, image.layers, options.onProgress);
+      const meter = new BuildMeter(deps.clock, image.layers, options.onProgress);
       const request: RunRequest = {
         outputPath,
         imageDigest: image.digest,
@@ -39,10 +39,10 @@ export function createRootfsBuilder(parts: RootfsBuilderParts): RootfsBuilder {
         bake: options.bake ?? {},
         freeBytes: options.freeBytes ?? FREE_BYTES,
         sync: options.sync,
-        limits: { ...LAYER_LIMITS, ...parts.limits },
+        limits: { ...LAYER_LIMITS, ...deps.limits },
       };
       const { signal } = options;
-      const cores = parts.cores ?? availableParallelism();
+      const cores = deps.cores ?? availableParallelism();
       const work =
         threadEntry === null
           ? buildHere(request, image, options, meter)

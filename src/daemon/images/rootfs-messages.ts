@@ -6,7 +6,7 @@ import type { LayerFacts } from "./layers/layer-content.ts";
 import type { RunProgress, RunRequest, RunResult } from "./rootfs-run.ts";
 
 /** Parts of an error that can be sent between threads, which would lose its class and cause. */
-export interface ErrorParts {
+export interface SerializedError {
   readonly code: ErrorCode;
   readonly message: string;
   readonly meta: ErrorMeta;
@@ -17,7 +17,7 @@ export interface ErrorParts {
 export type FromThread =
   | { readonly kind: "progress"; readonly progress: RunProgress }
   | { readonly kind: "done"; readonly result: RunResult }
-  | { readonly kind: "failed"; readonly error: ErrorParts };
+  | { readonly kind: "failed"; readonly error: SerializedError };
 
 /** One end of a pipe (layer-pipe.ts). */
 export interface PipeEnd {
@@ -43,7 +43,7 @@ export interface TreeInput {
 
 export type ThreadInput = DecoderInput | TreeInput;
 
-export function errorParts(error: unknown): ErrorParts {
+export function serializeError(error: unknown): SerializedError {
   const inner = error instanceof AppError ? error.cause : error;
   const cause =
     inner instanceof Error ? { message: inner.message, stack: inner.stack ?? "" } : undefined;
@@ -53,7 +53,7 @@ export function errorParts(error: unknown): ErrorParts {
   return { code: "internal", message: "the root filesystem build failed", meta: {}, cause };
 }
 
-export function errorOf(parts: ErrorParts): AppError {
+export function errorOf(parts: SerializedError): AppError {
   const code = parts.code in ERRORS ? parts.code : "internal";
   const cause = parts.cause && Object.assign(new Error(parts.cause.message), parts.cause);
   return new AppError(code, parts.message, { meta: parts.meta, cause });

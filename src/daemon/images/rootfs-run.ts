@@ -13,7 +13,7 @@ import type {
 } from "../../domain/index.ts";
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
-import type { LayerLimits } from "./layers/limits.ts";
+import type { LayerLimits } from "./tar/limits.ts";
 import { bake } from "./layers/inject.ts";
 import { parseCa } from "./layers/ca.ts";
 import { applyLayer } from "./layers/layer-stream.ts";

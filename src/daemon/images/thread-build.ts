@@ -14,7 +14,7 @@ import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "./source/pieces.ts";
 import { refusal } from "./image-error.ts";
 import type { FromThread, PipeEnd, ThreadInput } from "./rootfs-messages.ts";
-import { errorOf, errorParts } from "./rootfs-messages.ts";
+import { errorOf, serializeError } from "./rootfs-messages.ts";
 import type { RunRequest, RunResult } from "./rootfs-run.ts";
 import { planThreads } from "./thread-plan.ts";
 
@@ -117,7 +117,10 @@ export class ThreadBuild {
         for await (const bytes of evenPieces(source, pipe.lend)) await pipe.write(layer, bytes);
         pipe.end(layer);
       } catch (error) {
-        this.#sourceErrors.set(layer, error instanceof Error ? error : errorOf(errorParts(error)));
+        this.#sourceErrors.set(
+          layer,
+          error instanceof Error ? error : errorOf(serializeError(error)),
+        );
         const meta = { source_layer: layer };
         pipe.end(layer, { code: "internal", message: "the image's source failed", meta });
       }

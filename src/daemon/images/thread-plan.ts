@@ -3,7 +3,7 @@ import type { LayerFacts } from "./layers/layer-content.ts";
 
 const MIB = 1024 * 1024;
 /** Two decoders of gzip deliver as much as the tree thread can take. A third only costs memory. */
-const MOST_DECODERS = 2;
+const MAX_DECODERS = 2;
 /** A smaller blob is decoded before another thread has started. */
 const WORTH_A_THREAD_BYTES = 4 * MIB;
 /** Memory for decoded data that waits for the tree thread, of all decoders together. */
@@ -21,7 +21,7 @@ export interface ThreadPlan {
 
 export function planThreads(layers: readonly LayerFacts[], cores: number): ThreadPlan {
   const large = layers.filter(({ sizeBytes }) => sizeBytes >= WORTH_A_THREAD_BYTES);
-  const decoders = Math.max(1, Math.min(large.length, cores, MOST_DECODERS));
+  const decoders = Math.max(1, Math.min(large.length, cores, MAX_DECODERS));
   // The tree thread would wait for a layer that can't be decoded ahead, so it shares the hashing.
   const isShared = ({ digest, diffId, sizeBytes }: LayerFacts) =>
     digest !== diffId && (decoders === 1 || sizeBytes > AHEAD_BYTES);

@@ -1,7 +1,7 @@
 /** Applies the decoders' output to the tree in the order of the layers, and writes the file. */
 import { PipeReader } from "./layer-pipe.ts";
 import { verifyContent } from "./layers/layer-content.ts";
-import { errorParts, type FromThread, type TreeInput } from "./rootfs-messages.ts";
+import { serializeError, type FromThread, type TreeInput } from "./rootfs-messages.ts";
 import { runBuild, type RunHooks, type RunProgress } from "./rootfs-run.ts";
 
 /** Bytes between two progress messages, which gives some dozens per second. */
@@ -28,6 +28,6 @@ export async function runTree(
   try {
     say({ kind: "done", result: await runBuild(request, hooks) });
   } catch (error) {
-    say({ kind: "failed", error: errorParts(error) });
+    say({ kind: "failed", error: serializeError(error) });
   }
 }

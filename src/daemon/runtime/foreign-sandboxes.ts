@@ -8,12 +8,12 @@ import { AppError, type Clock, type RuntimeDriver, type Strangers } from "../../
 import { endVm, isVmAlive } from "./qemu/vm-folder.ts";
 import { starterOf } from "./vm/sandbox-folders.ts";
 
-export function createStrangers(parts: {
+export function createStrangers(deps: {
   readonly own: RuntimeDriver["name"];
   readonly sandboxesDir: string;
   readonly clock: Clock;
 }): Strangers {
-  const { own, sandboxesDir, clock } = parts;
+  const { own, sandboxesDir, clock } = deps;
   return {
     async find(sandboxId) {
       const driver = await starterOf(sandboxesDir, sandboxId);

@@ -4,7 +4,7 @@ import type { SumFile } from "../host/bulk/file-sum.ts";
 import type { ArtifactSums } from "../http/kit/ports.ts";
 
 /** Each file is read once, when somebody asks: its bytes never change. */
-export function createArtifactSums(parts: {
+export function createArtifactSums(deps: {
   readonly store: Pick<ArtifactStore, "findDigest">;
   readonly sumFile: SumFile;
 }): ArtifactSums {
@@ -12,7 +12,7 @@ export function createArtifactSums(parts: {
   const underWay = new Map<string, Promise<string>>();
   const read = async (digest: string, path: string): Promise<string> => {
     try {
-      const sum = await parts.sumFile(path);
+      const sum = await deps.sumFile(path);
       known.set(digest, sum);
       return sum;
     } finally {
@@ -20,7 +20,7 @@ export function createArtifactSums(parts: {
     }
   };
   const sumOf = async (digest: string): Promise<string> => {
-    const path = parts.store.findDigest(digest)?.path;
+    const path = deps.store.findDigest(digest)?.path;
     const found = known.get(digest) ?? underWay.get(digest);
     if (found !== undefined || path === undefined) return found ?? "";
     const begun = read(digest, path);

@@ -14,7 +14,7 @@ import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
 import type { Work } from "./builds.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 
@@ -34,7 +34,7 @@ function settingsOf(config: Config): Settings {
   return settings;
 }
 
-function headerOf(parts: DaemonParts, state: State, files: BackupFiles): BackupHeader {
+function headerOf(deps: DaemonDeps, state: State, files: BackupFiles): BackupHeader {
   const unread = state.catalog.allSetAside().length;
   const doubts = [
     whyOutOfTouch(state),
@@ -44,12 +44,12 @@ function headerOf(parts: DaemonParts, state: State, files: BackupFiles): BackupH
   return {
     format: BACKUP_FORMAT,
     version: BACKUP_VERSION,
-    created_at: new Date(parts.clock.now()).toISOString(),
-    node_id: parts.config.node_id,
+    created_at: new Date(deps.clock.now()).toISOString(),
+    node_id: deps.config.node_id,
     cluster_id: state.cluster.members.config()?.cluster_id ?? "",
-    program: `templatecenter ${parts.version}`,
+    program: `templatecenter ${deps.version}`,
     files,
-    settings: settingsOf(parts.config),
+    settings: settingsOf(deps.config),
     warnings: doubts.filter(Boolean).map((doubt) => `records may be missing: ${doubt}`),
   };
 }
@@ -58,13 +58,13 @@ type Services = Pick<Runtime, "driver" | "replicas"> &
   Pick<Work, "files" | "artifacts"> & { readonly commands: Commands };
 
 export function openBackups(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   { commands, driver, replicas, files, artifacts }: Services,
   opened: Closers,
 ): Backups {
-  const { config, clock, random } = parts;
-  const shared = { ...state, clock, random, log: parts.log.child({ module: "backup" }) };
+  const { config, clock, random } = deps;
+  const shared = { ...state, clock, random, log: deps.log.child({ module: "backup" }) };
   const revival = new Revival({
     ...shared,
     async redo(id) {
@@ -84,7 +84,7 @@ export function openBackups(
     async *write(wanted, context) {
       const { recordsOf, writeBackup } = await import("../control/backups/write.ts");
       yield* writeBackup({
-        header: headerOf(parts, state, wanted),
+        header: headerOf(deps, state, wanted),
         records: recordsOf(state.catalog),
         async open(id) {
           await clock.sleep(0);

@@ -12,7 +12,7 @@ import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../images/rootfs-builder.ts";
 import { hostPlatform } from "../images/source/platform.ts";
 import { createImageSource } from "../images/source/source.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { KeyedQueue } from "../control/records/records.ts";
 import { isolatesGuests, sourceOptions } from "./secrets.ts";
@@ -23,7 +23,7 @@ import { StepCache } from "../control/builds/step-cache.ts";
 import { Uploads } from "../control/builds/uploads.ts";
 import { changeArchive, listArchive } from "../images/archives.ts";
 import { BuildsWorker } from "../control/templates/builds.ts";
-import type { BuildParts } from "../control/templates/job-run.ts";
+import type { BuildDeps } from "../control/templates/job-run.ts";
 
 /** Everything that makes and removes artifacts on this node. */
 export interface Work {
@@ -44,8 +44,8 @@ interface Guests {
   readonly memory: GuestMemory;
 }
 
-export async function openBuilds(parts: DaemonParts, state: State, runtime: Guests): Promise<Work> {
-  const { config, log, clock, random } = parts;
+export async function openBuilds(deps: DaemonDeps, state: State, runtime: Guests): Promise<Work> {
+  const { config, log, clock, random } = deps;
   const source = createImageSource({
     clock,
     random,
@@ -53,8 +53,8 @@ export async function openBuilds(parts: DaemonParts, state: State, runtime: Gues
     options: await sourceOptions(config),
   });
   const scratch = (jobId: string) => join(state.dirs.work, `job-${jobId}`);
-  const made = openSteps(parts, state, runtime);
-  return createBuilds(parts, state, {
+  const made = openSteps(deps, state, runtime);
+  return createBuilds(deps, state, {
     ...made,
     source,
     builder: createRootfsBuilder({ clock }),
@@ -70,8 +70,8 @@ export async function openBuilds(parts: DaemonParts, state: State, runtime: Gues
 }
 
 /** Creates what runs the steps of builds. */
-function openSteps(parts: DaemonParts, state: State, { driver, memory }: Guests) {
-  const { config, log, clock, random } = parts;
+function openSteps(deps: DaemonDeps, state: State, { driver, memory }: Guests) {
+  const { config, log, clock, random } = deps;
   const { folders, dirs, space, swarm, records, facts, store, provenances } = state;
   const common = { folders, clock, random, log: log.child({ module: "steps" }) };
   const limitBytes = config.build_cache_bytes;
@@ -97,8 +97,8 @@ function openSteps(parts: DaemonParts, state: State, { driver, memory }: Guests)
   return { steps, stepCache, uploads };
 }
 
-interface SourceParts extends Pick<
-  BuildParts,
+interface SourceDeps extends Pick<
+  BuildDeps,
   "source" | "platform" | "scratchDir" | "dropScratch" | "bakePlan" | "steps"
 > {
   readonly builder: RootfsBuilder;
@@ -108,11 +108,11 @@ interface SourceParts extends Pick<
 
 /** Creates the same over any image source and any builder. */
 export function createBuilds(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
-  { builder, stepCache, uploads, ...sourceParts }: SourceParts,
+  { builder, stepCache, uploads, ...sourceDeps }: SourceDeps,
 ): Work {
-  const { config, log, clock, random, metrics } = parts;
+  const { config, log, clock, random, metrics } = deps;
   const { catalog, records, facts, jobLog, store, folders, space, keeps, mounts } = state;
   const { cluster, nodes, leases, asks, diskAsks } = state;
   const { transport, members } = cluster;
@@ -165,7 +165,7 @@ export function createBuilds(
       isHeldElsewhere({ catalog, nodes, clock }, config.node_id, artifact),
   });
   const builds = new BuildsWorker({
-    ...sourceParts,
+    ...sourceDeps,
     catalog,
     records,
     facts,

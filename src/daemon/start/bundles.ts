@@ -5,19 +5,19 @@ import { createImports } from "../control/bundles/imports.ts";
 import { createRelay } from "../control/bundles/relay.ts";
 import type { BundleCommands } from "../control/commands.ts";
 import { withoutRecord } from "../control/jobs/find-jobs.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
 
 export function createBundles(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   { driver, replicas }: Pick<Runtime, "driver" | "replicas">,
   { files }: Pick<Work, "files">,
   queries: Pick<Queries, "template">,
 ): BundleCommands {
-  const { config, log, clock, random, version } = parts;
+  const { config, log, clock, random, version } = deps;
   const { catalog, records, facts, jobLog, store, space, nodes, membership } = state;
   const { members, transport } = state.cluster;
   const signer = () => membership.signer();

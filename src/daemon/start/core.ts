@@ -12,7 +12,7 @@ import {
 import { checkReference } from "../images/source/source.ts";
 import {
   createClusterService,
-  type ClusterServiceParts,
+  type ClusterServiceDeps,
 } from "../control/cluster/cluster-service.ts";
 import { clusterView, refusedMessages } from "../control/cluster/cluster-view.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
@@ -20,7 +20,7 @@ import { createCommands, trimJobs } from "../control/commands.ts";
 import { createCompat } from "../control/replicas/compat.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createCancelJob } from "../control/jobs/job-cancel.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { createQueries } from "../control/queries.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
 import type { Transport } from "../../gossip/index.ts";
@@ -44,7 +44,7 @@ const RETENTION_MS = 60_000;
 const ROUND_MS = 15_000;
 
 /** Functions and values of the host and the process that the core needs. */
-export interface HostParts {
+export interface HostDeps {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   /** URL of the API; blank until it listens. */
@@ -77,13 +77,13 @@ export interface Core extends Services {
 }
 
 export function createCore(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   runtime: Runtime,
   work: Work,
-  host: HostParts,
+  host: HostDeps,
 ): Core {
-  const { config, log, clock, version } = parts;
+  const { config, log, clock, version } = deps;
   const { cluster, facts, jobLog, meter, records } = state;
   const publishNode = createNodeFact({
     facts,
@@ -110,7 +110,7 @@ export function createCore(
     untoldAddresses: () => cluster.untoldAddresses(),
     auditHead: () => state.auditTrail.toldHead(),
   });
-  const services = createServices(parts, state, runtime, work, { ...host, publishNode });
+  const services = createServices(deps, state, runtime, work, { ...host, publishNode });
   let lastRound = clock.monotonic();
   return {
     ...services,
@@ -123,7 +123,7 @@ export function createCore(
       await publishNode();
     },
     async work(opened) {
-      const reconcile = await startWorkers(parts, state, runtime, work, publishNode, opened);
+      const reconcile = await startWorkers(deps, state, runtime, work, publishNode, opened);
       opened.push(() => runtime.sandboxes.close());
       services.resnapshot.start();
       opened.push(() => services.resnapshot.stop());
@@ -132,14 +132,14 @@ export function createCore(
         await publishNode().finally(() => (lastRound = clock.monotonic()));
       };
       const timers = [
-        every(parts, ROUND_MS, round),
-        every(parts, 5_000, () => runtime.sandboxes.refresh()),
-        every(parts, DELETIONS_MS, () => services.deletions.resume()),
-        every(parts, RETENTION_MS, () => services.retention.pass()),
-        every(parts, 30_000, reconcile),
-        every(parts, 60_000, () => trimJobs(records)),
-        every(parts, 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
-        every(parts, 60_000, () => jobLog.dropForgotten()),
+        every(deps, ROUND_MS, round),
+        every(deps, 5_000, () => runtime.sandboxes.refresh()),
+        every(deps, DELETIONS_MS, () => services.deletions.resume()),
+        every(deps, RETENTION_MS, () => services.retention.pass()),
+        every(deps, 30_000, reconcile),
+        every(deps, 60_000, () => trimJobs(records)),
+        every(deps, 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
+        every(deps, 60_000, () => jobLog.dropForgotten()),
       ];
       opened.push(async () => timers.forEach((stop) => stop()));
     },
@@ -151,7 +151,7 @@ export function createCore(
  * Repeats an activity, with a pause between the end of one run and the next, until it is stopped.
  */
 export function every(
-  { clock, log }: Pick<DaemonParts, "clock" | "log">,
+  { clock, log }: Pick<DaemonDeps, "clock" | "log">,
   milliseconds: number,
   work: () => unknown,
 ): () => void {
@@ -175,13 +175,13 @@ export function every(
 }
 
 /** Actions on the daemon as a whole that services may trigger. */
-interface Lifecycle extends Pick<HostParts, "isDraining" | "restart"> {
+interface Lifecycle extends Pick<HostDeps, "isDraining" | "restart"> {
   readonly publishNode: () => Promise<unknown>;
 }
 
 /** Renews outdated snapshots. Each one is a redo such as an operator would request. */
 const createResnapshot = (
-  { clock, log }: DaemonParts,
+  { clock, log }: DaemonDeps,
   { catalog, records, nodes }: Pick<State, "catalog" | "records" | "nodes">,
   commands: () => Commands,
 ) =>
@@ -201,9 +201,9 @@ const createResnapshot = (
 
 /** Services that change the cluster's membership. */
 const createClusterCommands = (
-  { config, clock, random, log }: DaemonParts,
+  { config, clock, random, log }: DaemonDeps,
   { catalog, records, nodes, cluster, membership }: State,
-  actions: Pick<ClusterServiceParts, "connect" | "restart" | "view">,
+  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view">,
 ) =>
   createClusterService({
     catalog,
@@ -221,13 +221,13 @@ const createClusterCommands = (
   });
 
 function createServices(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   runtime: Runtime,
   { artifacts, builds, cleanup, files }: Work,
   { isDraining, restart, publishNode }: Lifecycle,
 ): Services {
-  const { config, log, clock, random, metrics } = parts;
+  const { config, log, clock, random, metrics } = deps;
   const { catalog, records, hub, jobLog, store, mounts, storage } = state;
   const { provenances, packageLists } = state;
   const { cluster, membership, nodes, leases, asks, diskAsks, accessTokens, auditTrail } = state;
@@ -258,7 +258,7 @@ function createServices(
     scanner: runtime.compatScan,
     publishNode,
   });
-  const resnapshot = createResnapshot(parts, state, () => commands);
+  const resnapshot = createResnapshot(deps, state, () => commands);
   const queries = createQueries({
     catalog,
     records,
@@ -349,8 +349,8 @@ function createServices(
     deletions,
     cancelJob,
     accessTokens,
-    cluster: createClusterCommands(parts, state, { connect, restart, view }),
-    bundles: createBundles(parts, state, runtime, { files }, queries),
+    cluster: createClusterCommands(deps, state, { connect, restart, view }),
+    bundles: createBundles(deps, state, runtime, { files }, queries),
     queries,
     clock,
     random,

@@ -13,7 +13,7 @@ import { createGuests } from "../control/sandboxes/guests.ts";
 import { traceSandboxes } from "../control/sandboxes/sandbox-traces.ts";
 import { openDoor } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { openState, type Closers } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";
 import { openBackups } from "./backups.ts";
@@ -47,29 +47,29 @@ const SWEEP_MS = 10 * 60_000;
 const MOUNTS_MS = 5_000;
 
 /** Starts everything in order. When a step fails, closes what the earlier ones opened. */
-export async function startDaemon(parts: DaemonParts): Promise<Daemon> {
+export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
   const opened: Closers = [];
   try {
-    return await start(parts, opened);
+    return await start(deps, opened);
   } catch (error) {
     for (const close of opened.reverse()) await close().catch(() => undefined);
     throw error;
   }
 }
 
-async function start(parts: DaemonParts, opened: Closers): Promise<Daemon> {
-  const { config, clock, health, metrics, version } = parts;
-  const state = await openState(parts, opened);
-  const driven = await openRuntime(parts, state, opened);
-  const work = await openBuilds(parts, state, driven);
-  const runtime = { ...driven, snapshotWork: createSnapshotWork(parts, state, driven, work) };
+async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
+  const { config, clock, health, metrics, version } = deps;
+  const state = await openState(deps, opened);
+  const driven = await openRuntime(deps, state, opened);
+  const work = await openBuilds(deps, state, driven);
+  const runtime = { ...driven, snapshotWork: createSnapshotWork(deps, state, driven, work) };
   const { catalog, membership, cluster } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
   const restartWanted = new Promise<string>((resolve) => (restart = resolve));
   state.mounts.onMoved(restart);
   const door: { listening?: Listening } = {};
-  const core = createCore(parts, state, runtime, work, {
+  const core = createCore(deps, state, runtime, work, {
     isDraining: () => draining,
     restart,
     address: () => door.listening?.url ?? "",
@@ -83,8 +83,8 @@ async function start(parts: DaemonParts, opened: Closers): Promise<Daemon> {
   }
   await core.recover();
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
-  const disk = createDisk(parts, state, runtime, work);
-  const webhooks = await openWebhooks(parts, state, runtime, opened);
+  const disk = createDisk(deps, state, runtime, work);
+  const webhooks = await openWebhooks(deps, state, runtime, opened);
   await work.stepCache?.load();
   health.opened(catalog, () => state.meter.latest());
   const hasQuorum = () => quorumView({ cluster }).available;
@@ -95,23 +95,23 @@ async function start(parts: DaemonParts, opened: Closers): Promise<Daemon> {
   const { accessTokens, auditTrail, store } = state;
   const access = { accessTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const traced = traceSandboxes(parts.tracer, commands, runtime.sandboxes);
-  const backups = openBackups(parts, state, { ...runtime, ...work, commands }, opened);
+  const traced = traceSandboxes(deps.tracer, commands, runtime.sandboxes);
+  const backups = openBackups(deps, state, { ...runtime, ...work, commands }, opened);
   const services = { catalog, queries, ...traced, guests, webhooks, backups, ...uploads };
-  const debugReport = createDebugReport(parts, queries, runtime.sandboxes);
-  const listening = await openDoor(parts, { ...way, ...access, ...services, debugReport }, opened);
+  const debugReport = createDebugReport(deps, queries, runtime.sandboxes);
+  const listening = await openDoor(deps, { ...way, ...access, ...services, debugReport }, opened);
   door.listening = listening;
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
   limitHeapGrowth(catalog);
   const timers = [
-    every(parts, 30_000, () => disk.evictions.relieve()),
-    every(parts, SWEEP_MS, () => disk.orphans.sweep()),
-    every(parts, SWEEP_MS, () => work.uploads?.sweep()),
-    every(parts, MOUNTS_MS, () => state.mounts.changed()),
+    every(deps, 30_000, () => disk.evictions.relieve()),
+    every(deps, SWEEP_MS, () => disk.orphans.sweep()),
+    every(deps, SWEEP_MS, () => work.uploads?.sweep()),
+    every(deps, MOUNTS_MS, () => state.mounts.changed()),
   ];
   if (work.uploads !== undefined) {
-    const log = parts.log.child({ module: "steps" });
+    const log = deps.log.child({ module: "steps" });
     timers.push(keepUploads({ ...state, uploads: work.uploads, log }));
   }
   opened.push(async () => timers.forEach((stop) => stop()));

@@ -2,15 +2,15 @@
 import { isAppError, valuesIn, type Queries } from "../../domain/index.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import type { AppDeps } from "../http/kit/ports.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 
 export function createDebugReport(
-  { debug, version, clock, metrics, health }: DaemonParts,
+  { debug, version, clock, metrics, health }: DaemonDeps,
   queries: Queries,
   sandboxes: Pick<Sandboxes, "running">,
 ): AppDeps["debugReport"] {
   if (debug === undefined) return undefined;
-  const parts = {
+  const deps = {
     ...debug,
     queries,
     version,
@@ -26,6 +26,5 @@ export function createDebugReport(
       }
     },
   };
-  return async (keepsOutput) =>
-    (await import("../debug/report.ts")).debugReport(parts, keepsOutput);
+  return async (keepsOutput) => (await import("../debug/report.ts")).debugReport(deps, keepsOutput);
 }

@@ -1,12 +1,12 @@
 /** Parts of a daemon that the process provides. */
 import type { Clock, Log, Random, Tracer } from "../../domain/index.ts";
-import type { ReportParts } from "../debug/report.ts";
+import type { ReportDeps } from "../debug/report.ts";
 import type { Bulk } from "../host/bulk/bulk.ts";
 import type { Config } from "../host/config.ts";
 import type { Health } from "./health.ts";
 import type { Metrics } from "../host/metrics.ts";
 
-export interface DaemonParts {
+export interface DaemonDeps {
   readonly config: Config;
   readonly version: string;
   readonly log: Log;
@@ -18,5 +18,5 @@ export interface DaemonParts {
   /** Absent when tracing is off. */
   readonly tracer?: Tracer;
   /** Absent in the simulation. */
-  readonly debug?: Pick<ReportParts, "loaded" | "environment" | "recentLog">;
+  readonly debug?: Pick<ReportDeps, "loaded" | "environment" | "recentLog">;
 }

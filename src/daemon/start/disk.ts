@@ -5,18 +5,18 @@ import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createPlaces } from "../control/disk/data-layout.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
 
 export function createDisk(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   { replicas }: Pick<Runtime, "replicas">,
   { cleanup, stepCache }: Pick<Work, "cleanup" | "stepCache">,
 ): { readonly orphans: Orphans; readonly evictions: Evictions } {
-  const { config, log, clock, metrics } = parts;
+  const { config, log, clock, metrics } = deps;
   const { catalog, records, facts, cluster } = state;
   const { store, meter, keeps, mounts, former } = state;
   const isInTouch = () => whyOutOfTouch({ cluster, mounts }) === "";

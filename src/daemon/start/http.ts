@@ -41,9 +41,9 @@ import { every } from "./core.ts";
 import { createQueriesFor } from "../http/middleware/redaction.ts";
 import { readTokens } from "./secrets.ts";
 import { createOtherUploads } from "./uploads.ts";
-import { createRelay, type RelayParts } from "./relay.ts";
+import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 
 /** Period in which expired answers to earlier requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
@@ -54,12 +54,12 @@ const offersOf = (driver: RuntimeDriver): DriverOffers => ({
 });
 
 /** Files that other programs ask for. */
-const filesOf = ({ config, bulk }: DaemonParts, store: Pick<ArtifactStore, "findDigest">) => ({
+const filesOf = ({ config, bulk }: DaemonDeps, store: Pick<ArtifactStore, "findDigest">) => ({
   artifactSums: createArtifactSums({ store, sumFile: bulk.sumFile }),
   egressCa: () => readEgressCa(config.ca_file),
 });
 
-type DoorParts = RelayParts & {
+type ListenerDeps = RelayDeps & {
   catalog: Catalog;
   store: Pick<ArtifactStore, "findDigest">;
   queries: Queries;
@@ -77,11 +77,11 @@ type DoorParts = RelayParts & {
 
 /** The page and the API on their listeners; streams end before connections do. */
 export async function openDoor(
-  parts: DaemonParts,
-  core: DoorParts,
+  deps: DaemonDeps,
+  core: ListenerDeps,
   opened: Closers,
 ): Promise<Listening> {
-  const { config, log, clock, random, health, metrics, version } = parts;
+  const { config, log, clock, random, health, metrics, version } = deps;
   const { catalog, queries, commands, guests, awaitAnswer } = core;
   const closing = new AbortController();
   const auth = { tokens: await readTokens(config), issued: core.accessTokens };
@@ -114,7 +114,7 @@ export async function openDoor(
     signal: closing.signal,
   });
   const idempotency = createIdempotencyStore(catalog, clock);
-  const stopSweep = every(parts, SWEEP_MS, () => idempotency.sweep());
+  const stopSweep = every(deps, SWEEP_MS, () => idempotency.sweep());
   opened.push(async () => stopSweep());
   const app = createApp({
     queries,
@@ -128,7 +128,7 @@ export async function openDoor(
     webhooks: core.webhooks,
     backups: core.backups,
     offers: offersOf(core.driver),
-    ...filesOf(parts, core.store),
+    ...filesOf(deps, core.store),
     metrics: metrics.registry,
     ui,
     auth,
@@ -136,7 +136,7 @@ export async function openDoor(
     clock,
     random,
     version,
-    tracer: parts.tracer,
+    tracer: deps.tracer,
     awaitAnswer,
     debugReport: core.debugReport,
     allowedHosts: config.allowed_hosts,
@@ -165,7 +165,7 @@ export async function openDoor(
   const memberDoor = openMemberDoor({ app, gateway, clock });
   opened.push(async () => memberDoor.close());
   core.transport.pipes?.accept((connection) => memberDoor.accept(connection));
-  const listening = await listenWith(parts, { app, gateway, sockets }, opened);
+  const listening = await listenWith(deps, { app, gateway, sockets }, opened);
   opened.push(() => {
     closing.abort();
     return listening.close(LIMITS.shutdownGraceMs / 2);
@@ -175,21 +175,21 @@ export async function openDoor(
 
 /** Lets builds find uploads on other nodes. */
 function shareUploads(
-  parts: Pick<RelayParts, "members"> & {
+  deps: Pick<RelayDeps, "members"> & {
     readonly uploads?: Uploads;
     readonly queries: Queries;
     readonly clock: Clock;
   },
   relay: SandboxRelay,
 ): void {
-  const { uploads, members, clock, queries } = parts;
+  const { uploads, members, clock, queries } = deps;
   if (uploads === undefined) return;
   uploads.others = createOtherUploads({ relay, members, clock, nodeId: queries.nodeId });
 }
 
 /** Listens on the configured address, with the configured certificate. */
 async function listenWith(
-  { config, log, clock }: DaemonParts,
+  { config, log, clock }: DaemonDeps,
   served: Pick<Parameters<typeof listen>[0], "app" | "gateway" | "sockets">,
   opened: Closers,
 ): Promise<Listening> {

@@ -8,7 +8,7 @@ import type { ReadRefs } from "../control/refs/runtime-refs.ts";
 
 const PAGE = { rows: 1_000, bytes: 512 * 1024 };
 /** Copying more objects to the main thread would cost as much as reading them there. */
-const OTHERS_MOST = 50_000;
+const MAX_OTHERS = 50_000;
 
 async function read(level: Level, { range, marker }: SharedTable): Promise<ReadRefs> {
   const active = new ActiveRefs();
@@ -25,7 +25,7 @@ async function read(level: Level, { range, marker }: SharedTable): Promise<ReadR
       if (id === 0) others.push(JSON.parse(text.slice(marker.length)) as RuntimeRef);
       lastPackedId = Math.max(lastPackedId, id);
     }
-    if (others.length > OTHERS_MOST) throw new Error("too many refs cannot be packed");
+    if (others.length > MAX_OTHERS) throw new Error("too many refs cannot be packed");
     page = await next;
   }
   if (!others.every(({ id }) => Number.isSafeInteger(id))) throw new Error("a row has no id");

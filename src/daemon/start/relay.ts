@@ -5,26 +5,26 @@ import { placeOfSandbox } from "../control/snapshots/snapshots.ts";
 import type { VolumeService } from "../control/sandboxes/volume-service.ts";
 import type { SandboxRelay } from "../http/kit/ports.ts";
 
-export type RelayParts = Parameters<typeof placeOfSandbox>[0] & {
+export type RelayDeps = Parameters<typeof placeOfSandbox>[0] & {
   readonly transport: Transport;
   readonly members: Members;
   readonly volumeService: Pick<VolumeService, "nodeOf">;
 };
 
-export function createRelay(parts: RelayParts): SandboxRelay {
-  const { nodes, members, transport } = parts;
+export function createRelay(deps: RelayDeps): SandboxRelay {
+  const { nodes, members, transport } = deps;
   return {
     async nodeOf(sandboxId) {
       try {
-        const { nodeId } = await placeOfSandbox(parts, sandboxId);
+        const { nodeId } = await placeOfSandbox(deps, sandboxId);
         return nodeId === nodes.self ? undefined : nodeId;
       } catch (error) {
         if (isAppError(error, "sandbox_not_found")) return undefined;
         throw error;
       }
     },
-    signerOf: async (signed) => parts.sandboxAsks?.signerOf(signed),
-    nodeOfVolume: (name) => parts.volumeService.nodeOf(name),
+    signerOf: async (signed) => deps.sandboxAsks?.signerOf(signed),
+    nodeOfVolume: (name) => deps.volumeService.nodeOf(name),
     async connect(nodeId) {
       const peer = members.peerOf(nodeId);
       if (peer === undefined || transport.pipes === undefined) {

@@ -10,7 +10,7 @@ import {
 } from "../../domain/index.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
 import { createDriver } from "../runtime/drivers.ts";
 import { createStrangers } from "../runtime/foreign-sandboxes.ts";
@@ -29,7 +29,7 @@ import { RemovedNodesWorker } from "../control/cluster/removed-nodes.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 
 /** The driver, and how this node describes it to others. */
-interface DriverParts {
+interface DriverDeps {
   readonly driver: RuntimeDriver;
   /** Why this driver was chosen. */
   readonly detail: () => string;
@@ -41,7 +41,7 @@ interface DriverParts {
 }
 
 /** Everything that runs guests, before artifacts can be made. */
-export interface OpenedRuntime extends DriverParts {
+export interface OpenedRuntime extends DriverDeps {
   readonly sandboxes: Sandboxes;
   readonly replicas: ReplicasWorker;
   /** References of this node's sandboxes to templates. */
@@ -79,8 +79,8 @@ function assertReplica({ facts }: Pick<State, "facts">, templateId: string): voi
 }
 
 function createMemoryRoom(
-  { config, clock }: DaemonParts,
-  available: DriverParts["availableMemory"] = () => Promise.resolve(Infinity),
+  { config, clock }: DaemonDeps,
+  available: DriverDeps["availableMemory"] = () => Promise.resolve(Infinity),
 ): MemoryRoom {
   const { node_id: nodeId, memory_reserve: wanted } = config;
   const ofHost = Math.min(LIMITS.memoryReserveBytes, totalmem() * LIMITS.memoryReserveShare);
@@ -89,11 +89,11 @@ function createMemoryRoom(
 }
 
 export async function openRuntime(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   opened: Closers,
 ): Promise<OpenedRuntime> {
-  const { config, log, clock, random, bulk } = parts;
+  const { config, log, clock, random, bulk } = deps;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
   const made = await createDriver({
     ...traces(state),
@@ -114,7 +114,7 @@ export async function openRuntime(
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   const strangers = createStrangers({ own: made.driver.name, sandboxesDir, clock });
   const own = { strangers, nodeIp: ownAddress(), availableMemory };
-  return createRuntime(parts, state, { ...made, ...own });
+  return createRuntime(deps, state, { ...made, ...own });
 }
 
 /** Finds what earlier runs recorded about this host's driver. */
@@ -134,18 +134,18 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
 
 /** Creates the same over any driver. */
 export async function createRuntime(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
-  { strangers, availableMemory, ...driverParts }: DriverParts & { readonly strangers?: Strangers },
+  { strangers, availableMemory, ...driverDeps }: DriverDeps & { readonly strangers?: Strangers },
 ): Promise<OpenedRuntime> {
-  const { driver, nodeIp } = driverParts;
-  const { config, log, clock, random, metrics, tracer } = parts;
+  const { driver, nodeIp } = driverDeps;
+  const { config, log, clock, random, metrics, tracer } = deps;
   const { catalog, records, facts, hub, jobLog } = state;
   const { dirs, store, folders, space, volumes, mounts, cluster, swarm, nodes } = state;
   const isolateGuests = isolatesGuests(config);
-  const refParts = { catalog, records, facts, clock, log: log.child({ module: "refs" }), nodeIp };
-  const refs = await openRuntimeRefs(refParts, state.takeReadRefs?.());
-  const memory = createMemoryRoom(parts, availableMemory);
+  const refDeps = { catalog, records, facts, clock, log: log.child({ module: "refs" }), nodeIp };
+  const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
+  const memory = createMemoryRoom(deps, availableMemory);
   const sandboxes = createSandboxes({
     catalog,
     ended: new EndedSandboxes({ catalog, folders, dir: dirs.ended, clock, log }),
@@ -200,19 +200,19 @@ export async function createRuntime(
     members: cluster.members,
     assertReplica: (id) => assertReplica({ facts }, id),
   });
-  const asks = createQuestions(parts, state, { driver, sandboxes, replicas, memory });
+  const asks = createQuestions(deps, state, { driver, sandboxes, replicas, memory });
   const compatScan = new CompatScanWorker({
     catalog,
     facts,
     clock,
     log: log.child({ module: "compat" }),
   });
-  return { ...driverParts, ...asks, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
+  return { ...driverDeps, ...asks, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
 }
 
 /** Creates the questions to other nodes about sandboxes and volumes, and this node's answers. */
 function createQuestions(
-  { config }: DaemonParts,
+  { config }: DaemonDeps,
   { cluster, nodes, space, volumes }: State,
   {
     driver,
@@ -243,7 +243,7 @@ function createQuestions(
 
 /** Created after the runtime: snapshots, commits and deliveries of sandboxes need artifacts too. */
 export function createSnapshotWork(
-  { clock, log, random }: DaemonParts,
+  { clock, log, random }: DaemonDeps,
   state: State,
   { driver, sandboxes, replicas, refs }: OpenedRuntime,
   { cleanup, files }: Pick<Work, "cleanup" | "files">,
@@ -275,7 +275,7 @@ export function createSnapshotWork(
 
 /** Fails the sandbox jobs of removed members, which nobody would finish. */
 export const createRemovedWork = (
-  { clock, log }: DaemonParts,
+  { clock, log }: DaemonDeps,
   { catalog, records, nodes }: Pick<State, "catalog" | "records" | "nodes">,
   { cleanup }: Pick<Work, "cleanup">,
 ): RemovedNodesWorker =>

@@ -51,7 +51,7 @@ import {
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endProcess, findVms } from "../runtime/qemu/vm-process.ts";
 import { assertKnownFormats } from "./formats.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
 export type Closers = (() => Promise<void>)[];
@@ -163,7 +163,7 @@ async function emptyWork(dir: string, clock: Clock): Promise<void> {
 }
 
 /** The host-specific parts of the state. The simulation supplies its own. */
-export interface Ground {
+export interface HostDeps {
   readonly dirs: Directories;
   readonly catalog: Catalog;
   readonly membership: Membership;
@@ -180,8 +180,8 @@ export interface Ground {
   readonly lanes?: ClusterOptions["lanes"];
 }
 
-export async function openState(parts: DaemonParts, opened: Closers): Promise<State> {
-  const { config, log, clock, random, bulk } = parts;
+export async function openState(deps: DaemonDeps, opened: Closers): Promise<State> {
+  const { config, log, clock, random, bulk } = deps;
   const dataDir = config.data_dir;
   await assertKnownFormats(dataDir);
   const dirs = await makeDirectories(dataDir);
@@ -238,17 +238,17 @@ export async function openState(parts: DaemonParts, opened: Closers): Promise<St
   });
   const disk = { store, folders, meter, volumes, keeps, mounts, former, buildCache };
   const own = { dirs, catalog, membership, ...disk };
-  const state = createState(parts, { ...own, compress: zlibCompressor, lanes }, opened);
+  const state = createState(deps, { ...own, compress: zlibCompressor, lanes }, opened);
   return { ...state, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */
-export function createState(parts: DaemonParts, ground: Ground, opened: Closers): State {
-  const { config, log, clock, random, metrics } = parts;
-  const { dirs, catalog, membership, store, folders, meter, compress, lanes } = ground;
-  const { keeps = keepsNothing, mounts = noMounts, former } = ground;
-  const { buildCache = { bytes: () => 0 } } = ground;
-  const { volumes = new Volumes({ folders, dir: dirs.volumes, clock, log }) } = ground;
+export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): State {
+  const { config, log, clock, random, metrics } = deps;
+  const { dirs, catalog, membership, store, folders, meter, compress, lanes } = host;
+  const { keeps = keepsNothing, mounts = noMounts, former } = host;
+  const { buildCache = { bytes: () => 0 } } = host;
+  const { volumes = new Volumes({ folders, dir: dirs.volumes, clock, log }) } = host;
   const hub = createEventHub(clock, random);
   const unsubscribe = publishEntries(catalog, hub);
   opened.push(async () => unsubscribe());
@@ -284,7 +284,7 @@ export function createState(parts: DaemonParts, ground: Ground, opened: Closers)
   opened.push(() => cluster.stop());
   const { members, liveness, leadership, transport } = cluster;
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
-  const records = withJobTraces(createRecords(catalog, cluster.registers), parts.tracer);
+  const records = withJobTraces(createRecords(catalog, cluster.registers), deps.tracer);
   const leases = createLeases(leadership, clock, log);
   const asks = createAsks({ transport, members });
   const waste: WasteSource = {
@@ -302,7 +302,7 @@ export function createState(parts: DaemonParts, ground: Ground, opened: Closers)
     },
   });
   const storage = createStorageView({ nodes, asks: diskAsks, clock });
-  const origins = createOrigins(parts, { ...ground, cluster, diskAsks });
+  const origins = createOrigins(deps, { ...host, cluster, diskAsks });
   const accessTokens = createAccessTokens({ catalog, records, clock, random, log });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
@@ -345,8 +345,8 @@ export function createState(parts: DaemonParts, ground: Ground, opened: Closers)
 
 /** Creates what knows where artifacts come from, and what is in them. */
 function createOrigins(
-  { config, clock, log, metrics, version }: DaemonParts,
-  { catalog, cluster, diskAsks, membership, store }: Ground & Pick<State, "cluster" | "diskAsks">,
+  { config, clock, log, metrics, version }: DaemonDeps,
+  { catalog, cluster, diskAsks, membership, store }: HostDeps & Pick<State, "cluster" | "diskAsks">,
 ): Pick<State, "provenances" | "packageLists" | "swarm"> {
   const { members, liveness, swarm } = cluster;
   const provenances = createProvenances({

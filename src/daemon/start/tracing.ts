@@ -1,15 +1,10 @@
 /** Opens the tracer, and loads OpenTelemetry's SDK, only if tracing is on. */
 import type { OpenTracer } from "../host/tracing/otlp.ts";
 import { traceTarget } from "../host/tracing/target.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 
 export async function openTracer(
-  {
-    config,
-    version,
-    clock,
-    log: parent,
-  }: Pick<DaemonParts, "config" | "version" | "clock" | "log">,
+  { config, version, clock, log: parent }: Pick<DaemonDeps, "config" | "version" | "clock" | "log">,
   environment: NodeJS.ProcessEnv,
 ): Promise<OpenTracer | undefined> {
   const { target, problem } = traceTarget(config.otlp_endpoint, environment);

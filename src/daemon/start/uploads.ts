@@ -10,13 +10,13 @@ import { CALLER_HEADER, type SandboxRelay } from "../http/kit/ports.ts";
 const AT_ONCE = 16;
 const ASK_MS = 5_000;
 
-export function createOtherUploads(parts: {
+export function createOtherUploads(deps: {
   readonly nodeId: string;
   readonly members: Pick<Members, "others">;
   readonly relay: Pick<SandboxRelay, "connect">;
   readonly clock: Pick<Clock, "after">;
 }): OtherUploads {
-  const { nodeId: via, members, relay, clock } = parts;
+  const { nodeId: via, members, relay, clock } = deps;
   const ask = async (nodeId: string, method: string, path: string): Promise<IncomingMessage> => {
     const connection = await relay.connect(nodeId);
     const caller = { actor: `node:${via}`, role: "write" } as const;

@@ -21,7 +21,7 @@ export interface WebhookClient {
   close(): Promise<void>;
 }
 
-export interface WebhookClientParts {
+export interface WebhookClientDeps {
   /** Blank for none. */
   readonly caFile: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
@@ -41,8 +41,8 @@ function failureOf(error: unknown): PostResult {
   return { error: `the request failed: ${errorText(error) || code}`.slice(0, ERROR_CHARACTERS) };
 }
 
-export function createWebhookClient(parts: WebhookClientParts): WebhookClient {
-  const { caFile, environment, version, clock, log } = parts;
+export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
+  const { caFile, environment, version, clock, log } = deps;
   // The folders of single registries hold client certificates, which are not meant for receivers.
   const trust = new TrustStore({ ...trustPlaces(environment, caFile), hostDirs: [] }, log);
   const routes = new Map<SecureContext | undefined, ReturnType<typeof routeOf>>();

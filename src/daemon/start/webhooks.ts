@@ -2,13 +2,13 @@
 import { errorText, type WebhookService } from "../../domain/index.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { startWebhooks } from "../control/webhooks/webhooks.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { WebhookClient } from "./webhook-client.ts";
 
 export async function openWebhooks(
-  { config, clock, random, metrics, version, log: root }: DaemonParts,
+  { config, clock, random, metrics, version, log: root }: DaemonDeps,
   { catalog, records, hub, cluster, mounts }: State,
   { sandboxes }: Pick<Runtime, "sandboxes">,
   opened: Closers,

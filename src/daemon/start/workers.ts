@@ -8,7 +8,7 @@ import { PlacementWorker } from "../control/replicas/placement.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
-import type { DaemonParts } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { createRemovedWork, type Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 
@@ -23,14 +23,14 @@ const changesNodeFact = ({ kind, owner, value }: Entry, self: string): boolean =
 
 /** @returns a pass over all reconcilers, for the slow timer */
 export async function startWorkers(
-  parts: DaemonParts,
+  deps: DaemonDeps,
   state: State,
   { replicas, compatScan, snapshotWork }: Runtime,
   { artifacts, builds, cleanup, grace }: Work,
   publishNode: () => Promise<unknown>,
   opened: Closers,
 ): Promise<() => Promise<void>> {
-  const { config, log, clock } = parts;
+  const { config, log, clock } = deps;
   const { catalog, records, facts, store, keeps, mounts } = state;
   const { cluster, swarm, nodes, leases } = state;
   const isInTouch = () => whyOutOfTouch({ cluster, mounts }) === "";
@@ -52,7 +52,7 @@ export async function startWorkers(
   });
   void ownSnapshots.look();
   opened.push(() => ownSnapshots.stop());
-  const removed = createRemovedWork(parts, state, { cleanup });
+  const removed = createRemovedWork(deps, state, { cleanup });
   removed.start();
   opened.push(() => removed.stop());
   builds.start();

@@ -7,11 +7,11 @@ const CODES = new Map<unknown, ErrorCode>([
   ["EROFS", "storage_not_writable"],
   ["EIO", "storage_not_writable"],
 ]);
-const MOST_CAUSES = 6;
+const MAX_CAUSES = 6;
 
 /** Returns the code for an error that the disk has caused, however it was wrapped. */
 export function diskFailureOf(error: unknown): ErrorCode | undefined {
-  for (let at = error, left = MOST_CAUSES; at instanceof Error && left > 0; at = at.cause, left--) {
+  for (let at = error, left = MAX_CAUSES; at instanceof Error && left > 0; at = at.cause, left--) {
     const code = "code" in at ? CODES.get(at.code) : undefined;
     if (code !== undefined) return code;
   }

@@ -3,9 +3,9 @@
  * every text and object, although the replicas of a template differ in little but their node.
  */
 
-type Parts = Record<string, unknown>;
+type Deps = Record<string, unknown>;
 
-const hasParts = (value: unknown): value is Parts => typeof value === "object" && value !== null;
+const hasParts = (value: unknown): value is Deps => typeof value === "object" && value !== null;
 
 /**
  * Returns `model` if `value` has the same JSON text. Otherwise returns `value`, in which the parts
@@ -17,15 +17,15 @@ export function shareEqual<T>(value: T, model: unknown): T {
   if (!hasParts(value) || !hasParts(model)) return value;
   if (Array.isArray(value) !== Array.isArray(model)) return value;
   if (Array.isArray(value) && Array.isArray(model)) return shareItems(value, model) as T;
-  const parts: Parts = value;
+  const deps: Deps = value;
   const keys = Object.keys(model);
   let count = 0;
   let isEqual = true;
-  for (const key in parts) {
+  for (const key in deps) {
     const isInPlace = keys[count++] === key;
     const other = isInPlace || Object.hasOwn(model, key) ? model[key] : undefined;
-    const isShared = shareEqual(parts[key], other) === other;
-    if (isShared) parts[key] = other;
+    const isShared = shareEqual(deps[key], other) === other;
+    if (isShared) deps[key] = other;
     isEqual &&= isShared && isInPlace;
   }
   return isEqual && count === keys.length ? (model as T) : value;

@@ -7,9 +7,9 @@ export type VariableLookup = (name: string) => string | undefined;
 const NAME = /^[A-Za-z_][A-Za-z0-9_]*/;
 const OPERATOR = /^(:[-+?]|[-+?]|##?|%%?|\/\/?)/;
 /** Levels of `${` within each other. Thousands would exhaust the stack. */
-const LEVELS_MOST = 100;
+const MAX_LEVELS = 100;
 /** Characters that one text may copy and compare: a few replacements can multiply them. */
-const STEPS_MOST = 2_000_000;
+const MAX_STEPS = 2_000_000;
 
 interface Expansion {
   readonly valueOf: VariableLookup;
@@ -32,7 +32,7 @@ const refuse = (text: string, detail: string) =>
  * message of `${NAME:?message}`
  */
 export function expandVariables(text: string, valueOf: VariableLookup): string {
-  let left = STEPS_MOST;
+  let left = MAX_STEPS;
   const spend = (steps: number) => {
     left -= steps;
     if (left < 0) throw refuse(text, "is too much to expand: use shorter values or fewer patterns");
@@ -86,7 +86,7 @@ function readName(text: string, at: number, valueOf: VariableLookup): Expanded {
 }
 
 function readBraces(text: string, at: number, how: Expansion): Expanded {
-  if (how.level > LEVELS_MOST) throw refuse(text, `has more than ${LEVELS_MOST} levels of braces`);
+  if (how.level > MAX_LEVELS) throw refuse(text, `has more than ${MAX_LEVELS} levels of braces`);
   const name = NAME.exec(text.slice(at + 2))?.[0];
   if (name === undefined) throw refuse(text, "has a ${ without the name of a variable");
   const after = at + 2 + name.length;

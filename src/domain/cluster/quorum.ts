@@ -99,11 +99,11 @@ export function latestAccepted(answers: readonly Accepted[]): Accepted {
 export const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
 
 /** More voters make each update slower without making it safer in practice. */
-const MOST_VOTERS = 7;
+const MAX_VOTERS = 7;
 
 /** Number of voters for a cluster size. Always odd above two: an even number tolerates no more. */
 export const voterTarget = (members: number): number =>
-  members >= 9 ? MOST_VOTERS : members >= 5 ? 5 : members === 4 ? 3 : Math.max(1, members);
+  members >= 9 ? MAX_VOTERS : members >= 5 ? 5 : members === 4 ? 3 : Math.max(1, members);
 
 export interface VoterCandidate {
   readonly nodeId: string;
@@ -132,7 +132,7 @@ export function nextVoters(
   const isUnfit = (node: string) =>
     byId.get(node)?.isLost === true || byId.get(node)?.isDrained === true;
   const unfit = [...order].reverse().find((node) => current.includes(node) && isUnfit(node));
-  const isFull = current.length >= MOST_VOTERS && unfit !== undefined && spare !== undefined;
+  const isFull = current.length >= MAX_VOTERS && unfit !== undefined && spare !== undefined;
   if (current.length > target || isFull) {
     const last = unfit ?? [...order].reverse().find((node) => current.includes(node));
     return current.filter((node) => node !== last);

@@ -20,10 +20,10 @@ export interface ResumedSandbox {
 }
 
 /** Copies that one request may ask for. */
-export const FORKS_MOST = 100;
+export const MAX_FORKS = 100;
 
 export const forkSandboxSchema = z.strictObject({
-  count: z.number().int().min(1).max(FORKS_MOST).optional().describe("number of copies; default 1"),
+  count: z.number().int().min(1).max(MAX_FORKS).optional().describe("number of copies; default 1"),
   timeout_s: sandboxTimeoutS.optional().describe("of each copy; that of the sandbox by default"),
   labels: z
     .record(z.string().max(256), z.string().max(4_096))

@@ -22,8 +22,8 @@ export const sandboxMachine = defineMachine("sandbox", {
 
 const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
 /** A year. A longer time is as good as none. */
-const SANDBOX_TIMEOUT_MOST_S = 366 * 24 * 3_600;
-export const sandboxTimeoutS = z.number().int().min(0).max(SANDBOX_TIMEOUT_MOST_S);
+const MAX_SANDBOX_TIMEOUT_S = 366 * 24 * 3_600;
+export const sandboxTimeoutS = z.number().int().min(0).max(MAX_SANDBOX_TIMEOUT_S);
 
 /** Fields of a start request that decide how long the sandbox lives. */
 export const sandboxLifeFields = {

@@ -6,12 +6,12 @@ import { z } from "zod";
 import { errorText, isAppError } from "../../domain/index.ts";
 import { ask } from "../ports/request.ts";
 import { decodeJson, encodeJson } from "../ports/json-body.ts";
-import type { Parts, PeerId } from "../ports/ports.ts";
+import type { Deps, PeerId } from "../ports/ports.ts";
 import type { Lane, Lanes } from "./data-channels.ts";
 
 const ASK_MS = 5_000;
 const RETRY_MS = 60_000;
-const HOSTS_MOST = 8;
+const MAX_HOSTS = 8;
 
 export const invitationSchema = z.object({
   v: z.literal(1),
@@ -21,7 +21,7 @@ export const invitationSchema = z.object({
     .string()
     .regex(/^([0-9a-f]{64})?$/)
     .default(""),
-  hosts: z.array(z.string().min(1).max(253)).max(HOSTS_MOST).default([]),
+  hosts: z.array(z.string().min(1).max(253)).max(MAX_HOSTS).default([]),
 });
 
 interface Known {
@@ -34,21 +34,21 @@ interface Known {
 const hostsOf = (addresses: readonly string[]): string[] =>
   [...new Set(addresses.map((address) => address.split("/")[2] ?? ""))]
     .filter((host) => host !== "")
-    .slice(0, HOSTS_MOST);
+    .slice(0, MAX_HOSTS);
 
 export class LaneBook {
-  readonly #parts: Parts;
+  readonly #deps: Deps;
   readonly #lanes: Lanes;
   readonly #known = new Map<PeerId, Known>();
 
-  constructor(parts: Parts, lanes: Lanes) {
-    this.#parts = parts;
+  constructor(deps: Deps, lanes: Lanes) {
+    this.#deps = deps;
     this.#lanes = lanes;
   }
 
   /** Lets members open lanes to this node, for as long as they are members. */
   start(): () => void {
-    const { transport, members } = this.#parts;
+    const { transport, members } = this.#deps;
     transport.handle("lane", async (from) => {
       const invitation = await this.#lanes.invite(from);
       return encodeJson({ v: 1, ...invitation, hosts: hostsOf(transport.addresses()) });
@@ -67,13 +67,13 @@ export class LaneBook {
     const known = this.#known.get(peer) ?? { opening: false, notBefore: 0 };
     this.#known.set(peer, known);
     if (known.lane?.isOpen === true) return known.lane;
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     if (!known.opening && now >= known.notBefore) void this.#open(peer, known);
     return undefined;
   }
 
   async #open(peer: PeerId, known: Known): Promise<void> {
-    const { transport, clock, members, log } = this.#parts;
+    const { transport, clock, members, log } = this.#deps;
     known.opening = true;
     const read = (answer: Uint8Array) =>
       decodeJson(invitationSchema, answer, `the invitation of ${peer}`);

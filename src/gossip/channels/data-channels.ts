@@ -87,7 +87,7 @@ export interface Lanes {
   close(): Promise<void>;
 }
 
-export interface LanesParts extends ThreadOptions {
+export interface LanesDeps extends ThreadOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -95,7 +95,7 @@ export interface LanesParts extends ThreadOptions {
   readonly entry: URL;
 }
 
-export const createLanes = (parts: LanesParts): Lanes => new ThreadLanes(parts);
+export const createLanes = (deps: LanesDeps): Lanes => new ThreadLanes(deps);
 
 /** The port for lanes is this much above the port of the members' own connections. */
 const PORTS_APART = 10;
@@ -106,7 +106,7 @@ const PORTS_APART = 10;
  * @param options.p2p_listen multiaddr
  */
 export function openLanes(
-  options: Pick<LanesParts, "clock" | "random" | "log"> & {
+  options: Pick<LanesDeps, "clock" | "random" | "log"> & {
     readonly p2p_listen: string;
     readonly swarm_port: number | "auto" | "off";
   },
@@ -126,7 +126,7 @@ interface Waiting {
 }
 
 class ThreadLanes implements Lanes {
-  readonly #parts: LanesParts;
+  readonly #deps: LanesDeps;
   readonly #calls = new Map<number, Waiting>();
   readonly #open = new Set<number>();
   readonly #sinks = new Set<number>();
@@ -140,8 +140,8 @@ class ThreadLanes implements Lanes {
   #idle: { cancel(): void } | undefined;
   #closed = false;
 
-  constructor(parts: LanesParts) {
-    this.#parts = parts;
+  constructor(deps: LanesDeps) {
+    this.#deps = deps;
   }
 
   serve(handler: Serve): void {
@@ -152,7 +152,7 @@ class ThreadLanes implements Lanes {
     this.#start();
     const port = await this.#port;
     if (port === undefined) return undefined;
-    const { random } = this.#parts;
+    const { random } = this.#deps;
     const key = Buffer.from(random.bytes(KEY_BYTES)).toString("hex");
     const id = random.uuid();
     // The thread must know the key before the peer gets it.
@@ -226,7 +226,7 @@ class ThreadLanes implements Lanes {
     // Each request of a fetch adds a listener, and there may be many at once.
     setMaxListeners(0, signal);
     signal.addEventListener("abort", onAbort, { once: true });
-    const timer = this.#parts.clock.after(timeoutMs, () => {
+    const timer = this.#deps.clock.after(timeoutMs, () => {
       // Cuts the lane, because anything that still arrives on it is too late.
       this.#tell({ kind: "hang_up", lane });
       settle(unreachable(peer, `did not answer within ${timeoutMs} ms`));
@@ -247,9 +247,9 @@ class ThreadLanes implements Lanes {
 
   #start(): Worker {
     if (this.#closed) throw new AppError("daemon_draining", "the daemon is stopping");
-    this.#usedAt = this.#parts.clock.monotonic();
+    this.#usedAt = this.#deps.clock.monotonic();
     if (this.#worker !== undefined) return this.#worker;
-    const { entry, host, ports, log } = this.#parts;
+    const { entry, host, ports, log } = this.#deps;
     const options: ThreadOptions = { host, ports };
     const worker = new Worker(entry, {
       workerData: options,
@@ -289,7 +289,7 @@ class ThreadLanes implements Lanes {
   }
 
   #endWhenIdle(): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#idle?.cancel();
     this.#idle = clock.after(IDLE_MS, () => {
       const isUsed =

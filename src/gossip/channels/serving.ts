@@ -11,11 +11,11 @@ const INVITATION_MS = 30_000;
 /** A request lists chunks, or has one bit for each. */
 const REQUEST_BYTES = 4 * 1024 * 1024;
 /** Open requests per connection: more than any peer has reason to send. */
-const QUESTIONS_MOST = 512;
+const MAX_QUESTIONS = 512;
 /** Reads no more chunks while this much waits for a peer that reads slowly. */
 const WAITING_BYTES = 8 * 1024 * 1024;
 /** Number of files for which it remembers whether their chunks compress. */
-const DEFLATERS_MOST = 64;
+const MAX_DEFLATERS = 64;
 
 interface Question {
   readonly socket: TLSSocket;
@@ -155,7 +155,7 @@ export class LaneServer {
         frames.push(bytes, ({ kind, number, body }) => {
           if (kind !== REQUEST) return;
           const open = [...this.#questions.values()].filter((one) => one.socket === socket);
-          if (open.length >= QUESTIONS_MOST) throw new RangeError("too many requests");
+          if (open.length >= MAX_QUESTIONS) throw new RangeError("too many requests");
           const asked = this.#next++;
           this.#questions.set(asked, { socket, number, parts: [] });
           this.#say({ kind: "asked", asked, peer, body: Uint8Array.from(body) });
@@ -177,7 +177,7 @@ export class LaneServer {
       known = new Deflater(zlibCompressor);
       this.#deflaters.set(path, known);
       const oldest = this.#deflaters.keys().next().value;
-      if (this.#deflaters.size > DEFLATERS_MOST && oldest !== undefined) {
+      if (this.#deflaters.size > MAX_DEFLATERS && oldest !== undefined) {
         this.#deflaters.delete(oldest);
       }
     }

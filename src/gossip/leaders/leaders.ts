@@ -18,10 +18,10 @@ import {
   type SessionRecord,
   type WatchedSession,
 } from "../../domain/index.ts";
-import type { Leadership, Lease, Liveness, Parts, Registers } from "../ports/ports.ts";
+import type { Leadership, Lease, Liveness, Deps, Registers } from "../ports/ports.ts";
 import { OwnSession } from "./sessions.ts";
 
-export interface LeadershipParts extends Parts {
+export interface LeadershipDeps extends Deps {
   readonly registers: Registers;
   readonly liveness: Liveness;
   /** Term of this node's own sessions. */
@@ -41,13 +41,13 @@ interface HeldLease extends Lease {
 }
 
 export function createLeadership(
-  parts: LeadershipParts,
+  deps: LeadershipDeps,
 ): Leadership & { start(): void; stop(): Promise<void> } {
-  return new Leaders(parts);
+  return new Leaders(deps);
 }
 
 class Leaders implements Leadership {
-  readonly #parts: LeadershipParts;
+  readonly #deps: LeadershipDeps;
   readonly #session: OwnSession;
   readonly #leases = new Map<string, HeldLease>();
   readonly #claims = new Map<string, Promise<Lease | undefined>>();
@@ -59,18 +59,18 @@ class Leaders implements Leadership {
   #unsubscribe: () => void = () => undefined;
   #stopping = false;
 
-  constructor(parts: LeadershipParts) {
-    this.#parts = parts;
+  constructor(deps: LeadershipDeps) {
+    this.#deps = deps;
     this.#session = new OwnSession({
-      ...parts,
-      nodeId: parts.members.self,
+      ...deps,
+      nodeId: deps.members.self,
       isUsed: () => this.#leases.size + this.#claims.size > 0,
       onLost: () => this.#endAll("this node's session has ended"),
     });
   }
 
   start(): void {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     for (const { value } of catalog.list("session", { owner: CLUSTER })) {
       if (value !== undefined) this.#watch(value);
     }
@@ -84,7 +84,7 @@ class Leaders implements Leadership {
     for (const timer of this.#timers.values()) timer.cancel();
     this.#timers.clear();
     await this.releaseAll().catch((error: unknown) => {
-      this.#parts.log.info("leaderships could not be handed over", { reason: errorText(error) });
+      this.#deps.log.info("leaderships could not be handed over", { reason: errorText(error) });
     });
     this.#session.abandon();
   }
@@ -116,7 +116,7 @@ class Leaders implements Leadership {
     if (lease === undefined) return;
     this.#leases.delete(templateId);
     lease.end(new AppError("leadership_lost", `the leadership of ${templateId} was given up`));
-    const { registers, members } = this.#parts;
+    const { registers, members } = this.#deps;
     await registers.update("leader", templateId, (current) =>
       current?.node_id === members.self && current.epoch === lease.epoch && !current.released
         ? { ...current, released: true }
@@ -140,7 +140,7 @@ class Leaders implements Leadership {
   /* ---- claiming --------------------------------------------------------------------------- */
 
   async #acquire(templateId: string): Promise<Lease | undefined> {
-    const { catalog, members, clock } = this.#parts;
+    const { catalog, members, clock } = this.#deps;
     if (this.#stopping || members.isDrained(members.self)) return undefined;
     const leader = catalog.get(CLUSTER, "leader", templateId)?.value;
     const session = leader === undefined ? undefined : await this.#sessionOf(leader);
@@ -158,7 +158,7 @@ class Leaders implements Leadership {
    * when no node can.
    */
   async #sessionOf(leader: LeaderRecord): Promise<SessionRecord | undefined> {
-    const { catalog, members, registers } = this.#parts;
+    const { catalog, members, registers } = this.#deps;
     // This node has no lease for it any more, or claimed it before a restart.
     if (leader.released || leader.node_id === members.self) return undefined;
     // A node claims only under a session that a majority has stored: if a majority has none, no
@@ -171,7 +171,7 @@ class Leaders implements Leadership {
 
   /** Ends a session that was silent for its term. @returns false when it turns out to be alive */
   async #endSession(leader: LeaderRecord, watched: WatchedSession): Promise<boolean> {
-    const ended = await this.#parts.registers.update("session", leader.node_id, (current) =>
+    const ended = await this.#deps.registers.update("session", leader.node_id, (current) =>
       endWatched(current, watched),
     );
     if (ended?.value === undefined || isOver(leader, ended.value)) return true;
@@ -182,7 +182,7 @@ class Leaders implements Leadership {
 
   /** True when this node is the first candidate, or the turns of those before it have passed. */
   #isTurn(templateId: string, leader: LeaderRecord | undefined): boolean {
-    const { members, clock, termMs } = this.#parts;
+    const { members, clock, termMs } = this.#deps;
     const rank = this.#candidates(templateId, leader).indexOf(members.self);
     if (rank === 0) return true;
     const nowMs = clock.monotonic();
@@ -204,7 +204,7 @@ class Leaders implements Leadership {
    * believes.
    */
   #candidates(templateId: string, leader: LeaderRecord | undefined): readonly string[] {
-    const { catalog, members, liveness } = this.#parts;
+    const { catalog, members, liveness } = this.#deps;
     const isHere = (node: string) => node === members.self || liveness.isUp(node);
     const here = members.nodes().filter((node) => isHere(node) && !members.isDrained(node));
     // Nodes that have no space to build come last.
@@ -229,7 +229,7 @@ class Leaders implements Leadership {
     seen: LeaderRecord | undefined,
     silent?: WatchedSession,
   ): Promise<Lease | undefined> {
-    const { catalog, registers, members, clock } = this.#parts;
+    const { catalog, registers, members, clock } = this.#deps;
     if (!this.#isTurn(templateId, seen)) return undefined;
     const incarnation = await this.#session.ensure();
     // Starting a session may have taken long, and has shown how long updates take.
@@ -268,7 +268,7 @@ class Leaders implements Leadership {
    * is behind: what the former leader wrote would fence the new one.
    */
   #formerEpoch(templateId: string, nowMs: number): number {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     const written = catalog.get(CLUSTER, "template", templateId)?.value?.epoch ?? 0;
     let epoch = Math.max(written, Math.floor(nowMs / 1_000));
     // Without a tombstone there was no recent leader, and the search is spared.
@@ -304,7 +304,7 @@ class Leaders implements Leadership {
   /* ---- watching --------------------------------------------------------------------------- */
 
   #watch(session: SessionRecord): WatchedSession {
-    const nowMs = this.#parts.clock.monotonic();
+    const nowMs = this.#deps.clock.monotonic();
     const watched = watchSession(this.#watches.get(session.node_id), session, nowMs);
     this.#watches.set(session.node_id, watched);
     return watched;
@@ -328,7 +328,7 @@ class Leaders implements Leadership {
 
   /** Wakes the listeners for the templates that the ended session led. */
   #tellFreed(session: SessionRecord): void {
-    for (const { value } of this.#parts.catalog.list("leader", { owner: CLUSTER })) {
+    for (const { value } of this.#deps.catalog.list("leader", { owner: CLUSTER })) {
       if (value?.node_id !== session.node_id || value.released) continue;
       if (isOver(value, session)) this.#wake(value.template_id, 0);
     }
@@ -340,7 +340,7 @@ class Leaders implements Leadership {
   #wake(templateId: string, milliseconds: number): void {
     if (this.#stopping) return;
     this.#timers.get(templateId)?.cancel();
-    const timer = this.#parts.clock.after(Math.max(0, Math.ceil(milliseconds)), () => {
+    const timer = this.#deps.clock.after(Math.max(0, Math.ceil(milliseconds)), () => {
       this.#timers.delete(templateId);
       for (const listener of [...this.#listeners]) listener(templateId);
     });

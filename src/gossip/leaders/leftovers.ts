@@ -14,18 +14,18 @@ import {
   type SessionRecord,
   type WatchedSession,
 } from "../../domain/index.ts";
-import type { Parts, Registers } from "../ports/ports.ts";
+import type { Deps, Registers } from "../ports/ports.ts";
 
-type LeftoverParts = Pick<Parts, "catalog" | "members" | "clock"> & {
+type LeftoverDeps = Pick<Deps, "catalog" | "members" | "clock"> & {
   readonly registers: Registers;
 };
 
 export class Leftovers {
-  readonly #parts: LeftoverParts;
+  readonly #deps: LeftoverDeps;
   readonly #watches = new Map<string, WatchedSession>();
 
-  constructor(parts: LeftoverParts) {
-    this.#parts = parts;
+  constructor(deps: LeftoverDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -37,7 +37,7 @@ export class Leftovers {
 
   /** @throws AppError no_quorum */
   async drop(): Promise<void> {
-    const { registers } = this.#parts;
+    const { registers } = this.#deps;
     // Leaderships first: one without a session is over only until that session is heard of again.
     for (const { template_id, epoch } of this.#leaders()) {
       await registers.update("leader", template_id, (current) =>
@@ -54,7 +54,7 @@ export class Leftovers {
 
   /** Sessions of nodes that are not members, if they have ended or were silent for a term. */
   #sessions(): (readonly [string, WatchedSession])[] {
-    const { catalog, members, clock } = this.#parts;
+    const { catalog, members, clock } = this.#deps;
     const nowMs = clock.monotonic();
     return [...catalog.list("session", { owner: CLUSTER })].flatMap(({ value }) => {
       if (value === undefined || members.has(value.node_id)) return [];
@@ -66,7 +66,7 @@ export class Leftovers {
   }
 
   #leaders(): LeaderRecord[] {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     const left = [...catalog.list("leader", { owner: CLUSTER })].flatMap(({ id, value }) => {
       const isNeeded = id === CLUSTER_CHORES || catalog.get(CLUSTER, "template", id)?.value;
       return value === undefined || isNeeded || !this.#isFree(value) ? [] : [value];
@@ -78,7 +78,7 @@ export class Leftovers {
   }
 
   #isFree(leader: LeaderRecord): boolean {
-    const { catalog, members } = this.#parts;
+    const { catalog, members } = this.#deps;
     const session: SessionRecord | undefined = catalog.get(
       CLUSTER,
       "session",

@@ -11,7 +11,7 @@ import {
 } from "../../domain/index.ts";
 import type { Registers } from "../ports/ports.ts";
 
-export interface OwnSessionParts {
+export interface OwnSessionDeps {
   readonly nodeId: string;
   readonly registers: Registers;
   readonly clock: Clock;
@@ -34,7 +34,7 @@ const IDLE_TERMS = 2;
 const RETRY_SHARE = 1 / 32;
 
 export class OwnSession {
-  readonly #parts: OwnSessionParts;
+  readonly #deps: OwnSessionDeps;
   #held: Held | undefined;
   #starting: Promise<number> | undefined;
   #renewal: { cancel(): void } | undefined;
@@ -43,14 +43,14 @@ export class OwnSession {
   /** Duration of an update without contention: the round that reads, and the one that writes. */
   #updateMs = 0;
 
-  constructor(parts: OwnSessionParts) {
-    this.#parts = parts;
+  constructor(deps: OwnSessionDeps) {
+    this.#deps = deps;
   }
 
   /** True while this node may rely on that incarnation. Reads the clock itself each time. */
   holds(incarnation: number): boolean {
     const held = this.#held;
-    return held?.incarnation === incarnation && this.#parts.clock.monotonic() < held.validUntilMs;
+    return held?.incarnation === incarnation && this.#deps.clock.monotonic() < held.validUntilMs;
   }
 
   /** How long an update takes here without contention, as the latest one showed. */
@@ -75,7 +75,7 @@ export class OwnSession {
     const held = this.#held;
     this.#drop();
     if (held === undefined) return;
-    const { registers, nodeId } = this.#parts;
+    const { registers, nodeId } = this.#deps;
     await registers.update(
       "session",
       nodeId,
@@ -93,7 +93,7 @@ export class OwnSession {
   }
 
   async #begin(): Promise<number> {
-    const { registers, nodeId, clock, termMs } = this.#parts;
+    const { registers, nodeId, clock, termMs } = this.#deps;
     if (this.#held !== undefined) this.#lose();
     // Before the first message is sent, so that this node counts the term from no later than others
     // do.
@@ -117,15 +117,15 @@ export class OwnSession {
 
   #renewAfter(milliseconds: number): void {
     this.#renewal?.cancel();
-    this.#renewal = this.#parts.clock.after(milliseconds, () => void this.#renew());
+    this.#renewal = this.#deps.clock.after(milliseconds, () => void this.#renew());
   }
 
   async #renew(): Promise<void> {
-    const { registers, nodeId, clock, log, termMs } = this.#parts;
+    const { registers, nodeId, clock, log, termMs } = this.#deps;
     const held = this.#held;
     if (held === undefined) return;
     const sentMs = clock.monotonic();
-    if (this.#parts.isUsed()) this.#usedAtMs = sentMs;
+    if (this.#deps.isUsed()) this.#usedAtMs = sentMs;
     else if (sentMs - this.#usedAtMs > IDLE_TERMS * termMs) {
       await this.end().catch((error: unknown) => {
         log.debug("an idle session could not be ended: it will expire", {
@@ -168,7 +168,7 @@ export class OwnSession {
   }
 
   #watchExpiry(): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#expiry?.cancel();
     const held = this.#held;
     if (held === undefined) return;
@@ -181,9 +181,9 @@ export class OwnSession {
   }
 
   #lose(): void {
-    this.#parts.log.info("this node's session has ended", { node: this.#parts.nodeId });
+    this.#deps.log.info("this node's session has ended", { node: this.#deps.nodeId });
     this.#drop();
-    this.#parts.onLost();
+    this.#deps.onLost();
   }
 
   #drop(): void {

@@ -15,7 +15,7 @@ import { TOPICS } from "./protocols.ts";
  */
 const WAITING_BYTES = 1024 * 1024;
 /** Number of messages that may wait for a stream to open. */
-const WAITING_MOST = 64;
+const MAX_WAITING = 64;
 /** Pause after a stream could not be opened. The peer's version may not know the protocol. */
 const RETRY_MS = 5_000;
 /**
@@ -30,7 +30,7 @@ export interface Message {
   readonly body: Uint8Array;
 }
 
-export interface DirectParts {
+export interface DirectDeps {
   readonly clock: Clock;
   /** Opens a new stream to the peer. @throws when that fails */
   readonly open: (peer: PeerId) => Promise<Stream>;
@@ -39,7 +39,7 @@ export interface DirectParts {
 }
 
 export class DirectStreams {
-  readonly #parts: DirectParts;
+  readonly #deps: DirectDeps;
   readonly #writers = new Map<PeerId, FrameWriter>();
   /** Streams that are being opened, and the messages that wait for them. */
   readonly #opening = new Map<PeerId, Message[]>();
@@ -50,22 +50,22 @@ export class DirectStreams {
   /** Connected peers, with the monotonic time of their last message. */
   readonly #heard = new Map<PeerId, number>();
 
-  constructor(parts: DirectParts) {
-    this.#parts = parts;
+  constructor(deps: DirectDeps) {
+    this.#deps = deps;
   }
 
   /** Notes that the peer has sent something. */
   heard(peer: PeerId): void {
-    if (this.#heard.has(peer)) this.#heard.set(peer, this.#parts.clock.monotonic());
+    if (this.#heard.has(peer)) this.#heard.set(peer, this.#deps.clock.monotonic());
   }
 
   /** Infinity if the peer was never heard on its current connection. */
   silentMs(peer: PeerId): number {
-    return this.#parts.clock.monotonic() - (this.#heard.get(peer) ?? -Infinity);
+    return this.#deps.clock.monotonic() - (this.#heard.get(peer) ?? -Infinity);
   }
 
   onPeer(peer: PeerId, connected: boolean): void {
-    if (connected) this.#heard.set(peer, this.#parts.clock.monotonic());
+    if (connected) this.#heard.set(peer, this.#deps.clock.monotonic());
     else this.#heard.delete(peer);
   }
 
@@ -75,7 +75,7 @@ export class DirectStreams {
    */
   publish(message: Message, peers: readonly PeerId[]): boolean {
     const silentMs = Math.max(SILENT_MS.least, SILENT_MS.perPeer * peers.length);
-    const since = this.#parts.clock.monotonic() - silentMs;
+    const since = this.#deps.clock.monotonic() - silentMs;
     const isInReach = (peer: PeerId) =>
       (this.#heard.get(peer) ?? -Infinity) >= since && !this.#refused.has(peer);
     if (!peers.every(isInReach)) return false;
@@ -106,13 +106,13 @@ export class DirectStreams {
   #wait(peer: PeerId, message: Message): void {
     const waiting = this.#opening.get(peer);
     if (waiting === undefined) void this.#open(peer, [message]);
-    else if (waiting.length < WAITING_MOST) waiting.push(message);
+    else if (waiting.length < MAX_WAITING) waiting.push(message);
   }
 
   async #open(peer: PeerId, waiting: Message[]): Promise<void> {
     this.#opening.set(peer, waiting);
     try {
-      const stream = await this.#parts.open(peer);
+      const stream = await this.#deps.open(peer);
       const writer = new FrameWriter(stream);
       this.#writers.set(peer, writer);
       const forget = () => {
@@ -124,11 +124,11 @@ export class DirectStreams {
       }
     } catch {
       this.#refused.add(peer);
-      this.#parts.clock.after(RETRY_MS, () => this.#refused.delete(peer));
+      this.#deps.clock.after(RETRY_MS, () => this.#refused.delete(peer));
       for (const message of waiting) {
         if (this.#unsent.has(message)) continue;
         this.#unsent.add(message);
-        this.#parts.onUnsent(message);
+        this.#deps.onUnsent(message);
       }
     } finally {
       this.#opening.delete(peer);

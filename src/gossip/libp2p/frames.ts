@@ -22,7 +22,7 @@ export const FRAME_BYTES = 8 * 1024 * 1024;
 const QUEUED_BYTES = 4 * 1024 * 1024;
 /** Requests of one peer that are handled at once. Others wait, and too many more are refused. */
 const SERVED_AT_ONCE = 64;
-const WAITING_MOST = 1_024;
+const MAX_WAITING = 1_024;
 
 export interface Frame {
   readonly kind: number;
@@ -305,7 +305,7 @@ export function serve(
     (frame) => {
       if (frame.kind !== REQUEST) return;
       if (served < SERVED_AT_ONCE) return begin(frame);
-      if (waiting.length < WAITING_MOST) return void waiting.push(frame);
+      if (waiting.length < MAX_WAITING) return void waiting.push(frame);
       const refusal = new AppError(
         "too_many_requests",
         "too many requests are waiting on this node",

@@ -11,7 +11,7 @@ import type { PeerId } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 
 /** Number of addresses that a member record can have. */
-const ADDRESSES_MOST = 32;
+const MAX_ADDRESSES = 32;
 /**
  * Time limits for dialling. Addresses are tried one after the other, and many hosts have some that
  * others can't reach, such as container bridges. The first limit allows one repeated SYN; a peer
@@ -26,7 +26,7 @@ const REFUSED_MS = 1_000;
 
 /** Order and limits for dialling the addresses of one peer. */
 export const DIALLING = {
-  maxPeerAddrsToDial: ADDRESSES_MOST,
+  maxPeerAddrsToDial: MAX_ADDRESSES,
   addressDialTimeout: DIAL_MS.address,
 } as const;
 
@@ -58,7 +58,7 @@ export const listeners = (components: {
   transportManager: { getAddrs(): Multiaddr[] };
 }): Listeners => ({ addresses: () => components.transportManager.getAddrs() });
 
-export interface LinkParts {
+export interface LinkDeps {
   readonly node: () => Libp2p;
   readonly clock: Clock;
   readonly random: Random;
@@ -71,7 +71,7 @@ interface Member {
 }
 
 export class Links {
-  readonly #parts: LinkParts;
+  readonly #deps: LinkDeps;
   readonly #redials = new Map<PeerId, { cancel(): void }>();
   readonly #mayTell: (key: string) => boolean;
   /** Addresses where another network key was found, with the monotonic time. */
@@ -81,9 +81,9 @@ export class Links {
   #members = new Map<PeerId, Member>();
   #closed = false;
 
-  constructor(parts: LinkParts) {
-    this.#parts = parts;
-    this.#mayTell = createThrottle(parts.clock);
+  constructor(deps: LinkDeps) {
+    this.#deps = deps;
+    this.#mayTell = createThrottle(deps.clock);
   }
 
   /** @returns the members with a valid peer id; an invalid record must not end this process */
@@ -97,7 +97,7 @@ export class Links {
       } catch (error) {
         if (!this.#mayTell(peer)) continue;
         const fields = { peer, reason: errorText(error) };
-        this.#parts.log.error("a member is ignored because its peer id is not valid", fields);
+        this.#deps.log.error("a member is ignored because its peer id is not valid", fields);
       }
     }
     for (const [peer, { addresses }] of this.#members) {
@@ -115,7 +115,7 @@ export class Links {
   /** Returns the open connections, oldest first. */
   all(peer: PeerId): readonly Connection[] {
     const id = this.#members.get(peer)?.id ?? peerIdFromString(peer);
-    return this.#parts
+    return this.#deps
       .node()
       .getConnections(id)
       .filter(({ status }) => status === "open");
@@ -141,7 +141,7 @@ export class Links {
 
   /** Dials a lost member again, at once, or after a pause if it seems to refuse this node. */
   onPeer(peer: PeerId, connected: boolean): void {
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     if (connected) {
       this.#since.set(peer, now);
       return;
@@ -153,8 +153,8 @@ export class Links {
 
   /** Dials a member until it is connected. The node with the lower peer id dials first. */
   keep(peer: PeerId, pauseMs = 0): void {
-    const { clock, random } = this.#parts;
-    const self = this.#parts.node().peerId.toString();
+    const { clock, random } = this.#deps;
+    const self = this.#deps.node().peerId.toString();
     if (this.#closed || peer === self || !this.#members.has(peer)) return;
     if (this.#redials.has(peer)) return;
     const [byte = 0] = random.bytes(1);
@@ -174,10 +174,10 @@ export class Links {
     const causes: string[] = [];
     let foreign = false;
     for (const address of addresses) {
-      const began = this.#parts.clock.monotonic();
+      const began = this.#deps.clock.monotonic();
       const target = multiaddr(address);
       try {
-        const connection = await this.#parts.node().dial(target, {
+        const connection = await this.#deps.node().dial(target, {
           signal: AbortSignal.timeout(timeoutMs),
         });
         return connection.remotePeer.toString();
@@ -205,10 +205,10 @@ export class Links {
   /** Called for a connection to another cluster, or to something that is not a node. */
   onForeign(address: string, direction: "inbound" | "outbound"): void {
     const plain = withoutPeer(multiaddr(address));
-    if (direction === "outbound") this.#foreign.set(plain, this.#parts.clock.monotonic());
+    if (direction === "outbound") this.#foreign.set(plain, this.#deps.clock.monotonic());
     // The port is left out, because callers use a new one each time.
     if (!this.#mayTell(`foreign ${plain.replace(/\/tcp\/\d+$/, "")}`)) return;
-    this.#parts.log.warn(
+    this.#deps.log.warn(
       "a connection was refused: the other side has another network key, so it belongs to another " +
         "cluster or is not a node",
       { address: plain, direction, code: "cluster_mismatch" },
@@ -217,7 +217,7 @@ export class Links {
 
   /** Closes the peer's connections after sending what is waiting. */
   close(peer: PeerId): void {
-    this.#parts
+    this.#deps
       .node()
       .hangUp(peerIdFromString(peer))
       .catch(() => undefined);
@@ -225,7 +225,7 @@ export class Links {
 
   /** Closes the peer's connections at once. */
   abort(peer: PeerId, reason: Error): void {
-    const connections = this.#parts.node().getConnections(peerIdFromString(peer));
+    const connections = this.#deps.node().getConnections(peerIdFromString(peer));
     for (const connection of [...connections]) connection.abort(reason);
   }
 
@@ -247,6 +247,6 @@ export class Links {
       throw new AppError("peer_unreachable", `peer ${peer} is not connected`);
     }
     const signal = AbortSignal.timeout(DIAL_MS.address * targets.length);
-    return this.#parts.node().dial(targets, { signal });
+    return this.#deps.node().dial(targets, { signal });
   }
 }

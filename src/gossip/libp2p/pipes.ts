@@ -8,7 +8,7 @@ import { send } from "./send.ts";
 
 const PART_BYTES = 4 * 1024 * 1024;
 /** Pipes that one member may have open here. */
-const PIPES_MOST = 1_000;
+const MAX_PIPES = 1_000;
 
 class Pipe extends Duplex {
   readonly #stream: Stream;
@@ -73,22 +73,22 @@ class Pipe extends Duplex {
   }
 }
 
-export interface PipeParts {
+export interface PipeDeps {
   readonly open: (peer: PeerId) => Promise<Stream>;
   readonly isMember: (peer: PeerId) => boolean;
 }
 
 export class Libp2pPipes implements Pipes {
-  readonly #parts: PipeParts;
+  readonly #deps: PipeDeps;
   #onPipe: ((pipe: Duplex, from: PeerId) => void) | undefined;
 
-  constructor(parts: PipeParts) {
-    this.#parts = parts;
+  constructor(deps: PipeDeps) {
+    this.#deps = deps;
   }
 
   async connect(to: PeerId): Promise<Duplex> {
     try {
-      return new Pipe(await this.#parts.open(to));
+      return new Pipe(await this.#deps.open(to));
     } catch (cause) {
       if (cause instanceof AppError) throw cause;
       throw new AppError(
@@ -109,10 +109,10 @@ export class Libp2pPipes implements Pipes {
   readonly handler = [
     (stream: Stream, { remotePeer }: { remotePeer: { toString(): string } }): void => {
       const from = remotePeer.toString();
-      if (this.#onPipe === undefined || !this.#parts.isMember(from)) {
+      if (this.#onPipe === undefined || !this.#deps.isMember(from)) {
         stream.abort(new Error("not a member"));
       } else this.#onPipe(new Pipe(stream), from);
     },
-    { maxInboundStreams: PIPES_MOST, maxOutboundStreams: PIPES_MOST },
+    { maxInboundStreams: MAX_PIPES, maxOutboundStreams: MAX_PIPES },
   ] as const;
 }

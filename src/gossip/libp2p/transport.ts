@@ -42,8 +42,8 @@ const MESSAGE_BYTES = 256 * 1024;
  * Every member is connected to every other one. libp2p's default of 300 would break larger
  * clusters.
  */
-const CONNECTIONS_MOST = 10_000;
-const STRANGERS_MOST = 16;
+const MAX_CONNECTIONS = 10_000;
+const MAX_STRANGERS = 16;
 const STRANGER_MS = 30_000;
 const STRANGER_FRAME_BYTES = 64 * 1024;
 /** Time for sending the remaining answers before an unwanted connection is closed. */
@@ -125,7 +125,7 @@ class Libp2pTransport implements Transport {
           denyInboundEncryptedConnection: (peer) => this.#isDenied(peer.toString()),
         },
         connectionManager: {
-          maxConnections: CONNECTIONS_MOST,
+          maxConnections: MAX_CONNECTIONS,
           inboundConnectionThreshold: 1_000,
           maxIncomingPendingConnections: 100,
           ...DIALLING,
@@ -466,8 +466,8 @@ class Libp2pTransport implements Transport {
     const strangers = this.connections().filter((one) => !this.#members.has(one));
     const removed = strangers.filter((one) => this.#removed.has(one)).length;
     // Removed members that return to learn of their removal must not block joining nodes.
-    if (this.#removed.has(peer)) return removed >= STRANGERS_MOST;
-    return strangers.length - removed >= STRANGERS_MOST || !this.#options.admitStrangers();
+    if (this.#removed.has(peer)) return removed >= MAX_STRANGERS;
+    return strangers.length - removed >= MAX_STRANGERS || !this.#options.admitStrangers();
   }
 
   #onPeer(peer: PeerId, connected: boolean): void {

@@ -7,7 +7,7 @@ import { isIPv4, isIPv6 } from "node:net";
 import { AppError } from "../../domain/index.ts";
 
 /** Other nodes try the addresses one after the other. A record can have 32. */
-const TOLD_MOST = 8;
+const MAX_TOLD = 8;
 
 /**
  * The system lists interfaces in the order of their creation: the host's own first, those of its
@@ -15,7 +15,7 @@ const TOLD_MOST = 8;
  */
 export function addressesToTell(own: readonly string[]): string[] {
   const outside = own.filter((address) => !/^\/(ip4\/127\.|ip6\/::1\/)/.test(address));
-  return (outside.length > 0 ? outside : own).slice(0, TOLD_MOST);
+  return (outside.length > 0 ? outside : own).slice(0, MAX_TOLD);
 }
 
 /** Default port of members. */

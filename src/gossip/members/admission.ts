@@ -26,13 +26,7 @@ import {
   revokeToken,
 } from "./admit.ts";
 import { ask } from "../ports/request.ts";
-import {
-  createHello,
-  helloSchema,
-  type HelloAnswer,
-  type Hello,
-  type HelloParts,
-} from "./hello.ts";
+import { createHello, helloSchema, type HelloAnswer, type Hello, type HelloDeps } from "./hello.ts";
 import { decodeJoinToken, encodeJoinToken, type JoinToken, type Sha256Hex } from "./join-token.ts";
 import type { PeerId, Registers, RequestOptions } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
@@ -68,7 +62,7 @@ export interface Self {
 }
 type ConfigEntry = Entry<"cluster">;
 
-export interface AdmissionParts extends HelloParts {
+export interface AdmissionDeps extends HelloDeps {
   readonly registers: Registers;
   readonly sha256Hex: Sha256Hex;
   /** Returns the network key in base64url, for join tokens. */
@@ -105,9 +99,9 @@ export interface Admission {
 }
 
 /** Registers the handler of protocol "join". */
-export function createAdmission(parts: AdmissionParts): Admission {
-  const { transport, members, clock, log, registers, sha256Hex } = parts;
-  const hello = createHello(parts);
+export function createAdmission(deps: AdmissionDeps): Admission {
+  const { transport, members, clock, log, registers, sha256Hex } = deps;
+  const hello = createHello(deps);
   const mayTell = createThrottle(clock);
   const stamp = () => new Date(clock.now()).toISOString();
 
@@ -206,8 +200,8 @@ export function createAdmission(parts: AdmissionParts): Admission {
         const text = "this host has no address that other nodes could reach: set p2p_announce";
         throw new AppError("config_invalid", text);
       }
-      const tokenId = parts.random.uuid();
-      const secret = Buffer.from(parts.random.bytes(24)).toString("base64url");
+      const tokenId = deps.random.uuid();
+      const secret = Buffer.from(deps.random.bytes(24)).toString("base64url");
       const expires = new Date(clock.now() + ttlSeconds * 1_000).toISOString();
       const record = {
         token_id: tokenId,
@@ -227,7 +221,7 @@ export function createAdmission(parts: AdmissionParts): Admission {
       const token = encodeJoinToken(
         {
           cluster_id: entry.value?.cluster_id ?? "",
-          psk: parts.psk(),
+          psk: deps.psk(),
           token_id: tokenId,
           secret,
           addresses,

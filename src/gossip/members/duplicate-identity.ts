@@ -2,7 +2,7 @@
  * Finds out whether two daemons run with one identity, and which of them started first. Every hello
  * is checked anew, because the other daemon may have been slow or out of reach at the last one.
  */
-import type { Parts, PeerId } from "../ports/ports.ts";
+import type { Deps, PeerId } from "../ports/ports.ts";
 
 /** Number of boot ids to remember per peer. */
 const BOOTS_KEPT = 8;
@@ -18,7 +18,7 @@ type Twin = "older" | "other";
 
 /** @param identify asks the daemon at the other end of one connection */
 export function createTwinCheck(
-  { transport, clock }: Pick<Parts, "transport" | "clock">,
+  { transport, clock }: Pick<Deps, "transport" | "clock">,
   identify: (peer: PeerId, connection: string) => Promise<Boot>,
 ): (peer: PeerId, bootId: string) => Promise<Twin | undefined> {
   const boots = new Map<PeerId, readonly string[]>();

@@ -8,7 +8,7 @@ import { AppError } from "../../domain/index.ts";
 import { checkSkew } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import { ask } from "../ports/request.ts";
-import type { Parts, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
+import type { Deps, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
 import { createTwinCheck } from "./duplicate-identity.ts";
 
 /** A daemon that is up answers at once. */
@@ -42,7 +42,7 @@ export const answerSchema = z.looseObject({
 });
 export type HelloAnswer = z.infer<typeof answerSchema>;
 
-export interface HelloParts extends Parts {
+export interface HelloDeps extends Deps {
   /** Random id of each start of the daemon. */
   readonly bootId: string;
   /** Reports whether the data folder is from another host, and no member has confirmed it yet. */
@@ -60,18 +60,18 @@ export interface Hello {
   onHeard: (peer: PeerId, problem: AppError | undefined) => void;
 }
 
-export function createHello(parts: HelloParts): Hello {
-  const { transport, members, clock } = parts;
+export function createHello(deps: HelloDeps): Hello {
+  const { transport, members, clock } = deps;
   const startedAt = clock.monotonic();
   // A daemon in doubt yields to any other, which therefore must not be told to yield as well.
-  const uptimeMs = () => (parts.isInDoubt?.() === true ? 0 : clock.monotonic() - startedAt);
+  const uptimeMs = () => (deps.isInDoubt?.() === true ? 0 : clock.monotonic() - startedAt);
 
   const exchange = async (peer: PeerId, options: PeerRequestOptions, check = false) => {
     const clusterId = members.config()?.cluster_id ?? "";
     const body = {
       type: "hello",
       cluster_id: clusterId,
-      boot_id: parts.bootId,
+      boot_id: deps.bootId,
       now: clock.now(),
       check,
     };
@@ -80,7 +80,7 @@ export function createHello(parts: HelloParts): Hello {
     return ask(transport, question, options);
   };
 
-  const twin = createTwinCheck(parts, (peer, connection) =>
+  const twin = createTwinCheck(deps, (peer, connection) =>
     exchange(peer, { timeoutMs: CHECK_TIMEOUT_MS, connection }, true),
   );
 
@@ -130,7 +130,7 @@ export function createHello(parts: HelloParts): Hello {
       return encodeAdmission({
         status: isKnown ? "member" : isRemoved ? "removed" : "unknown",
         cluster_id: config?.cluster_id ?? "",
-        boot_id: parts.bootId,
+        boot_id: deps.bootId,
         uptime_ms: uptimeMs(),
         conflict,
         newcomer: other === "older",

@@ -19,7 +19,7 @@ import {
 } from "../../domain/index.ts";
 import { ask } from "../ports/request.ts";
 import { decodeJson, encodeJson } from "../ports/json-body.ts";
-import type { Liveness, Parts, PeerId, ProbeLoad, Verdict } from "../ports/ports.ts";
+import type { Liveness, Deps, PeerId, ProbeLoad, Verdict } from "../ports/ports.ts";
 import { stateAnswerSchema } from "../sync/messages.ts";
 
 const PERIOD_MS = 1_000;
@@ -99,7 +99,7 @@ const decode = <T>(schema: z.ZodType<T>, body: Uint8Array): T =>
   decodeJson(schema, body, "a liveness message", BODY_BYTES);
 
 class Detector implements Liveness {
-  readonly #parts: Parts;
+  readonly #deps: Deps;
   readonly #peers = new Map<string, Peer>();
   readonly #listeners = new Set<(nodeId: string, state: LivenessState) => void>();
   readonly #queue = new Map<string, { claim: LivenessClaim; left: number }>();
@@ -117,16 +117,16 @@ class Detector implements Liveness {
   #off: (() => void)[] = [];
   #load: ProbeLoad | undefined;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#startedWall = parts.clock.now();
+  constructor(deps: Deps) {
+    this.#deps = deps;
+    this.#startedWall = deps.clock.now();
     this.#syncMembers();
-    parts.transport.handle("probe", (from, body) => this.#onProbe(from, body));
-    parts.transport.subscribe("liveness", (from, body) => this.#onNews(from, body));
+    deps.transport.handle("probe", (from, body) => this.#onProbe(from, body));
+    deps.transport.subscribe("liveness", (from, body) => this.#onNews(from, body));
   }
 
   stateOf(nodeId: string): LivenessState {
-    if (nodeId === this.#parts.members.self) return "alive";
+    if (nodeId === this.#deps.members.self) return "alive";
     return this.#peers.get(nodeId)?.state ?? "dead";
   }
 
@@ -150,7 +150,7 @@ class Detector implements Liveness {
   start(): void {
     if (this.#running) return;
     this.#running = true;
-    const { clock, members, transport, log } = this.#parts;
+    const { clock, members, transport, log } = this.#deps;
     for (const peer of this.#peers.values()) peer.knownAt = clock.monotonic();
     this.#off = [
       members.onChange(() => this.#syncMembers()),
@@ -179,18 +179,18 @@ class Detector implements Liveness {
   }
 
   async #restore(): Promise<void> {
-    const stored = await this.#parts.catalog.table("setting").get(INCARNATION_KEY);
+    const stored = await this.#deps.catalog.table("setting").get(INCARNATION_KEY);
     this.#incarnation = (typeof stored === "number" ? stored : 0) + 1;
     await this.#persist();
   }
 
   async #persist(): Promise<void> {
     const write = { table: "setting", key: INCARNATION_KEY, value: this.#incarnation } as const;
-    await this.#parts.catalog.merge([], { local: [write], sync: true });
+    await this.#deps.catalog.merge([], { local: [write], sync: true });
   }
 
   #syncMembers(): void {
-    const { members, clock } = this.#parts;
+    const { members, clock } = this.#deps;
     const others = new Set(members.others());
     for (const [node, peer] of this.#peers) {
       if (others.has(node)) continue;
@@ -214,17 +214,17 @@ class Detector implements Liveness {
   }
 
   #tickLater(): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#timer = clock.after(untilTick(clock, PERIOD_MS), () => this.#tick());
   }
 
   #tick(): void {
     if (!this.#running) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#tickLater();
     const gapMs = Math.round(clock.monotonic() - this.#lastTick);
     if (gapMs > STOOD_STILL_MS) {
-      this.#parts.log.warn("this node was suspended: the other nodes may have declared it dead", {
+      this.#deps.log.warn("this node was suspended: the other nodes may have declared it dead", {
         gap_ms: gapMs,
       });
     }
@@ -253,7 +253,7 @@ class Detector implements Liveness {
     const left = [...from];
     const picked: string[] = [];
     while (picked.length < wanted && left.length > 0) {
-      const bytes = this.#parts.random.bytes(4);
+      const bytes = this.#deps.random.bytes(4);
       const at = new DataView(bytes.buffer, bytes.byteOffset).getUint32(0) % left.length;
       picked.push(...left.splice(at, 1));
     }
@@ -263,7 +263,7 @@ class Detector implements Liveness {
   async #probe(node: string): Promise<void> {
     if (!this.#ready || this.#probing.has(node)) return;
     this.#probing.add(node);
-    const { clock, members } = this.#parts;
+    const { clock, members } = this.#deps;
     try {
       const begun = clock.monotonic();
       const limit = ANSWER_MS * (1 + this.#health);
@@ -306,7 +306,7 @@ class Detector implements Liveness {
   }
 
   async #send(node: string, target: string | undefined, timeoutMs: number) {
-    const { members, transport, log } = this.#parts;
+    const { members, transport, log } = this.#deps;
     const peerId = members.peerOf(node);
     if (peerId === undefined) return undefined;
     try {
@@ -330,7 +330,7 @@ class Detector implements Liveness {
   }
 
   async #onProbe(from: PeerId, body: Uint8Array): Promise<Uint8Array> {
-    const node = this.#parts.members.nodeOf(from);
+    const node = this.#deps.members.nodeOf(from);
     if (node === undefined)
       throw new AppError("not_a_member", "a probe came from a node that is not a member");
     if (!this.#ready)
@@ -354,7 +354,7 @@ class Detector implements Liveness {
   }
 
   #onNews(from: PeerId, body: Uint8Array): Verdict {
-    if (this.#parts.members.nodeOf(from) === undefined) return "ignore";
+    if (this.#deps.members.nodeOf(from) === undefined) return "ignore";
     try {
       const news = this.#decoded(from, () => decode(newsSchema, body));
       news.claims.forEach((claim) => this.#apply(claim));
@@ -369,10 +369,10 @@ class Detector implements Liveness {
     try {
       return read();
     } catch (error) {
-      const now = this.#parts.clock.monotonic();
+      const now = this.#deps.clock.monotonic();
       if (now - (this.#loggedAt.get(from) ?? -60_000) >= 60_000) {
         this.#loggedAt.set(from, now);
-        this.#parts.log.warn("invalid probe", { peer_id: from, reason: errorText(error) });
+        this.#deps.log.warn("invalid probe", { peer_id: from, reason: errorText(error) });
       }
       throw error;
     }
@@ -391,7 +391,7 @@ class Detector implements Liveness {
     const peer = this.#peers.get(receiver);
     if (peer === undefined || peer.state === "alive") return claims;
     const { state, incarnation } = peer;
-    return [{ node: receiver, state, incarnation, origin: this.#parts.members.self }, ...claims];
+    return [{ node: receiver, state, incarnation, origin: this.#deps.members.self }, ...claims];
   }
 
   /** The member has answered, so it is alive whatever was claimed. */
@@ -407,7 +407,7 @@ class Detector implements Liveness {
   }
 
   #apply(claim: LivenessClaim): void {
-    const { members } = this.#parts;
+    const { members } = this.#deps;
     const peer = this.#peers.get(claim.node);
     const known = claim.node === members.self ? this.#incarnation : peer?.incarnation;
     if (known === undefined || claim.incarnation - known > INCARNATION_LEAP) return;
@@ -427,7 +427,7 @@ class Detector implements Liveness {
 
   #refute(claim: LivenessClaim): void {
     if (claim.state === "alive" || claim.incarnation < this.#incarnation) return;
-    const { members, log } = this.#parts;
+    const { members, log } = this.#deps;
     this.#incarnation = claim.incarnation + 1;
     this.#persist().catch((error: unknown) =>
       log.warn("the incarnation could not be stored", { reason: errorText(error) }),
@@ -441,14 +441,14 @@ class Detector implements Liveness {
     peer.timer = undefined;
     if (peer.state === state) return;
     peer.state = state;
-    peer.since = this.#parts.clock.now();
+    peer.since = this.#deps.clock.now();
     peer.origins = new Set();
-    peer.suspectedAt = this.#parts.clock.monotonic();
+    peer.suspectedAt = this.#deps.clock.monotonic();
     for (const listener of this.#listeners) listener(node, state);
   }
 
   #arm(node: string, peer: Peer): void {
-    const { clock, members } = this.#parts;
+    const { clock, members } = this.#deps;
     peer.timer?.cancel();
     const total = suspicionMs(members.nodes().length, PERIOD_MS, peer.origins.size - 1);
     const left = Math.max(0, peer.suspectedAt + total - clock.monotonic());
@@ -470,7 +470,7 @@ class Detector implements Liveness {
 
   /** Claims spread with probes. The first node to make a claim also publishes it at once. */
   #spread(claim: LivenessClaim, publish: boolean): void {
-    const { members, transport, log } = this.#parts;
+    const { members, transport, log } = this.#deps;
     this.#queue.set(claim.node, { claim, left: retransmits(members.nodes().length) });
     if (!publish || !this.#running) return;
     transport
@@ -484,6 +484,6 @@ class Detector implements Liveness {
 /**
  * Creates the failure detector. Registers the handlers of protocol "probe" and topic "liveness".
  */
-export function createLiveness(parts: Parts): Liveness & { start(): void; stop(): void } {
-  return new Detector(parts);
+export function createLiveness(deps: Deps): Liveness & { start(): void; stop(): void } {
+  return new Detector(deps);
 }

@@ -14,7 +14,7 @@ import { ANOTHER_NODE } from "./advice.ts";
 import { addressesToTell } from "./addresses.ts";
 import type { Admission } from "./admission.ts";
 import { pickOne } from "../ports/pick.ts";
-import type { Parts, PeerId } from "../ports/ports.ts";
+import type { Deps, PeerId } from "../ports/ports.ts";
 import type { Warnings } from "./warnings.ts";
 
 /** Pause before a peer that reconnects often is asked again. */
@@ -43,7 +43,7 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
 const isSameSet = (a: readonly string[], b: readonly string[]): boolean =>
   a.length === b.length && a.every((one) => b.includes(one));
 
-export interface WelcomeParts extends Parts {
+export interface WelcomeDeps extends Deps {
   readonly admission: Admission;
   readonly warnings: Warnings;
   /** Called when another daemon ran with this node's identity before this one started. */
@@ -58,13 +58,13 @@ export interface IdentityProof {
   prove(): Promise<void>;
 }
 
-export function createWelcome(parts: WelcomeParts): {
+export function createWelcome(deps: WelcomeDeps): {
   start(): void;
   stop(): void;
   /** Addresses of this node that the cluster's record lacks. Its fact contains them. */
   untold(): readonly string[];
 } {
-  const { transport, members, clock, log, admission, warnings, identity } = parts;
+  const { transport, members, clock, log, admission, warnings, identity } = deps;
   const asked = new Map<PeerId, number>();
   let off: (() => void)[] = [];
   let timers: { cancel(): void }[] = [];
@@ -112,7 +112,7 @@ export function createWelcome(parts: WelcomeParts): {
     const peers = transport.connections();
     const doubtful = new Set(warnings.list().map(({ node_id }) => node_id));
     const chosen = new Set(peers.filter((peer) => doubtful.has(members.nodeOf(peer) ?? peer)));
-    const one = pickOne(parts.random, peers);
+    const one = pickOne(deps.random, peers);
     if (one !== undefined) chosen.add(one);
     for (const peer of chosen) void ask(peer);
   };
@@ -151,7 +151,7 @@ export function createWelcome(parts: WelcomeParts): {
     // If two daemons run, the one in an unknown place is the copy.
     const isCopy = side === "asked" && code === "identity_copied" && !identity.isProven();
     if (error.meta["newcomer"] === true || isCopy) {
-      parts.onCopy(new AppError(code, `${detail}. ${ANOTHER_NODE}`, { cause: error }));
+      deps.onCopy(new AppError(code, `${detail}. ${ANOTHER_NODE}`, { cause: error }));
     }
     return true;
   };

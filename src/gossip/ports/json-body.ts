@@ -3,7 +3,7 @@ import type { z } from "zod";
 import { AppError, JSON_LEVELS, isTooDeep } from "../../domain/index.ts";
 
 /** Leaves room around a request in a record. Far deeper values could not be written again. */
-const LEVELS_MOST = 2 * JSON_LEVELS;
+const MAX_LEVELS = 2 * JSON_LEVELS;
 
 export const encodeJson = (value: unknown): Uint8Array =>
   new TextEncoder().encode(JSON.stringify(value));
@@ -21,7 +21,7 @@ export function decodeJson<T>(
   try {
     if (body.length > limitBytes) throw new RangeError("too large");
     const text = new TextDecoder().decode(body);
-    if (isTooDeep(text, LEVELS_MOST)) throw new RangeError("too deep");
+    if (isTooDeep(text, MAX_LEVELS)) throw new RangeError("too deep");
     return schema.parse(JSON.parse(text));
   } catch (cause) {
     throw new AppError("wire_invalid", `${what} does not fit its schema`, { cause });

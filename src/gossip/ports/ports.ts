@@ -369,7 +369,7 @@ export interface Swarm {
 
 /* ---- common parts ---------------------------------------------------------------------------- */
 
-export interface Parts {
+export interface Deps {
   readonly transport: Transport;
   readonly members: Members;
   readonly catalog: Catalog;

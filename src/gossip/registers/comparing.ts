@@ -28,7 +28,7 @@ const ANSWER_MS = 500;
 const AGAIN_MS = 1_000;
 const TELL_MS = 60_000;
 
-export interface ComparingParts {
+export interface ComparingDeps {
   readonly members: Pick<Members, "self" | "peerOf" | "nodeOf" | "onChange">;
   readonly transport: Pick<Transport, "onConnection">;
   readonly clock: Clock;
@@ -47,7 +47,7 @@ export interface ComparingParts {
 }
 
 export class Comparing {
-  readonly #parts: ComparingParts;
+  readonly #deps: ComparingDeps;
   /** Voters that have told what they remember about this node since its start. */
   readonly #met = new Set<string>();
   /** Voters that are known to have heard of this node's present life. */
@@ -58,13 +58,13 @@ export class Comparing {
   #off: (() => void)[] = [];
   #stopped = false;
 
-  constructor(parts: ComparingParts) {
-    this.#parts = parts;
+  constructor(deps: ComparingDeps) {
+    this.#deps = deps;
   }
 
   /** Closes the gate at once, and opens it when the reachable voters have answered. */
   start(): void {
-    const { clock, gate, members, transport } = this.#parts;
+    const { clock, gate, members, transport } = this.#deps;
     const open = gate.hold("this voter is still comparing its state with the other voters");
     const patience = clock.after(FIRST_MS, open);
     const again = () => {
@@ -98,7 +98,7 @@ export class Comparing {
 
   /** Voters that can be asked, and are unmet, don't know of this start, or don't vote yet. */
   #awaited(): string[] {
-    const { members, restored, isUp, lives } = this.#parts;
+    const { members, restored, isUp, lives } = this.#deps;
     // A meeting may be over before the new life is on the disk, and so before it may be told.
     const untold = this.#others().filter(
       (one) => lives.present !== undefined && !this.#told.has(one),
@@ -110,18 +110,18 @@ export class Comparing {
 
   /** Processes what another voter says in a request or an answer. */
   hear(voter: string, { life, of }: Meeting): void {
-    const { lives, members, gate } = this.#parts;
+    const { lives, members, gate } = this.#deps;
     const peer = members.peerOf(voter);
     if (peer !== undefined) lives.hear(peer, life);
     const forgotten = lives.forgotten(of);
-    if (forgotten.length > 0) this.#parts.onForgotten(forgotten);
+    if (forgotten.length > 0) this.#deps.onForgotten(forgotten);
     this.#met.add(voter);
     gate.compared();
   }
 
   /** Returns what this node has to tell that voter. */
   meeting(voter: string): Meeting {
-    const { lives, members } = this.#parts;
+    const { lives, members } = this.#deps;
     const { present } = lives;
     const peer = members.peerOf(voter);
     const of = peer === undefined ? [] : [...lives.of(peer)];
@@ -133,21 +133,21 @@ export class Comparing {
    * voter.
    */
   #others(): string[] {
-    const { members, voters } = this.#parts;
+    const { members, voters } = this.#deps;
     const { nodes = [], previous = [] } = voters() ?? {};
     const all = new Set([...nodes, ...previous]);
     return all.delete(members.self) ? [...all] : [];
   }
 
   async #tell(): Promise<void> {
-    const { lives, log, clock, gate } = this.#parts;
+    const { lives, log, clock, gate } = this.#deps;
     this.#toldAt = clock.monotonic();
     const others = this.#others();
     if (others.length === 0) return gate.compared();
     await lives.advance().catch((error: unknown) => {
       log.debug("this voter's life could not be written yet", { reason: errorText(error) });
     });
-    const present = others.filter((voter) => this.#parts.isUp(voter));
+    const present = others.filter((voter) => this.#deps.isUp(voter));
     await Promise.all(present.map((voter) => this.#meet(voter)));
   }
 
@@ -156,7 +156,7 @@ export class Comparing {
     this.#asking.add(voter);
     try {
       const meeting = this.meeting(voter);
-      const answer = await this.#parts.ask(voter, meeting, ANSWER_MS);
+      const answer = await this.#deps.ask(voter, meeting, ANSWER_MS);
       if (meeting.life !== undefined) this.#told.add(voter);
       // Voters of earlier releases remember nothing.
       if (!this.#stopped) this.hear(voter, { ...answer, of: answer.of ?? [] });
@@ -174,7 +174,7 @@ export class Comparing {
 
   /** Plans the next round: soon while a voter is awaited, otherwise after a minute. */
   plan(): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     this.#timer?.cancel();
     if (this.#stopped) return;
     const pauseMs = this.#awaited().length === 0 ? TELL_MS : AGAIN_MS;

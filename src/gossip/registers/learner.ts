@@ -13,7 +13,7 @@ import {
   type RecordKind,
 } from "../../domain/index.ts";
 
-export interface LearnerParts {
+export interface LearnerDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -23,18 +23,18 @@ export interface LearnerParts {
 }
 
 export class Learner {
-  readonly #parts: LearnerParts;
+  readonly #deps: LearnerDeps;
   /** Registers whose proposer may have died after writing, with the time to check them. */
   readonly #unlearned = new Map<string, number>();
   #timer: { cancel(): void } | undefined;
   #stopped = false;
 
-  constructor(parts: LearnerParts) {
-    this.#parts = parts;
+  constructor(deps: LearnerDeps) {
+    this.#deps = deps;
   }
 
   later(key: string): void {
-    const { clock, random } = this.#parts;
+    const { clock, random } = this.#deps;
     const [byte = 0] = random.bytes(1);
     this.#unlearned.set(key, clock.monotonic() + LIMITS.registerLearnMs * (1 + byte / 256));
     this.#plan();
@@ -46,14 +46,14 @@ export class Learner {
   }
 
   #plan(): void {
-    this.#timer ??= this.#parts.clock.after(LIMITS.registerLearnMs, () => {
+    this.#timer ??= this.#deps.clock.after(LIMITS.registerLearnMs, () => {
       this.#timer = undefined;
       void this.#learn();
     });
   }
 
   async #learn(): Promise<void> {
-    const { clock, log, isUnlearned, read } = this.#parts;
+    const { clock, log, isUnlearned, read } = this.#deps;
     const nowMs = clock.monotonic();
     for (const [key, dueMs] of [...this.#unlearned]) {
       if (this.#stopped) return;

@@ -22,7 +22,7 @@ import { together } from "./together.ts";
 import type { WireOperation } from "./messages.ts";
 import type { VotedResult } from "./outbox.ts";
 
-export interface ProposerParts {
+export interface ProposerDeps {
   readonly nodeId: string;
   readonly clock: Clock;
   readonly random: Random;
@@ -82,7 +82,7 @@ const PROMISES_KEPT = 20_000;
 class Refused extends Error {}
 
 export class Proposer {
-  readonly #parts: ProposerParts;
+  readonly #deps: ProposerDeps;
   readonly #promised = new Map<string, Promised>();
   /**
    * Contains a part that is unique to this life of the node, because a ballot from before a restart
@@ -92,9 +92,9 @@ export class Proposer {
   /** Highest counter seen so far, so that a new ballot has a chance. */
   #highest = firstBallot("").counter;
 
-  constructor(parts: ProposerParts) {
-    this.#parts = parts;
-    this.#name = `${parts.nodeId}#${parts.random.uuid().slice(0, 13)}`;
+  constructor(deps: ProposerDeps) {
+    this.#deps = deps;
+    this.#name = `${deps.nodeId}#${deps.random.uuid().slice(0, 13)}`;
   }
 
   /**
@@ -109,13 +109,13 @@ export class Proposer {
     change: RegisterChange,
     options: { untilMs: number; signal?: AbortSignal; everywhere?: boolean; isNew?: boolean },
   ): Promise<Decision> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     let pauseMs: number = BACK_OFF_MS.first;
     const answered = new Map<string, boolean>();
     let isNew = options.isNew === true;
     for (;;) {
       options.signal?.throwIfAborted();
-      const voters = this.#parts.voters();
+      const voters = this.#deps.voters();
       const { untilMs, everywhere = false } = options;
       const round: Round = { key, voters, untilMs, everywhere, isNew, answered };
       isNew = false;
@@ -163,13 +163,13 @@ export class Proposer {
     }));
     const latest = latestAccepted(reports.map(({ accepted: one }) => one));
     this.#highest = Math.max(this.#highest, latest.ballot.counter);
-    const later = this.#parts.votersIn(round.key, latest.value);
+    const later = this.#deps.votersIn(round.key, latest.value);
     if (later !== undefined && later.number > round.voters.number) {
       // The proposer of these voters is gone, perhaps before a majority had accepted them. They are
       // chosen now, and the update is decided among them, so that no change begins before the
       // previous one has ended.
       await this.#accept(round, { ...latest, ballot });
-      await this.#parts.learn(later);
+      await this.#deps.learn(later);
       throw new Refused("the voters have changed");
     }
     const next = change(latest.value);
@@ -198,18 +198,18 @@ export class Proposer {
     const version = formerVersion === 0 ? this.#firstVersion() : formerVersion + 1;
     const accepted = { ballot, version, ...(value === null ? {} : { value }) };
     await this.#accept(round, accepted);
-    const later = this.#parts.votersIn(round.key, value);
+    const later = this.#deps.votersIn(round.key, value);
     if (later !== undefined && later.number > round.voters.number) {
       // Only the new voters decide about the next change, so promises of the former ones are
       // dropped.
       this.#promised.delete(round.key);
-      await this.#parts.learn(later);
+      await this.#deps.learn(later);
     }
     return decision(accepted, true);
   }
 
   #isFresh({ atMs }: Promised): boolean {
-    return this.#parts.clock.monotonic() - atMs < LIMITS.promiseKeptMs;
+    return this.#deps.clock.monotonic() - atMs < LIMITS.promiseKeptMs;
   }
 
   /**
@@ -219,13 +219,13 @@ export class Proposer {
    * age.
    */
   #nextCounter(): number {
-    const microseconds = Math.floor(this.#parts.clock.now() * 1_000);
+    const microseconds = Math.floor(this.#deps.clock.now() * 1_000);
     this.#highest = Math.max(this.#highest + 1, microseconds);
     return this.#highest;
   }
 
   #firstVersion(): number {
-    return Math.max(1, Math.floor(this.#parts.clock.now()));
+    return Math.max(1, Math.floor(this.#deps.clock.now()));
   }
 
   async #accept(round: Round, accepted: Accepted): Promise<void> {
@@ -233,7 +233,7 @@ export class Proposer {
     const next: Ballot = { counter: accepted.ballot.counter + 1, node: this.#name };
     this.#highest = Math.max(this.#highest, next.counter);
     const operation = { k: key, a: fromAccepted(accepted), next: fromBallot(next) };
-    const atMs = this.#parts.clock.monotonic();
+    const atMs = this.#deps.clock.monotonic();
     await this.#gather(round, operation);
     this.#promised.delete(key);
     this.#promised.set(key, { number: voters.number, ballot: next, accepted, atMs });
@@ -246,7 +246,7 @@ export class Proposer {
 
   /** Collects results of a majority. @throws Refused when that is impossible or takes too long */
   #gather({ voters, untilMs, answered }: Round, operation: WireOperation): Promise<VotedResult[]> {
-    const { clock, ask } = this.#parts;
+    const { clock, ask } = this.#deps;
     const needed = majorityOf(voters.nodes.length);
     return new Promise((resolve, reject) => {
       const votes: { voter: string; unmet: readonly string[]; result: VotedResult }[] = [];
@@ -294,7 +294,7 @@ export class Proposer {
   }
 
   #chance(): number {
-    const [byte = 0] = this.#parts.random.bytes(1);
+    const [byte = 0] = this.#deps.random.bytes(1);
     return byte / 256;
   }
 }

@@ -22,7 +22,7 @@ export interface Reading {
 
 export const emptyReading = (voter: string): Reading => ({ voter, rows: new Map(), unmet: [] });
 
-export interface ReaderParts {
+export interface ReaderDeps {
   readonly acceptor: Acceptor;
   readonly clock: Pick<Clock, "sleep">;
   /** Requests one page of a voter's registers. @throws AppError peer_unreachable */
@@ -36,10 +36,10 @@ export interface ReaderParts {
 }
 
 export class Reader {
-  readonly #parts: ReaderParts;
+  readonly #deps: ReaderDeps;
 
-  constructor(parts: ReaderParts) {
-    this.#parts = parts;
+  constructor(deps: ReaderDeps) {
+    this.#deps = deps;
   }
 
   /** Requests page after page. @returns false if the dump is incomplete or no longer needed */
@@ -49,7 +49,7 @@ export class Reader {
     question: DumpQuestion,
     isEnough: () => boolean = () => false,
   ): Promise<boolean> {
-    const { acceptor, askDump, clock, isOver } = this.#parts;
+    const { acceptor, askDump, clock, isOver } = this.#deps;
     const { voter, rows } = reading;
     let latest: unknown;
     for (let { after } = question; !isOver() && !isEnough();) {
@@ -76,7 +76,7 @@ export class Reader {
 
   /** Requests the values that this node lacks. @returns false if one was not served */
   async complete(readings: readonly Reading[], voters: VoterConfig): Promise<boolean> {
-    const lacking = await this.#parts.acceptor.lacking(readings.map(({ rows }) => rows));
+    const lacking = await this.#deps.acceptor.lacking(readings.map(({ rows }) => rows));
     const pulled = readings.map(async (reading) => {
       const keys = lacking.get(reading.rows) ?? [];
       for (let at = 0; at < keys.length; at += KEYS_A_MESSAGE) {

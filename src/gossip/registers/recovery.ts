@@ -46,7 +46,7 @@ const COUNTER_LEAP = 1_000_000;
 export const neededToRecover = ({ nodes }: VoterConfig): number =>
   nodes.length - majorityOf(nodes.length) + 1;
 
-export interface RecoveryParts {
+export interface RecoveryDeps {
   readonly nodeId: string;
   readonly acceptor: Acceptor;
   readonly lives: Lives;
@@ -69,23 +69,23 @@ interface Source extends Vote {
 }
 
 export class Recovery {
-  readonly #parts: RecoveryParts;
+  readonly #deps: RecoveryDeps;
   readonly #startedAt: number;
   #running: Promise<void> | undefined;
   #stopped = false;
 
-  constructor(parts: RecoveryParts) {
-    this.#parts = parts;
-    this.#startedAt = parts.clock.monotonic();
+  constructor(deps: RecoveryDeps) {
+    this.#deps = deps;
+    this.#startedAt = deps.clock.monotonic();
   }
 
   /** Begins the recovery. This disk does not know these lives of its own voter. */
   async found(forgotten: readonly Life[]): Promise<void> {
-    const { acceptor, lives } = this.#parts;
+    const { acceptor, lives } = this.#deps;
     // Everything forgotten is older than this start, so a recovery in progress covers it.
     if (!acceptor.isRestored) {
       const marked = acceptor.markRestored();
-      this.#parts.onChange(true);
+      this.#deps.onChange(true);
       await marked;
     }
     await lives.adopt(forgotten);
@@ -93,7 +93,7 @@ export class Recovery {
 
   /** Continues an unfinished recovery. */
   resume(): void {
-    const { acceptor, onChange } = this.#parts;
+    const { acceptor, onChange } = this.#deps;
     if (this.#stopped || this.#running !== undefined || !acceptor.isRestored) return;
     onChange(true);
     this.#running = this.#run().finally(() => (this.#running = undefined));
@@ -105,7 +105,7 @@ export class Recovery {
   }
 
   async #run(): Promise<void> {
-    const { acceptor, clock, log, onChange } = this.#parts;
+    const { acceptor, clock, log, onChange } = this.#deps;
     for (let pauseMs: number = RETRY_MS.first; !this.#stopped;) {
       try {
         const voters = acceptor.installed;
@@ -121,7 +121,7 @@ export class Recovery {
   }
 
   async #attempt(voters: VoterConfig): Promise<void> {
-    const { acceptor, clock, log, nodeId } = this.#parts;
+    const { acceptor, clock, log, nodeId } = this.#deps;
     if (!voters.nodes.includes(nodeId)) return;
     await acceptor.install(voters);
     const sources = await this.#sources(voters);
@@ -133,11 +133,7 @@ export class Recovery {
       acceptor,
       clock,
       askDump: (voter, _voters, dump) =>
-        this.#parts.ask(
-          voter,
-          { v: 1, voters, dump, recover: floor },
-          LIMITS.registerDumpTimeoutMs,
-        ),
+        this.#deps.ask(voter, { v: 1, voters, dump, recover: floor }, LIMITS.registerDumpTimeoutMs),
       isOver: () => this.#stopped,
     });
     const readings = sources.map(({ voter }) => emptyReading(voter));
@@ -165,7 +161,7 @@ export class Recovery {
 
   /** Returns the voters to read, or undefined while too few answer. */
   async #sources(voters: VoterConfig): Promise<readonly Source[] | undefined> {
-    const { nodeId, isMember } = this.#parts;
+    const { nodeId, isMember } = this.#deps;
     const others = voters.nodes.filter((voter) => voter !== nodeId);
     // No other voter has the data that a cluster's only voter has lost.
     if (others.length === 0) return [];
@@ -194,7 +190,7 @@ export class Recovery {
   }
 
   async #look(voter: string, voters: VoterConfig): Promise<Source | undefined> {
-    const { acceptor, ask, clock } = this.#parts;
+    const { acceptor, ask, clock } = this.#deps;
     const question = { v: 1 as const, voters, ops: [], recover: 0 };
     const answer = await ask(voter, question, LIMITS.registerRequestTimeoutMs);
     if (answer.voters !== undefined) await acceptor.install(answer.voters);

@@ -17,7 +17,7 @@ import {
 import { Acceptor } from "./acceptor.ts";
 import { ask } from "../ports/request.ts";
 import { Counts } from "../ports/counts.ts";
-import type { Change, Liveness, Parts, RegisterCounts, Registers } from "../ports/ports.ts";
+import type { Change, Liveness, Deps, RegisterCounts, Registers } from "../ports/ports.ts";
 import { Comparing } from "./comparing.ts";
 import { VoteGate } from "./gate.ts";
 import { Learner } from "./learner.ts";
@@ -62,10 +62,10 @@ interface SettleOptions extends UpdateOptions {
   readonly everywhere?: boolean;
 }
 
-export type RegisterParts = Parts & { readonly liveness: Pick<Liveness, "isUp"> };
+export type RegisterDeps = Deps & { readonly liveness: Pick<Liveness, "isUp"> };
 
-export function createRegisters(parts: RegisterParts): OpenedRegisters {
-  return new NodeRegisters(parts);
+export function createRegisters(deps: RegisterDeps): OpenedRegisters {
+  return new NodeRegisters(deps);
 }
 
 class NodeRegisters implements OpenedRegisters {
@@ -74,7 +74,7 @@ class NodeRegisters implements OpenedRegisters {
   readonly #lives: Lives;
   readonly #comparing: Comparing;
   readonly #recovery: Recovery;
-  readonly #parts: RegisterParts;
+  readonly #deps: RegisterDeps;
   readonly #acceptor: Acceptor;
   readonly #voters: Voters;
   readonly #proposer: Proposer;
@@ -89,9 +89,9 @@ class NodeRegisters implements OpenedRegisters {
   readonly #loaded: Promise<void>;
   #load: () => void = () => undefined;
 
-  constructor(parts: RegisterParts) {
-    const { catalog, clock, random, log, members, transport } = parts;
-    this.#parts = parts;
+  constructor(deps: RegisterDeps) {
+    const { catalog, clock, random, log, members, transport } = deps;
+    this.#deps = deps;
     this.gate = new VoteGate(clock);
     this.#lives = new Lives(catalog, clock, random.uuid().slice(0, 13));
     this.#acceptor = new Acceptor(catalog, clock, this.gate, this.#lives);
@@ -131,7 +131,7 @@ class NodeRegisters implements OpenedRegisters {
       log,
       lives: this.#lives,
       gate: this.gate,
-      isUp: (voter) => parts.liveness.isUp(voter),
+      isUp: (voter) => deps.liveness.isUp(voter),
       restored: () => this.restored.list(),
       voters: () => this.#known(),
       ask: (voter, meet, timeoutMs) =>
@@ -161,7 +161,7 @@ class NodeRegisters implements OpenedRegisters {
   }
 
   async start(): Promise<void> {
-    const { members, log } = this.#parts;
+    const { members, log } = this.#deps;
     await this.#acceptor.load();
     await this.#lives.load();
     this.#comparing.start();
@@ -200,7 +200,7 @@ class NodeRegisters implements OpenedRegisters {
     const key = `${kind}/${id}`;
     const before = this.#tails.get(key) ?? Promise.resolve();
     // Includes the time in the queue, so that the caller gets its answer in time.
-    const untilMs = this.#parts.clock.monotonic() + (options.timeoutMs ?? LIMITS.registerTimeoutMs);
+    const untilMs = this.#deps.clock.monotonic() + (options.timeoutMs ?? LIMITS.registerTimeoutMs);
     const fitting = fittingChange(kind, change);
     const result = before.then(() => this.#update(kind, id, fitting, untilMs, options));
     const settled = result.catch((error: unknown) => {
@@ -245,7 +245,7 @@ class NodeRegisters implements OpenedRegisters {
     untilMs: number,
     { signal, everywhere = false, isNew = false }: SettleOptions,
   ): Promise<Entry<K> | undefined> {
-    const { catalog, members } = this.#parts;
+    const { catalog, members } = this.#deps;
     signal?.throwIfAborted();
     if (members.voters() === undefined) return this.#updateAlone(kind, id, change);
     await this.#loaded;
@@ -274,7 +274,7 @@ class NodeRegisters implements OpenedRegisters {
   }
 
   #isMajorityUp(): boolean {
-    const { members, liveness } = this.#parts;
+    const { members, liveness } = this.#deps;
     const voters = members.voters()?.nodes ?? [];
     return voters.filter((node) => liveness.isUp(node)).length >= majorityOf(voters.length);
   }
@@ -285,7 +285,7 @@ class NodeRegisters implements OpenedRegisters {
     id: string,
     change: Change<K>,
   ): Promise<Entry<K> | undefined> {
-    const { catalog, clock } = this.#parts;
+    const { catalog, clock } = this.#deps;
     const current = catalog.get(CLUSTER, kind, id);
     const next = change(current?.value);
     if (next === undefined || (next === null && current?.value === undefined)) {
@@ -307,7 +307,7 @@ class NodeRegisters implements OpenedRegisters {
   }
 
   #known(): VoterConfig | undefined {
-    const known = this.#parts.members.voters();
+    const known = this.#deps.members.voters();
     const { installed } = this.#acceptor;
     return (installed?.number ?? 0) > (known?.number ?? 0) ? installed : (known ?? installed);
   }
@@ -329,7 +329,7 @@ class NodeRegisters implements OpenedRegisters {
   }
 
   async #send(voter: string, request: RegisterRequest, timeoutMs: number): Promise<RegisterAnswer> {
-    const { members, transport } = this.#parts;
+    const { members, transport } = this.#deps;
     if (voter === members.self) return this.#serve(voter, request);
     const peer = members.peerOf(voter);
     if (peer === undefined) throw new AppError("peer_unreachable", `${voter} is not a member`);

@@ -14,11 +14,11 @@ import {
   type Entry,
 } from "../../domain/index.ts";
 import { ask } from "../ports/request.ts";
-import type { Parts } from "../ports/ports.ts";
+import type { Deps } from "../ports/ports.ts";
 import { answerSchema, decodeMessage, encodeMessage, type WireAccepted } from "./messages.ts";
 import type { StoredRow } from "./rows.ts";
 
-type SalvageParts = Pick<Parts, "catalog" | "members" | "transport">;
+type SalvageDeps = Pick<Deps, "catalog" | "members" | "transport">;
 
 export interface Salvage {
   /** Members of which everything was read. */
@@ -47,8 +47,8 @@ export async function salvageOwn(catalog: Catalog): Promise<Entry[]> {
 }
 
 /** Reads a member's registers, which include its catalog's records, as a new voter would. */
-async function readMember(parts: SalvageParts, node: string, found: Salvage): Promise<void> {
-  const { catalog, members, transport } = parts;
+async function readMember(deps: SalvageDeps, node: string, found: Salvage): Promise<void> {
+  const { catalog, members, transport } = deps;
   const to = members.peerOf(node);
   let voters = members.voters();
   if (to === undefined || voters === undefined) return;
@@ -67,11 +67,11 @@ async function readMember(parts: SalvageParts, node: string, found: Salvage): Pr
 }
 
 /** Lists what the connected members hold beyond this node's catalog. Skips those that fail. */
-export async function salvageOthers(parts: SalvageParts): Promise<Salvage> {
-  const { members, transport } = parts;
+export async function salvageOthers(deps: SalvageDeps): Promise<Salvage> {
+  const { members, transport } = deps;
   const found: Salvage = { nodes: [], entries: [] };
   const connected = new Set(transport.connections().map((peer) => members.nodeOf(peer)));
   const others = members.others().filter((node) => connected.has(node));
-  await Promise.allSettled(others.map((node) => readMember(parts, node, found)));
+  await Promise.allSettled(others.map((node) => readMember(deps, node, found)));
   return found;
 }

@@ -31,33 +31,33 @@ import {
   type VoterConfig,
 } from "../../domain/index.ts";
 import type { Acceptor } from "./acceptor.ts";
-import { Reader, emptyReading, type ReaderParts, type Reading } from "./reading.ts";
+import { Reader, emptyReading, type ReaderDeps, type Reading } from "./reading.ts";
 import { together } from "./together.ts";
 
-export interface VotersParts {
+export interface VotersDeps {
   readonly nodeId: string;
   readonly acceptor: Acceptor;
   readonly clock: Clock;
   readonly log: Log;
-  readonly askDump: ReaderParts["askDump"];
+  readonly askDump: ReaderDeps["askDump"];
 }
 
 const RETRY_MS = { first: 50, most: 2_000 } as const;
 
 export class Voters {
-  readonly #parts: VotersParts;
+  readonly #deps: VotersDeps;
   #activating: Promise<void> | undefined;
   readonly #reader: Reader;
   #stopped = false;
 
-  constructor(parts: VotersParts) {
-    this.#parts = parts;
-    this.#reader = new Reader({ ...parts, isOver: () => this.#stopped });
+  constructor(deps: VotersDeps) {
+    this.#deps = deps;
+    this.#reader = new Reader({ ...deps, isOver: () => this.#stopped });
   }
 
   /** Called with every configuration that arrives. Resolves when it is installed. */
   async hear(voters: VoterConfig): Promise<void> {
-    const { acceptor, log } = this.#parts;
+    const { acceptor, log } = this.#deps;
     try {
       if (await acceptor.install(voters)) {
         const fields = { number: voters.number, voters: voters.nodes.join(",") };
@@ -84,7 +84,7 @@ export class Voters {
   }
 
   #isWanted(): boolean {
-    const { acceptor, nodeId } = this.#parts;
+    const { acceptor, nodeId } = this.#deps;
     const { installed } = acceptor;
     if (this.#stopped || installed === undefined) return false;
     // A voter that has forgotten data needs a recovery first, see recovery.ts.
@@ -93,7 +93,7 @@ export class Voters {
   }
 
   async #activate(): Promise<void> {
-    const { acceptor, clock, log } = this.#parts;
+    const { acceptor, clock, log } = this.#deps;
     for (let pauseMs: number = RETRY_MS.first; this.#isWanted();) {
       const voters = acceptor.installed;
       if (voters === undefined) return;

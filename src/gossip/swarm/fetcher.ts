@@ -20,7 +20,7 @@ import {
 } from "../../domain/index.ts";
 import type { LaneBook } from "../channels/connection-pool.ts";
 import { DiskFault, type ChunkSink, type Lanes } from "../channels/data-channels.ts";
-import type { Liveness, Parts } from "../ports/ports.ts";
+import type { Liveness, Deps } from "../ports/ports.ts";
 import { askChunks, type Arrival } from "./arrival.ts";
 import type { Compressor } from "../channels/compression.ts";
 import type { Limiter } from "./limiter.ts";
@@ -42,7 +42,7 @@ const LIMITED_MS = 20;
 /** A chunk requested this long ago may be requested from one other neighbour. */
 const RESCUE_MS = 2_000;
 
-export interface FetchParts extends Parts {
+export interface FetchDeps extends Deps {
   readonly store: SwarmStore;
   readonly liveness: Pick<Liveness, "isUp">;
   readonly compress: Compressor | undefined;
@@ -65,7 +65,7 @@ interface InFlight {
 
 export class FetchTask implements Asker {
   readonly artifact: ArtifactRecord;
-  readonly #parts: FetchParts;
+  readonly #deps: FetchDeps;
   readonly #holders: Holders;
   readonly #inFlight = new Map<number, InFlight>();
   readonly #abort = new AbortController();
@@ -88,12 +88,12 @@ export class FetchTask implements Asker {
   /** Chunks that are not holes. */
   chunkTotal = 0;
 
-  constructor(artifact: ArtifactRecord, parts: FetchParts) {
+  constructor(artifact: ArtifactRecord, deps: FetchDeps) {
     this.artifact = artifact;
-    this.#parts = parts;
-    this.#holders = new Holders(artifact, parts, parts.rng);
-    this.#neighbours = new Neighbours(this.#holders, parts.clock, 0);
-    this.logId = Buffer.from(parts.random.bytes(6)).toString("hex");
+    this.#deps = deps;
+    this.#holders = new Holders(artifact, deps, deps.rng);
+    this.#neighbours = new Neighbours(this.#holders, deps.clock, 0);
+    this.logId = Buffer.from(deps.random.bytes(6)).toString("hex");
   }
 
   get signal(): AbortSignal {
@@ -126,7 +126,7 @@ export class FetchTask implements Asker {
 
   /** @throws AppError fetch_failed, disk_space_low; the reason given to `cancel` */
   async run(): Promise<void> {
-    const { store } = this.#parts;
+    const { store } = this.#deps;
     const known = await store.partialManifest(this.artifact.digest);
     const manifest = known ?? (await this.#fetchManifest());
     this.signal.throwIfAborted();
@@ -137,14 +137,14 @@ export class FetchTask implements Asker {
       this.chunkTotal = holes.length - holes.count;
       this.#chunksLeft = holes.length - partial.have.count;
       this.#counted = new Bitfield(holes.length, partial.have.bytes);
-      this.#neighbours = new Neighbours(this.#holders, this.#parts.clock, holes.length);
+      this.#neighbours = new Neighbours(this.#holders, this.#deps.clock, holes.length);
       this.#room = await store.holdSpace?.(this.#chunksLeft * manifest.chunkSizeBytes);
       this.#lacking = lackingByHash(partial);
       this.#missing = new LackingChunks(partial.have);
       this.partial = partial;
-      this.#parts.onProgress(this);
+      this.#deps.onProgress(this);
       // Without a sink, chunks pass through this thread, which then gets the disk's error itself.
-      this.#sink = await this.#parts.lanes?.open(partial.path, manifest).catch(() => undefined);
+      this.#sink = await this.#deps.lanes?.open(partial.path, manifest).catch(() => undefined);
       await this.#reuse(partial);
       if (!partial.have.isFull) await this.#exchange();
       await this.#sink?.close();
@@ -157,13 +157,13 @@ export class FetchTask implements Asker {
 
   async #reuse(partial: PartialArtifact): Promise<void> {
     const before = this.#chunksLeft;
-    const { store, log } = this.#parts;
+    const { store, log } = this.#deps;
     const put = (index: number, chunk: Chunk) => this.#put(index, chunk);
     const { signal } = this;
     const lacking = this.#lacking;
     await reuseChunks({ store, partial, lacking, put, sink: this.#sink, signal, log });
     const reused = before - this.#chunksLeft;
-    if (reused > 0) this.#parts.onReused(this.artifact.digest, reused);
+    if (reused > 0) this.#deps.onReused(this.artifact.digest, reused);
   }
 
   /** Writes a verified chunk at every index that has the same bytes. */
@@ -187,7 +187,7 @@ export class FetchTask implements Asker {
       this.#chunksLeft--;
     }
     this.#lacking.delete(key);
-    this.#parts.onProgress(this);
+    this.#deps.onProgress(this);
   }
 
   /* ---- asking -------------------------------------------------------------------------------- */
@@ -199,12 +199,12 @@ export class FetchTask implements Asker {
   ): Promise<Uint8Array> {
     const body = encodeMessage(request, options.body === undefined ? [] : [options.body]);
     const { timeoutMs } = options;
-    const { transport } = this.#parts;
+    const { transport } = this.#deps;
     return transport.request(neighbour.peerId, "swarm", body, { timeoutMs, signal: this.signal });
   }
 
   async #fetchManifest(): Promise<ChunkManifest> {
-    const { clock, rng, log } = this.#parts;
+    const { clock, rng, log } = this.#deps;
     for (let round = 1; ; round++) {
       this.#holders.assertAny(() => []);
       for (const { nodeId, peerId } of this.#holders.candidates()) {
@@ -223,7 +223,7 @@ export class FetchTask implements Asker {
   }
 
   async #exchange(): Promise<void> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     let timer: { cancel(): void } | undefined;
     try {
       await new Promise<void>((resolve, reject) => {
@@ -253,7 +253,7 @@ export class FetchTask implements Asker {
     this.#holders.assertAny(() => missing.indexes());
     this.#neighbours.meet(missing);
     this.#lookAgain();
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     if (now - this.#checkpointAt >= CHECKPOINT_MS) {
       this.#checkpointAt = now;
       this.partial?.checkpoint().catch((error: unknown) => this.#settle?.reject(error));
@@ -265,7 +265,7 @@ export class FetchTask implements Asker {
     const partial = this.partial;
     if (partial === undefined || this.signal.aborted || this.#settle === undefined) return;
     if (partial.have.isFull && this.#chunksLeft === 0) return this.#settle.resolve();
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     for (const neighbour of this.#neighbours) {
       if (neighbour.notBefore > now) continue;
       if (neighbour.have === undefined || (neighbour.requests === 0 && !neighbour.complete)) {
@@ -295,7 +295,7 @@ export class FetchTask implements Asker {
       neighbour.hasNothing = !fresh && indexes.length === 0;
       if (neighbour.hasNothing) return;
       const count = fresh ? limit : indexes.length;
-      if (!this.#parts.download.tryTake(count * chunkSizeBytes)) return this.#pumpSoon();
+      if (!this.#deps.download.tryTake(count * chunkSizeBytes)) return this.#pumpSoon();
       void this.#request(neighbour, partial, { fresh, indexes, count });
     }
   }
@@ -304,7 +304,7 @@ export class FetchTask implements Asker {
   #pumpSoon(): void {
     if (this.#limited) return;
     this.#limited = true;
-    this.#parts.clock.after(LIMITED_MS, () => {
+    this.#deps.clock.after(LIMITED_MS, () => {
       this.#limited = false;
       this.#pump();
     });
@@ -318,10 +318,10 @@ export class FetchTask implements Asker {
       limit,
       isWanted: (index) => !this.#inFlight.has(index) && isLacking(index),
       availability: (index) => this.#neighbours.availability[index] ?? 0,
-      random: this.#parts.rng,
+      random: this.#deps.rng,
     });
     if (indexes.length > 0) return indexes;
-    const before = this.#parts.clock.monotonic() - RESCUE_MS;
+    const before = this.#deps.clock.monotonic() - RESCUE_MS;
     return [...this.#inFlight]
       .filter(
         ([index, { since, from }]) =>
@@ -337,7 +337,7 @@ export class FetchTask implements Asker {
     plan: { fresh: boolean; indexes: readonly number[]; count: number },
   ): Promise<void> {
     const { digest } = this.artifact;
-    const since = this.#parts.clock.monotonic();
+    const since = this.#deps.clock.monotonic();
     for (const index of plan.indexes) {
       const known = this.#inFlight.get(index);
       if (known === undefined) this.#inFlight.set(index, { since, from: [neighbour] });
@@ -347,7 +347,7 @@ export class FetchTask implements Asker {
     let bytes = 0;
     try {
       const arrival = await askChunks(
-        { ...this.#parts, asker: this, sink: this.#sink, manifest: partial.manifest },
+        { ...this.#deps, asker: this, sink: this.#sink, manifest: partial.manifest },
         {
           neighbour,
           digest,
@@ -411,7 +411,7 @@ export class FetchTask implements Asker {
     { head, chunk: arrived }: Arrival,
     asked: ReadonlySet<number> | undefined,
   ): Promise<number> {
-    const { onReceived } = this.#parts;
+    const { onReceived } = this.#deps;
     const partial = this.partial;
     let bytes = 0;
     for (const [n, [index, length]] of head.chunks.entries()) {
@@ -448,15 +448,15 @@ export class FetchTask implements Asker {
     const { artifact_id, digest } = this.artifact;
     const fields = { node_id: nodeId, artifact_id, reason: errorText(error) };
     if (isAppError(error, "chunk_mismatch")) {
-      this.#parts.onMismatch(digest, nodeId, Number(error.meta["index"]));
-      this.#parts.log.warn("a peer sent a wrong chunk and is not asked again", fields);
+      this.#deps.onMismatch(digest, nodeId, Number(error.meta["index"]));
+      this.#deps.log.warn("a peer sent a wrong chunk and is not asked again", fields);
       return this.#ban(nodeId);
     }
-    this.#parts.log.debug("a peer did not deliver", fields);
+    this.#deps.log.debug("a peer did not deliver", fields);
     if (isAppError(error, "artifact_source_missing")) neighbour.forget();
-    neighbour.failed(this.#parts.rng);
-    const wait = neighbour.notBefore - this.#parts.clock.monotonic();
-    this.#parts.clock.after(wait, () => {
+    neighbour.failed(this.#deps.rng);
+    const wait = neighbour.notBefore - this.#deps.clock.monotonic();
+    this.#deps.clock.after(wait, () => {
       neighbour.notBefore = 0;
       this.#pump();
     });
@@ -491,7 +491,7 @@ export class FetchTask implements Asker {
       this.#holders.hearOf(head.fetchers);
       const isNew = (neighbour.have?.count ?? 0) > before;
       const pause = isNew || this.#chunksLeft > 0 ? POLL_MS.busy : POLL_MS.idle;
-      neighbour.pollAt = this.#parts.clock.monotonic() + pause;
+      neighbour.pollAt = this.#deps.clock.monotonic() + pause;
     } catch (error) {
       this.#failed(neighbour, error);
     }

@@ -2,7 +2,7 @@
  * Finds nodes that may have chunks of an artifact, by the catalog's facts and by what peers report.
  */
 import { AppError, type ArtifactRecord } from "../../domain/index.ts";
-import type { Liveness, Parts, PeerId } from "../ports/ports.ts";
+import type { Liveness, Deps, PeerId } from "../ports/ports.ts";
 
 /** A fetch ends when no live node was known to have any missing chunk for this long. */
 const NO_HOLDER_MS = 60_000;
@@ -15,12 +15,12 @@ export interface Candidate {
   readonly complete: boolean;
 }
 
-export interface HolderParts extends Pick<Parts, "catalog" | "members" | "clock"> {
+export interface HolderDeps extends Pick<Deps, "catalog" | "members" | "clock"> {
   readonly liveness: Pick<Liveness, "isUp">;
 }
 
 export class Holders {
-  readonly #parts: HolderParts;
+  readonly #deps: HolderDeps;
   readonly #artifact: ArtifactRecord;
   readonly #random: () => number;
   readonly #banned = new Set<string>();
@@ -28,11 +28,11 @@ export class Holders {
   readonly #heardOf = new Set<string>();
   #lastSeenAt: number;
 
-  constructor(artifact: ArtifactRecord, parts: HolderParts, random: () => number) {
+  constructor(artifact: ArtifactRecord, deps: HolderDeps, random: () => number) {
     this.#artifact = artifact;
-    this.#parts = parts;
+    this.#deps = deps;
     this.#random = random;
-    this.#lastSeenAt = parts.clock.monotonic();
+    this.#lastSeenAt = deps.clock.monotonic();
   }
 
   ban(nodeId: string): void {
@@ -44,7 +44,7 @@ export class Holders {
   }
 
   isUp(nodeId: string): boolean {
-    return this.#parts.liveness.isUp(nodeId);
+    return this.#deps.liveness.isUp(nodeId);
   }
 
   hearOf(nodeIds: readonly string[]): void {
@@ -53,7 +53,7 @@ export class Holders {
 
   /** Notes that a live node has some of the missing chunks. */
   saw(): void {
-    this.#lastSeenAt = this.#parts.clock.monotonic();
+    this.#lastSeenAt = this.#deps.clock.monotonic();
   }
 
   /**
@@ -61,7 +61,7 @@ export class Holders {
    * @throws AppError fetch_failed when `saw` was not called for a minute
    */
   assertAny(lacking: () => readonly number[]): void {
-    const { clock, members } = this.#parts;
+    const { clock, members } = this.#deps;
     if (clock.monotonic() - this.#lastSeenAt < NO_HOLDER_MS) return;
     const { artifact_id } = this.#artifact;
     const chunks = lacking();
@@ -88,7 +88,7 @@ export class Holders {
 
   /** Nodes to ask: live ones first, then complete ones; otherwise in random order. */
   candidates(): Candidate[] {
-    const { members } = this.#parts;
+    const { members } = this.#deps;
     const found = new Map(this.#facts());
     for (const nodeId of this.#heardOf) if (!found.has(nodeId)) found.set(nodeId, false);
     return [...found]
@@ -105,7 +105,7 @@ export class Holders {
 
   *#facts(): Iterable<[nodeId: string, complete: boolean]> {
     const { artifact_id: id, digest } = this.#artifact;
-    for (const { owner, value } of this.#parts.catalog.list("holding", { id })) {
+    for (const { owner, value } of this.#deps.catalog.list("holding", { id })) {
       if (value?.digest === digest) yield [owner, value.complete];
     }
   }

@@ -53,7 +53,7 @@ interface Served {
   fresh: FreshPool | undefined;
 }
 
-interface ServerParts {
+interface ServerDeps {
   readonly store: SwarmStore;
   readonly members: Members;
   readonly clock: Clock;
@@ -87,13 +87,13 @@ interface Source {
 }
 
 export class SwarmServer {
-  readonly #parts: ServerParts;
+  readonly #deps: ServerDeps;
   readonly #served = new Map<string, Served>();
   readonly #mayAccuse: (nodeId: string) => boolean;
 
-  constructor(parts: ServerParts) {
-    this.#parts = parts;
-    this.#mayAccuse = createThrottle(parts.clock, RECHECK_MS);
+  constructor(deps: ServerDeps) {
+    this.#deps = deps;
+    this.#mayAccuse = createThrottle(deps.clock, RECHECK_MS);
   }
 
   /**
@@ -102,7 +102,7 @@ export class SwarmServer {
    */
   async answer(from: PeerId, bytes: Uint8Array, pack?: Pack): Promise<Uint8Array> {
     const { head, body } = decodeMessage(swarmRequestSchema, bytes);
-    const nodeId = this.#parts.members.nodeOf(from) ?? from;
+    const nodeId = this.#deps.members.nodeOf(from) ?? from;
     const served = this.#touch(head.digest, nodeId);
     switch (head.kind) {
       case "manifest":
@@ -120,20 +120,20 @@ export class SwarmServer {
 
   /** Forgets artifacts that no node requests any more. */
   sweep(): void {
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     for (const [digest, served] of this.#served) {
       if (now - served.askedAt > IDLE_MS) this.#served.delete(digest);
     }
   }
 
   #touch(digest: string, nodeId: string): Served {
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     let served = this.#served.get(digest);
     if (served === undefined) {
       served = {
         askedAt: now,
         askers: new Map(),
-        deflater: new Deflater(this.#parts.compress),
+        deflater: new Deflater(this.#deps.compress),
         manifest: undefined,
         encoded: undefined,
         fresh: undefined,
@@ -148,17 +148,17 @@ export class SwarmServer {
   }
 
   #isKnown(digest: string): boolean {
-    return this.#isComplete(digest) || this.#parts.task(digest) !== undefined;
+    return this.#isComplete(digest) || this.#deps.task(digest) !== undefined;
   }
 
   #isComplete(digest: string): boolean {
-    const { store } = this.#parts;
+    const { store } = this.#deps;
     return store.findDigest(digest) !== undefined && !store.isSuspect(digest);
   }
 
   async #manifest(served: Served, digest: string): Promise<ChunkManifest> {
     if (served.manifest === undefined) {
-      const { store, task, onChunksKnown } = this.#parts;
+      const { store, task, onChunksKnown } = this.#deps;
       const manifest = task(digest)?.manifest ?? (await store.manifest(digest));
       served.manifest = manifest;
       onChunksKnown(digest, chunkCount(manifest) - holesOf(manifest).count);
@@ -167,7 +167,7 @@ export class SwarmServer {
   }
 
   #source(digest: string): Source {
-    const { store, task } = this.#parts;
+    const { store, task } = this.#deps;
     const whole = this.#isComplete(digest) ? store.findDigest(digest) : undefined;
     if (whole !== undefined) {
       const read = (indexes: readonly number[]) => store.readChunks(digest, indexes);
@@ -192,7 +192,7 @@ export class SwarmServer {
   }
 
   #haves(digest: string, position: { log?: string; cursor?: number }): HavesPart {
-    const task = this.#parts.task(digest);
+    const task = this.#deps.task(digest);
     if (task?.partial === undefined || this.#isComplete(digest)) {
       return { complete: true, log: COMPLETE_LOG, cursor: 0, haves: [] };
     }
@@ -211,13 +211,13 @@ export class SwarmServer {
   ): Promise<Uint8Array> {
     this.#source(request.digest);
     const part = this.#haves(request.digest, request);
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     const fetchers = [...served.askers]
       .filter(([id, at]) => id !== nodeId && now - at < IDLE_MS)
       .slice(-FETCHERS_MAX)
       .map(([id]) => id);
     const head: HaveAnswer = { v: 1, ...part, fetchers };
-    const whole = this.#parts.task(request.digest)?.partial?.have.bytes;
+    const whole = this.#deps.task(request.digest)?.partial?.have.bytes;
     return encodeMessage(head, part.haves === undefined && whole !== undefined ? [whole] : []);
   }
 
@@ -254,7 +254,7 @@ export class SwarmServer {
     let wanted = 0;
     let sent: Sent = { chunks: [], bytes: [] };
     if (this.#source(digest).complete) {
-      served.fresh ??= new FreshPool(holesOf(manifest), this.#parts.random);
+      served.fresh ??= new FreshPool(holesOf(manifest), this.#deps.random);
       const pool = served.fresh;
       if (pool.size > 0) {
         // Chosen when it is this peer's turn, not when its request arrived.
@@ -287,7 +287,7 @@ export class SwarmServer {
     }
     const [chunk] = await read([index]);
     const isRight = chunk !== undefined && matchesHash(manifest, index, chunk);
-    this.#parts.onAccused(digest, index, nodeId, isRight);
+    this.#deps.onAccused(digest, index, nodeId, isRight);
     return encodeMessage({ v: 1 });
   }
 
@@ -298,7 +298,7 @@ export class SwarmServer {
     choose: () => readonly number[],
     limit: number,
   ): Promise<Sent> {
-    const { limiter, onSent } = this.#parts;
+    const { limiter, onSent } = this.#deps;
     if (limit === 0) return { chunks: [], bytes: [] };
     if (limiter.waitingOf(nodeId) >= WAITING_PER_PEER) {
       throw new AppError("too_many_requests", `${nodeId} has too many requests waiting`);

@@ -22,7 +22,7 @@ import {
 } from "../../domain/index.ts";
 import { LaneBook } from "../channels/connection-pool.ts";
 import type { Lanes, Pack } from "../channels/data-channels.ts";
-import type { Liveness, Parts, PeerId, Swarm } from "../ports/ports.ts";
+import type { Liveness, Deps, PeerId, Swarm } from "../ports/ports.ts";
 import type { Compressor } from "../channels/compression.ts";
 import { FetchTask } from "./fetcher.ts";
 import { Limiter } from "./limiter.ts";
@@ -40,7 +40,7 @@ const SWEEP_MS = 10_000;
 const COMPLAIN_MS = 60_000;
 const ACCUSE_TIMEOUT_MS = 10_000;
 
-export interface SwarmParts extends Parts {
+export interface SwarmDeps extends Deps {
   readonly liveness: Liveness;
   readonly store: SwarmStore;
   /** Bytes per second; 0: no limit. */
@@ -80,10 +80,10 @@ function assertFetchable({ artifact_id: id, digest, ext4_size_bytes }: ArtifactR
 const limitOf = (bps: number | undefined): number =>
   bps === undefined || bps <= 0 ? Infinity : bps;
 
-export const createSwarm = (parts: SwarmParts): RunningSwarm => new NodeSwarm(parts);
+export const createSwarm = (deps: SwarmDeps): RunningSwarm => new NodeSwarm(deps);
 
 class NodeSwarm implements RunningSwarm {
-  readonly #parts: SwarmParts;
+  readonly #deps: SwarmDeps;
   readonly #running = new Map<string, Running>();
   readonly #published = new Map<string, number>();
   readonly #upload: Limiter;
@@ -98,23 +98,23 @@ class NodeSwarm implements RunningSwarm {
   readonly #book: LaneBook | undefined;
   #stopped = false;
 
-  constructor(parts: SwarmParts) {
-    this.#parts = parts;
-    const { clock, store, members } = parts;
-    const seed = new DataView(Uint8Array.from(parts.random.bytes(4)).buffer).getUint32(0);
+  constructor(deps: SwarmDeps) {
+    this.#deps = deps;
+    const { clock, store, members } = deps;
+    const seed = new DataView(Uint8Array.from(deps.random.bytes(4)).buffer).getUint32(0);
     const random = seededRandom(seed);
     this.#rng = random;
-    this.#upload = new Limiter(clock, limitOf(parts.uploadLimitBps));
-    this.#download = new Limiter(clock, limitOf(parts.downloadLimitBps));
+    this.#upload = new Limiter(clock, limitOf(deps.uploadLimitBps));
+    this.#download = new Limiter(clock, limitOf(deps.downloadLimitBps));
     this.#tallies = new Tallies(clock);
-    this.#book = parts.lanes && new LaneBook(parts, parts.lanes);
+    this.#book = deps.lanes && new LaneBook(deps, deps.lanes);
     this.#server = new SwarmServer({
       store,
       members,
       clock,
       random,
       limiter: this.#upload,
-      compress: parts.compress,
+      compress: deps.compress,
       task: (digest) => this.#running.get(digest)?.task,
       onSent: (digest, _nodeId, bytes) => this.#tallies.sent(digest, bytes),
       onChunksKnown: (digest, chunks) => this.#tallies.chunks(digest, chunks),
@@ -123,7 +123,7 @@ class NodeSwarm implements RunningSwarm {
   }
 
   start(): void {
-    const { transport, liveness, members, clock, lanes } = this.#parts;
+    const { transport, liveness, members, clock, lanes } = this.#deps;
     const answer = (from: PeerId, body: Uint8Array, pack?: Pack) => {
       if (this.#stopped) throw new AppError("daemon_draining", "the swarm is stopping");
       return this.#server.answer(from, body, pack).catch((error: unknown) => {
@@ -154,7 +154,7 @@ class NodeSwarm implements RunningSwarm {
 
   /** Counts every invalid request; logs at most one a minute for each peer. */
   #onInvalid(from: PeerId): void {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     this.#tallies.invalid();
     const now = clock.monotonic();
     if (now - (this.#complained.get(from) ?? -Infinity) < COMPLAIN_MS) return;
@@ -167,7 +167,7 @@ class NodeSwarm implements RunningSwarm {
    * days to find that.
    */
   #accuse(digest: string, nodeId: string, index: number): void {
-    const { members, transport, log } = this.#parts;
+    const { members, transport, log } = this.#deps;
     const body = encodeMessage({ v: 1, kind: "mismatch", digest, index });
     transport
       .request(members.peerOf(nodeId) ?? "", "swarm", body, { timeoutMs: ACCUSE_TIMEOUT_MS })
@@ -184,7 +184,7 @@ class NodeSwarm implements RunningSwarm {
       ? "the chunk on this disk is intact"
       : "the chunk on this disk is damaged";
     const fields = { digest, chunk: index, node_id: nodeId };
-    this.#parts.log.warn(`a peer got a wrong chunk from this node: ${where}`, fields);
+    this.#deps.log.warn(`a peer got a wrong chunk from this node: ${where}`, fields);
     if (isRight) return;
     for (const listener of this.#damaged) listener(digest);
   }
@@ -205,14 +205,14 @@ class NodeSwarm implements RunningSwarm {
     this.#upload.close();
     this.#download.close();
     await Promise.allSettled(running.map(({ done }) => done));
-    await this.#parts.lanes?.close();
+    await this.#deps.lanes?.close();
   }
 
   async fetch(
     artifact: ArtifactRecord,
     options: { signal: AbortSignal; onProgress?: (done: number, total: number) => void },
   ): Promise<void> {
-    const { store } = this.#parts;
+    const { store } = this.#deps;
     const { digest } = artifact;
     options.signal.throwIfAborted();
     assertFetchable(artifact);
@@ -269,8 +269,8 @@ class NodeSwarm implements RunningSwarm {
     const { digest } = artifact;
     const listeners = new Set<() => void>();
     const task = new FetchTask(artifact, {
-      ...this.#parts,
-      compress: this.#parts.compress,
+      ...this.#deps,
+      compress: this.#deps.compress,
       book: this.#book,
       rng: this.#rng,
       download: this.#download,
@@ -300,8 +300,8 @@ class NodeSwarm implements RunningSwarm {
   async #concluded(done: Promise<void>, artifact: ArtifactRecord): Promise<void> {
     await done;
     const { artifact_id, digest, ext4_size_bytes: size_bytes } = artifact;
-    const verified_at = new Date(this.#parts.clock.now()).toISOString();
-    await this.#parts.publishHolding(artifact_id, {
+    const verified_at = new Date(this.#deps.clock.now()).toISOString();
+    await this.#deps.publishHolding(artifact_id, {
       artifact_id,
       digest,
       size_bytes,
@@ -311,7 +311,7 @@ class NodeSwarm implements RunningSwarm {
   }
 
   #publish(task: FetchTask): void {
-    const { clock, publishHolding, log } = this.#parts;
+    const { clock, publishHolding, log } = this.#deps;
     const { artifact_id, digest, ext4_size_bytes: size_bytes } = task.artifact;
     const now = clock.monotonic();
     if (now - (this.#published.get(digest) ?? -Infinity) < HOLDING_MS) return;
@@ -329,7 +329,7 @@ class NodeSwarm implements RunningSwarm {
   }
 
   views(): readonly SwarmView[] {
-    const { catalog, members } = this.#parts;
+    const { catalog, members } = this.#deps;
     const byArtifact = new Map<string, SwarmView>();
     for (const { id, owner, value } of catalog.list("holding")) {
       if (value === undefined) continue;

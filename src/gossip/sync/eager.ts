@@ -3,7 +3,7 @@
  * be lost, because this is only an optimisation of the change feed.
  */
 import { LIMITS, type Entry } from "../../domain/index.ts";
-import type { Parts } from "../ports/ports.ts";
+import type { Deps } from "../ports/ports.ts";
 import { encode, toWire, type WireEntry } from "./messages.ts";
 
 /** Size of a batch: below the transport's limit, with room for the envelope. */
@@ -21,7 +21,7 @@ const RECURRING: ReadonlySet<string> = new Set(["session", "job-progress"]);
 const keyOf = ({ owner, kind, id }: Entry): string => `${kind}\0${id}\0${owner}`;
 
 export class Eager {
-  readonly #parts: Parts;
+  readonly #deps: Deps;
   readonly #pending = new Map<string, WireEntry>();
   /** By fact: the held-back change, and when it may be sent. */
   readonly #heldBack = new Map<string, { entry: Entry; timer: { cancel(): void } }>();
@@ -32,12 +32,12 @@ export class Eager {
   #publishing = false;
   #stopped = false;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
+  constructor(deps: Deps) {
+    this.#deps = deps;
   }
 
   push(entry: Entry): void {
-    if (this.#stopped || this.#parts.members.others().length === 0) return;
+    if (this.#stopped || this.#deps.members.others().length === 0) return;
     if (entry.kind === "job-progress" && entry.value !== undefined) this.#pushSlowly(entry);
     else this.#pushNow(entry);
   }
@@ -53,7 +53,7 @@ export class Eager {
   #pushNow(entry: Entry): void {
     const key = keyOf(entry);
     this.#pending.delete(key);
-    this.#pending.set(key, toWire(entry, this.#parts.clock.now()));
+    this.#pending.set(key, toWire(entry, this.#deps.clock.now()));
     this.#schedule();
   }
 
@@ -62,7 +62,7 @@ export class Eager {
    * show.
    */
   #pushSlowly(entry: Entry): void {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const key = keyOf(entry);
     const held = this.#heldBack.get(key);
     if (held !== undefined) return void (held.entry = entry);
@@ -85,14 +85,14 @@ export class Eager {
 
   #schedule(): void {
     if (this.#timer !== undefined || this.#publishing || this.#stopped) return;
-    this.#timer = this.#parts.clock.after(MOMENT_MS, () => {
+    this.#timer = this.#deps.clock.after(MOMENT_MS, () => {
       this.#timer = undefined;
       void this.#publish();
     });
   }
 
   #echoLater(): void {
-    const { transport, catalog, clock, log } = this.#parts;
+    const { transport, catalog, clock, log } = this.#deps;
     this.#echo?.cancel();
     if (this.#stopped || !this.#owesEcho) return;
     this.#echo = clock.after(ECHO_MS, () => {
@@ -104,7 +104,7 @@ export class Eager {
   }
 
   async #publish(): Promise<void> {
-    const { transport, catalog, log } = this.#parts;
+    const { transport, catalog, log } = this.#deps;
     this.#publishing = true;
     try {
       while (this.#pending.size > 0 && !this.#stopped) {

@@ -14,7 +14,7 @@ import {
 } from "../../domain/index.ts";
 import { ask } from "../ports/request.ts";
 import { Counts } from "../ports/counts.ts";
-import type { Parts, PeerId, RequestOptions, StateMark } from "../ports/ports.ts";
+import type { Deps, PeerId, RequestOptions, StateMark } from "../ports/ports.ts";
 import type { Intake } from "./intake.ts";
 import type { Lags } from "./lags.ts";
 import {
@@ -72,14 +72,14 @@ export interface FeedListener {
   settled(keys: readonly (readonly [string, string, string, number])[]): readonly boolean[];
 }
 
-export interface FeedParts extends Parts {
+export interface FeedDeps extends Deps {
   readonly intake: Intake;
   readonly trail: Trail;
   readonly lags: Lags;
 }
 
 export class Feed {
-  readonly #parts: FeedParts;
+  readonly #deps: FeedDeps;
   readonly #intake: Intake;
   readonly #trail: Trail;
   readonly #running = new Map<PeerId, Promise<Comparison>>();
@@ -102,12 +102,12 @@ export class Feed {
   /** By peer: its last checkpoint, if that is stored. Mostly nothing has changed. */
   readonly #told = new Map<PeerId, Checkpoint>();
 
-  constructor(parts: FeedParts, listener: FeedListener) {
-    this.#parts = parts;
-    this.#intake = parts.intake;
-    this.#trail = parts.trail;
+  constructor(deps: FeedDeps, listener: FeedListener) {
+    this.#deps = deps;
+    this.#intake = deps.intake;
+    this.#trail = deps.trail;
     this.#listener = listener;
-    parts.transport.handle("feed", async (from, body) => {
+    deps.transport.handle("feed", async (from, body) => {
       return encode(await this.#answer(from, decode(questionSchema, body)));
     });
   }
@@ -129,7 +129,7 @@ export class Feed {
 
   /** This catalog's present state. Undefined until the feed's id was read. */
   mark(): StateMark | undefined {
-    const { catalog, clock } = this.#parts;
+    const { catalog, clock } = this.#deps;
     if (this.#feedName === undefined) {
       this.#ownFeed().catch(() => undefined);
       return undefined;
@@ -140,7 +140,7 @@ export class Feed {
 
   /** Processes a peer's recent state. @returns true if this catalog has the same */
   heard(peer: PeerId, { h, feed, seq }: StateMark): boolean {
-    if (h !== this.#parts.catalog.stateHash()) return false;
+    if (h !== this.#deps.catalog.stateHash()) return false;
     this.#comparisons.add("in_sync");
     this.settle(peer);
     const told = this.#told.get(peer);
@@ -148,7 +148,7 @@ export class Feed {
     this.#advance(peer, { feed, seq }).then(
       () => this.#told.set(peer, { feed, seq }),
       (error: unknown) => {
-        this.#parts.log.debug("a checkpoint was not stored", { peer, err: error });
+        this.#deps.log.debug("a checkpoint was not stored", { peer, err: error });
       },
     );
     return true;
@@ -198,7 +198,7 @@ export class Feed {
   }
 
   async #compare(peer: PeerId, options: RequestOptions): Promise<Comparison> {
-    const atMs = this.#parts.clock.monotonic();
+    const atMs = this.#deps.clock.monotonic();
     if (!this.#agreedAtMs.has(peer)) this.#agreedAtMs.set(peer, atMs);
     const told = await this.#askState(peer, options);
     if (await this.#isReached(peer, told, atMs)) return { inSync: true, pulled: 0 };
@@ -206,7 +206,7 @@ export class Feed {
     const turn = this.#turn.then(async () => {
       if (!hasToWait) return this.#exchange(peer, told, options);
       // Earlier exchanges may have fetched everything meanwhile.
-      const againMs = this.#parts.clock.monotonic();
+      const againMs = this.#deps.clock.monotonic();
       const now = await this.#askState(peer, options);
       if (await this.#isReached(peer, now, againMs)) return { inSync: true, pulled: 0 };
       return this.#exchange(peer, now, options);
@@ -227,7 +227,7 @@ export class Feed {
   }
 
   async #exchange(peer: PeerId, before: StateMark, options: RequestOptions): Promise<Comparison> {
-    const { catalog, clock } = this.#parts;
+    const { catalog, clock } = this.#deps;
     const beganMs = clock.monotonic();
     const sequence = catalog.sequence();
     const known = (await catalog.table("checkpoint").get(peer)) as Checkpoint | undefined;
@@ -249,14 +249,14 @@ export class Feed {
     if (seen !== undefined) await this.#noteDifferences(peer, seen);
     if (isMoving) return { inSync: undefined, pulled };
     // This node has everything of the peer now, so the peer lacks something.
-    await this.#parts.transport.request(peer, "feed", encode({ v: 1, q: "pull" }), options);
+    await this.#deps.transport.request(peer, "feed", encode({ v: 1, q: "pull" }), options);
     return { inSync: false, pulled };
   }
 
   /** Notes that both had the same state a moment ago. */
   settle(peer: PeerId): void {
     if (this.#exchanges === 0) this.#isCatchingUp = false;
-    this.#agreedAtMs.set(peer, this.#parts.clock.monotonic());
+    this.#agreedAtMs.set(peer, this.#deps.clock.monotonic());
     this.#fruitless.delete(peer);
     this.#differences.delete(peer);
   }
@@ -284,7 +284,7 @@ export class Feed {
       if (page.seq <= at) throw new AppError("wire_invalid", "a peer's feed does not advance");
       at = page.seq;
       // Gives other tasks a turn.
-      await this.#parts.clock.sleep(0);
+      await this.#deps.clock.sleep(0);
     }
     this.#isCatchingUp = false;
     return pulled;
@@ -316,7 +316,7 @@ export class Feed {
   }
 
   #wants([owner, kind, id, version]: WireHeader): boolean {
-    const { catalog, members } = this.#parts;
+    const { catalog, members } = this.#deps;
     if (!isHeld(kind)) return false;
     if (!isRecordKind(kind) && owner !== members.self && !members.has(owner)) return false;
     const isNewer = supersedes({ version }, catalog.get(owner, kind, id));
@@ -328,13 +328,13 @@ export class Feed {
 
   async #noteDifferences(peer: PeerId, there: PeerVersions): Promise<void> {
     const agreedAtMs = this.#agreedAtMs.get(peer);
-    const difference = await there.difference(this.#parts.clock);
+    const difference = await there.difference(this.#deps.clock);
     // Both may have agreed meanwhile.
     if (this.#agreedAtMs.get(peer) === agreedAtMs) this.#differences.set(peer, difference);
   }
 
   async #advance(peer: PeerId, checkpoint: Checkpoint): Promise<void> {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     const known = (await catalog.table("checkpoint").get(peer)) as Checkpoint | undefined;
     if (known?.feed === checkpoint.feed && known.seq >= checkpoint.seq) return;
     const local = [{ table: "checkpoint", key: peer, value: checkpoint }] as const;
@@ -342,7 +342,7 @@ export class Feed {
   }
 
   async #askState(peer: PeerId, options: RequestOptions): Promise<StateMark> {
-    const { catalog, clock, lags } = this.#parts;
+    const { catalog, clock, lags } = this.#deps;
     const question: Question = { v: 1, q: "state", h: catalog.stateHash() };
     const askedMs = clock.monotonic();
     const answer = await this.#ask(peer, question, stateAnswerSchema, options);
@@ -360,7 +360,7 @@ export class Feed {
   ): Promise<T> {
     const read = (answer: Uint8Array) => decode(schema, answer);
     const asked = { to, protocol: "feed", body: encode(question), read } as const;
-    return ask(this.#parts.transport, asked, options);
+    return ask(this.#deps.transport, asked, options);
   }
 
   /* ---- answering --------------------------------------------------------------------------- */
@@ -383,7 +383,7 @@ export class Feed {
 
   /** Hash and sequence must belong to the same moment, so nothing may be awaited between them. */
   async #state(from: PeerId, asked: string): Promise<object> {
-    const { catalog, clock } = this.#parts;
+    const { catalog, clock } = this.#deps;
     const feed = await this.#ownFeed();
     const now = clock.now();
     const answer = { h: catalog.stateHash(), feed, seq: catalog.sequence(), now };
@@ -395,7 +395,7 @@ export class Feed {
   }
 
   async #headers(since: number): Promise<object> {
-    const changes = await this.#parts.catalog.changes(since, PAGE_HEADERS);
+    const changes = await this.#deps.catalog.changes(since, PAGE_HEADERS);
     const last = changes.at(-1);
     return {
       headers: changes.map(({ entry }): WireHeader => [
@@ -413,7 +413,7 @@ export class Feed {
     const found: WireEntry[] = [];
     let characters = 0;
     for (const [owner, kind, id] of keys) {
-      const entry = isHeld(kind) ? this.#parts.catalog.get(owner, kind, id) : undefined;
+      const entry = isHeld(kind) ? this.#deps.catalog.get(owner, kind, id) : undefined;
       if (entry === undefined) continue;
       const wire = toWire(entry);
       characters += JSON.stringify(wire).length;
@@ -430,10 +430,10 @@ export class Feed {
    */
   #ownFeed(): Promise<string> {
     this.#feedId ??= (async () => {
-      const table = this.#parts.catalog.table("checkpoint");
+      const table = this.#deps.catalog.table("checkpoint");
       const known = await table.get(FEED_ROW);
       if (typeof known === "string") return (this.#feedName = known);
-      const id = this.#parts.random.uuid();
+      const id = this.#deps.random.uuid();
       await table.put(FEED_ROW, id);
       return (this.#feedName = id);
     })().catch((error: unknown) => {

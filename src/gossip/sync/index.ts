@@ -16,13 +16,13 @@ import type {
 } from "../ports/ports.ts";
 import { Eager } from "./eager.ts";
 import { Feed, assertPeer } from "./feed.ts";
-import { Intake, type IntakeParts } from "./intake.ts";
+import { Intake, type IntakeDeps } from "./intake.ts";
 import { Lags } from "./lags.ts";
 import { batchSchema, decode, type WireEntry } from "./messages.ts";
-import { Purge, type PurgeParts } from "./purge.ts";
+import { Purge, type PurgeDeps } from "./purge.ts";
 import { Trail } from "./trail.ts";
 
-export type ReplicationParts = PurgeParts & IntakeParts & { readonly liveness: Liveness };
+export type ReplicationDeps = PurgeDeps & IntakeDeps & { readonly liveness: Liveness };
 
 /**
  * After this time without a comparison, one is made with a random peer. With a random extra of a
@@ -53,13 +53,13 @@ interface PeerState {
 }
 
 export function createReplication(
-  parts: ReplicationParts,
+  deps: ReplicationDeps,
 ): Replication & { start(): void; stop(): Promise<void> } {
-  return new Replicator(parts);
+  return new Replicator(deps);
 }
 
 class Replicator implements Replication {
-  readonly #parts: ReplicationParts;
+  readonly #deps: ReplicationDeps;
   readonly #eager: Eager;
   readonly #intake: Intake;
   readonly #feed: Feed;
@@ -77,30 +77,30 @@ class Replicator implements Replication {
   #heardAtMs = -Infinity;
   #stopped = false;
 
-  constructor(parts: ReplicationParts) {
-    this.#parts = parts;
-    this.#eager = new Eager(parts);
-    this.#intake = new Intake(parts);
-    this.#purge = new Purge(parts);
-    this.#trail = new Trail(parts.catalog, parts.clock);
+  constructor(deps: ReplicationDeps) {
+    this.#deps = deps;
+    this.#eager = new Eager(deps);
+    this.#intake = new Intake(deps);
+    this.#purge = new Purge(deps);
+    this.#trail = new Trail(deps.catalog, deps.clock);
     const own = { intake: this.#intake, trail: this.#trail, lags: this.#lags };
     this.#feed = new Feed(
-      { ...parts, ...own },
+      { ...deps, ...own },
       {
         onPoke: (peer) => this.#plan(peer),
         onAgreement: (peer) => this.#agreed(peer),
         settled: (keys) => this.#purge.settled(keys),
       },
     );
-    parts.transport.subscribe("changes", (from, body) => this.#receive(from, body));
-    parts.liveness.carry({
+    deps.transport.subscribe("changes", (from, body) => this.#receive(from, body));
+    deps.liveness.carry({
       tell: () => (this.#stopped ? undefined : this.#feed.mark()),
       hear: (peer, mark) => this.#hear(peer, mark),
     });
   }
 
   start(): void {
-    const { catalog, transport, members } = this.#parts;
+    const { catalog, transport, members } = this.#deps;
     this.#off.push(
       catalog.subscribe((entry) => {
         this.#trail.note();
@@ -131,7 +131,7 @@ class Replicator implements Replication {
   }
 
   peers(): readonly PeerSync[] {
-    return this.#parts.members.others().map((nodeId) => {
+    return this.#deps.members.others().map((nodeId) => {
       const state = this.#peers.get(nodeId);
       return {
         nodeId,
@@ -139,7 +139,7 @@ class Replicator implements Replication {
         comparedAt: state?.comparedAt ?? 0,
         divergedSince: state?.divergedSince ?? 0,
         isApart: state !== undefined && (this.#isLasting(state) || isSinceStart(state)),
-        lagMs: this.#lags.median(this.#parts.members.peerOf(nodeId)),
+        lagMs: this.#lags.median(this.#deps.members.peerOf(nodeId)),
       };
     });
   }
@@ -153,7 +153,7 @@ class Replicator implements Replication {
   }
 
   divergence(): readonly Divergence[] {
-    const { members } = this.#parts;
+    const { members } = this.#deps;
     return members.others().flatMap((nodeId) => {
       const state = this.#peers.get(nodeId);
       const peer = members.peerOf(nodeId);
@@ -169,21 +169,21 @@ class Replicator implements Replication {
   }
 
   isCatchingUp(): boolean {
-    return this.#feed.isCatchingUp && this.#parts.members.others().length > 0;
+    return this.#feed.isCatchingUp && this.#deps.members.others().length > 0;
   }
 
   #isLasting({ apartSinceMs }: PeerState): boolean {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     return apartSinceMs !== undefined && clock.monotonic() - apartSinceMs >= DIVERGED_MS;
   }
 
   async syncWith(nodeId: string, options: RequestOptions): Promise<void> {
-    const peer = assertPeer(this.#parts.members.peerOf(nodeId), nodeId);
+    const peer = assertPeer(this.#deps.members.peerOf(nodeId), nodeId);
     await this.#compare(peer, options, true);
   }
 
   #receive(from: PeerId, body: Uint8Array): "accept" | "ignore" | "reject" {
-    const { members, log } = this.#parts;
+    const { members, log } = this.#deps;
     const signer = members.nodeOf(from);
     if (signer === undefined) return "ignore";
     let batch;
@@ -206,7 +206,7 @@ class Replicator implements Replication {
 
   /** Measures the delay of entries that were new here. Others say nothing about it. */
   #noteLags(peer: PeerId, sent: readonly WireEntry[], merged: readonly Entry[]): void {
-    const nowMs = this.#parts.clock.monotonic();
+    const nowMs = this.#deps.clock.monotonic();
     const madeAt = new Map(sent.map(({ k, i, n, at }) => [`${k}\0${i}\0${n}`, at]));
     for (const { kind, id, version } of merged) {
       const at = madeAt.get(`${kind}\0${id}\0${version}`);
@@ -231,7 +231,7 @@ class Replicator implements Replication {
 
   /** Compares with the peer as soon as it may be asked again. */
   #plan(peer: PeerId): void {
-    const { members, clock, log } = this.#parts;
+    const { members, clock, log } = this.#deps;
     const nodeId = members.nodeOf(peer);
     if (this.#stopped || nodeId === undefined || this.#planned.has(peer)) return;
     const pauseMs = PULL_GAP_MS * this.#feed.patience(peer);
@@ -249,7 +249,7 @@ class Replicator implements Replication {
   /** Processes the state of a peer's catalog from a probe or its answer. */
   #hear(peer: PeerId, mark: StateMark): void {
     if (this.#stopped) return;
-    const nowMs = this.#parts.clock.monotonic();
+    const nowMs = this.#deps.clock.monotonic();
     this.#heardAtMs = nowMs;
     // A comparison also measures the offset of the peer's clock.
     if (mark.now !== undefined && !this.#lags.fits(peer, mark.now, nowMs)) this.#plan(peer);
@@ -261,7 +261,7 @@ class Replicator implements Replication {
   #look(peer: PeerId, hash: string): void {
     if (this.#agrees(peer, hash)) return;
     if (this.#stopped || this.#doubt !== undefined || this.#planned.has(peer)) return;
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const gapMs = this.#doubtedAtMs + DOUBT_GAP_MS - clock.monotonic();
     const timer = clock.after(Math.max(SETTLE_MS, gapMs), () => {
       this.#doubt = undefined;
@@ -281,10 +281,10 @@ class Replicator implements Replication {
   }
 
   #agreed(peer: PeerId): void {
-    const nodeId = this.#parts.members.nodeOf(peer);
+    const nodeId = this.#deps.members.nodeOf(peer);
     if (nodeId === undefined) return;
     const state = this.#state(nodeId);
-    state.comparedAt = this.#parts.clock.now();
+    state.comparedAt = this.#deps.clock.now();
     this.#settle(nodeId, state);
     if (this.#doubt?.peer !== peer) return;
     this.#doubt.timer.cancel();
@@ -292,7 +292,7 @@ class Replicator implements Replication {
   }
 
   async #compare(peer: PeerId, options: RequestOptions, isAnew = false): Promise<void> {
-    const { members, clock } = this.#parts;
+    const { members, clock } = this.#deps;
     const nodeId = members.nodeOf(peer);
     if (nodeId === undefined) return;
     const state = this.#state(nodeId);
@@ -317,7 +317,7 @@ class Replicator implements Replication {
   }
 
   #nextRound(): void {
-    const { clock, random } = this.#parts;
+    const { clock, random } = this.#deps;
     if (this.#stopped) return;
     const [byte = 0] = random.bytes(1);
     const waitMs = ROUND_MS * (0.75 + byte / 512);
@@ -331,7 +331,7 @@ class Replicator implements Replication {
   }
 
   #reachable(): PeerId[] {
-    const { members, liveness, transport } = this.#parts;
+    const { members, liveness, transport } = this.#deps;
     const connected = new Set(transport.connections());
     return members.others().flatMap((nodeId) => {
       const peer = members.peerOf(nodeId);
@@ -341,7 +341,7 @@ class Replicator implements Replication {
 
   /** Deletes the facts of removed nodes. */
   async #dropStrangers(): Promise<void> {
-    const { catalog, members, log } = this.#parts;
+    const { catalog, members, log } = this.#deps;
     if (members.config() === undefined) return;
     const isStranger = ({ owner }: Entry) => !members.has(owner) && owner !== members.self;
     const facts = function* () {
@@ -353,7 +353,7 @@ class Replicator implements Replication {
         await catalog.purge(
           some.filter(isStranger).map(({ owner, kind, id }) => ({ owner, kind, id })),
         );
-        if (some.length === FACTS_PER_TURN) await this.#parts.clock.sleep(0);
+        if (some.length === FACTS_PER_TURN) await this.#deps.clock.sleep(0);
       }
     } catch (error) {
       log.debug("facts of former members could not be deleted yet", { err: error });

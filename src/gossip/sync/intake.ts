@@ -4,7 +4,7 @@
  */
 import { CLUSTER, isRecordKind, supersedes, type Catalog, type Entry } from "../../domain/index.ts";
 import { Counts } from "../ports/counts.ts";
-import type { Parts } from "../ports/ports.ts";
+import type { Deps } from "../ports/ports.ts";
 import { fromWire, type WireEntry } from "./messages.ts";
 import { RefusedEntries } from "./refused.ts";
 
@@ -16,7 +16,7 @@ const RESTATE_MS = 5_000;
 
 type Heard = Pick<Entry, "kind" | "id" | "version">;
 
-export interface IntakeParts extends Parts {
+export interface IntakeDeps extends Deps {
   /**
    * Called when others have a later version of one of this node's own facts: it was published
    * before it was flushed, and lost when the host crashed. The fact must be written again above
@@ -28,7 +28,7 @@ export interface IntakeParts extends Parts {
 export type Refusal = "schema" | "owner" | "unknown" | "self" | "stranger";
 
 export class Intake {
-  readonly #parts: IntakeParts;
+  readonly #deps: IntakeDeps;
   readonly #counts = new Counts();
   /** Entries of other nodes that this node could not read. */
   readonly refused: RefusedEntries;
@@ -37,9 +37,9 @@ export class Intake {
   /** Entries that are being merged. They must not be published as this node's own changes. */
   readonly #arriving = new Set<string>();
 
-  constructor(parts: IntakeParts) {
-    this.#parts = parts;
-    this.refused = new RefusedEntries(parts);
+  constructor(deps: IntakeDeps) {
+    this.#deps = deps;
+    this.refused = new RefusedEntries(deps);
   }
 
   /** Returns true once for an entry that came from another node. */
@@ -72,7 +72,7 @@ export class Intake {
       const parsed = fromWire(one);
       const refusal = typeof parsed === "string" ? reasonOf(parsed) : this.#refuse(parsed, signer);
       if (typeof parsed === "string") {
-        this.refused.add(one, signer ?? this.#parts.members.nodeOf(from) ?? from);
+        this.refused.add(one, signer ?? this.#deps.members.nodeOf(from) ?? from);
       }
       if (refusal === undefined && typeof parsed !== "string") good.push(parsed.entry);
       else this.#complain(refusal ?? "schema", one, from);
@@ -85,7 +85,7 @@ export class Intake {
    * Merges entries that are newer than this catalog's, and returns them. @throws like Catalog.merge
    */
   async merge(entries: readonly Entry[]): Promise<readonly Entry[]> {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     const newer = entries.filter((entry) => supersedes(entry, heldBy(catalog, entry)));
     if (newer.length === 0) return [];
     for (const entry of newer) this.#arriving.add(mark(entry));
@@ -100,7 +100,7 @@ export class Intake {
   }
 
   #refuse({ entry }: { entry: Entry }, signer: string | undefined): Refusal | undefined {
-    const { members, catalog } = this.#parts;
+    const { members, catalog } = this.#deps;
     if (isRecordKind(entry.kind)) return entry.owner === CLUSTER ? undefined : "owner";
     if (entry.owner === CLUSTER) return "owner";
     if (signer !== undefined && signer !== entry.owner) return "owner";
@@ -114,18 +114,18 @@ export class Intake {
 
   /** Handles an own fact that others have in a later version. */
   forgotten(heard: Heard): void {
-    const nowMs = this.#parts.clock.monotonic();
+    const nowMs = this.#deps.clock.monotonic();
     for (const [key, atMs] of this.#restated) {
       if (nowMs - atMs >= RESTATE_MS) this.#restated.delete(key);
     }
     const key = `${heard.kind}\0${heard.id}`;
     if (this.#restated.has(key)) return;
     this.#restated.set(key, nowMs);
-    this.#parts.onForgotten?.(heard);
+    this.#deps.onForgotten?.(heard);
   }
 
   #complain(refusal: Refusal, { o, k, i }: WireEntry, from: string): void {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     this.#counts.add(refusal);
     // Facts of a removed node still circulate for a while.
     if (refusal === "stranger" || refusal === "unknown") return;

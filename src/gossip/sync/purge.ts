@@ -8,7 +8,7 @@
  */
 import { LIMITS, errorText, isRecordKind, type Entry, type EntryKind } from "../../domain/index.ts";
 import { ask } from "../ports/request.ts";
-import type { Parts, PeerId, RequestOptions } from "../ports/ports.ts";
+import type { Deps, PeerId, RequestOptions } from "../ports/ports.ts";
 import { decode, encode, settledAnswerSchema } from "./messages.ts";
 
 export interface PurgeTimes {
@@ -25,7 +25,7 @@ export interface SettledRegisters {
   purge(tombstones: readonly Entry[], times: { quietMs: number; ageMs: number }): Promise<number>;
 }
 
-export interface PurgeParts extends Parts {
+export interface PurgeDeps extends Deps {
   readonly registers: SettledRegisters;
   readonly purge?: PurgeTimes;
 }
@@ -45,7 +45,7 @@ const AT_ONCE = 1_000;
 const QUIET_MS = 60 * 60_000;
 
 export class Purge {
-  readonly #parts: PurgeParts;
+  readonly #deps: PurgeDeps;
   readonly #times: PurgeTimes;
   #marks: Mark[] = [];
   #loaded = false;
@@ -53,16 +53,16 @@ export class Purge {
   #timer: { cancel(): void } | undefined;
   #stopped = false;
 
-  constructor(parts: PurgeParts) {
-    this.#parts = parts;
-    this.#times = parts.purge ?? {
+  constructor(deps: PurgeDeps) {
+    this.#deps = deps;
+    this.#times = deps.purge ?? {
       ageMs: LIMITS.tombstoneAgeMs,
       roundMs: LIMITS.tombstoneRoundMs,
     };
   }
 
   start(): void {
-    const { clock, random, log } = this.#parts;
+    const { clock, random, log } = this.#deps;
     const [byte = 0] = random.bytes(1);
     // Randomised, so that nodes don't all run at the same time.
     this.#timer = clock.after(this.#times.roundMs * (0.75 + byte / 512), () => {
@@ -88,7 +88,7 @@ export class Purge {
 
   /** Returns those deletions of which this node can't bring back an older version. */
   settled(keys: readonly (readonly [string, string, string, number])[]): boolean[] {
-    const { catalog, registers } = this.#parts;
+    const { catalog, registers } = this.#deps;
     return keys.map(([owner, kind, id, version]) => {
       const held = catalog.get(owner, kind as EntryKind, id);
       if (held !== undefined) return held.version >= version;
@@ -98,7 +98,7 @@ export class Purge {
 
   /** @returns the number of deleted tombstones */
   async round(): Promise<number> {
-    const { catalog, log, registers } = this.#parts;
+    const { catalog, log, registers } = this.#deps;
     await this.#mark();
     const old = await this.#old();
     const { ageMs } = this.#times;
@@ -118,7 +118,7 @@ export class Purge {
 
   /** Regularly stores the catalog's latest change with the time, also for after a restart. */
   async #mark(): Promise<void> {
-    const { catalog, clock } = this.#parts;
+    const { catalog, clock } = this.#deps;
     const table = catalog.table("checkpoint");
     if (!this.#loaded) {
       const known = await table.get(MARKS_ROW);
@@ -140,7 +140,7 @@ export class Purge {
 
   /** Returns tombstones that are old enough. */
   async #old(): Promise<Entry[]> {
-    const { catalog, clock } = this.#parts;
+    const { catalog, clock } = this.#deps;
     const before = clock.now() - this.#times.ageMs;
     const mark = this.#marks.filter(({ at }) => at <= before).at(-1);
     return mark === undefined ? [] : catalog.tombstones(mark.sequence, AT_ONCE);
@@ -148,7 +148,7 @@ export class Purge {
 
   /** Returns tombstones of which no member has an older version. */
   async #agreed(tombstones: readonly Entry[]): Promise<readonly Entry[]> {
-    const { members } = this.#parts;
+    const { members } = this.#deps;
     const keys = tombstones.map(({ owner, kind, id, version }) => [owner, kind, id, version]);
     const peers = members.others().map((nodeId) => members.peerOf(nodeId));
     const answers = await Promise.all(
@@ -166,6 +166,6 @@ export class Purge {
   async #ask(peer: PeerId, keys: unknown, options: RequestOptions): Promise<readonly boolean[]> {
     const body = encode({ v: 1, q: "settled", keys });
     const read = (answer: Uint8Array) => decode(settledAnswerSchema, answer).ok;
-    return ask(this.#parts.transport, { to: peer, protocol: "feed", body, read }, options);
+    return ask(this.#deps.transport, { to: peer, protocol: "feed", body, read }, options);
   }
 }

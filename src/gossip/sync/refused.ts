@@ -4,20 +4,20 @@
  * arrives, when its sender no longer has it, or when the sender leaves the cluster.
  */
 import { CLUSTER, ENTRY_SCHEMAS, type EntryKind } from "../../domain/index.ts";
-import type { Parts, RefusedEntry } from "../ports/ports.ts";
+import type { Deps, RefusedEntry } from "../ports/ports.ts";
 import type { WireEntry } from "./messages.ts";
 
 /** Limit for remembered entries. */
-const MOST = 1_000;
+const MAX_REFUSED = 1_000;
 
 const keyOf = ({ o, k, i }: Pick<WireEntry, "o" | "k" | "i">): string => `${k}\0${i}\0${o}`;
 
 export class RefusedEntries {
-  readonly #parts: Pick<Parts, "catalog" | "members">;
+  readonly #deps: Pick<Deps, "catalog" | "members">;
   readonly #held = new Map<string, RefusedEntry>();
 
-  constructor(parts: Pick<Parts, "catalog" | "members">) {
-    this.#parts = parts;
+  constructor(deps: Pick<Deps, "catalog" | "members">) {
+    this.#deps = deps;
   }
 
   /** @param from member that sent the entry */
@@ -28,7 +28,7 @@ export class RefusedEntries {
     if (known !== undefined && known.version > version) return;
     // A deletion can be read even if its kind is unknown.
     if (entry.x === undefined) this.#held.delete(key);
-    else if (known !== undefined || this.#held.size < MOST) {
+    else if (known !== undefined || this.#held.size < MAX_REFUSED) {
       this.#held.set(key, { owner, kind, id, version, from });
     }
   }
@@ -46,7 +46,7 @@ export class RefusedEntries {
   }
 
   #isOver({ owner, kind, id, version, from }: RefusedEntry): boolean {
-    const { catalog, members } = this.#parts;
+    const { catalog, members } = this.#deps;
     if (!members.has(from) || (owner !== CLUSTER && !members.has(owner))) return true;
     if (!Object.hasOwn(ENTRY_SCHEMAS, kind)) return false;
     return (catalog.get(owner, kind as EntryKind, id)?.version ?? 0) >= version;

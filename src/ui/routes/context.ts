@@ -19,7 +19,7 @@ import type { VisitorQueries } from "./visitor-queries.ts";
 /** Sends and receives bundles over a socket, like the API. */
 export interface BundleFiles {
   send(
-    parts: { readonly commands: Commands; readonly log: Log },
+    deps: { readonly commands: Commands; readonly log: Log },
     id: string,
     context: CallContext,
     headers: Readonly<Record<string, string>>,

@@ -1,6 +1,6 @@
 /** Forms that stop, pause, resume and copy a sandbox, and change its end. */
 import type { Hono } from "hono";
-import { AppError, FORKS_MOST } from "../../domain/index.ts";
+import { AppError, MAX_FORKS } from "../../domain/index.ts";
 import type { ForkedSandbox, SandboxInfo } from "../../domain/index.ts";
 import { html, join, type Html } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -87,7 +87,7 @@ const countField = html`<div class="field">
     name="count"
     type="number"
     min="1"
-    max="${FORKS_MOST}"
+    max="${MAX_FORKS}"
     value="1"
     required
   />

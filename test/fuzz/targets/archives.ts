@@ -12,7 +12,7 @@ import { listArchive } from "../../../src/daemon/images/archives.ts";
 import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
 import { layerContent } from "../../../src/daemon/images/layers/layer-content.ts";
 import { applyLayer } from "../../../src/daemon/images/layers/layer-stream.ts";
-import { LAYER_LIMITS } from "../../../src/daemon/images/layers/limits.ts";
+import { LAYER_LIMITS } from "../../../src/daemon/images/tar/limits.ts";
 import { Overlay } from "../../../src/daemon/images/layers/overlay.ts";
 import type { RootfsTree } from "../../../src/daemon/images/rootfs-tree.ts";
 import { openArchive } from "../../../src/daemon/images/source/archive.ts";

@@ -14,8 +14,8 @@ const IDS = `${"ab".repeat(16)}-${"cd".repeat(8)}`;
 export const traces: Target = () => {
   // No span is recorded, so nothing is sent.
   const target = { url: new URL("http://a.test/v1/traces"), protocol: "http/json" } as const;
-  const parts = { nodeId: "a", version: "1", clock, log: recordingLog([]) };
-  const tracer = openOtlpTracer(target, parts);
+  const deps = { nodeId: "a", version: "1", clock, log: recordingLog([]) };
+  const tracer = openOtlpTracer(target, deps);
   return {
     traceparent: shortText(
       (text) => {

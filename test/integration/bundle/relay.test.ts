@@ -1,7 +1,7 @@
 /** Exports a bundle from a node without the files, which fetches it from a node that has them. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from "vitest";
-import { createRelay, type RelayParts } from "../../../src/daemon/control/bundles/relay.ts";
+import { createRelay, type RelayDeps } from "../../../src/daemon/control/bundles/relay.ts";
 import type { Export } from "../../../src/daemon/control/bundles/exports.ts";
 import { AppError, isAppError } from "../../../src/domain/index.ts";
 import { aManifest, sparseFile, type TestFile } from "../../support/bundle.ts";
@@ -16,8 +16,8 @@ let file: TestFile;
 let world: PeerWorld;
 let closed: number;
 let up: Set<string>;
-let holder: RelayParts["open"];
-let relay: { open: RelayParts["open"] };
+let holder: RelayDeps["open"];
+let relay: { open: RelayDeps["open"] };
 
 const missing = (holders: readonly string[]) =>
   new AppError("artifact_source_missing", "it is not on this node", { meta: { holders } });
@@ -46,7 +46,7 @@ beforeEach(async () => {
       transport,
       members: {
         peerOf: (id: string) => transports[Number(id.slice(1))]?.peerId,
-      } as RelayParts["members"],
+      } as RelayDeps["members"],
       clock: realClock,
       random: { uuid: () => randomUUID(), bytes: (count) => randomBytes(count) },
       isUp: (id) => up.has(id),

@@ -3,7 +3,7 @@ import { open, readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import {
   ScrubWorker,
-  type ScrubParts,
+  type ScrubDeps,
   type ScrubState,
 } from "../../../src/daemon/control/artifacts/scrub.ts";
 import { deliverArtifact } from "../../../src/daemon/control/replicas/deliver-artifact.ts";
@@ -19,7 +19,7 @@ function scrubOf(
   net: SwarmNet,
   node: SwarmNode,
   states: ScrubState[] = [],
-  more: Partial<ScrubParts> = {},
+  more: Partial<ScrubDeps> = {},
 ): ScrubWorker {
   return new ScrubWorker({
     catalog: net.catalog(),

@@ -20,8 +20,8 @@ beforeEach(async () => {
   writeFiles(dir, { "uploads/.keep": "", "app/main.js": "1;\n" });
   const room = { wrote: () => undefined, release: () => undefined };
   const space = { hold: async () => room };
-  const parts = { clock: realClock, random: realRandom, log: recordingLog([]), space };
-  shell = await openCliShell({ uploads: new Uploads({ ...parts, dir: join(dir, "uploads") }) });
+  const deps = { clock: realClock, random: realRandom, log: recordingLog([]), space };
+  shell = await openCliShell({ uploads: new Uploads({ ...deps, dir: join(dir, "uploads") }) });
 });
 afterEach(async () => {
   await shell.close();

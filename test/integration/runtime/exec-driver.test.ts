@@ -36,9 +36,9 @@ const guest = webGuest({
 const opened: ExecDriver[] = [];
 
 const open = async (path: string, log = recordingLog()) => {
-  const parts = { clock: realClock, random: realRandom, readManifest };
-  const ground = { sandboxesDir, templatesDir, ...parts };
-  const driver = await ExecDriver.open({ ...ground, path, log });
+  const deps = { clock: realClock, random: realRandom, readManifest };
+  const host = { sandboxesDir, templatesDir, ...deps };
+  const driver = await ExecDriver.open({ ...host, path, log });
   opened.push(driver);
   return driver;
 };

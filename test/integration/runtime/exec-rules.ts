@@ -35,8 +35,8 @@ export async function results(
   writeFileSync(rootfsPath, "a root filesystem");
   const options = { ...DEFAULT_GUEST, notePath: "/note", memoryMib: 64, timeoutMs };
   const executable = new Executable(path, realClock, recordingLog());
-  const parts = { executable, clock: realClock, dir, rootfsPath, guest: checkGuest(options) };
-  return runChecks(parts, only === undefined ? {} : { only });
+  const deps = { executable, clock: realClock, dir, rootfsPath, guest: checkGuest(options) };
+  return runChecks(deps, only === undefined ? {} : { only });
 }
 
 /** A few faults of each kind, which are found after a few calls. The short test run uses these. */

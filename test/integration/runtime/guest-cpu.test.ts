@@ -12,8 +12,8 @@ afterAll(() => rmSync(work, { recursive: true }));
 beforeAll(() => guestAssets());
 
 describe("the CPU of guests", () => {
-  const parts = { program: "qemu-system-x86_64", accelerator: "tcg", clock: realClock } as const;
-  const ask = (cpu: string) => askGuestCpu({ ...parts, cpu, stateDir: join(work, "cpu") });
+  const deps = { program: "qemu-system-x86_64", accelerator: "tcg", clock: realClock } as const;
+  const ask = (cpu: string) => askGuestCpu({ ...deps, cpu, stateDir: join(work, "cpu") });
 
   test("is described by its model and features, equally each time", async () => {
     const [first, again, other] = await Promise.all([ask("max"), ask("max"), ask("Nehalem-v1")]);

@@ -18,8 +18,8 @@ async function openBelow(dir: string): Promise<string[]> {
 it("an upload that finds no room leaves no file", () =>
   withFolder(async (dir) => {
     const space = { hold: () => Promise.reject(new AppError("disk_space_low")) };
-    const parts = { dir, space, clock: realClock, random: { uuid: randomUUID } };
-    const uploads = new Uploads({ ...parts, log: recordedLog() });
+    const deps = { dir, space, clock: realClock, random: { uuid: randomUUID } };
+    const uploads = new Uploads({ ...deps, log: recordedLog() });
     const received = uploads.receive("1".repeat(64), Readable.from([]));
     await expect(received).rejects.toMatchObject({ code: "disk_space_low" });
     expect(await openBelow(dir)).toEqual([]);

@@ -15,7 +15,7 @@ import {
 const MIB = 1024 ** 2;
 const UPDATES = 80;
 /** Live data is less than 11 MiB here. As much as 16 MiB may wait until files are merged. */
-const MOST_BYTES = 40 * MIB;
+const MAX_BYTES = 40 * MIB;
 
 async function folderBytes(dir: string): Promise<number> {
   const sizes = (await readdir(dir)).map((name) =>
@@ -44,9 +44,9 @@ it("a template that is updated with large requests", () =>
       const local = [{ table: "register", key: "template/tpl-1", value }] as const;
       await catalog.merge([{ ...entry, value }], { local });
     }
-    await waitFor(async () => (await folderBytes(dir)) < MOST_BYTES);
+    await waitFor(async () => (await folderBytes(dir)) < MAX_BYTES);
     await catalog.close();
-    expect(await folderBytes(dir)).toBeLessThan(MOST_BYTES);
+    expect(await folderBytes(dir)).toBeLessThan(MAX_BYTES);
   }));
 
 it("large answers, which are kept for repeated requests", () =>
@@ -61,7 +61,7 @@ it("large answers, which are kept for repeated requests", () =>
       await store.begin(`key-${at}`, "hash");
       await store.finish(`key-${at}`, answer);
     }
-    await waitFor(async () => (await folderBytes(dir)) < MOST_BYTES);
+    await waitFor(async () => (await folderBytes(dir)) < MAX_BYTES);
     const newest = await store.begin(`key-${UPDATES - 1}`, "hash");
     expect(newest).toEqual({ state: "replay", answer });
     // An old request is not carried out a second time.
@@ -69,5 +69,5 @@ it("large answers, which are kept for repeated requests", () =>
       code: "idempotency_answer_dropped",
     });
     await catalog.close();
-    expect(await folderBytes(dir)).toBeLessThan(MOST_BYTES);
+    expect(await folderBytes(dir)).toBeLessThan(MAX_BYTES);
   }));

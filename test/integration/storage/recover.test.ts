@@ -31,7 +31,7 @@ async function setUp(root: string) {
       readManifest,
       whyKept: async () => state.keptBy,
     });
-    const parts = {
+    const deps = {
       catalog,
       records,
       facts,
@@ -40,7 +40,7 @@ async function setUp(root: string) {
       log,
       isBuilding: () => false,
     };
-    return { store, log, recover: () => createArtifacts(parts as never).recover() };
+    return { store, log, recover: () => createArtifacts(deps as never).recover() };
   };
   const { store, recover } = await open();
   const manifest = manifestOf(imageBytes(1, 3));

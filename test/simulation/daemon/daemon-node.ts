@@ -76,7 +76,7 @@ export class DaemonNode extends SimNode {
     host.up = true;
     machine.boot();
     const started = host.life;
-    const parts = {
+    const deps = {
       config: this.#config(),
       version: "0.0.0",
       log: host.log(),
@@ -86,11 +86,11 @@ export class DaemonNode extends SimNode {
       health: {} as Health,
       bulk: createBulk(host.clock()),
     };
-    const state = this.#state(parts);
+    const state = this.#state(deps);
     const { cluster, catalog } = state;
     const driver = { driver: simDriver(machine), detail: () => "simulated", nodeIp: this.#ip() };
-    const driven = await createRuntime(parts, state, driver);
-    const work = createBuilds(parts, state, {
+    const driven = await createRuntime(deps, state, driver);
+    const work = createBuilds(deps, state, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
       platform: { os: "linux", architecture: "amd64" },
@@ -98,8 +98,8 @@ export class DaemonNode extends SimNode {
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
       bakePlan: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
     });
-    const runtime = { ...driven, snapshotWork: createSnapshotWork(parts, state, driven, work) };
-    const core = createCore(parts, state, runtime, work, {
+    const runtime = { ...driven, snapshotWork: createSnapshotWork(deps, state, driven, work) };
+    const core = createCore(deps, state, runtime, work, {
       isDraining: () => false,
       restart: () => undefined,
       address: () => "",
@@ -122,7 +122,7 @@ export class DaemonNode extends SimNode {
     this.daemon = undefined;
   }
 
-  #state(parts: Parameters<typeof createState>[0]): State {
+  #state(deps: Parameters<typeof createState>[0]): State {
     const { host, machine } = this;
     const store = new SimStore(machine);
     const places = Object.fromEntries(NAMES.map((name) => [name, `/${name}`])) as State["dirs"];
@@ -130,10 +130,10 @@ export class DaemonNode extends SimNode {
     const measured = () =>
       storageFrom(
         { total_bytes: TERABYTE, used_bytes: 2 ** 30, volume_count: 0, snapshot_count: 0 },
-        Math.floor(parts.clock.now() / 1_000),
+        Math.floor(deps.clock.now() / 1_000),
         LIMITS,
       );
-    const ground: Parameters<typeof createState>[1] = {
+    const hostDeps: Parameters<typeof createState>[1] = {
       dirs,
       catalog: openSimulatedCatalog(host, this.disk, this.onMerge),
       membership: {
@@ -167,7 +167,7 @@ export class DaemonNode extends SimNode {
       },
       meter: { measure: async () => measured(), latest: measured, thresholds: LIMITS },
     };
-    return createState(parts, ground, []);
+    return createState(deps, hostDeps, []);
   }
 
   #ip(): string {

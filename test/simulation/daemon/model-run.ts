@@ -13,7 +13,7 @@ interface Model {
 }
 
 const MEMBERS = NAMES.slice(0, 3);
-const MOST = { templates: 3, sandboxes: 4, snapshots: 4 };
+const MAX_OBJECTS = { templates: 3, sandboxes: 4, snapshots: 4 };
 const LONGEST = 14;
 
 type Can = (state: State) => boolean;
@@ -21,7 +21,7 @@ const always: Can = () => true;
 const hasTemplate: Can = ({ templates }) => has(templates);
 const hasAny: Can = (state) => has(idsOf(state));
 const hasSandbox: Can = ({ sandboxes }) => has(sandboxes);
-const hasRoom: Can = ({ templates }) => !has(templates, MOST.templates);
+const hasRoom: Can = ({ templates }) => !has(templates, MAX_OBJECTS.templates);
 const canRollBack: Can = (state) => has(state.sandboxes) && has(state.snapshots);
 
 const COMMANDS: Readonly<Record<string, readonly [can: Can, act: Act]>> = {
@@ -32,10 +32,10 @@ const COMMANDS: Readonly<Record<string, readonly [can: Can, act: Act]>> = {
   forceAgainstCreate: [hasRoom, races.forceAgainstCreate],
   remove: [hasAny, commands.removeOne],
   redo: [hasTemplate, commands.redoOne],
-  run: [(state) => hasAny(state) && !has(state.sandboxes, MOST.sandboxes), commands.run],
+  run: [(state) => hasAny(state) && !has(state.sandboxes, MAX_OBJECTS.sandboxes), commands.run],
   end: [hasSandbox, commands.end],
   snapshot: [
-    (state) => hasSandbox(state) && !has(state.snapshots, MOST.snapshots),
+    (state) => hasSandbox(state) && !has(state.snapshots, MAX_OBJECTS.snapshots),
     commands.snapshotOne,
   ],
   commit: [(state) => hasSandbox(state) && hasRoom(state), commands.commitOne],

@@ -30,8 +30,8 @@ interface Drawn {
 
 const worlds = new WeakMap<Simulation, Drawn>();
 const IMAGES = ["registry.sim/app:1", "registry.sim/app:2"];
-const MOST_TEMPLATES = 4;
-const MOST_SANDBOXES = 3;
+const MAX_TEMPLATES = 4;
+const MAX_SANDBOXES = 3;
 /** Part of the 30 s after which everything is settled. The rest is checked more closely. */
 const CALM_MS = 25_000;
 
@@ -143,7 +143,7 @@ type Ask = (asking: Asking) => Promise<unknown>;
 const create: Ask = async ({ sim, drawn, commands, context }) => {
   const { truth } = drawn;
   const known = new Set([...truth.templates(), ...truth.activeJobs()].map((it) => it.template_id));
-  if (known.size >= MOST_TEMPLATES) return;
+  if (known.size >= MAX_TEMPLATES) return;
   const source_image_ref = sim.world.chance.pick(IMAGES);
   await commands.createFromImage({ source_image_ref, writable_layer_size: "1Gi" }, context);
 };
@@ -177,7 +177,7 @@ const remove: Ask = async (asking) => {
 
 const run: Ask = async (asking) => {
   const { sim, commands, context, node } = asking;
-  if (sandboxesOf(node).length >= MOST_SANDBOXES) return;
+  if (sandboxesOf(node).length >= MAX_SANDBOXES) return;
   const template = anyTemplate(asking);
   if (template === undefined) return;
   const life = sim.world.chance.pick([
@@ -211,7 +211,7 @@ const resume: Ask = async ({ sim, commands, context, node }) => {
 
 const fork: Ask = async ({ sim, commands, context, node }) => {
   const own = sandboxesOf(node);
-  if (own.length === 0 || own.length > MOST_SANDBOXES) return;
+  if (own.length === 0 || own.length > MAX_SANDBOXES) return;
   const { sandbox_id: id } = sim.world.chance.pick(own);
   const made = await commands.forkSandbox(id, { count: 2, timeout_s: 20 }, context);
   for (const { sandbox } of made) if (sandbox !== undefined) sim.world.count("copies started");

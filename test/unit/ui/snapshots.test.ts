@@ -14,7 +14,7 @@ import {
   FAILED_SNAP,
   bundleFiles,
   openToAll,
-  sandboxParts,
+  sandboxDeps,
   silentLog,
   SNAP,
   tplId,
@@ -45,7 +45,7 @@ describe("the list", () => {
     const { app, service } = createUiApp();
     const many = Array.from({ length: 25 }, (_, at) => aSnapshot(`snap-${at}`));
     const ui = createUi({
-      ...sandboxParts(service),
+      ...sandboxDeps(service),
       queries: { ...service.queries, ...fakeSnapshotQueries(many) },
       commands: service.commands,
       signIns: openToAll,
@@ -174,7 +174,7 @@ describe("the forms", () => {
     let fail: (error: Error) => void = () => undefined;
     const warn = vi.fn();
     const ui = createUi({
-      ...sandboxParts(service),
+      ...sandboxDeps(service),
       queries: service.queries,
       commands: {
         ...service.commands,

@@ -12,7 +12,7 @@ import {
   createUiApp,
   bundleFiles,
   openToAll,
-  sandboxParts,
+  sandboxDeps,
   silentLog,
   tplId,
 } from "../../support/ui-site.ts";
@@ -83,7 +83,7 @@ test("nodes that do not answer are named, and a refusal replaces the answer", as
     },
   };
   const app = createUi({
-    ...sandboxParts(service),
+    ...sandboxDeps(service),
     queries,
     commands: service.commands,
     signIns: openToAll,

@@ -16,7 +16,7 @@ export interface ArgumentValues {
   readonly global: (name: string) => string | undefined;
 }
 
-export interface StageParts extends Place {
+export interface StageDeps extends Place {
   readonly values: ArgumentValues;
   readonly stageOf: StageOf;
 }
@@ -28,20 +28,20 @@ export interface StageSteps {
   readonly hasCache: boolean;
 }
 
-type Handler = (instruction: Instruction, parts: StageParts) => PlannedStep[];
+type Handler = (instruction: Instruction, deps: StageDeps) => PlannedStep[];
 
 const settings =
   (change: (instruction: Instruction, place: Place) => void): Handler =>
-  (instruction, parts) => {
-    change(instruction, parts);
+  (instruction, deps) => {
+    change(instruction, deps);
     return [];
   };
 
 const NAME = /^[A-Za-z_]\w*$/;
 
-function environment(instruction: Instruction, parts: StageParts): PlannedStep[] {
+function environment(instruction: Instruction, deps: StageDeps): PlannedStep[] {
   const { line, rest } = instruction;
-  const { scope, findings, escape } = parts;
+  const { scope, findings, escape } = deps;
   try {
     const pairs = readPairs(rest, escape).map(([name, value]): [string, string] => [
       scope.value(line, name),
@@ -57,11 +57,11 @@ function environment(instruction: Instruction, parts: StageParts): PlannedStep[]
   }
 }
 
-function argument(instruction: Instruction, parts: StageParts): PlannedStep[] {
+function argument(instruction: Instruction, deps: StageDeps): PlannedStep[] {
   const { line } = instruction;
-  const { scope, findings, values } = parts;
+  const { scope, findings, values } = deps;
   const steps: PlannedStep[] = [];
-  for (const { name, text } of readArguments(instruction, parts)) {
+  for (const { name, text } of readArguments(instruction, deps)) {
     const known = values.given(name) ?? (text === undefined ? values.global(name) : undefined);
     const value = known === undefined ? text : withoutVariables(known);
     if (value === undefined) continue;
@@ -89,19 +89,19 @@ export function readArguments(
   });
 }
 
-function workdir({ line, rest }: Instruction, { scope, findings }: StageParts): PlannedStep[] {
+function workdir({ line, rest }: Instruction, { scope, findings }: StageDeps): PlannedStep[] {
   const path = scope.text(line, rest);
   if (rest === "") findings.refuse(line, "WORKDIR needs a folder");
   return path === "" ? [] : [{ type: "workdir", at: findings.place(line), path }];
 }
 
-function user({ line, rest }: Instruction, { scope, findings }: StageParts): PlannedStep[] {
+function user({ line, rest }: Instruction, { scope, findings }: StageDeps): PlannedStep[] {
   const name = scope.text(line, rest);
   if (rest === "") findings.refuse(line, "USER needs a name or a number");
   return name === "" ? [] : [{ type: "user", at: findings.place(line), name }];
 }
 
-function shell({ line, rest }: Instruction, { scope, findings }: StageParts): PlannedStep[] {
+function shell({ line, rest }: Instruction, { scope, findings }: StageDeps): PlannedStep[] {
   const words = jsonWords(rest);
   if (words === undefined || words.length === 0) {
     findings.refuse(line, 'SHELL needs a list in JSON, such as ["/bin/bash", "-c"]');
@@ -110,10 +110,10 @@ function shell({ line, rest }: Instruction, { scope, findings }: StageParts): Pl
 }
 
 const HANDLERS: Readonly<Record<string, Handler>> = {
-  ADD: (instruction, parts) => copySteps(instruction, parts, parts.stageOf),
+  ADD: (instruction, deps) => copySteps(instruction, deps, deps.stageOf),
   ARG: argument,
   CMD: settings(setCommand),
-  COPY: (instruction, parts) => copySteps(instruction, parts, parts.stageOf),
+  COPY: (instruction, deps) => copySteps(instruction, deps, deps.stageOf),
   ENTRYPOINT: settings(setCommand),
   ENV: environment,
   EXPOSE: settings(expose),
@@ -148,17 +148,17 @@ const labelOf = ({ name, flags, rest }: Instruction): string => {
   return [name, ...written, rest].join(" ").replaceAll(/\s+/g, " ").slice(0, LABEL_LENGTH);
 };
 
-export function stageSteps(instructions: readonly Instruction[], parts: StageParts): StageSteps {
+export function stageSteps(instructions: readonly Instruction[], deps: StageDeps): StageSteps {
   const steps: PlannedStep[] = [];
   const labels: string[] = [];
   let hasCache = false;
   for (const instruction of instructions) {
     let made: PlannedStep[];
     if (instruction.name === "RUN") {
-      const run = runSteps(instruction, parts, parts.stageOf);
+      const run = runSteps(instruction, deps, deps.stageOf);
       made = run.steps;
       hasCache ||= run.hasCache;
-    } else made = HANDLERS[instruction.name]?.(instruction, parts) ?? [];
+    } else made = HANDLERS[instruction.name]?.(instruction, deps) ?? [];
     const text = labelOf(instruction);
     for (const step of made) {
       steps.push(step);

@@ -56,8 +56,8 @@ export function registerGuest(program: Command, io: CliIo): void {
       const { installGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
       const own =
         image === undefined || modules === undefined ? {} : { kernel: { image, modules } };
-      const parts = { dir, log: talk(io), signal: io.interrupted, refresh, ...own };
-      show(dir, await installGuestAssets(parts), options.json);
+      const deps = { dir, log: talk(io), signal: io.interrupted, refresh, ...own };
+      show(dir, await installGuestAssets(deps), options.json);
     });
   guest
     .command("info")

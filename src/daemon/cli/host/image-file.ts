@@ -53,7 +53,7 @@ export interface VerifyOptions {
   readonly json?: boolean;
 }
 
-interface BuildParts extends ProcessPorts {
+interface BuildDeps extends ProcessPorts {
   readonly io: CliIo;
   readonly command: Command;
 }
@@ -62,7 +62,7 @@ interface BuildParts extends ProcessPorts {
 export async function buildImage(
   reference: string,
   options: BuildOptions,
-  { io, command, clock, random }: BuildParts,
+  { io, command, clock, random }: BuildDeps,
 ): Promise<void> {
   const extra = options.freeSpace === undefined ? 0 : parseSizeBytes(options.freeSpace);
   if (extra === undefined) {

@@ -152,11 +152,11 @@ async function take(run: Run, found: Found, file: WantedFile, name: string) {
     const roomy = await withRoom(path, copy, wanted, { env: io.env, signal });
     const isSame = templateId === old.template_id;
     const labels: Record<string, string> = isSame ? {} : { [OLD_ID]: old.template_id };
-    const parts = { ...found, name, labels };
+    const deps = { ...found, name, labels };
     const now = new Date(io.clock.now()).toISOString();
     say("importing");
     const options = { client, signer, from: service.name, nodes: flags.node, now, signal };
-    return { job: await uploadTemplate(roomy.path, parts, options), note: roomy.note };
+    return { job: await uploadTemplate(roomy.path, deps, options), note: roomy.note };
   } finally {
     await rm(copy, { force: true });
   }
@@ -224,9 +224,9 @@ async function removeUnused(run: Run, plan: Plan, later: readonly Plan[]): Promi
 async function planAll(run: Run, wanted: readonly ListedTemplate[]): Promise<Plan[]> {
   const { client, service, flags, context } = run;
   const signal = context.io.interrupted;
-  const parts = { client, service, rebuild: flags.rebuild === true, signal };
+  const deps = { client, service, rebuild: flags.rebuild === true, signal };
   const plans: Plan[] = [];
-  for (const one of wanted) plans.push(await planFor(parts, one, flags.all !== true));
+  for (const one of wanted) plans.push(await planFor(deps, one, flags.all !== true));
   return plans;
 }
 

@@ -33,7 +33,7 @@ export type Plan =
   | { readonly do: "nothing"; readonly here: TemplateInfo }
   | { readonly do: "refuse"; readonly why: string };
 
-export interface PlanParts {
+export interface PlanDeps {
   readonly client: Client;
   readonly service: CubeService;
   readonly rebuild: boolean;
@@ -110,11 +110,11 @@ export function planWithout(found: Found, why: string, { rebuild }: { rebuild: b
 
 /** @param isNamed the user has named this template, so it is tried even if it failed there */
 export async function planFor(
-  parts: PlanParts,
+  deps: PlanDeps,
   one: ListedTemplate,
   isNamed: boolean,
 ): Promise<Plan> {
-  const { client, service } = parts;
+  const { client, service } = deps;
   const { template_id: id, status } = one;
   if (id.startsWith("snap-")) {
     const why = "a sandbox's snapshot: its memory and disk exist only on its host there";
@@ -137,11 +137,11 @@ export async function planFor(
     const why = "made from a sandbox, whose disk exists only on its host there";
     return { do: "refuse", why };
   }
-  return planFile(parts, old, request);
+  return planFile(deps, old, request);
 }
 
-async function planFile(parts: PlanParts, old: OldTemplate, request: OldRequest): Promise<Plan> {
-  const { service, signal } = parts;
+async function planFile(deps: PlanDeps, old: OldTemplate, request: OldRequest): Promise<Plan> {
+  const { service, signal } = deps;
   const named = artifactOf(request);
   const artifact = named.id === "" ? undefined : await service.artifact(named.id);
   const templateId = idHere(old.template_id);
@@ -151,16 +151,16 @@ async function planFile(parts: PlanParts, old: OldTemplate, request: OldRequest)
     sha256: named.sha256 || (artifact?.ext4_sha256 ?? "").toLowerCase(),
     sizeBytes: named.sizeBytes || (artifact?.ext4_size_bytes ?? 0),
   };
-  if (file.id === "") return planWithout(found, "it has no root filesystem", parts);
+  if (file.id === "") return planWithout(found, "it has no root filesystem", deps);
   if (!/^[0-9a-f]{64}$/.test(file.sha256) || file.sizeBytes === 0) {
-    return planWithout(found, `size or sha256 of ${file.id} are not known`, parts);
+    return planWithout(found, `size or sha256 of ${file.id} are not known`, deps);
   }
   try {
     const { body } = await service.download(file, 0, signal);
     await body[Symbol.asyncIterator]().return?.();
   } catch (error) {
     if (isAppError(error, "artifact_source_missing"))
-      return planWithout(found, errorText(error), parts);
+      return planWithout(found, errorText(error), deps);
     if (isAppError(error)) throw error;
     // A connection that breaks is tried again by the download.
   }

@@ -28,7 +28,7 @@ import { artifactOf, sandboxRequestOf, type OldRequest, type OwnArtifact } from 
 import { readExt4 } from "./rootfs.ts";
 import type { OldArtifact, OldTemplate } from "./service.ts";
 
-export interface Parts {
+export interface Deps {
   readonly old: OldTemplate;
   readonly request: OldRequest;
   readonly artifact: OldArtifact | undefined;
@@ -76,7 +76,7 @@ function imageConfigOf({ containers }: SandboxRequest): BundleManifest["artifact
 }
 
 function manifestOf(
-  { old, request, artifact, templateId, name, labels }: Parts,
+  { old, request, artifact, templateId, name, labels }: Deps,
   file: FileManifest,
   entries: number,
   { signer, from, now }: UploadOptions,
@@ -133,7 +133,7 @@ function manifestOf(
 /** @throws AppError invalid_request for a request that is not valid here, and those of an import */
 export async function uploadTemplate(
   path: string,
-  parts: Parts,
+  deps: Deps,
   options: UploadOptions,
 ): Promise<Imported> {
   const { client, signer, nodes, signal } = options;
@@ -141,7 +141,7 @@ export async function uploadTemplate(
     await verifyImage(path, undefined, { signal }),
     await readExt4(path),
   ];
-  const manifest = manifestOf(parts, file, entries, options);
+  const manifest = manifestOf(deps, file, entries, options);
   const handle = await open(path, "r");
   try {
     const body = writeBundle({

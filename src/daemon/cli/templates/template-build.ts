@@ -161,7 +161,7 @@ function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, s
   );
 }
 
-const MOST_PORTS = 64;
+const MAX_PORTS = 64;
 
 async function requestOf(
   io: CliIo,
@@ -191,7 +191,7 @@ async function requestOf(
     writable_layer_size: flags.writableLayerSize,
     cpu: `${flags.cpu}m`,
     memory: `${flags.memory}Mi`,
-    exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MOST_PORTS),
+    exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
     distribution_scope: flags.node,
   };
 }

@@ -53,7 +53,7 @@ export interface AccessTokens extends AccessTokenCommands {
   stop(): void;
 }
 
-export interface AccessTokenParts {
+export interface AccessTokenDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly clock: Clock;
@@ -64,8 +64,8 @@ export interface AccessTokenParts {
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
-export function createAccessTokens(parts: AccessTokenParts): AccessTokens {
-  const { catalog, records, clock, random, log } = parts;
+export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
+  const { catalog, records, clock, random, log } = deps;
   const settings = catalog.table("setting");
   let byHash: ReadonlyMap<string, AccessToken> | undefined;
   let isRequired = false;

@@ -21,15 +21,15 @@ import { decodeJson, encodeJson, type Transport } from "../../../gossip/index.ts
 import type { Audit } from "../../../storage/index.ts";
 import { parseReadTo, readToText } from "../jobs/job-log.ts";
 import { askMember } from "../rpc/member-request.ts";
-import { createWitness, type WitnessParts } from "./audit-witness.ts";
+import { createWitness, type WitnessDeps } from "./audit-witness.ts";
 import { mergeSlices } from "./audit-merge.ts";
 
 const SEARCH_MS = 5_000;
 /** A long trail takes some seconds. */
 const VERIFY_MS = 120_000;
 /** Rows per answer of a node. Keeps answers below the transport's frame limit. */
-const MOST_ROWS = LIMITS.auditPage;
-const MOST_NOTED = 10_000;
+const MAX_ROWS = LIMITS.auditPage;
+const MAX_NOTED = 10_000;
 
 const whole = z.number().int().nonnegative();
 export const questionSchema = z.discriminatedUnion("what", [
@@ -39,13 +39,13 @@ export const questionSchema = z.discriminatedUnion("what", [
     filter: auditFilterSchema,
     before: whole.optional(),
     after: whole.optional(),
-    limit: whole.max(MOST_ROWS),
+    limit: whole.max(MAX_ROWS),
   }),
   z.looseObject({ v: z.literal(1), what: z.literal("noted"), node_id: z.string() }),
   z.looseObject({
     v: z.literal(1),
     what: z.literal("verify"),
-    noted: z.array(auditHeadSchema).max(MOST_NOTED),
+    noted: z.array(auditHeadSchema).max(MAX_NOTED),
   }),
 ]);
 type Question = z.infer<typeof questionSchema>;
@@ -78,7 +78,7 @@ export interface AuditTrail {
   stop(): void;
 }
 
-export interface AuditTrailParts extends WitnessParts {
+export interface AuditTrailDeps extends WitnessDeps {
   readonly audit: Audit;
   readonly transport: Transport;
   readonly clock: Clock;
@@ -96,11 +96,11 @@ function reasonOf(error: unknown): string {
 const distinct = (heads: readonly AuditHead[]): AuditHead[] =>
   [...new Map(heads.map((head) => [`${head.sequence} ${head.hash}`, head])).values()]
     .sort((a, b) => b.sequence - a.sequence)
-    .slice(0, MOST_NOTED);
+    .slice(0, MAX_NOTED);
 
-export function createAuditTrail(parts: AuditTrailParts): AuditTrail {
-  const { audit, transport, members, clock } = parts;
-  const witness = createWitness(parts);
+export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
+  const { audit, transport, members, clock } = deps;
+  const witness = createWitness(deps);
 
   const answer = async (question: Question): Promise<object> => {
     switch (question.what) {
@@ -121,7 +121,7 @@ export function createAuditTrail(parts: AuditTrailParts): AuditTrail {
   const ask = async <T>(nodeId: string, question: Question, schema: z.ZodType<T>): Promise<T> => {
     if (nodeId === members.self) return schema.parse(await answer(question));
     const timeoutMs = question.what === "verify" ? VERIFY_MS : SEARCH_MS;
-    return askMember(parts, nodeId, { protocol: "audit", question, answer: schema, timeoutMs });
+    return askMember(deps, nodeId, { protocol: "audit", question, answer: schema, timeoutMs });
   };
   /** Answers of the nodes, and the reasons of those that gave none. */
   const askAll = async <T>(nodes: readonly string[], one: (nodeId: string) => Promise<T>) => {
@@ -144,7 +144,7 @@ export function createAuditTrail(parts: AuditTrailParts): AuditTrail {
   const search = async (request: AuditRequest): Promise<AuditPage> => {
     const { node, limit = LIMITS.pageDefault, next_token, after, ...given } = request;
     const filter = auditFilterSchema.parse(given);
-    const size = Math.min(Math.max(limit, 1), MOST_ROWS);
+    const size = Math.min(Math.max(limit, 1), MAX_ROWS);
     const from = parseReadTo(after ?? next_token ?? "");
     const { answers, unanswered } = await askAll(nodesOf(node), async (nodeId) => {
       const at = from.get(nodeId);

@@ -21,7 +21,7 @@ interface Notes {
   readonly heads: readonly AuditHead[];
 }
 
-export interface WitnessParts {
+export interface WitnessDeps {
   readonly audit: Pick<Audit, "append">;
   readonly catalog: Catalog;
   readonly members: Members;
@@ -36,7 +36,7 @@ export interface Witness {
 export const thinned = (heads: readonly AuditHead[]): readonly AuditHead[] =>
   heads.length <= NOTES ? heads : heads.filter((_, at) => at >= NOTES / 2 || at % 2 === 0);
 
-export function createWitness({ audit, catalog, members, log }: WitnessParts): Witness {
+export function createWitness({ audit, catalog, members, log }: WitnessDeps): Witness {
   const table = catalog.table("setting");
   const keyOf = (nodeId: string): string => `audit-noted/${nodeId}`;
   let writing: Promise<unknown> = Promise.resolve();

@@ -84,7 +84,7 @@ export interface Artifacts {
   recover(): Promise<void>;
 }
 
-export interface ArtifactParts {
+export interface ArtifactDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -127,8 +127,8 @@ interface Claimant {
   readonly isForged: boolean;
 }
 
-export function createArtifacts(parts: ArtifactParts): Artifacts {
-  const { records, facts, store, clock } = parts;
+export function createArtifacts(deps: ArtifactDeps): Artifacts {
+  const { records, facts, store, clock } = deps;
   const oneBuild = new KeyedQueue();
   const iso = () => new Date(clock.now()).toISOString();
   const deadline = () => Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
@@ -158,15 +158,14 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
   const isAvailable = (artifact: ArtifactRecord | undefined): boolean =>
     artifact?.status === "READY" &&
     artifact.image_config !== undefined &&
-    (isHere(artifact) || parts.isHeldElsewhere(artifact));
+    (isHere(artifact) || deps.isHeldElsewhere(artifact));
   const isHere = (artifact: ArtifactRecord): boolean =>
     store.find(artifact.artifact_id)?.digest === artifact.digest &&
     !store.isSuspect(artifact.digest);
   const isSame = (a: Builder | undefined, b: Builder): boolean =>
     a?.node_id === b.node_id && a.template_id === b.template_id && a.epoch === b.epoch;
   const hasForgedOrigin = async (artifact: ArtifactRecord | undefined): Promise<boolean> =>
-    artifact?.provenance !== undefined &&
-    (await parts.provenances.statusOf(artifact)) === "invalid";
+    artifact?.provenance !== undefined && (await deps.provenances.statusOf(artifact)) === "invalid";
   const isBuiltByOther = (
     artifact: ArtifactRecord | undefined,
     self: Builder,
@@ -214,7 +213,7 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
         cube_egress_ca_baked: false,
         cube_egress_ca_fingerprint: bake.caFingerprint,
         cube_egress_ca_targets_written: 0,
-        download_token: current?.download_token ?? parts.random.uuid(),
+        download_token: current?.download_token ?? deps.random.uuid(),
         builder,
         created_at: current?.created_at ?? iso(),
         updated_at: iso(),
@@ -266,11 +265,11 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
     hooks: EnsureHooks,
   ): Promise<ArtifactRecord> => {
     const scratch = store.scratchPath(`${claimed.artifact_id}.ext4`);
-    await parts.folders.remove(scratch);
-    const room = await parts.holdSpace(image);
+    await deps.folders.remove(scratch);
+    const room = await deps.holdSpace(image);
     let written = 0;
     try {
-      const result = await parts.builder.build(image, scratch, {
+      const result = await deps.builder.build(image, scratch, {
         sync: true,
         freeBytes: freeBytes(request),
         bake: bake.inputs,
@@ -283,7 +282,7 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
       });
       const packages = result.packages && (await encodePackages(result.packages));
       const origin = originOf(image, request, bake, { ...result, packages });
-      const provenance = await parts.provenances.sign(origin);
+      const provenance = await deps.provenances.sign(origin);
       const artifact = ready(claimed, {
         ...(provenance === undefined ? {} : { provenance }),
         digest: result.digest,
@@ -297,7 +296,7 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
       await store.publish(scratch, result.manifest, { artifact }, packages?.bytes);
       return artifact;
     } catch (error) {
-      await parts.folders.remove(scratch);
+      await deps.folders.remove(scratch);
       throw error;
     } finally {
       room.release();
@@ -307,7 +306,7 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
   /** Resolves when the artifact's record has changed, or after a while. */
   const recordChange = async (artifactId: string, signal: AbortSignal): Promise<void> => {
     const changed = new AbortController();
-    const unsubscribe = parts.catalog.subscribe(({ kind, id }) => {
+    const unsubscribe = deps.catalog.subscribe(({ kind, id }) => {
       if (kind === "artifact" && id === artifactId) changed.abort();
     });
     try {
@@ -375,7 +374,7 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
         }
         if (claimed !== undefined && isSame(claimed.builder, hooks.builder)) {
           const work = () => make(claimed, image, request, bake, hooks);
-          return parts.files.run(spec.artifactId, work);
+          return deps.files.run(spec.artifactId, work);
         }
         const builder = claimed?.builder;
         // A job of this node that claimed the build and missed the answer waits for this job to
@@ -384,8 +383,8 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
           ended = builder;
           continue;
         }
-        if (builder !== undefined && !parts.isBuilding(builder)) {
-          ended = (await parts.askBuilding(builder)) ? undefined : builder;
+        if (builder !== undefined && !deps.isBuilding(builder)) {
+          ended = (await deps.askBuilding(builder)) ? undefined : builder;
           if (ended !== undefined) continue;
         }
         const other = builder?.node_id ?? "";
@@ -419,7 +418,7 @@ export function createArtifacts(parts: ArtifactParts): Artifacts {
     },
     ensure,
     isAvailable,
-    release: (artifactId, options) => parts.cleanup.release(artifactId, options),
-    recover: createRecovery({ ...parts, hold, isHere }),
+    release: (artifactId, options) => deps.cleanup.release(artifactId, options),
+    recover: createRecovery({ ...deps, hold, isHere }),
   };
 }

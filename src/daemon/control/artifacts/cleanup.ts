@@ -29,7 +29,7 @@ import type { GraceTimes } from "./grace-times.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { KeyedQueue, Facts, Records } from "../records/records.ts";
 
-export interface CleanupParts {
+export interface CleanupDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -98,27 +98,27 @@ export interface Cleanup {
   undelete(artifactId: string): Promise<ArtifactRecord>;
 }
 
-export function createCleanup(parts: CleanupParts): Cleanup {
-  const { catalog, records, facts, store, clock, log } = parts;
+export function createCleanup(deps: CleanupDeps): Cleanup {
+  const { catalog, records, facts, store, clock, log } = deps;
   const self = facts.nodeId;
 
   const referring = () => ({ templates: records.list("template"), jobs: records.list("job") });
   const references = () => referencesByArtifact(referring());
   const holdersOf = (artifactId: string): string[] =>
     [...catalog.list("holding", { id: artifactId })]
-      .filter(({ owner }) => parts.nodes.isMember(owner))
+      .filter(({ owner }) => deps.nodes.isMember(owner))
       .map(({ owner }) => owner);
   const sight: Cleanup["sight"] = (artifact, found) => ({
     references: found ?? [],
-    isBuilding: artifact.builder !== undefined && parts.isBuilding(artifact.builder),
+    isBuilding: artifact.builder !== undefined && deps.isBuilding(artifact.builder),
     holders: holdersOf(artifact.artifact_id),
     nowSeconds: Math.floor(clock.now() / 1_000),
-    graceLeftMs: parts.grace.leftMs(artifact),
+    graceLeftMs: deps.grace.leftMs(artifact),
   });
   const times = () => ({
     nowMs: clock.now(),
     ttlMs: LIMITS.artifactTtlMs,
-    graceMs: parts.graceMs,
+    graceMs: deps.graceMs,
   });
 
   const advance: Cleanup["advance"] = async (artifactId, options = {}) => {
@@ -128,7 +128,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
       if (current === undefined) return undefined;
       const found = referencesTo(artifactId, referring(), options);
       step = gcStep(current, { ...sight(current, found), isUrgent: options.isUrgent === true });
-      if (takesAway(step) && !parts.isInTouch()) step = "none";
+      if (takesAway(step) && !deps.isInTouch()) step = "none";
       return applyGcStep(current, step, times());
     });
     if (step !== "none") log.info("artifact collection step", { artifact_id: artifactId, step });
@@ -142,7 +142,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
     return names.length <= 1;
   };
   const whyKept = (artifactId: string): string | undefined => {
-    const reason = parts.keeps?.whyArtifact(artifactId);
+    const reason = deps.keeps?.whyArtifact(artifactId);
     return reason !== undefined && isOnlyName(artifactId) ? reason : undefined;
   };
 
@@ -179,11 +179,11 @@ export function createCleanup(parts: CleanupParts): Cleanup {
         : undefined,
     );
 
-  const localUses = () => findLocalUses(parts, references(), whyKept);
+  const localUses = () => findLocalUses(deps, references(), whyKept);
   const localUse = (artifactId: string) => localUses()(artifactId);
   /** A drained node may be removed next, and its copy with it. */
   const isStaying = (nodeId: string): boolean => {
-    const node = parts.nodes.isMember(nodeId) ? parts.nodes.get(nodeId) : undefined;
+    const node = deps.nodes.isMember(nodeId) ? deps.nodes.get(nodeId) : undefined;
     return node?.healthy === true && !node.drained;
   };
   const otherHolders: Cleanup["otherHolders"] = (artifact) =>
@@ -199,7 +199,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
   /** Asks the holders, because their facts may be outdated. */
   const confirmed = async (artifact: ArtifactRecord): Promise<ReadonlySet<string>> => {
     const nodes = otherHolders(artifact);
-    const answers = await Promise.allSettled(nodes.map((id) => parts.askHolds(id, artifact)));
+    const answers = await Promise.allSettled(nodes.map((id) => deps.askHolds(id, artifact)));
     return new Set(
       nodes.filter((_, at) => {
         const answer = answers[at];
@@ -234,9 +234,9 @@ export function createCleanup(parts: CleanupParts): Cleanup {
   const evict: Cleanup["evict"] = async (artifactId) => {
     const artifact = records.get("artifact", artifactId);
     if (artifact === undefined || store.find(artifactId) === undefined) return false;
-    if (!parts.isInTouch()) return false;
+    if (!deps.isInTouch()) return false;
     // Another copy stays, so the artifact's grace period is still honoured there.
-    if (await parts.files.run(artifactId, () => dropCopy(artifact))) return true;
+    if (await deps.files.run(artifactId, () => dropCopy(artifact))) return true;
     if (referencesTo(artifactId, referring()).length > 0) return false;
     await advance(artifactId, { isUrgent: true });
     await clean(artifactId);
@@ -244,14 +244,14 @@ export function createCleanup(parts: CleanupParts): Cleanup {
   };
 
   const clean: Cleanup["clean"] = (artifactId) =>
-    parts.files.run(artifactId, async () => {
+    deps.files.run(artifactId, async () => {
       const record = records.get("artifact", artifactId);
       if (record?.status === "READY" && store.find(artifactId) !== undefined) {
         await rejoin(artifactId);
       }
       if (record?.status !== "CLEANUP_PENDING") return false;
       // The last look at the folders may be outdated.
-      if (whyKept(artifactId) !== undefined) await parts.keeps?.refresh();
+      if (whyKept(artifactId) !== undefined) await deps.keeps?.refresh();
       const need = localNeed(artifactId);
       if (need !== undefined) {
         log.debug("artifact copy is kept for now", { artifact_id: artifactId, reason: need });
@@ -260,7 +260,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
       const isHere =
         store.find(artifactId) !== undefined || facts.get("holding", artifactId) !== undefined;
       if (!isHere) return true;
-      if (!parts.isInTouch()) return false;
+      if (!deps.isInTouch()) return false;
       if (!(await claimRemoval(artifactId)) || localNeed(artifactId) !== undefined) return false;
       await store.remove(artifactId);
       await facts.put("holding", artifactId, undefined);
@@ -269,7 +269,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
 
   return {
     references,
-    survey: () => surveyReferences(parts),
+    survey: () => surveyReferences(deps),
     sight,
     advance,
     localNeed,
@@ -311,7 +311,7 @@ export function createCleanup(parts: CleanupParts): Cleanup {
 }
 
 function findLocalUses(
-  { catalog, records, facts }: CleanupParts,
+  { catalog, records, facts }: CleanupDeps,
   references: ReadonlyMap<string, readonly ArtifactReference[]>,
   whyKept: (artifactId: string) => string | undefined,
 ): ReturnType<Cleanup["localUses"]> {
@@ -332,7 +332,7 @@ function findLocalUses(
   };
 }
 
-async function surveyReferences({ records, clock }: CleanupParts) {
+async function surveyReferences({ records, clock }: CleanupDeps) {
   const found = new Map<string, ArtifactReference[]>();
   for await (const templates of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
     referencesByArtifact({ templates, jobs: [] }, {}, found);

@@ -30,7 +30,7 @@ import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 
-export interface CollectionParts {
+export interface CollectionDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
@@ -62,8 +62,8 @@ interface Seen {
 
 const time = (unixSeconds: number) => new Date(unixSeconds * 1_000).toISOString();
 
-export function createCollection(parts: CollectionParts): Collection {
-  const { records, cleanup } = parts;
+export function createCollection(deps: CollectionDeps): Collection {
+  const { records, cleanup } = deps;
   const whyArtifact: Collection["whyArtifact"] = async (artifactId) => {
     const artifact = records.get("artifact", artifactId);
     if (artifact === undefined) {
@@ -79,14 +79,14 @@ export function createCollection(parts: CollectionParts): Collection {
         ? {}
         : { unreferenced_at: artifact.unreferenced_at }),
       kept_until: time(keptUntil(artifact, sight)),
-      nodes: await nodesOfArtifact(parts, artifact),
+      nodes: await nodesOfArtifact(deps, artifact),
     };
   };
 
   const collect: Collection["collect"] = async ({ dryRun, remove }) => {
-    if (remove !== undefined) return removeNamed(parts, remove);
+    if (remove !== undefined) return removeNamed(deps, remove);
     const references = await cleanup.survey();
-    const heldBack = parts.whyOutOfTouch();
+    const heldBack = deps.whyOutOfTouch();
     const isInTouch = heldBack === "";
     const seen = [...records.list("artifact")].map((artifact) => ({
       artifact,
@@ -95,7 +95,7 @@ export function createCollection(parts: CollectionParts): Collection {
     const byDigest = groupBy(seen, ({ artifact }) => artifact.digest);
     const items: Item[] = [];
     for (const one of seen) {
-      const item = itemOf(parts.catalog, one, byDigest);
+      const item = itemOf(deps.catalog, one, byDigest);
       if (item === undefined) continue;
       const mayStep = item.step !== "none" && (isInTouch || !takesAway(item.step));
       items.push(dryRun || !mayStep ? item : await carryOut(item));
@@ -109,7 +109,7 @@ export function createCollection(parts: CollectionParts): Collection {
     const bytes = nodes.reduce((sum, node) => sum + node.bytes, 0);
     const why = isInTouch ? {} : { held_back: heldBack };
     const report = { dry_run: dryRun, in_touch: isInTouch, ...why, items, nodes, bytes };
-    return { ...report, ...(await wasteOf(parts, !dryRun)) };
+    return { ...report, ...(await wasteOf(deps, !dryRun)) };
   };
 
   /** Continues with the other artifacts when one fails. */
@@ -122,11 +122,11 @@ export function createCollection(parts: CollectionParts): Collection {
     }
   };
 
-  return { whyArtifact, collect, whyTemplate: (template) => whyTemplate(parts, template) };
+  return { whyArtifact, collect, whyTemplate: (template) => whyTemplate(deps, template) };
 }
 
-async function removeNamed(parts: CollectionParts, name: string): Promise<GcReport> {
-  const found = await wasteOf(parts, false, name);
+async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport> {
+  const found = await wasteOf(deps, false, name);
   const { orphans, unanswered } = found;
   // Nodes of an earlier version ignore the name and list everything.
   const named = orphans.filter((one) => [one.folder, one.name].filter(Boolean).join("/") === name);
@@ -139,7 +139,7 @@ async function removeNamed(parts: CollectionParts, name: string): Promise<GcRepo
   }
   const report = {
     dry_run: false,
-    in_touch: parts.whyOutOfTouch() === "",
+    in_touch: deps.whyOutOfTouch() === "",
     items: [],
     nodes: [],
     bytes: 0,
@@ -152,7 +152,7 @@ async function removeNamed(parts: CollectionParts, name: string): Promise<GcRepo
  * one.
  */
 async function wasteOf(
-  { nodes, diskAsks }: CollectionParts,
+  { nodes, diskAsks }: CollectionDeps,
   sweep: boolean,
   remove?: string,
 ): Promise<Pick<GcReport, "orphans" | "unusable" | "evictions" | "unanswered">> {
@@ -201,7 +201,7 @@ function itemOf(
 }
 
 /** Finds the replicas made of an artifact and the refs of their templates, both by node. */
-async function usesOfArtifact({ catalog, clock }: CollectionParts, artifactId: string) {
+async function usesOfArtifact({ catalog, clock }: CollectionDeps, artifactId: string) {
   const replicas = new Map<string, string[]>();
   const refs = new Map<string, RefsFact[]>();
   const add = <T>(lists: Map<string, T[]>, node: string, item: T): void => {
@@ -224,12 +224,12 @@ async function usesOfArtifact({ catalog, clock }: CollectionParts, artifactId: s
 }
 
 async function nodesOfArtifact(
-  parts: CollectionParts,
+  deps: CollectionDeps,
   artifact: ArtifactRecord,
 ): Promise<ArtifactWhy["nodes"]> {
-  const { catalog, nodes } = parts;
+  const { catalog, nodes } = deps;
   const id = artifact.artifact_id;
-  const { replicas, refs } = await usesOfArtifact(parts, id);
+  const { replicas, refs } = await usesOfArtifact(deps, id);
   const holdings = new Map(
     [...catalog.list("holding", { id })].map(({ owner, value }) => [owner, value]),
   );
@@ -252,7 +252,7 @@ async function nodesOfArtifact(
 }
 
 async function whyTemplate(
-  { catalog, records, nodes, clusterRefs }: CollectionParts,
+  { catalog, records, nodes, clusterRefs }: CollectionDeps,
   template: TemplateRecord,
 ): Promise<TemplateWhy> {
   const { template_id, kind, status, last_error, artifact_id = "" } = template;

@@ -19,7 +19,7 @@ import type { Records } from "../records/records.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { Orphans } from "../disk/orphans.ts";
 
-export interface EvictionParts {
+export interface EvictionDeps {
   readonly nodeId: string;
   readonly records: Records;
   readonly store: Pick<ArtifactStore, "find">;
@@ -43,8 +43,8 @@ export interface Evictions {
   relieve(): Promise<void>;
 }
 
-export function createEvictions(parts: EvictionParts): Evictions {
-  const { records, store, cleanup, meter, log } = parts;
+export function createEvictions(deps: EvictionDeps): Evictions {
+  const { records, store, cleanup, meter, log } = deps;
   let tail: Promise<unknown> = Promise.resolve();
   let waiting = 0;
 
@@ -68,10 +68,10 @@ export function createEvictions(parts: EvictionParts): Evictions {
         : "nothing refers to it";
     const bytes = kept.has(artifact.digest) ? 0 : artifact.data_bytes;
     const sinceMs = Date.parse(artifact.unreferenced_at ?? artifact.updated_at);
-    return { node_id: parts.nodeId, artifact_id: id, bytes, kind, why, sinceMs };
+    return { node_id: deps.nodeId, artifact_id: id, bytes, kind, why, sinceMs };
   };
   const candidates = (): EvictionCandidate[] => {
-    if (!parts.isInTouch()) return [];
+    if (!deps.isInTouch()) return [];
     const all = [...records.list("artifact")];
     const localUse = cleanup.localUses();
     const references = cleanup.references();
@@ -94,8 +94,8 @@ export function createEvictions(parts: EvictionParts): Evictions {
   };
 
   const run = async (bytes: number): Promise<void> => {
-    let left = bytes - ((await parts.reclaimCache?.(bytes)) ?? 0);
-    for (const { removed, bytes: freed } of await parts.orphans.sweep({ urgent: true })) {
+    let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
+    for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
       if (removed) left -= freed;
     }
     const tried = new Set<string>();
@@ -115,7 +115,7 @@ export function createEvictions(parts: EvictionParts): Evictions {
       const isGone = await cleanup.evict(artifact_id);
       if (!isGone) return false;
       log.info("a copy was evicted, the disk is short of room", { artifact_id, kind, bytes, why });
-      parts.onEvicted?.(kind, bytes);
+      deps.onEvicted?.(kind, bytes);
       return true;
     } catch (error) {
       log.info("a copy could not be evicted", { artifact_id, reason: errorText(error) });

@@ -23,7 +23,7 @@ import type { GraceTimes } from "./grace-times.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
 
-export interface GcParts {
+export interface GcDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -41,7 +41,7 @@ const SETTLE_MS = 500;
 /** The daemon's regular round comes within this time. Only earlier deadlines need a timer. */
 const SOON_MS = 30_000;
 /** Artifacts per pass. The rest waits for the next round. */
-const MOST_PER_PASS = 100;
+const MAX_PER_PASS = 100;
 const AT_ONCE = 5;
 
 const WATCHED = new Set(["artifact", "template", "job", "holding", "replica", "node"]);
@@ -52,7 +52,7 @@ const WATCHED = new Set(["artifact", "template", "job", "holding", "replica", "n
 const TURN_MS = 250;
 
 export class GcWorker {
-  readonly #parts: GcParts;
+  readonly #deps: GcDeps;
   #timer: { cancel(): void } | undefined;
   #deadline: { cancel(): void } | undefined;
   #unsubscribe: () => void = () => undefined;
@@ -60,14 +60,14 @@ export class GcWorker {
   #again = false;
   #stopped = false;
 
-  constructor(parts: GcParts) {
-    this.#parts = parts;
+  constructor(deps: GcDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    this.#unsubscribe = this.#parts.catalog.subscribe((entry) => {
+    this.#unsubscribe = this.#deps.catalog.subscribe((entry) => {
       if (entry.kind === "artifact") {
-        this.#parts.grace.see(entry.id, entry.value as ArtifactRecord | undefined);
+        this.#deps.grace.see(entry.id, entry.value as ArtifactRecord | undefined);
       }
       if (WATCHED.has(entry.kind)) this.reconcile();
     });
@@ -89,7 +89,7 @@ export class GcWorker {
       this.#again = true;
       return;
     }
-    this.#timer ??= this.#parts.clock.after(SETTLE_MS, () => {
+    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
       this.#timer = undefined;
       void this.pass();
     });
@@ -107,7 +107,7 @@ export class GcWorker {
   }
 
   async #run(): Promise<void> {
-    const { records, cleanup, facts, isInTouch } = this.#parts;
+    const { records, cleanup, facts, isInTouch } = this.#deps;
     const references = await cleanup.survey();
     const queue = new PQueue({ concurrency: AT_ONCE });
     const work: Promise<unknown>[] = [];
@@ -128,7 +128,7 @@ export class GcWorker {
       if (artifact.unreferenced_at !== undefined && artifact.status !== "CLEANUP_PENDING") {
         soonest = Math.min(soonest, sight.graceLeftMs);
       }
-      if ((!mayStep && !mayClean) || work.length >= MOST_PER_PASS) continue;
+      if ((!mayStep && !mayClean) || work.length >= MAX_PER_PASS) continue;
       work.push(queue.add(() => this.#contain(artifact, mayStep, mayClean)));
     }
     await Promise.all(work);
@@ -137,7 +137,7 @@ export class GcWorker {
 
   /** Returns for an artifact id how many nodes act before this one. */
   #order(): (artifactId: string) => number {
-    const { nodes } = this.#parts;
+    const { nodes } = this.#deps;
     const healthy = nodes.all().filter((node) => node.healthy && !node.drained);
     const ids = healthy.map(({ node_id }) => node_id);
     return (artifactId) => {
@@ -148,7 +148,7 @@ export class GcWorker {
 
   /** Takes back an artifact in use, unless a node before this one has done it. */
   async #save(artifact: ArtifactRecord, turn: number): Promise<void> {
-    const { records, cleanup, clock } = this.#parts;
+    const { records, cleanup, clock } = this.#deps;
     const id = artifact.artifact_id;
     if (turn > 0) await clock.sleep(TURN_MS * Math.ceil(Math.log2(turn + 1)));
     const current = records.get("artifact", id);
@@ -158,7 +158,7 @@ export class GcWorker {
   }
 
   async #contain(artifact: ArtifactRecord, mayStep: boolean, mayClean: boolean): Promise<void> {
-    const { cleanup, log } = this.#parts;
+    const { cleanup, log } = this.#deps;
     const id = artifact.artifact_id;
     try {
       if (mayStep) await cleanup.advance(id);
@@ -176,6 +176,6 @@ export class GcWorker {
     this.#deadline?.cancel();
     if (this.#stopped || milliseconds > SOON_MS) return;
     const ms = milliseconds + SETTLE_MS;
-    this.#deadline = this.#parts.clock.after(ms, () => this.reconcile());
+    this.#deadline = this.#deps.clock.after(ms, () => this.reconcile());
   }
 }

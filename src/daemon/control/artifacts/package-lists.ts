@@ -68,7 +68,7 @@ export interface PackageLists {
   follow(artifact: ArtifactRecord): Promise<void>;
 }
 
-export function createPackageLists(parts: {
+export function createPackageLists(deps: {
   readonly nodeId: string;
   readonly catalog: Pick<Catalog, "list">;
   readonly store: Pick<ArtifactStore, "packages" | "keepPackages">;
@@ -76,7 +76,7 @@ export function createPackageLists(parts: {
   readonly isUp: (nodeId: string) => boolean;
   readonly log: Log;
 }): PackageLists {
-  const { catalog, store, asks, log, nodeId } = parts;
+  const { catalog, store, asks, log, nodeId } = deps;
 
   /** Accepts only what the artifact's maker has signed, because any member may answer. */
   const isGenuine = async ({ provenance }: ArtifactRecord, bytes: Uint8Array) =>
@@ -90,7 +90,7 @@ export function createPackageLists(parts: {
     for (const holder of holders) {
       if (holder === nodeId || holder === "") continue;
       try {
-        if (!parts.isUp(holder)) throw new AppError("peer_unreachable", `${holder} is down`);
+        if (!deps.isUp(holder)) throw new AppError("peer_unreachable", `${holder} is down`);
         const bytes = await asks.packages(holder, digest);
         if (bytes === undefined || !(await isGenuine(artifact, bytes))) continue;
         await store.keepPackages(digest, bytes);

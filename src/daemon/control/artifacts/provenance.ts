@@ -49,7 +49,7 @@ export interface Provenances {
   assertValid(artifact: Proven): Promise<void>;
 }
 
-export function createProvenances(parts: {
+export function createProvenances(deps: {
   readonly nodeId: string;
   /** Version of this program. */
   readonly version: string;
@@ -59,7 +59,7 @@ export function createProvenances(parts: {
   readonly log: Log;
   readonly onRefused: () => void;
 }): Provenances {
-  const { clock, log, members, nodeId, signer } = parts;
+  const { clock, log, members, nodeId, signer } = deps;
 
   const flawOf = async (artifact: Proven): Promise<string | undefined> => {
     const { provenance } = artifact;
@@ -82,7 +82,7 @@ export function createProvenances(parts: {
         const signed = {
           ...origin,
           options: origin.options ?? {},
-          builder: `templatecenter ${parts.version}`,
+          builder: `templatecenter ${deps.version}`,
           node_id: nodeId,
           built_at: new Date(clock.now()).toISOString(),
           key: own.key,
@@ -103,7 +103,7 @@ export function createProvenances(parts: {
     async assertValid(artifact) {
       const flaw = await flawOf(artifact);
       if (flaw === undefined) return;
-      parts.onRefused();
+      deps.onRefused();
       const { artifact_id, provenance } = artifact;
       const fields = { artifact_id, node_id: provenance?.node_id, key: provenance?.key };
       log.error("an artifact was refused for its provenance", { ...fields, reason: flaw });

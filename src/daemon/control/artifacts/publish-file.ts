@@ -15,7 +15,7 @@ import {
 import type { Provenances } from "./provenance.ts";
 import type { Facts, Records } from "../records/records.ts";
 
-export interface PublisherParts {
+export interface PublisherDeps {
   readonly store: Pick<ArtifactStore, "scratchPath" | "publish">;
   readonly folders: Pick<Folders, "remove" | "link">;
   readonly records: Records;
@@ -42,7 +42,7 @@ type About = Pick<ArtifactRecord, "artifact_id" | "build_key"> & Partial<Artifac
 
 /** Returns an unused path where a file for `publishFile` can be created. */
 export async function scratchFor(
-  { store, folders }: Pick<PublisherParts, "store" | "folders">,
+  { store, folders }: Pick<PublisherDeps, "store" | "folders">,
   artifactId: string,
 ): Promise<string> {
   const path = store.scratchPath(artifactId);
@@ -55,12 +55,12 @@ export async function scratchFor(
  * @throws AppError artifact_corrupt when the file differs from its manifest, no_quorum
  */
 export async function publishFile(
-  parts: PublisherParts,
+  deps: PublisherDeps,
   file: PublishedFile,
   about: About,
   origin: Readonly<Record<string, string>> = { made_from: "sandbox" },
 ): Promise<ArtifactRecord> {
-  const { store, folders, records, facts, clock, random } = parts;
+  const { store, folders, records, facts, clock, random } = deps;
   const { artifact_id: id } = about;
   const { manifest, digest } = file;
   const scratch = store.scratchPath(id);
@@ -70,7 +70,7 @@ export async function publishFile(
   }
   const at = new Date(clock.now()).toISOString();
   const holes = holesOf(manifest).count * manifest.chunkSizeBytes;
-  const provenance = await parts.provenances.sign({
+  const provenance = await deps.provenances.sign({
     image_ref: about.source_image_ref ?? "",
     image_digest: "",
     artifact_digest: digest,

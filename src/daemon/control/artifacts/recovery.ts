@@ -14,7 +14,7 @@ import {
 import type { Facts, Records } from "../records/records.ts";
 import type { Builder } from "./builder.ts";
 
-interface RecoveryParts {
+interface RecoveryDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -29,16 +29,16 @@ interface RecoveryParts {
 }
 
 /** @returns `Artifacts.recover` */
-export function createRecovery(parts: RecoveryParts): () => Promise<void> {
-  const { records, facts, store, clock, log, hold } = parts;
+export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
+  const { records, facts, store, clock, log, hold } = deps;
 
   /** Reports whether this node was the builder, under a leadership that has ended. */
   const isOwnOfFormerLife = ({ builder }: ArtifactRecord): boolean =>
-    builder === undefined || (builder.node_id === facts.nodeId && !parts.isBuilding(builder));
+    builder === undefined || (builder.node_id === facts.nodeId && !deps.isBuilding(builder));
 
   const recoverHeld = async (artifact: ArtifactRecord): Promise<void> => {
     const id = artifact.artifact_id;
-    const entry = parts.catalog.get(CLUSTER, "artifact", id);
+    const entry = deps.catalog.get(CLUSTER, "artifact", id);
     const known = entry?.value;
     if (entry !== undefined && known === undefined) {
       await store.remove(id);
@@ -49,7 +49,7 @@ export function createRecovery(parts: RecoveryParts): () => Promise<void> {
     }
     if (known?.status === "READY" && known.digest !== artifact.digest) return;
     // A copy that is damaged or missing was withdrawn on purpose.
-    if (!parts.isHere(artifact)) return;
+    if (!deps.isHere(artifact)) return;
     if (known === undefined) log.warn("artifact found on disk", { artifact_id: id });
     // The sidecar has the finished record. The daemon may have died before it wrote the record, or
     // another node may have failed to build an artifact that this node has.
@@ -114,7 +114,7 @@ export function createRecovery(parts: RecoveryParts): () => Promise<void> {
       await recoverRecorded(artifact).catch(passOver(artifact.artifact_id));
     }
     // A quorum may have the record that this node can't read. Reading it there restores it.
-    for (const { kind, id, owner } of parts.catalog.allSetAside()) {
+    for (const { kind, id, owner } of deps.catalog.allSetAside()) {
       if (owner === CLUSTER && isRecordKind(kind)) await records.read(kind, id).catch(passOver());
     }
   };

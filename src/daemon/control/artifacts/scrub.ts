@@ -26,7 +26,7 @@ const FIRST_MS = 60_000;
 /** Pause after a failed repair. It doubles, because each attempt reads the whole file. */
 const RETRY_MS = 10_000;
 
-export interface ScrubParts {
+export interface ScrubDeps {
   readonly catalog: Pick<Catalog, "list">;
   readonly facts: Pick<Facts, "nodeId" | "get" | "put">;
   readonly store: Pick<ArtifactStore, "inventory" | "verify">;
@@ -52,7 +52,7 @@ export interface ScrubState {
 }
 
 export class ScrubWorker {
-  readonly #parts: ScrubParts;
+  readonly #deps: ScrubDeps;
   readonly #abort = new AbortController();
   readonly #damaged = new Set<string>();
   /** By digest. */
@@ -66,8 +66,8 @@ export class ScrubWorker {
   #urgent: Promise<void> = Promise.resolve();
   #unsubscribe: () => void = () => undefined;
 
-  constructor(parts: ScrubParts) {
-    this.#parts = parts;
+  constructor(deps: ScrubDeps) {
+    this.#deps = deps;
   }
 
   get state(): ScrubState {
@@ -81,9 +81,9 @@ export class ScrubWorker {
   }
 
   start(): void {
-    this.#unsubscribe = this.#parts.swarm.onDamaged((digest) => this.#checkNow(digest));
+    this.#unsubscribe = this.#deps.swarm.onDamaged((digest) => this.#checkNow(digest));
     this.#work ??= this.#run().catch((err: unknown) => {
-      if (!this.#abort.signal.aborted) this.#parts.log.error("the scrubber failed", { err });
+      if (!this.#abort.signal.aborted) this.#deps.log.error("the scrubber failed", { err });
     });
   }
 
@@ -96,7 +96,7 @@ export class ScrubWorker {
 
   /** Checks at full speed, because the artifact is served until the damage is found. */
   #checkNow(digest: string): void {
-    const { store, log, onState } = this.#parts;
+    const { store, log, onState } = this.#deps;
     const held = store.inventory().map(({ artifact }) => artifact);
     const artifacts = held.filter((artifact) => artifact.digest === digest);
     // An artifact that is still being fetched is checked when it is complete.
@@ -111,7 +111,7 @@ export class ScrubWorker {
   }
 
   async #run(): Promise<void> {
-    const { clock, pauseMs = PAUSE_MS, firstMs = FIRST_MS } = this.#parts;
+    const { clock, pauseMs = PAUSE_MS, firstMs = FIRST_MS } = this.#deps;
     const { signal } = this.#abort;
     await clock.sleep(firstMs, { signal });
     for (;;) {
@@ -122,7 +122,7 @@ export class ScrubWorker {
 
   /** Verifies every artifact once. */
   async round(): Promise<void> {
-    const { store, onState } = this.#parts;
+    const { store, onState } = this.#deps;
     const byDigest = new Map<string, ArtifactRecord[]>();
     for (const { artifact } of store.inventory()) {
       byDigest.set(artifact.digest, [...(byDigest.get(artifact.digest) ?? []), artifact]);
@@ -138,9 +138,9 @@ export class ScrubWorker {
 
   async #check(
     artifacts: readonly ArtifactRecord[],
-    rateBps = this.#parts.rateBps ?? RATE_BPS,
+    rateBps = this.#deps.rateBps ?? RATE_BPS,
   ): Promise<void> {
-    const { store, log } = this.#parts;
+    const { store, log } = this.#deps;
     const { signal } = this.#abort;
     const digest = artifacts[0]?.digest ?? "";
     const retry = this.#retries.get(digest);
@@ -161,7 +161,7 @@ export class ScrubWorker {
       log.error("an artifact is damaged on this disk", { digest, corrupt_chunks: chunks });
       for (const artifact of artifacts) await this.#repair(artifact);
       if (!artifacts.some(({ artifact_id }) => this.#damaged.has(artifact_id))) return;
-      const { clock, retryMs = RETRY_MS } = this.#parts;
+      const { clock, retryMs = RETRY_MS } = this.#deps;
       const pauseMs = retry === undefined ? retryMs : Math.min(2 * retry.pauseMs, PAUSE_MS);
       const timer = clock.after(pauseMs, () => this.#checkNow(digest));
       this.#retries.set(digest, { pauseMs, timer });
@@ -171,11 +171,11 @@ export class ScrubWorker {
   async #pace(bytes: number, rateBps: number): Promise<void> {
     this.#checkedBytes += bytes;
     if (rateBps === Infinity) return;
-    await this.#parts.clock.sleep((bytes / rateBps) * 1_000, { signal: this.#abort.signal });
+    await this.#deps.clock.sleep((bytes / rateBps) * 1_000, { signal: this.#abort.signal });
   }
 
   async #repair(artifact: ArtifactRecord): Promise<void> {
-    const { swarm, log, facts } = this.#parts;
+    const { swarm, log, facts } = this.#deps;
     const { signal } = this.#abort;
     const { artifact_id } = artifact;
     const fields = { artifact_id, digest: artifact.digest };
@@ -202,7 +202,7 @@ export class ScrubWorker {
   }
 
   #isHeldElsewhere({ artifact_id: id, digest }: ArtifactRecord): boolean {
-    const { catalog, facts } = this.#parts;
+    const { catalog, facts } = this.#deps;
     for (const { owner, value } of catalog.list("holding", { id })) {
       if (owner !== facts.nodeId && value?.digest === digest && value.complete) return true;
     }

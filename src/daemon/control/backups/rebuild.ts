@@ -17,7 +17,7 @@ import { jobEnd } from "../jobs/job-end.ts";
 import { jobsOf } from "../jobs/find-jobs.ts";
 import type { Records } from "../records/records.ts";
 
-export interface RevivalParts {
+export interface RevivalDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly clock: Clock;
@@ -33,18 +33,18 @@ const RETRY_MS = 2_000;
 const LOOK_MS = 60_000;
 
 export class Revival {
-  readonly #parts: RevivalParts;
+  readonly #deps: RevivalDeps;
   readonly #stop = new AbortController();
   #work: Promise<void> = Promise.resolve();
 
-  constructor(parts: RevivalParts) {
-    this.#parts = parts;
+  constructor(deps: RevivalDeps) {
+    this.#deps = deps;
   }
 
   /** Takes on these templates, besides those that still wait from an earlier restore. */
   async begin(ids: readonly string[]): Promise<void> {
     const all = new Set([...(await this.#waiting()), ...ids]);
-    await this.#parts.catalog.table("setting").put(ROW, [...all]);
+    await this.#deps.catalog.table("setting").put(ROW, [...all]);
     this.resume();
   }
 
@@ -58,7 +58,7 @@ export class Revival {
         };
         await Promise.all(Array.from({ length: AT_ONCE }, take));
       })
-      .catch((err: unknown) => this.#parts.log.warn("a restore cannot continue", { err }));
+      .catch((err: unknown) => this.#deps.log.warn("a restore cannot continue", { err }));
   }
 
   stop(): void {
@@ -68,7 +68,7 @@ export class Revival {
   async progress(): Promise<RestoreProgress> {
     const progress: RestoreProgress = { ready: 0, waiting: 0, failed: [] };
     for (const template_id of await this.#ids()) {
-      const template = this.#parts.records.get("template", template_id);
+      const template = this.#deps.records.get("template", template_id);
       if (template === undefined || template.status === "DELETING") continue;
       if (isInService(template)) progress.ready++;
       else if (template.status !== "FAILED" || awaitsRestore(template)) progress.waiting++;
@@ -78,7 +78,7 @@ export class Revival {
   }
 
   async #ids(): Promise<string[]> {
-    const row = await this.#parts.catalog.table("setting").get(ROW);
+    const row = await this.#deps.catalog.table("setting").get(ROW);
     return Array.isArray(row) ? row.map(String) : [];
   }
 
@@ -87,11 +87,11 @@ export class Revival {
   }
 
   #waits(id: string): boolean {
-    return !this.#stop.signal.aborted && awaitsRestore(this.#parts.records.get("template", id));
+    return !this.#stop.signal.aborted && awaitsRestore(this.#deps.records.get("template", id));
   }
 
   async #revive(id: string): Promise<void> {
-    const { records, clock, log } = this.#parts;
+    const { records, clock, log } = this.#deps;
     while (this.#waits(id)) {
       try {
         const last_error = await this.#redo(id);
@@ -110,11 +110,11 @@ export class Revival {
 
   /** @returns the reason of a failure, or blank @throws errors that may pass */
   async #redo(id: string): Promise<string> {
-    const { records, redo } = this.#parts;
+    const { records, redo } = this.#deps;
     try {
       let job = jobsOf(records, id).find(isActiveJob) ?? records.get("job", await redo(id));
       while (job !== undefined && isActiveJob(job)) {
-        job = await jobEnd(this.#parts, job, LOOK_MS, this.#stop.signal);
+        job = await jobEnd(this.#deps, job, LOOK_MS, this.#stop.signal);
       }
       return job?.error_message ?? "";
     } catch (error) {

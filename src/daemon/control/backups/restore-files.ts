@@ -8,32 +8,32 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { adoptArtifact } from "../bundles/adopt.ts";
-import { assertRunnable, placeSnapshot, type ImportParts } from "../bundles/imports.ts";
+import { assertRunnable, placeSnapshot, type ImportDeps } from "../bundles/imports.ts";
 import { ScratchFiles, type StagedFile } from "../bundles/scratch.ts";
 import type { Room } from "../disk/space.ts";
 import type { OnFile } from "./read.ts";
 
-export interface FileParts extends Omit<
-  ImportParts,
+export interface FileDeps extends Omit<
+  ImportDeps,
   "members" | "signer" | "jobLog" | "jobDeadlineMs"
 > {
   readonly folders: Pick<Folders, "link" | "remove">;
 }
 
 export class RestoredFiles {
-  readonly #parts: FileParts;
+  readonly #deps: FileDeps;
   readonly #scratches: ScratchFiles[] = [];
   /** Root filesystems by digest, and the other files by the id of their snapshot. */
   readonly #staged = new Map<string, readonly StagedFile[]>();
   /** Only one file is open at a time, because a backup may have thousands. */
   #open: { readonly key: string; readonly scratch: ScratchFiles; readonly room: Room } | undefined;
 
-  constructor(parts: FileParts) {
-    this.#parts = parts;
+  constructor(deps: FileDeps) {
+    this.#deps = deps;
   }
 
   readonly begin: OnFile = async (manifest, file, chunks) => {
-    const { store, random, space } = this.#parts;
+    const { store, random, space } = this.#deps;
     await this.finish();
     const room = await space.hold(file.stored_bytes, "import");
     const scratch = new ScratchFiles(store, random.uuid());
@@ -57,7 +57,7 @@ export class RestoredFiles {
    * @throws AppError provenance_invalid, and as `adoptArtifact`
    */
   async placeArtifact(artifact: ArtifactRecord): Promise<void> {
-    const { folders, provenances } = this.#parts;
+    const { folders, provenances } = this.#deps;
     const [staged] = this.#staged.get(artifact.digest) ?? [];
     if (staged === undefined) return;
     await provenances.assertValid(artifact);
@@ -65,7 +65,7 @@ export class RestoredFiles {
     const path = `${staged.path}.link`;
     await folders.link(staged.path, path);
     try {
-      await adoptArtifact(this.#parts, portableArtifact(artifact), { ...staged, path });
+      await adoptArtifact(this.#deps, portableArtifact(artifact), { ...staged, path });
     } finally {
       await folders.remove(path);
     }
@@ -73,7 +73,7 @@ export class RestoredFiles {
 
   /** Makes the snapshot READY on this node. @throws AppError driver_unavailable, snapshot_failed */
   async placeSnapshot(record: TemplateRecord, manifest: BundleManifest): Promise<void> {
-    const { records, replicas, nodes, driver } = this.#parts;
+    const { records, replicas, nodes, driver } = this.#deps;
     const { template_id: id } = record;
     assertRunnable(manifest, driver);
     // The files that were published for deliveries are lost as well.
@@ -84,7 +84,7 @@ export class RestoredFiles {
       desired_nodes: [nodes.self],
       distribution_scope: [nodes.self],
     });
-    const make = () => placeSnapshot(this.#parts, id, manifest, this.#staged.get(id) ?? []);
+    const make = () => placeSnapshot(this.#deps, id, manifest, this.#staged.get(id) ?? []);
     await replicas.take(here(record), make, async () => {
       await records.update("template", id, (current) =>
         current === undefined || current.status === "DELETING" ? undefined : here(current),

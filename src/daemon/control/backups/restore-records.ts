@@ -26,7 +26,7 @@ import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
-export interface RecordParts {
+export interface RecordDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "all">;
@@ -38,7 +38,7 @@ const AT_ONCE = 16;
 
 /** @returns the saved values that led to a change */
 async function writeAll<K extends BackupKind>(
-  { records, clock }: RecordParts,
+  { records, clock }: RecordDeps,
   kind: K,
   saved: readonly (readonly [id: string, value: RecordValues[K]])[],
   decide: (
@@ -71,7 +71,7 @@ function restoredJob({ epoch: _epoch, ...job }: JobRecord): JobRecord {
   return isActiveJob(job) ? failJob(job, "fail", error, job.updated_at) : job;
 }
 
-async function restoreTokens(parts: RecordParts, saved: BackupRecords, isInUse: boolean) {
+async function restoreTokens(parts: RecordDeps, saved: BackupRecords, isInUse: boolean) {
   const tokens = [...saved.cluster].filter(([id]) => isAccessTokenKey(id));
   // A cluster with newer tokens may have revoked and forgotten those that it lacks.
   const hasNewer = [...parts.catalog.list("cluster")].some(
@@ -85,7 +85,7 @@ async function restoreTokens(parts: RecordParts, saved: BackupRecords, isInUse: 
 
 /** @param isInUse the cluster has templates already */
 export async function restoreRecords(
-  parts: RecordParts,
+  parts: RecordDeps,
   saved: BackupRecords,
   isInUse: boolean,
 ): Promise<Restored> {

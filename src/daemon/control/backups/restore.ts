@@ -14,11 +14,11 @@ import {
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import { replicasOf } from "../records/records.ts";
 import { readBackup, type Backup } from "./read.ts";
-import { RestoredFiles, type FileParts } from "./restore-files.ts";
-import { restoreRecords, type RecordParts } from "./restore-records.ts";
+import { RestoredFiles, type FileDeps } from "./restore-files.ts";
+import { restoreRecords, type RecordDeps } from "./restore-records.ts";
 import type { Revival } from "./rebuild.ts";
 
-export interface RestoreParts extends FileParts, Pick<RecordParts, "catalog"> {
+export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly revival: Pick<Revival, "begin">;
   /** Names the saved settings that are not in force here. */
@@ -26,8 +26,8 @@ export interface RestoreParts extends FileParts, Pick<RecordParts, "catalog"> {
 }
 
 /** Lists what worked at the time of the backup, and has no usable replica on any member now. */
-async function findLost(parts: RestoreParts, backup: Backup): Promise<TemplateRecord[]> {
-  const { records, catalog, nodes, clock } = parts;
+async function findLost(deps: RestoreDeps, backup: Backup): Promise<TemplateRecord[]> {
+  const { records, catalog, nodes, clock } = deps;
   const lost: TemplateRecord[] = [];
   let seen = 0;
   for (const [id, saved] of backup.records.template) {
@@ -49,13 +49,13 @@ const withoutNodes = ({ template_id, distribution_scope = [] }: TemplateRecord):
 
 /** Puts the files in place. A template or snapshot whose files can't be used tells the reason. */
 async function placeFiles(
-  parts: RestoreParts,
+  deps: RestoreDeps,
   backup: Backup,
   files: RestoredFiles,
   lost: readonly TemplateRecord[],
 ): Promise<void> {
-  const { records, artifacts, clock } = parts;
-  const nodes = parts.nodes.all();
+  const { records, artifacts, clock } = deps;
+  const nodes = deps.nodes.all();
   const manifests = new Map(backup.manifests.map((one) => [one.template.template_id, one]));
   for (const [index, record] of lost.entries()) {
     if (index % 500 === 0) await clock.sleep(0);
@@ -97,12 +97,12 @@ function inOrder(lost: readonly TemplateRecord[], { records }: Backup): string[]
 
 /** @throws AppError as `Backups.restore` */
 export async function restoreBackup(
-  parts: RestoreParts,
+  deps: RestoreDeps,
   source: AsyncIterable<Uint8Array>,
   { merge }: { readonly merge: boolean },
 ): Promise<Restored> {
-  const isInUse = parts.records.list("template").next().done !== true;
-  const files = new RestoredFiles(parts);
+  const isInUse = deps.records.list("template").next().done !== true;
+  const files = new RestoredFiles(deps);
   async function* admitted(): AsyncGenerator<Uint8Array> {
     // Leaving the loop closes the source, which lets the sender read the refusal.
     for await (const bytes of source) {
@@ -113,13 +113,13 @@ export async function restoreBackup(
   try {
     const backup = await readBackup(admitted(), files.begin);
     await files.finish();
-    const { warnings, ...counts } = await restoreRecords(parts, backup.records, isInUse);
-    const lost = await findLost(parts, backup);
-    await placeFiles(parts, backup, files, lost);
-    await parts.revival.begin(inOrder(lost, backup));
+    const { warnings, ...counts } = await restoreRecords(deps, backup.records, isInUse);
+    const lost = await findLost(deps, backup);
+    await placeFiles(deps, backup, files, lost);
+    await deps.revival.begin(inOrder(lost, backup));
     const { created_at, node_id, settings } = backup.header;
-    parts.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });
-    const keys = parts.differing(settings).join(", ");
+    deps.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });
+    const keys = deps.differing(settings).join(", ");
     const hint = "`templatecenter restore FILE --settings` prints them";
     if (keys !== "") warnings.push(`${node_id} had other settings (${keys}): ${hint}`);
     return { ...counts, warnings };

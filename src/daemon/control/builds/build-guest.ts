@@ -21,7 +21,7 @@ interface HeldMemory {
   release(): Promise<void>;
 }
 
-export interface GuestParts {
+export interface GuestDeps {
   readonly driver: RuntimeDriver;
   readonly cache: StepCache;
   readonly space: Pick<Space, "hold">;
@@ -41,24 +41,24 @@ export const withoutGuests = (name: string): AppError =>
   );
 
 export class BuildGuest {
-  readonly #parts: GuestParts;
+  readonly #deps: GuestDeps;
   readonly #id: string;
   readonly access: GuestAccess;
   readonly #memory: HeldMemory;
   readonly #onAbort = (): void => void this.#stop().catch(() => undefined);
 
-  private constructor(parts: GuestParts, id: string, access: GuestAccess, memory: HeldMemory) {
-    this.#parts = parts;
+  private constructor(deps: GuestDeps, id: string, access: GuestAccess, memory: HeldMemory) {
+    this.#deps = deps;
     this.#id = id;
     this.access = access;
     this.#memory = memory;
     // A step that is running then loses its guest, and ends.
-    parts.signal.addEventListener("abort", this.#onAbort, { once: true });
+    deps.signal.addEventListener("abort", this.#onAbort, { once: true });
   }
 
   /** @throws AppError driver_unsupported, no_capacity, restore_failed, sandbox_unavailable */
-  static async start(parts: GuestParts, from: StepResult): Promise<BuildGuest> {
-    const { driver, cache, memory, guest, signal, sandboxesDir } = parts;
+  static async start(deps: GuestDeps, from: StepResult): Promise<BuildGuest> {
+    const { driver, cache, memory, guest, signal, sandboxesDir } = deps;
     if (driver.guest === undefined) throw withoutGuests(driver.name);
     const id = buildGuestId(cache.place().id);
     const dir = join(sandboxesDir, id);
@@ -66,7 +66,7 @@ export class BuildGuest {
     try {
       await driver.restore({ sandboxId: id, snapshot: from.snapshot, guest, dir }, { signal });
       room.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
-      return new BuildGuest(parts, id, await driver.guest(id), room);
+      return new BuildGuest(deps, id, await driver.guest(id), room);
     } catch (error) {
       await driver.stop(id).finally(() => room.release());
       throw error;
@@ -79,7 +79,7 @@ export class BuildGuest {
    * @throws AppError disk_space_low, storage_not_writable, snapshot_failed
    */
   async save(path: readonly string[]): Promise<StepResult> {
-    const { driver, cache, space, guest, signal } = this.#parts;
+    const { driver, cache, space, guest, signal } = this.#deps;
     const { id, dir } = cache.place();
     const room = await space.hold(snapshotBytes(guest), "snapshot");
     try {
@@ -95,12 +95,12 @@ export class BuildGuest {
   }
 
   async end(): Promise<void> {
-    this.#parts.signal.removeEventListener("abort", this.#onAbort);
+    this.#deps.signal.removeEventListener("abort", this.#onAbort);
     await this.#memory.release();
     await this.#stop();
   }
 
   #stop(): Promise<void> {
-    return this.#parts.driver.stop(this.#id);
+    return this.#deps.driver.stop(this.#id);
   }
 }

@@ -27,7 +27,7 @@ export interface CopyInput {
 }
 
 /** Links followed on the way to a copied file. */
-const LINKS_MOST = 20;
+const MAX_LINKS = 20;
 
 /** Archives have names as bytes. */
 const asBytes = (text: string): string => Buffer.from(text).toString("latin1");
@@ -91,7 +91,7 @@ async function pathsOf(from: GuestAccess, source: string): Promise<string[]> {
 async function followed(from: GuestAccess, path: string): Promise<GuestFile> {
   let file = await from.stat(path);
   for (let links = 0; file.target !== undefined; links++) {
-    if (links === LINKS_MOST) throw new AppError("build_step_failed", `${path} leads to itself`);
+    if (links === MAX_LINKS) throw new AppError("build_step_failed", `${path} leads to itself`);
     file = await from.stat(
       absolutePath(file.path.slice(0, file.path.lastIndexOf("/")), file.target),
     );

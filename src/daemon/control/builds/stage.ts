@@ -15,13 +15,13 @@ import {
   type ImageConfig,
   type StepContext,
 } from "../../../domain/index.ts";
-import { BuildGuest, type GuestParts } from "./build-guest.ts";
+import { BuildGuest, type GuestDeps } from "./build-guest.ts";
 import { ensureUser } from "./build-user.ts";
 import { copyBetween, copyUpload } from "./copy-files.ts";
 import { endOthers, runCommand, type StepLog } from "./run-command.ts";
 import { keyAfter, type StepResult } from "./step-cache.ts";
 
-export interface StageParts extends GuestParts, StepLog {
+export interface StageDeps extends GuestDeps, StepLog {
   readonly archives: Archives;
   /** Opens an upload from its beginning. @throws AppError upload_not_found */
   readonly upload: (hash: string) => Promise<AsyncIterable<Uint8Array>>;
@@ -64,7 +64,7 @@ function textOf(step: BuildStep): string {
 }
 
 export class Stage {
-  readonly #parts: StageParts;
+  readonly #deps: StageDeps;
   readonly #input: StageInput;
   /** Keys of the base and of each step. */
   readonly #keys: readonly string[];
@@ -72,8 +72,8 @@ export class Stage {
   readonly #contexts: readonly StepContext[];
   #made: Promise<StepResult> | undefined;
 
-  constructor(parts: StageParts, input: StageInput) {
-    this.#parts = parts;
+  constructor(deps: StageDeps, input: StageInput) {
+    this.#deps = deps;
     this.#input = input;
     const keys = [input.base.key];
     const contexts = [contextOf(input.base.image)];
@@ -101,7 +101,7 @@ export class Stage {
 
   /** Reports whether a step is done again although its result is known. */
   get isForced(): boolean {
-    return this.#parts.force || this.#input.steps.some((step) => step.force === true);
+    return this.#deps.force || this.#input.steps.some((step) => step.force === true);
   }
 
   get context(): StepContext {
@@ -124,11 +124,11 @@ export class Stage {
   /** Lets the result go when the build needs it no more. */
   async release(): Promise<void> {
     const made = await this.#made?.catch(() => undefined);
-    if (made !== undefined) this.#parts.cache.release(made);
+    if (made !== undefined) this.#deps.cache.release(made);
   }
 
   async #make(): Promise<StepResult> {
-    const { cache, say, force } = this.#parts;
+    const { cache, say, force } = this.#deps;
     const { steps, base, place } = this.#input;
     const forced = force ? 0 : steps.findIndex((step) => step.force === true);
     const known = forced < 0 ? steps.length : forced;
@@ -144,12 +144,12 @@ export class Stage {
 
   /** Runs the steps from `first` on. Lets `from` go. */
   async #run(from: StepResult, first: number): Promise<StepResult> {
-    const { cache } = this.#parts;
+    const { cache } = this.#deps;
     const { steps } = this.#input;
     let result = from;
     let guest: BuildGuest | undefined;
     try {
-      guest = await BuildGuest.start(this.#parts, from);
+      guest = await BuildGuest.start(this.#deps, from);
       let isSaved = true;
       for (let index = first; index < steps.length; index++) {
         const step = steps[index];
@@ -187,7 +187,7 @@ export class Stage {
   }
 
   async #announced(guest: BuildGuest, index: number, step: BuildStep): Promise<void> {
-    const { say, signal } = this.#parts;
+    const { say, signal } = this.#deps;
     const place = this.#input.place(index);
     signal.throwIfAborted();
     say(`${place}: ${textOf(step).slice(0, SHOWN_CHARACTERS)}`);
@@ -201,7 +201,7 @@ export class Stage {
   async #step({ access }: BuildGuest, index: number, step: BuildStep): Promise<void> {
     const context = this.#contexts[index] ?? this.context;
     const next = this.#contexts[index + 1] ?? this.context;
-    const { archives } = this.#parts;
+    const { archives } = this.#deps;
     switch (step.type) {
       case "run": {
         const user = step.user ?? context.user;
@@ -210,7 +210,7 @@ export class Stage {
         await runCommand(
           access,
           { words, env, user, workingDir: context.workingDir, input },
-          this.#parts,
+          this.#deps,
         );
         return endOthers(access);
       }
@@ -227,7 +227,7 @@ export class Stage {
   }
 
   async #copy(access: BuildGuest["access"], context: StepContext, step: CopyStep): Promise<void> {
-    const { archives, upload } = this.#parts;
+    const { archives, upload } = this.#deps;
     const given = expandText(step.to, context);
     const slash = given.endsWith("/") || given === "." || given.endsWith("/.") ? "/" : "";
     const input = {
@@ -241,7 +241,7 @@ export class Stage {
     };
     const { upload: hash = "", stage } = step;
     if (stage === undefined) return copyUpload(input, () => upload(hash));
-    const from = await BuildGuest.start(this.#parts, await this.#input.stageOf(stage).make());
+    const from = await BuildGuest.start(this.#deps, await this.#input.stageOf(stage).make());
     try {
       await copyBetween(input, from.access);
     } finally {

@@ -28,22 +28,22 @@ import {
   FROM_STEPS,
   publishFile,
   scratchFor,
-  type PublisherParts,
+  type PublisherDeps,
 } from "../artifacts/publish-file.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { KeyedQueue } from "../records/records.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import { withoutGuests, type GuestMemory } from "./build-guest.ts";
-import { Stage, type StageBase, type StageParts } from "./stage.ts";
+import { Stage, type StageBase, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
-export interface StepBuildParts extends PublisherParts {
+export interface StepBuildDeps extends PublisherDeps {
   readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "find" | "manifest">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
   readonly cache: StepCache;
   readonly archives: Archives;
-  readonly upload: StageParts["upload"];
+  readonly upload: StageDeps["upload"];
   readonly space: Pick<Space, "hold">;
   readonly memory: GuestMemory;
   readonly sandboxesDir: string;
@@ -100,7 +100,7 @@ export function sourceOf(build: StoredBuild): string {
 }
 
 class StepBuild {
-  readonly #parts: StepBuildParts;
+  readonly #deps: StepBuildDeps;
   readonly #build: StoredBuild;
   readonly #hooks: StepBuildHooks;
   readonly #guest: GuestSpec;
@@ -108,16 +108,16 @@ class StepBuild {
   /** Root filesystems of the stages that begin with an image or a template. */
   readonly #bases = new Map<number, Base>();
 
-  constructor(parts: StepBuildParts, build: StoredBuild, hooks: StepBuildHooks) {
-    this.#parts = parts;
+  constructor(deps: StepBuildDeps, build: StoredBuild, hooks: StepBuildHooks) {
+    this.#deps = deps;
     this.#build = build;
     this.#hooks = hooks;
     const idle = { command: [], args: [], resources: resourcesOf(build) };
-    this.#guest = guestSpecOf({ containers: [idle] }, parts.isolateGuests);
+    this.#guest = guestSpecOf({ containers: [idle] }, deps.isolateGuests);
   }
 
   async run(job: JobRecord) {
-    const { isolateGuests } = this.#parts;
+    const { isolateGuests } = this.#deps;
     if (isolateGuests) this.#hooks.say("guests of this node reach no network, nor do the steps");
     for (const index of neededStages(this.#build)) {
       this.#stages.set(index, await this.#stage(index));
@@ -139,8 +139,8 @@ class StepBuild {
   async #stage(index: number): Promise<Stage> {
     const { stages, force = false } = this.#build;
     const { steps = [], stage = "", at = "" } = stages[index] ?? {};
-    const parts: StageParts = {
-      ...this.#parts,
+    const deps: StageDeps = {
+      ...this.#deps,
       guest: this.#guest,
       force,
       signal: this.#hooks.signal,
@@ -152,7 +152,7 @@ class StepBuild {
     const name = stages.length > 1 ? `stage ${index}, ` : "";
     const place = (step: number) => steps[step]?.at ?? `${name}step ${step + 1}`;
     const stageOf = (wanted: string) => this.#existing(findStage(stages, wanted, index));
-    return new Stage(parts, { steps, base, stageOf, place });
+    return new Stage(deps, { steps, base, stageOf, place });
   }
 
   #existing(index = -1): Stage {
@@ -165,7 +165,7 @@ class StepBuild {
     const stage = this.#existing(index);
     const boot = async () => {
       const made = await stage.make();
-      this.#parts.cache.hold(made);
+      this.#deps.cache.hold(made);
       return made;
     };
     const image = builtConfig(stage.base.image, stage.context, {});
@@ -181,7 +181,7 @@ class StepBuild {
   }
 
   async #rootBase(index: number, at: string): Promise<StageBase> {
-    const { driver, cache } = this.#parts;
+    const { driver, cache } = this.#deps;
     const { signal, say } = this.#hooks;
     const base = await this.#find(index).catch((error: unknown) => {
       if (at === "" || !(error instanceof AppError)) throw error;
@@ -196,7 +196,7 @@ class StepBuild {
     const key = sha256([file.digest, shape, await driver.versions()]);
     const boot = async (): Promise<StepResult> => {
       const { id, dir } = cache.place();
-      const room = await this.#parts.space.hold(snapshotBytes(this.#guest), "snapshot");
+      const room = await this.#deps.space.hold(snapshotBytes(this.#guest), "snapshot");
       try {
         const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir };
         const snapshot = await driver.makeSnapshot(input, { signal, onStep: say });
@@ -210,7 +210,7 @@ class StepBuild {
 
   /** @throws AppError template_not_found, artifact_not_ready, and errors of images */
   async #find(index: number): Promise<Base> {
-    const { records } = this.#parts;
+    const { records } = this.#deps;
     const { image, template: id } = this.#build.stages[index] ?? {};
     if (id === undefined) return this.#fromImage(image ?? SCRATCH);
     const template = records.get("template", id);
@@ -230,7 +230,7 @@ class StepBuild {
   async #fromImage(reference: string): Promise<Base> {
     const { image, isAvailable: isHeldElsewhere } = this.#hooks;
     const fetch: Fetch = (artifact, signal) =>
-      fetchHeld({ ...this.#parts, isHeldElsewhere }, artifact, signal);
+      fetchHeld({ ...this.#deps, isHeldElsewhere }, artifact, signal);
     for (let attempt = 1; ; attempt++) {
       const artifact = await image(reference);
       try {
@@ -244,9 +244,9 @@ class StepBuild {
 
   async #deliver(
     artifact: ArtifactRecord,
-    fetch: Fetch = (one, signal) => this.#parts.swarm.fetch(one, { signal }),
+    fetch: Fetch = (one, signal) => this.#deps.swarm.fetch(one, { signal }),
   ): Promise<StoredArtifact> {
-    const { store, records } = this.#parts;
+    const { store, records } = this.#deps;
     const { signal, enter } = this.#hooks;
     const { artifact_id: id } = artifact;
     const known = [...new Set([...this.#bases.values()].map(({ file }) => file.artifactId))];
@@ -265,7 +265,7 @@ class StepBuild {
     config: ImageConfig,
     from: StepResult | StoredArtifact | undefined,
   ) {
-    const { records, store, clock } = this.#parts;
+    const { records, store, clock } = this.#deps;
     const { enter, isAvailable, say } = this.#hooks;
     if (from === undefined) throw new AppError("internal", "the build has no result");
     const { request } = job;
@@ -294,17 +294,17 @@ class StepBuild {
     const origin = { made_from: "steps" };
     if (!("snapshot" in from)) {
       const file = { ...from, manifest: await store.manifest(from.digest) };
-      return { artifact: await publishFile(this.#parts, file, about, origin), fresh: true };
+      return { artifact: await publishFile(this.#deps, file, about, origin), fresh: true };
     }
-    const to = await scratchFor(this.#parts, id);
+    const to = await scratchFor(this.#deps, id);
     const flat = await this.#flatten(from, to);
-    const artifact = await publishFile(this.#parts, { path: to, ...flat.rootfs }, about, origin);
+    const artifact = await publishFile(this.#deps, { path: to, ...flat.rootfs }, about, origin);
     say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
     return { artifact, fresh: true };
   }
 
   async #flatten(from: StepResult, to: string) {
-    const { driver, space } = this.#parts;
+    const { driver, space } = this.#deps;
     const { signal, say } = this.#hooks;
     say("writing the root filesystem");
     const room = await space.hold(from.snapshot.bytes, "build");
@@ -326,11 +326,11 @@ function configOf({ artifact_id: id, image_config }: ArtifactRecord): ImageConfi
   throw new AppError("internal", `the image configuration of ${id} is missing`);
 }
 
-export const createStepBuilds = (parts: StepBuildParts): StepBuilds => ({
+export const createStepBuilds = (deps: StepBuildDeps): StepBuilds => ({
   async make(job, hooks) {
     const build = buildOf(job);
     if (build === undefined) throw new AppError("internal", `job ${job.job_id} has no steps`);
-    if (parts.driver.guest === undefined) throw withoutGuests(parts.driver.name);
-    return new StepBuild(parts, build, hooks).run(job);
+    if (deps.driver.guest === undefined) throw withoutGuests(deps.driver.name);
+    return new StepBuild(deps, build, hooks).run(job);
   },
 });

@@ -37,7 +37,7 @@ const schema = z.looseObject({
 
 const RECORD = "step.json";
 
-export interface CacheParts {
+export interface CacheDeps {
   readonly driver: Pick<RuntimeDriver, "name" | "lackOf" | "removeSnapshot">;
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   readonly dir: string;
@@ -57,7 +57,7 @@ export function keyAfter(key: string, step: BuildStep, source?: string): string 
 }
 
 export class StepCache {
-  readonly #parts: CacheParts;
+  readonly #deps: CacheDeps;
   readonly #results = new Map<string, StepResult>();
   /** Ids of results that running builds need, with the number of these builds. */
   readonly #held = new Map<string, number>();
@@ -65,8 +65,8 @@ export class StepCache {
   readonly #leaving = new Map<string, StepResult>();
   #loaded: Promise<void> | undefined;
 
-  constructor(parts: CacheParts) {
-    this.#parts = parts;
+  constructor(deps: CacheDeps) {
+    this.#deps = deps;
   }
 
   /** Bytes that the results take. */
@@ -80,7 +80,7 @@ export class StepCache {
   }
 
   async #load(): Promise<void> {
-    const { folders, dir, driver } = this.#parts;
+    const { folders, dir, driver } = this.#deps;
     for (const name of await folders.names(dir)) {
       // The driver removes its unfinished folders itself.
       if (name.endsWith(".new")) continue;
@@ -99,8 +99,8 @@ export class StepCache {
 
   /** Returns an unused id, and the folder for its snapshot. */
   place(): { readonly id: string; readonly dir: string } {
-    const id = this.#parts.random.uuid().replaceAll("-", "").slice(0, 24);
-    return { id, dir: join(this.#parts.dir, id) };
+    const id = this.#deps.random.uuid().replaceAll("-", "").slice(0, 24);
+    return { id, dir: join(this.#deps.dir, id) };
   }
 
   /**
@@ -114,14 +114,14 @@ export class StepCache {
         .filter((one) => one.key === key)
         .sort((a, b) => b.used_ms - a.used_ms);
       for (const one of known) {
-        const used = { ...one, used_ms: this.#parts.clock.now() };
+        const used = { ...one, used_ms: this.#deps.clock.now() };
         const lack = await this.#holding(one, async () => {
-          const found = await this.#parts.driver.lackOf(one.snapshot);
+          const found = await this.#deps.driver.lackOf(one.snapshot);
           if (found === undefined) await this.#store(used);
           return found;
         });
         if (lack === undefined) return used;
-        this.#parts.log.info("the result of a build step cannot be used", { id: one.id, lack });
+        this.#deps.log.info("the result of a build step cannot be used", { id: one.id, lack });
         this.release(one);
         await this.#remove(one);
       }
@@ -132,7 +132,7 @@ export class StepCache {
   /** Keeps and holds a snapshot that lies in the folder of `place`. */
   keep(result: Omit<StepResult, "used_ms">): Promise<StepResult> {
     return this.#holding(result, async () => {
-      const stored = await this.#store({ ...result, used_ms: this.#parts.clock.now() });
+      const stored = await this.#store({ ...result, used_ms: this.#deps.clock.now() });
       await this.trim();
       return stored;
     });
@@ -161,7 +161,7 @@ export class StepCache {
     if (leaving === undefined) return;
     this.#leaving.delete(id);
     this.#remove(leaving).catch((error: unknown) =>
-      this.#parts.log.warn("the result of a build step is not removed", { id, err: error }),
+      this.#deps.log.warn("the result of a build step is not removed", { id, err: error }),
     );
   }
 
@@ -175,7 +175,7 @@ export class StepCache {
 
   /** Removes results above the limit. */
   async trim(): Promise<void> {
-    await this.reclaim(this.bytes - this.#parts.limitBytes);
+    await this.reclaim(this.bytes - this.#deps.limitBytes);
   }
 
   /** Removes the oldest results until that many bytes are free. @returns the bytes */
@@ -193,14 +193,14 @@ export class StepCache {
 
   async #store(result: StepResult): Promise<StepResult> {
     this.#results.set(result.id, result);
-    await this.#parts.folders.write(join(result.snapshot.dir, RECORD), JSON.stringify(result));
+    await this.#deps.folders.write(join(result.snapshot.dir, RECORD), JSON.stringify(result));
     return result;
   }
 
   async #remove(one: StepResult): Promise<void> {
     this.#results.delete(one.id);
     if (this.#held.has(one.id)) return void this.#leaving.set(one.id, one);
-    await this.#parts.driver.removeSnapshot(one.snapshot);
+    await this.#deps.driver.removeSnapshot(one.snapshot);
   }
 }
 

@@ -33,7 +33,7 @@ const uploadsOf = (job: JobRecord): string[] =>
     steps.flatMap((step) => (step.type === "copy" ? (step.upload ?? []) : [])),
   );
 
-export interface CopiesParts {
+export interface CopiesDeps {
   readonly catalog: Pick<Catalog, "subscribe">;
   readonly records: Pick<Records, "list">;
   readonly nodes: Pick<Nodes, "self" | "all" | "onChange">;
@@ -42,7 +42,7 @@ export interface CopiesParts {
 }
 
 /** Begins to keep copies. Returns the function that ends it. */
-export function keepUploads({ catalog, records, nodes, uploads, log }: CopiesParts): () => void {
+export function keepUploads({ catalog, records, nodes, uploads, log }: CopiesDeps): () => void {
   /** Builds whose uploads are here, or on their way. */
   const kept = new Set<string>();
   const keep = async (job: JobRecord): Promise<void> => {

@@ -11,7 +11,7 @@ import type { Space } from "../disk/space.ts";
 
 export const UPLOAD_KEPT_MS = 24 * 60 * 60_000;
 
-export interface UploadParts {
+export interface UploadDeps {
   readonly dir: string;
   readonly clock: Pick<Clock, "now">;
   readonly random: Pick<Random, "uuid">;
@@ -36,18 +36,18 @@ const HOLD_BYTES = 64 * 1_048_576;
 const PART = ".part";
 
 export class Uploads {
-  readonly #parts: UploadParts;
+  readonly #deps: UploadDeps;
   /** Uploads on their way from other nodes. */
   readonly #fetching = new Map<string, Promise<void>>();
   /** Set when the way to other nodes is open. */
   others: OtherUploads | undefined;
 
-  constructor(parts: UploadParts) {
-    this.#parts = parts;
+  constructor(deps: UploadDeps) {
+    this.#deps = deps;
   }
 
   #path(hash: string): string {
-    return join(this.#parts.dir, uploadHash.parse(hash));
+    return join(this.#deps.dir, uploadHash.parse(hash));
   }
 
   /** Returns the upload's size if it is on this node. It then stays for another day. */
@@ -55,7 +55,7 @@ export class Uploads {
     const path = this.#path(hash);
     const found = await stat(path).catch(() => undefined);
     if (found === undefined) return undefined;
-    const now = new Date(this.#parts.clock.now());
+    const now = new Date(this.#deps.clock.now());
     await utimes(path, now, now).catch(() => undefined);
     return found.size;
   }
@@ -76,7 +76,7 @@ export class Uploads {
     body: AsyncIterable<Uint8Array>,
     { isNamed = false } = {},
   ): Promise<ReceivedUpload> {
-    const { random, space } = this.#parts;
+    const { random, space } = this.#deps;
     const path = this.#path(hash);
     const part = `${path}.${random.uuid()}${PART}`;
     const seen = createHash("sha256");
@@ -137,7 +137,7 @@ export class Uploads {
 
   /** Deletes what nobody has used for a day, and parts of uploads that were cut off. */
   async sweep(): Promise<void> {
-    const { dir, clock, log } = this.#parts;
+    const { dir, clock, log } = this.#deps;
     for (const name of await readdir(dir).catch((): string[] => [])) {
       const path = join(dir, name);
       const found = await stat(path).catch(() => undefined);

@@ -12,7 +12,7 @@ import {
 import type { Facts, KeyedQueue, Records } from "../records/records.ts";
 import type { StagedFile } from "./scratch.ts";
 
-export interface AdoptParts {
+export interface AdoptDeps {
   readonly records: Records;
   readonly facts: Facts;
   readonly store: ArtifactStore;
@@ -53,7 +53,7 @@ export function assertAdoptable(
  * @throws AppError bundle_conflict, artifact_not_ready, artifact_corrupt, no_quorum
  */
 export function adoptArtifact(
-  { records, facts, store, files, clock, random }: AdoptParts,
+  { records, facts, store, files, clock, random }: AdoptDeps,
   wanted: PortableArtifact,
   staged: StagedFile,
 ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> {

@@ -23,7 +23,7 @@ import type { Facts, Records } from "../records/records.ts";
 import { storedBytes } from "./format.ts";
 import { writeBundle, type BundleContent } from "./write.ts";
 
-export interface ExportParts {
+export interface ExportDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -98,8 +98,8 @@ function closing(
   };
 }
 
-export function createExports(parts: ExportParts) {
-  const { catalog, records, facts, store, clock } = parts;
+export function createExports(deps: ExportDeps) {
+  const { catalog, records, facts, store, clock } = deps;
 
   const elsewhere = (holders: readonly string[]): string =>
     holders.length === 0 ? "no node has it" : `ask ${[...holders].sort().join(" or ")}`;
@@ -125,7 +125,7 @@ export function createExports(parts: ExportParts) {
   };
   /** Opens the files of a snapshot on this node, as the driver describes them. */
   const snapshotOf = async (id: string, signal: AbortSignal | undefined) => {
-    const snapshot = parts.replicas.snapshot(id);
+    const snapshot = deps.replicas.snapshot(id);
     if (snapshot === undefined) {
       const ready = [...catalog.list("replica", { id })]
         .filter(({ value }) => value?.status === "READY")
@@ -137,10 +137,7 @@ export function createExports(parts: ExportParts) {
         { meta: { holders: ready } },
       );
     }
-    const made = await parts.driver.exportSnapshot(
-      snapshot,
-      signal === undefined ? {} : { signal },
-    );
+    const made = await deps.driver.exportSnapshot(snapshot, signal === undefined ? {} : { signal });
     return { driver: snapshot.driver, ...made };
   };
   const compatOf = (id: string): BundleManifest["compat"] => {
@@ -168,7 +165,7 @@ export function createExports(parts: ExportParts) {
       const bytes = store.findDigest(artifact.digest);
       if (bytes === undefined) throw new AppError("artifact_source_missing");
       const snapshot = kind === "snapshot" ? await snapshotOf(id, signal) : undefined;
-      const signer = await parts.signer();
+      const signer = await deps.signer();
       const opened: Opened[] = [];
       try {
         const { digest } = artifact;
@@ -186,9 +183,9 @@ export function createExports(parts: ExportParts) {
         created_at: new Date(clock.now()).toISOString(),
         creator: {
           node_id: facts.nodeId,
-          cluster_id: parts.members.config()?.cluster_id ?? "",
+          cluster_id: deps.members.config()?.cluster_id ?? "",
           key: signer.key,
-          program: `templatecenter ${parts.version}`,
+          program: `templatecenter ${deps.version}`,
         },
         template: portableTemplate(record),
         artifact: portableArtifact(artifact),

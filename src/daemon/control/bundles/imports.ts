@@ -35,12 +35,12 @@ import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import { adoptArtifact, assertAdoptable, type AdoptParts } from "./adopt.ts";
+import { adoptArtifact, assertAdoptable, type AdoptDeps } from "./adopt.ts";
 import { signedBytes } from "./exports.ts";
 import { NOWHERE, readBundle } from "./read.ts";
 import { ScratchFiles, type StagedFile } from "./scratch.ts";
 
-export interface ImportParts extends AdoptParts {
+export interface ImportDeps extends AdoptDeps {
   readonly nodes: Nodes;
   readonly driver: RuntimeDriver;
   readonly replicas: Pick<ReplicasWorker, "folder" | "take">;
@@ -72,15 +72,15 @@ export const assertRunnable = ({ snapshot }: BundleManifest, driver: RuntimeDriv
 
 /** Has the driver turn the files into a snapshot. Its root filesystem must be in the store. */
 export async function placeSnapshot(
-  parts: Pick<ImportParts, "store" | "driver" | "replicas">,
+  deps: Pick<ImportDeps, "store" | "driver" | "replicas">,
   id: string,
   manifest: BundleManifest,
   staged: readonly StagedFile[],
 ): Promise<DriverSnapshot> {
   const { versions_extra = {}, ...versions } = manifest.compat;
-  const rootfs = parts.store.findDigest(manifest.artifact.digest);
+  const rootfs = deps.store.findDigest(manifest.artifact.digest);
   if (rootfs === undefined) throw new AppError("artifact_source_missing");
-  return parts.driver.importSnapshot({
+  return deps.driver.importSnapshot({
     templateId: id,
     snapshotId: id,
     versions: {
@@ -92,12 +92,12 @@ export async function placeSnapshot(
     description: manifest.snapshot?.description ?? {},
     files: staged.filter(({ name }) => name !== ROOTFS_FILE),
     rootfsPath: rootfs.path,
-    dir: parts.replicas.folder(id),
+    dir: deps.replicas.folder(id),
   });
 }
 
-export function createImports(parts: ImportParts) {
-  const { records, nodes, clock, random, store, log } = parts;
+export function createImports(deps: ImportDeps) {
+  const { records, nodes, clock, random, store, log } = deps;
   let underWay = 0;
   const now = () => new Date(clock.now()).toISOString();
 
@@ -109,9 +109,9 @@ export function createImports(parts: ImportParts) {
     if (!(await verifySigned(creator.key, signedBytes(signed.bytes), signed.signature))) {
       throw new AppError("bundle_untrusted", "the signature does not match the key in the bundle");
     }
-    const config = parts.members.config();
+    const config = deps.members.config();
     const members = Object.values(config?.members ?? {}).map(({ peer_id }) => peer_id);
-    const own = members.length === 0 ? [(await parts.signer()).key] : members;
+    const own = members.length === 0 ? [(await deps.signer()).key] : members;
     if ([...own, ...trust].includes(creator.key)) return;
     const { node_id, cluster_id, key } = creator;
     const from = cluster_id === "" ? "a node outside of a cluster" : `cluster ${cluster_id}`;
@@ -172,7 +172,7 @@ export function createImports(parts: ImportParts) {
     context: CallContext,
   ): JobRecord =>
     pendingJob(
-      { node: nodes.self, nowMs: clock.now(), limitMs: parts.jobDeadlineMs },
+      { node: nodes.self, nowMs: clock.now(), limitMs: deps.jobDeadlineMs },
       {
         job_id: newJobId(random),
         template_id: template.template_id,
@@ -214,8 +214,8 @@ export function createImports(parts: ImportParts) {
       last_error: "",
       updated_at: at,
     };
-    const make = () => placeSnapshot(parts, id, manifest, staged);
-    await parts.replicas.take(record, make, async () => {
+    const make = () => placeSnapshot(deps, id, manifest, staged);
+    await deps.replicas.take(record, make, async () => {
       await records.update("template", id, (current) => {
         if (current === undefined) return record;
         throw new AppError("template_already_exists", `snapshot ${id} was created meanwhile`);
@@ -231,7 +231,7 @@ export function createImports(parts: ImportParts) {
   ): Promise<Pick<Imported, "outcome" | "job_id">> => {
     const rootfs = staged.find(({ name }) => name === ROOTFS_FILE);
     if (wanted.isPresent || rootfs === undefined) return { outcome: "present", job_id: "" };
-    const made = await adoptArtifact(parts, wanted.manifest.artifact, rootfs);
+    const made = await adoptArtifact(deps, wanted.manifest.artifact, rootfs);
     if (wanted.manifest.kind === "snapshot") {
       await takeSnapshot(wanted, made.artifact, staged);
       return { outcome: "imported", job_id: "" };
@@ -240,7 +240,7 @@ export function createImports(parts: ImportParts) {
     await records.update("job", job.job_id, () => job);
     const { node_id, key } = wanted.manifest.creator;
     const from = `from a bundle of ${node_id}, signed by ${key}`;
-    parts.jobLog.append(job.job_id, "info", `requested by ${context.actor}, ${from}`);
+    deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}, ${from}`);
     return { outcome: "accepted", job_id: job.job_id };
   };
 
@@ -263,11 +263,11 @@ export function createImports(parts: ImportParts) {
           wanted = { manifest: told, template, isPresent };
           if (isPresent) return;
           assertAdoptable(records.get("artifact", told.artifact.artifact_id), told.artifact);
-          await parts.provenances.assertValid(takeProvenance(told.artifact));
-          assertRunnable(told, parts.driver);
+          await deps.provenances.assertValid(takeProvenance(told.artifact));
+          assertRunnable(told, deps.driver);
           if (told.kind === "template") targetNodes(nodes.all(), request.distribution_scope ?? []);
           const bytes = told.files.reduce((sum, file) => sum + file.stored_bytes, 0);
-          room = await parts.space.hold(bytes, "import");
+          room = await deps.space.hold(bytes, "import");
         },
         onFile: async (file, chunks) =>
           wanted?.isPresent === true

@@ -21,7 +21,7 @@ const ASK_TIMEOUT_MS = 60_000;
 /** An export whose reader takes nothing for this long is closed. */
 const IDLE_MS = 5 * 60_000;
 /** Limits open exports, because each keeps files open. */
-const MOST_OPEN = 16;
+const MAX_OPEN = 16;
 
 const id = z.string().min(1).max(256);
 export const questionSchema = z.discriminatedUnion("what", [
@@ -32,7 +32,7 @@ export const questionSchema = z.discriminatedUnion("what", [
 type Question = z.infer<typeof questionSchema>;
 const openedSchema = z.looseObject({ export_id: id, manifest: bundleManifestSchema });
 
-export interface RelayParts {
+export interface RelayDeps {
   readonly transport: Transport;
   readonly members: Members;
   readonly clock: Clock;
@@ -50,18 +50,18 @@ interface Served {
 }
 
 /** Answers other nodes and asks them. The returned `open` works wherever the files are. */
-export function createRelay(parts: RelayParts): { open: RelayParts["open"] } {
-  serve(parts);
+export function createRelay(deps: RelayDeps): { open: RelayDeps["open"] } {
+  serve(deps);
   return {
     async open(templateId, signal) {
       try {
-        return await parts.open(templateId, signal);
+        return await deps.open(templateId, signal);
       } catch (error) {
-        const holders = holdersOf(error).filter((node) => parts.isUp(node));
+        const holders = holdersOf(error).filter((node) => deps.isUp(node));
         const reasons: string[] = [];
         for (const node of holders.sort()) {
           try {
-            return await askFor(parts, node, templateId, signal);
+            return await askFor(deps, node, templateId, signal);
           } catch (failed) {
             signal?.throwIfAborted();
             reasons.push(`${node}: ${errorText(failed)}`);
@@ -80,7 +80,7 @@ function holdersOf(error: unknown): string[] {
   return Array.isArray(holders) ? holders.map(String) : [];
 }
 
-function serve({ transport, clock, random, open }: RelayParts): void {
+function serve({ transport, clock, random, open }: RelayDeps): void {
   const served = new Map<string, Served>();
   const drop = async (exportId: string): Promise<void> => {
     const one = served.get(exportId);
@@ -92,8 +92,8 @@ function serve({ transport, clock, random, open }: RelayParts): void {
     clock.after(IDLE_MS, () => void drop(exportId).catch(() => undefined));
 
   const begin = async (peer: string, templateId: string): Promise<Uint8Array> => {
-    if (served.size >= MOST_OPEN) {
-      throw new AppError("too_many_requests", `${MOST_OPEN} bundles are being sent to other nodes`);
+    if (served.size >= MAX_OPEN) {
+      throw new AppError("too_many_requests", `${MAX_OPEN} bundles are being sent to other nodes`);
     }
     const { manifest, body } = await open(templateId);
     const export_id = random.uuid();
@@ -133,7 +133,7 @@ function serve({ transport, clock, random, open }: RelayParts): void {
 }
 
 async function askFor(
-  { transport, members }: RelayParts,
+  { transport, members }: RelayDeps,
   nodeId: string,
   templateId: string,
   signal: AbortSignal | undefined,

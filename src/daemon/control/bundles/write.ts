@@ -28,7 +28,7 @@ export interface BundleContent {
   readonly manifest: ChunkManifest;
 }
 
-export interface BundleParts {
+export interface BundleDeps {
   readonly manifest: BundleManifest;
   readonly sign: (manifest: Uint8Array) => Promise<Uint8Array>;
   /** Same order as the files in the manifest. */
@@ -87,12 +87,12 @@ async function* contentMembers(
   }
 }
 
-async function* membersOf(parts: BundleParts): AsyncGenerator<Uint8Array> {
-  const text = Buffer.from(`${JSON.stringify(parts.manifest, null, 2)}\n`);
+async function* membersOf(deps: BundleDeps): AsyncGenerator<Uint8Array> {
+  const text = Buffer.from(`${JSON.stringify(deps.manifest, null, 2)}\n`);
   yield* member(MANIFEST, text);
-  yield* member(SIGNATURE, await parts.sign(text));
-  for (const [index, content] of parts.contents.entries()) {
-    yield* contentMembers(index, content, parts.signal);
+  yield* member(SIGNATURE, await deps.sign(text));
+  for (const [index, content] of deps.contents.entries()) {
+    yield* contentMembers(index, content, deps.signal);
   }
 }
 
@@ -101,8 +101,8 @@ async function* membersOf(parts: BundleParts): AsyncGenerator<Uint8Array> {
  * sent.
  * @throws AppError artifact_corrupt; the bytes sent so far are not a complete bundle
  */
-export const writeBundle = (parts: BundleParts): AsyncGenerator<Uint8Array> =>
-  withEnd(membersOf(parts), SUM);
+export const writeBundle = (deps: BundleDeps): AsyncGenerator<Uint8Array> =>
+  withEnd(membersOf(deps), SUM);
 
 /** Adds a member with the sum of all bytes, and the end of the archive. */
 export async function* withEnd(

@@ -32,7 +32,7 @@ import type { ClusterCommands } from "../commands.ts";
 import type { Records } from "../records/records.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
 
-export interface ClusterServiceParts {
+export interface ClusterServiceDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   /** Lists what only that member has and nobody can make again. */
@@ -68,8 +68,8 @@ const withWayOut = (error: AppError): AppError =>
     { cause: error, meta: error.meta },
   );
 
-export function createClusterService(parts: ClusterServiceParts): ClusterCommands {
-  const { records, cluster, dataDir, nodeId, log } = parts;
+export function createClusterService(deps: ClusterServiceDeps): ClusterCommands {
+  const { records, cluster, dataDir, nodeId, log } = deps;
   let entering: Promise<unknown> = Promise.resolve();
   /** Serializes joining and leaving. */
   const alone = <T>(work: () => Promise<T>): Promise<T> => {
@@ -83,17 +83,17 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
     const file = {
       format: 1,
       state: "member",
-      cluster_id: parts.random.uuid(),
-      preshared_key: hex(parts.random.bytes(32)),
-      catalog_id: parts.catalogId,
+      cluster_id: deps.random.uuid(),
+      preshared_key: hex(deps.random.bytes(32)),
+      catalog_id: deps.catalogId,
     } as const;
-    const transport = await parts.connect(file.preshared_key);
+    const transport = await deps.connect(file.preshared_key);
     try {
       await writeClusterFile(dataDir, file);
       cluster.attach(transport);
       await cluster.admission.bootstrap({
         clusterId: file.cluster_id,
-        inherited: await inheritance(parts.catalog, new Date(parts.clock.now()).toISOString()),
+        inherited: await inheritance(deps.catalog, new Date(deps.clock.now()).toISOString()),
         nodeId,
         peerId: transport.peerId,
         addresses: transport.addresses(),
@@ -110,13 +110,13 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
     if (cluster.members.config() !== undefined || (await readClusterFile(dataDir)) !== undefined) {
       throw new AppError("already_clustered", `${nodeId} is in a cluster already: leave it first`);
     }
-    const known = await leftBehind(parts.catalog, token, nodeId);
+    const known = await leftBehind(deps.catalog, token, nodeId);
     // Snapshots of sandboxes move to the new cluster. Only the records of templates are dropped.
     const isDropped = (one: Pick<OnlyCopy, "kind" | "template_id">) =>
       one.kind === "template" && !known.has(one.template_id);
     if (request.discard === true) {
       if (request.accept_data_loss === true) return;
-      return assertNothingLost(nodeId, parts.onlyCopies(nodeId).filter(isDropped));
+      return assertNothingLost(nodeId, deps.onlyCopies(nodeId).filter(isDropped));
     }
     const templates = [...records.list("template")].filter(isDropped).length;
     const jobs = [...records.list("job")]
@@ -137,8 +137,8 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
     const wanted = decodeJoinToken(token, sha256Hex);
     const presharedKey = hex(Buffer.from(wanted.psk, "base64url"));
     await assertMayJoin(wanted, request);
-    await parts.renewIdentity(wanted.cluster_id);
-    const transport = await parts.connect(presharedKey);
+    await deps.renewIdentity(wanted.cluster_id);
+    const transport = await deps.connect(presharedKey);
     cluster.attach(transport);
     try {
       const admission = await cluster.admission.join(token, {
@@ -158,7 +158,7 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
       await cluster.transport.detach();
     }
     log.info("admitted to the cluster", { cluster_id: wanted.cluster_id });
-    parts.restart("this node has joined a cluster");
+    deps.restart("this node has joined a cluster");
   };
 
   /** Reports whether a member says that this node was removed. */
@@ -180,9 +180,9 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
     const file = await readClusterFile(dataDir);
     if (file === undefined) throw new AppError("not_clustered", `${nodeId} is in no cluster`);
     const hasOthers = cluster.members.others().length > 0;
-    const copies = hasOthers && accept_data_loss !== true ? parts.onlyCopies(nodeId) : [];
+    const copies = hasOthers && accept_data_loss !== true ? deps.onlyCopies(nodeId) : [];
     // Without a quorum, or if the node was removed and may not know it, it keeps everything.
-    if (copies.length > 0 && parts.view().quorum.available && !(await wasRemoved())) {
+    if (copies.length > 0 && deps.view().quorum.available && !(await wasRemoved())) {
       assertNothingLost(nodeId, copies);
     }
     // A leadership that can't be handed over ends with this node's session.
@@ -198,13 +198,13 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
       if (!(await wasRemoved())) {
         if (force !== true) throw withWayOut(error);
         state = "surviving";
-        salvage = await salvageOthers({ ...cluster, catalog: parts.catalog });
+        salvage = await salvageOthers({ ...cluster, catalog: deps.catalog });
         log.info("took over the records of the members that answer", { nodes: salvage.nodes });
       }
     }
     await writeClusterFile(dataDir, { ...file, state, salvage, admission: undefined });
     log.info("this node has left the cluster", { cluster_id: file.cluster_id, state });
-    parts.restart("this node has left its cluster");
+    deps.restart("this node has left its cluster");
   };
 
   const assertClustered = () => {
@@ -248,7 +248,7 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
     joinCluster: (request) =>
       alone(async () => {
         await join(request);
-        return parts.view();
+        return deps.view();
       }),
     leaveCluster: (options, context) => alone(() => leave(options, context)),
     async removeNode(wanted, { accept_data_loss }) {
@@ -256,7 +256,7 @@ export function createClusterService(parts: ClusterServiceParts): ClusterCommand
       if (wanted === nodeId) {
         throw new AppError("invalid_request", `${nodeId} is this node: let it leave instead`);
       }
-      if (accept_data_loss !== true) assertNothingLost(wanted, parts.onlyCopies(wanted));
+      if (accept_data_loss !== true) assertNothingLost(wanted, deps.onlyCopies(wanted));
       await cluster.admission.removeMember(wanted);
     },
     async drainNode(wanted, drained) {

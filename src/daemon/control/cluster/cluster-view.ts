@@ -11,7 +11,7 @@ import type { Cluster } from "../../../gossip/index.ts";
 import type { Coverage } from "../replicas/coverage.ts";
 import type { Nodes } from "../records/nodes.ts";
 
-export interface ClusterViewParts {
+export interface ClusterViewDeps {
   readonly catalog: Catalog;
   readonly cluster: Cluster;
   readonly nodes: Nodes;
@@ -21,8 +21,8 @@ export interface ClusterViewParts {
 
 const iso = (milliseconds: number): string => new Date(milliseconds).toISOString();
 
-export function clusterView(parts: ClusterViewParts): ClusterView {
-  const { catalog, cluster } = parts;
+export function clusterView(deps: ClusterViewDeps): ClusterView {
+  const { catalog, cluster } = deps;
   const { transport, members, replication } = cluster;
   const config = members.config();
   const leaders = [...catalog.list("leader", { owner: CLUSTER })].flatMap(({ value }) =>
@@ -43,8 +43,8 @@ export function clusterView(parts: ClusterViewParts): ClusterView {
     peer_id: transport.peerId,
     addresses: [...transport.addresses()],
     state_hash: catalog.stateHash(),
-    quorum: quorumView(parts),
-    members: memberViews(parts, leaders.filter(isValid)),
+    quorum: quorumView(deps),
+    members: memberViews(deps, leaders.filter(isValid)),
     leaders: leaders.map((leader) => ({
       template_id: leader.template_id,
       node_id: leader.node_id,
@@ -77,7 +77,7 @@ export const refusedMessages = ({
     content: Buffer.from(content).toString("base64"),
   }));
 
-export function quorumView({ cluster }: Pick<ClusterViewParts, "cluster">): ClusterView["quorum"] {
+export function quorumView({ cluster }: Pick<ClusterViewDeps, "cluster">): ClusterView["quorum"] {
   const { members, liveness, registers, warnings } = cluster;
   const voters = members.voters();
   const isOut =
@@ -118,7 +118,7 @@ export function quorumView({ cluster }: Pick<ClusterViewParts, "cluster">): Clus
 }
 
 function memberViews(
-  { cluster, nodes, coverage }: ClusterViewParts,
+  { cluster, nodes, coverage }: ClusterViewDeps,
   led: readonly { readonly node_id: string }[],
 ): MemberView[] {
   const { transport, members, liveness, replication } = cluster;

@@ -45,7 +45,7 @@ const CATALOG_ID = "catalog-id";
  */
 const KNOCKED_AT = "knocked-at";
 
-export interface MembershipParts {
+export interface MembershipDeps {
   readonly config: Config;
   readonly catalogDir: string;
   readonly readAhead?: ReadAhead;
@@ -113,10 +113,10 @@ const hasOthers = (catalog: Catalog): boolean =>
   Object.keys(catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value?.members ?? {}).length > 1;
 
 async function openKept(
-  parts: MembershipParts,
+  deps: MembershipDeps,
 ): Promise<{ catalog: OpenedCatalog; file: ClusterFile | undefined }> {
-  const { log, clock, catalogDir: dir, readAhead } = parts;
-  const dataDir = parts.config.data_dir;
+  const { log, clock, catalogDir: dir, readAhead } = deps;
+  const dataDir = deps.config.data_dir;
   const file = await readClusterFile(dataDir);
   const catalog = await openCatalog({
     dir,
@@ -127,7 +127,7 @@ async function openKept(
   });
   const exit = file === undefined ? exitOf(catalog) : undefined;
   if (exit === undefined) return { catalog, file };
-  const name = parts.config.node_id;
+  const name = deps.config.node_id;
   log.warn(
     `${dataDir} belonged to a cluster member, and its cluster.json is missing: this node starts alone, with ` +
       "all its records and snapshots",
@@ -141,7 +141,7 @@ async function openKept(
   await catalog.close();
   // Marks the exit as unfinished, in case of a crash.
   await writeClusterFile(dataDir, exit);
-  return openKept(parts);
+  return openKept(deps);
 }
 
 /**
@@ -172,11 +172,11 @@ async function standAlone(catalog: Catalog, self: string, { salvage }: ClusterFi
  * errors of `openCatalog`
  */
 export async function openMembership(
-  parts: MembershipParts,
+  deps: MembershipDeps,
 ): Promise<{ catalog: OpenedCatalog; membership: Membership }> {
-  const { config, log, clock, random } = parts;
+  const { config, log, clock, random } = deps;
   const dataDir = config.data_dir;
-  const { catalog, file: found } = await openKept(parts);
+  const { catalog, file: found } = await openKept(deps);
   let file = found;
   try {
     if (file?.state === "leaving" || file?.state === "surviving") {

@@ -15,7 +15,7 @@ import type { DiskMeter } from "../disk/meter.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts } from "../records/records.ts";
 
-export interface NodeFactParts {
+export interface NodeFactDeps {
   readonly facts: Facts;
   readonly nodes: Pick<Nodes, "all">;
   readonly driver: RuntimeDriver;
@@ -69,46 +69,46 @@ const hasMoved = (fact: NodeFact, last: NodeFact): boolean =>
  * @returns a function that reads this node's state, publishes its fact if more than small disk
  * changes have happened, and returns the current fact. An idle cluster thus sends nothing.
  */
-export function createNodeFact(parts: NodeFactParts): () => Promise<NodeFact> {
-  const startedAt = new Date(parts.clock.now()).toISOString();
-  const { facts } = parts;
+export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
+  const startedAt = new Date(deps.clock.now()).toISOString();
+  const { facts } = deps;
   return async () => {
-    const { extra, ...versions } = await parts.driver.versions();
+    const { extra, ...versions } = await deps.driver.versions();
     const last = facts.get("node", facts.nodeId);
-    const driver_error = parts.driverFailure?.();
-    const p2p_addresses = [...parts.untoldAddresses()];
-    const end = parts.certificateEnd?.();
-    const audit_head = await parts.auditHead();
+    const driver_error = deps.driverFailure?.();
+    const p2p_addresses = [...deps.untoldAddresses()];
+    const end = deps.certificateEnd?.();
+    const audit_head = await deps.auditHead();
     const fact: NodeFact = {
       node_id: facts.nodeId,
-      node_ip: parts.nodeIp,
-      address: parts.address(),
+      node_ip: deps.nodeIp,
+      address: deps.address(),
       instance_type: "cubebox",
-      version: parts.version,
+      version: deps.version,
       started_at: startedAt,
       healthy: true,
       drained: false,
-      driver: parts.driver.name,
-      driver_detail: parts.driverDetail(),
+      driver: deps.driver.name,
+      driver_detail: deps.driverDetail(),
       ...(driver_error === undefined ? {} : { driver_error }),
       ...versions,
       versions_extra: { ...extra },
-      ...(parts.resnapshotIntervalMs > 0
-        ? { resnapshot_interval_ms: parts.resnapshotIntervalMs }
+      ...(deps.resnapshotIntervalMs > 0
+        ? { resnapshot_interval_ms: deps.resnapshotIntervalMs }
         : {}),
-      retention_rule: parts.retention,
+      retention_rule: deps.retention,
       ...(p2p_addresses.length === 0 ? {} : { p2p_addresses }),
       ...(end === undefined ? {} : { certificate_ends_at: new Date(end).toISOString() }),
       ...(audit_head === undefined ? {} : { audit_head }),
       wire: WIRE,
       record_level: RECORD_LEVEL,
       // Once a node has had all templates, it does not count as new again when it lacks one.
-      warm: last?.warm === true || parts.isFilled(),
-      cpu_count: parts.cpuCount,
-      memory_bytes: parts.memoryBytes,
-      storage: await parts.meter.measure(),
+      warm: last?.warm === true || deps.isFilled(),
+      cpu_count: deps.cpuCount,
+      memory_bytes: deps.memoryBytes,
+      storage: await deps.meter.measure(),
     };
-    const told = hideGuestVersions(fact, parts.nodes.all());
+    const told = hideGuestVersions(fact, deps.nodes.all());
     if (last === undefined || essence(last) !== essence(told) || hasMoved(fact, last)) {
       await facts.put("node", fact.node_id, told);
     }

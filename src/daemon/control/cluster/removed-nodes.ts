@@ -14,9 +14,9 @@ import {
   type Log,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { failSandboxJob, type SandboxJobParts } from "../snapshots/sandbox-jobs.ts";
+import { failSandboxJob, type SandboxJobDeps } from "../snapshots/sandbox-jobs.ts";
 
-export interface RemovedNodesParts extends SandboxJobParts {
+export interface RemovedNodesDeps extends SandboxJobDeps {
   readonly nodes: Pick<Nodes, "self" | "all" | "wasRemoved" | "onChange">;
   readonly clock: Pick<Clock, "now" | "after">;
   readonly log: Log;
@@ -28,23 +28,23 @@ const SETTLE_MS = 250;
 const RETRY_MS = 2_000;
 
 export class RemovedNodesWorker {
-  readonly #parts: RemovedNodesParts;
+  readonly #deps: RemovedNodesDeps;
   readonly #unsubscribe: (() => void)[] = [];
   #timer: { cancel(): void } | undefined;
   #pass: Promise<void> = Promise.resolve();
   #stopped = false;
 
-  constructor(parts: RemovedNodesParts) {
-    this.#parts = parts;
+  constructor(deps: RemovedNodesDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    const { catalog, nodes } = this.#parts;
+    const { catalog, nodes } = this.#deps;
     this.#unsubscribe.push(
       // A job may arrive after its node's removal.
       catalog.subscribe(({ kind, id }) => {
         if (kind !== "job") return;
-        const job = this.#parts.records.get("job", id);
+        const job = this.#deps.records.get("job", id);
         if (job !== undefined && this.#isLeft(job)) this.#lookAfter(SETTLE_MS);
       }),
       nodes.onChange(() => this.#lookAfter(SETTLE_MS)),
@@ -61,7 +61,7 @@ export class RemovedNodesWorker {
 
   #lookAfter(milliseconds: number): void {
     if (this.#stopped) return;
-    this.#timer ??= this.#parts.clock.after(milliseconds, () => {
+    this.#timer ??= this.#deps.clock.after(milliseconds, () => {
       this.#timer = undefined;
       this.#pass = this.#pass.then(() => this.#settleAll());
     });
@@ -69,26 +69,26 @@ export class RemovedNodesWorker {
 
   #isLeft(job: JobRecord): boolean {
     if (!isSandboxJob(job) || !isActiveJob(job)) return false;
-    return this.#parts.nodes.wasRemoved(job.node_id ?? "");
+    return this.#deps.nodes.wasRemoved(job.node_id ?? "");
   }
 
   /** Reports whether this node is the first one that can do it. */
   #isOurs({ job_id }: JobRecord): boolean {
-    const { nodes } = this.#parts;
+    const { nodes } = this.#deps;
     const healthy = nodes.all().filter((node) => node.healthy);
     const names = healthy.map(({ node_id }) => node_id);
     return candidateOrder(job_id, names)[0] === nodes.self;
   }
 
   async #settleAll(): Promise<void> {
-    for (const job of [...this.#parts.records.list("job")]) {
+    for (const job of [...this.#deps.records.list("job")]) {
       if (this.#stopped) return;
       if (this.#isLeft(job) && this.#isOurs(job)) await this.#settle(job);
     }
   }
 
   async #settle({ job_id, node_id = "" }: JobRecord): Promise<void> {
-    const { records, log } = this.#parts;
+    const { records, log } = this.#deps;
     const fields = { job_id, node_id };
     try {
       // Reads from a quorum, because another node may have taken the job over, or its node may be
@@ -96,7 +96,7 @@ export class RemovedNodesWorker {
       const job = await records.read("job", job_id);
       if (job === undefined || !this.#isLeft(job)) return;
       const message = `${node_id}, which had to carry it out, was removed from the cluster`;
-      await failSandboxJob(this.#parts, job, new AppError("job_interrupted", message));
+      await failSandboxJob(this.#deps, job, new AppError("job_interrupted", message));
       log.warn("an operation failed because its node was removed", fields);
     } catch (error) {
       const reason = errorText(error);

@@ -20,7 +20,7 @@ const STARTING_MS = 10 * 60_000;
 /** Scratch files without a job exist only for a moment. */
 const SCRATCH_MS = 30_000;
 
-export interface PlaceParts {
+export interface PlaceDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -43,8 +43,8 @@ export interface Places {
   prepare(withReasons?: boolean): Promise<void>;
 }
 
-export function createPlaces(parts: PlaceParts): Places {
-  const { catalog, records, facts, store, isWorking, keeps } = parts;
+export function createPlaces(deps: PlaceDeps): Places {
+  const { catalog, records, facts, store, isWorking, keeps } = deps;
   let rows: ReadonlySet<string> = new Set();
   let sandboxes: ReadonlySet<string> = new Set();
   let held: ReadonlySet<string> = new Set();
@@ -100,7 +100,7 @@ export function createPlaces(parts: PlaceParts): Places {
       for await (const [id] of catalog.table("sandbox").range()) running.add(id);
       sandboxes = running;
       held = new Set(store.inventory().map(({ artifact }) => artifact.digest));
-      unread = await findUnread(join(parts.dataDir, "artifacts/sha256"), (hex) => isHeld(hex));
+      unread = await findUnread(join(deps.dataDir, "artifacts/sha256"), (hex) => isHeld(hex));
       if (withReasons) await keeps.refresh();
     },
     places: [
@@ -135,13 +135,13 @@ export function createPlaces(parts: PlaceParts): Places {
         whyKept: () => "a sandbox's disk may exist only here",
         quietMs: STARTING_MS,
       },
-      ...scratchPlaces(parts),
+      ...scratchPlaces(deps),
     ],
   };
 }
 
 /** A failing disk also refuses to remove scratch files, which would stay until the next start. */
-function scratchPlaces({ records, facts }: PlaceParts): Place[] {
+function scratchPlaces({ records, facts }: PlaceDeps): Place[] {
   // Jobs share builds, so a file may outlive the job that it is named after.
   const hasJob = () =>
     [...records.list("job")].some((job) => isActiveJob(job) && job.worked_by === facts.nodeId);

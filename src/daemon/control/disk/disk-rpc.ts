@@ -53,12 +53,12 @@ export interface DiskAsks {
   waste(nodeId: string, sweep: boolean, remove?: string): Promise<Waste>;
 }
 
-export function createDiskAsks(parts: {
+export function createDiskAsks(deps: {
   readonly transport: Transport;
   readonly members: Members;
   readonly own: DiskAnswers;
 }): DiskAsks {
-  const { transport, members, own } = parts;
+  const { transport, members, own } = deps;
   const answer = async (question: Question): Promise<object> => {
     switch (question.what) {
       case "measure":
@@ -82,7 +82,7 @@ export function createDiskAsks(parts: {
 
   const ask = <T>(nodeId: string, question: Question, answerSchema: z.ZodType<T>): Promise<T> => {
     const isLong = question.what === "waste" && (question.sweep || question.remove !== undefined);
-    return askMember(parts, nodeId, {
+    return askMember(deps, nodeId, {
       protocol: "storage",
       question,
       answer: answerSchema,

@@ -23,7 +23,7 @@ export interface DiskMeter {
   readonly thresholds: StorageThresholds;
 }
 
-export interface MeterParts {
+export interface MeterDeps {
   /** Any folder on that filesystem that is emptied at the start. */
   readonly dir: string;
   readonly clock: Pick<Clock, "now">;
@@ -54,7 +54,7 @@ async function tryWrite(path: string): Promise<{ code: string; text: string } | 
   }
 }
 
-export function createDiskMeter({ dir, clock, thresholds, counts }: MeterParts): DiskMeter {
+export function createDiskMeter({ dir, clock, thresholds, counts }: MeterDeps): DiskMeter {
   let last: NodeStorage | undefined;
   let trials = 0;
   return {

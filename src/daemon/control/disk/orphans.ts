@@ -26,7 +26,7 @@ export interface Place {
   readonly leastMs?: number;
 }
 
-export interface OrphanParts {
+export interface OrphanDeps {
   readonly nodeId: string;
   readonly dataDir: string;
   /** Folder on the same filesystem that is emptied at the start. */
@@ -81,15 +81,15 @@ async function measure(path: string, depth = DEPTH): Promise<Extent> {
   return { bytes, changedMs };
 }
 
-export function createOrphans(parts: OrphanParts): Orphans {
-  const { clock, dataDir, log, places } = parts;
+export function createOrphans(deps: OrphanDeps): Orphans {
+  const { clock, dataDir, log, places } = deps;
   let last: readonly Orphan[] = [];
   let counter = 0;
   let tail: Promise<unknown> = Promise.resolve();
 
   /** Milliseconds until the entry is removed; negative when it is due. */
   const leftMs = (place: Place, changedMs: number, urgent: boolean): number => {
-    const graceMs = urgent ? Math.min(parts.graceMs, URGENT_MS) : parts.graceMs;
+    const graceMs = urgent ? Math.min(deps.graceMs, URGENT_MS) : deps.graceMs;
     return changedMs + Math.max(place.leastMs ?? 0, graceMs) - clock.now();
   };
 
@@ -100,7 +100,7 @@ export function createOrphans(parts: OrphanParts): Orphans {
       const kept = place.whyKept?.(name);
       const dueMs = clock.now() + leftMs(place, changedMs, false);
       return {
-        node_id: parts.nodeId,
+        node_id: deps.nodeId,
         folder: place.folder,
         name,
         bytes,
@@ -115,7 +115,7 @@ export function createOrphans(parts: OrphanParts): Orphans {
     }
   };
   const lookAll = async (withReasons = true): Promise<Orphan[]> => {
-    await parts.prepare?.(withReasons);
+    await deps.prepare?.(withReasons);
     const found: Orphan[] = [];
     for (const place of places) {
       const names = await readdir(join(dataDir, place.folder)).catch(() => []);
@@ -131,11 +131,11 @@ export function createOrphans(parts: OrphanParts): Orphans {
   /** Renames the entry synchronously, so that nothing can intervene, and then removes it. */
   const remove = async (place: Place, orphan: Orphan, isMeant = false): Promise<Orphan> => {
     const path = join(dataDir, place.folder, orphan.name);
-    const aside = join(parts.workDir, "swept");
+    const aside = join(deps.workDir, "swept");
     await mkdir(aside, { recursive: true, mode: 0o750 });
     const target = join(aside, String(++counter));
     try {
-      parts.assertRemovable?.();
+      deps.assertRemovable?.();
       if (place.isKnown(orphan.name)) return orphan;
       if (!isMeant && place.whyKept?.(orphan.name) !== undefined) return orphan;
       if (lstatSync(path).ctimeMs > Date.parse(orphan.changed_at) + 1) return orphan;
@@ -147,7 +147,7 @@ export function createOrphans(parts: OrphanParts): Orphans {
     const { kept: _over, ...removed } = orphan;
     const { folder, name, bytes } = removed;
     log.warn("orphan files were removed", { folder, name, bytes });
-    parts.onSwept?.(folder, bytes);
+    deps.onSwept?.(folder, bytes);
     return { ...removed, removed: true };
   };
 

@@ -13,14 +13,14 @@ const OF_SNAPSHOTS = /^(templates|snapshots)\/(.+)$/;
  */
 export function keepingFolders(
   folders: Folders,
-  parts: {
+  deps: {
     readonly dataDir: string;
     readonly keeps: Pick<Keeps, "whyFolder">;
     readonly mounts: Pick<Mounts, "assertSame">;
     readonly catalog: Pick<Catalog, "table">;
   },
 ): Folders {
-  const { dataDir, keeps, mounts, catalog } = parts;
+  const { dataDir, keeps, mounts, catalog } = deps;
   const hasRow = async (dir: string): Promise<boolean> => {
     for await (const [, row] of catalog.table("driver-snapshot").range()) {
       if (basename((row as DriverSnapshot).dir) === basename(dir)) return true;

@@ -40,7 +40,7 @@ export const keepsNothing: Keeps = {
   whyFolder: () => undefined,
 };
 
-export interface KeepParts {
+export interface KeepDeps {
   readonly catalog: Pick<Catalog, "allSetAside" | "get" | "list">;
   readonly dataDir: string;
   readonly former: Pick<FormerFiles, "has">;
@@ -66,7 +66,7 @@ const REFERRING = new Set(["template", "job", "driver-snapshot"]);
 export const isSnapshotFolder = (name: string): boolean =>
   name.startsWith("snap-") && !name.endsWith(".new");
 
-export function createKeeps({ catalog, dataDir, former }: KeepParts): Keeps {
+export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
   /** Digests by folder, with the folder's change time when it was read. */
   let seen = new Map<string, { at: bigint | undefined; digests: readonly string[] }>();
   /** Folder that uses a digest. */
@@ -178,7 +178,7 @@ export function createKeeps({ catalog, dataDir, former }: KeepParts): Keeps {
 }
 
 /** Only a tombstone shows that somebody has deleted a snapshot. A missing record may be lost. */
-function isDeleted(catalog: KeepParts["catalog"], id: string): boolean {
+function isDeleted(catalog: KeepDeps["catalog"], id: string): boolean {
   const entry = catalog.get(CLUSTER, "template", id);
   return entry !== undefined && entry.value === undefined;
 }

@@ -42,7 +42,7 @@ export interface Space {
   onShort(reclaim: (bytes: number) => Promise<void>): void;
 }
 
-export interface SpaceParts {
+export interface SpaceDeps {
   readonly nodeId: string;
   readonly meter: DiskMeter;
   readonly log: Log;
@@ -63,7 +63,7 @@ export const snapshotBytes = ({ memoryMib }: Pick<GuestSpec, "memoryMib">): numb
 const reserveOf = ({ total_bytes }: NodeStorage): number =>
   Math.min(RESERVE.mostBytes, Math.floor(total_bytes * RESERVE.share));
 
-export function createSpace({ nodeId, meter, log, onRefused }: SpaceParts): Space {
+export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
   const held = new Set<{ left: number }>();
   let reclaim: ((bytes: number) => Promise<void>) | undefined;
 

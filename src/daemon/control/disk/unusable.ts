@@ -14,14 +14,14 @@ import type { Orphans } from "./orphans.ts";
 /** Format of catalog rows in the list, next to folder paths. */
 const ROW = /^catalog\/([^/]+)\/(.+)$/;
 
-export function findUnusable(parts: {
+export function findUnusable(deps: {
   readonly nodeId: string;
   readonly catalog: Pick<Catalog, "allSetAside">;
   readonly store: Pick<ArtifactStore, "unusable">;
   readonly mounts: Pick<Mounts, "changed">;
   readonly former?: FormerFiles | undefined;
 }): Unusable[] {
-  const { nodeId: node_id, catalog, store, mounts, former } = parts;
+  const { nodeId: node_id, catalog, store, mounts, former } = deps;
   const moved = mounts.changed();
   return [
     ...(moved === undefined
@@ -71,22 +71,22 @@ export function findUnusable(parts: {
  * Removes one entry by name, such as `templates/snap-1` or `catalog/template/snap-1`. Does nothing
  * if this node does not have it.
  */
-export function createRemoval(parts: {
+export function createRemoval(deps: {
   readonly nodeId: string;
   readonly catalog: Pick<Catalog, "allSetAside" | "dropSetAside">;
   readonly orphans: Pick<Orphans, "drop">;
   readonly former?: FormerFiles | undefined;
   readonly isInTouch: () => boolean;
 }): (name: string) => Promise<Pick<Waste, "orphans">> {
-  const { nodeId, catalog, orphans } = parts;
+  const { nodeId, catalog, orphans } = deps;
   return async (name) => {
-    if (!parts.isInTouch()) {
+    if (!deps.isInTouch()) {
       const why = "it is not in sync with the other nodes yet, which may know it";
       throw new AppError("storage_not_writable", `${name} is not removed on ${nodeId}: ${why}`);
     }
     const [, kind = "", id = ""] = ROW.exec(name) ?? [];
     if (kind === "") {
-      const isFormer = (await parts.former?.forget(name)) === true;
+      const isFormer = (await deps.former?.forget(name)) === true;
       const dropped = await orphans.drop(name);
       if (dropped !== undefined) return { orphans: [dropped] };
       return { orphans: isFormer ? [released(nodeId, name)] : [] };

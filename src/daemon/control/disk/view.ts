@@ -24,12 +24,12 @@ export interface StorageView {
   refresh(options: { force: boolean }): Promise<StorageList>;
 }
 
-export function createStorageView(parts: {
+export function createStorageView(deps: {
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly asks: Pick<DiskAsks, "measure">;
   readonly clock: Pick<Clock, "now">;
 }): StorageView {
-  const { nodes, asks, clock } = parts;
+  const { nodes, asks, clock } = deps;
   const heard = new Map<string, NodeStorage>();
   const asking = new Map<string, Promise<string | undefined>>();
 

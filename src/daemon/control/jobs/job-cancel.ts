@@ -19,7 +19,7 @@ import type { Records } from "../records/records.ts";
  */
 const CANCEL_WAIT_MS = 15_000;
 
-export interface CancelParts {
+export interface CancelDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly clock: Clock;
@@ -30,8 +30,8 @@ export interface CancelParts {
 /** @throws AppError job_not_found, job_not_active, no_quorum */
 export type CancelJob = (jobId: string, actor: string) => Promise<void>;
 
-export function createCancelJob(parts: CancelParts): CancelJob {
-  const { records, clock, settled } = parts;
+export function createCancelJob(deps: CancelDeps): CancelJob {
+  const { records, clock, settled } = deps;
   const asked = (job: JobRecord, actor: string): JobRecord => ({
     ...job,
     cancel_requested: true,
@@ -53,7 +53,7 @@ export function createCancelJob(parts: CancelParts): CancelJob {
     );
     // The template's leader ends the job. If there can be no leader now, the request stays in the
     // record.
-    await jobEnd(parts, job, CANCEL_WAIT_MS).catch((error: unknown) => {
+    await jobEnd(deps, job, CANCEL_WAIT_MS).catch((error: unknown) => {
       if (!isAppError(error, "job_not_found")) throw error;
     });
     await settled(id);

@@ -13,7 +13,7 @@ import type { Records } from "../records/records.ts";
  * @throws AppError job_not_found when the job was deleted with its template; the signal's reason
  */
 export async function jobEnd(
-  parts: {
+  deps: {
     readonly catalog: Pick<Catalog, "subscribe">;
     readonly records: Pick<Records, "get">;
     readonly clock: Pick<Clock, "sleep">;
@@ -22,7 +22,7 @@ export async function jobEnd(
   waitMs: number,
   signal?: AbortSignal,
 ): Promise<JobRecord> {
-  const { catalog, records, clock } = parts;
+  const { catalog, records, clock } = deps;
   const over = new AbortController();
   const { job_id: jobId } = job;
   const current = (): JobRecord => {

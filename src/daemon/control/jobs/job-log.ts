@@ -180,7 +180,7 @@ export const parseReadTo = (text: string): Map<string, number> =>
  * that worked on the job), or only from the given node.
  */
 export async function readClusterLog(
-  parts: {
+  deps: {
     readonly self: string;
     readonly jobLog: Pick<JobLog, "read">;
     /** @throws AppError peer_unreachable */
@@ -194,16 +194,16 @@ export async function readClusterLog(
   options: { readonly after?: string; readonly limit?: number; readonly node?: string },
 ): Promise<JobLogPage> {
   const { after = "", limit = LIMITS.jobLogLines, node } = options;
-  const asked = node === undefined ? keepersOf(job, parts.self) : [node];
+  const asked = node === undefined ? keepersOf(job, deps.self) : [node];
   const readTo = /^\d+$/.test(after)
     ? new Map(asked.map((nodeId) => [nodeId, Number(after)]))
     : parseReadTo(after);
   const answers = await Promise.allSettled(
     asked.map(async (nodeId) => {
       const range = { after: readTo.get(nodeId) ?? 0, limit };
-      const lines = await (nodeId === parts.self
-        ? parts.jobLog.read(job.job_id, range)
-        : parts.ask(nodeId, job.job_id, range));
+      const lines = await (nodeId === deps.self
+        ? deps.jobLog.read(job.job_id, range)
+        : deps.ask(nodeId, job.job_id, range));
       return lines.map((line) => ({ nodeId, line }));
     }),
   );

@@ -18,7 +18,7 @@ import type { Records } from "../records/records.ts";
 
 const ASK_TIMEOUT_MS = 3_000;
 /** Keeps answers below the transport's frame limit. */
-const MOST_LINES = 2_000;
+const MAX_LINES = 2_000;
 
 export const questionSchema = z.discriminatedUnion("what", [
   z.looseObject({ v: z.literal(1), what: z.literal("credentials"), job_id: z.string() }),
@@ -27,7 +27,7 @@ export const questionSchema = z.discriminatedUnion("what", [
     what: z.literal("job-log"),
     job_id: z.string(),
     after: z.number().int().nonnegative().optional(),
-    limit: z.number().int().positive().max(MOST_LINES).optional(),
+    limit: z.number().int().positive().max(MAX_LINES).optional(),
   }),
 ]);
 type Question = z.infer<typeof questionSchema>;
@@ -45,15 +45,15 @@ export interface Asks {
   credentials(job: JobRecord): Promise<RegistryCredentials | undefined>;
 }
 
-export function createAsks(parts: {
+export function createAsks(deps: {
   readonly transport: Transport;
   readonly members: Members;
 }): Asks {
   const ask = <T>(nodeId: string, question: Question, answer: z.ZodType<T>): Promise<T> =>
-    askMember(parts, nodeId, { protocol: "ask", question, answer, timeoutMs: ASK_TIMEOUT_MS });
+    askMember(deps, nodeId, { protocol: "ask", question, answer, timeoutMs: ASK_TIMEOUT_MS });
   return {
-    async jobLog(nodeId, jobId, { after, limit = MOST_LINES }) {
-      const most = Math.min(limit, MOST_LINES);
+    async jobLog(nodeId, jobId, { after, limit = MAX_LINES }) {
+      const most = Math.min(limit, MAX_LINES);
       const question = { v: 1, what: "job-log", job_id: jobId, after, limit: most } as const;
       return (await ask(nodeId, question, linesSchema)).lines;
     },
@@ -68,20 +68,20 @@ export function createAsks(parts: {
 /**
  * Answers questions of other nodes. Credentials are given only to the leader of the job's template.
  */
-export function answerAsks(parts: {
+export function answerAsks(deps: {
   readonly transport: Transport;
   readonly members: Members;
   readonly records: Records;
   readonly jobLog: JobLog;
   readonly credentialsOf: (jobId: string) => RegistryCredentials | undefined;
 }): void {
-  const { transport, members, records, jobLog } = parts;
+  const { transport, members, records, jobLog } = deps;
   transport.handle("ask", async (from, body) => {
     const question = decodeJson(questionSchema, body, "the question");
     if (question.what === "job-log") {
       const { after, limit } = question;
       const lines = await jobLog.read(question.job_id, {
-        limit: limit ?? MOST_LINES,
+        limit: limit ?? MAX_LINES,
         ...(after === undefined ? {} : { after }),
       });
       return encodeJson({ v: 1, lines });
@@ -91,6 +91,6 @@ export function answerAsks(parts: {
     if (job === undefined || !isActiveJob(job) || leader !== members.nodeOf(from)) {
       throw new AppError("not_leader", `job ${question.job_id} is not led by the requesting node`);
     }
-    return encodeJson({ v: 1, credentials: parts.credentialsOf(job.job_id) });
+    return encodeJson({ v: 1, credentials: deps.credentialsOf(job.job_id) });
   });
 }

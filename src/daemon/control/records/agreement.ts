@@ -4,21 +4,21 @@
  */
 import type { Cluster } from "../../../gossip/index.ts";
 
-export interface AgreementParts {
+export interface AgreementDeps {
   readonly cluster: Pick<Cluster, "members" | "replication" | "liveness" | "transport">;
   /** Reason why the data folders are no longer those of this node's start, or undefined. */
   readonly mounts?: { changed(): string | undefined };
 }
 
 /** Reports whether this node is alone, or has the same replicated state as another member. */
-export const isInSync = ({ cluster: { members, replication } }: AgreementParts): boolean =>
+export const isInSync = ({ cluster: { members, replication } }: AgreementDeps): boolean =>
   members.others().length === 0 || replication.peers().some((peer) => peer.inSync === true);
 
 /** Reason why this node may lack records that other nodes have; blank if it is up to date. */
-export function whyOutOfTouch(parts: AgreementParts): string {
-  const moved = parts.mounts?.changed();
+export function whyOutOfTouch(deps: AgreementDeps): string {
+  const moved = deps.mounts?.changed();
   if (moved !== undefined) return moved;
-  const { members, replication, liveness, transport } = parts.cluster;
+  const { members, replication, liveness, transport } = deps.cluster;
   const refused = replication.refused();
   const [first] = refused;
   if (first !== undefined) {
@@ -28,7 +28,7 @@ export function whyOutOfTouch(parts: AgreementParts): string {
       `${first.from}: a newer release wrote it`
     );
   }
-  if (!isInSync(parts)) return "this node is not in sync with another node yet";
+  if (!isInSync(deps)) return "this node is not in sync with another node yet";
   if (replication.isCatchingUp()) return "this node is still fetching changes that it has missed";
   const connected = new Set(transport.connections());
   const reached = replication.peers().filter(({ nodeId }) => {

@@ -40,7 +40,7 @@ const HIGHEST_PACKED_ID = 2 ** 31 - 1;
 const BUCKETS = 1 << 18;
 const SANDBOXES_NAMED = 5;
 /** With more refs of a snapshot, its first sandboxes are worth the memory to keep them. */
-const SEARCHED_MOST = 200;
+const MAX_SEARCHED = 200;
 
 type Common = Pick<
   RuntimeRef,
@@ -236,7 +236,7 @@ export class ActiveRefs {
     const named: string[] = [];
     const slots = this.#chain(snapshot.first, FIELD.nextOfSnapshot);
     for (const slot of slots) keepFirst(named, this.#sandboxAt(slot));
-    if (slots.length > SEARCHED_MOST) snapshot.named = [...named];
+    if (slots.length > MAX_SEARCHED) snapshot.named = [...named];
     return named;
   }
 

@@ -18,7 +18,7 @@ import type { RuntimeRefs } from "./runtime-refs.ts";
 
 const ASK_TIMEOUT_MS = 3_000;
 /** Refs per answer. Keeps answers below the transport's frame limit. */
-const MOST_REFS = 5_000;
+const MAX_REFS = 5_000;
 
 const id = z.string().min(1).max(256);
 const version = z.number().int().positive().optional();
@@ -83,7 +83,7 @@ export interface ClusterRefs {
   unfence(templateId: string, nodes: readonly string[], version?: number): Promise<void>;
 }
 
-export interface ClusterRefParts {
+export interface ClusterRefDeps {
   readonly refs: RuntimeRefs;
   readonly transport: Transport;
   readonly members: Members;
@@ -92,8 +92,8 @@ export interface ClusterRefParts {
   readonly assertReplica: (templateId: string) => void;
 }
 
-export function createClusterRefs(parts: ClusterRefParts): ClusterRefs {
-  const { refs, transport, members, nodes } = parts;
+export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
+  const { refs, transport, members, nodes } = deps;
 
   const answer = async (question: Question): Promise<Partial<Answer>> => {
     switch (question.what) {
@@ -104,17 +104,17 @@ export function createClusterRefs(parts: ClusterRefParts): ClusterRefs {
         });
         const { after = 0 } = question;
         const rest = found.filter((ref) => ref.id > after);
-        return { refs: rest.slice(0, MOST_REFS), count: found.length };
+        return { refs: rest.slice(0, MAX_REFS), count: found.length };
       }
       case "acquire": {
-        parts.assertReplica(question.request.snapshot_id);
+        deps.assertReplica(question.request.snapshot_id);
         return { refs: [await refs.acquire(question.request, "runtime")], count: 1 };
       }
       case "release":
         return { count: await refs.releaseBySandbox(question.sandbox_id, question.reason) };
       case "fence": {
         const held = await refs.fence(question.snapshot_id, question.version);
-        return { refs: held.slice(0, MOST_REFS), count: held.length };
+        return { refs: held.slice(0, MAX_REFS), count: held.length };
       }
       case "unfence":
         await refs.unfence(question.snapshot_id, question.version);
@@ -130,7 +130,7 @@ export function createClusterRefs(parts: ClusterRefParts): ClusterRefs {
 
   const ask = async (nodeId: string, question: Question): Promise<Answer> => {
     if (nodeId === members.self) return answerSchema.parse(await answer(question));
-    return askMember(parts, nodeId, {
+    return askMember(deps, nodeId, {
       protocol: "refs",
       question,
       answer: answerSchema,

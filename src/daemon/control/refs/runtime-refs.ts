@@ -35,7 +35,7 @@ export interface ReadRefs {
   readonly others: readonly RuntimeRef[];
 }
 
-export interface RuntimeRefParts {
+export interface RuntimeRefDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -91,17 +91,14 @@ const FENCE = "ref-fence/";
 
 const keyOf = (id: number): string => String(id).padStart(16, "0");
 
-export async function openRuntimeRefs(
-  parts: RuntimeRefParts,
-  read?: ReadRefs,
-): Promise<RuntimeRefs> {
-  const refs = new NodeRefs(parts, read?.packed);
+export async function openRuntimeRefs(deps: RuntimeRefDeps, read?: ReadRefs): Promise<RuntimeRefs> {
+  const refs = new NodeRefs(deps, read?.packed);
   await refs.load(read);
   return refs;
 }
 
 class NodeRefs implements RuntimeRefs {
-  readonly #parts: RuntimeRefParts;
+  readonly #deps: RuntimeRefDeps;
   readonly #active: ActiveRefs;
   /** By source: number of its reports of sandboxes so far. */
   readonly #reports = { driver: 0, runtime: 0 };
@@ -118,13 +115,13 @@ class NodeRefs implements RuntimeRefs {
   #released: number[] = [];
   #lastId = 0;
 
-  constructor(parts: RuntimeRefParts, packed: PackedRefs | undefined) {
-    this.#parts = parts;
+  constructor(deps: RuntimeRefDeps, packed: PackedRefs | undefined) {
+    this.#deps = deps;
     this.#active = new ActiveRefs(packed);
   }
 
   async load(read: ReadRefs | undefined): Promise<void> {
-    const { catalog, facts } = this.#parts;
+    const { catalog, facts } = this.#deps;
     const take = (json: string): boolean => {
       const id = this.#active.addPacked(json);
       this.#lastId = Math.max(this.#lastId, id);
@@ -156,7 +153,7 @@ class NodeRefs implements RuntimeRefs {
 
   /** Publishes the facts that differ from the refs. Each is compared when its turn comes. */
   async #correct(templateIds: Iterable<string>): Promise<void> {
-    const { facts, clock } = this.#parts;
+    const { facts, clock } = this.#deps;
     for (const some of slices(templateIds, SNAPSHOTS_PER_TURN)) {
       const wrong = some.filter(
         (id) => JSON.stringify(facts.get("refs", id)) !== JSON.stringify(this.#factOf(id)),
@@ -165,7 +162,7 @@ class NodeRefs implements RuntimeRefs {
       if (some.length < SNAPSHOTS_PER_TURN) return;
       await new Promise<void>((resolve) => clock.after(CORRECTION_PAUSE_MS, resolve));
       // The daemon has stopped, or nothing more could be published anyway.
-      if (!this.#parts.catalog.health().writable) return;
+      if (!this.#deps.catalog.health().writable) return;
     }
   }
 
@@ -223,7 +220,7 @@ class NodeRefs implements RuntimeRefs {
       news = this.#newsOf(some, source, isLater);
       if (some.length < size) break;
       await this.#write(news.splice(0));
-      await this.#parts.clock.sleep(0);
+      await this.#deps.clock.sleep(0);
       if (this.#reports[source] !== report) return;
     }
     const now = this.#now();
@@ -270,7 +267,7 @@ class NodeRefs implements RuntimeRefs {
       const some = all.next().value ?? [];
       await this.#write([...rows, ...some.flatMap((ref) => change(ref) ?? [])]);
       if (some.length < REFS_PER_TURN) return;
-      await this.#parts.clock.sleep(0);
+      await this.#deps.clock.sleep(0);
     }
   }
 
@@ -284,14 +281,14 @@ class NodeRefs implements RuntimeRefs {
     // The memory is updated first, so that later requests are refused and earlier refs are seen.
     this.#fences.set(templateId, until);
     const row = until === Infinity ? "lifted" : until;
-    await this.#parts.catalog.table("setting").put(`${FENCE}${templateId}`, row);
+    await this.#deps.catalog.table("setting").put(`${FENCE}${templateId}`, row);
     return this.active({ templateId });
   }
 
   async unfence(templateId: string, version = Infinity): Promise<void> {
     if ((this.#fences.get(templateId) ?? Infinity) > version) return;
     if (!this.#fences.delete(templateId)) return;
-    await this.#parts.catalog.table("setting").delete(`${FENCE}${templateId}`);
+    await this.#deps.catalog.table("setting").delete(`${FENCE}${templateId}`);
   }
 
   /**
@@ -301,7 +298,7 @@ class NodeRefs implements RuntimeRefs {
   #isFenced(templateId: string): boolean {
     const fence = this.#fences.get(templateId);
     if (fence === undefined) return false;
-    const entry = this.#parts.catalog.get(CLUSTER, "template", templateId);
+    const entry = this.#deps.catalog.get(CLUSTER, "template", templateId);
     return entry === undefined || entry.version <= fence || entry.value?.status === "DELETING";
   }
 
@@ -309,12 +306,12 @@ class NodeRefs implements RuntimeRefs {
     if (this.#isFenced(templateId)) return;
     this.unfence(templateId).catch((error: unknown) => {
       const reason = errorText(error);
-      this.#parts.log.warn("a fence could not be removed", { snapshot_id: templateId, reason });
+      this.#deps.log.warn("a fence could not be removed", { snapshot_id: templateId, reason });
     });
   }
 
   #assertUsable(templateId: string): void {
-    const record = this.#parts.records.get("template", templateId);
+    const record = this.#deps.records.get("template", templateId);
     if (record === undefined) {
       throw new AppError("snapshot_not_found", `there is no snapshot or template ${templateId}`);
     }
@@ -324,13 +321,13 @@ class NodeRefs implements RuntimeRefs {
   }
 
   #context(source: RuntimeRef["source"]) {
-    const { facts, nodeIp } = this.#parts;
+    const { facts, nodeIp } = this.#deps;
     const nextId = () => ++this.#lastId;
     return { nodeId: facts.nodeId, nodeIp, source, now: this.#now(), nextId };
   }
 
   #now(): string {
-    return new Date(this.#parts.clock.now()).toISOString();
+    return new Date(this.#deps.clock.now()).toISOString();
   }
 
   /** A new sighting alone is not written. It is stored with the next other change. */
@@ -354,7 +351,7 @@ class NodeRefs implements RuntimeRefs {
     const before = rows.map((row) => this.#active.get(row));
     for (const row of rows) if (row.status === "ACTIVE") this.#active.set(row);
     try {
-      await this.#parts.catalog.merge([], { local: all, sync: true });
+      await this.#deps.catalog.merge([], { local: all, sync: true });
     } catch (error) {
       rows.forEach((row, index) => {
         const known = before[index];
@@ -400,7 +397,7 @@ class NodeRefs implements RuntimeRefs {
    * not wait for it, because `fence` asks this node directly.
    */
   #tell(templateId: string): Promise<void> {
-    const { facts, log } = this.#parts;
+    const { facts, log } = this.#deps;
     const value = this.#factOf(templateId);
     if (value === undefined) this.#lastUsed.delete(templateId);
     return facts
@@ -411,7 +408,7 @@ class NodeRefs implements RuntimeRefs {
   }
 
   #factOf(templateId: string): RefsFact | undefined {
-    const { facts, records } = this.#parts;
+    const { facts, records } = this.#deps;
     const count = this.count(templateId);
     if (count === 0 && records.get("template", templateId) === undefined) return undefined;
     const told = facts.get("refs", templateId)?.last_used_at;

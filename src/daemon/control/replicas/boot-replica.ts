@@ -9,7 +9,7 @@ import {
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 
-export interface BootParts {
+export interface BootDeps {
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "hold">;
   readonly jobLog: Pick<JobLog, "append">;
@@ -19,7 +19,7 @@ export interface BootParts {
 
 /** Boots the template's guest once and snapshots it. Reserves disk space for the snapshot. */
 export async function bootReplica(
-  { driver, space, jobLog, isolateGuests }: BootParts,
+  { driver, space, jobLog, isolateGuests }: BootDeps,
   { template_id: templateId, job_id: job = templateId, request }: TemplateRecord,
   at: { readonly rootfsPath: string; readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {

@@ -7,11 +7,11 @@ import type { Facts } from "../records/records.ts";
  * later.
  */
 export async function cleanReplica(
-  parts: { readonly facts: Facts; readonly inUse: (templateId: string) => boolean },
+  deps: { readonly facts: Facts; readonly inUse: (templateId: string) => boolean },
   templateId: string,
   drop: () => Promise<void>,
 ): Promise<void> {
-  const { facts, inUse } = parts;
+  const { facts, inUse } = deps;
   const before = facts.get("replica", templateId);
   const cleaning = { status: "FAILED", phase: "CLEANING", cleanup_required: true } as const;
   const telling = facts.update("replica", templateId, (now) => ({ ...now, ...cleaning }));

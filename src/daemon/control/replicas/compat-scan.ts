@@ -17,7 +17,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
 
-export interface CompatScanParts {
+export interface CompatScanDeps {
   readonly catalog: Catalog;
   readonly facts: Facts;
   readonly clock: Clock;
@@ -37,7 +37,7 @@ const versionsKey = (node: NodeFact): string =>
   ]);
 
 export class CompatScanWorker {
-  readonly #parts: CompatScanParts;
+  readonly #deps: CompatScanDeps;
   #scanned = "";
   #timer: { cancel(): void } | undefined;
   #running: Promise<NodeScan> | undefined;
@@ -45,13 +45,13 @@ export class CompatScanWorker {
   #stopped = false;
   #unsubscribe: () => void = () => undefined;
 
-  constructor(parts: CompatScanParts) {
-    this.#parts = parts;
+  constructor(deps: CompatScanDeps) {
+    this.#deps = deps;
   }
 
   /** Scans once, and again after each change of this node's versions. */
   start(): void {
-    const { catalog, facts } = this.#parts;
+    const { catalog, facts } = this.#deps;
     this.#unsubscribe = catalog.subscribe((entry) => {
       if (entry.kind === "node" && entry.owner === facts.nodeId) this.#consider();
     });
@@ -66,16 +66,16 @@ export class CompatScanWorker {
   }
 
   #self(): NodeFact | undefined {
-    return showGuestVersions(this.#parts.facts.get("node", this.#parts.facts.nodeId));
+    return showGuestVersions(this.#deps.facts.get("node", this.#deps.facts.nodeId));
   }
 
   #consider(): void {
     const node = this.#self();
     if (this.#stopped || node === undefined || versionsKey(node) === this.#scanned) return;
-    this.#timer ??= this.#parts.clock.after(SETTLE_MS, () => {
+    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
       this.#timer = undefined;
       this.scan().catch((error: unknown) => {
-        this.#parts.log.warn("the compat scan failed", { err: error });
+        this.#deps.log.warn("the compat scan failed", { err: error });
       });
     });
   }
@@ -95,7 +95,7 @@ export class CompatScanWorker {
   }
 
   async #scan(): Promise<NodeScan> {
-    const { facts, clock, log } = this.#parts;
+    const { facts, clock, log } = this.#deps;
     const node = this.#self();
     const result = { node_id: facts.nodeId, healthy: true, scanned: 0, stale: 0, unknown: 0 };
     if (node === undefined) return { ...result, changed: 0 };
@@ -117,7 +117,7 @@ export class CompatScanWorker {
   }
 
   #write(id: string): Promise<boolean> {
-    const { facts, clock } = this.#parts;
+    const { facts, clock } = this.#deps;
     return facts.update("replica", id, (replica) => {
       const compat_status = scanCompat(replica, this.#self());
       // The replica was replaced or removed meanwhile, and its new state is already right.
@@ -127,7 +127,7 @@ export class CompatScanWorker {
   }
 
   *#ready(): Iterable<{ id: string; replica: ReplicaStatus }> {
-    const { catalog, facts } = this.#parts;
+    const { catalog, facts } = this.#deps;
     for (const { id, value } of catalog.list("replica", { owner: facts.nodeId })) {
       if (value?.status === "READY") yield { id, replica: value };
     }
@@ -135,7 +135,7 @@ export class CompatScanWorker {
 
   /** @returns true when this node's replica has taken over the node's versions */
   adopt(templateId: string): Promise<boolean> {
-    const { facts, clock } = this.#parts;
+    const { facts, clock } = this.#deps;
     return facts.update("replica", templateId, (replica) => {
       const node = this.#self();
       const baseline = node === undefined ? undefined : adoptedBaseline(replica, node);

@@ -50,7 +50,7 @@ type Question = z.infer<typeof questionSchema>;
 const scanAnswer = z.looseObject({ scan: nodeScanSchema });
 const adoptAnswer = z.looseObject({ updated: adoptedCompatSchema.shape.updated });
 
-export interface CompatParts {
+export interface CompatDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
@@ -80,12 +80,12 @@ export interface Compat {
   adopt(templateId: string): Promise<AdoptedCompat>;
 }
 
-export function createCompat(parts: CompatParts): Compat {
-  const { catalog, records, nodes, transport, scanner } = parts;
-  const totals = createMatrixTotals(parts);
+export function createCompat(deps: CompatDeps): Compat {
+  const { catalog, records, nodes, transport, scanner } = deps;
+  const totals = createMatrixTotals(deps);
 
   const scanSelf = async (): Promise<NodeScan> => {
-    await parts.publishNode();
+    await deps.publishNode();
     return scanner.scan();
   };
   const adoptSelf = async (templateId: string) => ((await scanner.adopt(templateId)) ? 1 : 0);
@@ -98,12 +98,12 @@ export function createCompat(parts: CompatParts): Compat {
   const askScan = async (nodeId: string): Promise<NodeScan> => {
     const question: Question = { v: 1, what: "scan" };
     const asked = { protocol: "compat", question, answer: scanAnswer } as const;
-    return (await askMember(parts, nodeId, { ...asked, timeoutMs: SCAN_TIMEOUT_MS })).scan;
+    return (await askMember(deps, nodeId, { ...asked, timeoutMs: SCAN_TIMEOUT_MS })).scan;
   };
   const askAdopt = async (nodeId: string, templateId: string): Promise<number> => {
     const question: Question = { v: 1, what: "adopt", template_id: templateId };
     const asked = { protocol: "compat", question, answer: adoptAnswer } as const;
-    return (await askMember(parts, nodeId, { ...asked, timeoutMs: ADOPT_TIMEOUT_MS })).updated;
+    return (await askMember(deps, nodeId, { ...asked, timeoutMs: ADOPT_TIMEOUT_MS })).updated;
   };
 
   /** A node that is down can't scan, so this is the last known state of its replicas. */
@@ -136,10 +136,10 @@ export function createCompat(parts: CompatParts): Compat {
         }
       };
       const { items, ...rest } = pageOf(rows(), pageSize(limit));
-      return { summary, templates: getCompatMatrix(inputOf(parts, items)).templates, ...rest };
+      return { summary, templates: getCompatMatrix(inputOf(deps, items)).templates, ...rest };
     },
     caughtUp: totals.caughtUp,
-    preview: (upgrade) => preview(parts, upgrade),
+    preview: (upgrade) => preview(deps, upgrade),
     async rescan({ node_ids, all_nodes }) {
       if (node_ids.length === 0 && !all_nodes) {
         throw new AppError("invalid_request", "name the nodes to scan, or ask for all of them", {
@@ -180,21 +180,18 @@ export function createCompat(parts: CompatParts): Compat {
   };
 }
 
-const inputOf = (
-  { catalog, records, nodes }: CompatParts,
-  ids: readonly string[],
-): CompatInput => ({
+const inputOf = ({ catalog, records, nodes }: CompatDeps, ids: readonly string[]): CompatInput => ({
   templates: ids.flatMap((id) => records.get("template", id) ?? []),
   nodes: nodes.all(),
   replicas: ids.flatMap((id) => [...catalog.list("replica", { id })]),
 });
 
-async function preview(parts: CompatParts, upgrade: Upgrade): Promise<CompatPreview> {
-  let whole = previewUpgrade(inputOf(parts, []), upgrade);
-  for (const some of slices(parts.catalog.list("template"), PREVIEWED_PER_TURN)) {
+async function preview(deps: CompatDeps, upgrade: Upgrade): Promise<CompatPreview> {
+  let whole = previewUpgrade(inputOf(deps, []), upgrade);
+  for (const some of slices(deps.catalog.list("template"), PREVIEWED_PER_TURN)) {
     const ids = some.map(({ id }) => id);
-    whole = joinPreviews(whole, previewUpgrade(inputOf(parts, ids), upgrade));
-    if (some.length === PREVIEWED_PER_TURN) await parts.clock.sleep(0);
+    whole = joinPreviews(whole, previewUpgrade(inputOf(deps, ids), upgrade));
+    if (some.length === PREVIEWED_PER_TURN) await deps.clock.sleep(0);
   }
   return whole;
 }

@@ -3,7 +3,7 @@
  * it counts as ready.
  */
 import { isPlacedOn } from "./placement.ts";
-import { trackTemplates, type ResultParts, type Tracked } from "./template-results.ts";
+import { trackTemplates, type ResultDeps, type Tracked } from "./template-results.ts";
 
 export interface Coverage {
   readonly wanted: number;
@@ -11,21 +11,21 @@ export interface Coverage {
 }
 
 /** @returns the coverage of the members, by node id */
-export function createCoverage(parts: ResultParts): Tracked<ReadonlyMap<string, Coverage>> {
+export function createCoverage(deps: ResultDeps): Tracked<ReadonlyMap<string, Coverage>> {
   const counts = new Map<string, { wanted: number; ready: number }>();
   const countOf = (nodeId: string) => {
     let count = counts.get(nodeId);
     if (count === undefined) counts.set(nodeId, (count = { wanted: 0, ready: 0 }));
     return count;
   };
-  const tracked = trackTemplates<Record<keyof Coverage, string[]>>(parts, {
+  const tracked = trackTemplates<Record<keyof Coverage, string[]>>(deps, {
     traitsOf: (node) => [node.node_ip, node.healthy, node.drained],
     evaluate(template, nodes) {
       const { status, template_id: id } = template;
       if (status === "FAILED" || status === "DELETING") return undefined;
       const wanted = nodes.filter((node) => isPlacedOn(template, node)).map((node) => node.node_id);
       const ready = wanted.filter(
-        (nodeId) => parts.catalog.get(nodeId, "replica", id)?.value?.status === "READY",
+        (nodeId) => deps.catalog.get(nodeId, "replica", id)?.value?.status === "READY",
       );
       return { wanted, ready };
     },

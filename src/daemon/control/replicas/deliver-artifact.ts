@@ -12,7 +12,7 @@ import type { Swarm } from "../../../gossip/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Facts, Records } from "../records/records.ts";
 
-export interface DeliverParts {
+export interface DeliverDeps {
   readonly store: Pick<ArtifactStore, "find" | "verify" | "isSuspect">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly records: Pick<Records, "get">;
@@ -28,17 +28,17 @@ export interface DeliverParts {
  * @throws AppError artifact_not_found, artifact_source_missing, and errors of the swarm
  */
 export async function deliverArtifact(
-  parts: DeliverParts,
+  deps: DeliverDeps,
   template: TemplateRecord,
   { isMade, signal }: { readonly isMade: boolean; readonly signal: AbortSignal },
 ): Promise<StoredArtifact> {
-  const { store, swarm, records, jobLog, clock, facts } = parts;
+  const { store, swarm, records, jobLog, clock, facts } = deps;
   const id = template.artifact_id ?? "";
   const artifact = records.get("artifact", id);
   const held = store.find(id);
   if (held !== undefined && held.digest === artifact?.digest) {
     const isTrusted = !isMade && !store.isSuspect(held.digest);
-    if (isTrusted || (await isWhole(parts, held, signal))) return held;
+    if (isTrusted || (await isWhole(deps, held, signal))) return held;
   }
   if (artifact === undefined) throw new AppError("artifact_not_found", `artifact ${id} is gone`);
   const began = clock.monotonic();
@@ -54,7 +54,7 @@ export async function deliverArtifact(
 }
 
 export async function isWhole(
-  { store, facts, log }: Pick<DeliverParts, "store" | "facts" | "log">,
+  { store, facts, log }: Pick<DeliverDeps, "store" | "facts" | "log">,
   { digest, artifactId }: StoredArtifact,
   signal: AbortSignal,
 ): Promise<boolean> {

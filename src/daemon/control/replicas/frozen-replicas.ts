@@ -17,9 +17,9 @@ import {
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { Records } from "../records/records.ts";
-import { isWhole, type DeliverParts } from "./deliver-artifact.ts";
+import { isWhole, type DeliverDeps } from "./deliver-artifact.ts";
 
-export interface FrozenParts extends Pick<DeliverParts, "store" | "facts" | "log"> {
+export interface FrozenDeps extends Pick<DeliverDeps, "store" | "facts" | "log"> {
   readonly records: Pick<Records, "get">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
@@ -32,7 +32,7 @@ export interface FrozenParts extends Pick<DeliverParts, "store" | "facts" | "log
 const WATCH_MS = 1_000;
 
 /** Reports whether every file of the snapshot can be fetched. */
-export const isPublished = ({ records }: Pick<FrozenParts, "records">, frozen: Frozen): boolean =>
+export const isPublished = ({ records }: Pick<FrozenDeps, "records">, frozen: Frozen): boolean =>
   frozen.files.every(({ artifact_id: id }) => records.get("artifact", id)?.status === "READY");
 
 /**
@@ -41,7 +41,7 @@ export const isPublished = ({ records }: Pick<FrozenParts, "records">, frozen: F
  * @throws AppError like `fetchFrozen`, for a snapshot
  */
 export async function deliverFrozen(
-  parts: FrozenParts,
+  deps: FrozenDeps,
   template: TemplateRecord,
   options: {
     readonly generation: number;
@@ -59,9 +59,9 @@ export async function deliverFrozen(
     onBoot(errorText(error));
   };
   try {
-    const files = await fetchFrozen(parts, frozen, signal);
+    const files = await fetchFrozen(deps, frozen, signal);
     return (rootfsPath) =>
-      putTogether(parts, template, frozen, { files, rootfsPath, dir, signal }).catch(boots);
+      putTogether(deps, template, frozen, { files, rootfsPath, dir, signal }).catch(boots);
   } catch (error) {
     return boots(error);
   }
@@ -69,7 +69,7 @@ export async function deliverFrozen(
 
 /** Call this before fetching anything. @throws AppError snapshot_incompatible */
 export async function assertFits(
-  { driver }: Pick<FrozenParts, "driver">,
+  { driver }: Pick<FrozenDeps, "driver">,
   frozen: Frozen,
   signal: AbortSignal,
 ): Promise<void> {
@@ -87,12 +87,12 @@ export async function assertFits(
  * disk_space_low
  */
 async function fetchFrozen(
-  parts: FrozenParts,
+  deps: FrozenDeps,
   frozen: Frozen,
   signal: AbortSignal,
 ): Promise<Pick<SnapshotFile, "name" | "path">[]> {
-  const { records, store } = parts;
-  await assertFits(parts, frozen, signal);
+  const { records, store } = deps;
+  await assertFits(deps, frozen, signal);
   const files = [];
   for (const { name, artifact_id: id } of frozen.files) {
     const artifact: ArtifactRecord | undefined = records.get("artifact", id);
@@ -101,8 +101,8 @@ async function fetchFrozen(
     }
     // A driver may copy the file, and no later repair would reach that copy.
     const before = store.find(id);
-    if (before?.digest !== artifact.digest || !(await isWhole(parts, before, signal))) {
-      await fetchHeld(parts, artifact, signal);
+    if (before?.digest !== artifact.digest || !(await isWhole(deps, before, signal))) {
+      await fetchHeld(deps, artifact, signal);
     }
     const held = store.find(id);
     if (held?.digest !== artifact.digest) {
@@ -118,7 +118,7 @@ async function fetchFrozen(
  * files are optional, or can be fetched later or made again.
  */
 export async function fetchHeld(
-  { swarm, clock, isHeldElsewhere }: Pick<FrozenParts, "swarm" | "clock" | "isHeldElsewhere">,
+  { swarm, clock, isHeldElsewhere }: Pick<FrozenDeps, "swarm" | "clock" | "isHeldElsewhere">,
   artifact: ArtifactRecord,
   signal: AbortSignal,
 ): Promise<void> {
@@ -141,7 +141,7 @@ export async function fetchHeld(
 
 /** @throws AppError snapshot_failed */
 function putTogether(
-  { driver }: Pick<FrozenParts, "driver">,
+  { driver }: Pick<FrozenDeps, "driver">,
   { template_id: id, kind }: Pick<TemplateRecord, "template_id" | "kind">,
   frozen: Frozen,
   on: {

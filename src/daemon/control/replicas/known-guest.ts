@@ -13,10 +13,10 @@ import {
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 import { FROM_STEPS } from "../artifacts/publish-file.ts";
-import type { BootParts } from "./boot-replica.ts";
+import type { BootDeps } from "./boot-replica.ts";
 import type { MadeReplicas } from "./made-replicas.ts";
 
-export interface KnownParts extends BootParts {
+export interface KnownDeps extends BootDeps {
   readonly records: Pick<Records, "get">;
 }
 
@@ -40,7 +40,7 @@ const guestOf = ({ request }: TemplateRecord, isolate: boolean): string =>
  * template has been made before: a redo boots anew.
  */
 export async function copyKnownGuest(
-  { records, driver, jobLog, isolateGuests }: KnownParts,
+  { records, driver, jobLog, isolateGuests }: KnownDeps,
   template: TemplateRecord,
   made: Pick<MadeReplicas, "ids" | "get">,
   at: { readonly dir: string; readonly generation: number; readonly signal: AbortSignal },

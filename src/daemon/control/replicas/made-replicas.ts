@@ -18,7 +18,7 @@ import {
 import type { Facts } from "../records/records.ts";
 import type { SnapshotCards } from "./snapshot-sidecar.ts";
 
-export interface MadeParts {
+export interface MadeDeps {
   readonly catalog: Pick<Catalog, "table">;
   readonly facts: Pick<Facts, "get">;
   readonly driver: RuntimeDriver;
@@ -64,14 +64,14 @@ const retiredKey = (templateId: string, { generation, snapshot }: MadeReplica): 
   `${templateId}@${generation}${GENERATION.exec(snapshot.dir)?.[2] ?? ""}`;
 
 export class MadeReplicas {
-  readonly #parts: MadeParts;
+  readonly #deps: MadeDeps;
   readonly #serving = new Map<string, MadeReplica>();
   /** By the key of their row. */
   readonly #retired = new Map<string, MadeReplica & { readonly templateId: string }>();
   readonly #waiting = new Map<string, WaitingReplica>();
 
-  constructor(parts: MadeParts) {
-    this.#parts = parts;
+  constructor(deps: MadeDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -79,7 +79,7 @@ export class MadeReplicas {
    * again.
    */
   async load(): Promise<void> {
-    const { catalog, facts } = this.#parts;
+    const { catalog, facts } = this.#deps;
     for await (const [key, row] of catalog.table(TABLE).range()) {
       const snapshot = this.#located(row as DriverSnapshot);
       const [id = "", retired] = key.split("@");
@@ -112,7 +112,7 @@ export class MadeReplicas {
   /** Reports whether another driver made the replica. Only that driver can start it. */
   isForeign(id: string): boolean {
     const waiting = this.#waiting.get(id);
-    return waiting !== undefined && waiting.snapshot.driver !== this.#parts.driver.name;
+    return waiting !== undefined && waiting.snapshot.driver !== this.#deps.driver.name;
   }
 
   /** Ids of all replicas, including those that can't be used now. */
@@ -139,7 +139,7 @@ export class MadeReplicas {
     const found: string[] = [];
     for (const [at, id] of ids.entries()) {
       // Gossip runs already.
-      if (isStarting && (at + 1) % CHECKS_PER_TURN === 0) await this.#parts.clock.sleep(0);
+      if (isStarting && (at + 1) % CHECKS_PER_TURN === 0) await this.#deps.clock.sleep(0);
       const waiting = this.#waiting.get(id);
       if (waiting === undefined) continue;
       const reason = await this.#lackOf(waiting.snapshot, isStarting);
@@ -152,14 +152,14 @@ export class MadeReplicas {
       } else if (reason !== waiting.reason) {
         this.#waiting.set(id, { ...waiting, reason });
         const fields = { template_id: id, dir: waiting.snapshot.dir, reason };
-        this.#parts.log.warn("a replica cannot be used now and is kept", fields);
+        this.#deps.log.warn("a replica cannot be used now and is kept", fields);
       }
     }
     return found;
   }
 
   async #lackOf(snapshot: DriverSnapshot, mayBlock: boolean): Promise<string | undefined> {
-    const { driver } = this.#parts;
+    const { driver } = this.#deps;
     return snapshot.driver === driver.name
       ? driver.lackOf(snapshot, mayBlock)
       : `the driver ${snapshot.driver} made it, but this node uses ${driver.name} now`;
@@ -170,7 +170,7 @@ export class MadeReplicas {
    * files of an existing one.
    */
   folder(templateId: string, generation: number): string {
-    const path = join(this.#parts.templatesDir, `${templateId}.g${generation}`);
+    const path = join(this.#deps.templatesDir, `${templateId}.g${generation}`);
     const own = [this.#serving.get(templateId), this.#waiting.get(templateId)];
     const held = new Set([...own, ...this.#retired.values()].map((one) => one?.snapshot.dir));
     return path + (TRIES.find((suffix) => !held.has(path + suffix)) ?? "");
@@ -180,7 +180,7 @@ export class MadeReplicas {
    * Corrects the folder of a row, because the data folder may have moved since the row was written.
    */
   #located(snapshot: DriverSnapshot): DriverSnapshot {
-    return { ...snapshot, dir: join(this.#parts.templatesDir, basename(snapshot.dir)) };
+    return { ...snapshot, dir: join(this.#deps.templatesDir, basename(snapshot.dir)) };
   }
 
   /**
@@ -226,18 +226,18 @@ export class MadeReplicas {
   async dropRetired(): Promise<void> {
     for (const [key, retired] of [...this.#retired]) {
       const { templateId, generation, snapshot } = retired;
-      if (this.#parts.inUse(templateId, generation)) continue;
+      if (this.#deps.inUse(templateId, generation)) continue;
       this.#retired.delete(key);
       await this.#dropRow(key, snapshot).catch((error: unknown) => {
         const fields = { template_id: templateId, reason: errorText(error) };
-        this.#parts.log.warn("a replaced snapshot is not removed yet", fields);
+        this.#deps.log.warn("a replaced snapshot is not removed yet", fields);
         this.#retired.set(key, retired);
       });
     }
   }
 
   async #dropRow(key: string, snapshot: DriverSnapshot): Promise<void> {
-    const { driver, catalog, folders } = this.#parts;
+    const { driver, catalog, folders } = this.#deps;
     if (snapshot.driver === driver.name) await driver.removeSnapshot(snapshot);
     else await folders.remove(snapshot.dir);
     await catalog.table(TABLE).delete(key);
@@ -249,7 +249,7 @@ export class MadeReplicas {
    * registered again from its card.
    */
   async #sweep(): Promise<void> {
-    const { folders, cards, log, templatesDir, catalog } = this.#parts;
+    const { folders, cards, log, templatesDir, catalog } = this.#deps;
     const known = new Set<string>();
     for (const held of [this.#waiting, this.#retired]) {
       for (const { snapshot } of held.values()) known.add(snapshot.dir);

@@ -5,7 +5,7 @@ import {
   type RowCounts,
   type TemplateCompatMatrix,
 } from "../../../domain/index.ts";
-import { trackTemplates, type ResultParts, type Tracked } from "./template-results.ts";
+import { trackTemplates, type ResultDeps, type Tracked } from "./template-results.ts";
 
 interface MatrixTotals {
   readonly summary: TemplateCompatMatrix["summary"];
@@ -19,15 +19,15 @@ export const compatTraits = (node: NodeFact): unknown[] => [
   ...[node.agent_version, node.kernel_version, node.versions_extra],
 ];
 
-export function createMatrixTotals(parts: ResultParts): Tracked<MatrixTotals> {
+export function createMatrixTotals(deps: ResultDeps): Tracked<MatrixTotals> {
   const staleOn = new Map<string, number>();
   const stale = { template: 0, snapshot: 0 };
   const replicas = { stale_replicas: 0, missing_replicas: 0, unknown_replicas: 0 };
-  const tracked = trackTemplates<RowCounts>(parts, {
+  const tracked = trackTemplates<RowCounts>(deps, {
     traitsOf: compatTraits,
     evaluate: (template, nodes) =>
       countRow(template, nodes, (nodeId) => {
-        const replica = parts.catalog.get(nodeId, "replica", template.template_id)?.value;
+        const replica = deps.catalog.get(nodeId, "replica", template.template_id)?.value;
         return replica?.status === "READY" ? replica : undefined;
       }),
     count(row, by) {

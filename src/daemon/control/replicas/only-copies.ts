@@ -3,13 +3,13 @@ import { CLUSTER, onlyCopiesOf, type Catalog, type OnlyCopy } from "../../../dom
 import type { Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";
 
-export interface CopyParts {
+export interface CopyDeps {
   readonly catalog: Catalog;
   readonly records: Pick<Records, "list">;
   readonly nodes: Pick<Nodes, "isMember">;
 }
 
-export function onlyCopies({ catalog, records, nodes }: CopyParts, nodeId: string): OnlyCopy[] {
+export function onlyCopies({ catalog, records, nodes }: CopyDeps, nodeId: string): OnlyCopy[] {
   const imports = [...records.list("job")].filter(({ operation }) => operation === "IMPORT");
   return onlyCopiesOf(nodeId, {
     templates: records.list("template"),

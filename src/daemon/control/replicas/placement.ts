@@ -22,7 +22,7 @@ import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { ledRecords, replicasOf, type Records } from "../records/records.ts";
 
-export interface PlacementParts {
+export interface PlacementDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
@@ -60,7 +60,7 @@ interface Sight {
 }
 
 export class PlacementWorker {
-  readonly #parts: PlacementParts;
+  readonly #deps: PlacementDeps;
   readonly #due = new Set<string>();
   /** Templates that were not listed yet, since all of them became due. */
   #allDue: Iterator<TemplateRecord, undefined> | undefined;
@@ -76,12 +76,12 @@ export class PlacementWorker {
   #isSettling = false;
   #stopped = false;
 
-  constructor(parts: PlacementParts) {
-    this.#parts = parts;
+  constructor(deps: PlacementDeps) {
+    this.#deps = deps;
   }
 
   start(): void {
-    const { catalog, nodes, leases } = this.#parts;
+    const { catalog, nodes, leases } = this.#deps;
     this.#unsubscribe.push(
       catalog.subscribe(({ kind, id, owner, value }) => {
         if (kind === "template" || kind === "replica") this.#look(id);
@@ -104,7 +104,7 @@ export class PlacementWorker {
   }
 
   reconcile(): void {
-    this.#allDue = this.#parts.records.list("template")[Symbol.iterator]();
+    this.#allDue = this.#deps.records.list("template")[Symbol.iterator]();
     this.#settleSoon();
   }
 
@@ -113,7 +113,7 @@ export class PlacementWorker {
    * space, on all nodes during a delivery.
    */
   #placesOtherwise(nodeId: string): boolean {
-    const node = this.#parts.nodes.get(nodeId);
+    const node = this.#deps.nodes.get(nodeId);
     const now = JSON.stringify([node?.node_ip, node?.healthy, node?.drained, node?.warm]);
     if (this.#placedBy.get(nodeId) === now) return false;
     this.#placedBy.set(nodeId, now);
@@ -126,7 +126,7 @@ export class PlacementWorker {
   }
 
   #postpone(templateId: string): void {
-    const { clock, isInTouch } = this.#parts;
+    const { clock, isInTouch } = this.#deps;
     const retry = (): void => {
       if (this.#stopped) return;
       if (!isInTouch()) return void clock.after(RETRY_MS, retry);
@@ -139,7 +139,7 @@ export class PlacementWorker {
 
   #settleSoon(): void {
     if (this.#stopped) return;
-    this.#timer ??= this.#parts.clock.after(SETTLE_MS, () => {
+    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
       this.#timer = undefined;
       void this.#settleDue();
     });
@@ -154,8 +154,8 @@ export class PlacementWorker {
     this.#isSettling = true;
     try {
       while (!this.#stopped && this.#settleSlice()) {
-        await this.#parts.clock.sleep(0);
-        while (this.#working.size >= WRITES_AT_ONCE) await this.#parts.clock.sleep(CROWDED_MS);
+        await this.#deps.clock.sleep(0);
+        while (this.#working.size >= WRITES_AT_ONCE) await this.#deps.clock.sleep(CROWDED_MS);
       }
     } finally {
       this.#isSettling = false;
@@ -182,24 +182,24 @@ export class PlacementWorker {
   }
 
   #sight(): Sight {
-    const { records, nodes } = this.#parts;
+    const { records, nodes } = this.#deps;
     // A stopped worker hears of no change.
     if (this.#stopped) this.#busy = undefined;
     this.#busy ??= new Set(
       [...records.list("job")].filter(isActiveJob).map((job) => job.template_id),
     );
     let known: boolean | undefined;
-    const isInTouch = () => (known ??= this.#parts.isInTouch());
+    const isInTouch = () => (known ??= this.#deps.isInTouch());
     return { busy: this.#busy, all: nodes.all(), isInTouch };
   }
 
   async #settle(templateId: string, sight: Sight): Promise<void> {
-    const { leases, clock, log } = this.#parts;
+    const { leases, clock, log } = this.#deps;
     if (this.#working.has(templateId) || this.#changeOf(templateId, sight) === undefined) return;
     this.#working.add(templateId);
     try {
       const led = await leases.use(templateId, async (lease) => {
-        const records = ledRecords(this.#parts.records, lease);
+        const records = ledRecords(this.#deps.records, lease);
         const at = new Date(clock.now()).toISOString();
         await records.update("template", templateId, (current) => {
           const now = this.#sight();
@@ -223,13 +223,13 @@ export class PlacementWorker {
   }
 
   #changeOf(templateId: string, sight: Sight): Change | undefined {
-    const template = this.#parts.records.get("template", templateId);
+    const template = this.#deps.records.get("template", templateId);
     return template === undefined ? undefined : this.#wantedOf(template, sight);
   }
 
   /** Returns the changes that the record needs, or undefined if it is right. */
   #wantedOf(template: TemplateRecord, sight: Sight): Change | undefined {
-    const { nodes, catalog } = this.#parts;
+    const { nodes, catalog } = this.#deps;
     // A PENDING template belongs to its job. A FAILED one is made again only on request.
     const isServing = template.status === "READY" || template.status === "PARTIALLY_READY";
     const isFrozen = template.kind === "snapshot";
@@ -282,7 +282,7 @@ export class PlacementWorker {
     }
     if (status !== "FAILED" || template.kind === "snapshot") return true;
     // FAILED is final, and the silent nodes will make their replicas unless the artifact is lost.
-    const artifact = this.#parts.records.get("artifact", template.artifact_id ?? "");
+    const artifact = this.#deps.records.get("artifact", template.artifact_id ?? "");
     return artifact !== undefined && artifact.status !== "READY";
   }
 
@@ -292,7 +292,7 @@ export class PlacementWorker {
     { template_id: id }: TemplateRecord,
     { desired, others }: { readonly desired: readonly string[]; readonly others: string },
   ): Change | undefined {
-    if (!this.#parts.isInTouch()) {
+    if (!this.#deps.isInTouch()) {
       this.#postpone(id);
       return undefined;
     }

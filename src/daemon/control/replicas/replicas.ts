@@ -52,7 +52,7 @@ import {
 } from "./publish-replica.ts";
 import { createSnapshotCards, type SnapshotCards } from "./snapshot-sidecar.ts";
 
-export interface ReplicaParts {
+export interface ReplicaDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -88,7 +88,7 @@ interface Work {
 }
 
 export class ReplicasWorker {
-  readonly #parts: ReplicaParts;
+  readonly #deps: ReplicaDeps;
   readonly #made: MadeReplicas;
   readonly #cards: SnapshotCards;
   readonly #working = new Map<string, Work>();
@@ -99,17 +99,17 @@ export class ReplicasWorker {
   #stopping = false;
   #unsubscribe: () => void = () => undefined;
 
-  constructor(parts: ReplicaParts) {
-    this.#parts = parts;
-    this.#cards = createSnapshotCards(parts.folders, parts.log);
-    this.#made = new MadeReplicas({ ...parts, cards: this.#cards });
-    this.#retries = new Retries(parts.clock, (id) => this.#consider(id));
-    this.#boots = new PQueue({ concurrency: parts.concurrency });
+  constructor(deps: ReplicaDeps) {
+    this.#deps = deps;
+    this.#cards = createSnapshotCards(deps.folders, deps.log);
+    this.#made = new MadeReplicas({ ...deps, cards: this.#cards });
+    this.#retries = new Retries(deps.clock, (id) => this.#consider(id));
+    this.#boots = new PQueue({ concurrency: deps.concurrency });
   }
 
   /** Loads the existing replicas, and follows changes of templates from now on. */
   async start(): Promise<void> {
-    const { catalog, facts } = this.#parts;
+    const { catalog, facts } = this.#deps;
     await this.#made.load();
     this.#unsubscribe = catalog.subscribe((entry) => {
       // The last sandbox on a replaced or unwanted replica may have ended.
@@ -151,7 +151,7 @@ export class ReplicasWorker {
 
   /** Folder for the files of a snapshot from another node. */
   folder(templateId: string): string {
-    return join(this.#parts.templatesDir, templateId);
+    return join(this.#deps.templatesDir, templateId);
   }
 
   /**
@@ -197,8 +197,8 @@ export class ReplicasWorker {
   canFetch(id: string): boolean {
     const { artifact_id: rootfs = "", frozen } = this.#wanted(id) ?? {};
     if (frozen === undefined || this.#made.isForeign(id)) return false;
-    const isThere = this.#parts.records.get("artifact", rootfs)?.status === "READY";
-    return isThere && isPublished(this.#parts, frozen);
+    const isThere = this.#deps.records.get("artifact", rootfs)?.status === "READY";
+    return isThere && isPublished(this.#deps, frozen);
   }
 
   /** Reports whether the replica is being created or removed. */
@@ -212,8 +212,8 @@ export class ReplicasWorker {
   }
 
   reconcile(): void {
-    const ids = replicaIds(this.#parts, this.#made);
-    inTurns(this.#parts.clock, ids, TEMPLATES_PER_TURN, (id) => id && this.#consider(id));
+    const ids = replicaIds(this.#deps, this.#made);
+    inTurns(this.#deps.clock, ids, TEMPLATES_PER_TURN, (id) => id && this.#consider(id));
     void this.lookAgain();
     void this.#made.dropRetired();
   }
@@ -251,7 +251,7 @@ export class ReplicasWorker {
   #considerUsers(): void {
     const hasArrived = (one: { artifact_id?: string | undefined }) =>
       this.#arrived.has(one.artifact_id);
-    for (const template of this.#parts.records.list("template")) {
+    for (const template of this.#deps.records.list("template")) {
       if (hasArrived(template) || template.frozen?.files.some(hasArrived))
         this.#consider(template.template_id);
     }
@@ -259,8 +259,8 @@ export class ReplicasWorker {
   }
 
   #wanted(templateId: string): TemplateRecord | undefined {
-    const template = this.#parts.records.get("template", templateId);
-    return template?.desired_nodes.includes(this.#parts.facts.nodeId) === true
+    const template = this.#deps.records.get("template", templateId);
+    return template?.desired_nodes.includes(this.#deps.facts.nodeId) === true
       ? template
       : undefined;
   }
@@ -270,20 +270,20 @@ export class ReplicasWorker {
    * missing.
    */
   #isKept(id: string): boolean {
-    const entry = this.#parts.catalog.get(CLUSTER, "template", id);
+    const entry = this.#deps.catalog.get(CLUSTER, "template", id);
     const isDeleted = entry !== undefined && entry.value === undefined;
     return !isDeleted && this.#made.isOfSandbox(id);
   }
 
   #canMend(id: string, artifact: ArtifactRecord | undefined): boolean {
-    const { store, isHeldElsewhere } = this.#parts;
+    const { store, isHeldElsewhere } = this.#deps;
     if (this.#made.whyWaiting(id) === undefined || this.#made.isForeign(id)) return false;
     const isHere = store.find(artifact?.artifact_id ?? "") !== undefined;
     return artifact?.status === "READY" && !isHere && isHeldElsewhere(artifact);
   }
 
   #plan(id: string): ReplicaPlan {
-    const { records, facts, inUse } = this.#parts;
+    const { records, facts, inUse } = this.#deps;
     const wanted = this.#wanted(id);
     const artifact = records.get("artifact", wanted?.artifact_id ?? "");
     const isFrozen = wanted?.kind === "snapshot";
@@ -308,7 +308,7 @@ export class ReplicasWorker {
     if (working !== undefined) {
       const template = this.#wanted(templateId);
       const generation =
-        template === undefined ? undefined : wantedGeneration(template, this.#parts.facts.nodeId);
+        template === undefined ? undefined : wantedGeneration(template, this.#deps.facts.nodeId);
       const hasFailed = template?.status === "FAILED" && template.kind === "template";
       if (generation !== working.generation || hasFailed) {
         working.abort.abort(
@@ -322,10 +322,10 @@ export class ReplicasWorker {
     const abort = new AbortController();
     const template = this.#wanted(templateId);
     const generation =
-      template === undefined ? 0 : wantedGeneration(template, this.#parts.facts.nodeId);
+      template === undefined ? 0 : wantedGeneration(template, this.#deps.facts.nodeId);
     const work = {
-      remove: () => cleanReplica(this.#parts, templateId, () => this.#drop(templateId)),
-      abandon: () => tellAbandoned(this.#parts.facts, templateId),
+      remove: () => cleanReplica(this.#deps, templateId, () => this.#drop(templateId)),
+      abandon: () => tellAbandoned(this.#deps.facts, templateId),
       mend: () => this.#mend(templateId, abort.signal),
       make: () => this.#make(templateId, abort.signal),
     }[plan]();
@@ -337,7 +337,7 @@ export class ReplicasWorker {
       },
       (error: unknown) => {
         this.#working.delete(templateId);
-        this.#parts.log.warn("replica work failed", { template_id: templateId, err: error });
+        this.#deps.log.warn("replica work failed", { template_id: templateId, err: error });
         // Waits, because a write that fails now will still fail a moment later.
         this.#retries.later(templateId);
       },
@@ -351,7 +351,7 @@ export class ReplicasWorker {
     local: readonly LocalWrite[] = [],
   ): Promise<void> {
     const isMade = this.#made.has(template.template_id);
-    return tellReplica(this.#parts, template, { change, isMade, local });
+    return tellReplica(this.#deps, template, { change, isMade, local });
   }
 
   /** Fetches the missing root filesystem of a snapshot. */
@@ -375,24 +375,24 @@ export class ReplicasWorker {
     const template = this.#wanted(templateId);
     if (template === undefined) return;
     const say = (level: "info" | "error", message: string) =>
-      this.#parts.jobLog.append(template.job_id ?? templateId, level, message);
+      this.#deps.jobLog.append(template.job_id ?? templateId, level, message);
     let step: ReplicaStatus["phase"] = "DISTRIBUTING";
-    const trace = traceReplica(this.#parts, template);
+    const trace = traceReplica(this.#deps, template);
     try {
       await this.#publish(template, UNDER_WAY);
       if (template.kind === "snapshot" && template.frozen !== undefined) {
-        await assertFits(this.#parts, template.frozen, signal);
+        await assertFits(this.#deps, template.frozen, signal);
       }
       const artifact = await this.#deliver(template, signal);
-      const generation = wantedGeneration(template, this.#parts.facts.nodeId);
+      const generation = wantedGeneration(template, this.#deps.facts.nodeId);
       const dir = this.#made.folder(template.template_id, generation);
       const told = (reason: string) =>
         say(
           "info",
-          `${this.#parts.facts.nodeId} boots the guest instead of restoring its memory: ${reason}`,
+          `${this.#deps.facts.nodeId} boots the guest instead of restoring its memory: ${reason}`,
         );
       const options = { generation, dir, signal, onBoot: told };
-      const thawed = await deliverFrozen(this.#parts, template, options);
+      const thawed = await deliverFrozen(this.#deps, template, options);
       await this.#publish(template, { status: "FAILED", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
@@ -404,13 +404,13 @@ export class ReplicasWorker {
       trace?.made(snapshot);
       this.#retries.forget(templateId);
       await this.#publishReady(template, snapshot);
-      say("info", `replica on ${this.#parts.facts.nodeId} is READY`);
+      say("info", `replica on ${this.#deps.facts.nodeId} is READY`);
     } catch (thrown) {
       const error: unknown = signal.aborted ? signal.reason : thrown;
       trace?.failed(error);
       if (isAppError(error, "daemon_draining") || this.#wanted(templateId) === undefined) return;
       const message = errorText(error);
-      say("error", `replica on ${this.#parts.facts.nodeId}: ${message}`);
+      say("error", `replica on ${this.#deps.facts.nodeId}: ${message}`);
       for (const line of consoleTail(error)) say("error", `console: ${line}`);
       await this.#publish(template, {
         status: "FAILED",
@@ -434,7 +434,7 @@ export class ReplicasWorker {
 
   #deliver(template: TemplateRecord, signal: AbortSignal): Promise<StoredArtifact> {
     const isMade = this.#made.has(template.template_id);
-    return deliverArtifact(this.#parts, template, { isMade, signal });
+    return deliverArtifact(this.#deps, template, { isMade, signal });
   }
 
   async #boot(
@@ -449,19 +449,19 @@ export class ReplicasWorker {
       last_error_phase: "SNAPSHOTTING",
       cleanup_required: true,
     });
-    const generation = wantedGeneration(template, this.#parts.facts.nodeId);
+    const generation = wantedGeneration(template, this.#deps.facts.nodeId);
     const dir = this.#made.folder(template.template_id, generation);
-    const known = await copyKnownGuest(this.#parts, template, this.#made, {
+    const known = await copyKnownGuest(this.#deps, template, this.#made, {
       dir,
       generation,
       signal,
     });
-    return known ?? bootReplica(this.#parts, template, { rootfsPath, dir, signal });
+    return known ?? bootReplica(this.#deps, template, { rootfsPath, dir, signal });
   }
 
   async #publishReady(template: TemplateRecord, snapshot: DriverSnapshot): Promise<void> {
     const { template_id: id } = template;
-    const generation = wantedGeneration(template, this.#parts.facts.nodeId);
+    const generation = wantedGeneration(template, this.#deps.facts.nodeId);
     const publish = async (rows: readonly LocalWrite[]) =>
       this.#publish(
         template,
@@ -473,7 +473,7 @@ export class ReplicasWorker {
           ...versionsOf(snapshot.versions),
           compat_policy: "STRICT",
           compat_status: await this.#compatOf(snapshot),
-          compat_checked_unix: Math.floor(this.#parts.clock.now() / 1_000),
+          compat_checked_unix: Math.floor(this.#deps.clock.now() / 1_000),
           timings: { ...snapshot.timings },
         },
         rows,
@@ -481,7 +481,7 @@ export class ReplicasWorker {
     if (template.kind === "snapshot") {
       await this.#cards.write({ record: template, snapshot }).catch((error: unknown) => {
         // own-snapshots.ts writes it later.
-        this.#parts.log.warn("a snapshot has no card yet", { snapshot_id: id, err: error });
+        this.#deps.log.warn("a snapshot has no card yet", { snapshot_id: id, err: error });
       });
     }
     await this.#made.replace(id, { snapshot, generation }, publish);
@@ -491,12 +491,12 @@ export class ReplicasWorker {
    * Compares the versions of the replica's guest with those of a guest that would be booted now.
    */
   async #compatOf({ versions }: DriverSnapshot) {
-    const current = versionsOf(await this.#parts.driver.versions());
+    const current = versionsOf(await this.#deps.driver.versions());
     return evaluateCompat(versionsOf(versions), current, "STRICT");
   }
 
   async #drop(templateId: string): Promise<void> {
     await this.#made.remove(templateId);
-    await this.#parts.facts.put("replica", templateId, undefined);
+    await this.#deps.facts.put("replica", templateId, undefined);
   }
 }

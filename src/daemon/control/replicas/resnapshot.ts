@@ -27,7 +27,7 @@ import type { Records } from "../records/records.ts";
 import { compatTraits } from "./matrix-totals.ts";
 import { trackTemplates } from "./template-results.ts";
 
-export interface ResnapshotParts {
+export interface ResnapshotDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
@@ -46,12 +46,12 @@ const WATCHED = new Set(["template", "job", "replica", "node", "resnapshot"]);
 type Turn = NonNullable<ResnapshotRecord["current"]>;
 
 /** Tracks the templates with a stale replica on a node that makes such replicas again. */
-const trackStale = (parts: ResnapshotParts) =>
-  trackTemplates(parts, {
+const trackStale = (deps: ResnapshotDeps) =>
+  trackTemplates(deps, {
     traitsOf: (node) => [node.resnapshot_interval_ms, node.drained, ...compatTraits(node)],
     evaluate(template, nodes) {
       const replicaOn = (id: string) =>
-        parts.catalog.get(id, "replica", template.template_id)?.value;
+        deps.catalog.get(id, "replica", template.template_id)?.value;
       const found = resnapshotCandidates(template, nodes, replicaOn);
       return found.length === 0 ? undefined : found;
     },
@@ -59,10 +59,10 @@ const trackStale = (parts: ResnapshotParts) =>
 
 /** Collects the local state for the rules in `domain`. */
 function resnapshotSight(
-  parts: ResnapshotParts,
+  deps: ResnapshotDeps,
   candidates: ResnapshotSight["candidates"],
 ): ResnapshotSight {
-  const { catalog, records, nodes, clock } = parts;
+  const { catalog, records, nodes, clock } = deps;
   const active = new Set<string>();
   for (const job of records.list("job")) if (isActiveJob(job)) active.add(job.template_id);
   const known = new Map(nodes.all().map((node) => [node.node_id, node]));
@@ -81,7 +81,7 @@ function resnapshotSight(
 }
 
 export class ResnapshotWorker {
-  readonly #parts: ResnapshotParts;
+  readonly #deps: ResnapshotDeps;
   readonly #stale: ReturnType<typeof trackStale>;
   readonly #sight: () => ResnapshotSight;
   #timer: { cancel(): void } | undefined;
@@ -91,14 +91,14 @@ export class ResnapshotWorker {
   #again = false;
   #stopped = false;
 
-  constructor(parts: ResnapshotParts) {
-    this.#parts = parts;
-    this.#stale = trackStale(parts);
-    this.#sight = () => resnapshotSight(parts, this.#stale.read);
+  constructor(deps: ResnapshotDeps) {
+    this.#deps = deps;
+    this.#stale = trackStale(deps);
+    this.#sight = () => resnapshotSight(deps, this.#stale.read);
   }
 
   start(): void {
-    const { catalog, nodes } = this.#parts;
+    const { catalog, nodes } = this.#deps;
     this.#unsubscribe = [
       catalog.subscribe(({ kind }) => {
         if (WATCHED.has(kind)) this.reconcile();
@@ -123,7 +123,7 @@ export class ResnapshotWorker {
       this.#again = true;
       return;
     }
-    this.#timer ??= this.#parts.clock.after(SETTLE_MS, () => {
+    this.#timer ??= this.#deps.clock.after(SETTLE_MS, () => {
       this.#timer = undefined;
       this.#pass = this.#contain().finally(() => {
         this.#pass = undefined;
@@ -139,27 +139,27 @@ export class ResnapshotWorker {
   }
 
   view(): ResnapshotView {
-    return resnapshotView(this.#record(), this.#sight(), this.#parts.nodes.all());
+    return resnapshotView(this.#record(), this.#sight(), this.#deps.nodes.all());
   }
 
   /** Continues after a failure. @throws AppError no_quorum */
   async resume(): Promise<ResnapshotView> {
-    await this.#parts.records.update("resnapshot", RESNAPSHOT, resumeResnapshot);
+    await this.#deps.records.update("resnapshot", RESNAPSHOT, resumeResnapshot);
     return this.view();
   }
 
   #record(): ResnapshotRecord | undefined {
-    return this.#parts.records.get("resnapshot", RESNAPSHOT);
+    return this.#deps.records.get("resnapshot", RESNAPSHOT);
   }
 
   /** Skips the search when the feature is switched off. */
   #isIdle(): boolean {
     if (this.#record()?.current !== undefined) return false;
-    return this.#parts.nodes.all().every((node) => node.resnapshot_interval_ms === undefined);
+    return this.#deps.nodes.all().every((node) => node.resnapshot_interval_ms === undefined);
   }
 
   #isOurs(): boolean {
-    const { nodes } = this.#parts;
+    const { nodes } = this.#deps;
     const healthy = nodes.all().filter((node) => node.healthy && !node.drained);
     const [first] = candidateOrder(
       RESNAPSHOT,
@@ -171,7 +171,7 @@ export class ResnapshotWorker {
   async #contain(): Promise<void> {
     if (this.#isIdle()) return;
     if (this.#stale.isBehind()) return this.#lookAfter(SETTLE_MS);
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     const step = resnapshotStep(this.#record(), this.#sight());
     if (step.step === "wait") return this.#lookAfter(step.ms);
     if (step.step === "none" || !this.#isOurs()) return;
@@ -187,7 +187,7 @@ export class ResnapshotWorker {
 
   /** @param failed reason why the current step can't continue */
   async #write(failed?: { readonly turn: Turn; readonly error: string }): Promise<void> {
-    const { records, clock, log } = this.#parts;
+    const { records, clock, log } = this.#deps;
     let step: ResnapshotStep = { step: "none" };
     const written = await records.update("resnapshot", RESNAPSHOT, (current) => {
       const isOver =
@@ -203,7 +203,7 @@ export class ResnapshotWorker {
 
   async #ask(turn: Turn): Promise<void> {
     try {
-      await this.#parts.redo(turn.template_id, turn.node_id, turn.request_id);
+      await this.#deps.redo(turn.template_id, turn.node_id, turn.request_id);
     } catch (error) {
       const isPassing =
         isAppError(error) && (error.row.retryable || error.code === "template_attempt_in_progress");
@@ -216,6 +216,6 @@ export class ResnapshotWorker {
     this.#due?.cancel();
     if (this.#stopped) return;
     const ms = Math.max(milliseconds, SETTLE_MS);
-    this.#due = this.#parts.clock.after(ms, () => this.reconcile());
+    this.#due = this.#deps.clock.after(ms, () => this.reconcile());
   }
 }

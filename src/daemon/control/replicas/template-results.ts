@@ -13,7 +13,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 
-export interface ResultParts {
+export interface ResultDeps {
   readonly catalog: Pick<Catalog, "get" | "list" | "subscribe">;
   readonly nodes: Pick<Nodes, "all" | "onChange">;
   readonly clock: Pick<Clock, "after">;
@@ -40,7 +40,7 @@ export interface Tracked<T> {
 }
 
 /** Nodes that keep coming and going must not keep an operator from seeing the cluster. */
-const WAIT_MOST_MS = 5_000;
+const MAX_WAIT_MS = 5_000;
 
 /** Waits until all have caught up, or for too long. */
 export const allCaughtUp = (
@@ -48,7 +48,7 @@ export const allCaughtUp = (
   all: readonly Pick<Tracked<unknown>, "caughtUp">[],
 ): Promise<void> =>
   new Promise((resolve) => {
-    const timer = clock.after(WAIT_MOST_MS, resolve);
+    const timer = clock.after(MAX_WAIT_MS, resolve);
     void Promise.all(all.map((one) => one.caughtUp())).then(() => {
       timer.cancel();
       resolve();
@@ -57,7 +57,7 @@ export const allCaughtUp = (
 
 /** @returns the results by template */
 export function trackTemplates<T>(
-  { catalog, nodes, clock }: ResultParts,
+  { catalog, nodes, clock }: ResultDeps,
   rule: Rule<T>,
 ): Tracked<ReadonlyMap<string, T>> {
   const results = new Map<string, T>();

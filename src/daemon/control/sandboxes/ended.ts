@@ -16,7 +16,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 
-export interface EndedParts {
+export interface EndedDeps {
   readonly catalog: Pick<Catalog, "table" | "merge">;
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** An own folder for the logs. */
@@ -37,22 +37,22 @@ interface Ended {
 const endedAt = ({ info }: Ended): string => info.end?.at ?? info.created_at;
 
 export class EndedSandboxes {
-  readonly #parts: EndedParts;
+  readonly #deps: EndedDeps;
   readonly #kept = new Map<string, Ended>();
   readonly #logBytes = new Map<string, number>();
 
-  constructor(parts: EndedParts) {
-    this.#parts = parts;
+  constructor(deps: EndedDeps) {
+    this.#deps = deps;
   }
 
   /** Reads what earlier runs have kept, and drops what is too old. */
   async load(): Promise<void> {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     for await (const [key, row] of catalog.table("setting").range({ prefix: PREFIX })) {
       this.#kept.set(key.slice(PREFIX.length), row as Ended);
     }
     await this.trim();
-    const { folders, dir } = this.#parts;
+    const { folders, dir } = this.#deps;
     for (const name of await folders.names(dir)) {
       if (!this.#kept.has(name.replace(/\.log(\.new)?$/, "")))
         await folders.remove(join(dir, name));
@@ -72,16 +72,16 @@ export class EndedSandboxes {
     const part = Buffer.from(bytes.subarray(-LIMITS.endedLogBytes));
     try {
       // One character for each byte, because a log may contain anything.
-      await this.#parts.folders.write(this.#path(sandboxId), part.toString("latin1"));
+      await this.#deps.folders.write(this.#path(sandboxId), part.toString("latin1"));
       this.#logBytes.set(sandboxId, part.length);
     } catch (error) {
       const fields = { sandbox_id: sandboxId, reason: errorText(error) };
-      this.#parts.log.warn("the log of an ended sandbox could not be kept", fields);
+      this.#deps.log.warn("the log of an ended sandbox could not be kept", fields);
     }
   }
 
   async log(sandboxId: string): Promise<LogPart> {
-    const text = await this.#parts.folders.read(this.#path(sandboxId));
+    const text = await this.#deps.folders.read(this.#path(sandboxId));
     return { position: 0, bytes: Buffer.from(text ?? "", "latin1") };
   }
 
@@ -115,15 +115,15 @@ export class EndedSandboxes {
     if (gone.length === 0) return;
     for (const id of gone) this.#kept.delete(id);
     const local = gone.map((id): LocalWrite => ({ table: "setting", key: `${PREFIX}${id}` }));
-    await this.#parts.catalog.merge([], { local, sync: false });
-    for (const id of gone) await this.#parts.folders.remove(this.#path(id));
+    await this.#deps.catalog.merge([], { local, sync: false });
+    for (const id of gone) await this.#deps.folders.remove(this.#path(id));
   }
 
   #isOld(one: Ended): boolean {
-    return this.#parts.clock.now() - Date.parse(endedAt(one)) > LIMITS.endedSandboxMs;
+    return this.#deps.clock.now() - Date.parse(endedAt(one)) > LIMITS.endedSandboxMs;
   }
 
   #path(sandboxId: string): string {
-    return join(this.#parts.dir, `${sandboxId}${SUFFIX}`);
+    return join(this.#deps.dir, `${sandboxId}${SUFFIX}`);
   }
 }

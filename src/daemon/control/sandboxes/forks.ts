@@ -16,7 +16,7 @@ import type { MemoryRoom } from "./memory-admission.ts";
 import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
 import { running } from "./observed-state.ts";
 
-export interface ForkParts {
+export interface ForkDeps {
   readonly driver: RuntimeDriver;
   readonly rows: SandboxRows;
   readonly dir: string;
@@ -40,7 +40,7 @@ const failed = (error: unknown): ForkedSandbox => ({
 function copyOf(
   info: SandboxInfo,
   { timeout_s = info.timeout_s, labels }: ForkSandboxRequest,
-  { newId, now, traced }: ForkParts,
+  { newId, now, traced }: ForkDeps,
 ): SandboxInfo {
   const { name, pid, end_at, timeout_s: _former, trace_id, rolled_back_at, ...rest } = info;
   return {
@@ -63,29 +63,29 @@ function copyOf(
  * @throws AppError driver_unsupported, no_capacity, snapshot_failed when none could be started
  */
 export async function forkSandbox(
-  parts: ForkParts,
+  deps: ForkDeps,
   { info, spec }: { readonly info: SandboxInfo; readonly spec: SandboxRequest },
   request: ForkSandboxRequest,
   signal: AbortSignal,
 ): Promise<ForkedSandbox[]> {
-  const { driver, rows, starts, isolateGuests, undo } = parts;
+  const { driver, rows, starts, isolateGuests, undo } = deps;
   const { sandbox_id: sandboxId } = info;
   if (driver.fork === undefined) {
     throw new AppError("driver_unsupported", `the driver ${driver.name} cannot fork sandboxes`);
   }
-  const room = await parts.memory.hold(baseOf(info), request.count);
-  const wanted = Array.from({ length: request.count ?? 1 }, () => copyOf(info, request, parts));
+  const room = await deps.memory.hold(baseOf(info), request.count);
+  const wanted = Array.from({ length: request.count ?? 1 }, () => copyOf(info, request, deps));
   for (const { sandbox_id } of wanted) starts.add(sandbox_id);
   const begun: SandboxInfo[] = [];
   try {
     for (const one of wanted) begun.push(await rows.begin(one, spec));
     const copies = begun.map(({ sandbox_id: id }) => ({
       sandboxId: id,
-      dir: join(parts.dir, id),
+      dir: join(deps.dir, id),
     }));
     const guest = guestSpecOf(spec, isolateGuests);
     const made = await driver.fork({ sandboxId, copies, guest }, { signal });
-    const forks = await Promise.all(begun.map((one, index) => finish(parts, one, made[index])));
+    const forks = await Promise.all(begun.map((one, index) => finish(deps, one, made[index])));
     room.started();
     return forks;
   } catch (error) {
@@ -98,7 +98,7 @@ export async function forkSandbox(
 }
 
 async function finish(
-  { begin, undo }: ForkParts,
+  { begin, undo }: ForkDeps,
   info: SandboxInfo,
   made: DriverSandbox | Error | undefined,
 ): Promise<ForkedSandbox> {

@@ -10,7 +10,7 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 
-export interface MemoryParts {
+export interface MemoryDeps {
   readonly nodeId: string;
   /** Bytes that new processes can use now. */
   readonly available: () => Promise<number>;
@@ -63,14 +63,14 @@ const SETTLING_MS = 3_000;
 const MEBIBYTE = 1_048_576;
 
 export class MemoryRoom {
-  readonly #parts: MemoryParts;
+  readonly #deps: MemoryDeps;
   readonly #held = new Set<{ readonly bytes: number }>();
   readonly #builds = new Set<RunningBuild>();
   /** Measured use of a sandbox, by the template or snapshot that it runs on. */
   readonly #learned = new Map<string, number>();
 
-  constructor(parts: MemoryParts) {
-    this.#parts = parts;
+  constructor(deps: MemoryDeps) {
+    this.#deps = deps;
   }
 
   /** Bytes that sandboxes can still get. */
@@ -80,12 +80,12 @@ export class MemoryRoom {
 
   async #available(): Promise<number> {
     await Promise.all([...this.#builds].map((one) => one.look()));
-    return this.#parts.available();
+    return this.#deps.available();
   }
 
   #freeOf(available: number): number {
     const held = [...this.#held, ...this.#builds].reduce((sum, { bytes }) => sum + bytes, 0);
-    return Math.max(0, available - this.#parts.reserveBytes - held);
+    return Math.max(0, available - this.#deps.reserveBytes - held);
   }
 
   needOf(base: string): number {
@@ -109,7 +109,7 @@ export class MemoryRoom {
     const one = { bytes: need };
     this.#held.add(one);
     const release = () => void this.#held.delete(one);
-    return { release, started: () => void this.#parts.clock.after(SETTLING_MS, release) };
+    return { release, started: () => void this.#deps.clock.after(SETTLING_MS, release) };
   }
 
   /**
@@ -139,7 +139,7 @@ export class MemoryRoom {
     const text = (bytes: number) => `${Math.round(bytes / MEBIBYTE)} MiB`;
     throw new AppError(
       "no_capacity",
-      `node ${this.#parts.nodeId} has no memory for ${what}: about ${text(need)} are needed, ` +
+      `node ${this.#deps.nodeId} has no memory for ${what}: about ${text(need)} are needed, ` +
         `and ${text(free)} are free`,
       { meta: { needed: need, available: free } },
     );
@@ -156,16 +156,16 @@ const LEARNING_MS = 10_000;
 export function learnUse(
   base: string,
   sandboxId: string,
-  parts: {
+  deps: {
     readonly clock: Clock;
     readonly driver: Pick<RuntimeDriver, "measure">;
     readonly memory: MemoryRoom;
   },
 ): void {
-  parts.clock.after(LEARNING_MS, () => {
-    const measured = parts.driver.measure?.(sandboxId) ?? Promise.reject(new Error());
+  deps.clock.after(LEARNING_MS, () => {
+    const measured = deps.driver.measure?.(sandboxId) ?? Promise.reject(new Error());
     const learn = ({ ownMemoryBytes = 0 }: DriverUse) => {
-      if (ownMemoryBytes > 0) parts.memory.learn(base, ownMemoryBytes);
+      if (ownMemoryBytes > 0) deps.memory.learn(base, ownMemoryBytes);
     };
     measured.then(learn).catch(() => undefined);
   });

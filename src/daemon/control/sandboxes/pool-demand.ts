@@ -13,11 +13,11 @@ import type {
 /** A start counts as demand for this long. */
 const DEMAND_MS = 30_000;
 const STARTS_PER_PROCESS = 4;
-const MOST = { perKind: 4, perNode: 16 } as const;
+const MAX_POOL_SIZE = { perKind: 4, perNode: 16 } as const;
 /** Below this, free memory is left to sandboxes. */
 const SPARE_BYTES = 1_073_741_824;
 
-export interface DemandParts {
+export interface DemandDeps {
   /** A number keeps that many from a snapshot's first sandbox on. */
   readonly poolSize: number | "auto";
   readonly driver: Pick<RuntimeDriver, "warm">;
@@ -35,20 +35,20 @@ interface Kind {
 }
 
 export class PoolDemand {
-  readonly #parts: DemandParts;
+  readonly #deps: DemandDeps;
   readonly #kinds = new Map<string, Kind>();
   readonly #timers = new Set<{ cancel(): void }>();
   /** Changes take turns, so that the node's limit holds and the last size stays. */
   #changing = Promise.resolve();
   #isClosed = false;
 
-  constructor(parts: DemandParts) {
-    this.#parts = parts;
+  constructor(deps: DemandDeps) {
+    this.#deps = deps;
   }
 
   /** Counts a sandbox that has started. */
   note(snapshot: DriverSnapshot, guest: GuestSpec): void {
-    const { poolSize, clock } = this.#parts;
+    const { poolSize, clock } = this.#deps;
     if (poolSize === 0 || this.#isClosed) return;
     // Ports and rules are part of a process's command line. A fixed size serves the first kind.
     const ports = guest.exposedPorts.toSorted((a, b) => a - b);
@@ -78,7 +78,7 @@ export class PoolDemand {
       .then(() => this.#resize(kind, change > 0))
       .catch((error: unknown) => {
         const fields = { template_id: kind.snapshot.templateId, err: error };
-        this.#parts.log.warn("no VM process could be prepared", fields);
+        this.#deps.log.warn("no VM process could be prepared", fields);
       });
   }
 
@@ -88,16 +88,20 @@ export class PoolDemand {
     const size = isStart ? await this.#wanted(kind) : kept;
     // A start repeats the size, because the driver forgets it when a snapshot is replaced.
     if (this.#isClosed || (size === kind.size && (size === 0 || !isStart))) return;
-    await this.#parts.driver.warm(kind.snapshot, kind.guest, size);
+    await this.#deps.driver.warm(kind.snapshot, kind.guest, size);
     kind.size = size;
   }
 
   async #wanted(kind: Kind): Promise<number> {
-    const { poolSize, memory } = this.#parts;
+    const { poolSize, memory } = this.#deps;
     if (poolSize !== "auto") return poolSize;
     const others = [...this.#kinds.values()].filter((one) => one !== kind);
-    const room = MOST.perNode - others.reduce((sum, { size }) => sum + size, 0);
-    const size = Math.min(Math.floor(kind.starts / STARTS_PER_PROCESS), MOST.perKind, room);
+    const room = MAX_POOL_SIZE.perNode - others.reduce((sum, { size }) => sum + size, 0);
+    const size = Math.min(
+      Math.floor(kind.starts / STARTS_PER_PROCESS),
+      MAX_POOL_SIZE.perKind,
+      room,
+    );
     return size > 0 && (await memory.free()) >= SPARE_BYTES ? size : 0;
   }
 }

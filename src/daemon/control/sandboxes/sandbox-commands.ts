@@ -18,7 +18,7 @@ import type { SandboxAsks } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { VolumeService } from "./volume-service.ts";
 
-export interface SandboxCommandParts {
+export interface SandboxCommandDeps {
   readonly queries: Pick<Queries, "nodeId" | "sandbox">;
   /** The id, name and tags of a template. */
   readonly namesOf: (templateId: string) => readonly string[];
@@ -32,8 +32,8 @@ export interface SandboxCommandParts {
   readonly refuseWhenDraining: () => void;
 }
 
-export function createSandboxCommands(parts: SandboxCommandParts): SandboxCommands {
-  const { queries, replicas, sandboxes, sandboxAsks, refuseWhenDraining } = parts;
+export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands {
+  const { queries, replicas, sandboxes, sandboxAsks, refuseWhenDraining } = deps;
   /**
    * Two nodes that are asked at the same moment may still give out a name twice, and so may nodes
    * that do not reach each other.
@@ -58,12 +58,12 @@ export function createSandboxCommands(parts: SandboxCommandParts): SandboxComman
       assertNoProblems(labelProblems(request.labels));
       const { network } = request;
       if (network !== undefined) assertNetwork(network, "/network");
-      await parts.volumeService.assertHere(request.volumes ?? []);
-      const chosen = parts.resolve({
+      await deps.volumeService.assertHere(request.volumes ?? []);
+      const chosen = deps.resolve({
         template_id: request.template_id,
         preferred_node_id: queries.nodeId,
       });
-      assertMayRun(context.caller, () => parts.namesOf(chosen.template_id));
+      assertMayRun(context.caller, () => deps.namesOf(chosen.template_id));
       const made = replicas.made(chosen.template_id);
       if (made === undefined) {
         throw new AppError(

@@ -22,7 +22,7 @@ import type { MemoryRoom } from "./memory-admission.ts";
 import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
 import { paused, running } from "./observed-state.ts";
 
-export interface LifeParts {
+export interface LifeDeps {
   readonly rows: SandboxRows;
   /** Runs the operations on each sandbox one at a time. */
   readonly queue: KeyedQueue;
@@ -42,32 +42,32 @@ export interface LifeParts {
 const RETRY_MS = 10_000;
 
 export class SandboxLife {
-  readonly #parts: LifeParts;
+  readonly #deps: LifeDeps;
   readonly #deadlines: Deadlines;
   /** Sandboxes that are being paused. */
   readonly #pausing = new Map<string, AbortController>();
   readonly #closing = new AbortController();
   readonly #working = new Set<Promise<unknown>>();
 
-  constructor(parts: LifeParts) {
-    this.#parts = parts;
-    this.#deadlines = new Deadlines(parts.clock, (id) => void this.#onDue(id));
+  constructor(deps: LifeDeps) {
+    this.#deps = deps;
+    this.#deadlines = new Deadlines(deps.clock, (id) => void this.#onDue(id));
   }
 
   /** Adds the end of a sandbox that begins to run now. */
   begun(info: SandboxInfo): SandboxInfo {
     const { end_at: _before, ...rest } = info;
-    const end_at = endAfter(this.#parts.clock.now(), info.timeout_s);
+    const end_at = endAfter(this.#deps.clock.now(), info.timeout_s);
     return end_at === undefined ? rest : { ...rest, end_at };
   }
 
   /** Call this for each new state of a sandbox, and when it is gone. */
   follow(sandboxId: string): void {
-    this.#deadlines.set(sandboxId, this.#parts.rows.known.get(sandboxId)?.end_at);
+    this.#deadlines.set(sandboxId, this.#deps.rows.known.get(sandboxId)?.end_at);
   }
 
   setTimeout(sandboxId: string, request: SandboxTimeoutRequest): Promise<SandboxInfo> {
-    const { rows, queue } = this.#parts;
+    const { rows, queue } = this.#deps;
     return queue.run(sandboxId, async () => {
       const info = rows.find(sandboxId);
       if (info.status === "STOPPED") {
@@ -78,11 +78,11 @@ export class SandboxLife {
   }
 
   pause(sandboxId: string): Promise<SandboxInfo> {
-    return this.#parts.queue.run(sandboxId, () => this.during(() => this.#pause(sandboxId)));
+    return this.#deps.queue.run(sandboxId, () => this.during(() => this.#pause(sandboxId)));
   }
 
   resume(sandboxId: string, { timeout_s }: ResumeSandboxRequest = {}): Promise<ResumedSandbox> {
-    const { rows, queue } = this.#parts;
+    const { rows, queue } = this.#deps;
     return queue.run(sandboxId, async () => {
       const info = rows.find(sandboxId);
       if (info.status !== "RUNNING") {
@@ -97,7 +97,7 @@ export class SandboxLife {
 
   /** Resolves when a sandbox that may be paused can be used. */
   async wake(sandboxId: string): Promise<void> {
-    const info = this.#parts.rows.find(sandboxId);
+    const info = this.#deps.rows.find(sandboxId);
     const isPaused = info.status === "PAUSED" || this.#pausing.has(sandboxId);
     if (isPaused && info.auto_resume === true) await this.resume(sandboxId);
   }
@@ -125,7 +125,7 @@ export class SandboxLife {
 
   async #store(before: SandboxInfo, now: SandboxInfo): Promise<SandboxInfo> {
     if (now === before) return before;
-    await this.#parts.rows.store(now);
+    await this.#deps.rows.store(now);
     this.follow(now.sandbox_id);
     return now;
   }
@@ -140,15 +140,15 @@ export class SandboxLife {
     const given = timeout_s > 0 ? { timeout_s } : {};
     // A paused sandbox has no end. Its time begins when it is resumed.
     if (info.status === "PAUSED") return { ...info, ...given };
-    const end_at = endAfter(this.#parts.clock.now(), timeout_s) ?? "";
+    const end_at = endAfter(this.#deps.clock.now(), timeout_s) ?? "";
     if (extend_only === true && (former === undefined || end_at <= former)) return info;
     return { ...rest, ...(usual === undefined ? given : { timeout_s: usual }), end_at };
   }
 
   async #pause(sandboxId: string): Promise<SandboxInfo> {
-    const { driver, space, rows, clock } = this.#parts;
+    const { driver, space, rows, clock } = this.#deps;
     sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
-    const { spec } = this.#parts.running(sandboxId);
+    const { spec } = this.#deps.running(sandboxId);
     if (driver.pause === undefined) throw unsupported(driver, "pause");
     const abort = new AbortController();
     this.#pausing.set(sandboxId, abort);
@@ -171,7 +171,7 @@ export class SandboxLife {
   }
 
   async #resume(info: SandboxInfo, timeoutS = info.timeout_s): Promise<SandboxInfo> {
-    const { driver, rows, memory, isolateGuests } = this.#parts;
+    const { driver, rows, memory, isolateGuests } = this.#deps;
     const { sandbox_id: sandboxId } = info;
     sandboxMachine.next(`sandbox ${sandboxId}`, info.status, "resume");
     if (driver.resume === undefined) throw unsupported(driver, "resume");
@@ -196,7 +196,7 @@ export class SandboxLife {
   }
 
   async #onDue(sandboxId: string): Promise<void> {
-    const { rows, queue, clock, log, remove } = this.#parts;
+    const { rows, queue, clock, log, remove } = this.#deps;
     try {
       await queue.run(sandboxId, async () => {
         // The time may have been extended while an operation on the sandbox was under way.

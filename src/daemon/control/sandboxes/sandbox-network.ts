@@ -9,7 +9,7 @@ import {
   type SandboxRequest,
 } from "../../../domain/index.ts";
 
-export interface NetworkParts {
+export interface NetworkDeps {
   readonly driver: RuntimeDriver;
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;
@@ -18,7 +18,7 @@ export interface NetworkParts {
 /** Describes the network in a sandbox's view. */
 export function networkFacts(
   { cube_network_config: network }: SandboxRequest,
-  { driver, isolateGuests }: NetworkParts,
+  { driver, isolateGuests }: NetworkDeps,
 ): Pick<SandboxInfo, "network" | "warning"> {
   const warning = networkWarning(network, driver, isolateGuests);
   return {
@@ -39,7 +39,7 @@ export async function changeNetwork(
     readonly network: NetworkConfig;
     readonly keep: (spec: SandboxRequest) => Promise<SandboxInfo>;
   },
-  { driver, isolateGuests }: NetworkParts,
+  { driver, isolateGuests }: NetworkDeps,
 ): Promise<SandboxInfo> {
   const { sandboxId, spec, keep } = change;
   if (driver.setNetwork === undefined || driver.enforcesNetwork?.() !== true) {

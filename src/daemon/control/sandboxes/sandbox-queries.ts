@@ -8,15 +8,12 @@ import {
 import type { SandboxAsks } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
-export interface SandboxQueryParts {
+export interface SandboxQueryDeps {
   readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "measure">;
   readonly sandboxAsks: Pick<SandboxAsks, "list">;
 }
 
-export function createSandboxQueries({
-  sandboxes,
-  sandboxAsks,
-}: SandboxQueryParts): SandboxQueries {
+export function createSandboxQueries({ sandboxes, sandboxAsks }: SandboxQueryDeps): SandboxQueries {
   const find = (all: readonly SandboxInfo[], id: string): SandboxInfo | undefined =>
     all.find(({ sandbox_id }) => sandbox_id === id) ?? all.find(({ name }) => name === id);
   return {

@@ -18,7 +18,7 @@ import type { EventHub } from "../records/events.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { EndedSandboxes } from "./ended.ts";
 
-export interface RowParts {
+export interface RowDeps {
   readonly catalog: Catalog;
   readonly refs: RuntimeRefs;
   readonly hub: EventHub;
@@ -44,7 +44,7 @@ export const ROLLBACK_TARGET = "rollback_target";
 export const baseOf = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
 
 export class SandboxRows {
-  readonly #parts: RowParts;
+  readonly #deps: RowDeps;
   readonly known = new Map<string, SandboxInfo>();
   /** Requests that started the sandboxes. A snapshot of a sandbox starts with the same request. */
   readonly specs = new Map<string, SandboxRequest>();
@@ -53,8 +53,8 @@ export class SandboxRows {
   /** Snapshots of running rollbacks, by sandbox id. */
   readonly targets = new Map<string, string>();
 
-  constructor(parts: RowParts) {
-    this.#parts = parts;
+  constructor(deps: RowDeps) {
+    this.#deps = deps;
   }
 
   /** Returns the id of the sandbox with that id or name, or the text itself if there is none. */
@@ -73,7 +73,7 @@ export class SandboxRows {
 
   /** Reads the rows of the last run, without adding them to the known ones. */
   async *stored(): AsyncGenerator<SandboxInfo> {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     const unclaimed = new Map<string, SandboxTokens>();
     for await (const [key, row] of catalog.table("setting").range({ prefix: TOKEN_ROWS })) {
       unclaimed.set(key.slice(TOKEN_ROWS.length), row as SandboxTokens);
@@ -124,7 +124,7 @@ export class SandboxRows {
   }
 
   #newTokens(sandboxId: string): SandboxTokens {
-    const make = () => Buffer.from(this.#parts.random.bytes(TOKEN_BYTES)).toString("base64url");
+    const make = () => Buffer.from(this.#deps.random.bytes(TOKEN_BYTES)).toString("base64url");
     const tokens = { envd: make(), traffic: make() };
     this.#tokens.set(sandboxId, tokens);
     return tokens;
@@ -140,7 +140,7 @@ export class SandboxRows {
   /** Stores a sandbox's new state. If that fails, the next start detects the state again. */
   async see(info: SandboxInfo): Promise<void> {
     this.#tell(info);
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     await this.#write(info).catch((error: unknown) => {
       const fields = { sandbox_id: info.sandbox_id, err: error };
       log.warn("the sandbox's row could not be updated", fields);
@@ -159,14 +159,14 @@ export class SandboxRows {
     this.#newTokens(sandbox_id);
     try {
       const request = { snapshot_id: baseOf(info), sandbox_id };
-      await this.#parts.refs.acquire(request, "driver", { local: this.#rowsOf(info) });
+      await this.#deps.refs.acquire(request, "driver", { local: this.#rowsOf(info) });
     } catch (error) {
       this.known.delete(sandbox_id);
       this.specs.delete(sandbox_id);
       this.#tokens.delete(sandbox_id);
       throw error;
     }
-    this.#parts.hub.publish("sandbox", sandbox_id, info);
+    this.#deps.hub.publish("sandbox", sandbox_id, info);
     return info;
   }
 
@@ -176,12 +176,12 @@ export class SandboxRows {
     this.#tell(info);
     const { sandbox_id } = info;
     const request = { snapshot_id: baseOf(info), sandbox_id, sandbox_gen: generation };
-    await this.#parts.refs.acquire(request, "driver", { local: this.#rowsOf(info) });
+    await this.#deps.refs.acquire(request, "driver", { local: this.#rowsOf(info) });
   }
 
   /** @param end keeps a record of the sandbox that says why it ended */
   async forget(sandboxId: string, end?: SandboxEnd): Promise<void> {
-    const { refs, hub, ended } = this.#parts;
+    const { refs, hub, ended } = this.#deps;
     const gone = this.known.get(sandboxId);
     const kept = gone === undefined || end === undefined ? undefined : ended.row(gone, end);
     this.known.delete(sandboxId);
@@ -211,16 +211,16 @@ export class SandboxRows {
       sandbox_id,
       binding_type: ROLLBACK_TARGET,
     }));
-    return this.#parts.refs.refresh([...own, ...targets], "driver");
+    return this.#deps.refs.refresh([...own, ...targets], "driver");
   }
 
   #tell(info: SandboxInfo): void {
     this.known.set(info.sandbox_id, info);
-    this.#parts.hub.publish("sandbox", info.sandbox_id, info);
+    this.#deps.hub.publish("sandbox", info.sandbox_id, info);
   }
 
   #write(info: SandboxInfo): Promise<unknown> {
-    return this.#parts.catalog.merge([], { local: this.#rowsOf(info) });
+    return this.#deps.catalog.merge([], { local: this.#rowsOf(info) });
   }
 
   #rowsOf(info: SandboxInfo): LocalWrite[] {

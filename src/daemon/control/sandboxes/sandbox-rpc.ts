@@ -95,7 +95,7 @@ export interface SandboxAsks {
   room(templateId: string, bytes: number): Promise<string | undefined>;
 }
 
-export interface SandboxAskParts {
+export interface SandboxAskDeps {
   readonly transport: Transport;
   readonly members: Members;
   readonly nodes: Pick<Nodes, "get">;
@@ -110,8 +110,8 @@ const isOf =
   ({ sandbox_id, name }: SandboxInfo): boolean =>
     sandbox_id === idOrName || name === idOrName;
 
-export function createSandboxAsks(parts: SandboxAskParts): SandboxAsks {
-  const { transport, members, nodes, sandboxes } = parts;
+export function createSandboxAsks(deps: SandboxAskDeps): SandboxAsks {
+  const { transport, members, nodes, sandboxes } = deps;
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {
     const ended = filter.all === true ? sandboxes.ended() : [];
@@ -119,11 +119,11 @@ export function createSandboxAsks(parts: SandboxAskParts): SandboxAsks {
   };
   const answer = async (question: Question): Promise<object> => {
     if (question.what === "room") {
-      const free = await parts.roomFor(question.template_id);
+      const free = await deps.roomFor(question.template_id);
       return { free_bytes: Math.min(free, Number.MAX_SAFE_INTEGER) };
     }
     if (question.what === "signed") return { sandbox_id: sandboxes.signerOf(question) };
-    if (question.what === "volumes") return { volumes: await parts.ownVolumes() };
+    if (question.what === "volumes") return { volumes: await deps.ownVolumes() };
     if (question.what === "list") {
       return ownPage({ limit: LIMITS.pageMax, ...(question.filter as SandboxFilter) });
     }
@@ -141,7 +141,7 @@ export function createSandboxAsks(parts: SandboxAskParts): SandboxAsks {
     // A node that seems to be down would only be waited for.
     if (nodes.get(nodeId)?.healthy === false) throw new Error("it seems to be down");
     const asked = { protocol: "sandboxes", question, answer: schema } as const;
-    return askMember(parts, nodeId, { ...asked, timeoutMs: ASK_TIMEOUT_MS });
+    return askMember(deps, nodeId, { ...asked, timeoutMs: ASK_TIMEOUT_MS });
   };
 
   const findOn = async (nodeIds: readonly string[], idOrName: string) => {

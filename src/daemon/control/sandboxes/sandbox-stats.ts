@@ -8,7 +8,7 @@ import {
   type SandboxStats,
 } from "../../../domain/index.ts";
 
-export interface StatsParts {
+export interface StatsDeps {
   readonly driver: RuntimeDriver;
   readonly clock: Clock;
 }
@@ -26,15 +26,15 @@ const ANSWER_MS = 3_000;
 const MEBIBYTE = 1_048_576;
 
 export class SandboxMeter {
-  readonly #parts: StatsParts;
+  readonly #deps: StatsDeps;
   readonly #readings = new Map<string, Reading>();
 
-  constructor(parts: StatsParts) {
-    this.#parts = parts;
+  constructor(deps: StatsDeps) {
+    this.#deps = deps;
   }
 
   async measure(info: SandboxInfo): Promise<SandboxStats> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const [{ use, usedPct }, guest] = await Promise.all([this.#onHost(info), this.#inside(info)]);
     return {
       sandbox_id: info.sandbox_id,
@@ -50,7 +50,7 @@ export class SandboxMeter {
   }
 
   async #onHost(info: SandboxInfo): Promise<{ use?: DriverUse; usedPct?: number }> {
-    const { driver, clock } = this.#parts;
+    const { driver, clock } = this.#deps;
     const { sandbox_id: id, cpu_count: processors = 1, pid = 0 } = info;
     const key = `${id}/${pid}`;
     const read = async () => {
@@ -80,7 +80,7 @@ export class SandboxMeter {
   }
 
   async #inside({ sandbox_id: id, status }: SandboxInfo): Promise<GuestUse | undefined> {
-    const { driver, clock } = this.#parts;
+    const { driver, clock } = this.#deps;
     if (status !== "RUNNING" || driver.guest === undefined) return undefined;
     const enough = new AbortController();
     const late = clock.sleep(ANSWER_MS, { signal: enough.signal }).then(

@@ -9,7 +9,7 @@ import type { Sandboxes } from "./sandboxes-port.ts";
 export type AwaitAnswer = (idOrName: string, port?: number) => (() => void) | undefined;
 
 /** Sandboxes that nobody asks would otherwise be remembered for ever. */
-const MOST_UNANSWERED = 10_000;
+const MAX_UNANSWERED = 10_000;
 
 export function traceSandboxes(
   tracer: Tracer | undefined,
@@ -20,7 +20,7 @@ export function traceSandboxes(
   const unanswered = new Map<string, { parent: string | undefined; startMs: number }>();
   const remember = ({ sandbox_id }: SandboxInfo, startMs: number): void => {
     const [oldest = ""] = unanswered.keys();
-    if (unanswered.size >= MOST_UNANSWERED) unanswered.delete(oldest);
+    if (unanswered.size >= MAX_UNANSWERED) unanswered.delete(oldest);
     unanswered.set(sandbox_id, { parent: tracer.current(), startMs });
   };
   const run: Commands["runSandbox"] = async (...input) => {

@@ -21,10 +21,10 @@ import type {
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
 import type { MemoryRoom } from "./memory-admission.ts";
-import type { RowParts } from "./sandbox-rows.ts";
+import type { RowDeps } from "./sandbox-rows.ts";
 import type { SignedFile } from "./signed-files.ts";
 
-export interface SandboxParts extends RowParts {
+export interface SandboxDeps extends RowDeps {
   readonly driver: RuntimeDriver;
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly strangers?: Strangers;

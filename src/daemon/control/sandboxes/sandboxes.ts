@@ -35,7 +35,7 @@ import { SandboxLife } from "./sandbox-lifecycle.ts";
 import { learnUse, type MemoryHold } from "./memory-admission.ts";
 import { SandboxMeter } from "./sandbox-stats.ts";
 import { ROLLBACK_TARGET, SandboxRows, baseOf } from "./sandbox-rows.ts";
-import type { SandboxParts, Sandboxes } from "./sandboxes-port.ts";
+import type { SandboxDeps, Sandboxes } from "./sandboxes-port.ts";
 import { signerOf, type SignedFile } from "./signed-files.ts";
 import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
 import {
@@ -58,10 +58,10 @@ type Found = Awaited<ReturnType<RuntimeDriver["list"]>>;
 
 const byId = (found: Found) => new Map(found.map((one) => [one.sandboxId, one]));
 
-export const createSandboxes = (parts: SandboxParts): Sandboxes => new NodeSandboxes(parts);
+export const createSandboxes = (deps: SandboxDeps): Sandboxes => new NodeSandboxes(deps);
 
 class NodeSandboxes implements Sandboxes {
-  readonly #parts: SandboxParts;
+  readonly #deps: SandboxDeps;
   readonly #rows: SandboxRows;
   readonly #life: SandboxLife;
   readonly #meter: SandboxMeter;
@@ -74,12 +74,12 @@ class NodeSandboxes implements Sandboxes {
   readonly #foreign = new Set<string>();
   readonly #demand: PoolDemand;
 
-  constructor(parts: SandboxParts) {
-    this.#parts = parts;
-    this.#rows = new SandboxRows(parts);
-    const { clock, log, driver, space, memory, isolateGuests } = parts;
-    this.#demand = new PoolDemand(parts);
-    this.#meter = new SandboxMeter(parts);
+  constructor(deps: SandboxDeps) {
+    this.#deps = deps;
+    this.#rows = new SandboxRows(deps);
+    const { clock, log, driver, space, memory, isolateGuests } = deps;
+    this.#demand = new PoolDemand(deps);
+    this.#meter = new SandboxMeter(deps);
     this.#life = new SandboxLife({
       rows: this.#rows,
       queue: this.#queue,
@@ -96,23 +96,23 @@ class NodeSandboxes implements Sandboxes {
   }
 
   list(): readonly SandboxInfo[] {
-    const { driver } = this.#parts;
+    const { driver } = this.#deps;
     return [...this.#rows.known.values()]
       .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
       .map((info) => withClock(info, driver.clockOffset?.(info.sandbox_id)));
   }
 
   ended(): readonly SandboxInfo[] {
-    return this.#parts.ended.list().filter((one) => !this.#rows.known.has(one.sandbox_id));
+    return this.#deps.ended.list().filter((one) => !this.#rows.known.has(one.sandbox_id));
   }
 
-  endedLog = (sandboxId: string): Promise<LogPart> => this.#parts.ended.log(sandboxId);
+  endedLog = (sandboxId: string): Promise<LogPart> => this.#deps.ended.log(sandboxId);
   idOf = (idOrName: string): string => this.#rows.idOf(idOrName);
   tokens = (idOrName: string) => this.#rows.tokensOf(this.idOf(idOrName));
   signerOf = (signed: SignedFile) => signerOf(this.#rows.tokens(), signed);
 
   uses(templateId: string): boolean {
-    return this.#parts.refs.count(templateId) > 0;
+    return this.#deps.refs.count(templateId) > 0;
   }
 
   // A sandbox without a known generation may use any. One that runs on a snapshot needs none of the
@@ -127,7 +127,7 @@ class NodeSandboxes implements Sandboxes {
   }
 
   async run(input: RunInput): Promise<SandboxInfo> {
-    const { driver, clock, random, isolateGuests, dir, onStarted, nodeId, tracer } = this.#parts;
+    const { driver, clock, random, isolateGuests, dir, onStarted, nodeId, tracer } = this.#deps;
     const { request, effective, snapshot, signal } = input;
     if (request.on_timeout === "pause" && driver.pause === undefined) {
       const what = `the driver ${driver.name} does not offer pause, so on_timeout must be stop`;
@@ -145,13 +145,13 @@ class NodeSandboxes implements Sandboxes {
     try {
       const asked = {
         ...starting(sandboxId, input, { nodeId, at: this.#now() }),
-        ...networkFacts(effective, this.#parts),
+        ...networkFacts(effective, this.#deps),
         ...input.startedBy,
         ...traceIdField(tracer?.current()),
       };
-      room = await this.#parts.memory.hold(baseOf(asked));
+      room = await this.#deps.memory.hold(baseOf(asked));
       const others = this.#rows.known.values();
-      const volumes = takeVolumes(request.volumes ?? [], this.#parts.volumes, others);
+      const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others);
       const begun = await this.#rows.begin(asked, effective);
       try {
         const guest = guestSpecOf(effective, isolateGuests);
@@ -184,7 +184,7 @@ class NodeSandboxes implements Sandboxes {
   async #begin(info: SandboxInfo): Promise<SandboxInfo> {
     const stored = await this.#rows.store(this.#life.begun(info));
     this.#life.follow(info.sandbox_id);
-    learnUse(baseOf(stored), info.sandbox_id, this.#parts);
+    learnUse(baseOf(stored), info.sandbox_id, this.#deps);
     return stored;
   }
 
@@ -210,15 +210,15 @@ class NodeSandboxes implements Sandboxes {
   wake = (idOrName: string): Promise<void> => this.#life.wake(this.idOf(idOrName));
 
   fork(sandboxId: string, request: ForkSandboxRequest): Promise<readonly ForkedSandbox[]> {
-    const { driver, dir, isolateGuests, random, nodeId, memory } = this.#parts;
-    const parts = {
+    const { driver, dir, isolateGuests, random, nodeId, memory } = this.#deps;
+    const deps = {
       driver,
       dir,
       isolateGuests,
       memory,
       rows: this.#rows,
       starts: this.#starts,
-      traced: traceIdField(this.#parts.tracer?.current()),
+      traced: traceIdField(this.#deps.tracer?.current()),
       newId: () => newSandboxId(random, nodeId),
       now: () => this.#now(),
       begin: (info: SandboxInfo) => this.#begin(info),
@@ -226,7 +226,7 @@ class NodeSandboxes implements Sandboxes {
     };
     return this.#queue.run(sandboxId, () =>
       this.#life.during((signal) =>
-        forkSandbox(parts, this.#copyable(sandboxId, "forks"), request, signal),
+        forkSandbox(deps, this.#copyable(sandboxId, "forks"), request, signal),
       ),
     );
   }
@@ -256,7 +256,7 @@ class NodeSandboxes implements Sandboxes {
   snapshot(...[input, options]: Parameters<Sandboxes["snapshot"]>): Promise<DriverSnapshot> {
     return this.#queue.run(input.sandboxId, async () => {
       this.#copyable(input.sandboxId, "snapshots and commits");
-      return this.#parts.driver.snapshotSandbox(input, options);
+      return this.#deps.driver.snapshotSandbox(input, options);
     });
   }
 
@@ -273,9 +273,9 @@ class NodeSandboxes implements Sandboxes {
       const keep = async (now: SandboxRequest) => {
         this.#rows.specs.set(sandboxId, now);
         const { network: _network, warning: _warning, ...rest } = info;
-        return this.#rows.store({ ...rest, ...networkFacts(now, this.#parts) });
+        return this.#rows.store({ ...rest, ...networkFacts(now, this.#deps) });
       };
-      return changeNetwork({ sandboxId, spec, network, keep }, this.#parts);
+      return changeNetwork({ sandboxId, spec, network, keep }, this.#deps);
     });
   }
 
@@ -283,7 +283,7 @@ class NodeSandboxes implements Sandboxes {
     { sandboxId, snapshotId, snapshot, generation }: RollbackInput,
     { signal, onRestored }: Parameters<Sandboxes["rollback"]>[1],
   ): Promise<SandboxInfo> {
-    const { refs, driver, isolateGuests, log } = this.#parts;
+    const { refs, driver, isolateGuests, log } = this.#deps;
     const { info, spec } = this.#copyable(sandboxId, "rollbacks");
     this.#rows.targets.set(sandboxId, snapshotId);
     try {
@@ -304,7 +304,7 @@ class NodeSandboxes implements Sandboxes {
   }
 
   async refresh(): Promise<void> {
-    const { driver, refs } = this.#parts;
+    const { driver, refs } = this.#deps;
     const { known } = this.#rows;
     // The driver's list may lack a sandbox that is being started, removed or rolled back at this
     // moment.
@@ -336,7 +336,7 @@ class NodeSandboxes implements Sandboxes {
   }
 
   async recover(): Promise<void> {
-    const { driver, log, nodeId, clock, ended: records } = this.#parts;
+    const { driver, log, nodeId, clock, ended: records } = this.#deps;
     const { known } = this.#rows;
     await records.load();
     // Guests of builds that the last run has left.
@@ -407,14 +407,14 @@ class NodeSandboxes implements Sandboxes {
   }
 
   async #paused(): Promise<ReturnType<typeof byId>> {
-    return byId((await this.#parts.driver.paused?.()) ?? []);
+    return byId((await this.#deps.driver.paused?.()) ?? []);
   }
 
   /** Stores a state that was found. */
   async #see(before: SandboxInfo, now: SandboxInfo): Promise<void> {
     const { sandbox_id, end } = now;
     if (before.status !== "STOPPED" && now.status === "STOPPED") {
-      this.#parts.log.warn("the sandbox's process has ended", { sandbox_id, reason: end?.reason });
+      this.#deps.log.warn("the sandbox's process has ended", { sandbox_id, reason: end?.reason });
     }
     await this.#rows.see(now);
     this.#life.follow(sandbox_id);
@@ -431,7 +431,7 @@ class NodeSandboxes implements Sandboxes {
   }
 
   #endOf(sandboxId: string): Promise<SandboxEnd> {
-    return endSeen(this.#parts.driver, sandboxId, this.#now());
+    return endSeen(this.#deps.driver, sandboxId, this.#now());
   }
 
   measure(idOrName: string): Promise<SandboxStats> {
@@ -440,7 +440,7 @@ class NodeSandboxes implements Sandboxes {
 
   /** Ends the sandbox and deletes it. Its record keeps the reason, and its log, for a while. */
   async #delete(sandboxId: string, end: SandboxEnd): Promise<void> {
-    const { strangers, driver, ended } = this.#parts;
+    const { strangers, driver, ended } = this.#deps;
     const info = this.#rows.find(sandboxId);
     if (this.#foreign.has(sandboxId) && strangers !== undefined) await strangers.stop(sandboxId);
     else await driver.stop(sandboxId, { onLog: (log) => ended.keepLog(sandboxId, log) });
@@ -458,7 +458,7 @@ class NodeSandboxes implements Sandboxes {
       if (info.status === "STARTING") await this.#undo(sandbox_id);
       else await this.#delete(sandbox_id, end);
     } catch (error) {
-      this.#parts.log.error("the sandbox could not be ended", {
+      this.#deps.log.error("the sandbox could not be ended", {
         sandbox_id,
         reason: errorText(error),
       });
@@ -469,7 +469,7 @@ class NodeSandboxes implements Sandboxes {
   /** Returns undefined unless another driver started the sandbox. */
   async #asStranger(info: SandboxInfo): Promise<SandboxInfo | undefined> {
     try {
-      const stranger = await this.#parts.strangers?.find(info.sandbox_id);
+      const stranger = await this.#deps.strangers?.find(info.sandbox_id);
       return stranger && ofStranger(info, stranger);
     } catch (error) {
       // The owner is unknown, which is no reason to end the sandbox.
@@ -480,15 +480,15 @@ class NodeSandboxes implements Sandboxes {
   /** If the disk is full, the next check removes the row. */
   async #undo(sandboxId: string): Promise<void> {
     try {
-      await this.#parts.driver.stop(sandboxId);
+      await this.#deps.driver.stop(sandboxId);
       await this.#rows.forget(sandboxId);
     } catch (error) {
       const fields = { sandbox_id: sandboxId, err: error };
-      this.#parts.log.warn("a failed start could not be undone yet", fields);
+      this.#deps.log.warn("a failed start could not be undone yet", fields);
     }
   }
 
   #now(): string {
-    return new Date(this.#parts.clock.now()).toISOString();
+    return new Date(this.#deps.clock.now()).toISOString();
   }
 }

@@ -15,7 +15,7 @@ import type { Volumes } from "../volumes/volume-store.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import { volumeUsers } from "../volumes/volume-use.ts";
 
-export interface VolumeServiceParts {
+export interface VolumeServiceDeps {
   readonly nodeId: string;
   readonly volumes: Volumes;
   readonly sandboxes: Pick<Sandboxes, "list">;
@@ -36,8 +36,8 @@ export interface VolumeService extends VolumeQueries, VolumeCommands {
   assertHere(mounts: readonly VolumeMount[]): Promise<void>;
 }
 
-export function createVolumeService(parts: VolumeServiceParts): VolumeService {
-  const { nodeId, volumes, sandboxes, driver } = parts;
+export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
+  const { nodeId, volumes, sandboxes, driver } = deps;
   const own = (): Promise<VolumeInfo[]> =>
     Promise.all(
       volumes.list().map(async (one) => ({
@@ -49,9 +49,9 @@ export function createVolumeService(parts: VolumeServiceParts): VolumeService {
     );
   const listAll = async (): Promise<VolumeList> => {
     const unanswered: { node_id: string; reason: string }[] = [];
-    const asked = parts.others().map(async (node_id) => {
+    const asked = deps.others().map(async (node_id) => {
       try {
-        return await parts.ask(node_id);
+        return await deps.ask(node_id);
       } catch (error) {
         unanswered.push({ node_id, reason: errorText(error) });
         return [];
@@ -100,7 +100,7 @@ export function createVolumeService(parts: VolumeServiceParts): VolumeService {
       if (other !== undefined) {
         throw new AppError("volume_already_exists", `node ${other} has a volume ${name}`);
       }
-      await parts.space.assertWritable();
+      await deps.space.assertWritable();
       await volumes.create(name, size_bytes, actor);
       return find(name);
     },

@@ -17,9 +17,9 @@ import {
 } from "../../../domain/index.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
-import { nodeOfSandbox, type SnapshotParts } from "./snapshots.ts";
+import { nodeOfSandbox, type SnapshotDeps } from "./snapshots.ts";
 
-export type CommitParts = Omit<SnapshotParts, "catalog" | "deletions" | "nodes"> & {
+export type CommitDeps = Omit<SnapshotDeps, "catalog" | "deletions" | "nodes"> & {
   readonly nodes: Nodes;
   readonly jobDeadlineMs: number;
 };
@@ -35,20 +35,20 @@ const commitJobId = (requestId: string): string =>
  * snapshot_operation_in_progress, no_template_nodes, invalid_request, no_quorum
  */
 export async function submitCommit(
-  parts: CommitParts,
+  deps: CommitDeps,
   request: CommitTemplateRequest,
   context: CallContext,
 ): Promise<string> {
   assertCommit(request);
-  const { records, nodes } = parts;
-  const wanted = newJob(parts, request, context);
+  const { records, nodes } = deps;
+  const wanted = newJob(deps, request, context);
   const { job_id: id } = wanted;
   const earlier = await records.read("job", id);
   if (earlier !== undefined) {
     assertSameCommit(earlier, wanted);
     return id;
   }
-  const node_id = await nodeOfSandbox(parts, request.sandbox_id);
+  const node_id = await nodeOfSandbox(deps, request.sandbox_id);
   assertWritable(node_id, nodes.get(node_id)?.storage);
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);
@@ -62,7 +62,7 @@ export async function submitCommit(
 }
 
 function newJob(
-  { clock, random, nodes, jobDeadlineMs }: CommitParts,
+  { clock, random, nodes, jobDeadlineMs }: CommitDeps,
   request: CommitTemplateRequest,
   context: CallContext,
 ): JobRecord {

@@ -26,11 +26,11 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
-import { publishFile, scratchFor, type PublisherParts } from "../artifacts/publish-file.ts";
+import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
-export interface CommitWorkParts extends PublisherParts {
+export interface CommitWorkDeps extends PublisherDeps {
   readonly nodes: Pick<Nodes, "all">;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot">;
   readonly driver: RuntimeDriver;
@@ -68,24 +68,24 @@ const NO_IMAGE: ArtifactRecord["image_config"] = {
 
 /** @throws AppError sandbox_not_found, wrong_status, storage_not_writable, snapshot_failed, … */
 export async function commitSandbox(
-  parts: CommitWorkParts,
+  deps: CommitWorkDeps,
   job: JobRecord,
   steps: CommitSteps,
 ): Promise<void> {
-  const { sandboxes, records, driver } = parts;
+  const { sandboxes, records, driver } = deps;
   const { resource_id: id, sandbox_id: sandboxId = "" } = job;
   steps.signal.throwIfAborted();
   await steps.enter("SNAPSHOTTING", 10);
   const { info, spec } = sandboxes.running(sandboxId);
-  await parts.space.assertWritable();
+  await deps.space.assertWritable();
   const parentId = info.snapshot_id ?? info.template_id;
   const parent = records.get("template", parentId);
   const base = records.get("artifact", parent?.artifact_id ?? "");
-  const room = await parts.space.hold(
+  const room = await deps.space.hold(
     (base?.data_bytes ?? 0) + snapshotBytes(guestSpecOf(spec)),
     "snapshot",
   );
-  const dir = join(parts.workDir, `commit-${id}`);
+  const dir = join(deps.workDir, `commit-${id}`);
   let frozen: DriverSnapshot | undefined;
   try {
     frozen = await sandboxes.snapshot(
@@ -98,8 +98,8 @@ export async function commitSandbox(
     );
     const warning = warningOf(frozen);
     if (warning !== "") steps.say(warning, "warn");
-    const made = await publish(parts, job, { frozen, parent, base, spec, warning }, steps);
-    await define(parts, job, { ...made, parent, parentId, warning });
+    const made = await publish(deps, job, { frozen, parent, base, spec, warning }, steps);
+    await define(deps, job, { ...made, parent, parentId, warning });
   } finally {
     room.release();
     // Leftovers are removed at the next start.
@@ -132,7 +132,7 @@ interface Made {
 }
 
 async function publish(
-  parts: CommitWorkParts,
+  deps: CommitWorkDeps,
   job: JobRecord,
   { frozen, parent, base, spec, warning }: Origin,
   steps: CommitSteps,
@@ -158,12 +158,12 @@ async function publish(
     cube_egress_ca_baked: base?.cube_egress_ca_baked ?? false,
     cube_egress_ca_fingerprint: base?.cube_egress_ca_fingerprint ?? "",
   };
-  const to = await scratchFor(parts, artifactId);
+  const to = await scratchFor(deps, artifactId);
   try {
-    const made = await publishFiles(parts, { id, frozen, to, about }, steps);
+    const made = await publishFiles(deps, { id, frozen, to, about }, steps);
     return { ...made, request: withArtifact(request, made.artifact) };
   } finally {
-    await parts.folders.remove(to);
+    await deps.folders.remove(to);
   }
 }
 
@@ -171,7 +171,7 @@ async function publish(
  * Publishes the root filesystem, and the files that the driver needs to restore the guest on it.
  */
 async function publishFiles(
-  parts: CommitWorkParts,
+  deps: CommitWorkDeps,
   of: {
     readonly id: string;
     readonly frozen: DriverSnapshot;
@@ -181,7 +181,7 @@ async function publishFiles(
   },
   { signal, enter, say }: CommitSteps,
 ): Promise<Omit<Made, "request">> {
-  const { driver } = parts;
+  const { driver } = deps;
   const { id, to, about } = of;
   const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to }, { signal });
   const exported = await driver.exportSnapshot(flat.snapshot, { signal });
@@ -191,11 +191,11 @@ async function publishFiles(
   }));
   // Names the files in the job before they exist, so that they never count as orphans.
   await enter("GENERATING_JSON", 65, { artifact_ids: files.map((file) => file.artifact_id) });
-  const artifact = await publishFile(parts, { path: to, ...flat.rootfs }, about);
+  const artifact = await publishFile(deps, { path: to, ...flat.rootfs }, about);
   for (const file of files) {
     signal.throwIfAborted();
     const { artifact_id } = file;
-    await publishFile(parts, file, { artifact_id, build_key: `frozen:${artifact_id}` });
+    await publishFile(deps, file, { artifact_id, build_key: `frozen:${artifact_id}` });
   }
   const { artifact_id, data_bytes, digest } = artifact;
   say(`artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`);
@@ -223,7 +223,7 @@ export const frozenOf = (
 
 /** Writes the record. From then on it is a template like any other. */
 async function define(
-  { records, nodes, facts, clock }: CommitWorkParts,
+  { records, nodes, facts, clock }: CommitWorkDeps,
   job: JobRecord,
   made: Made & {
     readonly parent: TemplateRecord | undefined;

@@ -22,7 +22,7 @@ import type { Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";
 import { operationEnd, operationId } from "./snapshots.ts";
 
-export interface DeliveryParts {
+export interface DeliveryDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "all" | "self">;
@@ -35,12 +35,12 @@ export interface DeliveryParts {
  * snapshot_not_delivered, job_deadline_exceeded, no_quorum
  */
 export async function deliverSnapshot(
-  parts: DeliveryParts,
+  deps: DeliveryDeps,
   id: string,
   request: DeliverSnapshotRequest,
   context: CallContext,
 ): Promise<SnapshotOperation> {
-  const { records, clock, nodes } = parts;
+  const { records, clock, nodes } = deps;
   const asked_nodes = askedNodes(request);
   const requestId = request.request_id ?? context.requestId;
   const wanted = pendingJob(
@@ -57,13 +57,13 @@ export async function deliverSnapshot(
       asked_nodes,
     },
   );
-  const answer = (job: JobRecord) => operationEnd(parts, job, context);
+  const answer = (job: JobRecord) => operationEnd(deps, job, context);
   const earlier = await records.read("job", wanted.job_id);
   if (earlier !== undefined) {
     assertSameRequest(earlier, wanted);
     return answer(earlier);
   }
-  const { carrier, targets, skipped } = await plan(parts, id, asked_nodes);
+  const { carrier, targets, skipped } = await plan(deps, id, asked_nodes);
   assertNoOther(records.list("job"), wanted);
   const job: JobRecord = {
     ...wanted,
@@ -81,7 +81,7 @@ export async function deliverSnapshot(
 }
 
 async function plan(
-  { catalog, records, nodes }: DeliveryParts,
+  { catalog, records, nodes }: DeliveryDeps,
   id: string,
   asked: readonly string[],
 ): Promise<DeliveryPlan> {

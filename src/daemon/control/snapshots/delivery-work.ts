@@ -19,15 +19,15 @@ import {
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { publishFile, type PublisherParts } from "../artifacts/publish-file.ts";
+import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { replicasOf, type KeyedQueue } from "../records/records.ts";
 import { frozenOf, type CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
-export interface DeliveryWorkParts extends PublisherParts {
+export interface DeliveryWorkDeps extends PublisherDeps {
   readonly catalog: Catalog;
-  readonly store: PublisherParts["store"] & Pick<ArtifactStore, "find">;
+  readonly store: PublisherDeps["store"] & Pick<ArtifactStore, "find">;
   readonly nodes: Pick<Nodes, "get" | "onChange">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
@@ -44,16 +44,16 @@ const COPYING = { from: 70, to: 99 } as const;
  * snapshot_operation_in_progress, template_has_no_ready_replica, snapshot_not_delivered, …
  */
 export async function deliver(
-  parts: DeliveryWorkParts,
+  deps: DeliveryWorkDeps,
   job: JobRecord,
   steps: CommitSteps,
 ): Promise<void> {
   steps.signal.throwIfAborted();
   await steps.enter("GENERATING_JSON", 10);
-  const claimed = await claim(parts, job);
-  const frozen = await publishFrozen(parts, claimed, steps);
-  await widen(parts, job, frozen);
-  const progress = await awaitCopies(parts, job, steps);
+  const claimed = await claim(deps, job);
+  const frozen = await publishFrozen(deps, claimed, steps);
+  await widen(deps, job, frozen);
+  const progress = await awaitCopies(deps, job, steps);
   const error = deliveryError(progress);
   if (error !== undefined) throw error;
 }
@@ -64,7 +64,7 @@ export async function deliver(
  * @throws AppError snapshot_not_found, snapshot_deleting, wrong_status,
  * snapshot_operation_in_progress
  */
-async function claim({ records }: DeliveryWorkParts, job: JobRecord): Promise<TemplateRecord> {
+async function claim({ records }: DeliveryWorkDeps, job: JobRecord): Promise<TemplateRecord> {
   const { job_id: jobId, resource_id: id } = job;
   for (;;) {
     const seen = records.get("template", id)?.job_id ?? "";
@@ -85,11 +85,11 @@ async function claim({ records }: DeliveryWorkParts, job: JobRecord): Promise<Te
 
 /** Publishes the snapshot's files as artifacts, if necessary. */
 async function publishFrozen(
-  parts: DeliveryWorkParts,
+  deps: DeliveryWorkDeps,
   snapshot: TemplateRecord,
   { signal, enter, say }: CommitSteps,
 ): Promise<Frozen> {
-  const { records, store, driver, replicas } = parts;
+  const { records, store, driver, replicas } = deps;
   const { template_id: id, frozen, generation } = snapshot;
   const isHere = ({ artifact_id }: Frozen["files"][number]): boolean => {
     const artifact = records.get("artifact", artifact_id);
@@ -108,7 +108,7 @@ async function publishFrozen(
     const { artifact_id } = file;
     signal.throwIfAborted();
     const about = { artifact_id, build_key: `frozen:${artifact_id}` };
-    await parts.files.run(artifact_id, () => publishFile(parts, file, about));
+    await deps.files.run(artifact_id, () => publishFile(deps, file, about));
   }
   say(`published as artifacts: ${named.map((file) => file.artifact_id).join(", ")}`);
   return frozenOf(made, { generation, templateId: made.templateId }, description, named);
@@ -116,7 +116,7 @@ async function publishFrozen(
 
 /** Adds the nodes to the record, which makes them fetch the snapshot. */
 async function widen(
-  { records, clock }: DeliveryWorkParts,
+  { records, clock }: DeliveryWorkDeps,
   { job_id: jobId, resource_id: id, target_nodes = [] }: JobRecord,
   frozen: Frozen,
 ): Promise<void> {
@@ -140,11 +140,11 @@ async function widen(
 
 /** Waits until each node's replica is READY, or has failed for good. */
 async function awaitCopies(
-  parts: DeliveryWorkParts,
+  deps: DeliveryWorkDeps,
   job: JobRecord,
   { signal, enter, say }: CommitSteps,
 ): Promise<DeliveryProgress> {
-  const { catalog, nodes, records } = parts;
+  const { catalog, nodes, records } = deps;
   const { resource_id: id, target_nodes: targets = [] } = job;
   // Failures from before this start are retried automatically, so only their new result counts.
   const failedBefore = new Set(
@@ -195,13 +195,13 @@ async function awaitCopies(
  * After a cancellation, nodes without the snapshot are removed from the record.
  */
 export async function dropDelivery(
-  parts: Pick<DeliveryWorkParts, "records" | "catalog"> & {
+  deps: Pick<DeliveryWorkDeps, "records" | "catalog"> & {
     readonly release: (artifactId: string, except: { readonly jobId: string }) => Promise<void>;
   },
   { job_id: jobId, resource_id: id }: JobRecord,
   isCancelled: boolean,
 ): Promise<void> {
-  const { records, catalog } = parts;
+  const { records, catalog } = deps;
   const job = await records.read("job", jobId);
   if (isCancelled) {
     const ready = new Set(
@@ -222,7 +222,7 @@ export async function dropDelivery(
   for (const artifactId of job?.artifact_ids ?? []) {
     if (named.some((file) => file.artifact_id === artifactId)) continue;
     if (records.get("artifact", artifactId) !== undefined) {
-      await parts.release(artifactId, { jobId });
+      await deps.release(artifactId, { jobId });
     }
   }
 }

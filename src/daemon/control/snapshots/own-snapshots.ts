@@ -20,7 +20,7 @@ import { changeStatus } from "./sandbox-jobs.ts";
 import type { KeptSnapshot } from "../replicas/made-replicas.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
-export interface OwnSnapshotParts {
+export interface OwnSnapshotDeps {
   readonly catalog: Pick<Catalog, "get" | "list">;
   readonly records: Records;
   readonly facts: Facts;
@@ -43,15 +43,15 @@ export interface OwnSnapshotParts {
 const RETRY_MS = 2_000;
 
 export class OwnSnapshots {
-  readonly #parts: OwnSnapshotParts;
+  readonly #deps: OwnSnapshotDeps;
   /** Snapshots without record and card that were already logged. */
   readonly #nameless = new Set<string>();
   #looking: Promise<void> | undefined;
   #timer: { cancel(): void } | undefined;
   #stopped = false;
 
-  constructor(parts: OwnSnapshotParts) {
-    this.#parts = parts;
+  constructor(deps: OwnSnapshotDeps) {
+    this.#deps = deps;
   }
 
   /** Checks all snapshots. Continues with the others when one fails. */
@@ -67,7 +67,7 @@ export class OwnSnapshots {
   }
 
   async #look(): Promise<void> {
-    const { catalog, records, facts, replicas, log, clock } = this.#parts;
+    const { catalog, records, facts, replicas, log, clock } = this.#deps;
     const here = [...replicas.ofSandboxes()];
     const isHere = new Set(here.map(({ id }) => id));
     let isOpen = false;
@@ -99,7 +99,7 @@ export class OwnSnapshots {
 
   /** @returns false if it has to wait for other nodes */
   async #settle(one: KeptSnapshot): Promise<boolean> {
-    const { catalog, replicas, facts } = this.#parts;
+    const { catalog, replicas, facts } = this.#deps;
     const { id, snapshot } = one;
     const entry = catalog.get(CLUSTER, "template", id);
     if (entry !== undefined && entry.value === undefined) {
@@ -128,7 +128,7 @@ export class OwnSnapshots {
    * impossible now.
    */
   async #giveRecord({ id, snapshot, reason }: KeptSnapshot): Promise<TemplateRecord | undefined> {
-    const { catalog, records, replicas, facts, clock, log, isInTouch } = this.#parts;
+    const { catalog, records, replicas, facts, clock, log, isInTouch } = this.#deps;
     if (!isInTouch()) return undefined;
     // Reads from a quorum first, because the snapshot may have been deleted while this node was
     // away.
@@ -157,7 +157,7 @@ export class OwnSnapshots {
    * removed.
    */
   async #takePlace(id: string, record: TemplateRecord): Promise<TemplateRecord> {
-    const { records, facts, clock } = this.#parts;
+    const { records, facts, clock } = this.#deps;
     const at = new Date(clock.now()).toISOString();
     const withSelf = (nodes: readonly string[]) => [...new Set([...nodes, facts.nodeId])].sort();
     const changed = await records.update("template", id, (now) => {
@@ -176,15 +176,15 @@ export class OwnSnapshots {
   }
 
   async #tellReady(record: TemplateRecord, snapshot: DriverSnapshot): Promise<void> {
-    const { facts, replicas } = this.#parts;
+    const { facts, replicas } = this.#deps;
     const id = record.template_id;
     if (facts.get("replica", id)?.status !== "READY") await replicas.adopt(record, snapshot);
     if (record.status !== "FAILED") return;
-    await changeStatus(this.#parts, id, { from: "FAILED", event: "ready" }, { last_error: "" });
+    await changeStatus(this.#deps, id, { from: "FAILED", event: "ready" }, { last_error: "" });
   }
 
   async #tellWaiting(record: TemplateRecord, reason: string): Promise<void> {
-    const { facts, replicas } = this.#parts;
+    const { facts, replicas } = this.#deps;
     const id = record.template_id;
     // The files can be fetched from other nodes, and the replica worker reports on that.
     if (replicas.canFetch(id)) return;
@@ -195,7 +195,7 @@ export class OwnSnapshots {
   }
 
   async #tellGone(id: string, replica: ReplicaStatus): Promise<boolean> {
-    const { facts, records, replicas } = this.#parts;
+    const { facts, records, replicas } = this.#deps;
     const record = records.get("template", id);
     if (record === undefined || replica.status !== "READY" || replicas.canFetch(id)) return true;
     await this.#tellFailed(record, replica, `the files of ${id} are gone from ${facts.nodeId}`);
@@ -207,7 +207,7 @@ export class OwnSnapshots {
     replica: Partial<ReplicaStatus>,
     error_message: string,
   ): Promise<void> {
-    const { facts, log } = this.#parts;
+    const { facts, log } = this.#deps;
     const { template_id: id, instance_type, generation } = record;
     const fields = { snapshot_id: id, reason: error_message };
     log.error("a snapshot cannot be started here", fields);

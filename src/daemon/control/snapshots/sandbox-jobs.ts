@@ -14,7 +14,7 @@ import { failJob } from "../jobs/job-record.ts";
 import type { Records } from "../records/records.ts";
 import { dropDelivery } from "./delivery-work.ts";
 
-export interface SandboxJobParts {
+export interface SandboxJobDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly clock: Pick<Clock, "now">;
@@ -28,23 +28,23 @@ export interface SandboxJobParts {
  * @throws AppError no_quorum, catalog_degraded; call it again later
  */
 export async function failSandboxJob(
-  parts: SandboxJobParts,
+  deps: SandboxJobDeps,
   job: JobRecord,
   error: unknown,
 ): Promise<void> {
   const message = errorText(error);
   const id = job.resource_id;
   if (job.operation === "SNAPSHOT_CREATE") {
-    await changeStatus(parts, id, { from: "CREATING", event: "fail" }, { last_error: message });
+    await changeStatus(deps, id, { from: "CREATING", event: "fail" }, { last_error: message });
   }
-  if (job.operation === "COMMIT") await dropCommit(parts, job);
+  if (job.operation === "COMMIT") await dropCommit(deps, job);
   if (job.operation === "SNAPSHOT_DELIVER") {
-    await dropDelivery(parts, job, isAppError(error, "job_cancelled"));
+    await dropDelivery(deps, job, isAppError(error, "job_cancelled"));
   }
-  const at = new Date(parts.clock.now()).toISOString();
+  const at = new Date(deps.clock.now()).toISOString();
   const code = errorCodeOf(error);
   const event = code === "job_cancelled" ? "cancel" : "fail";
-  await parts.records.update("job", job.job_id, (current) =>
+  await deps.records.update("job", job.job_id, (current) =>
     current === undefined || !isActiveJob(current)
       ? undefined
       : failJob(current, event, { message, code }, at),
@@ -53,7 +53,7 @@ export async function failSandboxJob(
 
 /** Changes the snapshot's status, if it is still `from`. */
 export async function changeStatus(
-  { records, clock }: Pick<SandboxJobParts, "records" | "clock">,
+  { records, clock }: Pick<SandboxJobDeps, "records" | "clock">,
   id: string,
   { from, event }: { readonly from: TemplateRecord["status"]; readonly event: "ready" | "fail" },
   change: Partial<TemplateRecord>,
@@ -73,7 +73,7 @@ export async function changeStatus(
 
 /** Releases what a failed commit has published. */
 async function dropCommit(
-  { records, release }: SandboxJobParts,
+  { records, release }: SandboxJobDeps,
   { job_id, resource_id }: JobRecord,
 ): Promise<void> {
   // The node may have died after writing the record, and the job was cancelled meanwhile.

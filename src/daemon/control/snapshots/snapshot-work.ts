@@ -30,15 +30,15 @@ import { JobTimes, enterPhase, finishJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { commitSandbox, type CommitSteps, type CommitWorkParts } from "./commit-work.ts";
-import { deliver, type DeliveryWorkParts } from "./delivery-work.ts";
+import { commitSandbox, type CommitSteps, type CommitWorkDeps } from "./commit-work.ts";
+import { deliver, type DeliveryWorkDeps } from "./delivery-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import { changeStatus, failSandboxJob, type SandboxJobParts } from "./sandbox-jobs.ts";
+import { changeStatus, failSandboxJob, type SandboxJobDeps } from "./sandbox-jobs.ts";
 
-export interface SnapshotWorkParts
-  extends CommitWorkParts, SandboxJobParts, Omit<DeliveryWorkParts, "replicas"> {
+export interface SnapshotWorkDeps
+  extends CommitWorkDeps, SandboxJobDeps, Omit<DeliveryWorkDeps, "replicas"> {
   readonly catalog: Catalog;
-  readonly store: DeliveryWorkParts["store"];
+  readonly store: DeliveryWorkDeps["store"];
   readonly nodes: Pick<Nodes, "all" | "get" | "onChange">;
   readonly space: Pick<Space, "hold" | "assertWritable">;
   readonly sandboxes: Sandboxes;
@@ -48,7 +48,7 @@ export interface SnapshotWorkParts
   >;
   readonly refs: Pick<RuntimeRefs, "nextGeneration">;
   readonly jobLog: JobLog;
-  readonly clock: CommitWorkParts["clock"];
+  readonly clock: CommitWorkDeps["clock"];
   readonly log: Log;
   readonly templatesDir: string;
 }
@@ -67,19 +67,19 @@ interface Running {
 }
 
 export class SnapshotsWorker {
-  readonly #parts: SnapshotWorkParts;
+  readonly #deps: SnapshotWorkDeps;
   readonly #running = new Map<string, Running>();
   readonly #times: JobTimes;
   #stopping = false;
   #unsubscribe: () => void = () => undefined;
 
-  constructor(parts: SnapshotWorkParts) {
-    this.#parts = parts;
-    this.#times = new JobTimes(parts.clock);
+  constructor(deps: SnapshotWorkDeps) {
+    this.#deps = deps;
+    this.#times = new JobTimes(deps.clock);
   }
 
   start(): void {
-    const { catalog, records } = this.#parts;
+    const { catalog, records } = this.#deps;
     this.#unsubscribe = catalog.subscribe((entry) => {
       const job = entry.kind === "job" ? records.get("job", entry.id) : undefined;
       if (job !== undefined) this.#consider(job);
@@ -90,7 +90,7 @@ export class SnapshotsWorker {
   }
 
   reconcile(): void {
-    const { records, clock } = this.#parts;
+    const { records, clock } = this.#deps;
     for (const job of records.list("job")) this.#consider(job);
     inTurns(clock, records.list("template"), SCANNED_PER_TURN, (one) => void this.#endOrphan(one));
   }
@@ -117,7 +117,7 @@ export class SnapshotsWorker {
   }
 
   #isOwn(job: JobRecord): boolean {
-    return isSandboxJob(job) && isActiveJob(job) && job.node_id === this.#parts.facts.nodeId;
+    return isSandboxJob(job) && isActiveJob(job) && job.node_id === this.#deps.facts.nodeId;
   }
 
   #consider(job: JobRecord): void {
@@ -133,7 +133,7 @@ export class SnapshotsWorker {
     this.#times.see(job.job_id);
     const abort = new AbortController();
     if (job.cancel_requested === true) abort.abort(cancelledBy(job));
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const done = this.#run(job, abort)
       .catch((error: unknown) => {
         log.warn("a snapshot operation could not be settled yet", {
@@ -151,14 +151,14 @@ export class SnapshotsWorker {
    * next node that reads it completes a write which only a minority of the voters had accepted.
    */
   async #endOrphan(template: TemplateRecord): Promise<void> {
-    const { facts, records, log } = this.#parts;
+    const { facts, records, log } = this.#deps;
     const { template_id: id, job_id: jobId = "", origin_node_id: origin, status } = template;
     if (status !== "CREATING" || origin !== facts.nodeId || this.#running.has(jobId)) return;
     try {
       const job = await records.read("job", jobId);
       if (this.#stopping || (job !== undefined && isActiveJob(job))) return;
       const last_error = job?.error_message ?? "the job that took the snapshot has ended";
-      await changeStatus(this.#parts, id, { from: "CREATING", event: "fail" }, { last_error });
+      await changeStatus(this.#deps, id, { from: "CREATING", event: "fail" }, { last_error });
     } catch (error) {
       log.info("a snapshot without a job has not been failed yet", {
         snapshot_id: id,
@@ -169,7 +169,7 @@ export class SnapshotsWorker {
 
   /** Ends a delivery whose node can't do it. Any node that notices may call it. */
   async #endAbandoned(job: JobRecord): Promise<void> {
-    const { nodes, log } = this.#parts;
+    const { nodes, log } = this.#deps;
     const { job_id, node_id: carrier = "" } = job;
     this.#times.see(job_id);
     const error = abandonedDelivery(job, {
@@ -186,7 +186,7 @@ export class SnapshotsWorker {
   }
 
   async #run(job: JobRecord, abort: AbortController): Promise<void> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     // The job is RUNNING without this worker: it began before the last start, or its result could
     // not be written.
     const isLeftOver = job.status === "RUNNING";
@@ -213,7 +213,7 @@ export class SnapshotsWorker {
   }
 
   async #create(job: JobRecord, signal: AbortSignal): Promise<void> {
-    const { facts, records, sandboxes, replicas, space, clock } = this.#parts;
+    const { facts, records, sandboxes, replicas, space, clock } = this.#deps;
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     signal.throwIfAborted();
     await this.#enter(job, "SNAPSHOTTING", 10);
@@ -270,7 +270,7 @@ export class SnapshotsWorker {
     spec: SandboxRequest,
     signal: AbortSignal,
   ): Promise<DriverSnapshot> {
-    const { sandboxes, space, driver, templatesDir } = this.#parts;
+    const { sandboxes, space, driver, templatesDir } = this.#deps;
     const bytes = driver.name === "rootfs" ? 0 : snapshotBytes(guestSpecOf(spec));
     const room = await space.hold(bytes, "snapshot");
     try {
@@ -290,18 +290,18 @@ export class SnapshotsWorker {
   }
 
   async #commit(job: JobRecord, signal: AbortSignal): Promise<void> {
-    await commitSandbox(this.#parts, job, this.#steps(job, signal));
+    await commitSandbox(this.#deps, job, this.#steps(job, signal));
     await this.#handOver(job);
   }
 
   async #deliver(job: JobRecord, signal: AbortSignal): Promise<void> {
-    await deliver(this.#parts, job, this.#steps(job, signal));
+    await deliver(this.#deps, job, this.#steps(job, signal));
     await this.#finish(job);
   }
 
   /** The template's leader continues from here. */
   async #handOver(job: JobRecord): Promise<void> {
-    const { records } = this.#parts;
+    const { records } = this.#deps;
     const template = await records.read("template", job.resource_id);
     if (template?.job_id !== job.job_id) {
       throw new AppError("job_interrupted", "the operation was interrupted: try again");
@@ -317,12 +317,12 @@ export class SnapshotsWorker {
   async #finishCreate(job: JobRecord, bytes: number): Promise<void> {
     const to = { from: "CREATING", event: "ready" } as const;
     const change = { rootfs_size_bytes_at_snapshot: bytes };
-    await changeStatus(this.#parts, job.resource_id, to, change);
+    await changeStatus(this.#deps, job.resource_id, to, change);
     await this.#finish(job);
   }
 
   async #rollback(job: JobRecord, signal: AbortSignal): Promise<void> {
-    const { records, catalog, sandboxes, replicas, refs, space } = this.#parts;
+    const { records, catalog, sandboxes, replicas, refs, space } = this.#deps;
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     signal.throwIfAborted();
     await this.#enter(job, "ROLLBACK_PREPARING");
@@ -354,7 +354,7 @@ export class SnapshotsWorker {
 
   /** Settles an operation after a restart. The files on the disk show whether it succeeded. */
   async #settle(job: JobRecord): Promise<void> {
-    const { replicas, sandboxes } = this.#parts;
+    const { replicas, sandboxes } = this.#deps;
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     if (job.operation === "COMMIT") return this.#handOver(job);
     // Its disk may have come back since the last regular look.
@@ -376,7 +376,7 @@ export class SnapshotsWorker {
   }
 
   async #fail(job: JobRecord, error: unknown): Promise<void> {
-    const { records, replicas, folders, templatesDir } = this.#parts;
+    const { records, replicas, folders, templatesDir } = this.#deps;
     const id = job.resource_id;
     this.#say(job, "error", errorText(error));
     if (job.operation === "SNAPSHOT_CREATE") {
@@ -389,7 +389,7 @@ export class SnapshotsWorker {
         await folders.remove(join(templatesDir, id));
       }
     }
-    await failSandboxJob(this.#parts, job, error);
+    await failSandboxJob(this.#deps, job, error);
     this.#times.forget(job.job_id);
   }
 
@@ -400,7 +400,7 @@ export class SnapshotsWorker {
     change: Partial<JobRecord> = {},
   ): Promise<void> {
     const at = this.#now();
-    const { facts, records } = this.#parts;
+    const { facts, records } = this.#deps;
     const next = await records.update("job", job.job_id, (current) =>
       current === undefined || !isActiveJob(current)
         ? undefined
@@ -420,7 +420,7 @@ export class SnapshotsWorker {
 
   async #finish(job: JobRecord): Promise<void> {
     const at = this.#now();
-    await this.#parts.records.update("job", job.job_id, (current) =>
+    await this.#deps.records.update("job", job.job_id, (current) =>
       current === undefined || !isActiveJob(current)
         ? undefined
         : { ...finishJob(current, at), template_status: "READY" },
@@ -429,11 +429,11 @@ export class SnapshotsWorker {
   }
 
   #say(job: JobRecord, level: "info" | "warn" | "error", message: string): void {
-    this.#parts.jobLog.append(job.job_id, level, message);
+    this.#deps.jobLog.append(job.job_id, level, message);
   }
 
   #now(): string {
-    return new Date(this.#parts.clock.now()).toISOString();
+    return new Date(this.#deps.clock.now()).toISOString();
   }
 }
 

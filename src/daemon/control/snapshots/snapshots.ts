@@ -42,7 +42,7 @@ import type { SandboxAsks, SandboxPlace } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-queries.ts";
 
-export interface SnapshotParts {
+export interface SnapshotDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "get" | "self" | "isMember">;
@@ -90,14 +90,14 @@ export interface Snapshots {
   ): Promise<SnapshotOperation>;
 }
 
-type PlaceParts = Pick<SnapshotParts, "sandboxes" | "nodes" | "clusterRefs" | "sandboxAsks">;
+type PlaceDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxAsks">;
 
 /**
  * Returns the sandbox's id and node, after asking the other nodes if necessary.
  * @throws AppError sandbox_not_found, peer_unreachable
  */
 export async function placeOfSandbox(
-  { sandboxes, nodes, clusterRefs, sandboxAsks }: PlaceParts,
+  { sandboxes, nodes, clusterRefs, sandboxAsks }: PlaceDeps,
   idOrName: string,
 ): Promise<SandboxPlace> {
   const isIt = (one: SandboxInfo) => one.sandbox_id === idOrName || one.name === idOrName;
@@ -126,8 +126,8 @@ const notFound = (idOrName: string): AppError =>
   new AppError("sandbox_not_found", `sandbox ${JSON.stringify(idOrName)} not found`);
 
 /** @throws AppError as `placeOfSandbox` */
-export async function nodeOfSandbox(parts: PlaceParts, sandboxId: string): Promise<string> {
-  const { nodeId, isEnded } = await placeOfSandbox(parts, sandboxId);
+export async function nodeOfSandbox(deps: PlaceDeps, sandboxId: string): Promise<string> {
+  const { nodeId, isEnded } = await placeOfSandbox(deps, sandboxId);
   if (isEnded) throw notFound(sandboxId);
   return nodeId;
 }
@@ -137,7 +137,7 @@ export async function nodeOfSandbox(parts: PlaceParts, sandboxId: string): Promi
  * text itself when there is none: a repeated request may be about a sandbox that is gone.
  */
 export async function idOfSandbox(
-  { sandboxes, sandboxAsks }: Pick<PlaceParts, "sandboxes" | "sandboxAsks">,
+  { sandboxes, sandboxAsks }: Pick<PlaceDeps, "sandboxes" | "sandboxAsks">,
   idOrName: string,
 ): Promise<string> {
   const own = sandboxes.list().find((one) => one.name === idOrName);
@@ -151,8 +151,8 @@ const sha256Hex = (text: string): string => createHash("sha256").update(text).di
 /** The same request id always gives the same job id, for any operation. */
 export const operationId = (requestId: string): string => `op-${sha256Hex(requestId).slice(0, 24)}`;
 
-export function createSnapshots(parts: SnapshotParts): Snapshots {
-  const { catalog, records, nodes, clock } = parts;
+export function createSnapshots(deps: SnapshotDeps): Snapshots {
+  const { catalog, records, nodes, clock } = deps;
   const now = () => new Date(clock.now()).toISOString();
 
   const newJob = (
@@ -194,9 +194,9 @@ export function createSnapshots(parts: SnapshotParts): Snapshots {
     const earlier = await records.read("job", wanted.job_id);
     if (earlier !== undefined) {
       assertSameRequest(earlier, wanted);
-      return operationEnd(parts, earlier, context);
+      return operationEnd(deps, earlier, context);
     }
-    const node_id = await nodeOfSandbox(parts, wanted.sandbox_id ?? "");
+    const node_id = await nodeOfSandbox(deps, wanted.sandbox_id ?? "");
     guard(node_id);
     assertNoOther(records.list("job"), wanted);
     const job = { ...wanted, node_id };
@@ -205,7 +205,7 @@ export function createSnapshots(parts: SnapshotParts): Snapshots {
       assertSameRequest(current, job);
       return undefined;
     });
-    return operationEnd(parts, written ?? job, context);
+    return operationEnd(deps, written ?? job, context);
   };
 
   const remove: Snapshots["remove"] = async (id, request, context) => {
@@ -222,7 +222,7 @@ export function createSnapshots(parts: SnapshotParts): Snapshots {
       return ended(earlier);
     }
     try {
-      await parts.deletions.remove(id, { force: false, actor: context.actor });
+      await deps.deletions.remove(id, { force: false, actor: context.actor });
     } catch (error) {
       // Another request has deleted it meanwhile. `findSnapshot` throws the error for snapshots.
       if (isAppError(error, "template_not_found")) findSnapshot(records, id);
@@ -242,7 +242,7 @@ export function createSnapshots(parts: SnapshotParts): Snapshots {
   return {
     create(sandboxId, request, context) {
       const job = newJob("SNAPSHOT_CREATE", request.request_id ?? context.requestId, {
-        resource_id: newSnapshotId(parts.random),
+        resource_id: newSnapshotId(deps.random),
         phase: "SNAPSHOTTING",
         sandbox_id: sandboxId,
         template_status: "CREATING",
@@ -274,12 +274,12 @@ export function createSnapshots(parts: SnapshotParts): Snapshots {
  * deleted with its snapshot
  */
 export async function operationEnd(
-  parts: Parameters<typeof jobEnd>[0],
+  deps: Parameters<typeof jobEnd>[0],
   job: JobRecord,
   { signal }: Pick<CallContext, "signal">,
 ): Promise<SnapshotOperation> {
   try {
-    return ended(await jobEnd(parts, job, LIMITS.snapshotOperationMs, signal));
+    return ended(await jobEnd(deps, job, LIMITS.snapshotOperationMs, signal));
   } catch (cause) {
     if (!isAppError(cause, "job_not_found")) throw cause;
     const text = `snapshot ${job.resource_id} was deleted during the operation`;

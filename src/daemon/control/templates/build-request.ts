@@ -26,7 +26,7 @@ import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 import { sourceOf } from "../builds/step-builds.ts";
 
-export interface BuildRequestParts {
+export interface BuildRequestDeps {
   readonly records: Records;
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly queries: Pick<Queries, "template">;
@@ -43,7 +43,7 @@ export interface BuildRequestParts {
 }
 
 /** Names templates by their id, so that a build does not change with a tag. */
-function withIds(request: BuildTemplateRequest, { queries }: BuildRequestParts) {
+function withIds(request: BuildTemplateRequest, { queries }: BuildRequestDeps) {
   const stages = request.stages.map((stage) =>
     stage.template === undefined
       ? stage
@@ -52,7 +52,7 @@ function withIds(request: BuildTemplateRequest, { queries }: BuildRequestParts) 
   return { ...request, stages };
 }
 
-function assertGuests({ nodes }: BuildRequestParts): void {
+function assertGuests({ nodes }: BuildRequestDeps): void {
   const all = nodes.all();
   if (all.length === 0 || all.some(({ driver }) => driver !== "rootfs")) return;
   const what = "steps need a guest to run in, and every node only makes root filesystems";
@@ -66,11 +66,11 @@ function assertGuests({ nodes }: BuildRequestParts): void {
  * @throws AppError upgrade_incomplete, no_quorum
  */
 export async function reserveBuild(
-  parts: BuildRequestParts,
+  deps: BuildRequestDeps,
   context: CallContext,
   about: ReservedBuild = {},
 ): Promise<string> {
-  const { records, nodes, clock, random, jobDeadlineMs } = parts;
+  const { records, nodes, clock, random, jobDeadlineMs } = deps;
   assertAllReadBuilds(nodes.all());
   const templateId = newTemplateId(random);
   const job = pendingJob(
@@ -88,13 +88,13 @@ export async function reserveBuild(
     },
   );
   await records.update("job", job.job_id, () => job, { isNew: true });
-  parts.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
+  deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   return job.job_id;
 }
 
 /** @throws AppError job_not_found, job_not_active when it has its steps already */
-async function fill(parts: BuildRequestParts, jobId: string, change: Partial<JobRecord>) {
-  const { records, clock, jobDeadlineMs } = parts;
+async function fill(deps: BuildRequestDeps, jobId: string, change: Partial<JobRecord>) {
+  const { records, clock, jobDeadlineMs } = deps;
   const at = new Date(clock.now()).toISOString();
   const deadline_at = new Date(clock.now() + jobDeadlineMs).toISOString();
   const job = await records.update("job", jobId, (current) => {
@@ -102,14 +102,14 @@ async function fill(parts: BuildRequestParts, jobId: string, change: Partial<Job
     if (!isActiveJob(current) || reservedOf(current) === undefined) {
       throw new AppError("job_not_active", `job ${jobId} has its steps already, or has ended`);
     }
-    return { ...current, ...change, submitted_to: parts.nodes.self, updated_at: at, deadline_at };
+    return { ...current, ...change, submitted_to: deps.nodes.self, updated_at: at, deadline_at };
   });
   return job?.template_id ?? "";
 }
 
-async function cancelOlder(parts: BuildRequestParts, jobId: string, name = ""): Promise<void> {
+async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Promise<void> {
   if (name === "") return;
-  const { records, cancelJob } = parts;
+  const { records, cancelJob } = deps;
   const own = records.get("job", jobId);
   for (const job of [...records.list("job")]) {
     const isSame = job.operation === "BUILD" && job.request?.display_name === name;
@@ -127,27 +127,27 @@ async function cancelOlder(parts: BuildRequestParts, jobId: string, name = ""): 
  * driver_unsupported, job_not_found, job_not_active, upgrade_incomplete, no_quorum
  */
 export async function submitBuild(
-  parts: BuildRequestParts,
+  deps: BuildRequestDeps,
   asked: BuildTemplateRequest,
   context: CallContext,
   reserved?: string,
 ): Promise<string> {
   assertBuild(asked);
   for (const { image = "scratch" } of asked.stages) {
-    if (image !== "scratch") parts.checkReference(image);
+    if (image !== "scratch") deps.checkReference(image);
   }
-  assertGuests(parts);
-  const job = reserved === undefined ? undefined : await parts.records.read("job", reserved);
-  const request = withIds({ ...(job && reservedOf(job)), ...asked }, parts);
+  assertGuests(deps);
+  const job = reserved === undefined ? undefined : await deps.records.read("job", reserved);
+  const request = withIds({ ...(job && reservedOf(job)), ...asked }, deps);
   const build = storedBuild(request);
   const image = normalizeFromImage(imageRequestOf(request, sourceOf(build)));
-  targetNodes(parts.nodes.all(), image.distribution_scope ?? []);
-  const jobId = reserved ?? (await reserveBuild(parts, context));
+  targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
+  const jobId = reserved ?? (await reserveBuild(deps, context));
   if (asked.registry_password !== undefined) {
     const { registry_username: username = "", registry_password: password } = asked;
-    parts.builds.keepCredentials(jobId, { username, password });
+    deps.builds.keepCredentials(jobId, { username, password });
   }
-  await fill(parts, jobId, {
+  await fill(deps, jobId, {
     build,
     request: image,
     source_image_ref: image.source_image_ref,
@@ -155,8 +155,8 @@ export async function submitBuild(
     writable_layer_size: image.writable_layer_size,
     network_type: image.network_type ?? "tap",
   });
-  parts.jobLog.append(jobId, "info", `building on ${baseOf(build)}`);
-  await cancelOlder(parts, jobId, request.display_name);
-  parts.builds.reconcile();
+  deps.jobLog.append(jobId, "info", `building on ${baseOf(build)}`);
+  await cancelOlder(deps, jobId, request.display_name);
+  deps.builds.reconcile();
   return jobId;
 }

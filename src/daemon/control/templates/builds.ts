@@ -16,7 +16,7 @@ import {
 import type { Lease } from "../../../gossip/index.ts";
 import { JobTimes } from "../jobs/job-record.ts";
 import { endWith, isLeftToOthers } from "./job-capacity.ts";
-import { JobRun, cancelled, type BuildParts } from "./job-run.ts";
+import { JobRun, cancelled, type BuildDeps } from "./job-run.ts";
 
 interface Running {
   readonly abort: AbortController;
@@ -33,7 +33,7 @@ const isWaiting = (job: JobRecord): boolean =>
   reservedOf(job) !== undefined && job.cancel_requested !== true;
 
 export class BuildsWorker {
-  readonly #parts: BuildParts;
+  readonly #deps: BuildDeps;
   readonly #running = new Map<string, Running>();
   /** Jobs that may be active. Events come by the thousand when a node joins, and skip the rest. */
   readonly #open = new Set<string>();
@@ -43,15 +43,15 @@ export class BuildsWorker {
   readonly #unsubscribe: (() => void)[] = [];
   readonly #stop = new AbortController();
 
-  constructor(parts: BuildParts) {
-    this.#parts = parts;
-    this.#times = new JobTimes(parts.clock);
-    this.#slots = new PQueue({ concurrency: parts.concurrency });
+  constructor(deps: BuildDeps) {
+    this.#deps = deps;
+    this.#times = new JobTimes(deps.clock);
+    this.#slots = new PQueue({ concurrency: deps.concurrency });
   }
 
   /** Follows jobs and leaderships from now on. */
   start(): void {
-    const { catalog, leases } = this.#parts;
+    const { catalog, leases } = this.#deps;
     this.#unsubscribe.push(
       catalog.subscribe((entry) => {
         if (entry.kind !== "job") return;
@@ -79,14 +79,14 @@ export class BuildsWorker {
   }
 
   reconcile(): void {
-    for (const job of this.#parts.records.list("job")) this.#open.add(job.job_id);
+    for (const job of this.#deps.records.list("job")) this.#open.add(job.job_id);
     this.#lookAtOpen();
   }
 
   #lookAtOpen(): void {
     if (this.#stop.signal.aborted) return;
     for (const id of [...this.#open].sort()) {
-      const job = this.#parts.records.get("job", id);
+      const job = this.#deps.records.get("job", id);
       if (job === undefined || !isTemplateJob(job)) {
         this.#open.delete(id);
         continue;
@@ -101,7 +101,7 @@ export class BuildsWorker {
       const running = this.#running.get(job.job_id);
       if (running === undefined) {
         if (isWaiting(job) && this.#times.leftMs(job) > 0) continue;
-        if (!isLeftToOthers(job, this.#parts.nodes)) this.#start(job);
+        if (!isLeftToOthers(job, this.#deps.nodes)) this.#start(job);
       } else if (job.cancel_requested === true) running.abort.abort(cancelled(job));
     }
   }
@@ -125,11 +125,11 @@ export class BuildsWorker {
   #forget(jobId: string): void {
     this.#credentials.delete(jobId);
     this.#times.forget(jobId);
-    this.#parts.facts.put("job-progress", jobId, undefined, { sync: false }).catch(() => undefined);
+    this.#deps.facts.put("job-progress", jobId, undefined, { sync: false }).catch(() => undefined);
   }
 
   #start(job: JobRecord): void {
-    const { leases, clock, log } = this.#parts;
+    const { leases, clock, log } = this.#deps;
     const abort = new AbortController();
     const { job_id: jobId, template_id: templateId } = job;
     const done = leases
@@ -146,7 +146,7 @@ export class BuildsWorker {
   }
 
   async #run(jobId: string, abort: AbortController, lease: Lease): Promise<void> {
-    const { clock, records, log, leases, nodes } = this.#parts;
+    const { clock, records, log, leases, nodes } = this.#deps;
     const job = records.get("job", jobId);
     if (job === undefined) return;
     const signal = AbortSignal.any([abort.signal, lease.signal]);
@@ -158,7 +158,7 @@ export class BuildsWorker {
         new AppError("job_deadline_exceeded", `the job did not end within ${minutes} minutes`),
       );
     });
-    const run = new JobRun(this.#parts, {
+    const run = new JobRun(this.#deps, {
       jobId,
       lease,
       signal,
@@ -180,14 +180,14 @@ export class BuildsWorker {
       deadline.cancel();
       await this.#dropScratch(jobId);
       const ended = records.get("job", jobId);
-      if (ended !== undefined && !isActiveJob(ended)) this.#parts.onJobEnd(ended);
+      if (ended !== undefined && !isActiveJob(ended)) this.#deps.onJobEnd(ended);
     }
   }
 
   /** Never fails, because the job has to end. What stays is removed later as an orphan. */
   async #dropScratch(jobId: string): Promise<void> {
-    await this.#parts.dropScratch(jobId).catch((error: unknown) => {
-      this.#parts.log.warn("a job's scratch files are not removed", { job_id: jobId, err: error });
+    await this.#deps.dropScratch(jobId).catch((error: unknown) => {
+      this.#deps.log.warn("a job's scratch files are not removed", { job_id: jobId, err: error });
     });
   }
 
@@ -196,9 +196,9 @@ export class BuildsWorker {
     const own = this.#credentials.get(job.job_id);
     if (own !== undefined || job.request?.registry_username === undefined) return own;
     try {
-      return await this.#parts.askCredentials(job);
+      return await this.#deps.askCredentials(job);
     } catch (error) {
-      this.#parts.log.warn("registry credentials could not be fetched", {
+      this.#deps.log.warn("registry credentials could not be fetched", {
         job_id: job.job_id,
         err: error,
       });

@@ -24,7 +24,7 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
-export interface CreateParts {
+export interface CreateDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly queries: Pick<Queries, "template">;
@@ -41,11 +41,11 @@ export interface CreateParts {
  * artifact_not_ready, no_template_nodes; the job's error when no node has a replica
  */
 export async function createTemplate(
-  parts: CreateParts,
+  deps: CreateDeps,
   asked: CreateTemplateRequest,
   context: CallContext,
 ): Promise<TemplateInfo> {
-  const { records, nodes, queries, random } = parts;
+  const { records, nodes, queries, random } = deps;
   const prepared = prepareRequest(asked, random);
   const { template_id: id } = prepared;
   const isUsed =
@@ -57,11 +57,11 @@ export async function createTemplate(
     });
   }
   targetNodes(nodes.all(), prepared.scope);
-  const job = jobOf(parts, prepared, asked.request_id ?? context.requestId);
+  const job = jobOf(deps, prepared, asked.request_id ?? context.requestId);
   await records.update("job", job.job_id, () => job, { isNew: true });
-  parts.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
-  parts.builds.reconcile();
-  const ended = await jobEnd(parts, job, parts.jobDeadlineMs, context.signal);
+  deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
+  deps.builds.reconcile();
+  const ended = await jobEnd(deps, job, deps.jobDeadlineMs, context.signal);
   if (ended.status === "READY") return queries.template(id);
   const code = ended.error_code ?? "";
   throw new AppError(
@@ -71,8 +71,8 @@ export async function createTemplate(
   );
 }
 
-function jobOf(parts: CreateParts, prepared: PreparedRequest, requestId: string): JobRecord {
-  const { records, nodes, clock, random, jobDeadlineMs } = parts;
+function jobOf(deps: CreateDeps, prepared: PreparedRequest, requestId: string): JobRecord {
+  const { records, nodes, clock, random, jobDeadlineMs } = deps;
   const { template_id, artifact_id, display_name, request } = prepared;
   const artifact = records.get("artifact", artifact_id);
   if (artifact === undefined) {

@@ -34,7 +34,7 @@ import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 
-export interface DeletionParts {
+export interface DeletionDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "self" | "isMember">;
@@ -74,23 +74,23 @@ export interface Deletions {
   resume(): Promise<void>;
 }
 
-export function createDeletions(parts: DeletionParts): Deletions {
-  return new ClusterDeletions(parts);
+export function createDeletions(deps: DeletionDeps): Deletions {
+  return new ClusterDeletions(deps);
 }
 
 class ClusterDeletions implements Deletions {
-  readonly #parts: DeletionParts;
+  readonly #deps: DeletionDeps;
   readonly #perTemplate = new KeyedQueue();
   /** Claims that this process is carrying out. */
   readonly #atWork = new Set<string>();
 
-  constructor(parts: DeletionParts) {
-    this.#parts = parts;
+  constructor(deps: DeletionDeps) {
+    this.#deps = deps;
   }
 
   async remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }> {
     if (await this.#dropUnreadable(idOrName)) return { template_id: idOrName };
-    const { template_id } = this.#parts.queries.template(idOrName);
+    const { template_id } = this.#deps.queries.template(idOrName);
     await this.#perTemplate.run(template_id, () => this.#remove(template_id, options));
     return { template_id };
   }
@@ -100,14 +100,14 @@ class ClusterDeletions implements Deletions {
    * it is deleted the usual way.
    */
   async #dropUnreadable(templateId: string): Promise<boolean> {
-    const { catalog, records } = this.#parts;
+    const { catalog, records } = this.#deps;
     if (catalog.setAside("template", templateId) === undefined) return false;
     const known = await records.read("template", templateId);
     return known === undefined && (await catalog.dropSetAside("template", templateId));
   }
 
   async resume(): Promise<void> {
-    const { records, clock, log } = this.#parts;
+    const { records, clock, log } = this.#deps;
     const unsettled: TemplateRecord[] = [];
     for await (const some of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
       unsettled.push(...some.filter(({ status }) => status === "DELETING" || status === "PENDING"));
@@ -115,7 +115,7 @@ class ClusterDeletions implements Deletions {
     for (const seen of unsettled) {
       const { template_id } = seen;
       if (seen.status === "PENDING") {
-        await endLateRecord(this.#parts, seen, () => this.#newClaim()).catch((error: unknown) => {
+        await endLateRecord(this.#deps, seen, () => this.#newClaim()).catch((error: unknown) => {
           const fields = { template_id, reason: errorText(error) };
           log.info("a template without a job has not been ended yet", fields);
         });
@@ -137,9 +137,9 @@ class ClusterDeletions implements Deletions {
   }
 
   async #remove(templateId: string, options: RemoveOptions): Promise<void> {
-    const info = this.#parts.queries.template(templateId);
+    const info = this.#deps.queries.template(templateId);
     // Protection also holds for forced deletions, and is checked before anything is changed.
-    assertUnprotected(await this.#parts.records.read("template", templateId));
+    assertUnprotected(await this.#deps.records.read("template", templateId));
     if (info.status !== "FAILED") await this.#assertUnused(info);
     const known = this.#jobs(templateId);
     await this.#endJobs(templateId, options);
@@ -153,7 +153,7 @@ class ClusterDeletions implements Deletions {
   }
 
   async #takeOver(seen: TemplateRecord): Promise<void> {
-    const { leases, nodes, records } = this.#parts;
+    const { leases, nodes, records } = this.#deps;
     const claim = this.#newClaim();
     const work = () =>
       this.#working(claim, async () => {
@@ -170,7 +170,7 @@ class ClusterDeletions implements Deletions {
   }
 
   #newClaim(): DeletionClaim {
-    const { random, nodes, clock } = this.#parts;
+    const { random, nodes, clock } = this.#deps;
     return { id: random.uuid(), node_id: nodes.self, at: new Date(clock.now()).toISOString() };
   }
 
@@ -185,7 +185,7 @@ class ClusterDeletions implements Deletions {
 
   #isAtWork(deletion: TemplateRecord["deletion"]): boolean {
     if (deletion === undefined) return false;
-    const { nodes, isUp } = this.#parts;
+    const { nodes, isUp } = this.#deps;
     if (deletion.node_id === nodes.self) return this.#atWork.has(deletion.id);
     return nodes.isMember(deletion.node_id) && isUp(deletion.node_id);
   }
@@ -194,7 +194,7 @@ class ClusterDeletions implements Deletions {
   async #endJobs(templateId: string, { force, actor }: RemoveOptions): Promise<void> {
     for (const job of this.#jobs(templateId).filter(isActiveJob)) {
       if (!force) throw beingMade(templateId, job.job_id);
-      await this.#parts.cancelJob(job.job_id, actor).catch((error: unknown) => {
+      await this.#deps.cancelJob(job.job_id, actor).catch((error: unknown) => {
         if (!isAppError(error, "job_not_active") && !isAppError(error, "job_not_found")) {
           throw error;
         }
@@ -203,7 +203,7 @@ class ClusterDeletions implements Deletions {
   }
 
   #jobs(templateId: string) {
-    return [...this.#parts.records.list("job")].filter((job) => job.template_id === templateId);
+    return [...this.#deps.records.list("job")].filter((job) => job.template_id === templateId);
   }
 
   /**
@@ -216,7 +216,7 @@ class ClusterDeletions implements Deletions {
     claim: DeletionClaim,
     options: RemoveOptions,
   ): Promise<TemplateRecord | undefined> {
-    const { records } = this.#parts;
+    const { records } = this.#deps;
     for (;;) {
       const jobId = records.get("template", templateId)?.job_id ?? "";
       const job = jobId === "" ? undefined : await records.read("job", jobId);
@@ -235,7 +235,7 @@ class ClusterDeletions implements Deletions {
   }
 
   async #carryOut(template: TemplateRecord, claim: DeletionClaim): Promise<void> {
-    const { catalog, clusterRefs } = this.#parts;
+    const { catalog, clusterRefs } = this.#deps;
     const { template_id: id } = template;
     const version = catalog.get(CLUSTER, "template", id)?.version;
     const holders = this.#holders(template);
@@ -256,7 +256,7 @@ class ClusterDeletions implements Deletions {
 
   /** If the record can't be written now, `resume` lifts the claim later. */
   async #lift(templateId: string, claim: DeletionClaim): Promise<void> {
-    const { records, clock, log } = this.#parts;
+    const { records, clock, log } = this.#deps;
     const at = new Date(clock.now()).toISOString();
     try {
       await records.update("template", templateId, (current) =>
@@ -272,7 +272,7 @@ class ClusterDeletions implements Deletions {
    * Nodes that could give a ref now. A node that is away finds the record deleted when it returns.
    */
   #holders(template: TemplateRecord): string[] {
-    const { catalog, nodes, isUp } = this.#parts;
+    const { catalog, nodes, isUp } = this.#deps;
     const { template_id: id } = template;
     const all = new Set([nodes.self, ...template.desired_nodes]);
     for (const { owner } of catalog.list("replica", { id })) all.add(owner);
@@ -281,7 +281,7 @@ class ClusterDeletions implements Deletions {
   }
 
   async #assertUnused(info: Pick<TemplateRecord, "template_id" | "kind">): Promise<void> {
-    const { refs, unanswered } = await this.#parts.clusterRefs.find({
+    const { refs, unanswered } = await this.#deps.clusterRefs.find({
       templateId: info.template_id,
     });
     const silent = new Set(unanswered.map(({ node_id }) => node_id));
@@ -295,9 +295,9 @@ class ClusterDeletions implements Deletions {
   #assertFree(
     template: Pick<TemplateRecord, "template_id" | "kind">,
     refs: readonly { readonly sandbox_id: string; readonly node_id: string }[],
-    isSilent: (nodeId: string) => boolean = (nodeId) => !this.#parts.isUp(nodeId),
+    isSilent: (nodeId: string) => boolean = (nodeId) => !this.#deps.isUp(nodeId),
   ): void {
-    const { catalog, nodes } = this.#parts;
+    const { catalog, nodes } = this.#deps;
     const users = refs.map((ref) => `${ref.sandbox_id}@${ref.node_id}`);
     let count = users.length;
     for (const { owner, value } of catalog.list("refs", { id: template.template_id })) {
@@ -312,7 +312,7 @@ class ClusterDeletions implements Deletions {
   async #drop(template: TemplateRecord, claim: DeletionClaim): Promise<void> {
     const { template_id: id, artifact_id, frozen } = template;
     const jobs = await this.#dropJobs(id);
-    const left = await this.#parts.records.update("template", id, (current) =>
+    const left = await this.#deps.records.update("template", id, (current) =>
       current?.deletion?.id === claim.id ? null : undefined,
     );
     if (left !== undefined) {
@@ -321,7 +321,7 @@ class ClusterDeletions implements Deletions {
     // The files of a sandbox's memory can't be used by anything else.
     await this.#dropRest(id, [{ artifact_id }, ...jobs]);
     for (const file of frozen?.files ?? []) {
-      await this.#parts.artifacts.release(file.artifact_id, { templateId: id, isUrgent: true });
+      await this.#deps.artifacts.release(file.artifact_id, { templateId: id, isUrgent: true });
     }
   }
 
@@ -330,7 +330,7 @@ class ClusterDeletions implements Deletions {
     id: string,
     users: readonly { readonly artifact_id?: string | undefined }[],
   ): Promise<void> {
-    const { records, artifacts, replicas } = this.#parts;
+    const { records, artifacts, replicas } = this.#deps;
     await replicas.settled(id);
     const artifactIds = new Set(users.map((user) => user.artifact_id));
     for (const artifactId of [...artifactIds].sort()) {
@@ -349,7 +349,7 @@ class ClusterDeletions implements Deletions {
    * @throws AppError template_attempt_in_progress for a redo that is not among `jobs`
    */
   async #dropBuilds(templateId: string, jobs: readonly JobRecord[]): Promise<JobRecord[]> {
-    const { records } = this.#parts;
+    const { records } = this.#deps;
     const harmless = new Set([undefined, ...jobs.map(({ job_id }) => job_id)]);
     const latest = jobs.map((job) => records.get("job", job.job_id) ?? job);
     for (const { job_id } of latest.sort((a, b) => b.attempt_no - a.attempt_no)) {
@@ -369,9 +369,7 @@ class ClusterDeletions implements Deletions {
   async #dropJobs(templateId: string) {
     const jobs = this.#jobs(templateId);
     for (const job of jobs) {
-      await this.#parts.records.update("job", job.job_id, (current) =>
-        current ? null : undefined,
-      );
+      await this.#deps.records.update("job", job.job_id, (current) => (current ? null : undefined));
     }
     return jobs;
   }

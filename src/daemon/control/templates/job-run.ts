@@ -49,7 +49,7 @@ import { leftToOthers } from "./job-capacity.ts";
 import { recordedSource } from "./job-source.ts";
 import { createProgress, type ProgressReporter } from "./progress.ts";
 
-export interface BuildParts {
+export interface BuildDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
@@ -91,26 +91,26 @@ export interface RunInput {
 }
 
 export class JobRun {
-  readonly #parts: BuildParts;
+  readonly #deps: BuildDeps;
   readonly #records: Records;
   readonly #input: RunInput;
   /** Phase that was last logged. A phase is entered again to add details to the record. */
   #told: JobPhase | undefined;
 
-  constructor(parts: BuildParts, input: RunInput) {
-    this.#parts = parts;
+  constructor(deps: BuildDeps, input: RunInput) {
+    this.#deps = deps;
     this.#input = input;
-    this.#records = ledRecords(parts.records, input.lease);
+    this.#records = ledRecords(deps.records, input.lease);
   }
 
   get #steps(): JobSteps {
     return {
-      ...this.#parts,
+      ...this.#deps,
       records: this.#records,
       enter: (jobId, phase, change) => this.#enter(jobId, phase, change),
       // A template's name does not belong to the template's leadership.
       claimName: async (job, template) => {
-        const { records } = this.#parts;
+        const { records } = this.#deps;
         await claimTags(records, job, this.#now());
         return claimTemplateName(records, job, template, this.#now());
       },
@@ -119,7 +119,7 @@ export class JobRun {
   }
 
   #now(): string {
-    return new Date(this.#parts.clock.now()).toISOString();
+    return new Date(this.#deps.clock.now()).toISOString();
   }
 
   async #enter(
@@ -135,14 +135,14 @@ export class JobRun {
     if (job === undefined || !isActiveJob(job)) {
       throw new AppError("job_not_active", `job ${jobId} has ended`);
     }
-    if (phase !== this.#told) this.#parts.jobLog.append(jobId, "info", `phase ${phase}`);
+    if (phase !== this.#told) this.#deps.jobLog.append(jobId, "info", `phase ${phase}`);
     this.#told = phase;
     return job;
   }
 
   /** @throws the error that ended the run early, or the signal's reason */
   async drive(): Promise<void> {
-    const { facts, jobLog } = this.#parts;
+    const { facts, jobLog } = this.#deps;
     const { jobId, signal } = this.#input;
     const records = this.#records;
     signal.throwIfAborted();
@@ -175,7 +175,7 @@ export class JobRun {
       worked_by: facts.nodeId,
       workers: [...new Set([...(job.workers ?? []), facts.nodeId])],
     };
-    const progress = createProgress({ ...this.#parts, jobId });
+    const progress = createProgress({ ...this.#deps, jobId });
     try {
       if (job.operation === "COMMIT") job = await this.#enter(jobId, job.phase, started);
       else if (job.operation === "REDO") job = await this.#beginRedo(job, started, progress);
@@ -244,7 +244,7 @@ export class JobRun {
     const planned = await planRedo(this.#steps, entered);
     const template = this.#records.get("template", job.template_id);
     const artifact = this.#records.get("artifact", template?.artifact_id ?? "");
-    const isThere = template !== undefined && this.#parts.artifacts.isAvailable(artifact);
+    const isThere = template !== undefined && this.#deps.artifacts.isAvailable(artifact);
     if (isThere) return askForRedo(this.#steps, planned);
     return this.#build(planned, {}, progress);
   }
@@ -253,19 +253,19 @@ export class JobRun {
   #finishedArtifact(job: JobRecord): ArtifactRecord | undefined {
     if (["PULLING", "UNPACKING", "BUILDING_EXT4"].includes(job.phase)) return undefined;
     const artifact = this.#records.get("artifact", job.artifact_id ?? "");
-    return artifact !== undefined && this.#parts.artifacts.isAvailable(artifact)
+    return artifact !== undefined && this.#deps.artifacts.isAvailable(artifact)
       ? artifact
       : undefined;
   }
 
   async #runSteps(jobId: string, progress: ProgressReporter) {
     const { credentials, signal, lease } = this.#input;
-    const made = await makeFromSteps(this.#parts, this.#records.get("job", jobId), {
+    const made = await makeFromSteps(this.#deps, this.#records.get("job", jobId), {
       credentials,
       signal,
       progress,
       builder: {
-        node_id: this.#parts.facts.nodeId,
+        node_id: this.#deps.facts.nodeId,
         template_id: lease.templateId,
         epoch: lease.epoch,
       },
@@ -284,13 +284,13 @@ export class JobRun {
     signal: AbortSignal,
     progress: ProgressReporter,
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> {
-    const { artifacts, jobLog } = this.#parts;
+    const { artifacts, jobLog } = this.#deps;
     const records = this.#records;
     const recorded = recordedSource(records, records.get("job", jobId));
     const request = recorded?.request ?? requestOf(records.get("job", jobId));
     const image = await this.#resolve(jobId, request, signal);
     try {
-      const bake = await this.#parts.bakePlan(request);
+      const bake = await this.#deps.bakePlan(request);
       const found = artifacts.specOf(image, request, bake);
       const spec = recorded?.specOf(found) ?? found;
       jobLog.append(jobId, "info", `image ${image.reference} is ${image.digest}`);
@@ -308,7 +308,7 @@ export class JobRun {
       const made = await artifacts.ensure(spec, image, request, bake, {
         signal,
         builder: {
-          node_id: this.#parts.facts.nodeId,
+          node_id: this.#deps.facts.nodeId,
           template_id: this.#input.lease.templateId,
           epoch: this.#input.lease.epoch,
         },
@@ -347,9 +347,9 @@ export class JobRun {
     }
     const job = this.#records.get("job", jobId);
     const listedBy = job?.source_index_digest;
-    return this.#parts.source.resolve(sourceOf(job, request), {
-      platform: this.#parts.platform,
-      scratchDir: await this.#parts.scratchDir(jobId),
+    return this.#deps.source.resolve(sourceOf(job, request), {
+      platform: this.#deps.platform,
+      scratchDir: await this.#deps.scratchDir(jobId),
       signal,
       ...(credentials === undefined ? {} : { credentials }),
       ...(listedBy === undefined ? {} : { listedBy }),
@@ -360,7 +360,7 @@ export class JobRun {
    * Returns true if the job is left to other nodes, because one of them may have enough disk space.
    */
   async leave(error: unknown): Promise<boolean> {
-    const { jobLog, nodes } = this.#parts;
+    const { jobLog, nodes } = this.#deps;
     const { jobId } = this.#input;
     if (leftToOthers(this.#records.get("job", jobId), error, nodes) === undefined) return false;
     const job = await this.#records.update("job", jobId, (current) =>
@@ -376,7 +376,7 @@ export class JobRun {
    * @throws the last error when the lease has ended or `parked` is aborted
    */
   async fail(error: unknown, parked: AbortSignal): Promise<void> {
-    const { clock, jobLog } = this.#parts;
+    const { clock, jobLog } = this.#deps;
     const { jobId, lease } = this.#input;
     const message = errorText(error);
     const code = errorCodeOf(error);
@@ -393,13 +393,13 @@ export class JobRun {
   }
 
   async #settleFailure(jobId: string, message: string, code: string): Promise<void> {
-    const { artifacts } = this.#parts;
+    const { artifacts } = this.#deps;
     const records = this.#records;
     const job = records.get("job", jobId);
     if (job === undefined || !isActiveJob(job)) return;
     const at = this.#now();
     const isFresh = job.artifact_fresh === true;
-    const replicas = replicasOf(this.#parts.catalog, job.template_id);
+    const replicas = replicasOf(this.#deps.catalog, job.template_id);
     const template = await records.update(
       "template",
       job.template_id,

@@ -25,7 +25,7 @@ import type { Records } from "../records/records.ts";
 import type { StepBuilds } from "../builds/step-builds.ts";
 import type { ProgressReporter } from "./progress.ts";
 
-interface StepsParts {
+interface StepsDeps {
   readonly records: Records;
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
@@ -45,7 +45,7 @@ interface StepsInput {
 }
 
 /** An image without files, of any platform. */
-function emptyImage({ platform }: Pick<StepsParts, "platform">): ResolvedImage {
+function emptyImage({ platform }: Pick<StepsDeps, "platform">): ResolvedImage {
   const config = {
     architecture: platform.architecture,
     os: platform.os,
@@ -80,11 +80,11 @@ const isForImage = ({ stages }: StoredBuild, reference: string): boolean =>
   hostOf(reference) === hostOf(stages.find(({ image }) => image !== undefined)?.image ?? "");
 
 async function resolve(
-  parts: StepsParts,
+  deps: StepsDeps,
   { job, build, reference }: { job: JobRecord; build: StoredBuild; reference: string },
   { credentials, signal }: StepsInput,
 ): Promise<ResolvedImage> {
-  if (reference === SCRATCH) return emptyImage(parts);
+  if (reference === SCRATCH) return emptyImage(deps);
   const isAsked = job.request?.registry_username !== undefined && isForImage(build, reference);
   if (isAsked && credentials === undefined) {
     throw new AppError(
@@ -96,9 +96,9 @@ async function resolve(
   // Every run of the job, and of its redo, uses the images that the first one has found.
   const digest = build.image_digests?.[reference];
   const isFixed = digest !== undefined && splitLocalImage(reference) === undefined;
-  return parts.source.resolve(isFixed ? imageInfo(reference, digest) : reference, {
-    platform: parts.platform,
-    scratchDir: await parts.scratchDir(job.job_id),
+  return deps.source.resolve(isFixed ? imageInfo(reference, digest) : reference, {
+    platform: deps.platform,
+    scratchDir: await deps.scratchDir(job.job_id),
     signal,
     ...(isAsked && credentials !== undefined ? { credentials } : {}),
   });
@@ -106,11 +106,11 @@ async function resolve(
 
 /** @throws AppError as `StepBuilds.make`, and errors of images */
 export async function makeFromSteps(
-  parts: StepsParts,
+  deps: StepsDeps,
   job: JobRecord | undefined,
   input: StepsInput,
 ): Promise<{ readonly artifact: ArtifactRecord; readonly fresh: boolean }> {
-  const { artifacts, jobLog, steps } = parts;
+  const { artifacts, jobLog, steps } = deps;
   if (job === undefined) throw new AppError("job_not_active", "the job is gone");
   if (steps === undefined) throw withoutGuests("of this node");
   const { signal, builder, progress, enter } = input;
@@ -118,15 +118,15 @@ export async function makeFromSteps(
   const say = (message: string, level: "info" | "warn" = "info") =>
     jobLog.append(jobId, level, message);
   const image = async (reference: string): Promise<ArtifactRecord> => {
-    const known = parts.records.get("job", jobId) ?? job;
+    const known = deps.records.get("job", jobId) ?? job;
     const build = buildOf(known) ?? { stages: [] };
-    const found = await resolve(parts, { job, build, reference }, input);
+    const found = await resolve(deps, { job, build, reference }, input);
     try {
       say(`image ${found.reference} is ${found.digest}`);
       const image_digests = { ...build.image_digests, [reference]: found.digest };
       const size = job.request?.writable_layer_size ?? "";
       const request = { source_image_ref: found.reference, writable_layer_size: size };
-      const bake = await parts.bakePlan(request);
+      const bake = await deps.bakePlan(request);
       const spec = artifacts.specOf(found, request, bake);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
       await enter("PULLING", { ...named, build: { ...build, image_digests } });

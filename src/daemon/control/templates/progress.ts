@@ -19,12 +19,12 @@ export interface ProgressReporter {
   end(): void;
 }
 
-export function createProgress(parts: {
+export function createProgress(deps: {
   readonly facts: Facts;
   readonly clock: Clock;
   readonly jobId: string;
 }): ProgressReporter {
-  const { facts, clock, jobId } = parts;
+  const { facts, clock, jobId } = deps;
   let state: JobProgress = {
     job_id: jobId,
     phase_ratio: 0,

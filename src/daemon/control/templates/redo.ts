@@ -24,7 +24,7 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";
 
-export interface RedoParts {
+export interface RedoDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
@@ -77,11 +77,11 @@ const inProgress = (templateId: string, jobId: string): AppError =>
 
 /** @throws AppError the reasons against a redo, like `submitRedo` */
 function findRedo(
-  parts: Pick<RedoParts, "records" | "catalog" | "nodes" | "queries">,
+  deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "queries">,
   idOrName: string,
   request: RedoRequest,
 ) {
-  const { records, catalog, nodes, queries } = parts;
+  const { records, catalog, nodes, queries } = deps;
   const mode = redoModeOf(request);
   const scope = request.distribution_scope ?? [];
   const { template_id: id } = queries.template(idOrName);
@@ -114,11 +114,11 @@ function findRedo(
  * no_quorum
  */
 export function previewRedo(
-  parts: Pick<RedoParts, "records" | "catalog" | "nodes" | "queries">,
+  deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "queries">,
   idOrName: string,
   request: RedoRequest,
 ): RedoPreview {
-  const { mode, targets, resume } = findRedo(parts, idOrName, request);
+  const { mode, targets, resume } = findRedo(deps, idOrName, request);
   return { mode, nodes: targets, resume_phase: resume };
 }
 
@@ -130,16 +130,16 @@ export function previewRedo(
  * no_failed_template_replicas, no_template_nodes, invalid_request, no_quorum
  */
 export async function submitRedo(
-  parts: RedoParts,
+  deps: RedoDeps,
   idOrName: string,
   request: RedoRequest,
   context: { readonly requestId: string },
 ): Promise<string> {
-  const { records } = parts;
-  const found = findRedo(parts, idOrName, request);
+  const { records } = deps;
+  const found = findRedo(deps, idOrName, request);
   const { id, resume } = found;
-  const job = newRedoJob(parts, { ...found, request, context });
-  parts.onJob(job);
+  const job = newRedoJob(deps, { ...found, request, context });
+  deps.onJob(job);
   await records.update("job", job.job_id, () => ({ ...job, phase: resume, resume_phase: resume }));
   try {
     const isClaimed = await claimTemplate(records, id, job.job_id);
@@ -223,7 +223,7 @@ const scopeOf = (jobs: readonly JobRecord[]): string[] =>
   jobs.find((job) => job.request !== undefined)?.request?.distribution_scope ?? [];
 
 function newRedoJob(
-  { clock, random, nodes, jobDeadlineMs }: RedoParts,
+  { clock, random, nodes, jobDeadlineMs }: RedoDeps,
   input: {
     readonly id: string;
     readonly template: TemplateRecord | undefined;

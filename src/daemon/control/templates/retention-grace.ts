@@ -17,7 +17,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 
-export interface GraceParts {
+export interface GraceDeps {
   readonly records: Records;
   readonly clock: Clock;
   readonly log: Log;
@@ -30,7 +30,7 @@ export interface DueTemplate {
 }
 
 /** After a longer pause between two rounds, this process or its host was suspended. */
-const MOST_BETWEEN_MS = 5 * 60_000;
+const MAX_BETWEEN_MS = 5 * 60_000;
 
 interface Round {
   readonly atMs: number;
@@ -39,25 +39,25 @@ interface Round {
 }
 
 export class RetentionGrace {
-  readonly #parts: GraceParts;
+  readonly #deps: GraceDeps;
   #last: Round | undefined;
   /** Time since the last round that counted. Undefined if this round adds nothing. */
   #passedMs: number | undefined;
   /** By template id: the announcement, and the time counted until the last round. */
   #counted = new Map<string, { readonly announced_at: string; readonly ms: number }>();
 
-  constructor(parts: GraceParts) {
-    this.#parts = parts;
+  constructor(deps: GraceDeps) {
+    this.#deps = deps;
   }
 
   /** Begins a round. @returns true if the wall clock was set since the last one */
   begin(): boolean {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const atMs = clock.monotonic();
     const last = this.#last;
     this.#last = { atMs, offsetMs: clock.now() - atMs };
     const passedMs = last === undefined ? Infinity : atMs - last.atMs;
-    this.#passedMs = passedMs <= MOST_BETWEEN_MS ? passedMs : undefined;
+    this.#passedMs = passedMs <= MAX_BETWEEN_MS ? passedMs : undefined;
     if (last === undefined) return false;
     return Math.abs(this.#last.offsetMs - last.offsetMs) > LIMITS.clockSkewMs;
   }
@@ -69,7 +69,7 @@ export class RetentionGrace {
 
   /** Withdraws all other announcements. @returns false if some could not be written yet */
   async withdraw(reason: string, due: ReadonlySet<string> = new Set()): Promise<boolean> {
-    const { records, log } = this.#parts;
+    const { records, log } = this.#deps;
     let isDone = true;
     for (const { template_id, retention_notice } of [...records.list("template")]) {
       if (retention_notice === undefined || due.has(template_id)) continue;
@@ -87,7 +87,7 @@ export class RetentionGrace {
    * Announces templates that are due for the first time. @returns those whose grace period is over
    */
   async count(due: readonly DueTemplate[], graceMs: number): Promise<RetentionItem[]> {
-    const { records, clock } = this.#parts;
+    const { records, clock } = this.#deps;
     const before = this.#counted;
     this.#counted = new Map();
     const over: RetentionItem[] = [];
@@ -110,7 +110,7 @@ export class RetentionGrace {
   }
 
   async #announce(item: RetentionItem, basis: string, grace_ms: number): Promise<void> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const { template_id, reason, line } = item;
     const at = new Date(clock.now()).toISOString();
     const notice: RetentionNotice = {
@@ -132,7 +132,7 @@ export class RetentionGrace {
   }
 
   async #store(id: string, { announced_at }: RetentionNotice, countedMs: number): Promise<void> {
-    const counted_at = new Date(this.#parts.clock.now()).toISOString();
+    const counted_at = new Date(this.#deps.clock.now()).toISOString();
     await this.#write(id, (current) =>
       current?.announced_at === announced_at
         ? { ...current, counted_ms: countedMs, counted_at }
@@ -145,7 +145,7 @@ export class RetentionGrace {
     templateId: string,
     change: (current: RetentionNotice | undefined) => RetentionNotice | undefined,
   ): Promise<boolean | undefined> {
-    const { records, log } = this.#parts;
+    const { records, log } = this.#deps;
     let isChanged = false;
     try {
       await records.update("template", templateId, (current) => {

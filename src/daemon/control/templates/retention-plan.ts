@@ -20,7 +20,7 @@ import {
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
-interface PlanParts {
+interface PlanDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "isMember">;
@@ -29,23 +29,23 @@ interface PlanParts {
 
 /** Judges one template by the state of this moment. */
 export function planOne(
-  parts: PlanParts,
+  deps: PlanDeps,
   policy: RetentionPolicy,
   { template_id: id }: TemplateRecord,
 ): RetentionItem | undefined {
-  const template = parts.records.get("template", id);
+  const template = deps.records.get("template", id);
   if (template === undefined) return undefined;
   const key = lineKey(template);
-  const all = policy.keep_last > 0 ? [...parts.records.list("template")] : [];
+  const all = policy.keep_last > 0 ? [...deps.records.list("template")] : [];
   const line = all.filter((one) => lineKey(one) === key);
-  const limits = new Map([[key, limitOfLine(policy, line, parts.clock.now()) ?? ""]]);
-  return planRetention(policy, sightOf(parts, [template]), limits)[0];
+  const limits = new Map([[key, limitOfLine(policy, line, deps.clock.now()) ?? ""]]);
+  return planRetention(policy, sightOf(deps, [template]), limits)[0];
 }
 
 /** Judges all templates over several turns. Oldest first. */
-export async function planAll(parts: PlanParts, policy: RetentionPolicy): Promise<RetentionItem[]> {
+export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<RetentionItem[]> {
   if (isRetentionOff(policy)) return [];
-  const { records, clock } = parts;
+  const { records, clock } = deps;
   const templates = [...records.list("template")];
   const limits = new Map<string, string>();
   const lines = policy.keep_last > 0 ? groupBy(templates, lineKey) : [];
@@ -54,13 +54,13 @@ export async function planAll(parts: PlanParts, policy: RetentionPolicy): Promis
   }
   const planned: RetentionItem[] = [];
   for await (const some of slicesInTurns(clock, templates, SCANNED_PER_TURN)) {
-    planned.push(...planRetention(policy, sightOf(parts, some), limits));
+    planned.push(...planRetention(policy, sightOf(deps, some), limits));
   }
   return planned.sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
 }
 
 function sightOf(
-  { catalog, records, nodes, clock }: PlanParts,
+  { catalog, records, nodes, clock }: PlanDeps,
   templates: readonly TemplateRecord[],
 ) {
   const active = new Set<string>();

@@ -27,7 +27,7 @@ import { planAll, planOne } from "./retention-plan.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
-export interface RetentionParts {
+export interface RetentionDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
@@ -54,9 +54,9 @@ export interface Retention {
   pass(): Promise<void>;
 }
 
-export function createRetention(parts: RetentionParts): Retention {
-  const { records, nodes, deletions, whyOutOfTouch, clockWarning, clock, log } = parts;
-  const grace = new RetentionGrace(parts);
+export function createRetention(deps: RetentionDeps): Retention {
+  const { records, nodes, deletions, whyOutOfTouch, clockWarning, clock, log } = deps;
+  const grace = new RetentionGrace(deps);
   /** True after the wall clock was wrong. Announcements made by it are withdrawn first. */
   let isClockDoubted = false;
   const basisOf = (
@@ -73,7 +73,7 @@ export function createRetention(parts: RetentionParts): Retention {
   ) => {
     const { template_id: id } = item;
     const mayGo = (current: TemplateRecord) => {
-      const now = planOne(parts, policy, current);
+      const now = planOne(deps, policy, current);
       const isSame = now !== undefined && isDue(current, now);
       const why = isSame ? now.kept_by : "it is used or has changed";
       if (current.protected === true || why === "") return;
@@ -110,7 +110,7 @@ export function createRetention(parts: RetentionParts): Retention {
       grace_ms: graceInForce(nodes.all()),
     };
     const items: RetentionItem[] = [];
-    for await (const some of slicesInTurns(clock, await planAll(parts, policy), SCANNED_PER_TURN)) {
+    for await (const some of slicesInTurns(clock, await planAll(deps, policy), SCANNED_PER_TURN)) {
       for (const item of some) {
         const goes = !dryRun && report.in_touch && item.kept_by === "";
         items.push(goes ? await remove(item, policy, actor) : withNotice(item, policy));
@@ -146,7 +146,7 @@ export function createRetention(parts: RetentionParts): Retention {
         return;
       }
       const policy = policyInForce(nodes.all());
-      const items = await planAll(parts, policy);
+      const items = await planAll(deps, policy);
       const graceMs = graceInForce(nodes.all());
       const due = items
         .filter((item) => item.kept_by === "")

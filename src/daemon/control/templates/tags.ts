@@ -23,7 +23,7 @@ import {
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Records } from "../records/records.ts";
 
-export interface TagParts {
+export interface TagDeps {
   readonly records: Records;
   readonly queries: Pick<Queries, "template" | "tag">;
   readonly clock: Clock;
@@ -43,8 +43,8 @@ export type TagCommands = Pick<
 /** A user who puts a tag back after a move without an answer relies on it staying there. */
 const FINAL = { everywhere: true } as const;
 
-export function createTags(parts: TagParts): TagCommands {
-  const { records, queries, clock, random } = parts;
+export function createTags(deps: TagDeps): TagCommands {
+  const { records, queries, clock, random } = deps;
   const now = () => new Date(clock.now()).toISOString();
   const changeOf = (name: string, { actor }: CallContext, expected?: string | null): TagChange => ({
     name,
@@ -64,7 +64,7 @@ export function createTags(parts: TagParts): TagCommands {
   return {
     async promoteTag(name, request, context) {
       assertName(name, "/name");
-      const id = await assertServes(parts, request.template_id);
+      const id = await assertServes(deps, request.template_id);
       const change = changeOf(name, context, request.expected_template_id);
       return write(name, (current) => promoteTag(current, id, change));
     },
@@ -85,23 +85,23 @@ export function createTags(parts: TagParts): TagCommands {
       const { kind, display_name: before = "" } =
         records.get("template", id) ?? absent(records, id);
       // Several snapshots may have the same name.
-      if (kind === "snapshot") return edit(parts, id, () => ({ display_name: name }));
+      if (kind === "snapshot") return edit(deps, id, () => ({ display_name: name }));
       if (name !== "") await takeName(records, id, changeOf(name, context));
-      const edited = await edit(parts, id, () => ({ display_name: name }));
+      const edited = await edit(deps, id, () => ({ display_name: name }));
       if (before !== "" && before !== name && isNameOf(records.get("tag", before), id)) {
         await releaseName(records, before, now());
       }
       return edited;
     },
     labelTemplate: (idOrName, request) =>
-      edit(parts, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
+      edit(deps, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
     protectTemplate: (idOrName, isProtected) =>
-      edit(parts, idOrName, () => ({ protected: isProtected })),
+      edit(deps, idOrName, () => ({ protected: isProtected })),
   };
 }
 
 /** A deleted template is only known by its id. */
-function idOf(queries: TagParts["queries"], idOrName: string): string {
+function idOf(queries: TagDeps["queries"], idOrName: string): string {
   try {
     return queries.template(idOrName).template_id;
   } catch {
@@ -110,7 +110,7 @@ function idOf(queries: TagParts["queries"], idOrName: string): string {
 }
 
 /** Returns the template's id. @throws AppError template_not_found, template_has_no_ready_replica */
-async function assertServes({ records, queries }: TagParts, idOrName: string): Promise<string> {
+async function assertServes({ records, queries }: TagDeps, idOrName: string): Promise<string> {
   const { template_id: id, status: known } = queries.template(idOrName);
   // Reads from a quorum, because the template may be about to be deleted.
   const { status = known } = (await records.read("template", id)) ?? {};
@@ -124,7 +124,7 @@ async function assertServes({ records, queries }: TagParts, idOrName: string): P
 
 /** @throws AppError template_not_found, template_attempt_in_progress while it is being deleted */
 async function edit(
-  { records, queries, clock }: TagParts,
+  { records, queries, clock }: TagDeps,
   idOrName: string,
   change: (template: TemplateRecord) => Partial<TemplateRecord>,
 ): Promise<TemplateInfo> {

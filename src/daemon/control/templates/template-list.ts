@@ -26,7 +26,7 @@ export type ListedTemplate = Build & {
   readonly updated_at: string;
 };
 
-export interface TemplateListParts {
+export interface TemplateListDeps {
   readonly catalog: Catalog;
   /** Returns the template's current name. */
   readonly nameOf: (template: TemplateRecord) => string;
@@ -49,8 +49,8 @@ const givenName = (template: TemplateRecord): string => template.display_name ??
 const isLater = (a: JobRecord, b: JobRecord): boolean =>
   a.created_at === b.created_at ? a.job_id > b.job_id : a.created_at > b.created_at;
 
-export function createTemplateList(parts: TemplateListParts): TemplateList {
-  const { catalog } = parts;
+export function createTemplateList(deps: TemplateListDeps): TemplateList {
+  const { catalog } = deps;
   const templateOf = (id: string) => catalog.get(CLUSTER, "template", id)?.value;
   const builds = createBuilds(catalog);
   const bornAt = (id: string): string | undefined => {
@@ -72,7 +72,7 @@ export function createTemplateList(parts: TemplateListParts): TemplateList {
     unordered = undefined;
   });
 
-  const listed = (id: string, nameOf = parts.nameOf): ListedTemplate | undefined => {
+  const listed = (id: string, nameOf = deps.nameOf): ListedTemplate | undefined => {
     const template = templateOf(id);
     if (template !== undefined) {
       return {
@@ -86,14 +86,14 @@ export function createTemplateList(parts: TemplateListParts): TemplateList {
         labels: template.labels ?? {},
         last_error: template.last_error,
         updated_at: template.updated_at,
-        view: () => parts.viewOf(template),
+        view: () => deps.viewOf(template),
       };
     }
     const jobs = builds.of(id);
     const [first, ...others] = jobs;
     if (first === undefined) return undefined;
     const latest = others.reduce((a, b) => (isLater(b, a) ? b : a), first);
-    const info = { ...parts.pseudoOf(latest), created_at: askedAt(jobs) ?? latest.created_at };
+    const info = { ...deps.pseudoOf(latest), created_at: askedAt(jobs) ?? latest.created_at };
     return { ...info, view: () => info };
   };
   return {

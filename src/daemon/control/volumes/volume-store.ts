@@ -14,7 +14,7 @@ export interface VolumeImages {
   measure(path: string): Promise<{ readonly sizeBytes: number; readonly usedBytes: number }>;
 }
 
-export interface VolumeParts {
+export interface VolumeDeps {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** Absent where no sandbox can have a volume. */
   readonly images?: VolumeImages;
@@ -38,17 +38,17 @@ const IMAGE = ".ext4";
 const RECORD = ".json";
 
 export class Volumes {
-  readonly #parts: VolumeParts;
+  readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   readonly #making = new Set<string>();
 
-  constructor(parts: VolumeParts) {
-    this.#parts = parts;
+  constructor(deps: VolumeDeps) {
+    this.#deps = deps;
   }
 
   /** Finds the volumes of earlier runs, and removes what they left unfinished. */
   async load(): Promise<void> {
-    const { folders, dir } = this.#parts;
+    const { folders, dir } = this.#deps;
     for (const file of await folders.names(dir)) {
       if (file.endsWith(IMAGE)) await this.#find(file.slice(0, -IMAGE.length));
       else if (!file.endsWith(RECORD)) await folders.remove(join(dir, file));
@@ -56,7 +56,7 @@ export class Volumes {
   }
 
   async #find(name: string): Promise<void> {
-    const { folders, images, clock, log } = this.#parts;
+    const { folders, images, clock, log } = this.#deps;
     try {
       const text = await folders.read(this.#file(name, RECORD));
       const { format: _format, ...record } = recordSchema.parse(JSON.parse(text ?? ""));
@@ -81,13 +81,13 @@ export class Volumes {
   imageOf = (name: string): string => this.#file(name, IMAGE);
 
   async usedBytes(name: string): Promise<number> {
-    const found = await this.#parts.images?.measure(this.imageOf(name)).catch(() => undefined);
+    const found = await this.#deps.images?.measure(this.imageOf(name)).catch(() => undefined);
     return found?.usedBytes ?? 0;
   }
 
   /** @throws AppError volume_already_exists, driver_unsupported */
   async create(name: string, sizeBytes: number, by: string): Promise<StoredVolume> {
-    const { folders, images, clock } = this.#parts;
+    const { folders, images, clock } = this.#deps;
     if (images === undefined) throw new AppError("driver_unsupported", "this node has no volumes");
     if (this.#known.has(name) || this.#making.has(name)) {
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
@@ -115,13 +115,13 @@ export class Volumes {
     if (gone === undefined) throw new AppError("volume_not_found", `volume ${name} not found`);
     this.#known.delete(name);
     try {
-      await this.#parts.folders.remove(this.imageOf(name));
+      await this.#deps.folders.remove(this.imageOf(name));
     } catch (error) {
       this.#known.set(name, gone);
       throw error;
     }
-    await this.#parts.folders.remove(this.#file(name, RECORD));
+    await this.#deps.folders.remove(this.#file(name, RECORD));
   }
 
-  #file = (name: string, end: string): string => join(this.#parts.dir, `${name}${end}`);
+  #file = (name: string, end: string): string => join(this.#deps.dir, `${name}${end}`);
 }

@@ -1,22 +1,22 @@
 /** Joins one kind of outboxes with its recorder, and with a courier for each webhook. */
 import { mapEvents, withoutWebhook, type Outbox } from "../../../domain/index.ts";
-import { Courier, type CourierParts } from "./dispatcher.ts";
+import { Courier, type CourierDeps } from "./dispatcher.ts";
 import { inSlices } from "./retry.ts";
 import type { Outboxes } from "./ports.ts";
 import { Recorder } from "./recorder.ts";
 
 export class Channel {
-  readonly #parts: CourierParts;
+  readonly #deps: CourierDeps;
   readonly outboxes: Outboxes;
   readonly recorder: Recorder;
   /** By webhook id. */
   readonly couriers = new Map<string, Courier>();
 
-  constructor(parts: CourierParts) {
-    this.#parts = parts;
-    this.outboxes = parts.outboxes;
+  constructor(deps: CourierDeps) {
+    this.#deps = deps;
+    this.outboxes = deps.outboxes;
     this.recorder = new Recorder({
-      ...parts,
+      ...deps,
       pending: (webhookId) => this.couriers.get(webhookId)?.pending ?? 0,
     });
   }
@@ -30,16 +30,16 @@ export class Channel {
 
   /** Call this at the start, and when a webhook has changed. */
   async followWebhooks(): Promise<void> {
-    const ids = this.#parts.webhooks().map(({ webhook_id }) => webhook_id);
+    const ids = this.#deps.webhooks().map(({ webhook_id }) => webhook_id);
     for (const [id, courier] of this.couriers) {
       if (ids.includes(id)) continue;
       this.couriers.delete(id);
       void courier.stop();
     }
     for (const id of ids) {
-      if (!this.couriers.has(id)) this.couriers.set(id, new Courier(this.#parts, id));
+      if (!this.couriers.has(id)) this.couriers.set(id, new Courier(this.#deps, id));
     }
-    await inSlices(this.#parts, this.outboxes.subjects(), (subject) => this.plan(subject));
+    await inSlices(this.#deps, this.outboxes.subjects(), (subject) => this.plan(subject));
   }
 
   /** Returns the outbox without the events of removed webhooks; the same object if it has none. */

@@ -18,14 +18,14 @@ import {
 import type { History } from "./history.ts";
 import { signedPost } from "./message.ts";
 import { pause, untilWritten } from "./retry.ts";
-import type { Outboxes, PostResult, WebhookParts } from "./ports.ts";
+import type { Outboxes, PostResult, WebhookDeps } from "./ports.ts";
 
 /** Time after which another node's claim is void: its request has ended, one way or another. */
 const CLAIM_MS = WEBHOOK_LIMITS.answerMs + 5_000;
 const LOST_CLAIM_MS = 500;
 const REQUESTS = 16;
 
-export interface CourierParts extends WebhookParts {
+export interface CourierDeps extends WebhookDeps {
   readonly outboxes: Outboxes;
   readonly history: History;
 }
@@ -40,7 +40,7 @@ interface Line {
 }
 
 export class Courier {
-  readonly #parts: CourierParts;
+  readonly #deps: CourierDeps;
   readonly #id: string;
   readonly #lines = new Map<string, Line>();
   /** Subjects with an attempt that runs, or waits for a free request. */
@@ -51,8 +51,8 @@ export class Courier {
   #pending = 0;
   #isStopped = false;
 
-  constructor(parts: CourierParts, webhookId: string) {
-    this.#parts = parts;
+  constructor(deps: CourierDeps, webhookId: string) {
+    this.#deps = deps;
     this.#id = webhookId;
   }
 
@@ -79,7 +79,7 @@ export class Courier {
     line.timer?.cancel();
     line.planned = planned;
     const waitMs = this.#waitMs(webhook, subject, first);
-    line.timer = this.#parts.clock.after(waitMs, () => void this.#run(subject, first));
+    line.timer = this.#deps.clock.after(waitMs, () => void this.#run(subject, first));
   }
 
   /** @param mostFailures how many of the latest failures to describe */
@@ -119,7 +119,7 @@ export class Courier {
 
   #webhook(): Webhook | undefined {
     if (this.#isStopped) return undefined;
-    return this.#parts.webhooks().find(({ webhook_id }) => webhook_id === this.#id);
+    return this.#deps.webhooks().find(({ webhook_id }) => webhook_id === this.#id);
   }
 
   /** Returns a text that changes with each claim of the event, and with each attempt at it. */
@@ -134,7 +134,7 @@ export class Courier {
   }
 
   #waitMs(webhook: Webhook, subject: string, event: QueuedEvent): number {
-    const { outboxes, clock, nodeId } = this.#parts;
+    const { outboxes, clock, nodeId } = this.#deps;
     const [claim, failed] = [event.claims[this.#id], event.failed[this.#id]];
     // Attempts go round the nodes, because one of them may have no way to the receiver.
     const turnMs = outboxes.turnMs(subject, failed?.attempts);
@@ -146,22 +146,22 @@ export class Courier {
   }
 
   async #run(subject: string, event: QueuedEvent): Promise<void> {
-    const parts = this.#parts;
+    const deps = this.#deps;
     const queue = event.failed[this.#id] === undefined ? this.#firstAttempts : this.#retries;
     this.#busy.add(subject);
     const isSent = await queue
       .add(() => this.#attempt(subject, event))
-      .catch((err: unknown) => parts.log.debug("an event cannot be claimed now", { err }));
-    if (isSent !== true) await pause(parts, LOST_CLAIM_MS);
+      .catch((err: unknown) => deps.log.debug("an event cannot be claimed now", { err }));
+    if (isSent !== true) await pause(deps, LOST_CLAIM_MS);
     this.#busy.delete(subject);
     const line = this.#lines.get(subject);
     if (line !== undefined) line.planned = "";
-    this.plan(subject, parts.outboxes.get(subject));
+    this.plan(subject, deps.outboxes.get(subject));
   }
 
   /** @returns false if the event was not this node's to send */
   async #attempt(subject: string, planned: QueuedEvent): Promise<boolean> {
-    const { outboxes, post, clock, meter } = this.#parts;
+    const { outboxes, post, clock, meter } = this.#deps;
     const webhook = this.#webhook();
     if (webhook === undefined || !this.#isNext(outboxes.get(subject), planned)) return false;
     const event = outboxes.isShared ? await this.#claim(subject, planned) : planned;
@@ -176,7 +176,7 @@ export class Courier {
 
   /** Returns the event with this node's claim, or undefined if another node was quicker. */
   async #claim(subject: string, event: QueuedEvent): Promise<QueuedEvent | undefined> {
-    const claim = { id: this.#parts.random.uuid(), node_id: this.#parts.nodeId };
+    const claim = { id: this.#deps.random.uuid(), node_id: this.#deps.nodeId };
     const { events } = await this.#change(subject, event, (one) => ({
       ...one,
       claims: { ...one.claims, [this.#id]: claim },
@@ -185,25 +185,25 @@ export class Courier {
   }
 
   async #settle(webhook: Webhook, subject: string, event: QueuedEvent, result: PostResult) {
-    const parts = this.#parts;
+    const deps = this.#deps;
     const { error, retryAfterMs } = result;
     const attempts = (event.failed[this.#id]?.attempts ?? 0) + 1;
     const write = (change: (one: QueuedEvent) => QueuedEvent) =>
-      untilWritten(parts, () => this.#change(subject, event, change));
+      untilWritten(deps, () => this.#change(subject, event, change));
     if (error === undefined || attempts >= webhook.attempts) {
-      if (error === undefined) parts.history.delivered(webhook);
-      else parts.history.dropped("attempts", { webhook, subject, event, attempts, error });
+      if (error === undefined) deps.history.delivered(webhook);
+      else deps.history.dropped("attempts", { webhook, subject, event, attempts, error });
       return write((one) => withoutWebhook(one, this.#id));
     }
     const fields = { webhook: webhook.name, event_id: event.id, subject, attempts, error };
-    parts.log[attempts === 1 ? "warn" : "debug"]("a webhook did not take an event", fields);
-    const [byte = 0] = parts.random.bytes(1);
+    deps.log[attempts === 1 ? "warn" : "debug"]("a webhook did not take an event", fields);
+    const [byte = 0] = deps.random.bytes(1);
     const failed = {
       attempts,
       error,
-      node_id: parts.nodeId,
+      node_id: deps.nodeId,
       revision: webhook.revision,
-      at_ms: parts.clock.now(),
+      at_ms: deps.clock.now(),
       pause_ms: retryPauseMs(attempts, byte / 255, retryAfterMs),
     };
     return write((one) => {
@@ -214,7 +214,7 @@ export class Courier {
 
   /** Changes the event, unless another node has taken it over. */
   #change(subject: string, event: QueuedEvent, change: (one: QueuedEvent) => QueuedEvent) {
-    return this.#parts.outboxes.update(subject, (outbox) =>
+    return this.#deps.outboxes.update(subject, (outbox) =>
       this.#isNext(outbox, event)
         ? mapEvents(outbox, (one) => (one.id === event.id ? change(one) : one))
         : outbox,

@@ -8,7 +8,7 @@ import {
   type Webhook,
   type WebhookProgress,
 } from "../../../domain/index.ts";
-import type { DropReason, WebhookParts } from "./ports.ts";
+import type { DropReason, WebhookDeps } from "./ports.ts";
 
 const ROW = "webhook-history/";
 /** Changes within this time share one write. */
@@ -24,13 +24,13 @@ export interface Drop {
 }
 
 export class History {
-  readonly #parts: WebhookParts;
+  readonly #deps: WebhookDeps;
   readonly #catalog: Catalog;
   readonly #kept = new Map<string, WebhookProgress>();
   readonly #unsaved = new Set<string>();
 
-  constructor(parts: WebhookParts, catalog: Catalog) {
-    this.#parts = parts;
+  constructor(deps: WebhookDeps, catalog: Catalog) {
+    this.#deps = deps;
     this.#catalog = catalog;
   }
 
@@ -49,7 +49,7 @@ export class History {
   }
 
   dropped(reason: DropReason, { webhook, subject, event, attempts, error }: Drop): void {
-    const { log, meter, nodeId } = this.#parts;
+    const { log, meter, nodeId } = this.#deps;
     const told = { event_id: event.id, type: event.type, subject, attempts, error };
     log.warn("an event for a webhook was dropped", { webhook: webhook.name, ...told });
     meter.dropped(webhook.name, reason);
@@ -61,7 +61,7 @@ export class History {
 
   /** Forgets the webhooks that were removed. */
   trim(): void {
-    const ids = this.#parts.webhooks().map(({ webhook_id }) => webhook_id);
+    const ids = this.#deps.webhooks().map(({ webhook_id }) => webhook_id);
     for (const id of this.#kept.keys()) if (!ids.includes(id)) this.#set(id, undefined);
   }
 
@@ -73,18 +73,18 @@ export class History {
     this.#unsaved.clear();
     if (local.length === 0) return;
     await this.#catalog.merge([], { local, sync: false }).catch((error: unknown) => {
-      this.#parts.log.debug("the webhooks' history was not written", { reason: errorText(error) });
+      this.#deps.log.debug("the webhooks' history was not written", { reason: errorText(error) });
     });
   }
 
   #set(id: string, progress: WebhookProgress | undefined): void {
     if (progress === undefined) this.#kept.delete(id);
     else this.#kept.set(id, progress);
-    if (this.#unsaved.size === 0) this.#parts.clock.after(SAVE_MS, () => void this.save());
+    if (this.#unsaved.size === 0) this.#deps.clock.after(SAVE_MS, () => void this.save());
     this.#unsaved.add(id);
   }
 
   #now(): string {
-    return new Date(this.#parts.clock.now()).toISOString();
+    return new Date(this.#deps.clock.now()).toISOString();
   }
 }

@@ -32,17 +32,17 @@ export function namesAfter(catalog: Catalog, prefix: string): string[] {
   return names;
 }
 
-export const sharedOutboxes = (parts: {
+export const sharedOutboxes = (deps: {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodeId: string;
   readonly nodesUp: () => readonly string[];
 }): Outboxes => ({
   isShared: true,
-  subjects: () => namesAfter(parts.catalog, OUTBOX_RECORD),
-  get: (subject) => outboxOf(parts.records.get("cluster", OUTBOX_RECORD + subject)?.["outbox"]),
+  subjects: () => namesAfter(deps.catalog, OUTBOX_RECORD),
+  get: (subject) => outboxOf(deps.records.get("cluster", OUTBOX_RECORD + subject)?.["outbox"]),
   async update(subject, change) {
-    const written = await parts.records.update("cluster", OUTBOX_RECORD + subject, (record) => {
+    const written = await deps.records.update("cluster", OUTBOX_RECORD + subject, (record) => {
       const before = outboxOf(record?.["outbox"]);
       const outbox = change(before);
       if (outbox === null) return record === undefined ? undefined : null;
@@ -51,8 +51,8 @@ export const sharedOutboxes = (parts: {
     return outboxOf(written?.["outbox"]);
   },
   turnMs(work, round = 0) {
-    const order = candidateOrder(work, new Set([...parts.nodesUp(), parts.nodeId]));
-    return ((order.indexOf(parts.nodeId) + round) % order.length) * TURN_MS;
+    const order = candidateOrder(work, new Set([...deps.nodesUp(), deps.nodeId]));
+    return ((order.indexOf(deps.nodeId) + round) % order.length) * TURN_MS;
   },
 });
 

@@ -41,7 +41,7 @@ export interface WebhookMeter {
   dropped(webhook: string, reason: DropReason): void;
 }
 
-export interface WebhookParts {
+export interface WebhookDeps {
   readonly nodeId: string;
   readonly clock: Clock;
   readonly random: Random;

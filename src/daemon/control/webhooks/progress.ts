@@ -23,7 +23,7 @@ export const questionSchema = z.looseObject({
 });
 export const answerSchema = z.looseObject({ items: z.array(webhookProgressSchema) });
 
-export interface ProgressParts {
+export interface ProgressDeps {
   readonly transport: Transport;
   readonly members: Members;
   readonly shared: Channel;
@@ -53,8 +53,8 @@ function sumOf(some: readonly (WebhookProgress | undefined)[], failures: number)
 }
 
 /** Answers other members, and returns the function that asks them all. */
-export function shareProgress(parts: ProgressParts): AskProgress {
-  const { transport, members, shared, local, history } = parts;
+export function shareProgress(deps: ProgressDeps): AskProgress {
+  const { transport, members, shared, local, history } = deps;
   const own = ({ ids, failures }: z.infer<typeof questionSchema>) =>
     ids.map((id) => sumOf([local.couriers.get(id)?.progress(failures), history.of(id)], failures));
   transport.handle("webhooks", async (_from, body) =>
@@ -67,7 +67,7 @@ export function shareProgress(parts: ProgressParts): AskProgress {
     const asked = { protocol: "webhooks", question, answer: answerSchema } as const;
     const others = members.others().map(async (node_id) => {
       try {
-        return (await askMember(parts, node_id, { ...asked, timeoutMs: ASK_MS })).items;
+        return (await askMember(deps, node_id, { ...asked, timeoutMs: ASK_MS })).items;
       } catch (error) {
         const reason = errorText(error).includes("could not negotiate")
           ? "it runs an earlier release, which sends no events of its sandboxes"

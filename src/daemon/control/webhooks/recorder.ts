@@ -15,13 +15,13 @@ import {
 import type { Drop, History } from "./history.ts";
 import { newEventId } from "./message.ts";
 import { pause, untilWritten } from "./retry.ts";
-import type { Outboxes, WebhookParts } from "./ports.ts";
+import type { Outboxes, WebhookDeps } from "./ports.ts";
 
-const { pending: MOST, pendingPerSubject: MOST_PER_SUBJECT } = WEBHOOK_LIMITS;
+const { pending: MAX_PENDING, pendingPerSubject: MAX_PER_SUBJECT } = WEBHOOK_LIMITS;
 /** Writes at once, which leaves the voters time for users' changes. */
 const WRITES = 64;
 
-export interface RecorderParts extends WebhookParts {
+export interface RecorderDeps extends WebhookDeps {
   readonly outboxes: Outboxes;
   readonly history: History;
   readonly pending: (webhookId: string) => number;
@@ -36,11 +36,11 @@ interface Waiting {
 }
 
 export class Recorder {
-  readonly #parts: RecorderParts;
+  readonly #parts: RecorderDeps;
   readonly #waiting = new Map<string, Waiting[]>();
   readonly #writes = new PQueue({ concurrency: WRITES });
 
-  constructor(parts: RecorderParts) {
+  constructor(parts: RecorderDeps) {
     this.#parts = parts;
   }
 
@@ -53,7 +53,7 @@ export class Recorder {
     const timestamp = new Date(clock.now()).toISOString();
     const turnAt = clock.monotonic() + outboxes.turnMs(subject);
     // While nothing can be written, states in between give way to the latest one.
-    if (waiting.length >= 2 * MOST_PER_SUBJECT) waiting.pop();
+    if (waiting.length >= 2 * MAX_PER_SUBJECT) waiting.pop();
     waiting.push({ seen, timestamp, turnAt, isSilent });
     if (this.#waiting.has(subject)) return;
     this.#waiting.set(subject, waiting);
@@ -91,21 +91,21 @@ export class Recorder {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
       for (const webhook of webhooks().filter((one) => wantsEvent(one, type))) {
-        const error = `${MOST} events wait for this webhook already`;
-        if (pending(webhook.webhook_id) < MOST) to.push(webhook.webhook_id);
+        const error = `${MAX_PENDING} events wait for this webhook already`;
+        if (pending(webhook.webhook_id) < MAX_PENDING) to.push(webhook.webhook_id);
         else drops.push({ webhook, subject, event, attempts: 0, error });
       }
       return { id: event.id, timestamp, to };
     });
-    if (next.events.length <= MOST_PER_SUBJECT) return next;
+    if (next.events.length <= MAX_PER_SUBJECT) return next;
     // The oldest go, because only the webhooks that are furthest behind still wait for them.
-    for (const event of next.events.slice(0, -MOST_PER_SUBJECT)) {
+    for (const event of next.events.slice(0, -MAX_PER_SUBJECT)) {
       for (const webhook of webhooks().filter((one) => event.to.includes(one.webhook_id))) {
         const attempts = event.failed[webhook.webhook_id]?.attempts ?? 0;
-        const error = `${MOST_PER_SUBJECT} later events of its subject wait`;
+        const error = `${MAX_PER_SUBJECT} later events of its subject wait`;
         drops.push({ webhook, subject, event, attempts, error });
       }
     }
-    return { ...next, events: next.events.slice(-MOST_PER_SUBJECT) };
+    return { ...next, events: next.events.slice(-MAX_PER_SUBJECT) };
   }
 }

@@ -1,40 +1,40 @@
 /** Waits for work in the background, which must outlast a missing quorum or a full disk. */
 import { errorText } from "../../../domain/index.ts";
-import type { WebhookParts } from "./ports.ts";
+import type { WebhookDeps } from "./ports.ts";
 
-type Parts = Pick<WebhookParts, "clock" | "log" | "stopping">;
+type Deps = Pick<WebhookDeps, "clock" | "log" | "stopping">;
 
 const PAUSE_MS = { first: 500, most: 5_000 } as const;
 /** Items between two turns of the event loop, and writes that run at once. */
 const SLICE = 64;
 
 /** Waits without keeping the process alive. */
-export const pause = ({ clock }: Parts, ms: number): Promise<void> =>
+export const pause = ({ clock }: Deps, ms: number): Promise<void> =>
   new Promise((resolve) => void clock.after(ms, resolve));
 
 /** Repeats a write until it succeeds or the daemon stops. Never rejects. */
-export async function untilWritten(parts: Parts, write: () => Promise<unknown>): Promise<void> {
+export async function untilWritten(deps: Deps, write: () => Promise<unknown>): Promise<void> {
   for (let ms: number = PAUSE_MS.first; ; ms = Math.min(2 * ms, PAUSE_MS.most)) {
     try {
       await write();
       return;
     } catch (error) {
-      parts.log.debug("an outbox cannot be written now", { reason: errorText(error) });
+      deps.log.debug("an outbox cannot be written now", { reason: errorText(error) });
     }
-    if (!parts.stopping.aborted) await pause(parts, ms);
-    if (parts.stopping.aborted) return;
+    if (!deps.stopping.aborted) await pause(deps, ms);
+    if (deps.stopping.aborted) return;
   }
 }
 
 /** Works through a long list without holding up the event loop. @throws when the daemon stops */
 export async function inSlices<T>(
-  parts: Parts,
+  deps: Deps,
   items: readonly T[],
   work: (item: T) => unknown,
 ): Promise<void> {
   for (let at = 0; at < items.length; at += SLICE) {
-    if (at > 0) await parts.clock.sleep(0);
-    parts.stopping.throwIfAborted();
+    if (at > 0) await deps.clock.sleep(0);
+    deps.stopping.throwIfAborted();
     await Promise.all(items.slice(at, at + SLICE).map(async (item) => await work(item)));
   }
 }

@@ -7,9 +7,9 @@ import {
 } from "../../../domain/index.ts";
 import type { Channel } from "./channel.ts";
 import { inSlices } from "./retry.ts";
-import type { WebhookParts } from "./ports.ts";
+import type { WebhookDeps } from "./ports.ts";
 
-export interface SandboxWatchParts extends WebhookParts {
+export interface SandboxWatchDeps extends WebhookDeps {
   readonly sandboxes: { list(): readonly SandboxInfo[]; ended(): readonly SandboxInfo[] };
 }
 
@@ -17,12 +17,12 @@ export const wantsSandboxes = ({ events }: Pick<Webhook, "events">): boolean =>
   events.some((filter) => filter === "*" || filter.startsWith("sandbox."));
 
 export class SandboxWatch {
-  readonly #parts: SandboxWatchParts;
+  readonly #deps: SandboxWatchDeps;
   readonly #channel: Channel;
   #isWatching = false;
 
-  constructor(parts: SandboxWatchParts, channel: Channel) {
-    this.#parts = parts;
+  constructor(deps: SandboxWatchDeps, channel: Channel) {
+    this.#deps = deps;
     this.#channel = channel;
   }
 
@@ -37,7 +37,7 @@ export class SandboxWatch {
    * webhook has changed.
    */
   catchUp(): void {
-    const { webhooks, sandboxes } = this.#parts;
+    const { webhooks, sandboxes } = this.#deps;
     const { outboxes, recorder } = this.#channel;
     const [since] = webhooks()
       .filter(wantsSandboxes)
@@ -62,7 +62,7 @@ export class SandboxWatch {
   /** Removes the events of removed webhooks, and the states when no webhook wants them. */
   async sweep(): Promise<void> {
     const { outboxes } = this.#channel;
-    await inSlices(this.#parts, outboxes.subjects(), (subject) =>
+    await inSlices(this.#deps, outboxes.subjects(), (subject) =>
       outboxes.update(subject, (outbox) => {
         const rest = this.#channel.withoutRemoved(outbox);
         return this.#isWatching || rest.state === undefined ? rest : { ...rest, state: undefined };

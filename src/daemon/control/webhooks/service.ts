@@ -12,7 +12,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 import { newEventId, signedPost } from "./message.ts";
-import type { WebhookParts } from "./ports.ts";
+import type { WebhookDeps } from "./ports.ts";
 import type { AskProgress } from "./progress.ts";
 import { wantsSandboxes } from "./sandbox-watch.ts";
 import { wantsTemplates, type TemplateWatch } from "./template-watch.ts";
@@ -20,7 +20,7 @@ import { wantsTemplates, type TemplateWatch } from "./template-watch.ts";
 export const WEBHOOK_RECORD = "webhook-";
 const SECRET_BYTES = 32;
 
-export interface ServiceParts extends WebhookParts {
+export interface ServiceDeps extends WebhookDeps {
   readonly records: Records;
   readonly templates: TemplateWatch;
   readonly progress: AskProgress;
@@ -49,8 +49,8 @@ function changed(
   };
 }
 
-export function createWebhookService(parts: ServiceParts): WebhookService {
-  const { records, templates, progress, webhooks, clock, random, nodeId } = parts;
+export function createWebhookService(deps: ServiceDeps): WebhookService {
+  const { records, templates, progress, webhooks, clock, random, nodeId } = deps;
   const now = () => new Date(clock.now()).toISOString();
 
   const find = async (name: string): Promise<Webhook> => {
@@ -126,7 +126,7 @@ export function createWebhookService(parts: ServiceParts): WebhookService {
       const data = { node_id: nodeId };
       const event = { id, type: "webhook.test", timestamp: now(), sequence: 0, data };
       const began = clock.monotonic();
-      const { error } = await parts.post(signedPost(webhook, name, event, clock.now()));
+      const { error } = await deps.post(signedPost(webhook, name, event, clock.now()));
       const duration_ms = Math.round(clock.monotonic() - began);
       return { event_id: id, node_id: nodeId, delivered: error === undefined, error, duration_ms };
     },

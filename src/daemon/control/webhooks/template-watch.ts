@@ -19,9 +19,9 @@ import {
 import type { Channel } from "./channel.ts";
 import { OUTBOX_RECORD } from "./outboxes.ts";
 import { inSlices } from "./retry.ts";
-import type { WebhookParts } from "./ports.ts";
+import type { WebhookDeps } from "./ports.ts";
 
-export interface TemplateWatchParts extends WebhookParts {
+export interface TemplateWatchDeps extends WebhookDeps {
   readonly catalog: Catalog;
   /** False while this node may lack records that others have. */
   readonly isInTouch: () => boolean;
@@ -41,27 +41,27 @@ function observed(entry: Entry | undefined): [subject: string, Observation] | un
 }
 
 export class TemplateWatch {
-  readonly #parts: TemplateWatchParts;
+  readonly #deps: TemplateWatchDeps;
   readonly #channel: Channel;
   /** Versions of the outboxes in which the last sweep has found something to remove. */
   #untidy = new Map<string, number | undefined>();
 
-  constructor(parts: TemplateWatchParts, channel: Channel) {
-    this.#parts = parts;
+  constructor(deps: TemplateWatchDeps, channel: Channel) {
+    this.#deps = deps;
     this.#channel = channel;
   }
 
   get isWatching(): boolean {
-    return this.#parts.webhooks().some(wantsTemplates);
+    return this.#deps.webhooks().some(wantsTemplates);
   }
 
   hear(entry: Entry): void {
     if (entry.kind !== "cluster") return this.#observe(entry);
-    if (!entry.id.startsWith(OUTBOX_RECORD) || this.#parts.webhooks().length === 0) return;
+    if (!entry.id.startsWith(OUTBOX_RECORD) || this.#deps.webhooks().length === 0) return;
     const subject = entry.id.slice(OUTBOX_RECORD.length);
     this.#channel.plan(subject);
     // A node that is behind may have added a state which the template has left again.
-    this.#observe(this.#parts.catalog.get(CLUSTER, "template", subject));
+    this.#observe(this.#deps.catalog.get(CLUSTER, "template", subject));
   }
 
   /** Observes what has changed while this node was not watching. */
@@ -88,12 +88,12 @@ export class TemplateWatch {
    * that takes two sweeps in a row which find the same outbox.
    */
   async sweep(): Promise<void> {
-    const { catalog, isInTouch } = this.#parts;
+    const { catalog, isInTouch } = this.#deps;
     const { outboxes, recorder } = this.#channel;
     const before = this.#untidy;
     this.#untidy = new Map();
     if (!isInTouch()) return;
-    await inSlices(this.#parts, outboxes.subjects(), async (subject) => {
+    await inSlices(this.#deps, outboxes.subjects(), async (subject) => {
       const outbox = outboxes.get(subject);
       const tidy = this.#tidied(subject, outbox);
       const isMissed = this.isWatching && outbox.state && this.#isForgotten("template", subject);
@@ -122,7 +122,7 @@ export class TemplateWatch {
   }
 
   #isForgotten(kind: "template" | "job", id: string): boolean {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     return (catalog.get(CLUSTER, kind, id) ?? catalog.setAside(kind, id)) === undefined;
   }
 
@@ -133,11 +133,11 @@ export class TemplateWatch {
 
   /** Visits the templates, the tombstones of those that have an outbox, and then the jobs. */
   async #forAll(visit: (entry: Entry | undefined) => unknown): Promise<void> {
-    const { catalog } = this.#parts;
+    const { catalog } = this.#deps;
     for (const kind of ["template", "job"] as const) {
       const ids = new Set(kind === "template" ? this.#channel.outboxes.subjects() : []);
       for (const { id } of catalog.list(kind, { owner: CLUSTER })) ids.add(id);
-      await inSlices(this.#parts, [...ids], (id) => visit(catalog.get(CLUSTER, kind, id)));
+      await inSlices(this.#deps, [...ids], (id) => visit(catalog.get(CLUSTER, kind, id)));
     }
   }
 }

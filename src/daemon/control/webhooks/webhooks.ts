@@ -16,16 +16,16 @@ import { Channel } from "./channel.ts";
 import { History } from "./history.ts";
 import { namesAfter, openLocalOutboxes, sharedOutboxes } from "./outboxes.ts";
 import { shareProgress } from "./progress.ts";
-import { SandboxWatch, type SandboxWatchParts } from "./sandbox-watch.ts";
+import { SandboxWatch, type SandboxWatchDeps } from "./sandbox-watch.ts";
 import { WEBHOOK_RECORD, createWebhookService } from "./service.ts";
-import { TemplateWatch, type TemplateWatchParts } from "./template-watch.ts";
+import { TemplateWatch, type TemplateWatchDeps } from "./template-watch.ts";
 
 const SWEEP_MS = 5 * 60_000;
 /** Time for running requests at the daemon's end. Their events are sent again otherwise. */
 const STOP_MS = 1_000;
 
-export interface WebhooksParts extends Omit<
-  TemplateWatchParts & SandboxWatchParts,
+export interface WebhooksDeps extends Omit<
+  TemplateWatchDeps & SandboxWatchDeps,
   "webhooks" | "stopping"
 > {
   readonly records: Records;
@@ -43,20 +43,20 @@ export interface Webhooks {
 }
 
 /** Call this after the sandboxes were recovered, so that none is taken for deleted. */
-export async function startWebhooks(given: WebhooksParts): Promise<Webhooks> {
+export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   const { catalog, records, hub, members, liveness, clock, log } = given;
   const stopping = new AbortController();
   let webhooks: readonly Webhook[] = [];
   const base = { ...given, webhooks: () => webhooks, stopping: stopping.signal };
   const history = new History(base, catalog);
   await history.load();
-  const parts = { ...base, history };
+  const deps = { ...base, history };
   const nodesUp = () => members.nodes().filter((node) => liveness.isUp(node));
-  const shared = new Channel({ ...parts, outboxes: sharedOutboxes({ ...parts, nodesUp }) });
+  const shared = new Channel({ ...deps, outboxes: sharedOutboxes({ ...deps, nodesUp }) });
   const rows = await openLocalOutboxes(catalog, (subject) => local.plan(subject));
-  const local: Channel = new Channel({ ...parts, outboxes: rows });
-  const templates = new TemplateWatch(parts, shared);
-  const sandboxes = new SandboxWatch(parts, local);
+  const local: Channel = new Channel({ ...deps, outboxes: rows });
+  const templates = new TemplateWatch(deps, shared);
+  const sandboxes = new SandboxWatch(deps, local);
   let sweepTimer: { cancel(): void } | undefined;
 
   /** Lets the work finish, and plans a sweep while there may be something to remove. */
@@ -88,9 +88,9 @@ export async function startWebhooks(given: WebhooksParts): Promise<Webhooks> {
     }),
   ];
   followWebhooks();
-  const progress = shareProgress({ ...parts, shared, local });
+  const progress = shareProgress({ ...deps, shared, local });
   return {
-    service: createWebhookService({ ...parts, templates, progress }),
+    service: createWebhookService({ ...deps, templates, progress }),
     backlog: () =>
       Object.entries({ cluster: shared, node: local }).flatMap(([scope, { couriers }]) =>
         webhooks.flatMap(({ webhook_id, name }) => {

@@ -24,7 +24,7 @@ const BATCH_MS = 1_000;
 /** Longest time by which a collector can delay the daemon's end. */
 const LAST_EXPORT_MS = 2_000;
 
-interface OtlpParts {
+interface OtlpDeps {
   readonly nodeId: string;
   readonly version: string;
   readonly clock: Clock;
@@ -75,8 +75,8 @@ const prefixed = (attributes: SpanAttributes) =>
     ]),
   );
 
-export function openOtlpTracer(target: TraceTarget, parts: OtlpParts): OpenTracer {
-  const { nodeId, version, clock, log } = parts;
+export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer {
+  const { nodeId, version, clock, log } = deps;
   // The SDK cannot end a span that another process began. One provider therefore only makes ids
   // and samples, and a second one records spans under the ids that it is given.
   const sampling = new BasicTracerProvider().getTracer(NAME);

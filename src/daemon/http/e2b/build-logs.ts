@@ -2,7 +2,7 @@
 import { LIMITS, type JobLogLine, type Queries } from "../../../domain/index.ts";
 import { bound } from "../kit/callers.ts";
 
-const KNOWN_MOST = 1_000;
+const MAX_KNOWN = 1_000;
 
 export class BuildLogs {
   /** Places in logs, by job and number of lines. Older lines of a long log are dropped. */
@@ -22,7 +22,7 @@ export class BuildLogs {
     const isWhole = isFirst || offset + limit >= page.items.length;
     if (isWhole && items.length > 0) {
       this.#places.set(`${jobId} ${offset + items.length}`, page.read_to);
-      bound(this.#places, KNOWN_MOST);
+      bound(this.#places, MAX_KNOWN);
     }
     return items;
   }

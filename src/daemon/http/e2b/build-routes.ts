@@ -17,7 +17,7 @@ import { DEFAULT_TAG, findTemplate, ownNameOf, parseName } from "./templates.ts"
 
 const MEBIBYTES = "Mi";
 /** Entries of a build's log in one answer. */
-const ENTRIES_MOST = 100;
+const MAX_ENTRIES = 100;
 
 const reserveSchema = z.object({
   name: z.string().max(256).optional(),
@@ -142,7 +142,7 @@ const status: E2bRoute = {
   name: "GET /templates/{id}/builds/{build}/status",
   async handle({ queries, buildLogs }, c) {
     const job = queries.job(param(c, "build"));
-    const limit = Math.min(readCount(c, "limit") ?? ENTRIES_MOST, ENTRIES_MOST);
+    const limit = Math.min(readCount(c, "limit") ?? MAX_ENTRIES, MAX_ENTRIES);
     const offset = readCount(c, "logsOffset") ?? 0;
     const lines = await buildLogs.read(queries, job.job_id, { offset, limit });
     const logEntries = lines.map(entryOf);

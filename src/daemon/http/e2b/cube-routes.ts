@@ -15,7 +15,7 @@ import { readCount } from "./query.ts";
 import type { E2bDeps, E2bRoute } from "./route.ts";
 import { findTemplate, snapshotsNamed } from "./templates.ts";
 
-const LINES_MOST = 100;
+const MAX_LINES = 100;
 
 const compat: E2bRoute = {
   name: "GET /templates/compat",
@@ -120,7 +120,7 @@ const logs: E2bRoute = {
   name: "GET /templates/{id}/builds/{build}/logs",
   async handle({ queries, buildLogs }, c) {
     const job = queries.job(param(c, "build"));
-    const limit = Math.min(readCount(c, "limit") ?? LINES_MOST, LINES_MOST);
+    const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
     const offset = readCount(c, "offset") ?? readCount(c, "nextToken") ?? 0;
     const lines = await buildLogs.read(queries, job.job_id, { offset, limit });
     const status = cubeBuildStatus(job);

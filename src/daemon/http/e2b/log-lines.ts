@@ -21,32 +21,32 @@ interface Followed {
   readonly stop: AbortController;
 }
 
-const NOTES_MOST = 2_000;
-const SANDBOXES_MOST = 2_000;
+const MAX_NOTES = 2_000;
+const MAX_SANDBOXES = 2_000;
 const NEWLINE = 10;
 
-export interface LogLineParts {
+export interface LogLineDeps {
   readonly guests: Pick<SandboxGuests, "log">;
   readonly clock: Pick<Clock, "now">;
 }
 
 export class LogLines {
-  readonly #parts: LogLineParts;
+  readonly #deps: LogLineDeps;
   readonly #followed = new Map<string, Followed>();
 
-  constructor(parts: LogLineParts) {
-    this.#parts = parts;
+  constructor(deps: LogLineDeps) {
+    this.#deps = deps;
   }
 
   /** Notes from now on when the log grows. */
   async follow({ sandbox_id: id, created_at }: SandboxInfo): Promise<LogPart> {
     const known = this.#followed.get(id);
-    if (known !== undefined) return this.#parts.guests.log(id, {});
+    if (known !== undefined) return this.#deps.guests.log(id, {});
     const stop = new AbortController();
     const notes: Note[] = [];
     this.#keep(id, { notes, stop });
     const onPart = ({ position, bytes }: LogPart) => this.#note(notes, position + bytes.length);
-    const first = await this.#parts.guests.log(id, { onPart, signal: stop.signal });
+    const first = await this.#deps.guests.log(id, { onPart, signal: stop.signal });
     const end = first.position + first.bytes.length;
     if ((notes[0]?.end ?? Infinity) > end) notes.unshift({ end, at: Date.parse(created_at) });
     return first;
@@ -82,17 +82,17 @@ export class LogLines {
   }
 
   #note(notes: Note[], end: number): void {
-    const at = this.#parts.clock.now();
+    const at = this.#deps.clock.now();
     const last = notes.at(-1);
     if (last?.at === at) last.end = end;
     else notes.push({ end, at });
-    if (notes.length > NOTES_MOST) notes.splice(0, 1);
+    if (notes.length > MAX_NOTES) notes.splice(0, 1);
   }
 
   #keep(id: string, followed: Followed): void {
     this.#followed.set(id, followed);
     const [oldest] = this.#followed.keys();
-    if (this.#followed.size <= SANDBOXES_MOST || oldest === undefined) return;
+    if (this.#followed.size <= MAX_SANDBOXES || oldest === undefined) return;
     this.#followed.get(oldest)?.stop.abort();
     this.#followed.delete(oldest);
   }

@@ -9,9 +9,9 @@ const ROUND_MS = 1_000;
 const APART_MS = 5_000;
 const AT_ONCE = 3;
 /** An hour, if there are few sandboxes. */
-const POINTS_MOST = 720;
+const MAX_POINTS = 720;
 
-export interface MetricsParts {
+export interface MetricsDeps {
   readonly clock: Clock;
   readonly measure: (sandboxId: string) => Promise<SandboxStats>;
   readonly isRunning: (sandboxId: string) => boolean;
@@ -26,12 +26,12 @@ interface Followed {
 }
 
 export class MetricsHistory {
-  readonly #parts: MetricsParts;
+  readonly #deps: MetricsDeps;
   readonly #followed = new Map<string, Followed>();
   #isMeasuring = false;
 
-  constructor(parts: MetricsParts) {
-    this.#parts = parts;
+  constructor(deps: MetricsDeps) {
+    this.#deps = deps;
   }
 
   /** Measures the sandbox from now on, until it is gone. */
@@ -55,7 +55,7 @@ export class MetricsHistory {
   }
 
   #next(): void {
-    const { clock, closing } = this.#parts;
+    const { clock, closing } = this.#deps;
     clock.after(ROUND_MS, () => {
       if (closing.aborted || this.#followed.size === 0) this.#isMeasuring = false;
       else void this.#round().finally(() => this.#next());
@@ -63,7 +63,7 @@ export class MetricsHistory {
   }
 
   async #round(): Promise<void> {
-    const { clock, isRunning } = this.#parts;
+    const { clock, isRunning } = this.#deps;
     const due = [...this.#followed]
       .filter(([, { at }]) => clock.monotonic() - at >= APART_MS)
       .sort(([, a], [, b]) => a.at - b.at)
@@ -79,16 +79,16 @@ export class MetricsHistory {
 
   /** A paused sandbox uses nothing, but has to be asked for, to find out whether it is gone. */
   #measure(sandboxId: string, one: Followed, isKept = true): Promise<void> {
-    one.at = this.#parts.clock.monotonic();
+    one.at = this.#deps.clock.monotonic();
     one.measuring = this.#add(sandboxId, one, isKept).finally(() => (one.measuring = undefined));
     return one.measuring;
   }
 
   async #add(sandboxId: string, { points }: Followed, isKept: boolean): Promise<void> {
-    const stats = await this.#parts.measure(sandboxId);
+    const stats = await this.#deps.measure(sandboxId);
     if (!isKept) return;
     points.push(stats);
-    if (points.length > POINTS_MOST) points.shift();
+    if (points.length > MAX_POINTS) points.shift();
   }
 }
 

@@ -2,7 +2,7 @@
 import { z } from "zod";
 import {
   AppError,
-  FORKS_MOST,
+  MAX_FORKS,
   assertMayWorkIn,
   isAppError,
   isErrorCode,
@@ -205,7 +205,7 @@ const fork: E2bRoute = {
   name: "POST /sandboxes/{id}/fork",
   async handle(deps, c) {
     const schema = z.object({
-      count: z.number().int().min(1).max(FORKS_MOST).default(1),
+      count: z.number().int().min(1).max(MAX_FORKS).default(1),
       timeout: sandboxTimeoutS.min(1).default(DEFAULT_TIMEOUT_S),
     });
     const { count, timeout } = await bodyOf(c, schema);

@@ -19,7 +19,7 @@ import {
 import { ENVD_VERSION } from "./views.ts";
 
 /** A whole page of snapshots. */
-const SNAPSHOTS_MOST = 100;
+const MAX_SNAPSHOTS = 100;
 
 const createSnapshot: E2bRoute = {
   name: "POST /sandboxes/{id}/snapshots",
@@ -53,7 +53,7 @@ const listSnapshots: E2bRoute = {
       const fits = named.filter((one) => !sandbox || one.origin_sandbox_id === sandbox);
       return json(fits.map(show));
     }
-    const page = queries.listSnapshots({ ...ofSandbox, ...readPage(c, SNAPSHOTS_MOST) });
+    const page = queries.listSnapshots({ ...ofSandbox, ...readPage(c, MAX_SNAPSHOTS) });
     return json(page.items.map(show), 200, pageHeaders(page.next_token));
   },
 };

@@ -3,7 +3,7 @@ import { AppError, type Clock, type Random } from "../../../domain/index.ts";
 import { bound } from "../kit/callers.ts";
 
 const PERMIT_MS = 60 * 60_000;
-const PERMITS_MOST = 10_000;
+const MAX_PERMITS = 10_000;
 
 export class UploadPermits {
   readonly #clock: Pick<Clock, "monotonic">;
@@ -19,7 +19,7 @@ export class UploadPermits {
   give(upload: string): string {
     const secret = Buffer.from(this.#random.bytes(24)).toString("base64url");
     this.#permits.set(secret, { upload, until: this.#clock.monotonic() + PERMIT_MS });
-    bound(this.#permits, PERMITS_MOST);
+    bound(this.#permits, MAX_PERMITS);
     return secret;
   }
 

@@ -7,7 +7,7 @@ import { readCount } from "./query.ts";
 import { versionOf, type E2bRoute } from "./route.ts";
 import { sandboxFor } from "./sandbox-routes.ts";
 
-const LINES_MOST = 1_000;
+const MAX_LINES = 1_000;
 /** The log has what the sandbox's own command writes, without levels. */
 const LEVEL = "info";
 const LOGGER = "command";
@@ -33,7 +33,7 @@ const logs: E2bRoute = {
   name: "GET /sandboxes/{id}/logs",
   async handle(deps, c) {
     const isNewer = versionOf(c) > 1;
-    const limit = Math.min(readCount(c, "limit") ?? LINES_MOST, LINES_MOST);
+    const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
     const cursor = readCount(c, isNewer ? "cursor" : "start");
     const direction = c.req.query("direction") ?? "forward";
     if (direction !== "forward" && direction !== "backward") {

@@ -12,7 +12,7 @@ import { equalSecrets } from "../middleware/auth.ts";
 
 const TOKEN_HEADER = "x-access-token";
 
-export interface AccessParts {
+export interface AccessDeps {
   readonly guests: Pick<SandboxGuests, "tokens">;
   readonly clock: Clock;
   readonly guesses: GuessLimit;
@@ -20,7 +20,7 @@ export interface AccessParts {
 
 /** @throws AppError unauthorized, too_many_requests, sandbox_not_found */
 export async function assertAccess(
-  { guests, clock, guesses }: AccessParts,
+  { guests, clock, guesses }: AccessDeps,
   request: IncomingMessage,
   { sandboxId, from }: { readonly sandboxId: string; readonly from: string },
 ): Promise<void> {

@@ -122,7 +122,7 @@ function frame(message: object, flags = 0): Buffer {
 const seconds = z.coerce.number().positive().max(86_400);
 const KEEP_ALIVE_S = 90;
 
-export interface StreamParts {
+export interface StreamDeps {
   readonly onMessage?: () => void;
   readonly clock: Clock;
   /** Sent when the stream was quiet for the time that the client has asked for. */
@@ -132,14 +132,14 @@ export interface StreamParts {
 /** An answer of many messages. */
 export class MessageStream {
   readonly #response: ServerResponse;
-  readonly #parts: StreamParts;
+  readonly #deps: StreamDeps;
   readonly #quietMs: number;
   readonly #gone = new AbortController();
   #timer: { cancel(): void } | undefined;
 
-  constructor(request: IncomingMessage, response: ServerResponse, parts: StreamParts) {
+  constructor(request: IncomingMessage, response: ServerResponse, deps: StreamDeps) {
     this.#response = response;
-    this.#parts = parts;
+    this.#deps = deps;
     const asked = seconds.safeParse(single(request.headers["keepalive-ping-interval"]));
     this.#quietMs = 1_000 * (asked.success ? asked.data : KEEP_ALIVE_S);
     response.setMaxListeners(0);
@@ -161,7 +161,7 @@ export class MessageStream {
   async send(message: object): Promise<void> {
     if (this.gone.aborted) return;
     this.#wait();
-    if (message !== this.#parts.keepAlive) this.#parts.onMessage?.();
+    if (message !== this.#deps.keepAlive) this.#deps.onMessage?.();
     if (this.#response.write(frame(message))) return;
     await new Promise<void>((resolve) => {
       const done = () => {
@@ -191,8 +191,8 @@ export class MessageStream {
 
   #wait(): void {
     this.#timer?.cancel();
-    this.#timer = this.#parts.clock.after(this.#quietMs, () => {
-      void this.send(this.#parts.keepAlive);
+    this.#timer = this.#deps.clock.after(this.#quietMs, () => {
+      void this.send(this.#deps.keepAlive);
     });
   }
 }

@@ -24,7 +24,7 @@ import { folderCalls, folderStreams } from "./filesystem.ts";
 import { GuestStates, type GuestCall, type StreamCall } from "./guest-call.ts";
 import { processCalls, processStreams } from "./processes.ts";
 
-export interface EnvdParts {
+export interface EnvdDeps {
   readonly guests: SandboxGuests;
   readonly queries: Pick<Queries, "sandboxes" | "sandboxStats">;
   readonly clock: Clock;
@@ -39,13 +39,13 @@ export interface EnvdParts {
  * Answers whether the sandbox can be used, which wakes one that may be woken.
  * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable
  */
-async function answerHealth({ guests }: EnvdParts, call: EnvdCall): Promise<void> {
+async function answerHealth({ guests }: EnvdDeps, call: EnvdCall): Promise<void> {
   await guests.access(call.sandbox.sandbox_id);
   call.response.writeHead(204, SAFE_HEADERS);
   call.response.end();
 }
 
-async function answerMetrics({ queries, clock }: EnvdParts, call: EnvdCall): Promise<void> {
+async function answerMetrics({ queries, clock }: EnvdDeps, call: EnvdCall): Promise<void> {
   const stats = await queries.sandboxStats(call.sandbox.sandbox_id);
   answerJson(call.response, 200, {
     ts: Math.floor(clock.now() / 1_000),
@@ -59,7 +59,7 @@ async function answerMetrics({ queries, clock }: EnvdParts, call: EnvdCall): Pro
   });
 }
 
-function answerEnvironment({ guests }: EnvdParts, { response, sandbox }: EnvdCall): void {
+function answerEnvironment({ guests }: EnvdDeps, { response, sandbox }: EnvdCall): void {
   const { env } = guests.defaults(sandbox.sandbox_id);
   const pairs = env.map((pair) => [pair.split("=", 1)[0] ?? "", pair.slice(pair.indexOf("=") + 1)]);
   answerJson(response, 200, Object.fromEntries(pairs));
@@ -89,11 +89,11 @@ function tell(log: Log, { sandbox, url }: EnvdCall, error: unknown): void {
 }
 
 async function answerStream(
-  parts: EnvdParts,
+  deps: EnvdDeps,
   call: GuestCall,
   { name, work }: { readonly name: string; readonly work: Streamed },
 ): Promise<void> {
-  const { clock, closing } = parts;
+  const { clock, closing } = deps;
   const keepAlive = name === "WatchDir" ? { keepalive: {} } : { event: { keepalive: {} } };
   const { request, response, onAnswer: onMessage } = call;
   const stream = new MessageStream(request, response, { clock, keepAlive, onMessage });
@@ -107,8 +107,8 @@ async function answerStream(
     await work({ ...call, stream }, name === "StreamInput" ? {} : await readFirst(call.request));
     stream.end();
   } catch (cause) {
-    const error = await orGone(parts, call.sandbox, cause);
-    tell(parts.log, call, error);
+    const error = await orGone(deps, call.sandbox, cause);
+    tell(deps.log, call, error);
     stream.end(error);
   } finally {
     timer?.cancel();
@@ -116,7 +116,7 @@ async function answerStream(
   }
 }
 
-async function answerCall(parts: EnvdParts, call: GuestCall): Promise<void> {
+async function answerCall(deps: EnvdDeps, call: GuestCall): Promise<void> {
   const { request, response, url } = call;
   const [, serviceName = "", name = ""] = url.pathname.split("/");
   const service = own(SERVICES, serviceName);
@@ -130,32 +130,32 @@ async function answerCall(parts: EnvdParts, call: GuestCall): Promise<void> {
     response.writeHead(415, { ...SAFE_HEADERS, "accept-post": "application/json" });
     return void response.end();
   }
-  if (streamed !== undefined) return answerStream(parts, call, { name, work: streamed });
+  if (streamed !== undefined) return answerStream(deps, call, { name, work: streamed });
   answerJson(response, 200, await unary?.(call, await readMessage(request)));
 }
 
-async function route(parts: EnvdParts, states: GuestStates, call: EnvdCall): Promise<void> {
-  const { guests, clock } = parts;
+async function route(deps: EnvdDeps, states: GuestStates, call: EnvdCall): Promise<void> {
+  const { guests, clock } = deps;
   const { request, response, url, sandbox } = call;
   const access = await guests.access(sandbox.sandbox_id);
   const what = `${request.method ?? ""} ${url.pathname}`;
-  if (what === "GET /metrics") return answerMetrics(parts, call);
-  if (what === "GET /envs") return answerEnvironment(parts, call);
+  if (what === "GET /metrics") return answerMetrics(deps, call);
+  if (what === "GET /envs") return answerEnvironment(deps, call);
   const isCall = url.pathname.includes(".");
   if (!isCall && url.pathname !== "/files") {
     return answerJson(response, 404, { code: 404, message: `${what} does not exist` });
   }
   const defaults = guests.defaults(sandbox.sandbox_id);
   const guest = { ...call, access, defaults, clock, state: await states.of(access) };
-  await (isCall ? answerCall(parts, guest) : serveFiles(guest));
+  await (isCall ? answerCall(deps, guest) : serveFiles(guest));
   if (response.statusCode < 400) call.onAnswer?.();
 }
 
 /** Errors about the sandbox itself, which the gateway answers. */
 const OF_SANDBOX = new Set(["sandbox_not_found", "wrong_status", "sandbox_unavailable"]);
 
-export function createEnvd(parts: EnvdParts) {
-  const states = new GuestStates(parts);
+export function createEnvd(deps: EnvdDeps) {
+  const states = new GuestStates(deps);
   return {
     /** @throws AppError about the sandbox, before anything was answered */
     async serve(
@@ -172,13 +172,13 @@ export function createEnvd(parts: EnvdParts) {
       const call = { request, response, sandbox, url, onAnswer };
       const { sandbox_id: sandboxId } = sandbox;
       try {
-        if (url.pathname === "/health") return await answerHealth(parts, call);
-        await assertAccess(parts, request, { sandboxId, from });
-        await route(parts, states, call);
+        if (url.pathname === "/health") return await answerHealth(deps, call);
+        await assertAccess(deps, request, { sandboxId, from });
+        await route(deps, states, call);
       } catch (cause) {
-        const error = await orGone(parts, sandbox, cause);
+        const error = await orGone(deps, sandbox, cause);
         if (isAppError(error) && OF_SANDBOX.has(error.code) && !response.headersSent) throw error;
-        tell(parts.log, call, error);
+        tell(deps.log, call, error);
         const { code, message } = rpcErrorOf(error);
         const isRpc = url.pathname.includes(".");
         answerJson(response, statusOf(code), { code: isRpc ? code : statusOf(code), message });

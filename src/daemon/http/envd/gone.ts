@@ -11,7 +11,7 @@ import {
 const LOOKS = 30;
 const LOOK_MS = 100;
 
-export interface GoneParts {
+export interface GoneDeps {
   readonly queries: Pick<Queries, "sandboxes">;
   readonly clock: Clock;
 }
@@ -21,7 +21,7 @@ export interface GoneParts {
  * running any more.
  */
 export async function orGone(
-  { queries, clock }: GoneParts,
+  { queries, clock }: GoneDeps,
   { sandbox_id: id }: SandboxInfo,
   error: unknown,
 ): Promise<unknown> {

@@ -26,10 +26,10 @@ export interface StreamCall extends GuestCall {
 /** Keeps the states as long as the connections are in use. */
 export class GuestStates {
   readonly #states = new WeakMap<GuestAccess, Promise<GuestState>>();
-  readonly #parts: { readonly clock: Clock; readonly random: Random };
+  readonly #deps: { readonly clock: Clock; readonly random: Random };
 
-  constructor(parts: { readonly clock: Clock; readonly random: Random }) {
-    this.#parts = parts;
+  constructor(deps: { readonly clock: Clock; readonly random: Random }) {
+    this.#deps = deps;
   }
 
   of(access: GuestAccess): Promise<GuestState> {
@@ -42,7 +42,7 @@ export class GuestStates {
   }
 
   async #make(access: GuestAccess): Promise<GuestState> {
-    const processes = await KnownProcesses.of(access, this.#parts.clock);
-    return { processes, watchers: new Watchers(this.#parts.random) };
+    const processes = await KnownProcesses.of(access, this.#deps.clock);
+    return { processes, watchers: new Watchers(this.#deps.random) };
   }
 }

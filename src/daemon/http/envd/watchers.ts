@@ -2,11 +2,11 @@
 import { AppError, type FolderWatch, type Random } from "../../../domain/index.ts";
 import { RpcError } from "./errors.ts";
 
-const WATCHES_MOST = 100;
+const MAX_WATCHES = 100;
 /** Events that wait until they are fetched. Later ones are lost. */
-const EVENTS_MOST = 10_000;
+const MAX_EVENTS = 10_000;
 /** Watchers that are kept, also after their end. Clients may leave without removing theirs. */
-const KEPT_MOST = 2 * WATCHES_MOST;
+const MAX_KEPT = 2 * MAX_WATCHES;
 
 interface Watcher {
   readonly watch: FolderWatch;
@@ -25,8 +25,8 @@ export class Watchers {
 
   /** Counts a watch until it is released. @throws AppError too_many_requests */
   take(): () => void {
-    if (this.#count >= WATCHES_MOST) {
-      throw new AppError("too_many_requests", `the sandbox has ${WATCHES_MOST} watches already`);
+    if (this.#count >= MAX_WATCHES) {
+      throw new AppError("too_many_requests", `the sandbox has ${MAX_WATCHES} watches already`);
     }
     this.#count++;
     let isTaken = true;
@@ -48,7 +48,7 @@ export class Watchers {
     this.#fetched.set(id, watcher);
     const collect = async () => {
       for await (const event of events) {
-        if (watcher.events.length < EVENTS_MOST) watcher.events.push(event);
+        if (watcher.events.length < MAX_EVENTS) watcher.events.push(event);
       }
     };
     // The events up to then can still be fetched.
@@ -63,7 +63,7 @@ export class Watchers {
 
   /** Makes room for a new watcher. The limit for running ones leaves some that have ended. */
   #forgetEnded(): void {
-    if (this.#fetched.size < KEPT_MOST) return;
+    if (this.#fetched.size < MAX_KEPT) return;
     const oldest = [...this.#fetched].find(([, { isOver }]) => isOver);
     if (oldest !== undefined) this.#fetched.delete(oldest[0]);
   }

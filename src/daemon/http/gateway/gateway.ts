@@ -13,7 +13,7 @@ import { answerWith, passRequest, passedHeaders, sendOn } from "../forward/forwa
 import { CALLER_HEADER, type Door } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { TRAFFIC_HEADER, assertMayUsePorts, createPortRules } from "./port-rules.ts";
-import { SandboxPorts, type ReachParts } from "./reach.ts";
+import { SandboxPorts, type ReachDeps } from "./reach.ts";
 import { refuse } from "./error-response.ts";
 import { answerPreflight, signedFileOf } from "./signed-request.ts";
 import { PORT_HEADER, SANDBOX_HEADER, single, targetOf, type Target } from "./target.ts";
@@ -36,7 +36,7 @@ export interface Envd {
   ): Promise<void>;
 }
 
-export interface GatewayParts extends ReachParts {
+export interface GatewayDeps extends ReachDeps {
   readonly admit: Admit;
   readonly envd: Envd;
   readonly guesses: GuessLimit;
@@ -96,12 +96,12 @@ type Reached =
   | { readonly sandbox: SandboxInfo; readonly from: string };
 
 /** @throws AppError as `SandboxPorts`; unauthorized, forbidden, too_many_requests */
-function createReach(parts: GatewayParts) {
-  const ports = new SandboxPorts(parts);
-  const assertMayUse = createPortRules(parts.guests, parts.guesses);
+function createReach(deps: GatewayDeps) {
+  const ports = new SandboxPorts(deps);
+  const assertMayUse = createPortRules(deps.guests, deps.guesses);
   return async (incoming: IncomingMessage, { target, door }: Way): Promise<Reached> => {
     const { sandboxId, port } = target;
-    const admitted = parts.admit(incoming, door);
+    const admitted = deps.admit(incoming, door);
     const place = await ports.find(sandboxId, door !== "member").catch((error: unknown) => {
       // Only E2B's clients need to know that a sandbox is gone before they have shown a token.
       const isOwn = incoming.headers[SANDBOX_HEADER] !== undefined && door !== "member";
@@ -125,7 +125,7 @@ function createReach(parts: GatewayParts) {
 
 /** Finds the sandbox of a signed request. @throws AppError unauthorized, too_many_requests */
 async function signerOf(
-  { guests, relay, guesses }: GatewayParts,
+  { guests, relay, guesses }: GatewayDeps,
   request: IncomingMessage,
 ): Promise<Target> {
   const signed = signedFileOf(request);
@@ -142,12 +142,12 @@ async function signerOf(
   return { sandboxId, port: ENVD_PORT };
 }
 
-export function createGateway(parts: GatewayParts): Gateway {
-  const reach = createReach(parts);
-  const ownNames = new Set(parts.ownNames.map(hostName));
+export function createGateway(deps: GatewayDeps): Gateway {
+  const reach = createReach(deps);
+  const ownNames = new Set(deps.ownNames.map(hostName));
   const fail = (response: ServerResponse, error: unknown, target: Target): void => {
     const { sandboxId, port } = target;
-    parts.log.debug("a request did not reach its sandbox", { sandboxId, port, err: error });
+    deps.log.debug("a request did not reach its sandbox", { sandboxId, port, err: error });
     refuse(response, error, target);
   };
 
@@ -156,9 +156,9 @@ export function createGateway(parts: GatewayParts): Gateway {
     outgoing: ServerResponse,
     way: Way,
   ): Promise<void> => {
-    const onAnswer = parts.awaitAnswer?.(way.target.sandboxId, way.target.port);
+    const onAnswer = deps.awaitAnswer?.(way.target.sandboxId, way.target.port);
     const reached = { ...(await reach(incoming, way)), onAnswer };
-    if ("sandbox" in reached) return parts.envd.serve(incoming, outgoing, reached);
+    if ("sandbox" in reached) return deps.envd.serve(incoming, outgoing, reached);
     await passRequest({ ...reached, incoming, outgoing });
   };
 
@@ -167,7 +167,7 @@ export function createGateway(parts: GatewayParts): Gateway {
     { client, head }: { client: Duplex; head: Buffer },
     way: Way,
   ): Promise<void> => {
-    const onAnswer = parts.awaitAnswer?.(way.target.sandboxId, way.target.port);
+    const onAnswer = deps.awaitAnswer?.(way.target.sandboxId, way.target.port);
     const reached = await reach(incoming, way);
     if ("sandbox" in reached) throw new AppError("port_closed", "envd takes no other protocol");
     const { connection } = reached;
@@ -201,7 +201,7 @@ export function createGateway(parts: GatewayParts): Gateway {
         return answerPreflight(request, response);
       }
       const target = named ?? { sandboxId: "", port: ENVD_PORT };
-      const found = named === undefined ? signerOf(parts, request) : Promise.resolve(named);
+      const found = named === undefined ? signerOf(deps, request) : Promise.resolve(named);
       found
         .then((to) => pass(request, response, { target: to, door }))
         .catch((error: unknown) => fail(response, error, target));

@@ -7,9 +7,9 @@ import { GuestDuplex } from "./duplex.ts";
 
 /** A page of a sandbox sends many requests at once; each would ask the whole cluster. */
 const KNOWN_MS = 5_000;
-const KNOWN_MOST = 1_000;
+const MAX_KNOWN = 1_000;
 
-export type ReachParts = Pick<AppDeps, "guests" | "queries" | "relay"> & { readonly clock: Clock };
+export type ReachDeps = Pick<AppDeps, "guests" | "queries" | "relay"> & { readonly clock: Clock };
 
 /** The sandbox on this node, or the other node that has it. */
 export type Place = { readonly sandbox: SandboxInfo } | { readonly nodeId: string };
@@ -35,12 +35,12 @@ const notFound = (sandboxId: string): AppError =>
   new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);
 
 export class SandboxPorts {
-  readonly #parts: ReachParts;
+  readonly #deps: ReachDeps;
   /** Nodes of other nodes' sandboxes. */
   readonly #nodes = new Map<string, { readonly node: string; readonly until: number }>();
 
-  constructor(parts: ReachParts) {
-    this.#parts = parts;
+  constructor(deps: ReachDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -48,7 +48,7 @@ export class SandboxPorts {
    * @throws AppError sandbox_not_found, peer_unreachable
    */
   async find(sandboxId: string, canRelay: boolean): Promise<Place> {
-    const here = this.#parts.queries.sandboxes();
+    const here = this.#deps.queries.sandboxes();
     const own = here.find(
       ({ sandbox_id: id, name, status }) =>
         (id === sandboxId || name === sandboxId) && status !== "STOPPED",
@@ -64,8 +64,8 @@ export class SandboxPorts {
   /** Connects to the gateway of the node that has the sandbox. @throws AppError peer_unreachable */
   async connectNode(sandboxId: string, nodeId: string): Promise<Duplex> {
     try {
-      if (this.#parts.relay === undefined) throw notFound(sandboxId);
-      return await this.#parts.relay.connect(nodeId);
+      if (this.#deps.relay === undefined) throw notFound(sandboxId);
+      return await this.#deps.relay.connect(nodeId);
     } catch (error) {
       this.#nodes.delete(sandboxId);
       throw error;
@@ -74,9 +74,9 @@ export class SandboxPorts {
 
   /** Reports whether there is a way into the sandbox. Does not wake a paused one. */
   async hasAgent({ sandbox_id, status }: SandboxInfo): Promise<boolean> {
-    if (this.#parts.guests === undefined) return false;
+    if (this.#deps.guests === undefined) return false;
     if (status !== "RUNNING") return true;
-    return this.#parts.guests.access(sandbox_id).then(
+    return this.#deps.guests.access(sandbox_id).then(
       () => true,
       (error: unknown) => !isAppError(error, "driver_unsupported"),
     );
@@ -85,7 +85,7 @@ export class SandboxPorts {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, port_closed */
   async connect(sandbox: SandboxInfo, port: number): Promise<Duplex> {
     try {
-      const guest = await this.#parts.guests?.access(sandbox.sandbox_id);
+      const guest = await this.#deps.guests?.access(sandbox.sandbox_id);
       if (guest !== undefined) return new GuestDuplex(await guest.connect(port));
     } catch (error) {
       if (!isAppError(error, "driver_unsupported")) throw error;
@@ -94,14 +94,14 @@ export class SandboxPorts {
   }
 
   async #nodeOf(sandboxId: string): Promise<string | undefined> {
-    const now = this.#parts.clock.monotonic();
+    const now = this.#deps.clock.monotonic();
     const known = this.#nodes.get(sandboxId);
     if (known !== undefined && known.until > now) return known.node;
     this.#nodes.delete(sandboxId);
-    const node = await this.#parts.relay?.nodeOf(sandboxId);
+    const node = await this.#deps.relay?.nodeOf(sandboxId);
     if (node === undefined) return undefined;
     const [oldest] = this.#nodes.keys();
-    if (this.#nodes.size >= KNOWN_MOST && oldest !== undefined) this.#nodes.delete(oldest);
+    if (this.#nodes.size >= MAX_KNOWN && oldest !== undefined) this.#nodes.delete(oldest);
     this.#nodes.set(sandboxId, { node, until: now + KNOWN_MS });
     return node;
   }

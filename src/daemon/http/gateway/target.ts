@@ -17,11 +17,11 @@ const E2B_SANDBOX_HEADER = "e2b-sandbox-id";
 const E2B_PORT_HEADER = "e2b-sandbox-port";
 
 const NAME = /^(\d{1,5})-([a-z0-9-]+)\../;
-const PORT_MOST = 65_535;
+const MAX_PORT = 65_535;
 
 const portOf = (text: string): number | undefined => {
   const port = /^\d{1,5}$/.test(text) ? Number(text) : 0;
-  return port > 0 && port <= PORT_MOST ? port : undefined;
+  return port > 0 && port <= MAX_PORT ? port : undefined;
 };
 
 /** The value of a header that may stand there once. */

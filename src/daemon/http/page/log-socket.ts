@@ -3,14 +3,14 @@ import type { WebSocket } from "ws";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
 import { refusalIn, sendBytes, sendMessage } from "./socket-messages.ts";
 
-interface LogSocketParts {
+interface LogSocketDeps {
   readonly api: SandboxApi;
   readonly plan: Visitor & { readonly sandboxId: string };
   readonly socket: WebSocket;
 }
 
 /** Resolves when the log has ended, or its reader has left. */
-export async function serveLog({ api, plan, socket }: LogSocketParts): Promise<void> {
+export async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<void> {
   const left = new AbortController();
   socket.once("close", () => left.abort());
   const { caller, from, sandboxId } = plan;

@@ -25,12 +25,12 @@ interface PageSession {
 const sha256 = (text: string): string => createHash("sha256").update(text).digest("hex");
 const nameOf = ({ actor }: Caller): string => actor.replace(/^token:/, "");
 
-export function createPageSessions(parts: {
+export function createPageSessions(deps: {
   readonly auth: AuthConfig;
   readonly clock: Clock;
   readonly random: Random;
 }): SignIns {
-  const { auth, clock, random } = parts;
+  const { auth, clock, random } = deps;
   const check = createTokenCheck(auth, clock);
   const sessions = new Map<string, PageSession>();
   const callerOf = (secret: string): Caller | undefined => {

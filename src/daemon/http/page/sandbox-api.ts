@@ -30,7 +30,7 @@ export interface SandboxApi {
   send(idOrName: string, call: SandboxCall): Promise<Response>;
 }
 
-export interface SandboxApiParts {
+export interface SandboxApiDeps {
   readonly queries: Pick<Queries, "sandboxes" | "nodeId">;
   readonly relay?: SandboxRelay;
   /** This node's own API. */
@@ -39,7 +39,7 @@ export interface SandboxApiParts {
 
 const JSON_TYPE = "application/json";
 
-export function createSandboxApi({ queries, relay, fetch }: SandboxApiParts): SandboxApi {
+export function createSandboxApi({ queries, relay, fetch }: SandboxApiDeps): SandboxApi {
   return {
     async send(id, call) {
       const path = `/v1/sandboxes/${encodeURIComponent(id)}${call.path ?? ""}`;

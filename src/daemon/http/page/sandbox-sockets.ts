@@ -49,13 +49,13 @@ function keepAlive(socket: WebSocket, clock: Clock): void {
   socket.once("close", () => timer.cancel());
 }
 
-export function createSandboxSockets(parts: {
+export function createSandboxSockets(deps: {
   readonly api: SandboxApi;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
 }): SandboxSockets {
-  const { api, clock, random, log } = parts;
+  const { api, clock, random, log } = deps;
   const plans = new Map<string, SocketPlan>();
   const server = new WebSocketServer({
     noServer: true,

@@ -12,7 +12,7 @@ export interface TerminalPlan {
   readonly pid?: number;
 }
 
-interface TerminalParts {
+interface TerminalDeps {
   readonly api: SandboxApi;
   readonly plan: Visitor & { readonly sandboxId: string };
   readonly terminal: TerminalPlan;
@@ -52,7 +52,7 @@ const bytesOf = (data: RawData): Uint8Array =>
       : data;
 
 export class TerminalSocket {
-  readonly #parts: TerminalParts;
+  readonly #deps: TerminalDeps;
   #pid: number | undefined;
   #input: WritableStreamDefaultWriter<Uint8Array> | undefined;
   #output: Reader | undefined;
@@ -60,13 +60,13 @@ export class TerminalSocket {
   /** The shell has ended, or another socket has it. */
   #isOver = false;
 
-  constructor(parts: TerminalParts) {
-    this.#parts = parts;
-    this.#pid = parts.terminal.pid;
+  constructor(deps: TerminalDeps) {
+    this.#deps = deps;
+    this.#pid = deps.terminal.pid;
   }
 
   async run(): Promise<void> {
-    const { socket } = this.#parts;
+    const { socket } = this.#deps;
     const left = new AbortController();
     socket.on("message", (data, isBinary) => {
       if (isBinary) void this.#type(bytesOf(data));
@@ -83,9 +83,9 @@ export class TerminalSocket {
   }
 
   async #open(signal: AbortSignal): Promise<Response> {
-    const { columns, rows } = this.#parts.terminal;
+    const { columns, rows } = this.#deps.terminal;
     if (this.#pid !== undefined) {
-      await this.#parts.readers.get(this.#key())?.giveUp();
+      await this.#deps.readers.get(this.#key())?.giveUp();
       const answer = await this.#send({ path: `/processes/${this.#pid}/output`, signal });
       if (answer.ok) this.#resize({ columns, rows });
       return answer;
@@ -100,7 +100,7 @@ export class TerminalSocket {
   }
 
   async #show(body: ReadableStream<Uint8Array>): Promise<void> {
-    const { socket, readers } = this.#parts;
+    const { socket, readers } = this.#deps;
     this.#output = body.getReader();
     try {
       for await (const event of eventsIn(this.#output)) {
@@ -122,7 +122,7 @@ export class TerminalSocket {
 
   /** Input is one long request, so that the audit trail has one row for it. */
   async #type(bytes: Uint8Array): Promise<void> {
-    const { socket } = this.#parts;
+    const { socket } = this.#deps;
     if (this.#pid === undefined || this.#isOver) return;
     if (this.#input === undefined) {
       const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
@@ -161,13 +161,13 @@ export class TerminalSocket {
   async giveUp(): Promise<void> {
     this.#forget();
     await this.#stop();
-    this.#parts.socket.terminate();
+    this.#deps.socket.terminate();
   }
 
   #forget(): void {
     this.#isOver = true;
     this.#end?.cancel();
-    const { readers } = this.#parts;
+    const { readers } = this.#deps;
     if (readers.get(this.#key()) === this) readers.delete(this.#key());
   }
 
@@ -184,17 +184,17 @@ export class TerminalSocket {
     };
     if (this.#pid !== undefined && !this.#isOver) {
       if (CLOSED.has(code)) end();
-      else this.#end = this.#parts.clock.after(LEFT_MS, end);
+      else this.#end = this.#deps.clock.after(LEFT_MS, end);
     }
     await this.#stop();
   }
 
   #key(): string {
-    return `${this.#parts.plan.sandboxId}/${this.#pid ?? 0}`;
+    return `${this.#deps.plan.sandboxId}/${this.#pid ?? 0}`;
   }
 
   #send(call: Omit<SandboxCall, keyof Visitor>): Promise<Response> {
-    const { api, plan } = this.#parts;
+    const { api, plan } = this.#deps;
     return api.send(plan.sandboxId, { caller: plan.caller, from: plan.from, ...call });
   }
 }

@@ -1,14 +1,14 @@
 /** Serves requests that other members pass on, each on a connection of its own. */
 import type { Duplex } from "node:stream";
-import { createDoor, type DoorParts } from "./server.ts";
+import { createDoor, type ListenerDeps } from "./server.ts";
 
 export interface MemberDoor {
   accept(connection: Duplex): void;
   close(): void;
 }
 
-export function openMemberDoor(parts: DoorParts): MemberDoor {
-  const server = createDoor(parts, "member");
+export function openMemberDoor(deps: ListenerDeps): MemberDoor {
+  const server = createDoor(deps, "member");
   const open = new Set<Duplex>();
   return {
     accept(connection) {

@@ -36,7 +36,7 @@ const SOCKET_MODE = 0o660;
 const PROBE_MS = 1_000;
 const IDLE_LOOK_MS = 25;
 
-export interface DoorParts {
+export interface ListenerDeps {
   readonly app: HttpApp;
   /** Takes the requests for sandboxes. */
   readonly gateway?: Gateway;
@@ -45,7 +45,7 @@ export interface DoorParts {
   readonly clock: Clock;
 }
 
-export interface ListenOptions extends DoorParts {
+export interface ListenOptions extends ListenerDeps {
   readonly host: string;
   /** 0 selects a free port. */
   readonly port: number;
@@ -140,17 +140,17 @@ const OPTIONS = {
 } as const;
 
 /** Creates a server that does not listen yet. */
-export function createDoor(parts: DoorParts, door: Door): Server {
-  return withUpgrades(createServer(OPTIONS, requestListener(parts, door)), parts, door);
+export function createDoor(deps: ListenerDeps, door: Door): Server {
+  return withUpgrades(createServer(OPTIONS, requestListener(deps, door)), deps, door);
 }
 
-function createSecureDoor(parts: DoorParts, certificate: Certificate): TlsDoor {
-  const secure = createTlsDoor(certificate, OPTIONS, requestListener(parts, "tcp"));
-  withUpgrades(secure.server, parts, "tcp");
+function createSecureDoor(deps: ListenerDeps, certificate: Certificate): TlsDoor {
+  const secure = createTlsDoor(certificate, OPTIONS, requestListener(deps, "tcp"));
+  withUpgrades(secure.server, deps, "tcp");
   return secure;
 }
 
-function withUpgrades(server: Server, { gateway, sockets }: DoorParts, door: Door): Server {
+function withUpgrades(server: Server, { gateway, sockets }: ListenerDeps, door: Door): Server {
   return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     if (gateway?.upgrade(request, socket, head, door) === true) return;
     if (door !== "member" && sockets?.upgrade(request, socket, head) === true) return;
@@ -158,7 +158,7 @@ function withUpgrades(server: Server, { gateway, sockets }: DoorParts, door: Doo
   });
 }
 
-function requestListener({ app, gateway, clock }: DoorParts, door: Door): RequestListener {
+function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): RequestListener {
   const listener = getRequestListener(
     (request, env) => app.fetch(request, Object.assign(env, { door }) as Bindings),
     {

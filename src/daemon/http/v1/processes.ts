@@ -319,7 +319,7 @@ const log = route(
 );
 
 /** Parts that may wait for a reader. A slower one misses some. */
-const WAITING_MOST = 1_000;
+const MAX_WAITING = 1_000;
 const LOOK_MS = 1_000;
 
 /** Ends when the sandbox does, or when the reader leaves. */
@@ -340,7 +340,7 @@ async function followLog(
   return new ReadableStream<Uint8Array>({
     start(controller) {
       onPart = ({ position, bytes }) => {
-        const hasRoom = (controller.desiredSize ?? 0) > -WAITING_MOST;
+        const hasRoom = (controller.desiredSize ?? 0) > -MAX_WAITING;
         if (position >= known && hasRoom) controller.enqueue(bytes);
       };
       if (first.bytes.length > 0) controller.enqueue(first.bytes);

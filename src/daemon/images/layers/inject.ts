@@ -8,7 +8,7 @@
  */
 import type { BakeInputs, BakeResult } from "../../../domain/index.ts";
 import type { CaCertificate } from "./ca.ts";
-import type { LayerLimits } from "./limits.ts";
+import type { LayerLimits } from "../tar/limits.ts";
 import type { DirectoryRef } from "./tree-path.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { bundleHolds, parseCa } from "./ca.ts";

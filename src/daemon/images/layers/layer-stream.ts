@@ -1,6 +1,6 @@
 /** Parses one layer's archive and applies it to the tree. Errors contain the layer's number. */
 import type { Piece } from "./layer-content.ts";
-import type { LayerLimits } from "./limits.ts";
+import type { LayerLimits } from "../tar/limits.ts";
 import type { Overlay } from "./overlay.ts";
 import type { RootfsTree } from "../rootfs-tree.ts";
 import { atPlace, refusal } from "../image-error.ts";

@@ -5,10 +5,10 @@
  * layer; a directory that replaces a directory keeps its children.
  */
 import { AUFS_LINKS, AufsLinks } from "./aufs-links.ts";
-import { Dropped } from "./dropped.ts";
+import { Dropped } from "../tar/dropped.ts";
 import type { DirectoryRef } from "./tree-path.ts";
 import type { FileSink, TarEntry, TarHandler } from "../tar/tar-entry.ts";
-import type { LayerLimits } from "./limits.ts";
+import type { LayerLimits } from "../tar/limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { atPlace, readableName, refusal } from "../image-error.ts";
 import { PackageNotes } from "./package-notes.ts";

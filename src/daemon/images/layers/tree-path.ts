@@ -2,7 +2,7 @@
  * Resolves paths of archive entries inside the image's tree, as a process in the image would:
  * absolute links begin at its root, and `..` stops there. Nothing is created on the host.
  */
-import type { LayerLimits } from "./limits.ts";
+import type { LayerLimits } from "../tar/limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { refusal } from "../image-error.ts";
 

@@ -7,11 +7,11 @@ export type ReadPart = (start: number, length: number) => Promise<Buffer>;
 
 const ELF = Buffer.from("\x7fELF\x02\x01", "latin1");
 const SECTION_BYTES = 64;
-const MOST_SECTIONS = 1_024;
+const MAX_SECTIONS = 1_024;
 const MAGIC = Buffer.from("\xff Go buildinf:", "latin1");
 const HEADER_BYTES = 32;
 const INLINE = 2;
-const MOST_BYTES = 4 * 1024 * 1024;
+const MAX_BYTES = 4 * 1024 * 1024;
 /** Go frames the list with marks of this length, so that tools find it in a running program. */
 const FRAME = 16;
 
@@ -33,13 +33,13 @@ async function readSection(read: ReadPart, wanted: string): Promise<Buffer | und
   const head = await read(0, 64);
   if (head.length < 64 || !head.subarray(0, ELF.length).equals(ELF)) return undefined;
   const start = Number(head.readBigUInt64LE(40));
-  const count = Math.min(head.readUInt16LE(60), MOST_SECTIONS);
+  const count = Math.min(head.readUInt16LE(60), MAX_SECTIONS);
   const table = await read(start, count * SECTION_BYTES);
   const at = (index: number) => {
     const entry = table.subarray(index * SECTION_BYTES, (index + 1) * SECTION_BYTES);
     if (entry.length < SECTION_BYTES) return undefined;
     const place = Number(entry.readBigUInt64LE(24));
-    const size = Math.min(Number(entry.readBigUInt64LE(32)), MOST_BYTES);
+    const size = Math.min(Number(entry.readBigUInt64LE(32)), MAX_BYTES);
     return { name: entry.readUInt32LE(0), place, size };
   };
   const names = at(head.readUInt16LE(62));

@@ -5,7 +5,7 @@
  */
 import type { InstalledPackage, PackageList } from "../../../domain/core.ts";
 import { readableName } from "../image-error.ts";
-import type { LayerLimits } from "../layers/limits.ts";
+import type { LayerLimits } from "../tar/limits.ts";
 import { TreePaths } from "../layers/tree-path.ts";
 import type { RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { parseApk, parseDistribution, parseDpkg, parseNpm, parsePython } from "./databases.ts";
@@ -20,9 +20,9 @@ const NOTE_BYTES = 1024 * 1024;
 const METADATA_BYTES = 16 * 1024;
 /** The smallest Go program is larger. */
 const PROGRAM_BYTES = 512 * 1024;
-const MOST_FILES = 50_000;
-const MOST_PACKAGES = 20_000;
-const MOST_UNREAD = 20;
+const MAX_FILES = 50_000;
+const MAX_PACKAGES = 20_000;
+const MAX_UNREAD = 20;
 const PARALLEL = 32;
 
 type Read = (node: TreeNode, most: number) => Promise<Buffer>;
@@ -43,10 +43,10 @@ export async function readPackages(
   };
   const system = systemSources(tree, new TreePaths(tree, limits), read, unread);
   const sources = [...system, ...scattered(tree, read, notes)];
-  if (sources.length > MOST_FILES) unread.push(`${sources.length - MOST_FILES} further files`);
+  if (sources.length > MAX_FILES) unread.push(`${sources.length - MAX_FILES} further files`);
   const found = new Map<string, InstalledPackage>();
-  for (let at = 0; at < Math.min(sources.length, MOST_FILES); at += PARALLEL) {
-    const some = sources.slice(at, Math.min(at + PARALLEL, MOST_FILES)).map(async (source) => {
+  for (let at = 0; at < Math.min(sources.length, MAX_FILES); at += PARALLEL) {
+    const some = sources.slice(at, Math.min(at + PARALLEL, MAX_FILES)).map(async (source) => {
       try {
         return await source.packages();
       } catch (error) {
@@ -62,14 +62,14 @@ export async function readPackages(
     }
   }
   const packages = [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, one]) => one);
-  if (packages.length > MOST_PACKAGES) {
-    unread.push(`${packages.length - MOST_PACKAGES} further packages`);
+  if (packages.length > MAX_PACKAGES) {
+    unread.push(`${packages.length - MAX_PACKAGES} further packages`);
   }
-  const more = unread.length - MOST_UNREAD;
+  const more = unread.length - MAX_UNREAD;
   return {
     distribution: await distributionOf(tree, new TreePaths(tree, limits), read),
-    packages: packages.slice(0, MOST_PACKAGES),
-    unread: [...unread.slice(0, MOST_UNREAD), ...(more > 0 ? [`${more} further files`] : [])],
+    packages: packages.slice(0, MAX_PACKAGES),
+    unread: [...unread.slice(0, MAX_UNREAD), ...(more > 0 ? [`${more} further files`] : [])],
   };
 }
 

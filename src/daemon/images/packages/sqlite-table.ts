@@ -7,7 +7,7 @@ const LEAF = 13;
 const INTERIOR = 5;
 const SCHEMA_PAGE = 1;
 /** Databases of packages have two levels; a damaged one may point in circles. */
-const MOST_PAGES = 1_000_000;
+const MAX_PAGES = 1_000_000;
 
 export type Column = Buffer | number | null;
 
@@ -38,7 +38,7 @@ class Pages {
   }
 
   #page(number: number): Buffer {
-    if (++this.#read > MOST_PAGES) throw new Error("its pages form a circle");
+    if (++this.#read > MAX_PAGES) throw new Error("its pages form a circle");
     const start = (number - 1) * this.#size;
     const page = this.#file.subarray(start, start + this.#size);
     if (number < 1 || page.length < this.#size) throw new Error(`page ${number} is missing`);

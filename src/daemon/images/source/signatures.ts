@@ -27,7 +27,7 @@ const SIGNATURE_TYPE = /^application\/vnd\.dev\.cosign\.artifact\.sig\./;
 /** Statements of other types, such as lists of packages, are signed by the same keys. */
 const SIGN_PREDICATE = "https://sigstore.dev/cosign/sign/v1";
 /** Signatures and referrers to read of each document; more would only slow a pull down. */
-const MOST = 32;
+const MAX_SIGNATURES = 32;
 
 const manifestSchema = z.object({ layers: z.array(descriptorSchema).max(10_000) });
 const referrerSchema = descriptorSchema.extend({ artifactType: z.string().nullish() });
@@ -100,7 +100,7 @@ async function* claimsBeside(documents: Documents, digest: string): AsyncGenerat
   const signatures = (index?.manifests ?? []).filter(({ artifactType }) =>
     [BUNDLE_TYPE, SIGNATURE_TYPE].some((type) => type.test(artifactType ?? "")),
   );
-  for (const { digest: version } of signatures.slice(0, MOST)) {
+  for (const { digest: version } of signatures.slice(0, MAX_SIGNATURES)) {
     const manifest = await documents.findManifest(version);
     if (manifest !== undefined) yield* claimsOf(documents, manifest);
   }
@@ -110,7 +110,7 @@ async function* claimsOf(documents: Documents, manifest: Uint8Array): AsyncGener
   const parsed = readable(() =>
     parseDocument(manifestSchema, parseJson(manifest, "signature"), "signature"),
   );
-  for (const layer of (parsed?.layers ?? []).slice(0, MOST)) {
+  for (const layer of (parsed?.layers ?? []).slice(0, MAX_SIGNATURES)) {
     const signature = layer.annotations?.[ANNOTATION];
     const isBundle = BUNDLE_TYPE.test(layer.mediaType);
     if (signature === undefined && !isBundle) continue;
@@ -171,7 +171,7 @@ function bundleClaims(bytes: Uint8Array): Claim[] {
   const head = `DSSEv1 ${Buffer.byteLength(type)} ${type} ${payload.length} `;
   const signed = Buffer.concat([Buffer.from(head), payload]);
   const about = statement.subject.map(({ digest }) => `sha256:${digest["sha256"] ?? ""}`);
-  return signatures.slice(0, MOST).map(({ sig }) => {
+  return signatures.slice(0, MAX_SIGNATURES).map(({ sig }) => {
     return { signed, signature: Buffer.from(sig, "base64"), about };
   });
 }

@@ -2,7 +2,7 @@
  * Interface of the archive reader: one entry at a time, with extended headers and sparse maps
  * applied. Names are byte strings, as in rootfs-tree.ts, exactly as in the archive.
  */
-import type { Dropped } from "../layers/dropped.ts";
+import type { Dropped } from "./dropped.ts";
 
 export type TarEntryKind =
   "file" | "directory" | "symlink" | "hardlink" | "chardev" | "blockdev" | "fifo";

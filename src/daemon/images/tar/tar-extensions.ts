@@ -4,8 +4,8 @@
  * so this reader sees the same entries as docker, skopeo and umoci.
  */
 import type { TarEntry, TarEntryKind } from "./tar-entry.ts";
-import type { Dropped } from "../layers/dropped.ts";
-import type { LayerLimits } from "../layers/limits.ts";
+import type { Dropped } from "./dropped.ts";
+import type { LayerLimits } from "./limits.ts";
 import type { PaxHeader } from "./pax-header.ts";
 import type { SparseRegion } from "./sparse-map.ts";
 import type { TarHeader } from "./tar-header.ts";

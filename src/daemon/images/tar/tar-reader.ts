@@ -6,7 +6,7 @@
  * causes anything but an AppError.
  */
 import type { FileSink, TarHandler } from "./tar-entry.ts";
-import type { LayerLimits } from "../layers/limits.ts";
+import type { LayerLimits } from "./limits.ts";
 import type { ResolvedEntry } from "./tar-extensions.ts";
 import type { SparseRegion } from "./sparse-map.ts";
 import type { TarHeader } from "./tar-header.ts";

@@ -17,13 +17,13 @@ import {
 import { GuestStream, numberAt, type Sender } from "./guest-stream.ts";
 
 /** Streams that the agent serves at once. */
-const STREAMS_MOST = 900;
+const MAX_STREAMS = 900;
 /** Parts of the log that may wait here. An agent sends less. */
 const LOG_BYTES = 1_048_576;
 /** Frames that are handled before other guests get their turn. */
 const FRAMES_PER_TURN = 2_000;
 
-export interface LinkParts {
+export interface LinkDeps {
   readonly clock: Clock;
   readonly random: Random;
   /**
@@ -52,7 +52,7 @@ export interface Renewal {
 
 export class GuestLink implements Sender {
   readonly #channel: Duplex;
-  readonly #parts: LinkParts;
+  readonly #deps: LinkDeps;
   readonly #streams = new Map<number, GuestStream>();
   readonly #found: Found[] = [];
   readonly #session: Buffer;
@@ -75,10 +75,10 @@ export class GuestLink implements Sender {
    * @param logFrom position up to which the log is known
    * @param renewal for a guest that continues from a snapshot; it gets this before it runs
    */
-  constructor(channel: Duplex, parts: LinkParts, logFrom = 0, renewal?: Renewal) {
+  constructor(channel: Duplex, deps: LinkDeps, logFrom = 0, renewal?: Renewal) {
     this.#channel = channel;
-    this.#parts = parts;
-    this.#session = Buffer.from(parts.random.bytes(8));
+    this.#deps = deps;
+    this.#session = Buffer.from(deps.random.bytes(8));
     this.#reader = new FrameReader(
       ({ type, payload }) => type === SAY.welcome && payload.subarray(0, 8).equals(this.#session),
     );
@@ -150,7 +150,7 @@ export class GuestLink implements Sender {
   /** Opens a stream with its first frame. @throws AppError when too many are open */
   open(type: number, ...payload: readonly Part[]): GuestStream {
     if (!this.#isOpen) throw lost();
-    if (this.#streams.size >= STREAMS_MOST) {
+    if (this.#streams.size >= MAX_STREAMS) {
       throw new AppError("too_many_requests", "the sandbox has too many open streams");
     }
     while (this.#streams.has(this.#next)) this.#next++;
@@ -168,7 +168,7 @@ export class GuestLink implements Sender {
 
   /** Asks for the guest's time. Half of the round trip is the most that the result can be off. */
   async clockOffset(): Promise<{ readonly offsetMs: number; readonly errorMs: number }> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const before = clock.now();
     const began = clock.monotonic();
     const time = await this.open(ASK.clock).started;
@@ -211,7 +211,7 @@ export class GuestLink implements Sender {
   /** A guest that floods its host with small frames gets no more than its share. */
   #rest(): void {
     this.#channel.pause();
-    this.#parts.clock.after(20, () => void this.#channel.resume());
+    this.#deps.clock.after(20, () => void this.#channel.resume());
   }
 
   #handle(frame: Frame): void {
@@ -241,7 +241,7 @@ export class GuestLink implements Sender {
 
   async #takeLog(position: number, bytes: Buffer): Promise<void> {
     try {
-      await this.#parts.onLog(position, bytes);
+      await this.#deps.onLog(position, bytes);
     } catch {
       // A log that can't be kept must not hold up the command.
     }
@@ -249,7 +249,7 @@ export class GuestLink implements Sender {
   }
 
   #find({ stream: id, payload }: Frame): void {
-    if (this.#found.length >= STREAMS_MOST) return;
+    if (this.#found.length >= MAX_STREAMS) return;
     // The agent may still have streams of former hosts that it does not list: ended processes whose
     // output a program in the background keeps open. So the numbers begin anywhere.
     if (this.#found.length === 0) this.#next = 1 + (this.#session.readUInt32LE(0) >>> 1);

@@ -8,7 +8,7 @@ const PERIOD_MS = 2_000;
 const READY_MS = 10 * 60_000;
 const SAID_CHARACTERS = 500;
 
-interface BesideParts {
+interface BesideDeps {
   readonly clock: Clock;
   readonly signal: AbortSignal;
   readonly onOutput: (bytes: Buffer) => void;
@@ -33,7 +33,7 @@ async function read(stream: GuestStream, onOutput: (bytes: Buffer) => void): Pro
 export async function startBeside(
   link: GuestLink,
   { start = {}, env, user = "", workingDir }: GuestSpec,
-  { clock, signal, onOutput, onStep }: BesideParts,
+  { clock, signal, onOutput, onStep }: BesideDeps,
 ): Promise<() => void> {
   const run = async (text: string) => {
     const words = ["/bin/sh", "-c", text];

@@ -37,10 +37,10 @@ async function isProgram(link: GuestLink, path: string): Promise<boolean> {
 export async function startGuest(
   link: GuestLink,
   guest: GuestSpec,
-  parts: { readonly clock: Clock; readonly random: Random },
+  deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<{ ended: Promise<string> }> {
   await link.ready;
-  link.renew(renewalFor(undefined, parts));
+  link.renew(renewalFor(undefined, deps));
   await link.renewed;
   const workingDir = guest.workingDir.startsWith("/") ? guest.workingDir : `/${guest.workingDir}`;
   await makeFolder(link, workingDir);

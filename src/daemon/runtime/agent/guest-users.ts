@@ -12,7 +12,7 @@ export interface User {
 }
 
 /** Highest number of a user or group. */
-const MOST = 2 ** 32 - 2;
+const MAX_ID = 2 ** 32 - 2;
 
 /** Lines of fields separated by colons. Lines without a valid number are skipped. */
 const rowsOf = (text: string): { name: string; id: number; fields: readonly string[] }[] =>
@@ -23,7 +23,7 @@ const rowsOf = (text: string): { name: string; id: number; fields: readonly stri
     .filter((row): row is typeof row & { id: number } => row.id !== undefined && row.name !== "");
 
 const numberOf = (text: string): number | undefined =>
-  /^\d{1,10}$/.test(text) && Number(text) <= MOST ? Number(text) : undefined;
+  /^\d{1,10}$/.test(text) && Number(text) <= MAX_ID ? Number(text) : undefined;
 
 /**
  * @param wanted `name`, `uid`, `name:group` or `uid:gid`; blank for root

@@ -29,9 +29,9 @@ const MASK = {
 const HEAD_BYTES = 16;
 
 /** Folders of one watch, and changes that may wait for its reader. */
-const FOLDERS_MOST = 10_000;
-const CHANGES_MOST = 10_000;
-const DEPTH_MOST = 1_000;
+const MAX_FOLDERS = 10_000;
+const MAX_CHANGES = 10_000;
+const MAX_DEPTH = 1_000;
 /**
  * More than the guest's kernel keeps at once. The agent reads whole reports only, and would take a
  * smaller rest of its credit for the end.
@@ -109,7 +109,7 @@ class LinkedWatch implements FolderWatch {
   }
 
   #tell(change: FolderChange): void {
-    if (this.#waiting.length < CHANGES_MOST) this.#waiting.push(change);
+    if (this.#waiting.length < MAX_CHANGES) this.#waiting.push(change);
     this.#wake();
   }
 
@@ -157,7 +157,7 @@ class LinkedWatch implements FolderWatch {
   }
 
   async #add(path: string): Promise<void> {
-    if (this.#folders.size >= FOLDERS_MOST) {
+    if (this.#folders.size >= MAX_FOLDERS) {
       throw new AppError("too_many_requests", `${this.#root} has too many folders to watch`);
     }
     const folder = encode(posix.join(this.#root, path));
@@ -169,7 +169,7 @@ class LinkedWatch implements FolderWatch {
   /** Watches the folders below one. @returns the paths of everything in it */
   async #addAllIn(path: string): Promise<string[]> {
     const from = posix.join(this.#root, path);
-    const { error, bytes } = await workOn(this.#link, "l", from, { number: DEPTH_MOST });
+    const { error, bytes } = await workOn(this.#link, "l", from, { number: MAX_DEPTH });
     if (error !== 0) return [];
     const found = readEntries(bytes, path);
     const isFolder = ({ type, target }: GuestFile) => type === "folder" && target === undefined;

@@ -41,7 +41,7 @@ import {
 import { bootTemplate } from "./template-boot.ts";
 import { WorkFolders } from "./work-folders.ts";
 
-export interface ExecParts {
+export interface ExecDeps {
   /** Absolute path of the executable. */
   readonly path: string;
   readonly sandboxesDir: string;
@@ -68,7 +68,7 @@ interface Waits {
 
 export class ExecDriver implements RuntimeDriver {
   readonly name = "exec";
-  readonly #parts: ExecParts;
+  readonly #deps: ExecDeps;
   readonly #executable: Executable;
   readonly #sandboxes: ExecSandboxes;
   readonly #sockets: GuestSockets;
@@ -82,7 +82,7 @@ export class ExecDriver implements RuntimeDriver {
   #versions: { readonly at: number; readonly found: ComponentVersions };
 
   private constructor(
-    parts: ExecParts,
+    deps: ExecDeps,
     about: {
       executable: Executable;
       runtime: string;
@@ -91,17 +91,17 @@ export class ExecDriver implements RuntimeDriver {
       versions: ComponentVersions;
     },
   ) {
-    this.#parts = parts;
-    this.#work = new WorkFolders({ ...parts, executable: about.executable });
+    this.#deps = deps;
+    this.#work = new WorkFolders({ ...deps, executable: about.executable });
     this.#executable = about.executable;
-    this.#sockets = new GuestSockets(parts);
-    this.#pids = new PidWatch(parts.clock);
+    this.#sockets = new GuestSockets(deps);
+    this.#pids = new PidWatch(deps.clock);
     this.#runtime = about.runtime;
     this.#detail = about.detail;
     this.#offers = about.offers;
-    this.#versions = { at: parts.clock.monotonic(), found: about.versions };
+    this.#versions = { at: deps.clock.monotonic(), found: about.versions };
     this.#sandboxes = new ExecSandboxes({
-      ...parts,
+      ...deps,
       executable: about.executable,
       runtime: about.runtime,
     });
@@ -111,9 +111,9 @@ export class ExecDriver implements RuntimeDriver {
    * Asks the executable for its name, version and capabilities.
    * @throws AppError driver_unavailable, driver_failed
    */
-  static async open(parts: ExecParts): Promise<ExecDriver> {
-    await assertExecutable(parts.path);
-    const executable = new Executable(parts.path, parts.clock, parts.log);
+  static async open(deps: ExecDeps): Promise<ExecDriver> {
+    await assertExecutable(deps.path);
+    const executable = new Executable(deps.path, deps.clock, deps.log);
     const { name, version, capabilities } = await executable.call("capabilities", {});
     const probed = await executable.call("probe", {});
     if (!probed.available) {
@@ -122,7 +122,7 @@ export class ExecDriver implements RuntimeDriver {
     const offers = new Set(CAPABILITIES.filter((one) => capabilities.includes(one)));
     const { schema_version: _schema, ...versions } = await executable.call("versions", {});
     const detail = `${name} ${version}: ${probed.detail}`;
-    return new ExecDriver(parts, { executable, runtime: name, detail, offers, versions });
+    return new ExecDriver(deps, { executable, runtime: name, detail, offers, versions });
   }
 
   /** Name, version and state of the executable, as text. */
@@ -149,7 +149,7 @@ export class ExecDriver implements RuntimeDriver {
    * them to judge compatibility.
    */
   async versions(): Promise<ComponentVersions> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const now = clock.monotonic();
     if (now - this.#versions.at < VERSIONS_KEPT_MS) return this.#versions.found;
     this.#versions = { ...this.#versions, at: now };
@@ -182,7 +182,7 @@ export class ExecDriver implements RuntimeDriver {
     input: Parameters<RuntimeDriver["makeSnapshot"]>[0],
     options: MakeOptions = {},
   ): Promise<DriverSnapshot> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const signal = this.#until(options.signal);
     signal.throwIfAborted();
     return this.#work.use(workFolder(input.dir), async () =>
@@ -274,7 +274,7 @@ export class ExecDriver implements RuntimeDriver {
     const files = [];
     for (const name of told.files) {
       const path = join(dir, name);
-      files.push({ name, path, ...(await this.#parts.readManifest(path, { signal })) });
+      files.push({ name, path, ...(await this.#deps.readManifest(path, { signal })) });
     }
     return { description: { ...told.description, [ROOTFS_BYTES]: record.rootfs_bytes }, files };
   }
@@ -370,7 +370,7 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   guest(sandboxId: string): Promise<GuestAccess> {
-    const dir = join(this.#parts.sandboxesDir, sandboxId);
+    const dir = join(this.#deps.sandboxesDir, sandboxId);
     return this.#sockets.guest(sandboxId, instanceOf(sandboxId, dir).dir);
   }
 

@@ -13,11 +13,11 @@ import { connectUnix } from "../qemu/qmp.ts";
 const SOCKET = "agent.sock";
 
 export class GuestSockets {
-  readonly #parts: { readonly clock: Clock; readonly random: Random };
+  readonly #deps: { readonly clock: Clock; readonly random: Random };
   readonly #links = new Map<string, { link: GuestLink; guest: Promise<LinkedGuest> }>();
 
-  constructor(parts: { readonly clock: Clock; readonly random: Random }) {
-    this.#parts = parts;
+  constructor(deps: { readonly clock: Clock; readonly random: Random }) {
+    this.#deps = deps;
   }
 
   /** @throws AppError driver_unsupported when there is no socket; sandbox_unavailable */
@@ -37,7 +37,7 @@ export class GuestSockets {
       const what = `the agent of sandbox ${sandboxId} cannot be reached`;
       throw new AppError("sandbox_unavailable", what, { cause });
     });
-    const link = new GuestLink(channel, { ...this.#parts, onLog: () => undefined });
+    const link = new GuestLink(channel, { ...this.#deps, onLog: () => undefined });
     const guest = LinkedGuest.of(link);
     this.#links.set(sandboxId, { link, guest });
     return guest;

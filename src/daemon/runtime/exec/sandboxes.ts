@@ -36,7 +36,7 @@ import {
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
 
-export interface ExecSandboxParts {
+export interface ExecSandboxDeps {
   readonly executable: Executable;
   /** The name that the executable reports for itself. */
   readonly runtime: string;
@@ -49,17 +49,17 @@ type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
 type RollbackInput = Parameters<RuntimeDriver["rollback"]>[0];
 
 export class ExecSandboxes {
-  readonly #parts: ExecSandboxParts;
+  readonly #deps: ExecSandboxDeps;
   readonly #alone = new OneAtATime();
   /** Ids of sandboxes that are being started. */
   readonly #starting = new Set<string>();
 
-  constructor(parts: ExecSandboxParts) {
-    this.#parts = parts;
+  constructor(deps: ExecSandboxDeps) {
+    this.#deps = deps;
   }
 
   #folder(sandboxId: string): string {
-    return join(this.#parts.sandboxesDir, sandboxId);
+    return join(this.#deps.sandboxesDir, sandboxId);
   }
 
   settled(): Promise<void> {
@@ -69,7 +69,7 @@ export class ExecSandboxes {
   /** @throws AppError restore_failed when the snapshot is missing or damaged */
   async #snapshot({ dir }: DriverSnapshot, what: string): Promise<SnapshotRecord> {
     const record = await readSnapshot(dir);
-    const lack = await lackOf(dir, this.#parts.runtime);
+    const lack = await lackOf(dir, this.#deps.runtime);
     if (record !== undefined && lack === undefined) return record;
     const cause = new Error(`${dir} is damaged: ${lack ?? "it is gone"}`);
     throw new AppError("restore_failed", what, { cause });
@@ -77,7 +77,7 @@ export class ExecSandboxes {
 
   /** @throws AppError sandbox_already_exists or restore_failed, leaving nothing behind */
   async restore(input: RestoreInput, signal: AbortSignal): Promise<DriverSandbox> {
-    const { executable, clock } = this.#parts;
+    const { executable, clock } = this.#deps;
     const { sandboxId, snapshot, guest, dir } = input;
     signal.throwIfAborted();
     const began = clock.monotonic();
@@ -104,7 +104,7 @@ export class ExecSandboxes {
         generation,
         busy: false,
         timings: {},
-        runtime: this.#parts.runtime,
+        runtime: this.#deps.runtime,
         origins: { [generation]: originOf(snapshot, from) },
       };
       await writeSandbox(dir, record);
@@ -132,14 +132,14 @@ export class ExecSandboxes {
   }
 
   #say(sandboxId: string): (line: string) => void {
-    return (line) => this.#parts.log.debug("exec driver says", { sandbox_id: sandboxId, line });
+    return (line) => this.#deps.log.debug("exec driver says", { sandbox_id: sandboxId, line });
   }
 
   /**
    * Stops an instance and removes its folder. If the executable fails, the folder stays for `reap`.
    */
   async #end(instance: Instance, dir: string): Promise<readonly number[]> {
-    const { executable, log } = this.#parts;
+    const { executable, log } = this.#deps;
     try {
       const { ended } = await executable.call("stop", { instance }, { dir: instance.dir });
       await rm(dir, { recursive: true, force: true });
@@ -164,7 +164,7 @@ export class ExecSandboxes {
    * Explains why the sandbox belongs to another executable. Undefined when it belongs to this one.
    */
   #strangeness(record: SandboxRecord | undefined): string | undefined {
-    const { runtime } = this.#parts;
+    const { runtime } = this.#deps;
     if (record?.runtime === undefined || record.runtime === runtime) return undefined;
     return `it was started by the executable ${record.runtime}, and this one is ${runtime}`;
   }
@@ -189,7 +189,7 @@ export class ExecSandboxes {
     until: AbortSignal,
   ): Promise<DriverSnapshot> {
     const { sandboxId, snapshotId, dir } = input;
-    const { executable, clock, runtime } = this.#parts;
+    const { executable, clock, runtime } = this.#deps;
     return this.#alone.run(sandboxId, until, async (signal) => {
       const began = clock.monotonic();
       const record = await this.#running(sandboxId);
@@ -233,7 +233,7 @@ export class ExecSandboxes {
    */
   rollback(input: RollbackInput, until: AbortSignal): Promise<DriverSandbox> {
     const { sandboxId, snapshot, guest } = input;
-    const { executable, clock } = this.#parts;
+    const { executable, clock } = this.#deps;
     return this.#alone.run(sandboxId, until, async (signal) => {
       const began = clock.monotonic();
       const record = await this.#running(sandboxId);
@@ -281,7 +281,7 @@ export class ExecSandboxes {
       const options = { signal, dir: instance.dir, onLine: this.#say(sandboxId) };
       const request = { instance, guest: guestOf(guest) };
       try {
-        await this.#parts.executable.call("network", request, options);
+        await this.#deps.executable.call("network", request, options);
       } catch (error) {
         const what = `the network rules of sandbox ${sandboxId} could not be changed`;
         throw meaningOf(error, "sandbox_unavailable", what);
@@ -297,7 +297,7 @@ export class ExecSandboxes {
    */
   async #recover(record: SandboxRecord, until?: AbortSignal): Promise<SandboxRecord | undefined> {
     if (isAppError(until?.reason, "daemon_draining")) return record;
-    const { executable, log } = this.#parts;
+    const { executable, log } = this.#deps;
     const { sandbox_id: sandboxId } = record;
     const own = this.#folder(sandboxId);
     const instance = instanceOf(sandboxId, own);
@@ -325,13 +325,13 @@ export class ExecSandboxes {
     const { sandbox_id } = record;
     await writeSandbox(this.#folder(sandbox_id), record).catch((error: unknown) => {
       const fields = { sandbox_id, reason: errorText(error) };
-      this.#parts.log.warn("a sandbox's record is not written yet", fields);
+      this.#deps.log.warn("a sandbox's record is not written yet", fields);
     });
   }
 
   /** Records of all sandboxes on disk that were started, whether or not they are still running. */
   async #records(): Promise<SandboxRecord[]> {
-    const { sandboxesDir } = this.#parts;
+    const { sandboxesDir } = this.#deps;
     const found: SandboxRecord[] = [];
     for (const name of await foldersIn(sandboxesDir)) {
       if (this.#starting.has(name)) continue;
@@ -366,7 +366,7 @@ export class ExecSandboxes {
     const ids = [...asked.keys(), ...unread];
     if (ids.length > 0) {
       const instances = ids.map((id) => instanceOf(id, this.#folder(id)));
-      const told = await this.#parts.executable.call("list", { instances });
+      const told = await this.#deps.executable.call("list", { instances });
       for (const { id, ...instance } of told.instances) {
         const record = asked.get(id);
         if (unread.includes(id)) strangers.push(withoutRecord(id, instance));
@@ -379,7 +379,7 @@ export class ExecSandboxes {
 
   /** Ids of sandboxes whose record is unreadable. Their instances may still be running. */
   async #unread(): Promise<string[]> {
-    const { sandboxesDir } = this.#parts;
+    const { sandboxesDir } = this.#deps;
     const found: string[] = [];
     for (const name of await foldersIn(sandboxesDir)) {
       if (this.#starting.has(name) || (await readSandbox(this.#folder(name))) !== undefined) {
@@ -412,7 +412,7 @@ export class ExecSandboxes {
    * @throws AppError driver_failed when the instance may still be running; its folder is then kept
    */
   async stop(sandboxId: string): Promise<void> {
-    const { sandboxesDir, executable } = this.#parts;
+    const { sandboxesDir, executable } = this.#deps;
     const dir = folderOf(sandboxesDir, sandboxId);
     if (dir === undefined) return;
     const reason = new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`);
@@ -426,7 +426,7 @@ export class ExecSandboxes {
 
   /** Stops instances in folders that belong to no sandbox, and removes those folders. */
   async reap(known: ReadonlySet<string>): Promise<readonly number[]> {
-    const { sandboxesDir } = this.#parts;
+    const { sandboxesDir } = this.#deps;
     const live = await this.list();
     const there = [...live, ...(await this.#endedBeside(live))];
     const kept = there.filter(({ hasLostRecord }) => hasLostRecord !== true);

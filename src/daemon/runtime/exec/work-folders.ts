@@ -10,7 +10,7 @@ import { workFolder } from "./snapshot-folder.ts";
 /** Far below the age at which an orphaned folder goes, the only trace of its instance. */
 const RETRY_MS = 10_000;
 
-interface WorkParts {
+interface WorkDeps {
   readonly executable: Executable;
   readonly templatesDir: string;
   readonly clock: Clock;
@@ -18,14 +18,14 @@ interface WorkParts {
 }
 
 export class WorkFolders {
-  readonly #parts: WorkParts;
+  readonly #deps: WorkDeps;
   readonly #inUse = new Set<string>();
   readonly #clearing = new Map<string, Promise<unknown>>();
   #retry: { cancel(): void } | undefined;
   #isClosed = false;
 
-  constructor(parts: WorkParts) {
-    this.#parts = parts;
+  constructor(deps: WorkDeps) {
+    this.#deps = deps;
   }
 
   async use<T>(dir: string, work: () => Promise<T>): Promise<T> {
@@ -43,7 +43,7 @@ export class WorkFolders {
 
   /** Clears the folders that nothing uses, and retries those that fail. @returns the ended pids */
   async reap(): Promise<number[]> {
-    const { templatesDir } = this.#parts;
+    const { templatesDir } = this.#deps;
     const ended: number[] = [];
     for (const name of await foldersIn(templatesDir)) {
       const dir = join(templatesDir, name);
@@ -63,7 +63,7 @@ export class WorkFolders {
   }
 
   async #clear(dir: string): Promise<readonly number[]> {
-    const { executable, log } = this.#parts;
+    const { executable, log } = this.#deps;
     const instance = instanceOf(`boot-${basename(dir, ".new")}`, dir);
     try {
       const { ended } = await executable.call("stop", { instance }, { dir: instance.dir });
@@ -78,7 +78,7 @@ export class WorkFolders {
 
   #reapLater(): void {
     if (this.#isClosed) return;
-    this.#retry ??= this.#parts.clock.after(RETRY_MS, () => {
+    this.#retry ??= this.#deps.clock.after(RETRY_MS, () => {
       this.#retry = undefined;
       this.reap().catch(() => this.#reapLater());
     });

@@ -25,7 +25,7 @@ import { flattenDisk } from "./flatten.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
 import { GuestLinks } from "./guest-links.ts";
-import { QemuHost, type FoundQemu, type HostParts } from "./host.ts";
+import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
 import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive } from "./live-snapshot.ts";
 import { endMachine, releaseMachine, type Machine } from "./machine.ts";
@@ -33,7 +33,7 @@ import { measureMemory } from "./memory.ts";
 import { changeRules, networkOf } from "./network.ts";
 import { Pauses } from "./pauses.ts";
 import { Pool } from "./pool.ts";
-import { startWaiting, type Input, type RestoreParts } from "./restore.ts";
+import { startWaiting, type Input, type RestoreDeps } from "./restore.ts";
 import { rollBack } from "./rollback.ts";
 import { RunningSandboxes } from "./running.ts";
 import { writeVmRecord } from "./sandbox-record.ts";
@@ -50,7 +50,7 @@ import { readCommandLog } from "../agent/command-log.ts";
 import { warnUnlessFresh, type Greeting } from "./greeting.ts";
 import type { Spawned } from "./vm-process.ts";
 
-export interface QemuParts extends HostParts {
+export interface QemuDeps extends HostDeps {
   readonly sandboxesDir: string;
   readonly templatesDir: string;
   readonly random: Random;
@@ -65,7 +65,7 @@ const POOL_FOLDER = ".waiting";
 export class QemuDriver implements RuntimeDriver {
   readonly name = "qemu";
   readonly hasVolumes = true;
-  readonly #parts: QemuParts;
+  readonly #deps: QemuDeps;
   readonly #pool: Pool;
   readonly #host: QemuHost;
   readonly #closing = new AbortController();
@@ -80,9 +80,9 @@ export class QemuDriver implements RuntimeDriver {
   readonly #ownDirs = new Set<string>();
 
   /** @param found QEMU and the guest assets, or why no guest can be started now */
-  constructor(parts: QemuParts, found: FoundQemu | AppError) {
-    this.#parts = parts;
-    const { sandboxesDir, clock, random, log } = parts;
+  constructor(deps: QemuDeps, found: FoundQemu | AppError) {
+    this.#deps = deps;
+    const { sandboxesDir, clock, random, log } = deps;
     this.#ends = new SandboxEnds((id) => join(sandboxesDir, id), clock);
     this.#sandboxes = new RunningSandboxes(sandboxesDir, clock, log, (id, process, qmp) => {
       this.#ends.adopt(id, process, qmp);
@@ -96,8 +96,8 @@ export class QemuDriver implements RuntimeDriver {
       onLinked: (id, linked) => this.#ends.hear(id, linked),
     });
     this.#clocks = new GuestClocks({
-      clock: parts.clock,
-      log: parts.log,
+      clock: deps.clock,
+      log: deps.log,
       ids: () => this.#sandboxes.known(),
       linkOf: async (sandboxId) => (await this.#links.of(sandboxId)).link,
     });
@@ -109,11 +109,11 @@ export class QemuDriver implements RuntimeDriver {
       random,
       log,
       ownDirs: this.#ownDirs,
-      restoreParts: () => this.#restoreParts(),
+      restoreDeps: () => this.#restoreDeps(),
       take: (id, machine, greeting) => this.#take(id, machine, greeting),
     });
-    this.#pool = new Pool(join(parts.sandboxesDir, POOL_FOLDER), parts.clock, parts.log);
-    this.#host = new QemuHost(parts, found, this.#closing.signal);
+    this.#pool = new Pool(join(deps.sandboxesDir, POOL_FOLDER), deps.clock, deps.log);
+    this.#host = new QemuHost(deps, found, this.#closing.signal);
   }
 
   /** Describes the driver without waiting for the trial boot. */
@@ -138,7 +138,7 @@ export class QemuDriver implements RuntimeDriver {
     input: { templateId: string; rootfsPath: string; guest: GuestSpec; dir: string },
     options: { signal?: AbortSignal; onLog?: GuestLog; onStep?: (step: string) => void } = {},
   ): Promise<DriverSnapshot> {
-    const { clock } = this.#parts;
+    const { clock } = this.#deps;
     const signal = this.#until(options.signal);
     signal.throwIfAborted();
     const { program, chosen } = await this.#host.chosen();
@@ -152,8 +152,8 @@ export class QemuDriver implements RuntimeDriver {
         assets,
         clock,
         signal,
-        cpu: this.#parts.cpu,
-        random: this.#parts.random,
+        cpu: this.#deps.cpu,
+        random: this.#deps.random,
         versions: { ...assets.versions, extra: this.#host.recordedVersions() },
         onLog: options.onLog ?? (() => undefined),
         onStep: options.onStep ?? (() => undefined),
@@ -209,20 +209,20 @@ export class QemuDriver implements RuntimeDriver {
   }
 
   /** Programs and files for a guest that plays back a journal. */
-  async #replayParts() {
+  async #replayDeps() {
     const { program, chosen } = await this.#host.chosen();
     const onProcess = (spawned: Spawned) => this.#own(spawned);
     return {
       program,
       chosen,
       assets: await this.#host.assets(),
-      clock: this.#parts.clock,
+      clock: this.#deps.clock,
       onProcess,
     };
   }
 
-  async #restoreParts(): Promise<RestoreParts> {
-    const { clock, random } = this.#parts;
+  async #restoreDeps(): Promise<RestoreDeps> {
+    const { clock, random } = this.#deps;
     const { program, chosen } = await this.#host.chosen();
     const onProcess = (spawned: Spawned) => this.#own(spawned);
     return { program, accelerator: chosen.accelerator, clock, random, onProcess };
@@ -239,7 +239,7 @@ export class QemuDriver implements RuntimeDriver {
     input: RestoreInput,
     options: { signal?: AbortSignal } = {},
   ): Promise<DriverSandbox> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     options.signal?.throwIfAborted();
     const began = clock.monotonic();
@@ -251,7 +251,7 @@ export class QemuDriver implements RuntimeDriver {
       const starting = {
         pool: this.#pool,
         log,
-        restoreParts: () => this.#restoreParts(),
+        restoreDeps: () => this.#restoreDeps(),
         inputOf: (one: RestoreInput) => this.#input(one),
       };
       const started = await startSandbox(starting, input, began);
@@ -286,7 +286,7 @@ export class QemuDriver implements RuntimeDriver {
   ): Promise<readonly string[]> {
     const { volumeDrives } = (await this.#record(snapshot)).shape;
     assertDrives(snapshot, volumeDrives, volumes);
-    await repairVolumes(volumes, () => this.#replayParts(), this.#until(signal));
+    await repairVolumes(volumes, () => this.#replayDeps(), this.#until(signal));
     return volumeDrives;
   }
 
@@ -311,14 +311,14 @@ export class QemuDriver implements RuntimeDriver {
     this.#ends.watch(sandboxId, id.pid, ended, machine.qmp);
     this.#links.set(sandboxId, linked);
     this.#clocks.soon(sandboxId);
-    warnUnlessFresh(sandboxId, machine, fresh, this.#parts);
+    warnUnlessFresh(sandboxId, machine, fresh, this.#deps);
   }
 
   async snapshotSandbox(
     { sandboxId, snapshotId, dir, sync }: Parameters<RuntimeDriver["snapshotSandbox"]>[0],
     options: Parameters<RuntimeDriver["snapshotSandbox"]>[1] = {},
   ): Promise<DriverSnapshot> {
-    const { clock, random, log } = this.#parts;
+    const { clock, random, log } = this.#deps;
     const work = workFolder(dir);
     return this.#sandboxes.alone(sandboxId, this.#until(options.signal), async (on) => {
       refuseVolumes(on.record.sandbox);
@@ -350,7 +350,7 @@ export class QemuDriver implements RuntimeDriver {
     { sandboxId, snapshot, guest }: Parameters<RuntimeDriver["rollback"]>[0],
     options: Parameters<RuntimeDriver["rollback"]>[1] = {},
   ): Promise<DriverSandbox> {
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     const running = this.#sandboxes;
     // Nothing may be awaited before this, because operations run in the order of their calls.
     return running.alone(sandboxId, this.#until(options.signal), async (on) => {
@@ -358,11 +358,11 @@ export class QemuDriver implements RuntimeDriver {
       const dirs = running.foldersOf(sandboxId);
       for (const dir of [dirs.next, dirs.gone]) this.#ownDirs.add(dir);
       try {
-        const parts = await this.#restoreParts();
+        const deps = await this.#restoreDeps();
         const input = await this.#input({ snapshot, guest });
         const onStep = options.onStep ?? (() => undefined);
         const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
-        const back = await rollBack({ ...on, parts, input, dirs, log, onStep, onSwitch });
+        const back = await rollBack({ ...on, deps, input, dirs, log, onStep, onSwitch });
         const old = running.get(sandboxId)?.machine;
         if (old !== undefined) releaseMachine(old);
         this.#take(sandboxId, back.machine, back);
@@ -392,8 +392,8 @@ export class QemuDriver implements RuntimeDriver {
     input: Parameters<NonNullable<RuntimeDriver["fork"]>>[0],
     options: { signal?: AbortSignal } = {},
   ): Promise<readonly (DriverSandbox | Error)[]> {
-    const parts = { ...this.#parts, ownDirs: this.#ownDirs };
-    return forkGuest(this, parts, input, { signal: this.#until(options.signal) });
+    const deps = { ...this.#deps, ownDirs: this.#ownDirs };
+    return forkGuest(this, deps, input, { signal: this.#until(options.signal) });
   }
 
   paused = (): Promise<readonly DriverSandbox[]> => this.#sandboxes.paused();
@@ -403,13 +403,13 @@ export class QemuDriver implements RuntimeDriver {
     options: { signal?: AbortSignal } = {},
   ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
     this.#records.delete(snapshot.dir);
-    const { readManifest } = this.#parts;
-    const parts = { ...(await this.#replayParts()), readManifest, keep };
-    return flattenDisk(snapshot, to, parts, this.#until(options.signal));
+    const { readManifest } = this.#deps;
+    const deps = { ...(await this.#replayDeps()), readManifest, keep };
+    return flattenDisk(snapshot, to, deps, this.#until(options.signal));
   }
 
   exportSnapshot: RuntimeDriver["exportSnapshot"] = (snapshot, options = {}) =>
-    exportFiles(snapshot, this.#parts.readManifest, options);
+    exportFiles(snapshot, this.#deps.readManifest, options);
 
   copySnapshot: NonNullable<RuntimeDriver["copySnapshot"]> = async (input, options) =>
     this.importSnapshot(await sameFiles(input), options);
@@ -444,7 +444,7 @@ export class QemuDriver implements RuntimeDriver {
     sandboxId: string,
     { onLog }: Parameters<RuntimeDriver["stop"]>[1] = {},
   ): Promise<void> {
-    const { sandboxesDir, clock } = this.#parts;
+    const { sandboxesDir, clock } = this.#deps;
     const dir = join(sandboxesDir, sandboxId);
     if (dirname(dir) !== sandboxesDir) return;
     await this.#sandboxes.interrupt(
@@ -452,7 +452,7 @@ export class QemuDriver implements RuntimeDriver {
       new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`),
     );
     const running = this.#sandboxes.get(sandboxId);
-    await leaveVolumes(dir, async () => (await this.#links.of(sandboxId)).link, this.#parts);
+    await leaveVolumes(dir, async () => (await this.#links.of(sandboxId)).link, this.#deps);
     this.#sandboxes.delete(sandboxId);
     this.#ends.forget(sandboxId);
     await this.#links.close(sandboxId);
@@ -466,11 +466,11 @@ export class QemuDriver implements RuntimeDriver {
   ended = (): Promise<readonly DriverSandbox[]> => this.#sandboxes.ended();
 
   async reap(known: ReadonlySet<string> = new Set()): Promise<readonly number[]> {
-    const { stateDir } = this.#parts;
+    const { stateDir } = this.#deps;
     const trialsDir = join(stateDir, "work");
     const sandboxes = new Set([...known, ...(await this.#sandboxes.ids())]);
     return endLeftovers({
-      ...this.#parts,
+      ...this.#deps,
       trialsDir,
       sandboxes,
       isOwnProcess: ({ pid, dir }) =>
@@ -494,9 +494,9 @@ export class QemuDriver implements RuntimeDriver {
 
   async warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void> {
     if (size === 0) return this.#pool.empty(snapshot, guest);
-    const parts = await this.#restoreParts();
+    const deps = await this.#restoreDeps();
     const input = await this.#input({ snapshot, guest });
-    await this.#pool.fill(snapshot, guest, size, (dir) => startWaiting(parts, input, dir));
+    await this.#pool.fill(snapshot, guest, size, (dir) => startWaiting(deps, input, dir));
   }
 
   async close(options: { keepSandboxes: boolean }): Promise<void> {

@@ -16,14 +16,14 @@ import { copySparse } from "../../host/effects/file-copy.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
 import { VM_FILES } from "./command.ts";
-import { isClean, replayJournal, type ReplayParts } from "./replay.ts";
+import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
 import { lackOf, readSnapshot, ROOTFS_BACKING, writeRecord } from "./snapshot.ts";
 
 /** @throws AppError snapshot_not_found, snapshot_failed, or the signal's reason */
 export async function flattenDisk(
   snapshot: DriverSnapshot,
   to: string,
-  parts: ReplayParts & { readonly readManifest: ReadManifest; readonly keep: boolean },
+  deps: ReplayDeps & { readonly readManifest: ReadManifest; readonly keep: boolean },
   signal: AbortSignal,
 ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
   const lack = await lackOf(snapshot);
@@ -39,20 +39,20 @@ export async function flattenDisk(
     await applyOverlay(disk, to, diskBytes, { signal });
     await rm(`${disk}.new`, { force: true });
     if (await isClean(to)) {
-      if (!parts.keep) await writeOverlay(`${disk}.new`, diskBytes, ROOTFS_BACKING);
+      if (!deps.keep) await writeOverlay(`${disk}.new`, diskBytes, ROOTFS_BACKING);
     } else {
-      const played = await replayJournal(parts, { rootfsPath: to, diskBytes, dir }, signal);
-      if (!parts.keep) {
+      const played = await replayJournal(deps, { rootfsPath: to, diskBytes, dir }, signal);
+      if (!deps.keep) {
         await keepBelow(played, to, `${disk}.new`, diskBytes, ROOTFS_BACKING, { signal });
       }
       await applyOverlay(played, to, diskBytes, { signal });
       if (!(await isClean(to)))
         throw new Error("the filesystem is damaged: the kernel recorded errors in it");
     }
-    if (parts.keep) return { snapshot, rootfs: await parts.readManifest(to, { signal }) };
+    if (deps.keep) return { snapshot, rootfs: await deps.readManifest(to, { signal }) };
     await rename(`${disk}.new`, disk);
     const bytes = await writeRecord(snapshot.dir, { ...record, rootfsPath: to });
-    return { snapshot: { ...snapshot, bytes }, rootfs: await parts.readManifest(to, { signal }) };
+    return { snapshot: { ...snapshot, bytes }, rootfs: await deps.readManifest(to, { signal }) };
   } catch (cause) {
     await rm(to, { force: true });
     if (signal.aborted) throw signal.reason;

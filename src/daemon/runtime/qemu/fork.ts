@@ -14,7 +14,7 @@ type Fork = NonNullable<RuntimeDriver["fork"]>;
 /** Copies that start at once: more of them would only wait for each other. */
 const STARTS = 4;
 
-export interface ForkParts {
+export interface ForkDeps {
   readonly sandboxesDir: string;
   readonly random: Random;
   /** Folders that belong to work in progress. */
@@ -24,7 +24,7 @@ export interface ForkParts {
 /** The copies keep links to the snapshot's files, so that they do not need the snapshot. */
 export async function forkGuest(
   driver: Pick<RuntimeDriver, "snapshotSandbox" | "removeSnapshot" | "restore">,
-  { sandboxesDir, random, ownDirs }: ForkParts,
+  { sandboxesDir, random, ownDirs }: ForkDeps,
   { sandboxId, copies, guest }: Parameters<Fork>[0],
   options: { signal: AbortSignal },
 ): Promise<readonly (DriverSandbox | Error)[]> {

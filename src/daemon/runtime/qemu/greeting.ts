@@ -42,9 +42,9 @@ export interface Greeting {
 export function greet(
   machine: Machine,
   { sandboxId, agentVersion }: { readonly sandboxId: string; readonly agentVersion: string },
-  parts: { readonly clock: Clock; readonly random: Random },
+  deps: { readonly clock: Clock; readonly random: Random },
 ): Greeting {
-  const { clock, random } = parts;
+  const { clock, random } = deps;
   const { agent } = machine.process;
   if (!hasLink(agentVersion)) {
     const fresh = hearDone(agent, clock, AGENT_TIMEOUT_MS);
@@ -54,7 +54,7 @@ export function greet(
   const log = CommandLog.open(machine.dir);
   log.catch(() => undefined);
   const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
-  const link = new GuestLink(agent, { clock, random, onLog }, 0, renewalFor(sandboxId, parts));
+  const link = new GuestLink(agent, { clock, random, onLog }, 0, renewalFor(sandboxId, deps));
   void link.closed.then(async () => (await log).close()).catch(() => undefined);
   const fresh = new Promise<boolean>((resolve) => {
     const timer = clock.after(LINK_TIMEOUT_MS, () => resolve(false));

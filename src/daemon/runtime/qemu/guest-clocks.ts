@@ -8,7 +8,7 @@ const PERIOD_MS = 30_000;
 /** A guest that has just continued has other work first. */
 const SOON_MS = 1_000;
 
-export interface ClockParts {
+export interface ClockDeps {
   readonly clock: Clock;
   readonly log: Log;
   /** Ids of the running sandboxes. */
@@ -17,15 +17,15 @@ export interface ClockParts {
 }
 
 export class GuestClocks {
-  readonly #parts: ClockParts;
+  readonly #deps: ClockDeps;
   readonly #offsets = new Map<string, number>();
   /** Sandboxes whose agents are too old. */
   readonly #unable = new Set<string>();
   #timer: { cancel(): void } | undefined;
   #isClosed = false;
 
-  constructor(parts: ClockParts) {
-    this.#parts = parts;
+  constructor(deps: ClockDeps) {
+    this.#deps = deps;
     this.#wait();
   }
 
@@ -34,7 +34,7 @@ export class GuestClocks {
 
   /** Looks at a guest that has just continued, or that was paused. */
   soon(sandboxId: string): void {
-    const { clock, ids } = this.#parts;
+    const { clock, ids } = this.#deps;
     clock.after(SOON_MS, () => {
       // A look at a sandbox that is being stopped would connect to it again.
       if (ids().includes(sandboxId)) void this.#correct(sandboxId);
@@ -48,13 +48,13 @@ export class GuestClocks {
 
   #wait(): void {
     if (this.#isClosed) return;
-    this.#timer = this.#parts.clock.after(PERIOD_MS, () => {
+    this.#timer = this.#deps.clock.after(PERIOD_MS, () => {
       void this.#correctAll().finally(() => this.#wait());
     });
   }
 
   async #correctAll(): Promise<void> {
-    const ids = new Set(this.#parts.ids());
+    const ids = new Set(this.#deps.ids());
     for (const known of [this.#offsets, this.#unable]) {
       for (const id of known.keys()) if (!ids.has(id)) known.delete(id);
     }
@@ -64,11 +64,11 @@ export class GuestClocks {
   async #correct(sandboxId: string): Promise<void> {
     if (this.#isClosed || this.#unable.has(sandboxId)) return;
     try {
-      const link = await this.#parts.linkOf(sandboxId);
+      const link = await this.#deps.linkOf(sandboxId);
       this.#offsets.set(sandboxId, Math.round(await correctClock(link)));
     } catch (error) {
       if (isAppError(error, "driver_unsupported")) this.#unable.add(sandboxId);
-      else this.#parts.log.debug("a guest's clock could not be read", { err: error });
+      else this.#deps.log.debug("a guest's clock could not be read", { err: error });
     }
   }
 }

@@ -13,7 +13,7 @@ import { endProcess, spawnVm } from "./vm-process.ts";
 
 const IDENTITY = ["vendor", "family", "model", "stepping"];
 
-export interface GuestCpuParts {
+export interface GuestCpuDeps {
   readonly program: string;
   readonly accelerator: Accelerator;
   /** Name of QEMU's CPU model, such as `max`. */
@@ -27,10 +27,10 @@ export interface GuestCpuParts {
  * @returns the model with a digest of its features
  * @throws AppError driver_unavailable when QEMU does not know the model or does not answer
  */
-export async function askGuestCpu(parts: GuestCpuParts, signal?: AbortSignal): Promise<string> {
-  const { program, accelerator, cpu, clock } = parts;
-  await mkdir(join(parts.stateDir, "work"), { recursive: true });
-  const dir = await mkdtemp(join(parts.stateDir, "work/cpu-"));
+export async function askGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Promise<string> {
+  const { program, accelerator, cpu, clock } = deps;
+  await mkdir(join(deps.stateDir, "work"), { recursive: true });
+  const dir = await mkdtemp(join(deps.stateDir, "work/cpu-"));
   const args = [
     ...["-name", "guest=templatecenter-cpu", ...machineArguments(accelerator, cpu), "-m", "128M"],
     ...["-S", "-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],

@@ -24,7 +24,7 @@ import { readVmRecord } from "./sandbox-record.ts";
 /** A guest on a busy host may need this long to answer a new host. */
 const ANSWER_MS = 20_000;
 
-export interface LinkParts {
+export interface LinkDeps {
   readonly clock: Clock;
   readonly random: Random;
   /** Gives the sandbox's control channel, which QEMU serves to one client at a time. */
@@ -35,13 +35,13 @@ export interface LinkParts {
 
 export class GuestLinks {
   readonly #folder: (sandboxId: string) => string;
-  readonly #parts: LinkParts;
+  readonly #deps: LinkDeps;
   readonly #links = new Map<string, Promise<Linked>>();
   readonly #guests = new WeakMap<GuestLink, Promise<LinkedGuest>>();
 
-  constructor(folder: (sandboxId: string) => string, parts: LinkParts) {
+  constructor(folder: (sandboxId: string) => string, deps: LinkDeps) {
     this.#folder = folder;
-    this.#parts = parts;
+    this.#deps = deps;
   }
 
   /** Uses a connection from now on. Absent for a guest without one. */
@@ -49,7 +49,7 @@ export class GuestLinks {
     void this.close(sandboxId);
     if (linked === undefined) return;
     this.#links.set(sandboxId, Promise.resolve(linked));
-    this.#parts.onLinked?.(sandboxId, linked);
+    this.#deps.onLinked?.(sandboxId, linked);
   }
 
   /** Ends the connection; the guest's processes continue. */
@@ -90,7 +90,7 @@ export class GuestLinks {
     return new Promise((resolve, reject) => {
       const onLate = () =>
         reject(new AppError("sandbox_unavailable", `the agent of ${sandboxId} does not answer`));
-      const timer = this.#parts.clock.after(ANSWER_MS, onLate);
+      const timer = this.#deps.clock.after(ANSWER_MS, onLate);
       ready.finally(() => timer.cancel()).then(resolve, reject);
     });
   }
@@ -143,11 +143,11 @@ export class GuestLinks {
       throw new AppError("sandbox_unavailable", what, { cause });
     });
     const onLog = (position: number, bytes: Buffer) => log.append(position, bytes);
-    const { clock, random } = this.#parts;
+    const { clock, random } = this.#deps;
     const link = new GuestLink(channel, { clock, random, onLog }, log.end);
     void link.closed.then(() => log.close());
     const linked = { link, log: Promise.resolve(log) };
-    this.#parts.onLinked?.(sandboxId, linked);
+    this.#deps.onLinked?.(sandboxId, linked);
     return linked;
   }
 
@@ -157,7 +157,7 @@ export class GuestLinks {
     use: (qmp: Qmp) => Promise<T>,
   ): Promise<T> {
     if (given !== undefined) return use(given);
-    const { clock, withQmp } = this.#parts;
+    const { clock, withQmp } = this.#deps;
     if (withQmp !== undefined) return withQmp(sandboxId, use);
     const qmp = await Qmp.open(join(this.#folder(sandboxId), VM_FILES.qmp), clock);
     try {

@@ -48,7 +48,7 @@ export async function findQemu(guestDir: string): Promise<FoundQemu> {
   return { program, qemuVersion, cpuinfo, assets };
 }
 
-export interface HostParts {
+export interface HostDeps {
   /** Folder of snapshots that belong to no template. */
   readonly buildsDir?: string;
   readonly guestDir: string;
@@ -79,7 +79,7 @@ interface Present extends FoundQemu {
 const UNKNOWN = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
 
 export class QemuHost {
-  readonly #parts: HostParts;
+  readonly #deps: HostDeps;
   readonly #closing: AbortSignal;
   #present: Present | undefined;
   #missing: AppError | undefined;
@@ -89,19 +89,19 @@ export class QemuHost {
   #lookedAt: number;
 
   /** @param found QEMU and the guest assets, or why guests cannot be started now */
-  constructor(parts: HostParts, found: FoundQemu | AppError, closing: AbortSignal) {
-    this.#parts = parts;
+  constructor(deps: HostDeps, found: FoundQemu | AppError, closing: AbortSignal) {
+    this.#deps = deps;
     this.#closing = closing;
-    this.#lookedAt = parts.clock.monotonic();
+    this.#lookedAt = deps.clock.monotonic();
     if (found instanceof AppError) this.#missing = found;
     else this.#take(found);
   }
 
   #take({ program, qemuVersion, cpuinfo, assets }: FoundQemu): void {
-    const { log } = this.#parts;
+    const { log } = this.#deps;
     const found = { program, qemuVersion, cpuinfo, assets };
-    const trial = chooseAccelerator({ ...this.#parts, ...found }, this.#closing);
-    const present: Present = { ...found, trial, triedMs: this.#parts.clock.monotonic() };
+    const trial = chooseAccelerator({ ...this.#deps, ...found }, this.#closing);
+    const present: Present = { ...found, trial, triedMs: this.#deps.clock.monotonic() };
     this.#present = present;
     this.#missing = undefined;
     this.#assets = found.assets;
@@ -138,7 +138,7 @@ export class QemuHost {
       const { accelerator } = (await this.chosen()).chosen;
       return { available: true, accelerator, detail: this.detail() };
     } catch (error) {
-      this.#parts.log.debug("the driver is not available", { err: error });
+      this.#deps.log.debug("the driver is not available", { err: error });
       const failure = this.failure();
       if (failure !== undefined) return { available: false, detail: failure };
       const version = this.#present?.qemuVersion ?? "";
@@ -151,18 +151,18 @@ export class QemuHost {
    * be opened but failed. In the second case the last result stays in use until there is a new one.
    */
   async #recheck(): Promise<void> {
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#deps;
     const present = this.#present;
     if (present?.chosen === undefined || this.#closing.aborted) return;
     const { accelerator, hasKvm } = present.chosen;
-    if ((await canOpenKvm(this.#parts.kvmDevice)) !== hasKvm) {
+    if ((await canOpenKvm(this.#deps.kvmDevice)) !== hasKvm) {
       log.info("this host's access to KVM has changed", { had_kvm: hasKvm });
       if (this.#present === present) this.#take(present);
       return;
     }
     const isDue = clock.monotonic() - present.triedMs >= TRY_AGAIN_MS;
     if (!hasKvm || accelerator === "kvm" || !isDue || this.#again !== undefined) return;
-    this.#again = chooseAccelerator({ ...this.#parts, ...present }, this.#closing)
+    this.#again = chooseAccelerator({ ...this.#deps, ...present }, this.#closing)
       .then(
         (chosen) => {
           const triedMs = clock.monotonic();
@@ -176,7 +176,7 @@ export class QemuHost {
 
   /** Searches for QEMU again if it was missing. */
   async #look(): Promise<void> {
-    const { clock, guestDir, log } = this.#parts;
+    const { clock, guestDir, log } = this.#deps;
     if (this.#present !== undefined || this.#closing.aborted) return;
     if (clock.monotonic() - this.#lookedAt < LOOK_AGAIN_MS) return;
     this.#looking ??= findQemu(guestDir)
@@ -225,14 +225,14 @@ export class QemuHost {
    * daemon runs.
    */
   assets(): Promise<GuestAssets> {
-    return readGuestAssets(this.#parts.guestDir);
+    return readGuestAssets(this.#deps.guestDir);
   }
 
   /** Does not wait for the trial boot: until it has ended, accelerator and CPU are blank. */
   async versions(): Promise<ComponentVersions> {
     await this.#look();
     await this.#recheck();
-    if (this.#present === undefined) return this.#parts.lastVersions ?? UNKNOWN;
+    if (this.#present === undefined) return this.#deps.lastVersions ?? UNKNOWN;
     // Without assets no guest can boot; other nodes then keep seeing the last known versions.
     this.#assets = await this.assets().catch(() => this.#assets);
     return { ...UNKNOWN, ...this.#assets?.versions, extra: this.extraVersions() };
@@ -240,12 +240,12 @@ export class QemuHost {
 
   extraVersions(): Record<string, string> {
     const present = this.#present;
-    if (present === undefined) return { ...this.#parts.lastVersions?.extra };
+    if (present === undefined) return { ...this.#deps.lastVersions?.extra };
     const { chosen, qemuVersion } = present;
     return {
       qemu_version: qemuVersion,
       machine: MACHINE,
-      cpu_model: cpuModel(chosen?.accelerator, this.#parts.cpu, present),
+      cpu_model: cpuModel(chosen?.accelerator, this.#deps.cpu, present),
       accelerator: chosen?.accelerator ?? "",
       ...(chosen?.guestCpu === undefined ? {} : { guest_cpu: chosen.guestCpu }),
     };

@@ -11,7 +11,7 @@ import { endProcess, findVms } from "./vm-process.ts";
 
 const TERMINATE_GRACE_MS = 1_000;
 
-export interface LeftoverParts {
+export interface LeftoverDeps {
   readonly sandboxesDir: string;
   readonly templatesDir: string;
   readonly buildsDir?: string;
@@ -26,14 +26,14 @@ export interface LeftoverParts {
 }
 
 /** @returns the pids of the processes it ended */
-export async function endLeftovers(parts: LeftoverParts): Promise<readonly number[]> {
-  const { sandboxesDir, templatesDir, trialsDir, clock, sandboxes, isOwnFolder } = parts;
-  const made = [templatesDir, ...(parts.buildsDir === undefined ? [] : [parts.buildsDir])];
+export async function endLeftovers(deps: LeftoverDeps): Promise<readonly number[]> {
+  const { sandboxesDir, templatesDir, trialsDir, clock, sandboxes, isOwnFolder } = deps;
+  const made = [templatesDir, ...(deps.buildsDir === undefined ? [] : [deps.buildsDir])];
   const reaped: number[] = [];
   for (const { id, dir } of await findVms([sandboxesDir, ...made, trialsDir])) {
     const [top = ""] = relative(sandboxesDir, dir).split(sep);
     if (sandboxes.has(top) || isOwnFolder(dir)) continue;
-    if (parts.isOwnProcess({ pid: id.pid, dir })) continue;
+    if (deps.isOwnProcess({ pid: id.pid, dir })) continue;
     await endProcess(id, clock, TERMINATE_GRACE_MS);
     reaped.push(id.pid);
   }

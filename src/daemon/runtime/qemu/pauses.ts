@@ -7,19 +7,19 @@ import type { Greeting } from "./greeting.ts";
 import { releaseMachine, type Machine } from "./machine.ts";
 import { pauseGuest } from "./pause.ts";
 import { tidyPaused } from "./paused-folder.ts";
-import type { RestoreParts } from "./restore.ts";
+import type { RestoreDeps } from "./restore.ts";
 import { resumeGuest } from "./resume.ts";
 import type { RunningSandboxes } from "./running.ts";
 import { endProcess } from "./vm-process.ts";
 
-export interface PausesParts {
+export interface PausesDeps {
   readonly running: RunningSandboxes;
   readonly links: GuestLinks;
   readonly ends: SandboxEnds;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
-  readonly restoreParts: () => Promise<RestoreParts>;
+  readonly restoreDeps: () => Promise<RestoreDeps>;
   /** Folders that belong to work in progress. */
   readonly ownDirs: Set<string>;
   /** Uses a VM that has just begun to run as the sandbox's. */
@@ -27,14 +27,14 @@ export interface PausesParts {
 }
 
 export class Pauses {
-  readonly #parts: PausesParts;
+  readonly #deps: PausesDeps;
 
-  constructor(parts: PausesParts) {
-    this.#parts = parts;
+  constructor(deps: PausesDeps) {
+    this.#deps = deps;
   }
 
   pause(sandboxId: string, signal: AbortSignal): Promise<DriverSandbox> {
-    const { running, links, ends, clock, random, log } = this.#parts;
+    const { running, links, ends, clock, random, log } = this.#deps;
     return running.alone(sandboxId, signal, async (on) => {
       const began = clock.monotonic();
       const vmDir = running.folder(sandboxId);
@@ -64,7 +64,7 @@ export class Pauses {
   }
 
   resume(sandboxId: string, guest: GuestSpec, signal: AbortSignal): Promise<DriverSandbox> {
-    const { running, ownDirs, log } = this.#parts;
+    const { running, ownDirs, log } = this.#deps;
     return running.alonePaused(sandboxId, signal, async (record, either) => {
       const dirs = running.foldersOf(sandboxId);
       for (const dir of [dirs.next, dirs.gone]) ownDirs.add(dir);
@@ -74,10 +74,10 @@ export class Pauses {
           guest,
           dirs,
           signal: either,
-          parts: await this.#parts.restoreParts(),
+          deps: await this.#deps.restoreDeps(),
           onSwitch: (one) => running.switching(one),
         });
-        this.#parts.take(sandboxId, machine, greeting);
+        this.#deps.take(sandboxId, machine, greeting);
         await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {
           const fields = { sandbox_id: sandboxId, err: error };
           log.warn("the state of a resumed sandbox could not be removed", fields);

@@ -16,7 +16,7 @@ import { endMachine, startMachine } from "./machine.ts";
 import type { Chosen } from "./trial.ts";
 import type { Spawned } from "./vm-process.ts";
 
-export interface ReplayParts {
+export interface ReplayDeps {
   readonly program: string;
   readonly chosen: Chosen;
   readonly assets: GuestAssets;
@@ -71,11 +71,11 @@ export async function isClean(path: string): Promise<boolean> {
  *   reason
  */
 export async function replayJournal(
-  parts: ReplayParts,
+  deps: ReplayDeps,
   input: { readonly rootfsPath: string; readonly diskBytes: number; readonly dir: string },
   signal: AbortSignal,
 ): Promise<string> {
-  const { program, chosen, assets, clock } = parts;
+  const { program, chosen, assets, clock } = deps;
   const { rootfsPath, diskBytes, dir } = input;
   await mkdir(dir, { mode: 0o750 });
   const below = { path: rootfsPath, format: "raw" } as const;
@@ -102,7 +102,7 @@ export async function replayJournal(
     ...([dir, undefined, clock, signal] as const),
   );
   try {
-    parts.onProcess(machine.process);
+    deps.onProcess(machine.process);
     let isPlayed = false;
     const console = readConsole(machine.process.console, (line) => {
       if (line.includes(PLAYED_MARK)) isPlayed = true;

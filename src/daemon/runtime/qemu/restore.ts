@@ -23,7 +23,7 @@ import type { SnapshotRecord } from "./snapshot.ts";
 import type { Origin } from "./sandbox-record.ts";
 import type { Spawned } from "./vm-process.ts";
 
-export interface RestoreParts {
+export interface RestoreDeps {
   readonly program: string;
   readonly accelerator: Accelerator;
   readonly clock: Clock;
@@ -55,7 +55,7 @@ export interface Waiting {
 }
 
 async function start(
-  parts: RestoreParts,
+  deps: RestoreDeps,
   input: {
     snapshot: DriverSnapshot;
     record: SnapshotRecord;
@@ -70,10 +70,10 @@ async function start(
   const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
   await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
   const machine = await startMachine(
-    parts.program,
+    deps.program,
     {
       name: snapshot.templateId,
-      accelerator: parts.accelerator,
+      accelerator: deps.accelerator,
       shape: record.shape,
       isolated: input.isolated,
       rules: input.rules,
@@ -86,17 +86,17 @@ async function start(
     },
     dir,
     join(snapshot.dir, VM_FILES.state),
-    parts.clock,
+    deps.clock,
   );
-  parts.onProcess(machine.process);
+  deps.onProcess(machine.process);
   return machine;
 }
 
 export type Input = Parameters<typeof start>[1];
 
 /** Starts a process without port forwards, because another process still uses the ports. */
-export const startBeside = (parts: RestoreParts, input: Input, dir: string): Promise<Machine> =>
-  start(parts, { ...input, ports: [] }, dir);
+export const startBeside = (deps: RestoreDeps, input: Input, dir: string): Promise<Machine> =>
+  start(deps, { ...input, ports: [] }, dir);
 
 /**
  * Records what a sandbox was started from, and links the snapshot's files into its folder, because
@@ -114,19 +114,15 @@ export async function keepOrigin({ snapshot, record }: Input, dir: string): Prom
 }
 
 /** @throws AppError guest_boot_failed */
-export async function startWaiting(
-  parts: RestoreParts,
-  input: Input,
-  dir: string,
-): Promise<Waiting> {
+export async function startWaiting(deps: RestoreDeps, input: Input, dir: string): Promise<Waiting> {
   await mkdir(dir, { recursive: true, mode: 0o750 });
   let machine: Machine | undefined;
   try {
     const origin = await keepOrigin(input, dir);
-    machine = await start(parts, input, dir);
+    machine = await start(deps, input, dir);
     return { machine, origin, ports: await forwardedPorts(machine.qmp, input.ports) };
   } catch (error) {
-    if (machine !== undefined) await endMachine(machine, parts.clock);
+    if (machine !== undefined) await endMachine(machine, deps.clock);
     await rm(dir, { recursive: true, force: true });
     throw error;
   }
@@ -134,30 +130,30 @@ export async function startWaiting(
 
 /** `dir` must exist and be empty. On failure the caller removes it. */
 export async function restoreNew(
-  parts: RestoreParts,
+  deps: RestoreDeps,
   input: Input,
   dir: string,
   { sandboxId, began }: Request,
 ): Promise<Restored> {
   // Comes first, because among many running guests each step waits long for a processor.
   const origin = await keepOrigin(input, dir);
-  const machine = await start(parts, input, dir);
+  const machine = await start(deps, input, dir);
   try {
-    const greeting = greetFrom(parts, machine, input.snapshot, sandboxId);
+    const greeting = greetFrom(deps, machine, input.snapshot, sandboxId);
     // Must be requested first: while QEMU loads the state in its main loop, it answers nothing.
     const ports = forwardedPorts(machine.qmp, input.ports);
     await Promise.all([ports, loadState(machine)]);
-    const runningMs = parts.clock.monotonic() - began;
+    const runningMs = deps.clock.monotonic() - began;
     return { machine, ports: await ports, origin, ...greeting, runningMs };
   } catch (error) {
-    await endMachine(machine, parts.clock);
+    await endMachine(machine, deps.clock);
     throw error;
   }
 }
 
 /** Turns the waiting machine's folder into `dir`, which must not exist yet. */
 export async function restoreWaiting(
-  parts: RestoreParts,
+  deps: RestoreDeps,
   waiting: Waiting,
   snapshot: DriverSnapshot,
   dir: string,
@@ -166,20 +162,20 @@ export async function restoreWaiting(
   try {
     await rename(waiting.machine.dir, dir);
     const machine = { ...waiting.machine, dir };
-    const greeting = greetFrom(parts, machine, snapshot, sandboxId);
+    const greeting = greetFrom(deps, machine, snapshot, sandboxId);
     await loadState(machine);
-    const runningMs = parts.clock.monotonic() - began;
+    const runningMs = deps.clock.monotonic() - began;
     return { ...waiting, machine, ...greeting, runningMs };
   } catch (error) {
-    await endMachine(waiting.machine, parts.clock);
+    await endMachine(waiting.machine, deps.clock);
     await rm(waiting.machine.dir, { recursive: true, force: true });
     throw error;
   }
 }
 
 export const greetFrom = (
-  parts: RestoreParts,
+  deps: RestoreDeps,
   machine: Machine,
   { versions }: DriverSnapshot,
   sandboxId: string,
-): Greeting => greet(machine, { sandboxId, agentVersion: versions.agent_version }, parts);
+): Greeting => greet(machine, { sandboxId, agentVersion: versions.agent_version }, deps);

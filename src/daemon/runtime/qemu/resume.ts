@@ -18,12 +18,12 @@ import {
 import { PAUSED } from "./paused-folder.ts";
 import type { Qmp } from "./qmp.ts";
 import { volumesFrom } from "../vm/data-paths.ts";
-import { greetFrom, keepOrigin, startBeside, type RestoreParts } from "./restore.ts";
+import { greetFrom, keepOrigin, startBeside, type RestoreDeps } from "./restore.ts";
 import { swapFolders, type Dirs } from "./rollback.ts";
 import { writeVmRecord, type Origin, type VmRecord } from "./sandbox-record.ts";
 
 export interface Resume {
-  readonly parts: RestoreParts;
+  readonly deps: RestoreDeps;
   readonly record: VmRecord & { readonly origin: Origin };
   readonly guest: GuestSpec;
   readonly dirs: Dirs;
@@ -39,10 +39,10 @@ export interface Resumed extends Greeting {
 
 /** @throws AppError restore_failed, or the signal's reason; the sandbox is still paused then */
 export async function resumeGuest(resume: Resume): Promise<Resumed> {
-  const { parts, record, guest, dirs, signal } = resume;
+  const { deps, record, guest, dirs, signal } = resume;
   const { templateId, sandboxId, snapshotId } = record.sandbox;
   const { diskBytes, rootfsPath, versions, ...shape } = record.origin;
-  const began = parts.clock.monotonic();
+  const began = deps.clock.monotonic();
   const snapshot = {
     templateId,
     driver: "qemu",
@@ -65,8 +65,8 @@ export async function resumeGuest(resume: Resume): Promise<Resumed> {
     await mkdir(dirs.next, { mode: 0o750 });
     await keepLog(dirs);
     signal.throwIfAborted();
-    machine = await startBeside(parts, input, dirs.next);
-    const greeting = greetFrom(parts, machine, snapshot, sandboxId);
+    machine = await startBeside(deps, input, dirs.next);
+    const greeting = greetFrom(deps, machine, snapshot, sandboxId);
     await readState(machine);
     signal.throwIfAborted();
     const ports = await takePorts(machine.qmp, record.sandbox.ports, guest.exposedPorts);
@@ -76,11 +76,11 @@ export async function resumeGuest(resume: Resume): Promise<Resumed> {
     const sandbox = { ...rest, pid: id.pid, ports, timings: {} };
     await writeVmRecord(dirs.next, { process: id, sandbox, origin });
     await continueIn(resume, machine, sandbox);
-    const running_ms = Math.round((parts.clock.monotonic() - began) * 10) / 10;
+    const running_ms = Math.round((deps.clock.monotonic() - began) * 10) / 10;
     const running = { ...machine, dir: dirs.own };
     return { machine: running, sandbox: { ...sandbox, timings: { running_ms } }, ...greeting };
   } catch (cause) {
-    if (machine !== undefined) await endMachine(machine, parts.clock);
+    if (machine !== undefined) await endMachine(machine, deps.clock);
     const what = `sandbox ${sandboxId} could not be resumed, and is still paused`;
     const error = await withQemuLog("restore_failed", dirs.next, what, cause);
     await rm(dirs.next, { recursive: true, force: true });

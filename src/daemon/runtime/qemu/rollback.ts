@@ -16,7 +16,7 @@ import {
 } from "./machine.ts";
 import type { Qmp } from "./qmp.ts";
 import type { Greeting } from "./greeting.ts";
-import { greetFrom, keepOrigin, startBeside, type Input, type RestoreParts } from "./restore.ts";
+import { greetFrom, keepOrigin, startBeside, type Input, type RestoreDeps } from "./restore.ts";
 import { writeVmRecord, type VmRecord } from "./sandbox-record.ts";
 import { endProcess } from "./vm-process.ts";
 
@@ -28,7 +28,7 @@ export interface Dirs {
 }
 
 export interface Rollback {
-  readonly parts: RestoreParts;
+  readonly deps: RestoreDeps;
   readonly input: Input;
   /** The current state of the sandbox, and the control channel of its VM. */
   readonly record: VmRecord;
@@ -51,10 +51,10 @@ export interface RolledBack extends Greeting {
  * @throws AppError restore_failed, or the signal's reason
  */
 export async function rollBack(rollback: Rollback): Promise<RolledBack> {
-  const { parts, dirs, record } = rollback;
+  const { deps, dirs, record } = rollback;
   const { machine, ...back } = await switchBeside(rollback);
   try {
-    await endProcess(record.process, parts.clock);
+    await endProcess(record.process, deps.clock);
     await rm(dirs.gone, { recursive: true, force: true });
   } catch (error) {
     // The rollback itself is complete; `reap` removes the old VM later.
@@ -64,8 +64,8 @@ export async function rollBack(rollback: Rollback): Promise<RolledBack> {
 }
 
 async function switchBeside(rollback: Rollback): Promise<RolledBack> {
-  const { parts, dirs, signal, onStep } = rollback;
-  const began = parts.clock.monotonic();
+  const { deps, dirs, signal, onStep } = rollback;
+  const began = deps.clock.monotonic();
   const { sandboxId } = rollback.record.sandbox;
   for (const dir of [dirs.next, dirs.gone]) await rm(dir, { recursive: true, force: true });
   await mkdir(dirs.next, { mode: 0o750 });
@@ -73,14 +73,14 @@ async function switchBeside(rollback: Rollback): Promise<RolledBack> {
   try {
     signal.throwIfAborted();
     onStep("restoring beside the running guest");
-    machine = await startBeside(parts, rollback.input, dirs.next);
-    const greeting = greetFrom(parts, machine, rollback.input.snapshot, sandboxId);
+    machine = await startBeside(deps, rollback.input, dirs.next);
+    const greeting = greetFrom(deps, machine, rollback.input.snapshot, sandboxId);
     await readState(machine);
     signal.throwIfAborted();
     onStep("switching");
     return { machine, sandbox: await takeOver(rollback, machine, began), ...greeting };
   } catch (cause) {
-    if (machine !== undefined) await endMachine(machine, parts.clock);
+    if (machine !== undefined) await endMachine(machine, deps.clock);
     const what = `sandbox ${sandboxId} could not be rolled back`;
     const error = await withQemuLog("restore_failed", dirs.next, what, cause);
     await rm(dirs.next, { recursive: true, force: true });
@@ -95,18 +95,18 @@ async function takeOver(
   machine: Machine,
   began: number,
 ): Promise<DriverSandbox> {
-  const { parts, input, record, qmp: old, dirs } = rollback;
+  const { deps, input, record, qmp: old, dirs } = rollback;
   const { sandboxId, ports } = record.sandbox;
   const { templateId, snapshotId } = input.snapshot;
   const process = machine.process.id;
   const origin = await keepOrigin(input, dirs.next);
-  const stopped = parts.clock.monotonic();
+  const stopped = deps.clock.monotonic();
   try {
     await old.execute("stop");
     await removeForwards(old, ports);
     await addForwards(machine.qmp, ports);
     await machine.qmp.execute("cont");
-    const ran = parts.clock.monotonic();
+    const ran = deps.clock.monotonic();
     const sandbox: DriverSandbox = {
       sandboxId,
       templateId,
@@ -115,7 +115,7 @@ async function takeOver(
       ports,
       timings: { running_ms: tenths(ran - began), switch_ms: tenths(ran - stopped) },
     };
-    await writeVmRecord(dirs.next, { process, sandbox, origin: origin });
+    await writeVmRecord(dirs.next, { process, sandbox, origin });
     const switched = rollback.onSwitch(sandbox);
     try {
       await swapFolders(dirs);
@@ -125,7 +125,7 @@ async function takeOver(
     return sandbox;
   } catch (error) {
     // The new VM must release the ports before the old one can get them back.
-    await endMachine(machine, parts.clock);
+    await endMachine(machine, deps.clock);
     await addForwards(old, ports);
     await old.execute("cont");
     throw error;

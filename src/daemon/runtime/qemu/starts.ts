@@ -7,15 +7,15 @@ import {
   restoreNew,
   restoreWaiting,
   type Input,
-  type RestoreParts,
+  type RestoreDeps,
   type Restored,
 } from "./restore.ts";
 
 export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
 
-export interface StartParts {
+export interface StartDeps {
   readonly pool: Pool;
-  readonly restoreParts: () => Promise<RestoreParts>;
+  readonly restoreDeps: () => Promise<RestoreDeps>;
   readonly inputOf: (input: RestoreInput) => Promise<Input>;
   readonly log: Log;
 }
@@ -28,17 +28,17 @@ export const alreadyExists = (sandboxId: string, cause?: unknown): AppError =>
 
 /** @param began monotonic time of the request */
 export async function startSandbox(
-  parts: StartParts,
+  deps: StartDeps,
   input: RestoreInput,
   began: number,
 ): Promise<Restored> {
   const { sandboxId, dir } = input;
-  const restoreParts = await parts.restoreParts();
+  const restoreDeps = await deps.restoreDeps();
   try {
-    const pooled = await restorePooled(parts, restoreParts, input, began);
+    const pooled = await restorePooled(deps, restoreDeps, input, began);
     if (pooled !== undefined) return pooled;
     await mkdir(dir, { mode: 0o750 });
-    return await restoreNew(restoreParts, await parts.inputOf(input), dir, { sandboxId, began });
+    return await restoreNew(restoreDeps, await deps.inputOf(input), dir, { sandboxId, began });
   } catch (cause) {
     if (isTaken(cause)) throw alreadyExists(sandboxId, cause);
     const what = `sandbox ${sandboxId} could not be restored`;
@@ -53,15 +53,15 @@ export async function startSandbox(
  * A sandbox with volumes needs a process of its own: its drives are part of the command line.
  */
 async function restorePooled(
-  { pool, log }: StartParts,
-  restoreParts: RestoreParts,
+  { pool, log }: StartDeps,
+  restoreDeps: RestoreDeps,
   { sandboxId, snapshot, guest, dir, volumes = [] }: RestoreInput,
   began: number,
 ): Promise<Restored | undefined> {
   const waiting = volumes.length > 0 ? undefined : await pool.take(snapshot, guest);
   if (waiting === undefined) return undefined;
   try {
-    return await restoreWaiting(restoreParts, waiting, snapshot, dir, { sandboxId, began });
+    return await restoreWaiting(restoreDeps, waiting, snapshot, dir, { sandboxId, began });
   } catch (error) {
     if (isTaken(error)) throw error;
     log.warn("a waiting VM failed; starting a new one", { sandbox_id: sandboxId, err: error });

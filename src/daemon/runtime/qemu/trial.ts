@@ -52,7 +52,7 @@ export interface Chosen {
   readonly guestCpu?: string;
 }
 
-export interface TrialParts {
+export interface TrialDeps {
   readonly program: string;
   readonly qemuVersion: string;
   readonly assets: GuestAssets;
@@ -76,12 +76,12 @@ export const canOpenKvm = (device = "/dev/kvm"): Promise<boolean> =>
   );
 
 /** Takes seconds the first time after the host's boot. Later calls use the stored result. */
-export async function chooseAccelerator(parts: TrialParts, signal: AbortSignal): Promise<Chosen> {
+export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): Promise<Chosen> {
   const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
-  const hasKvm = await canOpenKvm(parts.kvmDevice);
-  const { guest_image_version: image } = parts.assets.versions;
-  const key = [boot, parts.qemuVersion, image, hasKvm ? "kvm" : "no-kvm", parts.cpu].join(" ");
-  const path = join(parts.stateDir, TRIAL_FILE);
+  const hasKvm = await canOpenKvm(deps.kvmDevice);
+  const { guest_image_version: image } = deps.assets.versions;
+  const key = [boot, deps.qemuVersion, image, hasKvm ? "kvm" : "no-kvm", deps.cpu].join(" ");
+  const path = join(deps.stateDir, TRIAL_FILE);
   const known = await readFile(path, "utf8")
     .then((text) => outcomeSchema.parse(JSON.parse(text)))
     .catch(() => undefined);
@@ -90,7 +90,7 @@ export async function chooseAccelerator(parts: TrialParts, signal: AbortSignal):
     const { accelerator, tsc_khz: tscKhz, detail, guest_cpu: guestCpu } = last;
     return { accelerator, tscKhz, detail, hasKvm, ...(guestCpu === undefined ? {} : { guestCpu }) };
   }
-  const chosen = await tryHost(parts, hasKvm, last?.tsc_khz, signal);
+  const chosen = await tryHost(deps, hasKvm, last?.tsc_khz, signal);
   const outcome: z.infer<typeof outcomeSchema> = {
     key,
     accelerator: chosen.accelerator,
@@ -105,30 +105,30 @@ export async function chooseAccelerator(parts: TrialParts, signal: AbortSignal):
 }
 
 async function tryHost(
-  parts: TrialParts,
+  deps: TrialDeps,
   hasKvm: boolean,
   knownKhz: number | undefined,
   signal: AbortSignal,
 ): Promise<Chosen> {
   let why = "/dev/kvm cannot be opened";
   if (hasKvm) {
-    const { heard, ended, log } = await boot(parts, "kvm", [TRIAL_MARK], signal);
+    const { heard, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
     if (heard !== undefined) {
       const detail = "kvm: a trial guest booted with it";
-      const guestCpu = await askGuestCpu({ ...parts, accelerator: "kvm" }, signal);
+      const guestCpu = await askGuestCpu({ ...deps, accelerator: "kvm" }, signal);
       return { accelerator: "kvm", tscKhz: undefined, detail, hasKvm, guestCpu };
     }
     why = ended
       ? `QEMU ended in a trial boot with /dev/kvm${log === "" ? "" : ` (${log})`}`
-      : `/dev/kvm did not boot a trial guest in ${parts.trialMs / 1_000} s (kvm_trial_timeout)`;
+      : `/dev/kvm did not boot a trial guest in ${deps.trialMs / 1_000} s (kvm_trial_timeout)`;
   }
-  const tscKhz = knownKhz ?? (await measureTsc(parts, signal));
+  const tscKhz = knownKhz ?? (await measureTsc(deps, signal));
   return { accelerator: "tcg", tscKhz, detail: `tcg: ${why}`, hasKvm };
 }
 
-async function measureTsc(parts: TrialParts, signal: AbortSignal): Promise<number | undefined> {
+async function measureTsc(deps: TrialDeps, signal: AbortSignal): Promise<number | undefined> {
   for (let attempt = 0; attempt < MEASUREMENTS; attempt++) {
-    const { heard } = await boot(parts, "tcg", [MEASURED, NOT_MEASURED], signal);
+    const { heard } = await boot(deps, "tcg", [MEASURED, NOT_MEASURED], signal);
     const megahertz = Number(MEASURED.exec(heard ?? "")?.[1]);
     if (megahertz > 0) return Math.round(megahertz * 1_000);
   }
@@ -136,7 +136,7 @@ async function measureTsc(parts: TrialParts, signal: AbortSignal): Promise<numbe
   // one.
   const cpus = await readFile("/proc/cpuinfo", "utf8");
   const megahertz = Number(/^cpu MHz\s*:\s*([\d.]+)/m.exec(cpus)?.[1]);
-  parts.log.warn("no trial guest could measure the time stamp counter", { megahertz });
+  deps.log.warn("no trial guest could measure the time stamp counter", { megahertz });
   return megahertz > 0 ? Math.round(megahertz * 1_000) : undefined;
 }
 
@@ -151,20 +151,20 @@ interface TrialBoot {
 
 /** Boots the kernel and the initial root without a disk until one of the wanted lines appears. */
 async function boot(
-  parts: TrialParts,
+  deps: TrialDeps,
   accelerator: Accelerator,
   wanted: readonly (string | RegExp)[],
   signal: AbortSignal,
 ): Promise<TrialBoot> {
-  const { program, assets, clock } = parts;
-  await mkdir(join(parts.stateDir, "work"), { recursive: true });
-  const dir = await mkdtemp(join(parts.stateDir, "work/trial-"));
+  const { program, assets, clock } = deps;
+  await mkdir(join(deps.stateDir, "work"), { recursive: true });
+  const dir = await mkdtemp(join(deps.stateDir, "work/trial-"));
   const more = ["earlyprintk=ttyS0", "loglevel=7", "templatecenter.trial"];
   const args = [
     ...[
       "-name",
       "guest=templatecenter-trial",
-      ...machineArguments(accelerator, parts.cpu),
+      ...machineArguments(accelerator, deps.cpu),
       "-m",
       "128M",
     ],
@@ -182,7 +182,7 @@ async function boot(
       );
       if (matches) heard ??= line;
     });
-    const until = clock.monotonic() + parts.trialMs;
+    const until = clock.monotonic() + deps.trialMs;
     while (heard === undefined && vm.alive() && clock.monotonic() < until && !signal.aborted) {
       await clock.sleep(20);
     }

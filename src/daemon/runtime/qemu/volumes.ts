@@ -13,7 +13,7 @@ import type { GuestLink } from "../agent/agent-connection.ts";
 import { applyOverlay } from "../disk/qcow2-merge.ts";
 import { isAlive } from "../vm/process-id.ts";
 import { readVmRecord } from "./sandbox-record.ts";
-import { isClean, replayJournal, type ReplayParts } from "./replay.ts";
+import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
 const CLOSE_MS = 60_000;
@@ -28,12 +28,12 @@ const repairs = new Map<string, Promise<void>>();
  */
 export async function repairVolumes(
   volumes: readonly DriverVolume[],
-  parts: () => Promise<ReplayParts>,
+  deps: () => Promise<ReplayDeps>,
   signal: AbortSignal,
 ): Promise<void> {
   for (const { name, path, readOnly } of volumes) {
     if (!readOnly) continue;
-    const repairing = repairs.get(path) ?? repair(path, parts, signal);
+    const repairing = repairs.get(path) ?? repair(path, deps, signal);
     repairs.set(path, repairing);
     try {
       await repairing;
@@ -49,7 +49,7 @@ export async function repairVolumes(
 
 async function repair(
   path: string,
-  parts: () => Promise<ReplayParts>,
+  deps: () => Promise<ReplayDeps>,
   signal: AbortSignal,
 ): Promise<void> {
   if (await isClean(path)) return;
@@ -58,7 +58,7 @@ async function repair(
   try {
     const diskBytes = (await stat(path)).size;
     const input = { rootfsPath: path, diskBytes, dir };
-    await applyOverlay(await replayJournal(await parts(), input, signal), path, diskBytes, {});
+    await applyOverlay(await replayJournal(await deps(), input, signal), path, diskBytes, {});
   } finally {
     await rm(dir, { recursive: true, force: true });
   }

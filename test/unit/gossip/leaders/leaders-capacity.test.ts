@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { candidateOrder, type Catalog, type StorageMode } from "../../../../src/domain/index.ts";
 import { createLeadership } from "../../../../src/gossip/leaders/leaders.ts";
 import type { Liveness, Registers } from "../../../../src/gossip/ports/ports.ts";
-import { Net, hostParts } from "../../../support/fake-net-membership.ts";
+import { Net, hostDeps } from "../../../support/fake-net-membership.ts";
 
 const NODES = ["a", "b", "c"];
 
@@ -16,14 +16,14 @@ async function firstToClaim(templateId: string, modes: Record<string, StorageMod
   } as unknown as Catalog;
   const claimed: string[] = [];
   for (const name of NODES) {
-    const parts = hostParts(new Net(), name, NODES, () => undefined, catalog);
+    const deps = hostDeps(new Net(), name, NODES, () => undefined, catalog);
     const update = async () => {
       claimed.push(name);
       throw new Error("no more of it");
     };
     const registers = { update, read: update } as unknown as Registers;
     const liveness = { isUp: () => true } as unknown as Liveness;
-    const leadership = createLeadership({ ...parts, registers, liveness, termMs: 8_000 });
+    const leadership = createLeadership({ ...deps, registers, liveness, termMs: 8_000 });
     await leadership.acquire(templateId).catch(() => undefined);
   }
   return [...new Set(claimed)];

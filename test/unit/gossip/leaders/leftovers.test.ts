@@ -9,7 +9,7 @@ import {
 } from "../../../../src/domain/index.ts";
 import { Leftovers } from "../../../../src/gossip/leaders/leftovers.ts";
 import type { Registers } from "../../../../src/gossip/ports/ports.ts";
-import { hostParts, Net } from "../../../support/fake-net-membership.ts";
+import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
 
 const TERM_MS = 1_000;
 const leader = (id: string, node: string, released = false): LeaderRecord => ({
@@ -38,7 +38,7 @@ function open(records: Record<string, unknown>) {
     }),
   );
   const net = new Net();
-  const { members, clock, catalog } = hostParts(net, "a", ["a", "b"]);
+  const { members, clock, catalog } = hostDeps(net, "a", ["a", "b"]);
   const list = (kind: string) => [...held.values()].filter((entry) => entry.kind === kind);
   const get = (_: string, kind: string, id: string) => held.get(`${kind}/${id}`);
   const registers = {
@@ -47,8 +47,8 @@ function open(records: Record<string, unknown>) {
       if (change(current?.value) === null) held.delete(`${kind}/${id}`);
     },
   } as unknown as Registers;
-  const parts = { members, clock, registers, catalog: { ...catalog, list, get } };
-  return { leftovers: new Leftovers(parts as never), net, held };
+  const deps = { members, clock, registers, catalog: { ...catalog, list, get } };
+  return { leftovers: new Leftovers(deps as never), net, held };
 }
 
 test("drops leaderships without template or jobs once no node can rely on them", async () => {

@@ -2,7 +2,7 @@ import { generateKeyPair } from "@libp2p/crypto/keys";
 import { peerIdFromPrivateKey } from "@libp2p/peer-id";
 import type { Multiaddr } from "@multiformats/multiaddr";
 import { expect, test } from "vitest";
-import { Links, type LinkParts } from "../../../../src/gossip/libp2p/links.ts";
+import { Links, type LinkDeps } from "../../../../src/gossip/libp2p/links.ts";
 import { HostClock, Timeline } from "../../../support/fake-net-membership.ts";
 import { quietLog } from "../../../support/p2p.ts";
 
@@ -21,7 +21,7 @@ test("a member that was long unreachable is dialled at once at a new address", a
     clock: new HostClock(line),
     random: { bytes: (count: number) => new Uint8Array(count) },
     log: quietLog,
-  } as unknown as LinkParts);
+  } as unknown as LinkDeps);
   const knownAt = (...addresses: string[]) =>
     links.setMembers(new Map([[other.toString(), addresses]]));
   knownAt("/ip4/10.0.0.1/tcp/7331");

@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { createAdmission } from "../../../../src/gossip/members/admission.ts";
-import { hostParts, Net, sharedRegisters } from "../../../support/fake-net-membership.ts";
+import { hostDeps, Net, sharedRegisters } from "../../../support/fake-net-membership.ts";
 
 const sha256Hex = (text: string) => createHash("sha256").update(text).digest("hex");
 
@@ -9,11 +9,11 @@ async function setUp(uses = 1) {
   const net = new Net();
   const { registers, config } = sharedRegisters();
   const host = (name: string) => {
-    const parts = hostParts(net, name, [name], config);
+    const deps = hostDeps(net, name, [name], config);
     const psk = () => "A".repeat(43);
-    const admission = createAdmission({ ...parts, registers, sha256Hex, bootId: name, psk });
+    const admission = createAdmission({ ...deps, registers, sha256Hex, bootId: name, psk });
     const self = { nodeId: name, peerId: `p${name}`, addresses: [] };
-    return { ...parts, admission, self };
+    return { ...deps, admission, self };
   };
   const first = host("a");
   await first.admission.bootstrap({ ...first.self, clusterId: "c1" });

@@ -3,7 +3,7 @@ import { isAppError } from "../../../../src/domain/index.ts";
 import { createHello } from "../../../../src/gossip/members/hello.ts";
 import { createWarnings } from "../../../../src/gossip/members/warnings.ts";
 import type { Transport } from "../../../../src/gossip/ports/ports.ts";
-import { hostParts, Net } from "../../../support/fake-net-membership.ts";
+import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
 import { bytes, text } from "../../../support/p2p.ts";
 
 /**
@@ -19,17 +19,17 @@ function setUp() {
       const cluster_id = clusters[name === "a" ? "a" : "b"];
       return (cluster_id === undefined ? undefined : { cluster_id, removed: {} }) as never;
     };
-    const parts = hostParts(net, name, ["a", "b"], config);
+    const deps = hostDeps(net, name, ["a", "b"], config);
     const sent = (body: Uint8Array) =>
       isEarlierVersion ? bytes(text(body).replace(/"uptime_ms":[^,]+,/, "")) : body;
     const transport: Transport = {
-      ...parts.transport,
+      ...deps.transport,
       // Two members that dial at the same moment have two connections.
       connectionsTo: () => (name === "a" ? connected.map((one) => `p${one}`) : ["pa", "pa"]),
       request: (to, protocol, body, options) =>
-        parts.transport.request(options.connection ?? to, protocol, body, options),
+        deps.transport.request(options.connection ?? to, protocol, body, options),
     };
-    const hello = createHello({ ...parts, transport, bootId: name, isInDoubt: () => isInDoubt });
+    const hello = createHello({ ...deps, transport, bootId: name, isInDoubt: () => isInDoubt });
     transport.handle("join", async (_from, body) =>
       sent(await hello.answer(name === "a" ? "pb" : "pa", JSON.parse(text(body)) as never)),
     );
@@ -45,7 +45,7 @@ function setUp() {
       return verdict;
     };
     if (name !== "a") connected.push(name);
-    return { hello, parts, say };
+    return { hello, parts: deps, say };
   };
   const a = host("a");
   const b = host("b");
@@ -171,7 +171,7 @@ test("a warning is listed until it is cleared, and logged at most once a minute"
     error: (text: string) => lines.push(text),
     info: (text: string) => lines.push(text),
   };
-  const warnings = createWarnings({ clock: a.parts.clock, log: log });
+  const warnings = createWarnings({ clock: a.parts.clock, log });
   const warning = { code: "clock_skew", node_id: "b", detail: "", advice: "" } as const;
   warnings.raise("asked b", warning);
   warnings.raise("heard b", warning);

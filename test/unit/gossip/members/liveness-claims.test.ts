@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import type { LivenessClaim, LivenessState } from "../../../../src/domain/index.ts";
 import { createLiveness } from "../../../../src/gossip/members/liveness.ts";
-import { hostParts, memorySettings, Net } from "../../../support/fake-net-membership.ts";
+import { hostDeps, memorySettings, Net } from "../../../support/fake-net-membership.ts";
 
 interface Message {
   readonly incarnation?: number;
@@ -24,7 +24,7 @@ async function detector(size: number) {
   const news: LivenessClaim[] = [];
   const stubs = new Map(
     nodes.slice(1).map((node) => {
-      const { transport } = hostParts(net, node, nodes);
+      const { transport } = hostDeps(net, node, nodes);
       transport.handle("probe", async (_, body) => {
         probed.push({ node, message: decode(body) });
         return encode({ ok: true, incarnation: 0, claims: [] });
@@ -38,11 +38,11 @@ async function detector(size: number) {
   );
   const states: [string, LivenessState, number][] = [];
   const make = () => {
-    const parts = hostParts(net, "n0", nodes, undefined, catalog);
-    const liveness = createLiveness(parts);
+    const deps = hostDeps(net, "n0", nodes, undefined, catalog);
+    const liveness = createLiveness(deps);
     liveness.onChange((node, state) => states.push([node, state, net.line.at]));
     liveness.start();
-    return { parts, liveness };
+    return { parts: deps, liveness };
   };
   /** Publishes a claim from `from`; `origin` is the node that made it first. */
   const say = async (
@@ -169,14 +169,14 @@ test.each([
 
 test("a node that slept gives its suspects the whole time again", async () => {
   const world = await detector(40);
-  const { net, say, states, liveness, parts } = world;
+  const { net, say, states, liveness, parts: deps } = world;
   const suspect = await probedFirst(world);
   world.cut(suspect);
   const witness = suspect === "n1" ? "n2" : "n1";
   await say(witness, suspect, "suspect", 0);
-  parts.clock.frozen = true;
+  deps.clock.frozen = true;
   await net.line.run(60_000);
-  parts.clock.thaw();
+  deps.clock.thaw();
   await net.line.run(2_000);
   expect(liveness.stateOf(suspect)).toBe("suspect");
   await say(witness, suspect, "alive", 1, suspect);
@@ -186,7 +186,7 @@ test("a node that slept gives its suspects the whole time again", async () => {
 
 test("a node that slept during a probe accuses nobody because of it", async () => {
   const world = await detector(5);
-  const { net, probed, states, news, parts } = world;
+  const { net, probed, states, news, parts: deps } = world;
   await net.line.run(9_000);
   world.cut("n1");
   const before = probed.length;
@@ -194,12 +194,12 @@ test("a node that slept during a probe accuses nobody because of it", async () =
   for (let ms = 0; ms < 10_000 && !isAsked(); ms++) await net.line.run(1);
   expect(isAsked()).toBe(true);
   // The helpers were asked, but their answers are lost while the node sleeps.
-  parts.clock.frozen = true;
+  deps.clock.frozen = true;
   net.down.add("pn0");
   await net.line.run(30_000);
   net.down.delete("pn0");
   net.cut.clear();
-  parts.clock.thaw();
+  deps.clock.thaw();
   await net.line.run(10_000);
   expect(states).toEqual([]);
   expect(news).toEqual([]);

@@ -1,13 +1,13 @@
 import { expect, test } from "vitest";
 import { createLiveness } from "../../../../src/gossip/members/liveness.ts";
-import { hostParts, Net } from "../../../support/fake-net-membership.ts";
+import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
 
 async function cluster(size: number) {
   const net = new Net();
   const nodes = Array.from({ length: size }, (_, index) => `n${index}`);
   const hosts = nodes.map((node) => {
-    const parts = hostParts(net, node, nodes);
-    return { parts, liveness: createLiveness(parts) };
+    const deps = hostDeps(net, node, nodes);
+    return { parts: deps, liveness: createLiveness(deps) };
   });
   for (const { liveness } of hosts) liveness.start();
   await net.line.run(8_000);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { AppError } from "../../../../src/domain/index.ts";
 import { createWarnings } from "../../../../src/gossip/members/warnings.ts";
-import { createWelcome, type WelcomeParts } from "../../../../src/gossip/members/welcome.ts";
+import { createWelcome, type WelcomeDeps } from "../../../../src/gossip/members/welcome.ts";
 import { HostClock, Timeline } from "../../../support/fake-net-membership.ts";
 import { MemberNet } from "../../../support/members.ts";
 import { quietLog } from "../../../support/p2p.ts";
@@ -48,7 +48,7 @@ function setUp(peers: readonly string[], isProven = true, first: Record<string, 
     warnings,
     onCopy: (error: AppError) => copies.push(error.code),
     identity,
-  } as unknown as WelcomeParts);
+  } as unknown as WelcomeDeps);
   welcome.start();
   return { line, warnings, answers, asked, welcome, copies, identity };
 }

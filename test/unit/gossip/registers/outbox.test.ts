@@ -3,7 +3,7 @@ import { Outbox } from "../../../../src/gossip/registers/outbox.ts";
 import type { WireOperation } from "../../../../src/gossip/registers/messages.ts";
 
 const voters = { number: 1, nodes: ["n0"], previous: [] };
-const MOST_WAITING = 10_000;
+const MAX_WAITING = 10_000;
 /** The outbox sends up to four messages at once. Further operations have to wait. */
 const operation = (index: number): WireOperation => ({ k: `template/${index}`, p: [1, "n1"] });
 
@@ -42,7 +42,7 @@ test("the queue for a silent voter is limited: the oldest operations are refused
   const refused: number[] = [];
   const codes = new Set<unknown>();
   const extra = 3;
-  const waiting = Array.from({ length: MOST_WAITING + extra }, (_, index) =>
+  const waiting = Array.from({ length: MAX_WAITING + extra }, (_, index) =>
     outbox.ask(voters, operation(4 + index)).catch((error: unknown) => {
       refused.push(index);
       codes.add((error as { code?: unknown }).code);
@@ -56,7 +56,7 @@ test("the queue for a silent voter is limited: the oldest operations are refused
   answer();
   await Promise.all(underWay);
   const results = await Promise.all(waiting);
-  expect(results.filter((result) => result?.ok === true)).toHaveLength(MOST_WAITING);
+  expect(results.filter((result) => result?.ok === true)).toHaveLength(MAX_WAITING);
   expect(sent.slice(4).every((operations) => operations.length <= 500)).toBe(true);
 });
 

@@ -2,13 +2,13 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { AppError, LIMITS } from "../../../../src/domain/index.ts";
-import { Proposer, type ProposerParts } from "../../../../src/gossip/registers/proposer.ts";
-import { hostParts, Net } from "../../../support/fake-net-membership.ts";
+import { Proposer, type ProposerDeps } from "../../../../src/gossip/registers/proposer.ts";
+import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
 
 const voters = { number: 1, nodes: ["n0", "n1", "n2"], previous: [] };
 const TIMEOUT_MS = 5_000;
 
-type Answer = ProposerParts["ask"];
+type Answer = ProposerDeps["ask"];
 const never: Answer = () => new Promise(() => undefined);
 const agrees: Answer = async () => ({ ok: true });
 const unreachable: Answer = async () => {
@@ -20,7 +20,7 @@ const busy: Answer = async () => undefined;
 /** Updates one register at voters that answer as given in `answers`. */
 async function update(answers: Record<string, Answer>, isNew = false) {
   const net = new Net();
-  const { clock, random } = hostParts(net, "n0", voters.nodes);
+  const { clock, random } = hostDeps(net, "n0", voters.nodes);
   const proposer = new Proposer({
     nodeId: "n0",
     clock,
@@ -90,7 +90,7 @@ test("a voter that stops answering during an update is named", async () => {
 // Otherwise the values of ten thousand updates would stay in memory for ever.
 test("a written value is kept for as long as a promise is valid, and no longer", async () => {
   const net = new Net();
-  const { clock, random } = hostParts(net, "n0", voters.nodes);
+  const { clock, random } = hostDeps(net, "n0", voters.nodes);
   const proposer = new Proposer({
     nodeId: "n0",
     clock,

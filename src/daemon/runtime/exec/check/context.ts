@@ -21,7 +21,7 @@ export interface CheckGuest extends GuestSpec {
   readonly notePath: string;
 }
 
-export interface CheckParts {
+export interface CheckDeps {
   readonly executable: Executable;
   readonly clock: Clock;
   /** An empty folder for all files of the checks. The caller removes it. */
@@ -78,12 +78,12 @@ export class CheckContext {
   readonly #made = new Map<string, Promise<unknown>>();
   #count = 0;
 
-  constructor(parts: CheckParts) {
-    this.executable = parts.executable;
-    this.clock = parts.clock;
-    this.dir = parts.dir;
-    this.rootfsPath = parts.rootfsPath;
-    this.guest = parts.guest;
+  constructor(deps: CheckDeps) {
+    this.executable = deps.executable;
+    this.clock = deps.clock;
+    this.dir = deps.dir;
+    this.rootfsPath = deps.rootfsPath;
+    this.guest = deps.guest;
   }
 
   async remember(): Promise<void> {

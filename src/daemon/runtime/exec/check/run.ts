@@ -3,7 +3,7 @@
  */
 import { errorText } from "../../../../domain/index.ts";
 import { CALL_CHECKS } from "./calls.ts";
-import { CheckContext, Unreached, Violation, type Check, type CheckParts } from "./context.ts";
+import { CheckContext, Unreached, Violation, type Check, type CheckDeps } from "./context.ts";
 import { GUEST_CHECKS } from "./guests.ts";
 import { OPTIONAL_CHECKS } from "./optional.ts";
 
@@ -50,14 +50,14 @@ export const CHECKS: readonly Check[] = [
  * @param options.onResult called with each result at once
  */
 export async function runChecks(
-  parts: CheckParts,
+  deps: CheckDeps,
   options: {
     only?: readonly string[];
     signal?: AbortSignal;
     onResult?: (result: CheckResult) => void;
   } = {},
 ): Promise<CheckResult[]> {
-  const on = new CheckContext(parts);
+  const on = new CheckContext(deps);
   await on.remember();
   const results: CheckResult[] = [];
   try {

@@ -21,10 +21,10 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 1, STREAMS_MOST = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 1, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 
 int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1;
-static struct pollfd polled[4 + 3 * STREAMS_MOST];
+static struct pollfd polled[4 + 3 * MAX_STREAMS];
 
 uint32_t read_u32(struct reader *from) {
   uint32_t number = 0;
@@ -129,7 +129,7 @@ static void connected(struct stream *one) {
 /* A descriptor without a wanted event is left out, because poll reports its end all the same. */
 static int poll_streams(int count) {
   int has_room = link_has_room();
-  for (struct stream *one = streams; one && count < 4 + 3 * STREAMS_MOST - 3; one = one->next) {
+  for (struct stream *one = streams; one && count < 4 + 3 * MAX_STREAMS - 3; one = one->next) {
     int wants = one->flags & IS_UNHEARD || (has_room && one->credit > 0);
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
     polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};

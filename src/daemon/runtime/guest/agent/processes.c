@@ -16,14 +16,14 @@
 #include <termios.h>
 #include <unistd.h>
 
-enum { GROUPS_MOST = 256, TERMINAL_GROUP = 5 };
+enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5 };
 
 struct stream *main_process;
 
 /* The needs of a new process, still in the host's payload. */
 struct wanted {
   uint32_t flags, uid, gid, columns, rows, groups;
-  gid_t group[GROUPS_MOST];
+  gid_t group[MAX_GROUPS];
   char *folder, **words, **environment;
   uint8_t *note;
   uint32_t note_bytes;
@@ -49,7 +49,7 @@ static int read_wanted(struct wanted *to, struct reader from) {
   to->groups = 0;
   for (uint32_t left = read_u32(&from); left > 0 && from.at < from.end; left--) {
     uint32_t group = read_u32(&from);
-    if (to->groups < GROUPS_MOST) to->group[to->groups++] = group;
+    if (to->groups < MAX_GROUPS) to->group[to->groups++] = group;
   }
   to->folder = read_text(&from);
   to->words = read_texts(&from);

@@ -22,22 +22,22 @@
 #include <unistd.h>
 
 /* A frame is its length in 4 bytes, big-endian, and a packet; QEMU sends none above this. */
-enum { PACKET_MOST = 69632, FRAME_MOST = PACKET_MOST + 4, TEXT_MOST = 1 << 20 };
+enum { MAX_PACKET = 69632, MAX_FRAME = MAX_PACKET + 4, MAX_TEXT = 1 << 20 };
 enum { GUEST, HOST, SIDES, RULES = SIDES, SOCKETS };
-enum { FIRST_FD = 10, FDS_MOST = 64 };
+enum { FIRST_FD = 10, MAX_FDS = 64 };
 static const char rules_file[] = "net-rules";
 static const char *const names[SOCKETS] = {"net-guest.sock", "net-host.sock", "net-rules.sock"};
 
 static struct side {
   int fd;
   size_t have, from, to;
-  uint8_t in[2 * FRAME_MOST];
-  uint8_t out[4 * FRAME_MOST];
+  uint8_t in[2 * MAX_FRAME];
+  uint8_t out[4 * MAX_FRAME];
 } sides[SIDES];
 
 /* New rules on their way. */
 static int teller = -1;
-static char text[TEXT_MOST];
+static char text[MAX_TEXT];
 static size_t text_bytes;
 
 static void end(int code) {
@@ -78,7 +78,7 @@ static int has_room(struct side *to) {
     memmove(to->out, to->out + to->from, to->to - to->from);
     to->to -= to->from, to->from = 0;
   }
-  return to->to + FRAME_MOST + 4 + ANSWER_BYTES <= sizeof to->out;
+  return to->to + MAX_FRAME + 4 + ANSWER_BYTES <= sizeof to->out;
 }
 
 static int is_free(void) { return has_room(&sides[GUEST]) && has_room(&sides[HOST]); }
@@ -89,7 +89,7 @@ static void pass_on(int side) {
   while (one->have - at >= 4 && is_free()) {
     uint8_t *frame = one->in + at, answer[ANSWER_BYTES];
     size_t bytes = (size_t)frame[0] << 24 | frame[1] << 16 | frame[2] << 8 | frame[3];
-    if (bytes > PACKET_MOST) end(4);
+    if (bytes > MAX_PACKET) end(4);
     if (one->have - at < 4 + bytes) break;
     size_t answered = 0;
     int passes = side == GUEST ? from_guest(frame + 4, bytes, answer, &answered)
@@ -187,7 +187,7 @@ static int become(char **command) {
   if (pid < 0) return fail("fork");
   if (!pid) {
     /* The daemon must see the end of its channels to QEMU. */
-    for (int fd = 0; fd < FDS_MOST; fd++)
+    for (int fd = 0; fd < MAX_FDS; fd++)
       if (fd != listener && fd != sides[GUEST].fd && fd != sides[HOST].fd) close(fd);
     for (int side = GUEST; side < SIDES; side++) fcntl(sides[side].fd, F_SETFL, O_NONBLOCK);
     confine();

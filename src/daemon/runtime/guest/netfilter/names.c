@@ -10,8 +10,8 @@
 #include <sys/random.h>
 #include <time.h>
 
-enum { QUESTIONS_MOST = 256, SAME_MOST = 6, QUESTION_SECONDS = 30, STRANGE_MOST = 32 };
-enum { KNOWN_MOST = 2048, KNOWN_SECONDS = 3600, HEAD_BYTES = 12, A = 1, AAAA = 28 };
+enum { MAX_QUESTIONS = 256, MAX_SAME = 6, QUESTION_SECONDS = 30, MAX_STRANGE = 32 };
+enum { MAX_KNOWN = 2048, KNOWN_SECONDS = 3600, HEAD_BYTES = 12, A = 1, AAAA = 28 };
 
 struct question {
   int64_t until;
@@ -19,14 +19,14 @@ struct question {
   int is_v6;
   char name[NAME_BYTES];
 };
-static struct question questions[QUESTIONS_MOST];
+static struct question questions[MAX_QUESTIONS];
 static int next_question;
 /* Answers that nobody asked for, in an hour. After some, nothing is learned until the next one. */
 static int strange;
 static int64_t strange_until;
 
 /* An address counts for an hour after the last answer or packet, as programs keep it. */
-static struct { int64_t until; uint8_t address[16]; char name[NAME_BYTES]; } known[KNOWN_MOST];
+static struct { int64_t until; uint8_t address[16]; char name[NAME_BYTES]; } known[MAX_KNOWN];
 static int known_count;
 
 static int64_t now(void) {
@@ -84,7 +84,7 @@ static void learn(const uint8_t *data, int is_v6, const char *name) {
     }
     if (known[at].until < known[place].until) place = at;
   }
-  if (known_count < KNOWN_MOST) place = known_count++;
+  if (known_count < MAX_KNOWN) place = known_count++;
   memcpy(known[place].address, address, 16);
   strcpy(known[place].name, name);
   known[place].until = now() + KNOWN_SECONDS;
@@ -121,13 +121,13 @@ static int is_same(const struct question *asked, uint16_t port, int is_v6, const
 static struct question *place_for(uint16_t port, int is_v6, const char *name, int64_t time) {
   struct question *oldest = 0;
   int same = 0;
-  for (struct question *asked = questions; asked < questions + QUESTIONS_MOST; asked++) {
+  for (struct question *asked = questions; asked < questions + MAX_QUESTIONS; asked++) {
     if (asked->until < time || !is_same(asked, port, is_v6, name)) continue;
     same++;
     if (!oldest || asked->until < oldest->until) oldest = asked;
   }
-  if (same >= SAME_MOST) return oldest;
-  next_question = (next_question + 1) % QUESTIONS_MOST;
+  if (same >= MAX_SAME) return oldest;
+  next_question = (next_question + 1) % MAX_QUESTIONS;
   return &questions[next_question];
 }
 
@@ -154,11 +154,11 @@ int hear_name(struct packet *one) {
   char name[NAME_BYTES];
   size_t end = read_question(text, bytes, name);
   if (time > strange_until) strange = 0, strange_until = time + KNOWN_SECONDS;
-  for (struct question *asked = questions; end && asked < questions + QUESTIONS_MOST; asked++) {
+  for (struct question *asked = questions; end && asked < questions + MAX_QUESTIONS; asked++) {
     if (asked->until < time || asked->own_id != get16(text)) continue;
     if (!is_same(asked, port, one->is_v6, name)) continue;
     asked->until = 0;
-    if (strange < STRANGE_MOST && is_wanted(name)) learn_all(text, bytes, end, name);
+    if (strange < MAX_STRANGE && is_wanted(name)) learn_all(text, bytes, end, name);
     renumber(one, asked->id);
     return 1;
   }

@@ -8,7 +8,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { NETS_MOST = 4096, NAMES_MOST = 1024, NAME_BYTES = 256, PORTS_MOST = 128 };
+enum { MAX_NETS = 4096, MAX_NAMES = 1024, NAME_BYTES = 256, MAX_PORTS = 128 };
 /* Longest answer to a packet that is refused. */
 enum { ANSWER_BYTES = 160 };
 
@@ -20,9 +20,9 @@ struct rules {
   int host;                     /* whether the host's own loopback may be reached */
   int names;                    /* whether the name server may be asked */
   int allowed, denied, domains, ports;
-  struct net allow[NETS_MOST], deny[NETS_MOST];
-  char domain[NAMES_MOST][NAME_BYTES];
-  uint16_t port[PORTS_MOST];    /* forwarded ports that may have connections already */
+  struct net allow[MAX_NETS], deny[MAX_NETS];
+  char domain[MAX_NAMES][NAME_BYTES];
+  uint16_t port[MAX_PORTS];    /* forwarded ports that may have connections already */
 };
 
 struct packet {

@@ -5,7 +5,7 @@
 
 enum { ARP = 0x0806, IPV4 = 0x0800, IPV6 = 0x86dd, ETHERNET_BYTES = 14 };
 enum { ICMP = 1, TCP = 6, UDP = 17, ICMPV6 = 58 };
-enum { SYN = 2, ACK = 16, DNS = 53, DHCP = 67, FORWARDS_MOST = 256 };
+enum { SYN = 2, ACK = 16, DNS = 53, DHCP = 67, MAX_FORWARDS = 256 };
 /* Messages by which IPv6 neighbours find each other; QEMU answers them itself. */
 enum { ROUTER_SOLICITATION = 133, NEIGHBOUR_ADVERTISEMENT = 136 };
 
@@ -19,13 +19,13 @@ static const uint8_t zeros[16];
 
 /* Connections from the host to forwarded ports, whose packets back to the host pass whatever the
  * rules say: a bit for each port of the host. */
-static struct { uint16_t port; uint8_t peers[8192]; } forwards[FORWARDS_MOST];
+static struct { uint16_t port; uint8_t peers[8192]; } forwards[MAX_FORWARDS];
 static int forward_count;
 
 static uint8_t *peers_of(uint16_t port, int make) {
   for (int at = 0; at < forward_count; at++)
     if (forwards[at].port == port) return forwards[at].peers;
-  if (!make || forward_count == FORWARDS_MOST) return 0;
+  if (!make || forward_count == MAX_FORWARDS) return 0;
   forwards[forward_count].port = port;
   return forwards[forward_count++].peers;
 }

@@ -26,14 +26,14 @@ static int read_line(struct rules *next, char *line) {
   else if (!strcmp(line, "host")) next->host = atoi(value);
   else if (!strcmp(line, "names")) next->names = atoi(value);
   else if (!strcmp(line, "allow"))
-    return next->allowed < NETS_MOST && read_net(value, &next->allow[next->allowed++]);
+    return next->allowed < MAX_NETS && read_net(value, &next->allow[next->allowed++]);
   else if (!strcmp(line, "deny"))
-    return next->denied < NETS_MOST && read_net(value, &next->deny[next->denied++]);
+    return next->denied < MAX_NETS && read_net(value, &next->deny[next->denied++]);
   else if (!strcmp(line, "port")) {
-    if (next->ports == PORTS_MOST) return 0;
+    if (next->ports == MAX_PORTS) return 0;
     next->port[next->ports++] = atoi(value);
   } else if (!strcmp(line, "domain")) {
-    if (next->domains == NAMES_MOST || strlen(value) >= NAME_BYTES) return 0;
+    if (next->domains == MAX_NAMES || strlen(value) >= NAME_BYTES) return 0;
     strcpy(next->domain[next->domains++], value);
   } else return 0;
   return 1;

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { MemoryRoom } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
 import {
   BuildGuest,
-  type GuestParts,
+  type GuestDeps,
 } from "../../../../../src/daemon/control/builds/build-guest.ts";
 import type { StepResult } from "../../../../../src/daemon/control/builds/step-cache.ts";
 import { LIMITS, type GuestAccess, type RuntimeDriver } from "../../../../../src/domain/index.ts";
@@ -33,15 +33,15 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
       host.used = 0;
     },
   };
-  const parts = {
+  const deps = {
     driver,
     memory,
     guest: { memoryMib },
     sandboxesDir: "/sandboxes",
     cache: { place: () => ({ id: "x", dir: "/x" }) },
     signal: new AbortController().signal,
-  } as unknown as GuestParts;
-  const start = (key = "base") => BuildGuest.start(parts, { key } as StepResult);
+  } as unknown as GuestDeps;
+  const start = (key = "base") => BuildGuest.start(deps, { key } as StepResult);
   const free = async () => Math.round((await memory.free()) / MEBIBYTE);
   return { host, memory, start, free };
 }
@@ -92,14 +92,14 @@ test("a small guest needs no more than its size", async () => {
 test("a guest that does not start gives its memory back", async () => {
   const { host, memory, free } = nodeWith(1_000);
   const failing = { restore: () => Promise.reject(new Error("no")), stop: async () => undefined };
-  const parts = {
+  const deps = {
     driver: { guest: () => undefined, ...failing },
     memory,
     guest: { memoryMib: 512 },
     cache: { place: () => ({ id: "x", dir: "/x" }) },
     sandboxesDir: "/sandboxes",
     signal: new AbortController().signal,
-  } as unknown as GuestParts;
-  await expect(BuildGuest.start(parts, { key: "k" } as StepResult)).rejects.toThrow("no");
+  } as unknown as GuestDeps;
+  await expect(BuildGuest.start(deps, { key: "k" } as StepResult)).rejects.toThrow("no");
   expect([host.running, await free()]).toEqual([[], 1_000]);
 });

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import {
   createStepBuilds,
   type StepBuildHooks,
-  type StepBuildParts,
+  type StepBuildDeps,
 } from "../../../../../src/daemon/control/builds/step-builds.ts";
 import type { JobRecord } from "../../../../../src/domain/index.ts";
 import { manualClock } from "../../../../support/storage.ts";
@@ -12,7 +12,7 @@ import { manualClock } from "../../../../support/storage.ts";
 test("a build stops fetching its base when the holder is lost, and makes it again", async () => {
   const clock = manualClock();
   let isHeld = true;
-  const parts = {
+  const deps = {
     clock,
     driver: { guest: () => undefined },
     records: { get: () => undefined },
@@ -25,7 +25,7 @@ test("a build stops fetching its base when the holder is lost, and makes it agai
         signal.throwIfAborted();
       },
     },
-  } as unknown as StepBuildParts;
+  } as unknown as StepBuildDeps;
   const hooks = {
     signal: new AbortController().signal,
     enter: () => undefined,
@@ -36,5 +36,5 @@ test("a build stops fetching its base when the holder is lost, and makes it agai
     },
   } as unknown as StepBuildHooks;
   const job = { build: { stages: [{ image: "debian", steps: [] }] } } as unknown as JobRecord;
-  await expect(createStepBuilds(parts).make(job, hooks)).rejects.toThrow("asked to make it again");
+  await expect(createStepBuilds(deps).make(job, hooks)).rejects.toThrow("asked to make it again");
 });

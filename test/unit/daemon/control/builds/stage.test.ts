@@ -9,7 +9,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
     if (name === failing) throw new Error("EIO: i/o error");
   };
   const room = { started: () => undefined, release: () => undefined };
-  const parts = {
+  const deps = {
     cache: {
       find: () => hold({ key: "base", path: [] }),
       keep: hold,
@@ -33,7 +33,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
   };
   const base = { key: "base", image: { env: [], user: "", working_dir: "" } };
   const input = { steps: [{ type: "workdir", path: "/app" }], base, place: () => "step 1" };
-  const stage = new Stage(parts as never, input as never);
+  const stage = new Stage(deps as never, input as never);
   await expect(stage.make()).rejects.toThrow("EIO");
   await stage.release();
   expect([...held]).toEqual([]);

@@ -139,15 +139,15 @@ test("another node answers a request for more lines than one answer holds", asyn
   jobLog.append("job-1", "info", "phase PULLING");
   let answer: (from: string, body: Uint8Array) => Promise<Uint8Array> = () =>
     Promise.reject(new Error("nobody listens"));
-  const parts = {
+  const deps = {
     members: { peerOf: (id: string) => id, nodeOf: (id: string) => id },
     transport: {
       handle: (_protocol: string, handler: typeof answer) => void (answer = handler),
       request: (_peer: string, _protocol: string, body: Uint8Array) => answer("host-1", body),
     },
   } as never as Parameters<typeof createAsks>[0];
-  answerAsks({ ...parts, jobLog, records: {} as never, credentialsOf: () => undefined });
-  const lines = await createAsks(parts).jobLog("host-2", "job-1", { limit: 100_000 });
+  answerAsks({ ...deps, jobLog, records: {} as never, credentialsOf: () => undefined });
+  const lines = await createAsks(deps).jobLog("host-2", "job-1", { limit: 100_000 });
   expect(lines.map(({ message }) => message)).toEqual(["phase PULLING"]);
 });
 

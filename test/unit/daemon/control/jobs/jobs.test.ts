@@ -84,7 +84,7 @@ describe("waiting for the end of a job", () => {
       known = next;
       for (const listener of listeners) listener({ kind: "job", id: "j1" });
     };
-    const parts = {
+    const deps = {
       catalog: {
         subscribe: (listener: (change: { kind: string; id: string }) => void) => {
           listeners.add(listener);
@@ -102,27 +102,27 @@ describe("waiting for the end of a job", () => {
           }),
       },
     } as unknown as Parameters<typeof jobEnd>[0];
-    return { parts, set, listeners };
+    return { parts: deps, set, listeners };
   };
   test("returns the finished record and stops listening", async () => {
-    const { parts, set, listeners } = setup();
-    const end = jobEnd(parts, job(), 1000);
+    const { parts: deps, set, listeners } = setup();
+    const end = jobEnd(deps, job(), 1000);
     set(job({ status: "RUNNING", progress: 50 }));
     set(job({ status: "READY" }));
     expect((await end).status).toBe("READY");
     expect(listeners.size).toBe(0);
-    expect((await jobEnd(parts, job(), 1000)).status).toBe("READY");
+    expect((await jobEnd(deps, job(), 1000)).status).toBe("READY");
   });
   test("ends with job_not_found when the job is deleted with its template", async () => {
-    const { parts, set } = setup();
-    const end = jobEnd(parts, job(), 1000);
+    const { parts: deps, set } = setup();
+    const end = jobEnd(deps, job(), 1000);
     set(undefined);
     await expect(end).rejects.toMatchObject({ code: "job_not_found" });
   });
   test("stops when the caller aborts", async () => {
-    const { parts, listeners } = setup();
+    const { parts: deps, listeners } = setup();
     const leaves = new AbortController();
-    const end = jobEnd(parts, job(), 1000, leaves.signal);
+    const end = jobEnd(deps, job(), 1000, leaves.signal);
     leaves.abort(new Error("the caller left"));
     await expect(end).rejects.toThrow("the caller left");
     expect(listeners.size).toBe(0);

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, it } from "vitest";
 import {
   clockWarning,
   whyOutOfTouch,
-  type AgreementParts,
+  type AgreementDeps,
 } from "../../../../../src/daemon/control/records/agreement.ts";
 
 interface Peer {
@@ -37,7 +37,7 @@ const why = () =>
       liveness: { isUp: () => true },
       transport: { connections: () => connected },
     },
-  } as unknown as AgreementParts);
+  } as unknown as AgreementDeps);
 
 describe("a node deletes data only when", () => {
   it("it is alone, or agrees with every member that it reaches", () => {

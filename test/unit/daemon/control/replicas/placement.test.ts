@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import {
   PlacementWorker,
-  type PlacementParts,
+  type PlacementDeps,
 } from "../../../../../src/daemon/control/replicas/placement.ts";
 import type { NodeFact } from "../../../../../src/domain/index.ts";
 import { aNode } from "../../../../support/fake-http-service.ts";
@@ -23,7 +23,7 @@ test("a change of free disk space does not trigger a check, other changes do", a
     },
     leases: { onOpportunity: () => () => undefined },
     clock: realClock,
-  } as unknown as PlacementParts);
+  } as unknown as PlacementDeps);
   worker.start();
   let version = 0;
   const looksAfter = async (value: NodeFact | undefined): Promise<number> => {
@@ -60,7 +60,7 @@ test("changes during a pass over all templates share its turns, and wait for no 
     nodes: { all: () => [], onChange: () => () => undefined },
     leases: { onOpportunity: (listener: typeof look) => ((look = listener), () => undefined) },
     clock: { ...clock, sleep: () => new Promise<void>((resolve) => sleeping.push(resolve)) },
-  } as unknown as PlacementParts);
+  } as unknown as PlacementDeps);
   worker.start();
   clock.fire();
   for (let at = 0; at < 200; at++) look(`changed-${at}`);

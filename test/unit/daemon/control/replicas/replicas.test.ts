@@ -6,7 +6,7 @@ import { MadeReplicas } from "../../../../../src/daemon/control/replicas/made-re
 import { createFacts, createRecords } from "../../../../../src/daemon/control/records/records.ts";
 import {
   ReplicasWorker,
-  type ReplicaParts,
+  type ReplicaDeps,
 } from "../../../../../src/daemon/control/replicas/replicas.ts";
 import {
   UNDER_WAY,
@@ -60,7 +60,7 @@ it("waits before it retries when the catalog refuses its facts", async () => {
     templatesDir: "/templates",
     concurrency: 1,
     inUse: () => false,
-  } as unknown as ReplicaParts);
+  } as unknown as ReplicaDeps);
   await worker.start();
   await waitFor(() => later.length > 0);
   // Gives immediate retries, if there were any, the time to run.

@@ -73,9 +73,9 @@ it("keeps totals equal to those computed from everything, after any changes", as
   const property = fc.asyncProperty(
     fc.array(change, { maxLength: 60, size: "max" }),
     async (changes) => {
-      const parts = await open();
-      const { catalog, members, nodes } = parts;
-      const [totals, coverage] = [createMatrixTotals(parts), createCoverage(parts)];
+      const deps = await open();
+      const { catalog, members, nodes } = deps;
+      const [totals, coverage] = [createMatrixTotals(deps), createCoverage(deps)];
       for (const [at, one] of changes.entries()) {
         const { what, id, node_id, status, agent_version } = one;
         const own = { node_id, agent_version, guest_image_version: "g1" };
@@ -118,22 +118,22 @@ it("keeps totals equal to those computed from everything, after any changes", as
 });
 
 it("works off a backlog in the background, and tells readers when it is done", async () => {
-  const parts = await open();
+  const deps = await open();
   let evaluated = 0;
-  const { read, isBehind, caughtUp } = trackTemplates(parts, {
+  const { read, isBehind, caughtUp } = trackTemplates(deps, {
     traitsOf: () => 0,
     evaluate: () => ++evaluated,
   });
-  await parts.catalog.merge(Array.from({ length: 600 }, (_, at) => templateEntry(`tpl-${at}`, 1)));
-  parts.clock.fire();
+  await deps.catalog.merge(Array.from({ length: 600 }, (_, at) => templateEntry(`tpl-${at}`, 1)));
+  deps.clock.fire();
   let isDone = false;
   void caughtUp().then(() => (isDone = true));
   expect([read().size, isBehind()]).toEqual([50, true]);
-  for (let turn = 0; turn < 40 && !isDone; turn++) await Promise.resolve(parts.clock.fire());
+  for (let turn = 0; turn < 40 && !isDone; turn++) await Promise.resolve(deps.clock.fire());
   expect([isDone, isBehind()]).toEqual([true, false]);
   expect(read().size).toBe(600);
   const before = evaluated;
-  await parts.catalog.merge([templateEntry("tpl-7", 2)]);
+  await deps.catalog.merge([templateEntry("tpl-7", 2)]);
   expect(read().get("tpl-7")).toBe(before + 1);
 });
 

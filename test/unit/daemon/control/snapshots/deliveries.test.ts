@@ -46,9 +46,9 @@ afterEach(async () => {
   await rm(setup.dir, { recursive: true, force: true });
 });
 
-const parts = () => ({ ...node, catalog: setup.catalog, clock: realClock });
+const deps = () => ({ ...node, catalog: setup.catalog, clock: realClock });
 const deliver = (request_id = "d1", nodes = ["b"]) =>
-  deliverSnapshot(parts(), snapshotId, { nodes, request_id }, CONTEXT);
+  deliverSnapshot(deps(), snapshotId, { nodes, request_id }, CONTEXT);
 const record = () => node.records.get("template", snapshotId);
 const fileId = () => `${snapshotId}.memory`;
 const jobOf = (request_id: string) =>

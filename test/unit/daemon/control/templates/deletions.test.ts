@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { beforeEach, expect, it } from "vitest";
 import {
   createDeletions,
-  type DeletionParts,
+  type DeletionDeps,
 } from "../../../../../src/daemon/control/templates/deletions.ts";
 import { createFacts, type Records } from "../../../../../src/daemon/control/records/records.ts";
 import {
@@ -92,7 +92,7 @@ const putJob = (change: Partial<JobRecord> = {}) => {
 const template = () => records.get("template", ID);
 const acquire = (sandbox_id: string) => refs.acquire({ snapshot_id: ID, sandbox_id }, "driver");
 
-const parts = (change: Partial<DeletionParts> = {}): DeletionParts => ({
+const deps = (change: Partial<DeletionDeps> = {}): DeletionDeps => ({
   catalog,
   records,
   nodes: { self: "a", isMember: () => true },
@@ -130,8 +130,8 @@ const parts = (change: Partial<DeletionParts> = {}): DeletionParts => ({
   log: recordedLog(),
   ...change,
 });
-const remove = (force = false, change: Partial<DeletionParts> = {}) =>
-  createDeletions(parts(change)).remove(ID, { force, actor: "me" });
+const remove = (force = false, change: Partial<DeletionDeps> = {}) =>
+  createDeletions(deps(change)).remove(ID, { force, actor: "me" });
 
 it("refuses an unknown template with template_not_found", async () => {
   await expect(remove()).rejects.toMatchObject({ code: "template_not_found" });
@@ -150,7 +150,7 @@ it("refuses to delete a template while a job builds it or its status is PENDING"
 it("does not look for sandboxes of a FAILED template", async () => {
   await put({ status: "FAILED" });
   const clusterRefs = {
-    ...parts().clusterRefs,
+    ...deps().clusterRefs,
     find: () => Promise.reject(new Error("was asked")),
   };
   await remove(false, { clusterRefs });
@@ -231,7 +231,7 @@ it("no sandbox can take a ref after the claim, and no ref outlives the record", 
   await put();
   const seen: unknown[] = [];
   const clusterRefs = {
-    ...parts().clusterRefs,
+    ...deps().clusterRefs,
     async fence(id: string, _nodes: readonly string[], version?: number) {
       const held = await refs.fence(id, version);
       seen.push(await acquire("sb-late").catch((error: unknown) => (error as AppError).code));
@@ -251,7 +251,7 @@ it("waits for every node that is up, and uses the last report of one that is dow
   await put({ desired_nodes: ["a", "b"] });
   const fenced: string[][] = [];
   const clusterRefs = {
-    ...parts().clusterRefs,
+    ...deps().clusterRefs,
     fence: async (_id: string, nodes: readonly string[]) => {
       fenced.push([...nodes]);
       if (nodes.includes("b")) throw new AppError("peer_unreachable", "no answer from b");
@@ -277,9 +277,9 @@ it("refuses a second deletion while the first is running, also from another node
   const nodes = { self: "b", isMember: () => true };
   const codes: unknown[] = [];
   const clusterRefs = {
-    ...parts().clusterRefs,
+    ...deps().clusterRefs,
     async fence(id: string, _nodes: readonly string[], version?: number) {
-      const second = createDeletions(parts({ nodes, clusterRefs: parts().clusterRefs }));
+      const second = createDeletions(deps({ nodes, clusterRefs: deps().clusterRefs }));
       const other = second.remove(ID, { force: true, actor: "other" });
       codes.push(await other.catch((error: unknown) => (error as AppError).code));
       return refs.fence(id, version);
@@ -324,11 +324,11 @@ it.each(["a", "b"])("resumes a deletion whose daemon on %s died", async (node) =
   await put(deleting(node));
   await putJob({ status: "READY" });
   if (node === "b") {
-    await createDeletions(parts()).resume();
+    await createDeletions(deps()).resume();
     expect(template()?.status).toBe("DELETING");
     up.delete("b");
   }
-  await createDeletions(parts()).resume();
+  await createDeletions(deps()).resume();
   expect([template(), records.get("job", "j1")]).toEqual([undefined, undefined]);
 });
 
@@ -336,7 +336,7 @@ it("a resumed deletion is taken back when a sandbox uses the template", async ()
   await put();
   await acquire("sb-1");
   await put(deleting("a"));
-  await createDeletions(parts()).resume();
+  await createDeletions(deps()).resume();
   expect(template()).toMatchObject({ status: "READY" });
   expect(catalog.get(CLUSTER, "template", ID)?.value?.deletion).toBeUndefined();
 });
@@ -346,17 +346,17 @@ it("removes a tag that a deletion has left behind", async () => {
   const tag = { name: "web", template_id: ID, history: [step], created_at: "", updated_at: "" };
   await records.update("tag", "web", () => tag);
   await put();
-  await createDeletions(parts()).resume();
+  await createDeletions(deps()).resume();
   expect(records.get("tag", "web")).toBeDefined();
   await records.update("template", ID, () => null);
-  await createDeletions(parts()).resume();
+  await createDeletions(deps()).resume();
   expect(records.get("tag", "web")).toBeUndefined();
 });
 
 it("an attempt that another node has taken over changes nothing", async () => {
   await put();
   const clusterRefs = {
-    ...parts().clusterRefs,
+    ...deps().clusterRefs,
     async fence() {
       await put(deleting("b"));
       return [];
@@ -394,7 +394,7 @@ it("never deletes a protected template, even when forced or protected meanwhile"
 });
 
 it("a record that appears after its job has failed is FAILED, and can be deleted", async () => {
-  const deletions = createDeletions(parts());
+  const deletions = createDeletions(deps());
   await putJob();
   await put({ status: "PENDING", job_id: "j1" });
   await deletions.resume();
@@ -408,7 +408,7 @@ it("a record that appears after its job has failed is FAILED, and can be deleted
 });
 
 it("a record that appears after its failed build was deleted goes again", async () => {
-  const deletions = createDeletions(parts());
+  const deletions = createDeletions(deps());
   await putJob({ status: "FAILED" });
   await deletions.remove(ID, { force: false, actor: "me" });
   await put({ status: "PENDING", job_id: "j1" });
@@ -418,6 +418,6 @@ it("a record that appears after its failed build was deleted goes again", async 
 
 it("a PENDING record whose job is lost fails, and stays", async () => {
   await put({ status: "PENDING", job_id: "j1" });
-  await createDeletions(parts()).resume();
+  await createDeletions(deps()).resume();
   expect(template()?.status).toBe("FAILED");
 });

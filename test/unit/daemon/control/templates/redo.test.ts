@@ -4,7 +4,7 @@ import { expect, it } from "vitest";
 import {
   dropLateRedo,
   submitRedo,
-  type RedoParts,
+  type RedoDeps,
 } from "../../../../../src/daemon/control/templates/redo.ts";
 import { afterFailure } from "../../../../../src/daemon/control/templates/job-failure.ts";
 import { AppError, CLUSTER, type ReplicaStatus } from "../../../../../src/domain/index.ts";
@@ -33,7 +33,7 @@ async function redo(before: Before, hasRecord = true) {
   ]);
   const node = { node_id: "a", node_ip: "10.0.0.1", healthy: true, drained: false };
   const records = memoryRecords(catalog, (kind) => before(catalog, kind));
-  const parts = {
+  const deps = {
     catalog,
     records,
     clock: manualClock(),
@@ -42,8 +42,8 @@ async function redo(before: Before, hasRecord = true) {
     nodes: { self: "a", all: () => [node] },
     queries: { template: () => ({ template_id: "tpl-1" }) },
     random: { uuid: randomUUID, bytes: (length: number) => new Uint8Array(length) },
-  } as unknown as RedoParts;
-  return { records, submitted: submitRedo(parts, "tpl-1", {}, { requestId: "r1" }) };
+  } as unknown as RedoDeps;
+  return { records, submitted: submitRedo(deps, "tpl-1", {}, { requestId: "r1" }) };
 }
 
 it("of a template that is deleted meanwhile fails with template_not_found, and leaves no job", async () => {

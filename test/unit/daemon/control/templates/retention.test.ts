@@ -8,7 +8,7 @@ import { planAll } from "../../../../../src/daemon/control/templates/retention-p
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
 import {
   createRetention,
-  type RetentionParts,
+  type RetentionDeps,
 } from "../../../../../src/daemon/control/templates/retention.ts";
 import {
   AppError,
@@ -80,7 +80,7 @@ beforeEach(async () => {
   }
 });
 
-const parts = (self: string): RetentionParts => ({
+const deps = (self: string): RetentionDeps => ({
   catalog,
   records,
   nodes: { self, all: () => nodes, isMember: () => true },
@@ -99,7 +99,7 @@ const parts = (self: string): RetentionParts => ({
   clock,
   log: recordedLog(),
 });
-const retention = (self = "a") => createRetention(parts(self));
+const retention = (self = "a") => createRetention(deps(self));
 const left = () => [...records.list("template")].map(({ template_id }) => template_id).sort();
 const tag = (template_id: string): TagRecord => ({
   name: "prod",
@@ -323,8 +323,8 @@ it("a plan that takes several turns keeps the newest template of each line", asy
     const value = { ...templateValue(id), display_name: `line-${at % 400}`, created_at };
     await records.update("template", id, () => value);
   }
-  const parts = { catalog, records, nodes: { isMember: () => true } };
-  const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
+  const deps = { catalog, records, nodes: { isMember: () => true } };
+  const plan = await planAll({ ...deps, clock: { ...realClock, now: clock.now } }, configured);
   expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, 800)]);
 });
 
@@ -335,7 +335,7 @@ it("a line that is longer than a turn keeps its newest template only", async () 
     const value = { ...templateValue(id), display_name: "nightly", created_at };
     await records.update("template", id, () => value);
   }
-  const parts = { catalog, records, nodes: { isMember: () => true } };
-  const plan = await planAll({ ...parts, clock: { ...realClock, now: clock.now } }, configured);
+  const deps = { catalog, records, nodes: { isMember: () => true } };
+  const plan = await planAll({ ...deps, clock: { ...realClock, now: clock.now } }, configured);
   expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, -1)]);
 });

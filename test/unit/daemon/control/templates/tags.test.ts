@@ -1,7 +1,7 @@
 /** Tests tags, names and labels over a catalog in memory, through the commands and queries. */
 import { randomUUID } from "node:crypto";
 import { beforeEach, describe, expect, it } from "vitest";
-import { createQueries, type QueryParts } from "../../../../../src/daemon/control/queries.ts";
+import { createQueries, type QueryDeps } from "../../../../../src/daemon/control/queries.ts";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
 import {
   claimTemplateName,
@@ -49,7 +49,7 @@ beforeEach(async () => {
     isolateGuests: true,
     driver: { name: "qemu" },
     nodes: { self: "a", onChange: () => () => undefined },
-  } as unknown as QueryParts);
+  } as unknown as QueryDeps);
   tags = createTags({ records, queries, random, clock: manualClock() });
   for (const id of ["tpl-1", "tpl-2", "tpl-3"]) await put(id);
 });

@@ -92,7 +92,7 @@ beforeAll(async () => {
     for (const listener of listeners) listener(line as never);
     for (const listener of listeners) listener(event as never);
   };
-  const parts = { queries: { ...queries, ...events } };
+  const deps = { queries: { ...queries, ...events } };
   const { service } = api();
   const commands = {
     ...service.commands,
@@ -106,8 +106,8 @@ beforeAll(async () => {
   };
   const auth = { tokens: [{ name: "ci", sha256: tokenHash("right") }] };
   shown = () => createQueriesFor(queries, auth)({ trusted: false });
-  app = api({ ...parts, commands, auth }).app;
-  open = api({ ...parts, commands }).app;
+  app = api({ ...deps, commands, auth }).app;
+  open = api({ ...deps, commands }).app;
 });
 
 async function read(from: HttpApp, path: string, token?: string, body?: unknown): Promise<string> {
