@@ -43,7 +43,17 @@ export default {
       name: "siblings-through-index",
       severity: "error",
       from: { path: "^src/daemon/" },
-      to: { path: "^src/(storage|gossip|ui)/", pathNot: "^src/(storage|gossip|ui)/index\\.ts$" },
+      to: {
+        path: "^src/(storage|gossip|ui)/",
+        pathNot: "^src/((storage|gossip|ui)/index|storage/durable)\\.ts$",
+      },
+    },
+    {
+      name: "durable-writes-load-nothing",
+      comment: "client commands and threads use them without loading LevelDB or zod",
+      severity: "error",
+      from: { path: "^src/storage/durable\\.ts$" },
+      to: { dependencyTypesNot: ["core"] },
     },
     { name: "no-circular", severity: "error", from: {}, to: { circular: true } },
     {

@@ -4,6 +4,7 @@
  */
 export * from "./records/artifact.ts";
 export * from "./maintenance/attention.ts";
+export * from "./base/backoff.ts";
 export * from "./base/chunk-manifest.ts";
 export * from "./base/crc32c.ts";
 export * from "./base/duration.ts";
@@ -12,6 +13,7 @@ export * from "./build/expand.ts";
 export * from "./base/ids.ts";
 export * from "./build/ignore-patterns.ts";
 export * from "./records/job.ts";
+export * from "./base/keyed-lock.ts";
 export * from "./base/limits.ts";
 export * from "./base/nearest.ts";
 export * from "./image/local-image.ts";

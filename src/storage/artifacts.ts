@@ -212,7 +212,11 @@ class FileArtifactStore implements ArtifactStore {
   async #keepPackages(hex: string, packages: Uint8Array): Promise<void> {
     if (!this.#held.has(hex) || (await this.packages(`sha256:${hex}`)) !== undefined) return;
     const scratch = this.#stagingPath();
-    await replaceFile(this.#path(hex, PACKAGES), packages, { scratch, mode: FILE_MODE });
+    await replaceFile(this.#path(hex, PACKAGES), packages, {
+      scratch,
+      mode: FILE_MODE,
+      flush: "file-and-folder",
+    });
   }
 
   addSidecar(digest: string, sidecar: ArtifactSidecar): Promise<StoredArtifact> {
@@ -417,7 +421,11 @@ class FileArtifactStore implements ArtifactStore {
     await mkdir(this.#path(hex), { recursive: true, mode: 0o750 });
     for (const name of [CHUNKS, ROOTFS]) await dropFolder(this.#path(hex, name));
     const scratch = this.#stagingPath();
-    await replaceFile(this.#path(hex, CHUNKS), chunks, { scratch, mode: FILE_MODE });
+    await replaceFile(this.#path(hex, CHUNKS), chunks, {
+      scratch,
+      mode: FILE_MODE,
+      flush: "file-and-folder",
+    });
     await repairFile(this.#path(hex, ROOTFS), scratchPath, manifest, this.#readManifest);
     for (const folder of [this.#path(hex), this.#folders.bytes]) await syncFolder(folder);
     this.#suspect.delete(hex);
@@ -432,7 +440,11 @@ class FileArtifactStore implements ArtifactStore {
     if (held === undefined) throw missing(`sha256:${hex}`);
     if (held.sidecars.get(artifactId) !== sidecar) {
       const path = this.#path(hex, `${artifactId}.json`);
-      await replaceFile(path, text, { scratch: this.#stagingPath(), mode: FILE_MODE });
+      await replaceFile(path, text, {
+        scratch: this.#stagingPath(),
+        mode: FILE_MODE,
+        flush: "file-and-folder",
+      });
       await rm(`${path}.bad`, { force: true });
       held.sidecars.set(artifactId, sidecar);
     }

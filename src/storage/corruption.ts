@@ -49,7 +49,7 @@ export class Flaws {
       const found = await this.#readManifest(join(dir, ROOTFS));
       if (found.digest === digest) {
         const bytes = encodeChunkManifest(found.manifest);
-        await replaceFile(join(dir, CHUNKS), bytes, { scratch, mode });
+        await replaceFile(join(dir, CHUNKS), bytes, { scratch, mode, flush: "file-and-folder" });
       } else {
         this.#hashed.set(
           hex,

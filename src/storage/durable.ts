@@ -1,5 +1,8 @@
-/** File writes that are on disk when they resolve. */
-import { open, rename, rm, stat } from "node:fs/promises";
+/**
+ * Atomic and durable file writes. The daemon imports this file directly, because the folder's index
+ * loads LevelDB and zod; it must import nothing but `node:` modules.
+ */
+import { open, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname } from "node:path";
 
 /** Flushes the directory entries of a folder. */
@@ -37,18 +40,32 @@ export async function writeFileSynced(
   }
 }
 
+export interface ReplaceOptions {
+  readonly mode: number;
+  /**
+   * What a power failure may leave of the file.
+   * - `none`: anything, also an empty file. Only a crash of the process is safe.
+   * - `file`: the complete old content or the complete new content.
+   * - `file-and-folder`: the new content, once the call has resolved.
+   */
+  readonly flush: "none" | "file" | "file-and-folder";
+  /** Where the content is written first, on the same file system. Default: `PATH.new`. */
+  readonly scratch?: string;
+}
+
 /**
- * Replaces a file atomically: readers see the complete old one or the complete new one.
- * @param options.scratch where the new file is written first; on the same filesystem
+ * Replaces a file atomically: readers see the complete old content or the complete new content.
+ * Calls with the same scratch file must not overlap.
  */
 export async function replaceFile(
   path: string,
   bytes: Uint8Array | string,
-  options: { scratch: string; mode: number },
+  { mode, flush, scratch = `${path}.new` }: ReplaceOptions,
 ): Promise<void> {
-  await writeFileSynced(options.scratch, bytes, options.mode);
-  await rename(options.scratch, path);
-  await syncFolder(dirname(path));
+  if (flush === "none") await writeFile(scratch, bytes, { mode });
+  else await writeFileSynced(scratch, bytes, mode);
+  await rename(scratch, path);
+  if (flush === "file-and-folder") await syncFolder(dirname(path));
 }
 
 /** Removes a folder in a file's place: no file can be renamed over it. */

@@ -240,7 +240,11 @@ class PartialFile implements PartialArtifact {
     const saved = this.#unsaved;
     await this.#deps.file.datasync();
     const scratch = join(this.#deps.dir, `${HAVE}.new`);
-    await replaceFile(join(this.#deps.dir, HAVE), claimed, { scratch, mode: FILE_MODE });
+    await replaceFile(join(this.#deps.dir, HAVE), claimed, {
+      scratch,
+      mode: FILE_MODE,
+      flush: "file-and-folder",
+    });
     this.#unsaved -= saved;
   }
 
