@@ -125,6 +125,10 @@ export class Simulation {
     if ((counts["older copies found"] ?? 0) > 0 && counts["copies put back"] === undefined) {
       this.fail("a disk was taken for an older copy of itself");
     }
+    // No scenario runs two daemons with one identity.
+    if (counts["reports of a copied identity"] !== undefined) {
+      this.fail("a restarted daemon was taken for a copy");
+    }
     const outcome = { counts, traceHash, trace };
     return this.broken === "" ? outcome : { ...outcome, violation: this.broken };
   }

@@ -270,8 +270,10 @@ export class Host {
   log(): Log {
     const shown = (_key: string, value: unknown) =>
       value instanceof Error ? String(value) : value;
-    const note = (level: string) => (message: string, fields?: Record<string, unknown>) =>
+    const note = (level: string) => (message: string, fields?: Record<string, unknown>) => {
+      if (fields?.["code"] === "identity_copied") this.world.count("reports of a copied identity");
       this.world.note(`${this.name} ${level} ${message} ${JSON.stringify(fields ?? {}, shown)}`);
+    };
     const log: Log = {
       debug: () => undefined,
       info: note("info"),

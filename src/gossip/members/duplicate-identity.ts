@@ -1,65 +1,92 @@
 /**
  * Finds out whether two daemons run with one identity, and which of them started first. Every hello
- * is checked anew, because the other daemon may have been slow or out of reach at the last one.
+ * is checked anew, because the other daemon may have been slow or unreachable at the last hello.
+ *
+ * A hello proves only that its sender had started: it may be handled long after the sender has
+ * exited, and after the hello of the sender's successor. Only the response to a request proves that
+ * a daemon ran after that request was sent.
  */
 import type { Deps, PeerId } from "../ports/ports.ts";
 
-/** Number of boot ids to remember per peer. */
-const BOOTS_KEPT = 8;
+const MAX_BOOTS_PER_PEER = 8;
 
 /** A daemon's own account of its start. */
-interface Boot {
+interface BootResponse {
   readonly boot_id: string;
   readonly uptime_ms?: number | undefined;
 }
 
-/** Is `older` only if the other daemon certainly started before the sender, so that one stays. */
-type Twin = "older" | "other";
+/** One start of a daemon. The numbers count the hellos that this node has handled. */
+interface Boot {
+  readonly id: string;
+  /** The daemon had started before this hello. */
+  readonly startedBefore: number;
+  /** The daemon still ran after this hello; 0 until it has responded. */
+  ranAfter: number;
+}
 
-/** @param identify asks the daemon at the other end of one connection */
-export function createTwinCheck(
+export interface DuplicateIdentity {
+  /** The other daemon certainly started before the sender, and therefore stays. */
+  readonly isOtherOlder: boolean;
+  /**
+   * The sender has responded too. Otherwise it may have exited before the other daemon started. The
+   * sender is informed in both cases, because it only receives the response if it still runs.
+   */
+  readonly isConfirmed: boolean;
+}
+
+/** @param identify sends a request to the daemon at the other end of one connection */
+export function createDuplicateCheck(
   { transport, clock }: Pick<Deps, "transport" | "clock">,
-  identify: (peer: PeerId, connection: string) => Promise<Boot>,
-): (peer: PeerId, bootId: string) => Promise<Twin | undefined> {
-  const boots = new Map<PeerId, readonly string[]>();
+  identify: (peer: PeerId, connection: string) => Promise<BootResponse>,
+): (peer: PeerId, bootId: string) => Promise<DuplicateIdentity | undefined> {
+  /** By peer; the sender of the latest hello comes last. */
+  const boots = new Map<PeerId, readonly Boot[]>();
+  let hellos = 0;
 
-  /** A restarted daemon never returns to an earlier boot id. Two daemons that alternate do. */
-  const alternates = (peer: PeerId, bootId: string): boolean => {
-    const known = boots.get(peer) ?? [];
-    boots.set(peer, [...known.filter((boot) => boot !== bootId), bootId].slice(-BOOTS_KEPT));
-    return known.slice(0, -1).includes(bootId);
-  };
-
-  /** Bounds a daemon's start on this node's clock: its answer may have been delayed either way. */
+  /** Bounds a daemon's start on this node's clock: the request or the response may be delayed. */
   const inspect = async (peer: PeerId, connection: string) => {
-    const askedAt = clock.monotonic();
+    const sentAt = clock.monotonic();
     const { boot_id: id, uptime_ms } = await identify(peer, connection);
     if (uptime_ms === undefined) return { id };
-    return { id, start: { earliest: askedAt - uptime_ms, latest: clock.monotonic() - uptime_ms } };
+    return { id, start: { earliest: sentAt - uptime_ms, latest: clock.monotonic() - uptime_ms } };
   };
 
-  /** The former process of a restarted daemon may still have a connection, but does not answer. */
-  const running = async (peer: PeerId) => {
-    const connections = transport.connectionsTo(peer);
-    // A single connection is the sender's.
-    if (connections.length < 2) return [];
-    const asked = connections.map((one) => inspect(peer, one).catch(() => undefined));
-    return (await Promise.all(asked)).filter((daemon) => daemon !== undefined);
+  /** The previous process of a restarted daemon may still have a connection, but is silent. */
+  const findRunning = async (peer: PeerId, connections: readonly string[]) => {
+    const responses = connections.map((one) => inspect(peer, one).catch(() => undefined));
+    return (await Promise.all(responses)).filter((daemon) => daemon !== undefined);
   };
 
   return async (peer, bootId) => {
-    const isAlternating = alternates(peer, bootId);
-    const daemons = await running(peer);
-    const others = daemons.filter(({ id }) => id !== bootId);
-    if (others.length === 0) return isAlternating ? "other" : undefined;
+    const hello = ++hellos;
+    const known = boots.get(peer) ?? [];
+    const boot = known.find(({ id }) => id === bootId) ?? {
+      id: bootId,
+      startedBefore: hello,
+      ranAfter: 0,
+    };
+    const otherBoots = known.filter((other) => other !== boot);
+    boots.set(peer, [...otherBoots, boot].slice(-MAX_BOOTS_PER_PEER));
+    const hasChanged = known.length > 0 && known.at(-1) !== boot;
+    const connections = transport.connectionsTo(peer);
+    // A single connection is the sender's.
+    if (!hasChanged && connections.length < 2) return undefined;
+
+    // Two daemons can also replace each other's connection, so that only one is ever connected.
+    const alternates = hasChanged && otherBoots.some((one) => one.ranAfter >= boot.startedBefore);
+    const daemons = await findRunning(peer, connections);
     const sender = daemons.find(({ id }) => id === bootId);
-    if (sender === undefined) return "other";
-    // Earlier versions don't tell their uptime: the oldest connection decides for them.
-    const hasOlder = others.some((other) =>
+    if (sender !== undefined) boot.ranAfter = Math.max(boot.ranAfter, hello);
+    const others = daemons.filter(({ id }) => id !== bootId);
+    if (others.length === 0 && !alternates) return undefined;
+    if (sender === undefined) return { isOtherOlder: false, isConfirmed: false };
+    // Earlier versions don't send their uptime: the oldest connection decides for them.
+    const isOtherOlder = others.some((other) =>
       other.start === undefined || sender.start === undefined
         ? other === daemons[0]
         : other.start.latest < sender.start.earliest,
     );
-    return hasOlder ? "older" : "other";
+    return { isOtherOlder, isConfirmed: true };
   };
 }

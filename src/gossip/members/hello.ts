@@ -9,7 +9,7 @@ import { checkSkew } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import { ask } from "../ports/request.ts";
 import type { Deps, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
-import { createTwinCheck } from "./duplicate-identity.ts";
+import { createDuplicateCheck } from "./duplicate-identity.ts";
 
 /** A daemon that is up answers at once. */
 const CHECK_TIMEOUT_MS = 2_000;
@@ -80,7 +80,7 @@ export function createHello(deps: HelloDeps): Hello {
     return ask(transport, question, options);
   };
 
-  const twin = createTwinCheck(deps, (peer, connection) =>
+  const findDuplicate = createDuplicateCheck(deps, (peer, connection) =>
     exchange(peer, { timeoutMs: CHECK_TIMEOUT_MS, connection }, true),
   );
 
@@ -123,9 +123,11 @@ export function createHello(deps: HelloDeps): Hello {
       const isKnown = members.nodeOf(from) !== undefined;
       // Only members are judged, so that strangers can't fill this node's memory.
       const isJudged = isKnown && body.check !== true;
-      const other = isJudged ? await twin(from, body.boot_id) : undefined;
-      const conflict = other !== undefined;
-      if (isJudged) hello.onHeard(from, problemOf(from, body, conflict));
+      const duplicate = isJudged ? await findDuplicate(from, body.boot_id) : undefined;
+      const conflict = duplicate !== undefined;
+      // The hello of a daemon that may have exited neither raises a warning nor clears one.
+      const isCurrent = duplicate?.isConfirmed !== false;
+      if (isJudged && isCurrent) hello.onHeard(from, problemOf(from, body, conflict));
       const isRemoved = config?.removed[from] !== undefined;
       return encodeAdmission({
         status: isKnown ? "member" : isRemoved ? "removed" : "unknown",
@@ -133,7 +135,7 @@ export function createHello(deps: HelloDeps): Hello {
         boot_id: deps.bootId,
         uptime_ms: uptimeMs(),
         conflict,
-        newcomer: other === "older",
+        newcomer: duplicate?.isOtherOlder === true,
         now: clock.now(),
       });
     },

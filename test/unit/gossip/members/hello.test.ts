@@ -69,6 +69,35 @@ test("a restarted daemon is not taken for a copy, also while its old connection 
   expect(heard).toEqual([undefined, undefined, undefined]);
 });
 
+test.each([
+  ["is closed", ["next"]],
+  ["still lasts", ["b", "next"]],
+])("a late hello of an exited daemon is no conflict when its connection %s", async (_, open) => {
+  const { net, a, start, connected, heard } = setUp();
+  net.down.add("pb");
+  const next = await start("next");
+  connected.splice(0, 2, ...open);
+  expect(await next.say()).toBe("well");
+  const late = a.hello.answer("pb", { v: 1, type: "hello", cluster_id: "c1", boot_id: "b" });
+  await net.line.run(5_000);
+  await late;
+  expect(await next.say()).toBe("well");
+  expect(heard).toEqual([undefined, undefined]);
+});
+
+test("two daemons that replace each other's connection are found", async () => {
+  const { b, start, connected, heard } = setUp();
+  expect(await b.say()).toBe("well");
+  const copy = await start("copy");
+  connected.splice(0, 2, "copy");
+  expect(await copy.say()).toBe("well");
+  connected.splice(0, 1, "b");
+  expect(await b.say()).toBe("conflict");
+  connected.splice(0, 1, "copy");
+  expect(await copy.say()).toBe("conflict");
+  expect(heard).toEqual([undefined, undefined, "identity_copied", "identity_copied"]);
+});
+
 test("two connections to one daemon cost one question each, and one connection none", async () => {
   const { net, b, connected } = setUp();
   expect(await b.say()).toBe("well");
