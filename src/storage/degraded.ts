@@ -4,10 +4,9 @@
  * is reopened, even when the disk has room again, and a record appended behind a half-written one
  * would be lost.
  */
-import { AppError, errorText, type Clock, type Log } from "../domain/index.ts";
+import { AppError, backoffMs, errorText, type Clock, type Log } from "../domain/index.ts";
 
-const FIRST_RETRY_MS = 500;
-const LONGEST_RETRY_MS = 30_000;
+const BACKOFF = { firstMs: 500, maxMs: 30_000 };
 
 export class Degraded {
   readonly #options: { clock: Clock; log: Log; reopen: () => Promise<void>; changed: () => void };
@@ -45,7 +44,7 @@ export class Degraded {
       this.#options.log.error("the catalog cannot be written; reads continue", {
         reason: this.#reason,
       });
-      this.#schedule(FIRST_RETRY_MS);
+      this.#schedule(1);
       this.#options.changed();
     }
     return new AppError("catalog_degraded", "the catalog could not be written", { cause });
@@ -58,24 +57,23 @@ export class Degraded {
     await this.#attempt;
   }
 
-  #schedule(delayMs: number): void {
+  #schedule(failures: number): void {
     if (this.#stopped) return;
-    this.#timer = this.#options.clock.after(delayMs, () => {
-      this.#attempt = this.#retry(delayMs);
+    this.#timer = this.#options.clock.after(backoffMs(BACKOFF, failures), () => {
+      this.#attempt = this.#retry(failures);
     });
   }
 
-  async #retry(delayMs: number): Promise<void> {
+  async #retry(failures: number): Promise<void> {
     try {
       await this.#options.reopen();
     } catch (error) {
       this.#reason = errorText(error);
-      const nextMs = Math.min(delayMs * 2, LONGEST_RETRY_MS);
       this.#options.log.warn("the catalog still cannot be written", {
         reason: this.#reason,
-        retry_in_ms: nextMs,
+        retry_in_ms: backoffMs(BACKOFF, failures + 1),
       });
-      this.#schedule(nextMs);
+      this.#schedule(failures + 1);
       return;
     }
     this.#reason = "";

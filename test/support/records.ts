@@ -1,12 +1,8 @@
 /**
  * Records over an in-memory catalog, written as a lone node does: each change is the next version.
  */
-import {
-  createRecords,
-  KeyedQueue,
-  type Records,
-} from "../../src/daemon/control/records/records.ts";
-import { CLUSTER, type Catalog, type Entry } from "../../src/domain/index.ts";
+import { createRecords, type Records } from "../../src/daemon/control/records/records.ts";
+import { CLUSTER, KeyedLock, type Catalog, type Entry } from "../../src/domain/index.ts";
 import type { Registers } from "../../src/gossip/index.ts";
 
 /** @param beforeWrite called before each change, so that a test can act in between */
@@ -14,7 +10,7 @@ export function memoryRecords(
   catalog: Catalog,
   beforeWrite: (kind: string, id: string) => Promise<void> | void = () => undefined,
 ): Records {
-  const inOrder = new KeyedQueue();
+  const inOrder = new KeyedLock();
   const update: Registers["update"] = async (kind, id, change) => {
     await beforeWrite(kind, id);
     return inOrder.run(`${kind}/${id}`, async () => {

@@ -9,11 +9,7 @@ import { createSpace } from "../../src/daemon/control/disk/space.ts";
 import { realFolders } from "../../src/daemon/host/effects/folders.ts";
 import { createEventHub } from "../../src/daemon/control/records/events.ts";
 import { createJobLog } from "../../src/daemon/control/jobs/job-log.ts";
-import {
-  KeyedQueue,
-  createFacts,
-  createRecords,
-} from "../../src/daemon/control/records/records.ts";
+import { createFacts, createRecords } from "../../src/daemon/control/records/records.ts";
 import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
@@ -26,6 +22,7 @@ import { ReplicasWorker } from "../../src/daemon/control/replicas/replicas.ts";
 import { SnapshotsWorker } from "../../src/daemon/control/snapshots/snapshot-work.ts";
 import {
   AppError,
+  KeyedLock,
   STORAGE_THRESHOLDS,
   storageFrom,
   CLUSTER,
@@ -395,7 +392,7 @@ export async function startNode(
     provenances: { sign: async () => undefined },
     space,
     driver,
-    files: new KeyedQueue(),
+    files: new KeyedLock(),
     workDir,
     templatesDir,
     release: async (id) => {

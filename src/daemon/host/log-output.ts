@@ -5,15 +5,14 @@
  * written.
  */
 import { constants, fstatSync, openSync, writeSync } from "node:fs";
-import { errorText, type Clock } from "../../domain/index.ts";
+import { backoffMs, errorText, type Clock } from "../../domain/index.ts";
 
 /**
  * About a thousand lines. When the buffer is full, new lines are dropped: those that led to the
  * failure are worth more.
  */
 const KEPT_BYTES = 256 * 1024;
-const FIRST_RETRY_MS = 10;
-const LONGEST_RETRY_MS = 1_000;
+const BACKOFF = { firstMs: 10, maxMs: 1_000 };
 /** At the end of the process, in case the reader is only slow. */
 const LAST_RETRIES = 50;
 
@@ -67,10 +66,10 @@ export function createLogOutput({ sink, clock, onLost }: LogOutputDeps): LogOutp
     kept = kept.slice(done);
     return kept.length === 0;
   };
-  const work = (pauseMs: number): void => {
+  const work = (attempt = 1): void => {
     retry = undefined;
     if (!drain()) {
-      retry = clock.after(pauseMs, () => work(Math.min(2 * pauseMs, LONGEST_RETRY_MS)));
+      retry = clock.after(backoffMs(BACKOFF, attempt), () => work(attempt + 1));
     } else if (missing > 0) {
       const lines = missing;
       missing = 0;
@@ -88,15 +87,15 @@ export function createLogOutput({ sink, clock, onLost }: LogOutputDeps): LogOutp
       }
       kept.push(bytes);
       keptBytes += bytes.length;
-      if (retry === undefined) work(FIRST_RETRY_MS);
+      if (retry === undefined) work();
     },
     flush() {
       const pause = new Int32Array(new SharedArrayBuffer(4));
       for (let left = LAST_RETRIES; kept.length > 0 && left > 0; left--) {
         retry?.cancel();
-        work(FIRST_RETRY_MS);
+        work();
         if (kept.length > 0 && !isSlow(failure)) return;
-        if (kept.length > 0) Atomics.wait(pause, 0, 0, FIRST_RETRY_MS);
+        if (kept.length > 0) Atomics.wait(pause, 0, 0, BACKOFF.firstMs);
       }
     },
     lostLines: () => lost,

@@ -1,7 +1,7 @@
 /** The part of the composition root that makes artifacts from images. */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import type { RootfsBuilder, RuntimeDriver } from "../../domain/index.ts";
+import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
 import { answerAsks } from "../control/jobs/job-rpc.ts";
 import { readBakePlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
@@ -14,7 +14,6 @@ import { hostPlatform } from "../images/source/platform.ts";
 import { createImageSource } from "../images/source/source.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
-import { KeyedQueue } from "../control/records/records.ts";
 import { isolatesGuests, sourceOptions } from "./secrets.ts";
 import type { State } from "./state.ts";
 import type { GuestMemory } from "../control/builds/build-guest.ts";
@@ -32,7 +31,7 @@ export interface Work {
   readonly cleanup: Cleanup;
   readonly grace: GraceTimes;
   /** Serialises, by artifact id, whatever creates or removes its bytes. */
-  readonly files: KeyedQueue;
+  readonly files: KeyedLock;
   /** Absent where no steps of builds run. */
   readonly stepCache?: StepCache;
   readonly uploads?: Uploads;
@@ -122,7 +121,7 @@ export function createBuilds(
       records.get("session", builder.node_id),
       builder,
     );
-  const files = new KeyedQueue();
+  const files = new KeyedLock();
   const grace = new GraceTimes(clock, config.artifact_grace_ms);
   const cleanup = createCleanup({
     catalog,

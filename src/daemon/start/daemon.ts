@@ -2,10 +2,10 @@
  * The composition root: opens the daemon's parts in order, joins adapters to ports, and closes
  * everything in reverse. It makes no decisions of its own.
  */
-import { rename, writeFile } from "node:fs/promises";
 import { cpus, totalmem } from "node:os";
 import { join } from "node:path";
 import type { AppError, Catalog, Commands, Queries } from "../../domain/index.ts";
+import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
@@ -149,9 +149,5 @@ async function writeDaemonFile(
 ): Promise<void> {
   const path = join(config.data_dir, "daemon.json");
   const content = { url, address, port, pid: process.pid, version, node_id: config.node_id };
-  await writeFile(`${path}.new`, `${JSON.stringify(content, null, 2)}\n`, {
-    mode: 0o640,
-    flush: true,
-  });
-  await rename(`${path}.new`, path);
+  await replaceFile(path, `${JSON.stringify(content, null, 2)}\n`, { mode: 0o640, flush: "file" });
 }

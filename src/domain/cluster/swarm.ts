@@ -2,6 +2,7 @@
  * The decisions of the swarm, without I/O: which chunks a node requests from which peer, which ones
  * a complete holder gives out first, and how many are requested at once.
  */
+import { backoffMs } from "../base/backoff.ts";
 import { isHole, chunkCount, type ChunkManifest } from "../base/chunk-manifest.ts";
 
 /**
@@ -210,9 +211,8 @@ export function windowChunks(rateBps: number | undefined, chunkSizeBytes: number
 export const requestChunks = (window: number): number =>
   Math.min(REQUEST_CHUNKS_MAX, Math.max(1, Math.ceil(window / 4)));
 
-const BACK_OFF_MS = { first: 500, most: 30_000 } as const;
+const BACKOFF = { firstMs: 500, maxMs: 30_000 };
 
 /** Pause after the `failures`-th consecutive failure; half of it is random. */
-export const backOffMs = (failures: number, random: () => number): number =>
-  Math.min(BACK_OFF_MS.most, BACK_OFF_MS.first * 2 ** Math.min(16, failures - 1)) *
-  (0.5 + random() / 2);
+export const chunkRetryPauseMs = (failures: number, random: () => number): number =>
+  backoffMs(BACKOFF, failures) * (0.5 + random() / 2);

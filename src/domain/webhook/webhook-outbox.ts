@@ -4,6 +4,7 @@
  * so any number of nodes may add the same observation, any number of times, and it is added once.
  */
 import { z } from "zod";
+import { backoffMs } from "../base/backoff.ts";
 import type { ClusterConfig } from "../cluster/cluster.ts";
 import { eventsOf, isDeleted, type Observation } from "./webhook-events.ts";
 import { WEBHOOK_LIMITS } from "./webhook.ts";
@@ -117,6 +118,6 @@ export function withoutWebhook(event: QueuedEvent, webhookId: string): QueuedEve
  */
 export function retryPauseMs(attempts: number, chance: number, askedMs = 0): number {
   const { firstPauseMs, longestPauseMs } = WEBHOOK_LIMITS;
-  const full = Math.min(firstPauseMs * 2 ** (attempts - 1), longestPauseMs);
+  const full = backoffMs({ firstMs: firstPauseMs, maxMs: longestPauseMs }, attempts);
   return Math.ceil(Math.max(full * (1 - chance / 5), Math.min(askedMs, longestPauseMs)));
 }

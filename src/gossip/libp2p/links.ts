@@ -6,7 +6,14 @@ import { peerIdFromString } from "@libp2p/peer-id";
 import { tcp } from "@libp2p/tcp";
 import { multiaddr, type Multiaddr } from "@multiformats/multiaddr";
 import type { Libp2p } from "libp2p";
-import { AppError, errorText, type Clock, type Log, type Random } from "../../domain/index.ts";
+import {
+  AppError,
+  backoffMs,
+  errorText,
+  type Clock,
+  type Log,
+  type Random,
+} from "../../domain/index.ts";
 import type { PeerId } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 
@@ -18,7 +25,9 @@ const MAX_ADDRESSES = 32;
  * that has answered it gets more time.
  */
 const DIAL_MS = { connect: 1_500, address: 6_000 } as const;
-const REDIAL_MS = { first: 1_000, most: 30_000, second: 3_000 } as const;
+const REDIAL_BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
+/** Head start of the node with the lower peer id, so that both do not dial at once. */
+const HEAD_START_MS = 3_000;
 /** Interval of TCP keep-alive, by which the kernel detects that a silent peer was rebooted. */
 const KEEP_ALIVE_MS = 60_000;
 /** A side that refuses the other closes the connection within this time. */
@@ -148,22 +157,23 @@ export class Links {
     }
     const livedMs = now - (this.#since.get(peer) ?? now);
     this.#since.delete(peer);
-    this.keep(peer, livedMs < REFUSED_MS ? REDIAL_MS.first : 0);
+    this.keep(peer, livedMs < REFUSED_MS ? 1 : 0);
   }
 
   /** Dials a member until it is connected. The node with the lower peer id dials first. */
-  keep(peer: PeerId, pauseMs = 0): void {
+  keep(peer: PeerId, failures = 0): void {
     const { clock, random } = this.#deps;
     const self = this.#deps.node().peerId.toString();
     if (this.#closed || peer === self || !this.#members.has(peer)) return;
     if (this.#redials.has(peer)) return;
     const [byte = 0] = random.bytes(1);
-    const waitMs = (pauseMs === 0 && self > peer ? REDIAL_MS.second : pauseMs) * (1 + byte / 512);
-    const timer = clock.after(waitMs, () => {
+    const firstMs = self > peer ? HEAD_START_MS : 0;
+    const pauseMs = failures === 0 ? firstMs : backoffMs(REDIAL_BACKOFF, failures);
+    const timer = clock.after(pauseMs * (1 + byte / 512), () => {
       this.#redials.delete(peer);
       if (this.#closed || !this.#members.has(peer) || this.find(peer) !== undefined) return;
       this.#dial(peer).catch(() => {
-        this.keep(peer, Math.min(Math.max(pauseMs * 2, REDIAL_MS.first), REDIAL_MS.most));
+        this.keep(peer, failures + 1);
       });
     });
     this.#redials.set(peer, timer);

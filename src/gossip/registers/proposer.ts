@@ -5,6 +5,7 @@
  */
 import {
   AppError,
+  backoffMs,
   EMPTY_ROW,
   firstBallot,
   LIMITS,
@@ -73,7 +74,7 @@ interface Round {
   readonly answered: Map<string, boolean>;
 }
 
-const BACK_OFF_MS = { first: 10, most: 400 } as const;
+const BACKOFF = { firstMs: 10, maxMs: 400 };
 /** Longest pause before the next attempt. */
 const SLOW_BACK_OFF_MS = 1_000;
 /** Number of registers whose promise is remembered. The oldest are dropped. */
@@ -110,10 +111,10 @@ export class Proposer {
     options: { untilMs: number; signal?: AbortSignal; everywhere?: boolean; isNew?: boolean },
   ): Promise<Decision> {
     const { clock } = this.#deps;
-    let pauseMs: number = BACK_OFF_MS.first;
     const answered = new Map<string, boolean>();
     let isNew = options.isNew === true;
-    for (;;) {
+    for (let attempt = 1; ; attempt++) {
+      const pauseMs = backoffMs(BACKOFF, attempt);
       options.signal?.throwIfAborted();
       const voters = this.#deps.voters();
       const { untilMs, everywhere = false } = options;
@@ -132,7 +133,6 @@ export class Proposer {
       const tookMs = clock.monotonic() - startedMs;
       const mostMs = Math.max(pauseMs, Math.min(2 * tookMs, SLOW_BACK_OFF_MS));
       await clock.sleep(this.#chance() * mostMs, options);
-      pauseMs = Math.min(pauseMs * 2, BACK_OFF_MS.most);
     }
   }
 

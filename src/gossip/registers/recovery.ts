@@ -21,6 +21,7 @@
  * nothing. They are read after everything that was in progress before this start has ended.
  */
 import {
+  backoffMs,
   LIMITS,
   errorText,
   isAppError,
@@ -35,7 +36,7 @@ import type { RegisterAnswer, RegisterRequest } from "./messages.ts";
 import { Reader, emptyReading } from "./reading.ts";
 import { together, type Vote } from "./together.ts";
 
-const RETRY_MS = { first: 50, most: 2_000 } as const;
+const BACKOFF = { firstMs: 50, maxMs: 2_000 };
 /** Exceeds the duration of any update that was in progress when this voter's former life ended. */
 const UNDER_WAY_MS = 2 * LIMITS.registerTimeoutMs;
 const MICROSECONDS = 1_000;
@@ -106,7 +107,7 @@ export class Recovery {
 
   async #run(): Promise<void> {
     const { acceptor, clock, log, onChange } = this.#deps;
-    for (let pauseMs: number = RETRY_MS.first; !this.#stopped;) {
+    for (let failures = 0; !this.#stopped;) {
       try {
         const voters = acceptor.installed;
         if (voters !== undefined) await this.#attempt(voters);
@@ -115,8 +116,7 @@ export class Recovery {
         if (isAppError(error, "catalog_unavailable")) return;
         log.debug("this voter could not recover yet", { reason: errorText(error) });
       }
-      await clock.sleep(pauseMs);
-      pauseMs = Math.min(pauseMs * 2, RETRY_MS.most);
+      await clock.sleep(backoffMs(BACKOFF, ++failures));
     }
   }
 

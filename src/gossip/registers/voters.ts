@@ -23,6 +23,7 @@
  * one whose disk is an older copy see recovery.ts.
  */
 import {
+  backoffMs,
   errorText,
   isAppError,
   majorityOf,
@@ -42,7 +43,7 @@ export interface VotersDeps {
   readonly askDump: ReaderDeps["askDump"];
 }
 
-const RETRY_MS = { first: 50, most: 2_000 } as const;
+const BACKOFF = { firstMs: 50, maxMs: 2_000 };
 
 export class Voters {
   readonly #deps: VotersDeps;
@@ -94,7 +95,7 @@ export class Voters {
 
   async #activate(): Promise<void> {
     const { acceptor, clock, log } = this.#deps;
-    for (let pauseMs: number = RETRY_MS.first; this.#isWanted();) {
+    for (let failures = 0; this.#isWanted();) {
       const voters = acceptor.installed;
       if (voters === undefined) return;
       try {
@@ -114,8 +115,7 @@ export class Voters {
         if (isAppError(error, "catalog_unavailable")) return;
         log.warn("this voter could not be activated yet", { reason: errorText(error) });
       }
-      await clock.sleep(pauseMs);
-      pauseMs = Math.min(pauseMs * 2, RETRY_MS.most);
+      await clock.sleep(backoffMs(BACKOFF, ++failures));
     }
   }
 

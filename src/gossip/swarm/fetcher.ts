@@ -7,7 +7,7 @@
 import {
   AppError,
   Bitfield,
-  backOffMs,
+  chunkRetryPauseMs,
   chunkLength,
   errorText,
   holesOf,
@@ -218,7 +218,7 @@ export class FetchTask implements Asker {
           log.debug("no manifest from a peer", { node_id: nodeId, reason: errorText(error) });
         }
       }
-      await clock.sleep(Math.min(5_000, backOffMs(round, rng)), { signal: this.signal });
+      await clock.sleep(Math.min(5_000, chunkRetryPauseMs(round, rng)), { signal: this.signal });
     }
   }
 

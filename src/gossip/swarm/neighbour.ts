@@ -1,7 +1,7 @@
 /** Tracks another node that holds, or fetches, the artifact that this node fetches. */
 import {
   Bitfield,
-  backOffMs,
+  chunkRetryPauseMs,
   requestChunks,
   windowChunks,
   type Clock,
@@ -104,7 +104,7 @@ export class Neighbour {
   failed(random: () => number): void {
     this.failures++;
     this.#rateBps = undefined;
-    this.notBefore = this.#clock.monotonic() + backOffMs(this.failures, random);
+    this.notBefore = this.#clock.monotonic() + chunkRetryPauseMs(this.failures, random);
   }
 
   /** Applies what the node reports about its chunks. @throws RangeError */

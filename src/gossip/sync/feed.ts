@@ -6,6 +6,7 @@
 import type { z } from "zod";
 import {
   AppError,
+  backoffMs,
   ENTRY_SCHEMAS,
   slices,
   isRecordKind,
@@ -44,8 +45,8 @@ const FEED_ROW = "@feed";
  * compared.
  */
 const FRUITLESS = 2;
-/** Limit for doubling the pause between comparisons that find nothing to fetch. */
-const PAUSE_DOUBLINGS = 4;
+/** Limit for the growth of the pause between comparisons that find nothing to fetch. */
+const MAX_PAUSE_FACTOR = 16;
 /** Two catalogs that differ for this long lack more than messages in transit. */
 const UNAGREED_MS = 30_000;
 
@@ -154,10 +155,10 @@ export class Feed {
     return true;
   }
 
-  /** Factor for the pause before the next comparison: a power of two. */
-  patience(peer: PeerId): number {
+  /** Returns the pause before the next comparison, which is at least `firstMs`. */
+  pauseMs(peer: PeerId, firstMs: number): number {
     const fruitless = Math.max(0, (this.#fruitless.get(peer) ?? 0) - FRUITLESS);
-    return 2 ** Math.min(fruitless, PAUSE_DOUBLINGS);
+    return backoffMs({ firstMs, maxMs: firstMs * MAX_PAUSE_FACTOR }, fruitless + 1);
   }
 
   /** Makes lasting differences be compared soon, because refused entries may be accepted now. */

@@ -234,7 +234,7 @@ class Replicator implements Replication {
     const { members, clock, log } = this.#deps;
     const nodeId = members.nodeOf(peer);
     if (this.#stopped || nodeId === undefined || this.#planned.has(peer)) return;
-    const pauseMs = PULL_GAP_MS * this.#feed.patience(peer);
+    const pauseMs = this.#feed.pauseMs(peer, PULL_GAP_MS);
     const gapMs = this.#state(nodeId).pulledAtMs + pauseMs - clock.monotonic();
     const timer = clock.after(Math.max(0, gapMs), () => {
       this.#planned.delete(peer);

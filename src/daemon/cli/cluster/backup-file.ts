@@ -5,6 +5,7 @@ import { dirname, join } from "node:path";
 import { addAbortSignal, type Readable } from "node:stream";
 import { stringify } from "smol-toml";
 import { AppError, isAccessTokenKey, isIrreplaceable } from "../../../domain/index.ts";
+import { syncFolder } from "../../../storage/durable.ts";
 import { readBackup, type Backup } from "../../control/backups/read.ts";
 import type { CliIo } from "../kit/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
@@ -42,8 +43,7 @@ export async function saveBackup(io: CliIo, download: Download, file: string): P
     await handle.sync();
     // The older file may have the last copy of what is missing now.
     await rename(partial, backup.missing.length === 0 ? file : `${file}.incomplete`);
-    const folder = await open(dirname(file), "r");
-    await folder.sync().finally(() => folder.close());
+    await syncFolder(dirname(file));
     if (backup.missing.length > 0) io.err(`written to ${file}.incomplete instead of ${file}\n`);
     return backup;
   } catch (error) {

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
-import { AppError, errorText, isAppError, type Clock } from "../../../domain/index.ts";
+import { AppError, backoffMs, errorText, isAppError, type Clock } from "../../../domain/index.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { sizeText } from "../kit/table.ts";
 import type { ArtifactName, CubeService } from "./service.ts";
@@ -16,7 +16,7 @@ export interface WantedFile extends ArtifactName {
 
 /** Attempts in a row that bring no byte. */
 const VAIN_TRIES = 5;
-const PAUSE_MS = 500;
+const BACKOFF = { firstMs: 500, maxMs: 4_000 };
 const MODE = 0o600;
 
 const sizeOf = async (path: string): Promise<number> =>
@@ -105,7 +105,7 @@ async function fetchAll(
         );
       }
       say(`the connection broke off at byte ${have}; trying again`);
-      await clock.sleep(PAUSE_MS * 2 ** (vain - 1), { signal });
+      await clock.sleep(backoffMs(BACKOFF, vain), { signal });
     }
   }
 }

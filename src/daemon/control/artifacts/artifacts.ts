@@ -6,6 +6,7 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
+  KeyedLock,
   LIMITS,
   artifactIdOf,
   artifactMachine,
@@ -26,7 +27,7 @@ import {
   type RootfsBuildProgress,
   type RootfsBuilder,
 } from "../../../domain/index.ts";
-import { KeyedQueue, type Facts, type Records } from "../records/records.ts";
+import type { Facts, Records } from "../records/records.ts";
 import type { Builder } from "./builder.ts";
 import type { Room } from "../disk/space.ts";
 import type { Cleanup, ReleaseOptions } from "./cleanup.ts";
@@ -97,7 +98,7 @@ export interface ArtifactDeps {
   readonly cleanup: Pick<Cleanup, "release">;
   readonly provenances: Pick<Provenances, "sign" | "statusOf">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
-  readonly files: KeyedQueue;
+  readonly files: KeyedLock;
   /** Reserves disk space for the artifact. @throws AppError disk_space_low, storage_not_writable */
   readonly holdSpace: (image: ResolvedImage) => Promise<Room>;
   /**
@@ -129,7 +130,7 @@ interface Claimant {
 
 export function createArtifacts(deps: ArtifactDeps): Artifacts {
   const { records, facts, store, clock } = deps;
-  const oneBuild = new KeyedQueue();
+  const oneBuild = new KeyedLock();
   const iso = () => new Date(clock.now()).toISOString();
   const deadline = () => Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
 

@@ -22,12 +22,13 @@ import {
   type Clock,
   type ExceptReference,
   type GcStep,
+  type KeyedLock,
   type Log,
 } from "../../../domain/index.ts";
 import type { Keeps } from "../disk/pins.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { KeyedQueue, Facts, Records } from "../records/records.ts";
+import type { Facts, Records } from "../records/records.ts";
 
 export interface CleanupDeps {
   readonly catalog: Catalog;
@@ -45,7 +46,7 @@ export interface CleanupDeps {
   readonly graceMs: number;
   readonly grace: Pick<GraceTimes, "leftMs">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
-  readonly files: KeyedQueue;
+  readonly files: KeyedLock;
   /** Reasons to keep bytes that no record mentions. */
   readonly keeps?: Pick<Keeps, "refresh" | "whyArtifact">;
 }

@@ -6,6 +6,7 @@
  */
 import {
   AppError,
+  backoffMs,
   errorText,
   isAppError,
   type ArtifactRecord,
@@ -56,7 +57,7 @@ export class ScrubWorker {
   readonly #abort = new AbortController();
   readonly #damaged = new Set<string>();
   /** By digest. */
-  readonly #retries = new Map<string, { pauseMs: number; timer: { cancel(): void } }>();
+  readonly #retries = new Map<string, { failures: number; timer: { cancel(): void } }>();
   #rounds = 0;
   #checkedBytes = 0;
   #damagedChunks = 0;
@@ -162,9 +163,10 @@ export class ScrubWorker {
       for (const artifact of artifacts) await this.#repair(artifact);
       if (!artifacts.some(({ artifact_id }) => this.#damaged.has(artifact_id))) return;
       const { clock, retryMs = RETRY_MS } = this.#deps;
-      const pauseMs = retry === undefined ? retryMs : Math.min(2 * retry.pauseMs, PAUSE_MS);
+      const failures = (retry?.failures ?? 0) + 1;
+      const pauseMs = backoffMs({ firstMs: retryMs, maxMs: PAUSE_MS }, failures);
       const timer = clock.after(pauseMs, () => this.#checkNow(digest));
-      this.#retries.set(digest, { pauseMs, timer });
+      this.#retries.set(digest, { failures, timer });
     }
   }
 

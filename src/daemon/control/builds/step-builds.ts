@@ -1,6 +1,7 @@
 /** Makes a template's root filesystem from the steps of a build. */
 import {
   AppError,
+  KeyedLock,
   LIMITS,
   SCRATCH,
   artifactIdOf,
@@ -31,7 +32,6 @@ import {
   type PublisherDeps,
 } from "../artifacts/publish-file.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
-import { KeyedQueue } from "../records/records.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import { withoutGuests, type GuestMemory } from "./build-guest.ts";
 import { Stage, type StageBase, type StageDeps } from "./stage.ts";
@@ -319,7 +319,7 @@ class StepBuild {
   }
 }
 
-const flattening = new KeyedQueue();
+const flattening = new KeyedLock();
 
 function configOf({ artifact_id: id, image_config }: ArtifactRecord): ImageConfig {
   if (image_config !== undefined) return image_config;

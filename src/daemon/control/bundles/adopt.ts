@@ -6,10 +6,11 @@ import {
   type ArtifactRecord,
   type ArtifactStore,
   type Clock,
+  type KeyedLock,
   type PortableArtifact,
   type Random,
 } from "../../../domain/index.ts";
-import type { Facts, KeyedQueue, Records } from "../records/records.ts";
+import type { Facts, Records } from "../records/records.ts";
 import type { StagedFile } from "./scratch.ts";
 
 export interface AdoptDeps {
@@ -17,7 +18,7 @@ export interface AdoptDeps {
   readonly facts: Facts;
   readonly store: ArtifactStore;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
-  readonly files: KeyedQueue;
+  readonly files: KeyedLock;
   readonly clock: Clock;
   readonly random: Random;
 }

@@ -3,11 +3,12 @@
  * share. The file lies outside the catalog so that a lost catalog is noticed: a voter that has
  * forgotten its promises must not vote.
  */
-import { open, readFile, rename, rm } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
 import { START_ALONE, type Salvage } from "../../../gossip/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 
 const schema = z.looseObject({
   format: z.literal(1),
@@ -56,17 +57,8 @@ export async function readClusterFile(dataDir: string): Promise<ClusterFile | un
  * Resolves when the file is durable. Only the daemon's user can read it, because it has the key.
  */
 export async function writeClusterFile(dataDir: string, content: ClusterFile): Promise<void> {
-  const path = join(dataDir, NAME);
-  const file = await open(`${path}.new`, "w", 0o600);
-  try {
-    await file.writeFile(`${JSON.stringify(content, null, 2)}\n`);
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-  await rename(`${path}.new`, path);
-  const folder = await open(dataDir, "r");
-  await folder.sync().finally(() => folder.close());
+  const text = `${JSON.stringify(content, null, 2)}\n`;
+  await replaceFile(join(dataDir, NAME), text, { mode: 0o600, flush: "file-and-folder" });
 }
 
 export const removeClusterFile = (dataDir: string): Promise<void> =>

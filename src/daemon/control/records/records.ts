@@ -2,8 +2,7 @@
  * Writes replicated state. A record's version comes from a quorum of the voters, a fact's version
  * from this node's own counter.
  */
-import PQueue from "p-queue";
-import { CLUSTER } from "../../../domain/index.ts";
+import { CLUSTER, KeyedLock } from "../../../domain/index.ts";
 import type {
   Catalog,
   Clock,
@@ -21,26 +20,6 @@ import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
 /** Returns each node's published replica of the template or snapshot. */
 export const replicasOf = (catalog: Catalog, templateId: string): ReplicaStatus[] =>
   [...catalog.list("replica", { id: templateId })].flatMap(({ value }) => value ?? []);
-
-/** Runs tasks with the same key in order, and tasks with different keys in parallel. */
-export class KeyedQueue {
-  readonly #queues = new Map<string, PQueue>();
-
-  /** Reports whether a task with that key runs or waits. */
-  isBusy(key: string): boolean {
-    return this.#queues.has(key);
-  }
-
-  async run<T>(key: string, work: () => Promise<T>): Promise<T> {
-    const queue = this.#queues.get(key) ?? new PQueue({ concurrency: 1 });
-    this.#queues.set(key, queue);
-    try {
-      return await queue.add(work);
-    } finally {
-      if (queue.size === 0 && queue.pending === 0) this.#queues.delete(key);
-    }
-  }
-}
 
 export interface Records {
   get<K extends RecordKind>(kind: K, id: string): RecordValues[K] | undefined;
@@ -146,7 +125,7 @@ const LOST_VERSIONS = 1_000;
  * before the host crashed. The time alone is not enough there, as the clock may have been set back.
  */
 export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Facts {
-  const inOrder = new KeyedQueue();
+  const inOrder = new KeyedLock();
   const time = () => Math.max(0, Math.floor(clock.now()));
   const startedAt = time();
   /** Facts that were written since the start. */

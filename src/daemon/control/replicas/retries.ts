@@ -1,8 +1,8 @@
 /** Schedules retries after failures, by id, with pauses that double. */
-import { diskFailureOf, isAppError, type Clock } from "../../../domain/index.ts";
+import { backoffMs, diskFailureOf, isAppError, type Clock } from "../../../domain/index.ts";
 
 /** Pauses before a retry when the cause may pass: no holder, no space, no peer. */
-const RETRY_MS = { first: 5_000, most: 300_000 } as const;
+const BACKOFF = { firstMs: 5_000, maxMs: 300_000 };
 
 export const mayPass = (error: unknown): boolean =>
   (isAppError(error) && error.row.retryable) || diskFailureOf(error) !== undefined;
@@ -10,7 +10,7 @@ export const mayPass = (error: unknown): boolean =>
 export class Retries {
   readonly #clock: Pick<Clock, "after" | "monotonic">;
   readonly #onDue: (id: string) => void;
-  readonly #waiting = new Map<string, { at: number; pauseMs: number }>();
+  readonly #waiting = new Map<string, { at: number; failures: number }>();
 
   constructor(clock: Pick<Clock, "after" | "monotonic">, onDue: (id: string) => void) {
     this.#clock = clock;
@@ -28,9 +28,9 @@ export class Retries {
   }
 
   later(id: string): void {
-    const last = this.#waiting.get(id)?.pauseMs;
-    const pauseMs = last === undefined ? RETRY_MS.first : Math.min(last * 2, RETRY_MS.most);
-    this.#waiting.set(id, { at: this.#clock.monotonic() + pauseMs, pauseMs });
+    const failures = (this.#waiting.get(id)?.failures ?? 0) + 1;
+    const pauseMs = backoffMs(BACKOFF, failures);
+    this.#waiting.set(id, { at: this.#clock.monotonic() + pauseMs, failures });
     this.#clock.after(pauseMs, () => this.#onDue(id));
   }
 

@@ -6,6 +6,7 @@ import {
   guestSpecOf,
   sandboxMachine,
   type Clock,
+  type KeyedLock,
   type Log,
   type ResumedSandbox,
   type ResumeSandboxRequest,
@@ -16,7 +17,6 @@ import {
   type SandboxTimeoutRequest,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
-import type { KeyedQueue } from "../records/records.ts";
 import { Deadlines } from "./deadlines.ts";
 import type { MemoryRoom } from "./memory-admission.ts";
 import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
@@ -25,7 +25,7 @@ import { paused, running } from "./observed-state.ts";
 export interface LifeDeps {
   readonly rows: SandboxRows;
   /** Runs the operations on each sandbox one at a time. */
-  readonly queue: KeyedQueue;
+  readonly queue: KeyedLock;
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "hold">;
   readonly memory: Pick<MemoryRoom, "hold">;

@@ -11,6 +11,7 @@ import {
   guestSpecOf,
   inSpan,
   isBuildGuest,
+  KeyedLock,
   newSandboxId,
   traceIdField,
   type DriverSnapshot,
@@ -27,7 +28,6 @@ import {
   type SandboxStats,
   type SandboxTimeoutRequest,
 } from "../../../domain/index.ts";
-import { KeyedQueue } from "../records/records.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
@@ -65,7 +65,7 @@ class NodeSandboxes implements Sandboxes {
   readonly #rows: SandboxRows;
   readonly #life: SandboxLife;
   readonly #meter: SandboxMeter;
-  readonly #queue = new KeyedQueue();
+  readonly #queue = new KeyedLock();
   /** Ids and names of sandboxes that are starting. */
   readonly #starts = new Set<string>();
   /** Pids of those whose VM has ended before their start was stored. */

@@ -16,12 +16,13 @@ import {
   type DriverSnapshot,
   type Frozen,
   type JobRecord,
+  type KeyedLock,
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { replicasOf, type KeyedQueue } from "../records/records.ts";
+import { replicasOf } from "../records/records.ts";
 import { frozenOf, type CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
@@ -32,7 +33,7 @@ export interface DeliveryWorkDeps extends PublisherDeps {
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
-  readonly files: KeyedQueue;
+  readonly files: KeyedLock;
 }
 
 /** Progress in percent while waiting for the nodes. */

@@ -9,6 +9,7 @@ import {
   CLUSTER,
   assertUnprotected,
   claimDeletion,
+  KeyedLock,
   SCANNED_PER_TURN,
   errorText,
   slicesInTurns,
@@ -29,7 +30,7 @@ import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { KeyedQueue, type Records } from "../records/records.ts";
+import type { Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
@@ -80,7 +81,7 @@ export function createDeletions(deps: DeletionDeps): Deletions {
 
 class ClusterDeletions implements Deletions {
   readonly #deps: DeletionDeps;
-  readonly #perTemplate = new KeyedQueue();
+  readonly #perTemplate = new KeyedLock();
   /** Claims that this process is carrying out. */
   readonly #atWork = new Set<string>();
 

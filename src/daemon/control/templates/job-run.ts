@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  backoffMs,
   errorCodeOf,
   errorText,
   imageInfo,
@@ -381,13 +382,13 @@ export class JobRun {
     const message = errorText(error);
     const code = errorCodeOf(error);
     jobLog.append(jobId, "error", message);
-    for (let pause = 200; ; pause = Math.min(pause * 2, 10_000)) {
+    for (let attempt = 1; ; attempt++) {
       try {
         await this.#settleFailure(jobId, message, code);
         return;
       } catch (cause) {
         if (!isAppError(cause) || !cause.row.retryable || !lease.isValid()) throw cause;
-        await clock.sleep(pause, { signal: parked });
+        await clock.sleep(backoffMs({ firstMs: 200, maxMs: 10_000 }, attempt), { signal: parked });
       }
     }
   }

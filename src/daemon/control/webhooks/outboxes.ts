@@ -7,11 +7,12 @@ import {
   EMPTY_OUTBOX,
   candidateOrder,
   carrierRecord,
+  KeyedLock,
   outboxSchema,
   type Catalog,
   type Outbox,
 } from "../../../domain/index.ts";
-import { KeyedQueue, type Records } from "../records/records.ts";
+import type { Records } from "../records/records.ts";
 import type { Outboxes } from "./ports.ts";
 
 export const OUTBOX_RECORD = "outbox-";
@@ -65,7 +66,7 @@ export async function openLocalOutboxes(
   for await (const [key, row] of table.range({ prefix: OUTBOX_ROW })) {
     held.set(key.slice(OUTBOX_ROW.length), outboxOf(row));
   }
-  const inOrder = new KeyedQueue();
+  const inOrder = new KeyedLock();
   const get = (subject: string) => held.get(subject) ?? EMPTY_OUTBOX;
   return {
     isShared: false,

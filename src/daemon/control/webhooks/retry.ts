@@ -1,10 +1,10 @@
 /** Waits for work in the background, which must outlast a missing quorum or a full disk. */
-import { errorText } from "../../../domain/index.ts";
+import { backoffMs, errorText } from "../../../domain/index.ts";
 import type { WebhookDeps } from "./ports.ts";
 
 type Deps = Pick<WebhookDeps, "clock" | "log" | "stopping">;
 
-const PAUSE_MS = { first: 500, most: 5_000 } as const;
+const BACKOFF = { firstMs: 500, maxMs: 5_000 };
 /** Items between two turns of the event loop, and writes that run at once. */
 const SLICE = 64;
 
@@ -14,14 +14,14 @@ export const pause = ({ clock }: Deps, ms: number): Promise<void> =>
 
 /** Repeats a write until it succeeds or the daemon stops. Never rejects. */
 export async function untilWritten(deps: Deps, write: () => Promise<unknown>): Promise<void> {
-  for (let ms: number = PAUSE_MS.first; ; ms = Math.min(2 * ms, PAUSE_MS.most)) {
+  for (let attempt = 1; ; attempt++) {
     try {
       await write();
       return;
     } catch (error) {
       deps.log.debug("an outbox cannot be written now", { reason: errorText(error) });
     }
-    if (!deps.stopping.aborted) await pause(deps, ms);
+    if (!deps.stopping.aborted) await pause(deps, backoffMs(BACKOFF, attempt));
     if (deps.stopping.aborted) return;
   }
 }

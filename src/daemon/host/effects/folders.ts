@@ -1,6 +1,6 @@
-import { open, readFile, readdir, rename, rm, writeFile } from "node:fs/promises";
-import { dirname } from "node:path";
+import { readFile, readdir, rm } from "node:fs/promises";
 import type { Folders } from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 import { linkOrCopy } from "./file-copy.ts";
 
 /** The host's file system. */
@@ -13,10 +13,5 @@ export const realFolders: Folders = {
       if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
       throw error;
     }),
-  async write(path, text) {
-    await writeFile(`${path}.new`, text, { mode: 0o640, flush: true });
-    await rename(`${path}.new`, path);
-    const folder = await open(dirname(path), "r");
-    await folder.sync().finally(() => folder.close());
-  },
+  write: (path, text) => replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" }),
 };

@@ -2,6 +2,7 @@
  * Repeats failed requests with exponential, randomised delays, or after the delay that the server
  * requests.
  */
+import { backoffMs } from "../../../domain/core.ts";
 import type { AppError, Clock, Random } from "../../../domain/index.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 
@@ -49,7 +50,7 @@ export class Backoff {
     this.#failures += 1;
     if (this.#failures >= SOURCE_LIMITS.attempts) throw error.failure;
     const { backoffBaseMs, backoffCapMs, retryAfterCapMs } = SOURCE_LIMITS;
-    const full = Math.min(backoffCapMs, backoffBaseMs * 2 ** (this.#failures - 1));
+    const full = backoffMs({ firstMs: backoffBaseMs, maxMs: backoffCapMs }, this.#failures);
     const share = (this.#ports.random.bytes(1)[0] ?? 0) / 255;
     const delayMs = full / 2 + (full / 2) * share;
     const askedMs = Math.min(error.retryAfterMs ?? 0, retryAfterCapMs);

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest";
 import {
   Bitfield,
   FreshPool,
-  backOffMs,
+  chunkRetryPauseMs,
   LackingChunks,
   pickRarest,
   requestChunks,
@@ -105,9 +105,9 @@ describe("the amount requested at once", () => {
   });
 
   it("is followed by a longer wait after each failure, up to a limit", () => {
-    expect([1, 2, 3, 20, 2_000].map((n) => backOffMs(n, () => 1))).toEqual([
+    expect([1, 2, 3, 20, 2_000].map((n) => chunkRetryPauseMs(n, () => 1))).toEqual([
       500, 1_000, 2_000, 30_000, 30_000,
     ]);
-    expect(backOffMs(1, () => 0)).toBe(250);
+    expect(chunkRetryPauseMs(1, () => 0)).toBe(250);
   });
 });

@@ -4,14 +4,11 @@ import {
   createArtifacts,
   type Artifacts,
 } from "../../../../../src/daemon/control/artifacts/artifacts.ts";
-import {
-  KeyedQueue,
-  createFacts,
-  createRecords,
-} from "../../../../../src/daemon/control/records/records.ts";
+import { createFacts, createRecords } from "../../../../../src/daemon/control/records/records.ts";
 import {
   AppError,
   CLUSTER,
+  KeyedLock,
   type ArtifactRecord,
   type ArtifactStore,
   type RootfsBuilder,
@@ -101,7 +98,7 @@ beforeEach(async () => {
     log,
     cleanup: { release: () => Promise.resolve() },
     provenances: { sign: async () => undefined, statusOf: async () => "unknown" },
-    files: new KeyedQueue(),
+    files: new KeyedLock(),
     holdSpace: async () => ({ wrote: () => undefined, release: () => undefined }),
     isBuilding: () => false,
     askBuilding: () => {

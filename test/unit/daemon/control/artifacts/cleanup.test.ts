@@ -9,13 +9,13 @@ import { createEvictions } from "../../../../../src/daemon/control/artifacts/evi
 import type { Orphans } from "../../../../../src/daemon/control/disk/orphans.ts";
 import { GcWorker } from "../../../../../src/daemon/control/artifacts/gc.ts";
 import {
-  KeyedQueue,
   createFacts,
   createRecords,
   type Facts,
 } from "../../../../../src/daemon/control/records/records.ts";
 import {
   CLUSTER,
+  KeyedLock,
   LIMITS,
   candidateOrder,
   STORAGE_THRESHOLDS,
@@ -118,7 +118,7 @@ const sideOf = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side => {
     isBuilding: () => false,
     graceMs,
     grace,
-    files: new KeyedQueue(),
+    files: new KeyedLock(),
     keeps: {
       async refresh() {
         for (const id of gone) kept.delete(id);
