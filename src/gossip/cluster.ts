@@ -38,15 +38,15 @@ export interface ClusterOptions {
   readonly log: Log;
   readonly sessionTermMs: number;
   readonly store: SwarmStore;
-  /** Without it, chunks are sent uncompressed. */
+  /** If absent, chunks are sent uncompressed. */
   readonly compress?: Compressor;
-  /** Without it, chunks are sent over the transport. */
+  /** If absent, chunks are sent over the transport. */
   readonly lanes?: Lanes;
   /** Returns the members' shared key in hex, for new join tokens. */
   readonly presharedKey: () => string;
   /** Upload limit for artifacts in bytes per second; 0 means no limit. */
   readonly uploadLimitBps: number;
-  /** Without it, nobody else can run with this node's identity. */
+  /** If absent, this node's identity counts as verified: no other daemon can run with it. */
   readonly identity?: IdentityProof;
   /**
    * Called when others have a later version of one of this node's facts. The fact must then be

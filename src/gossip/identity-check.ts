@@ -11,7 +11,10 @@ const WHY = "another daemon may run with this node's identity, and no member has
 export interface HeldRegisters {
   readonly registers: OpenedRegisters;
   readonly identity: IdentityProof;
-  /** Call this once it is known that there is a doubt, before the registers start. */
+  /**
+   * Suspends voting while the identity is unverified. Call this once that is known, before the
+   * registers start.
+   */
   readonly hold: () => void;
 }
 

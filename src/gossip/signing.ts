@@ -25,7 +25,7 @@ export async function newSigner(): Promise<Signer> {
   return { key: peerIdOf(key), sign: async (bytes) => key.sign(bytes) };
 }
 
-/** Stores that the identity belongs to its present place. */
+/** Stores that the identity belongs to its current location. */
 export async function keepIdentity(options: IdentityInput): Promise<void> {
   const { keepIdentity: keep } = await import("./libp2p/identity.ts");
   await keep(options);

@@ -7,7 +7,7 @@ import type { PeerId, Pipes, Protocol, Topic, Transport, Verdict } from "./ports
 
 export interface TransportSwitch extends Transport {
   attach(real: Transport): void;
-  /** Closes the transport. The node is alone again. */
+  /** Closes the transport. The node is standalone again. */
   detach(): Promise<void>;
   readonly isAttached: boolean;
 }

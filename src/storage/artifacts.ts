@@ -399,13 +399,15 @@ class FileArtifactStore implements ArtifactStore {
       await syncFolder(this.#folders.bytes);
       this.#held.set(hex, { hex, sizeBytes, diskBytes: await spaceOf(dir), sidecars });
     } catch (error) {
-      // An unknown folder would be in the way of the next attempt.
+      // An untracked folder would block the next attempt.
       this.#held.set(hex, { hex, sizeBytes: -1, sidecars, flaw: errorText(error) });
       throw error;
     }
   }
 
-  /** Handles bytes that are already held: drops the new copy, or replaces a damaged one with it. */
+  /**
+   * Handles bytes that are already held: drops the new copy, or replaces a damaged copy with it.
+   */
   async #adopt(
     hex: string,
     manifest: ChunkManifest,
@@ -417,7 +419,7 @@ class FileArtifactStore implements ArtifactStore {
       await rm(scratchPath);
       return;
     }
-    // An operator may have removed the folder, or put folders in the place of its files.
+    // An operator may have removed the folder, or replaced its files with folders.
     await mkdir(this.#path(hex), { recursive: true, mode: 0o750 });
     for (const name of [CHUNKS, ROOTFS]) await dropFolder(this.#path(hex, name));
     const scratch = this.#stagingPath();
@@ -453,7 +455,10 @@ class FileArtifactStore implements ArtifactStore {
     return { artifactId, digest: `sha256:${hex}`, path: this.#path(hex, ROOTFS), sizeBytes };
   }
 
-  /** Removes an id from its earlier bytes, also those that were needed or failed to go before. */
+  /**
+   * Removes an id from its earlier bytes, including bytes that were still needed or could not be
+   * removed before.
+   */
   async #dropFormer(artifactId: string): Promise<void> {
     const present = this.#names.get(artifactId);
     for (const { hex, sidecars } of this.#held.values()) {

@@ -1,8 +1,8 @@
 /**
  * The audit log of one node: append-only rows, each with the hash of the previous one, so that
- * changing, removing or inserting a row is detectable. A cut at the end shows only against heads
- * that other nodes have noted. When old rows are dropped, a row that stays says which, and with
- * which hash they ended.
+ * changing, removing or inserting a row is detectable. Truncation is detectable only against heads
+ * that other nodes have recorded. When old rows are dropped, a new row records which, and their
+ * last hash.
  */
 import { hash } from "node:crypto";
 import {
@@ -48,7 +48,7 @@ export type AuditVerdict =
 
 export interface AuditSlice {
   readonly rows: readonly AuditRow[];
-  /** Sequence and time of the last row that was looked at. */
+  /** Sequence and time of the last row that was scanned. */
   readonly reached: number;
   readonly reached_at: string;
   /** There may be more matching rows beyond `reached`. */
@@ -64,7 +64,7 @@ export interface Audit {
   list(options?: { after?: number; limit?: number }): Promise<readonly AuditRow[]>;
   /**
    * Matching rows before sequence `before`, newest first, or after sequence `after`, oldest first.
-   * Looks at a limited number of rows.
+   * Scans a limited number of rows.
    */
   search(
     filter: AuditFilter,
@@ -72,7 +72,7 @@ export interface Audit {
   ): Promise<AuditSlice>;
   /** Undefined while there are no rows. */
   head(): Promise<AuditHead | undefined>;
-  /** @param noted heads of this log that others have noted at some time */
+  /** @param noted heads of this log that other nodes have recorded at some time */
   verify(noted?: readonly Pick<AuditHead, "sequence" | "hash">[]): Promise<AuditVerdict>;
   /** Drops the oldest rows above `kept`, at least a hundredth at once. @returns how many */
   trim(kept: number): Promise<number>;
@@ -80,7 +80,7 @@ export interface Audit {
 
 const START = "0".repeat(64);
 const PAGE = 100;
-/** Rows that one search looks at: some tens of milliseconds. */
+/** Rows that one search scans: some tens of milliseconds. */
 const SEARCHED = 20_000;
 /** The clock may have been set back, so a few older rows do not end a search. */
 const OLDER = 1_000;
@@ -99,7 +99,10 @@ const isAuditRow = (row: unknown): row is AuditRow =>
   "hash" in row &&
   typeof row.hash === "string";
 
-/** Reports whether the row has no place in a chain, because it was written before there was one. */
+/**
+ * Reports whether the row is not part of the chain, because it was written before rows were
+ * chained.
+ */
 const isUnchained = (row: unknown): boolean =>
   typeof row === "object" && row !== null && !("hash" in row) && !("previous" in row);
 
@@ -177,7 +180,7 @@ export function createAudit(
       if (through - oldest + 1 < Math.max(1, kept / 100)) return 0;
       const last = await table.get(keyOf(through));
       const details = { through, hash: isAuditRow(last) ? last.hash : START };
-      // This row is durable first: without it, the missing rows would look like a cut.
+      // This row is durable first: without it, the missing rows would look like tampering.
       await append({
         actor: "daemon",
         request_id: "",
@@ -239,7 +242,7 @@ function trimmedBy({ action, details }: AuditRow): Trimmed | undefined {
     : undefined;
 }
 
-/** Reports whether a later row announced that everything before this one would be dropped. */
+/** Reports whether a later row announced that everything before `first` would be dropped. */
 const isAnnounced = (first: AuditRow, trims: readonly Trimmed[]): boolean =>
   trims.some(
     ({ through, hash: last }) =>

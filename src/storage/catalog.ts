@@ -63,7 +63,7 @@ export interface CatalogStats {
   readonly tombstones: number;
   /** The local sequence of the newest change. */
   readonly sequence: number;
-  /** Unreadable rows that were set aside. */
+  /** Unreadable rows that were quarantined. */
   readonly quarantined: number;
   /** Writes since the catalog was opened, and the batches they took. */
   readonly writes: number;

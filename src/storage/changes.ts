@@ -1,7 +1,7 @@
 /**
  * Rows of the change feed, which map a local sequence to the entry that changed. Only the latest
  * change of an entry has a row: the batch that writes the entry also writes its new row and deletes
- * the former one.
+ * the previous row.
  */
 import { isEntryKind, type Codec, defineCodec } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
@@ -25,7 +25,9 @@ function decodeAddress(text: string): EntryAddress | undefined {
   return isEntryKind(kind) ? { kind, id, owner } : undefined;
 }
 
-/** Operations of one change: writes the entry and its feed row, and deletes its former feed row. */
+/**
+ * Operations of one change: writes the entry and its feed row, and deletes its previous feed row.
+ */
 export function changeOperations(held: Held, formerSequence: number | undefined): Operation[] {
   const { entry, sequence } = held;
   const { version, value } = entry;
@@ -102,7 +104,7 @@ function sequenceOf(value: string, held: HeldEntries): number | undefined {
     const address = decodeAddress(value);
     return address === undefined ? undefined : held.get(address)?.sequence;
   } catch {
-    // Feed rows are only an index: an unreadable one is rebuilt from its entry.
+    // Feed rows are only an index: an unreadable row is rebuilt from its entry.
     return undefined;
   }
 }

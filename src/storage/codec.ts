@@ -1,5 +1,5 @@
 /**
- * The stored form of records: a version marker, a colon, JSON. A codec knows the current shape and
+ * The stored form of records: a version marker, a colon, JSON. A codec knows the current format and
  * one migration from each older version to the next. It validates a value when writing and when
  * reading it, so that no invalid value gets in or out.
  */
@@ -70,7 +70,7 @@ export function defineCodec<T>(
   };
 }
 
-/** Accepts any JSON value, for local tables: their owners check the shape themselves. */
+/** Accepts any JSON value, for local tables: their owners validate the rows themselves. */
 export const jsonCodec: Codec<unknown> = defineCodec("local row", (value) => {
   if (value === undefined) throw new TypeError("undefined is not a JSON value");
   return value;
@@ -84,7 +84,7 @@ export interface EntryRow<K extends EntryKind = EntryKind> {
   readonly value?: EntryValues[K];
 }
 
-/** Migrations of each kind's value. The row around the value has had one shape so far. */
+/** Migrations of each kind's value. The row around the value has had one format so far. */
 const VALUE_MIGRATIONS: Record<EntryKind, readonly Migration[]> = {
   template: [],
   job: [],

@@ -1,4 +1,7 @@
-/** Tracks held bytes that cannot be used now: logs them once, and repairs what the bytes allow. */
+/**
+ * Tracks stored artifacts that are corrupt or unreadable: logs them once, and rebuilds missing
+ * manifests.
+ */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { encodeChunkManifest, errorText, type Log, type ReadManifest } from "../domain/index.ts";

@@ -45,7 +45,7 @@ export interface Database {
   pages(range: KeyRange): AsyncIterable<readonly Row[]>;
   /** The other thread must close the database before this one does. */
   share?(range: SharedRows["range"]): Promise<SharedRows>;
-  /** Gives back the memory of files that were read. Nothing else may be in progress. */
+  /** Releases the memory of files that were read. Nothing else may be in progress. */
   unmap?(): Promise<void>;
   /** Throws if the disk would refuse the writes that opening needs. */
   checkWritable(): Promise<void>;
@@ -192,7 +192,7 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
  */
 const pageRows = (read: number): number => Math.min(PAGE_ROWS, FIRST_PAGE_ROWS + (read >> 3));
 
-/** From the second page on, LevelDB's thread reads the next one while the caller works. */
+/** From the second page on, LevelDB's thread reads the next page while the caller works. */
 async function* readPages(level: Level, range: KeyRange): AsyncIterable<readonly Row[]> {
   const options = { ...range, highWaterMarkBytes: PAGE_BYTES };
   const iterator = level.iterator(options);
@@ -203,7 +203,7 @@ async function* readPages(level: Level, range: KeyRange): AsyncIterable<readonly
     let read = 0;
     for (let rows = await iterator.nextv(pageRows(read)); rows.length > 0;) {
       const next = iterator.nextv(pageRows((read += rows.length)));
-      // The caller may stop before it asks for that page.
+      // The caller may stop before it requests that page.
       next.catch(() => undefined);
       yield rows;
       rows = await next;

@@ -1,8 +1,8 @@
 /**
  * Stops writes after the first failure, while reads continue, and reopens the database with growing
  * backoff until that works. A failed write latches LevelDB: it refuses every later write until it
- * is reopened, even when the disk has room again, and a record appended behind a half-written one
- * would be lost.
+ * is reopened, even when the disk has free space again, and a record appended behind a half-written
+ * record would be lost.
  */
 import { AppError, backoffMs, errorText, type Clock, type Log } from "../domain/index.ts";
 

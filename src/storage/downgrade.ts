@@ -26,14 +26,14 @@ const SANDBOXES = spaceKey(TABLE_SPACES.sandbox, "");
 /** Each comment says what the previous release would do. */
 const OBSTACLES: readonly Obstacle[] = [
   {
-    // Answers everybody without a token.
+    // Serves every request without a token.
     name: "access tokens",
     prefix: spaceKey(TABLE_SPACES.setting, "access-tokens-required"),
     sign: /true/,
     isIn: (row: unknown) => row === true,
   },
   {
-    // Sets them aside as damaged, and never agrees with its peers again.
+    // Quarantines them as damaged, and never agrees with its peers again.
     name: "jobs of builds from steps",
     prefix: spaceKey(SPACES.entry, "job\0"),
     sign: /"BUILD"/,
@@ -55,7 +55,7 @@ const OBSTACLES: readonly Obstacle[] = [
     isIn: (row: SandboxInfo) => row.status === "PAUSED",
   },
   {
-    // Ends them without flushing the volumes.
+    // Stops them without flushing the volumes.
     name: "sandboxes with volumes",
     prefix: SANDBOXES,
     sign: /"volumes":/,

@@ -68,7 +68,7 @@ export async function replaceFile(
   if (flush === "file-and-folder") await syncFolder(dirname(path));
 }
 
-/** Removes a folder in a file's place: no file can be renamed over it. */
+/** Removes a folder at a file's path: no file can be renamed over it. */
 export async function dropFolder(path: string): Promise<void> {
   const found = await stat(path).catch(() => undefined);
   if (found?.isDirectory() === true) await rm(path, { recursive: true });

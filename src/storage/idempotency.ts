@@ -27,11 +27,11 @@ interface StoredAnswer {
   readonly body_hash: string;
   readonly at: number;
   readonly answer: unknown;
-  /** The answer was too large to be kept any longer. */
+  /** The response was too large to be kept any longer. */
   readonly dropped?: boolean;
 }
 
-/** Smaller answers are kept until they expire. */
+/** Smaller responses are kept until they expire. */
 const LARGE_CHARACTERS = 16 * 1024;
 
 const isStoredAnswer = (row: unknown): row is StoredAnswer =>
@@ -74,7 +74,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
           const at = new Date(row.at).toISOString();
           throw new AppError(
             "idempotency_answer_dropped",
-            `this request was carried out at ${at}, and its answer was too large to be kept`,
+            `this request was carried out at ${at}, and its response was too large to be kept`,
           );
         }
         return { state: "replay", answer: row.answer };
@@ -110,7 +110,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
   };
 }
 
-/** Bounds the space of large answers: a client may send many large requests with a key each. */
+/** Bounds the space of large responses: a client may send many large requests with a key each. */
 class LargeAnswers {
   readonly #table: LocalTable;
   /** Characters by row, oldest first. */
@@ -123,7 +123,7 @@ class LargeAnswers {
   async added(id: string, size: number): Promise<void> {
     if (size < LARGE_CHARACTERS) return;
     this.#sizes ??= this.#read().catch((error: unknown) => {
-      // The catalog can't be read while it is reopened. The next answer tries again.
+      // The catalog can't be read while it is reopened. The next response tries again.
       this.#sizes = undefined;
       throw error;
     });

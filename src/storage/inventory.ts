@@ -69,7 +69,7 @@ export async function prepareFolders(folders: ArtifactFolders): Promise<void> {
   await syncFolder(dirname(folders.bytes));
 }
 
-/** Reads the folders of `names`. Problems are logged and never stop it. */
+/** Reads the folders of `names`. Problems are logged and never stop the scan. */
 export async function readInventory(
   folders: ArtifactFolders,
   names: readonly string[],
@@ -89,7 +89,7 @@ export async function readInventory(
   return found;
 }
 
-/** Reads the folder of one digest. @returns undefined when the folder was set aside as damaged */
+/** Reads the folder of one digest. @returns undefined when the folder was quarantined as damaged */
 async function readHeld(
   folders: ArtifactFolders,
   hex: string,
@@ -123,7 +123,7 @@ async function setAside(
   reason: string,
   log: Log,
 ): Promise<void> {
-  log.error("an artifact's folder is damaged and is set aside", {
+  log.error("an artifact's folder is damaged and is quarantined", {
     digest: `sha256:${hex}`,
     reason,
   });
@@ -157,7 +157,7 @@ async function readSidecars(
   return sidecars;
 }
 
-/** Reads one sidecar. Puts back one that was set aside earlier, if it is valid now. */
+/** Reads one sidecar. Restores a quarantined sidecar if it is valid now. */
 async function readSidecar(
   dir: string,
   { id, name, hex, isBad }: { id: string; name: string; hex: string; isBad: boolean },
@@ -176,7 +176,7 @@ async function readSidecar(
   } catch (error) {
     if (isBad) return undefined;
     if (isAppError(error, "catalog_too_new")) throw error;
-    log.error("an artifact's sidecar is invalid and is set aside", {
+    log.error("an artifact's sidecar is invalid and is quarantined", {
       artifact: id,
       reason: errorText(error),
     });

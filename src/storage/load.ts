@@ -59,7 +59,7 @@ async function readCeiling(database: Database): Promise<number> {
   return typeof value === "number" && Number.isSafeInteger(value) ? value : 0;
 }
 
-/** Reads every entry. Adds operations to `mending` that move unreadable rows to quarantine. */
+/** Reads every entry. Appends the operations that move unreadable rows to quarantine. */
 async function readEntries(
   database: Database,
   quarantine: Quarantine,
@@ -94,7 +94,7 @@ function createEntryReader(): (key: string, text: string) => Held {
     if (latest?.head !== head) {
       const [kind, id] = parseEntryKey(key)?.map(shared) ?? [];
       if (kind === undefined || id === undefined || !isEntryKind(kind)) {
-        throw new AppError("catalog_corrupt", "an entry's key has an unknown shape");
+        throw new AppError("catalog_corrupt", "an entry's key has an unknown format");
       }
       latest = { head, kind, id };
     }

@@ -33,7 +33,7 @@ import { findCorruptChunks } from "./scrub.ts";
 const HAVE = "have.bin";
 const FILE_MODE = 0o640;
 const HEX = /^[0-9a-f]{64}$/;
-/** Saves a checkpoint after this many new bytes: the most that a crash can cost. */
+/** Saves a checkpoint after this many new bytes: the most that a crash can lose. */
 const CHECKPOINT_BYTES = 32 * 1024 * 1024;
 
 type Publish = (path: string) => Promise<StoredArtifact>;

@@ -1,4 +1,4 @@
-/** Creates the folder of a new digest, complete or not at all. */
+/** Publishes the folder of a new digest atomically. */
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncFolder, writeFileSynced } from "./durable.ts";

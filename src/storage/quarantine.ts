@@ -1,5 +1,5 @@
 /**
- * Sets unreadable rows aside unchanged, so that no data is lost and the node keeps running. Each
+ * Quarantines unreadable rows unchanged, so that no data is lost and the node keeps running. Each
  * still counts as a record of its id until a readable row replaces it or the id is deleted.
  */
 import {
@@ -20,7 +20,7 @@ interface Aside extends SetAside {
   readonly at: string;
   readonly key: string;
   readonly text: string;
-  /** Set when the node has dropped its replicated entries since: the row is never put back. */
+  /** Set when the node has dropped its replicated entries since: the row is never restored. */
   readonly isForgotten: boolean;
 }
 
@@ -37,7 +37,7 @@ const spaceOf = (key: string): string => key.slice(0, 2);
 
 export class Quarantine {
   readonly #options: { database: Database; clock: Clock; log: Log };
-  /** Rows by original key; the same key may have been set aside more than once. */
+  /** Rows by original key; the same key may have been quarantined more than once. */
   #rows = new Map<string, Aside[]>();
   /** Original keys that hold a row again. */
   readonly #replaced = new Set<string>();
@@ -46,7 +46,7 @@ export class Quarantine {
     this.#options = options;
   }
 
-  /** Number of rows set aside, those of earlier runs included. */
+  /** Number of quarantined rows, those of earlier runs included. */
   get count(): number {
     return [...this.#rows.values()].reduce((sum, rows) => sum + rows.length, 0);
   }
@@ -70,7 +70,7 @@ export class Quarantine {
     const bytes = (await database.getBytes(key)) ?? new Uint8Array();
     const at = clock.now();
     const reason = errorText(error);
-    log.error("a stored record cannot be read and is set aside", {
+    log.error("a stored record cannot be read and is quarantined", {
       key: key.replaceAll("\0", "/"),
       reason,
     });
@@ -84,7 +84,7 @@ export class Quarantine {
     ];
   }
 
-  /** Rows set aside that no readable row has replaced. */
+  /** Quarantined rows that no readable row has replaced. */
   *open(held: HeldEntries): Iterable<SetAside> {
     for (const [key, rows] of this.#rows) {
       const newest = rows.at(-1);
@@ -135,8 +135,8 @@ export class Quarantine {
   }
 
   /**
-   * Entries and local rows that this release can read, though the one that set them aside could
-   * not.
+   * Entries and local rows that this release can read, though the release that quarantined them
+   * could not.
    */
   restorable(held: HeldEntries): { entries: Entry[]; operations: Operation[] } {
     const entries: Entry[] = [];
@@ -151,7 +151,7 @@ export class Quarantine {
       else operations.push({ type: "put", key, value: newest.text });
       operations.push(...rows.map(({ at }) => ({ type: "del" as const, key: at })));
       this.#rows.delete(key);
-      this.#options.log.info("a record that was set aside can be read again and is put back", {
+      this.#options.log.info("a quarantined record can be read again and is restored", {
         key: key.replaceAll("\0", "/"),
       });
     }
@@ -165,7 +165,7 @@ export class Quarantine {
 }
 
 /**
- * Marks rows of a node that drops its replicated entries: kept for an operator, and never put back.
+ * Marks rows of a node that drops its replicated entries: kept for an operator, and never restored.
  */
 export async function forgetSetAside(
   database: Database,

@@ -1,12 +1,12 @@
-/** Puts a whole copy of an artifact's file in the place of a damaged one. */
+/** Replaces an artifact's damaged file with an intact copy. */
 import { open, rename, rm, stat } from "node:fs/promises";
 import { chunkLength, type ChunkManifest, type ReadManifest } from "../domain/index.ts";
 import { readChunksAt } from "./partial.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 /**
- * Takes `whole` away. Snapshots and sandboxes have hard links to the files of their memory and
- * disk, which a rename would leave damaged. Such a file is therefore corrected in place.
+ * Moves or deletes `whole`. Snapshots and sandboxes have hard links to the files of their memory
+ * and disk, which a rename would leave damaged. Such a file is therefore corrected in place.
  */
 export async function repairFile(
   path: string,

@@ -67,7 +67,7 @@ export interface EntryAddress {
 export const entryKey = ({ kind, id, owner }: EntryAddress): string =>
   spaceKey(SPACES.entry, `${kind}\0${id}\0${owner}`);
 
-/** Kind, id and owner of an entry key; undefined when it has another shape. */
+/** Kind, id and owner of an entry key; undefined when it has another format. */
 export function parseEntryKey(key: string): [string, string, string] | undefined {
   const [kind, id, owner, more] = restOf(key).split("\0");
   if (kind === undefined || id === undefined || owner === undefined) return undefined;

@@ -1,6 +1,6 @@
 /**
  * A hash of a set that does not depend on the order of its members: the SHA-256 of each member is
- * split into eight 32-bit numbers, which are summed lane by lane. Adding and removing a member are
+ * split into eight 32-bit numbers, which are summed element-wise. Adding and removing a member are
  * both cheap, so the hash of the whole catalog is kept up to date with each change.
  */
 import { hash } from "node:crypto";
@@ -19,7 +19,7 @@ export interface StateHash {
 
 export function createStateHash(): StateHash {
   const lanes = new Uint32Array(LANES);
-  /** Listeners ask for it once for each entry of a batch. */
+  /** Cached, because listeners read the hash once for each entry of a batch. */
   let hex: string | undefined;
   const mix = ({ owner, kind, id, version }: Hashed, sign: 1 | -1): void => {
     hex = undefined;

@@ -5,7 +5,7 @@
 import assert from "node:assert";
 import { AppError } from "../domain/index.ts";
 
-/** Most submissions in one commit, so that none waits long for the others' bytes. */
+/** Maximum number of submissions in one commit, so that none waits long for the others' bytes. */
 const GROUP_MAX = 1_024;
 /** Beyond this, callers are clearly faster than the disk, and more waiting only costs memory. */
 const WAITING_MAX = 100_000;

@@ -18,7 +18,9 @@ const inflate = promisify(inflateRaw) as (
   options: { maxOutputLength: number; chunkSize: number },
 ) => Promise<Uint8Array>;
 
-/** Allocates room for the whole result: by default zlib returns to the event loop every 16 KiB. */
+/**
+ * Allocates a buffer for the whole result: by default zlib returns to the event loop every 16 KiB.
+ */
 export const zlibCompressor: Compressor = {
   deflate(bytes) {
     // Incompressible data grows by five bytes for each stretch of at most 64 KiB.
@@ -44,12 +46,12 @@ export async function inflateChunk(
 
 /** A chunk is sent compressed only when at most this share of it remains. */
 const WORTH = 0.9;
-/** After this many failures in a row, compresses only one chunk in as many. */
+/** After N incompressible chunks in a row, tries only every Nth chunk. */
 const GIVE_UP_CHUNKS = 16;
 /** Compresses this much of a chunk first: trying a whole chunk in vain is expensive. */
 const SAMPLE_BYTES = 4_096;
 
-/** Compresses the chunks of one artifact while that pays. */
+/** Compresses the chunks of one artifact for as long as that saves bytes. */
 export class Deflater {
   readonly #compressor: Compressor | undefined;
   #vain = 0;

@@ -1,6 +1,7 @@
 /**
- * The lanes that this node has opened to peers. Until a lane is open, and where none can be opened,
- * chunks travel over the members' own connection, which costs several times the processor time.
+ * Pool of the data channels that this node has opened to peers. Until a channel is open, and where
+ * none can be opened, chunks travel over the members' own connection, which costs several times the
+ * processor time.
  */
 import { z } from "zod";
 import { errorText, isAppError } from "../../domain/index.ts";
@@ -46,7 +47,7 @@ export class LaneBook {
     this.#lanes = lanes;
   }
 
-  /** Lets members open lanes to this node, for as long as they are members. */
+  /** Lets members open data channels to this node, for as long as they are members. */
   start(): () => void {
     const { transport, members } = this.#deps;
     transport.handle("lane", async (from) => {
@@ -62,7 +63,10 @@ export class LaneBook {
     });
   }
 
-  /** Returns the open lane to that peer. Without one, starts to open it and returns undefined. */
+  /**
+   * Returns the open data channel to that peer. If none is open, starts to open one and returns
+   * undefined.
+   */
   to(peer: PeerId): Lane | undefined {
     const known = this.#known.get(peer) ?? { opening: false, notBefore: 0 };
     this.#known.set(peer, known);
@@ -83,14 +87,14 @@ export class LaneBook {
         { to: peer, protocol: "lane", body: encodeJson({ v: 1 }), read },
         { timeoutMs: ASK_MS },
       );
-      if (port === undefined) throw new Error("the peer has no port for lanes");
+      if (port === undefined) throw new Error("the peer has no port for data channels");
       known.lane = await this.#lanes.connect(peer, { ...invitation, port });
     } catch (error) {
       const isFirst = known.notBefore === 0;
       known.notBefore = clock.monotonic() + RETRY_MS;
       if (!isFirst) return;
       const cause = isAppError(error) && error.cause !== undefined ? error.cause : error;
-      log.info("no lane to a peer: chunks use the members' connection", {
+      log.info("no data channel to a peer: chunks use the members' connection", {
         node_id: members.nodeOf(peer) ?? peer,
         reason: errorText(cause),
       });

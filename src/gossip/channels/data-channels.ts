@@ -1,6 +1,7 @@
 /**
- * Lanes: connections on which chunks travel directly between the disks of two members, in a thread
- * of their own (thread.ts). This file decides which peers may open one, and what is sent on it.
+ * Data channels: connections on which chunks travel directly between the disks of two members, in a
+ * thread of their own (thread.ts). This file decides which peers may open one, and what is sent on
+ * it.
  */
 import { setMaxListeners } from "node:events";
 import { Worker } from "node:worker_threads";
@@ -26,13 +27,13 @@ import type {
   ToThread,
 } from "./messages.ts";
 
-/** The thread ends after this long without connections, open files and calls. */
+/** The thread exits after this long without connections, open files and calls. */
 const IDLE_MS = 60_000;
 const KEY_BYTES = 32;
 /** Limits the thread's heap; buffers do not count. */
 const THREAD_HEAP_MB = 64;
 
-/** Appends the bytes of these chunks to the answer, after its head. @throws errors of the disk */
+/** Appends the bytes of these chunks to the response, after its head. @throws errors of the disk */
 export type Pack = (file: ChunkFile, indexes: readonly number[]) => Promise<ChunkTable>;
 type Serve = (from: PeerId, body: Uint8Array, pack: Pack) => Promise<Uint8Array>;
 
@@ -73,8 +74,8 @@ export interface ChunkSink {
 
 export interface Lanes {
   /**
-   * Returns what a peer needs to open a lane to this node; undefined if this node has no port for
-   * it.
+   * Returns what a peer needs to open a data channel to this node; undefined if this node has no
+   * port for it.
    */
   invite(peer: PeerId): Promise<Omit<Invitation, "hosts"> | undefined>;
   /** @throws AppError peer_unreachable */
@@ -82,7 +83,7 @@ export interface Lanes {
   open(path: string, manifest: ChunkManifest): Promise<ChunkSink>;
   /** Sets the handler for peers' requests, which returns the head of a swarm message. */
   serve(handler: Serve): void;
-  /** Cuts the lanes of a peer that is no longer a member. */
+  /** Closes the data channels of a peer that is no longer a member. */
   drop(peer: PeerId): void;
   close(): Promise<void>;
 }
@@ -97,12 +98,12 @@ export interface LanesDeps extends ThreadOptions {
 
 export const createLanes = (deps: LanesDeps): Lanes => new ThreadLanes(deps);
 
-/** The port for lanes is this much above the port of the members' own connections. */
+/** Offset of the port for data channels from the port of the members' own connections. */
 const PORTS_APART = 10;
 
 /**
- * Creates lanes on the host where members listen. Undefined when they are off, and when this file
- * runs as TypeScript (under vitest), where a thread could not load its entry.
+ * Creates data channels on the host where members listen. Undefined when they are off, and when
+ * this file runs as TypeScript (under vitest), where a thread could not load its entry.
  * @param options.p2p_listen multiaddr
  */
 export function openLanes(
@@ -115,7 +116,8 @@ export function openLanes(
   if (wanted === "off" || !import.meta.url.endsWith(".js")) return undefined;
   const [, , host = "", , port = "0"] = p2p_listen.split("/");
   const own = Number(port) === 0 ? 0 : Number(port) + PORTS_APART;
-  // Another daemon on this host may have the port. Then any other will do: invitations name it.
+  // Another daemon on this host may have the port. Then any other port will do: invitations contain
+  // it.
   const ports = wanted === "auto" ? [own, 0] : [wanted];
   return createLanes({ ...options, host, ports, entry: new URL("./thread.js", import.meta.url) });
 }
@@ -135,7 +137,7 @@ class ThreadLanes implements Lanes {
   #connections = 0;
   #next = 1;
   #serve: Serve = () =>
-    Promise.reject(new AppError("not_found", "no handler for lane requests is set"));
+    Promise.reject(new AppError("not_found", "no handler for data channel requests is set"));
   #usedAt = 0;
   #idle: { cancel(): void } | undefined;
   #closed = false;
@@ -167,7 +169,7 @@ class ThreadLanes implements Lanes {
       await this.#call({ kind: "connect", lane, invitation });
     } catch (error) {
       this.#open.delete(lane);
-      throw unreachable(peer, "did not let a lane be opened", error);
+      throw unreachable(peer, "did not accept a data channel", error);
     }
     const open = this.#open;
     return {
@@ -227,7 +229,7 @@ class ThreadLanes implements Lanes {
     setMaxListeners(0, signal);
     signal.addEventListener("abort", onAbort, { once: true });
     const timer = this.#deps.clock.after(timeoutMs, () => {
-      // Cuts the lane, because anything that still arrives on it is too late.
+      // Closes the data channel, because anything that still arrives on it is too late.
       this.#tell({ kind: "hang_up", lane });
       settle(unreachable(peer, `did not answer within ${timeoutMs} ms`));
     });
@@ -264,10 +266,10 @@ class ThreadLanes implements Lanes {
     worker.on("message", (message: FromThread) => {
       if (message.kind !== "ready") return this.#hear(message);
       const { port, reason } = message;
-      if (port === undefined) log.warn("no port for lanes", { host, ports, reason });
+      if (port === undefined) log.warn("no port for data channels", { host, ports, reason });
       ready(port);
     });
-    worker.on("error", (err) => log.error("the lanes' thread failed", { err }));
+    worker.on("error", (err) => log.error("the data channel thread failed", { err }));
     worker.once("exit", () => {
       ready(undefined);
       this.#ended(worker);
@@ -284,7 +286,7 @@ class ThreadLanes implements Lanes {
     this.#sinks.clear();
     const waiting = [...this.#calls.values()];
     this.#calls.clear();
-    const error = new LaneError({ reason: "lane", message: "the lanes' thread has ended" });
+    const error = new LaneError({ reason: "lane", message: "the data channel thread has exited" });
     for (const { reject } of waiting) reject(error);
   }
 
@@ -302,7 +304,7 @@ class ThreadLanes implements Lanes {
     });
   }
 
-  /** Sends a message to the thread if it runs; a newly started one would have no use for it. */
+  /** Sends a message to the thread if it runs; a new thread would have no use for it. */
   #tell(message: ToThread): void {
     this.#worker?.postMessage(message);
   }
@@ -352,7 +354,7 @@ class ThreadLanes implements Lanes {
   }
 }
 
-/** An error of the lane or the peer, not of this node's disk. */
+/** An error of the data channel or the peer, not of this node's disk. */
 class LaneError extends Error {
   readonly #error: ThreadError;
 

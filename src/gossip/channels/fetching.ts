@@ -1,4 +1,6 @@
-/** The requesting side of lanes, in their thread: verifies and writes chunks as they arrive. */
+/**
+ * The requesting side of data channels, in their thread: verifies and writes chunks as they arrive.
+ */
 import { connect, type TLSSocket } from "node:tls";
 import { inflateChunk, zlibCompressor } from "./compression.ts";
 import { ANSWER, FrameAssembler, REFUSAL, REQUEST, frameHead, type Frame } from "./frames.ts";
@@ -8,12 +10,12 @@ import { IDLE_MS, TLS } from "./tls.ts";
 
 const CONNECT_MS = 3_000;
 const READ_BYTES = 64 * 1024;
-/** Room for a few chunks. A lane is cut when its peer announces more. */
+/** Enough for a few chunks. A data channel is closed when its peer announces more. */
 const ANSWER_BYTES = 16 * 1024 * 1024;
 
 export class LaneFault extends Error {}
 
-/** The error with which the peer answered, still encoded. */
+/** The peer's error response, still encoded. */
 export class Refusal extends Error {
   readonly body: Uint8Array;
 
@@ -52,7 +54,7 @@ async function dial({ hosts, port, id, key }: Invitation, lane: Lane): Promise<T
         // `onread` is passed on to the socket, which reads everything into one buffer.
         const socket = connect(options);
         sockets.push(socket);
-        socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error("no answer")));
+        socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error("no response")));
         socket.once("secureConnect", () => resolve(socket));
         socket.on("error", reject);
         socket.once("close", () => reject(new Error("closed")));
@@ -65,7 +67,7 @@ async function dial({ hosts, port, id, key }: Invitation, lane: Lane): Promise<T
   } catch (cause) {
     const causes = cause instanceof AggregateError ? (cause.errors as Error[]) : [];
     const said = [...new Set(causes.map(({ message }) => message))].join("; ");
-    throw new LaneFault(`no lane to ${hosts.join(", ")} port ${port}: ${said}`, { cause });
+    throw new LaneFault(`no data channel to ${hosts.join(", ")} port ${port}: ${said}`, { cause });
   }
 }
 
@@ -80,11 +82,12 @@ export class Lane {
     const socket = await dial(invitation, this);
     this.#socket = socket;
     socket.setNoDelay(true);
-    // Closes the lane when nothing is requested any more, or nothing is answered.
+    // Closes the data channel when there are no more requests, or no more responses.
     socket.setTimeout(IDLE_MS, () => socket.destroy());
     socket.on("error", () => undefined);
     socket.once("close", () => {
-      for (const { reject } of this.#waiting.values()) reject(new LaneFault("the lane was cut"));
+      for (const { reject } of this.#waiting.values())
+        reject(new LaneFault("the data channel was closed"));
       this.#waiting.clear();
       onClose();
     });
@@ -99,7 +102,7 @@ export class Lane {
     return new Promise((resolve, reject) => {
       const socket = this.#socket;
       if (socket === undefined || socket.destroyed)
-        return reject(new LaneFault("the lane is closed"));
+        return reject(new LaneFault("the data channel is closed"));
       const number = this.#next++ >>> 0;
       this.#waiting.set(number, { sink, asked: asked && new Set(asked), resolve, reject });
       socket.write(Buffer.concat([frameHead(REQUEST, number, body.length), body]));

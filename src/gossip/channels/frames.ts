@@ -1,6 +1,6 @@
 /**
- * Frames on a lane: u32 length, u8 kind, u32 number, then as many bytes as the length says. A frame
- * is assembled in one buffer of its size, so each byte is copied only once on arrival.
+ * Frames on a data channel: u32 length, u8 kind, u32 number, then as many bytes as the length says.
+ * A frame is assembled in one buffer of its size, so each byte is copied only once on arrival.
  */
 export const REQUEST = 1;
 export const ANSWER = 2;

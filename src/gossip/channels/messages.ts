@@ -1,4 +1,7 @@
-/** Messages between the lanes' thread and the main thread. Both load this file: no schemas here. */
+/**
+ * Messages between the data channel thread and the main thread. Both load this file: no schemas
+ * here.
+ */
 import type { ChunkManifest } from "../../domain/core.ts";
 
 /** A file of whole chunks, at its current path. */
@@ -8,7 +11,7 @@ export interface ChunkFile {
   readonly chunkSizeBytes: number;
 }
 
-/** Lets a peer open a lane to the node that issued it: once, and only for a short time. */
+/** Lets a peer open a data channel to the node that issued it: once, and only for a short time. */
 export interface Invitation {
   /** Names or addresses of the issuing node. */
   readonly hosts: readonly string[];
@@ -26,11 +29,11 @@ export type Outcome = "written" | "wrong" | "unasked";
 
 export interface ThreadOptions {
   readonly host: string;
-  /** Tried in turn. */
+  /** Tried in this order. */
   readonly ports: readonly number[];
 }
 
-/** Each is answered by `done` or `failed` with the same `call` number. */
+/** The response to each call is `done` or `failed`, with the same `call` number. */
 export type Call =
   | { readonly kind: "invite"; readonly id: string; readonly key: string; readonly peer: string }
   | { readonly kind: "connect"; readonly lane: number; readonly invitation: Invitation }
@@ -58,7 +61,7 @@ export type Call =
     }
   | {
       readonly kind: "pack";
-      /** The request whose answer the chunks belong to. */
+      /** The request whose response the chunks belong to. */
       readonly asked: number;
       readonly file: ChunkFile;
       readonly indexes: readonly number[];
@@ -66,14 +69,14 @@ export type Call =
 
 export type ToThread =
   | (Call & { readonly call: number })
-  /** Ends a peer's request: sends `head`, then the chunks that were packed for it. */
+  /** Responds to a peer's request: sends `head`, then the chunks that were packed for it. */
   | { readonly kind: "answer"; readonly asked: number; readonly head: Uint8Array }
   | { readonly kind: "refuse"; readonly asked: number; readonly body: Uint8Array }
-  /** Cuts the lanes that this peer has opened. */
+  /** Closes the data channels that this peer has opened. */
   | { readonly kind: "drop"; readonly peer: string }
   | { readonly kind: "hang_up"; readonly lane: number };
 
-/** A peer's answer, without the bytes of its chunks. */
+/** A peer's response, without the bytes of its chunks. */
 export interface Fetched {
   readonly head: Uint8Array;
   readonly outcomes: readonly Outcome[];

@@ -1,4 +1,4 @@
-/** The answering side of lanes, in their thread: sends chunks from disk to the connection. */
+/** The serving side of data channels, in their thread: sends chunks from disk to the connection. */
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import { Deflater, zlibCompressor } from "./compression.ts";
 import { ANSWER, FrameAssembler, REFUSAL, REQUEST, frameHead } from "./frames.ts";
@@ -14,7 +14,7 @@ const REQUEST_BYTES = 4 * 1024 * 1024;
 const MAX_QUESTIONS = 512;
 /** Reads no more chunks while this much waits for a peer that reads slowly. */
 const WAITING_BYTES = 8 * 1024 * 1024;
-/** Number of files for which it remembers whether their chunks compress. */
+/** Number of files for which the server remembers whether their chunks compress. */
 const MAX_DEFLATERS = 64;
 
 interface Question {
@@ -61,7 +61,7 @@ export class LaneServer {
       pskCallback: (socket: TLSSocket, id: string) => this.#keyOf(socket, id),
     };
     const server = createServer(options, (socket) => this.#onLane(socket));
-    // Strangers and port scans fail the handshake: that is not worth a log line.
+    // Unauthenticated peers and port scans fail the handshake: that is not worth a log line.
     server.on("tlsClientError", (_error, socket) => socket.destroy());
     return new Promise((resolve, reject) => {
       server.once("error", reject);
@@ -90,7 +90,8 @@ export class LaneServer {
   }
 
   /**
-   * Reads chunks, compresses them if that pays, and keeps them for the answer. @throws disk errors
+   * Reads chunks, compresses them if that saves bytes, and buffers them for the response. @throws
+   * disk errors
    */
   async pack(asked: number, file: ChunkFile, indexes: readonly number[]): Promise<ChunkTable> {
     const question = this.#questions.get(asked);
@@ -138,7 +139,7 @@ export class LaneServer {
     if (peer === undefined) return void socket.destroy();
     this.#sockets.set(socket, peer);
     const frames = new FrameAssembler(REQUEST_BYTES);
-    // Each answer that waits for the peer to read adds a listener.
+    // Each response that waits for the peer to read adds a listener.
     socket.setMaxListeners(0);
     socket.setNoDelay(true);
     socket.setTimeout(IDLE_MS, () => socket.destroy());

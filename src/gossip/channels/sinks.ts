@@ -1,4 +1,4 @@
-/** Files that chunks are written to, after each is verified. Runs in the lanes' thread. */
+/** Files that chunks are written to, after each is verified. Runs in the data channel thread. */
 import { hash } from "node:crypto";
 import { open, type FileHandle } from "node:fs/promises";
 import { chunkCount, chunkHash, type ChunkManifest } from "../../domain/core.ts";

@@ -1,8 +1,8 @@
 /**
- * The lanes' thread. It does the connections, hashing, inflating and disk access, so that no byte
- * of a chunk passes through the thread that runs gossip. Its small heap matters as much: for every
- * 64 MiB of buffers, V8 walks the whole heap of the thread that allocated them, and the daemon's is
- * large.
+ * The data channel thread. It does the connections, hashing, inflating and disk access, so that no
+ * byte of a chunk passes through the thread that runs gossip. Its small heap matters as much: for
+ * every 64 MiB of buffers, V8 walks the whole heap of the thread that allocated them, and the
+ * daemon's is large.
  */
 import { parentPort, workerData } from "node:worker_threads";
 import { Lane, Refusal } from "./fetching.ts";
@@ -56,7 +56,7 @@ async function perform(call: Call): Promise<unknown> {
       return openLane(call.lane, call.invitation);
     case "fetch": {
       const lane = lanes.get(call.lane);
-      if (lane === undefined) throw new Error("the lane is closed");
+      if (lane === undefined) throw new Error("the data channel is closed");
       return lane.fetch(call.body, sinkOf(call.sink), call.asked);
     }
     case "open":

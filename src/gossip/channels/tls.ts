@@ -1,4 +1,4 @@
-/** TLS settings that both ends of a lane share. */
+/** TLS settings that both ends of a data channel share. */
 
 /**
  * Only suites with a pre-shared key: there are no certificates. These suites have no key exchange
@@ -11,5 +11,5 @@ export const TLS = {
   maxVersion: "TLSv1.2",
 } as const;
 
-/** A lane is closed after this long without traffic. */
+/** A data channel is closed after this long without traffic. */
 export const IDLE_MS = 30_000;

@@ -1,7 +1,7 @@
 /**
- * Fencing: a leader's writes carry the epoch of its leadership, and it leaves a record alone that a
- * later leader has written. A lease knows by its clock when it has ended, but a host that was
- * suspended as a whole may wake with a clock that stood still.
+ * Fencing: a leader's writes carry the epoch of its leadership, and it does not change a record
+ * that a later leader has written. A lease knows by its clock when it has ended, but a host that
+ * was suspended as a whole may wake with a clock that stood still.
  *
  * A leader sends no commands: it writes records, and each node acts on the newest one it knows. So
  * a late or duplicated message is only an older version, which every node ignores.

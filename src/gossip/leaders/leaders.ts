@@ -265,13 +265,13 @@ class Leaders implements Leadership {
 
   /**
    * Bounds the epochs of a leader record that was dropped. The time alone does not, when this clock
-   * is behind: what the former leader wrote would fence the new one.
+   * is behind: what the previous leader wrote would fence the new one.
    */
   #formerEpoch(templateId: string, nowMs: number): number {
     const { catalog } = this.#deps;
     const written = catalog.get(CLUSTER, "template", templateId)?.value?.epoch ?? 0;
     let epoch = Math.max(written, Math.floor(nowMs / 1_000));
-    // Without a tombstone there was no recent leader, and the search is spared.
+    // Without a tombstone there was no recent leader, so the search is skipped.
     if (catalog.get(CLUSTER, "leader", templateId) === undefined) return epoch;
     for (const { value: job } of catalog.list("job", { owner: CLUSTER })) {
       if (job?.template_id === templateId) epoch = Math.max(epoch, job.epoch ?? 0);
@@ -335,7 +335,8 @@ class Leaders implements Leadership {
   }
 
   /**
-   * Tells listeners after a delay that a claim may succeed. A later call replaces an earlier one.
+   * Notifies listeners after a delay that a claim may succeed. A later call replaces an earlier
+   * one.
    */
   #wake(templateId: string, milliseconds: number): void {
     if (this.#stopping) return;

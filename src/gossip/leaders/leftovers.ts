@@ -38,7 +38,7 @@ export class Leftovers {
   /** @throws AppError no_quorum */
   async drop(): Promise<void> {
     const { registers } = this.#deps;
-    // Leaderships first: one without a session is over only until that session is heard of again.
+    // Leaderships first: a leadership without a session is over only until that session reappears.
     for (const { template_id, epoch } of this.#leaders()) {
       await registers.update("leader", template_id, (current) =>
         current?.epoch === epoch ? null : undefined,

@@ -53,7 +53,7 @@ export class OwnSession {
     return held?.incarnation === incarnation && this.#deps.clock.monotonic() < held.validUntilMs;
   }
 
-  /** How long an update takes here without contention, as the latest one showed. */
+  /** How long an update takes here without contention, as measured at the latest update. */
   get updateMs(): number {
     return this.#updateMs;
   }
@@ -100,8 +100,8 @@ export class OwnSession {
     const sentMs = clock.monotonic();
     const entry = await registers.update("session", nodeId, (current): SessionRecord => {
       // Never an incarnation from before a restart: whatever was claimed under it is over. The
-      // first one is a time, so that it exceeds those of a record that was dropped when the node
-      // was removed.
+      // first incarnation is a timestamp, so that it exceeds those of a record that was dropped
+      // when the node was removed.
       const incarnation = 1 + (current?.incarnation ?? Math.floor(clock.now() / 1_000));
       return { node_id: nodeId, incarnation, beat: 0, term_ms: termMs, ended: false };
     });

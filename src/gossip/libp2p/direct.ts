@@ -1,7 +1,7 @@
 /**
  * Sends messages to all members, on a permanent stream to each. The connection identifies the
  * sender, so messages need no signature, and each member receives them once. This works while all
- * members are connected to each other. If one can't be reached, gossipsub is used instead.
+ * members are connected to each other. If a member can't be reached, gossipsub is used instead.
  */
 import type { Stream } from "@libp2p/interface";
 import type { Clock } from "../../domain/index.ts";
@@ -45,7 +45,7 @@ export class DirectStreams {
   readonly #opening = new Map<PeerId, Message[]>();
   /** Peers whose stream could not be opened recently. */
   readonly #refused = new Set<PeerId>();
-  /** Messages that already take the other way, which reaches all peers at once. */
+  /** Messages that were already passed to gossipsub, which reaches all peers at once. */
   readonly #unsent = new WeakSet<Message>();
   /** Connected peers, with the monotonic time of their last message. */
   readonly #heard = new Map<PeerId, number>();

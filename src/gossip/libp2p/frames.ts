@@ -1,7 +1,7 @@
 /**
- * Multiplexes requests and answers over one permanent stream per direction. Frames have a length, a
- * kind and a number, so many requests can be in progress. A stream carries requests from the side
- * that opened it, and the answers to them.
+ * Multiplexes requests and responses over one permanent stream per direction. Frames have a length,
+ * a kind and a number, so many requests can be in progress. A stream carries requests from the side
+ * that opened it, and the responses to them.
  */
 import { setMaxListeners } from "node:events";
 import type { Stream, StreamMessageEvent } from "@libp2p/interface";
@@ -13,7 +13,7 @@ import { send } from "./send.ts";
 const REQUEST = 1;
 const ANSWER = 2;
 const FAILURE = 3;
-/** Frame without an answer. Its number is the topic's. */
+/** Frame without a response. Its number is the topic's. */
 export const MESSAGE = 4;
 const HEAD_BYTES = 9;
 /** Far above a page of values or a few chunks. */
@@ -123,7 +123,7 @@ export class FrameWriter {
     }
   }
 
-  /** Skips the frame if more than `most` bytes are waiting. */
+  /** Skips the frame if the queued bytes would exceed the given limit. */
   offer(frame: Uint8Array, most: number): void {
     if (this.#queuedBytes + frame.length <= most) this.#put(frame);
   }

@@ -24,7 +24,7 @@ const schema = z.looseObject({
 });
 type Stored = z.infer<typeof schema>;
 
-/** Place where a node runs. An identity from another place was moved or copied. */
+/** Location where a node runs. An identity from another location was moved or copied. */
 export interface Home {
   readonly hostMark: string;
   /** Id of the host; blank if the host has none. */
@@ -43,7 +43,8 @@ export interface IdentityInput extends Home {
   /** Finds the daemon that uses another data folder of this host, or returns undefined. */
   readonly findDaemon?: (folder: string) => Promise<string | undefined>;
   /**
-   * Called if the identity may still be in use at its former place, which only members can tell.
+   * Called if the identity may still be in use at its previous location, which only members can
+   * check.
    */
   readonly onDoubt?: () => void;
   readonly log?: Pick<Log, "info" | "warn">;

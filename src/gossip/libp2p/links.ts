@@ -22,7 +22,7 @@ const MAX_ADDRESSES = 32;
 /**
  * Time limits for dialling. Addresses are tried one after the other, and many hosts have some that
  * others can't reach, such as container bridges. The first limit allows one repeated SYN; a peer
- * that has answered it gets more time.
+ * that has responded to it gets more time.
  */
 const DIAL_MS = { connect: 1_500, address: 6_000 } as const;
 const REDIAL_BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
@@ -111,7 +111,7 @@ export class Links {
     }
     for (const [peer, { addresses }] of this.#members) {
       const known = before.get(peer)?.addresses ?? addresses;
-      // The member may answer at a new address, so the pause for its old ones ends.
+      // The member may be reachable at a new address, so the backoff for its old addresses ends.
       if (addresses.some((address) => !known.includes(address))) {
         this.#redials.get(peer)?.cancel();
         this.#redials.delete(peer);
@@ -138,7 +138,7 @@ export class Links {
   }
 
   /**
-   * @param only the id of the one connection that will do
+   * @param only the id of the only connection that may be used
    * @throws AppError peer_unreachable without a known address, and errors of libp2p
    */
   async open(peer: PeerId, only?: string): Promise<Connection> {

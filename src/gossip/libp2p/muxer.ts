@@ -1,6 +1,6 @@
 /**
- * Configures yamux to send fewer frames. The library answers each piece of data with a window
- * update, so that a request and its answer take four encrypted messages instead of two. Like
+ * Configures yamux to send fewer frames. The library acknowledges each piece of data with a window
+ * update, so that a request and its response take four encrypted messages instead of two. Like
  * yamux's original implementation, this one updates a window when half of it is used. A sender only
  * stops at an empty window.
  */
@@ -21,7 +21,7 @@ const ESTABLISHED = 3;
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /**
  * Interval of the library's pings. They only measure the round trip, and the library ignores
- * missing answers. The failure detector checks whether members are up.
+ * missing responses. The failure detector checks whether members are up.
  */
 const PING_MS = 10 * 60_000;
 

@@ -1,7 +1,7 @@
 /**
  * Wraps libp2p's pre-shared key to detect peers with another key. Their data decrypts to noise,
  * which libp2p reports as an invalid length, or it waits for more. Both sides always begin with the
- * same greeting, so a peer that sends anything else belongs to another cluster, or to none.
+ * same protocol header, so a peer that sends anything else belongs to another cluster, or to none.
  */
 import type { ConnectionProtector, MessageStream, MultiaddrConnection } from "@libp2p/interface";
 import { preSharedKey } from "@libp2p/pnet";
@@ -9,7 +9,7 @@ import { AppError } from "../../domain/index.ts";
 
 const HELLO_TIMEOUT_MS = 10_000;
 const CLOSE_TIMEOUT_MS = 1_000;
-/** Greeting of multistream-select: a length, a name and a line feed. */
+/** Header of multistream-select: a length, a name and a line feed. */
 const GREETING = new TextEncoder().encode("\x13/multistream/1.0.0\n");
 
 const keyFile = (hex: string): Uint8Array =>
@@ -58,7 +58,7 @@ function checkGreeting(connection: MessageStream, onForeign: () => void): void {
     // Ignores all further data.
     seen = GREETING.length;
     onForeign();
-    // Sends the greeting to the caller, so that it can detect the other key as well.
+    // Sends the header to the caller, so that it can detect the other key as well.
     if (connection.direction === "inbound") connection.send(GREETING);
     void refuse(connection);
     return true;

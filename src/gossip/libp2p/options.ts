@@ -9,7 +9,7 @@ export interface TransportOptions {
   readonly listen: readonly string[];
   /** Addresses to publish instead of those that this node listens on. */
   readonly announce: readonly string[];
-  /** True while there are join tokens. Peers that are not members may then ask for admission. */
+  /** True while there are join tokens. Peers that are not members may then request admission. */
   readonly admitStrangers: () => boolean;
   readonly log: Log;
   readonly clock: Clock;

@@ -1,4 +1,4 @@
-/** Connections between members that carry any bytes, for streams that last as long as they like. */
+/** Connections between members that carry raw bytes, for streams of unlimited duration. */
 import { Duplex } from "node:stream";
 import type { Stream, StreamMessageEvent } from "@libp2p/interface";
 import { AppError } from "../../domain/index.ts";

@@ -1,7 +1,7 @@
-/** Protocol ids, which tell the purpose of a stream. */
+/** Protocol ids, which identify the purpose of a stream. */
 import type { Protocol, Topic } from "../ports/ports.ts";
 
-/** Protocols with requests and answers. */
+/** Protocols with requests and responses. */
 export const PROTOCOLS: readonly Protocol[] = [
   "join",
   "probe",
@@ -20,7 +20,7 @@ export const PROTOCOLS: readonly Protocol[] = [
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];
-/** Protocol for messages to all members, without answers. */
+/** Protocol for messages to all members, without responses. */
 export const MESSAGES = "messages";
 
 /** Protocol of connections without frames. */

@@ -64,7 +64,8 @@ export const pubsub = (isMember: (peer: PeerId) => boolean) =>
   });
 
 /**
- * Subscribes to the topics. Each message with a valid signature is judged before it is passed on.
+ * Subscribes to the topics. Each message with a valid signature is validated before it is passed
+ * on.
  */
 export function followTopics(
   service: GossipSub,

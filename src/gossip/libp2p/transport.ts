@@ -46,7 +46,7 @@ const MAX_CONNECTIONS = 10_000;
 const MAX_STRANGERS = 16;
 const STRANGER_MS = 30_000;
 const STRANGER_FRAME_BYTES = 64 * 1024;
-/** Time for sending the remaining answers before an unwanted connection is closed. */
+/** Time for sending the remaining responses before an unwanted connection is closed. */
 const CUT_MS = 1_000;
 const STREAM_MS = 5_000;
 /**
@@ -295,7 +295,7 @@ class Libp2pTransport implements Transport {
   }
 
   refuse(from: PeerId, protocol: Protocol, answer: Uint8Array, why: unknown): void {
-    // The error came from a third node, which the handler had asked.
+    // The error came from a third node, to which the handler had sent a request.
     if (why instanceof Error && this.#blamed.has(why)) return;
     if (why instanceof Error) this.#blamed.add(why);
     this.#counts.add(`wire_invalid:${protocol}`);
@@ -462,7 +462,8 @@ class Libp2pTransport implements Transport {
 
   #isDenied(peer: PeerId): boolean {
     if (this.#members.has(peer)) return false;
-    // A node without members is about to join. It dials itself, so it accepts no strangers.
+    // A node without members is about to join. It dials itself, so it accepts no unauthenticated
+    // peers.
     const strangers = this.connections().filter((one) => !this.#members.has(one));
     const removed = strangers.filter((one) => this.#removed.has(one)).length;
     // Removed members that return to learn of their removal must not block joining nodes.

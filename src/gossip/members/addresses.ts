@@ -36,8 +36,8 @@ function partsOf(place: string): { host: string; port: string } {
 }
 
 /**
- * Converts the address to a multiaddr. A peer id at its end is removed, because the node that
- * answers proves its own.
+ * Converts the address to a multiaddr. A peer id at its end is removed, because the node at that
+ * address authenticates with its own peer id.
  * @throws AppError invalid_request
  */
 export function addressToDial(place: string): string {

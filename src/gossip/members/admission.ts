@@ -123,8 +123,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     });
   };
   const takeOut = async (nodeId: string) => {
-    // A voter first stops voting. Once it is no longer a member, nobody can ask for its vote or for
-    // its part of what the next voters must read, and with two voters both are needed.
+    // A voter first stops voting. Once it is no longer a member, nobody can request its vote or its
+    // part of what the next voters must read, and with two voters both are needed.
     await change((config) => {
       const member = config.members[nodeId];
       if (member === undefined) throw new AppError("node_not_found", `node ${nodeId} not found`);
@@ -178,7 +178,10 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     }
   });
 
-  /** Asks for admission. If no member answers, the token may have expired long ago. */
+  /**
+   * Connects to a member, to request admission. If no member responds, the token may have expired
+   * long ago.
+   */
   const knock = async (token: JoinToken, options: RequestOptions): Promise<PeerId> => {
     try {
       return await transport.dial(token.addresses, options);

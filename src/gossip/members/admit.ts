@@ -10,7 +10,7 @@ const REMOVED_KEPT = 1_000;
 const without = <T>(from: Readonly<Record<string, T>>, key: string): Record<string, T> =>
   Object.fromEntries(Object.entries(from).filter(([name]) => name !== key));
 
-/** Node that asks for admission, and its credentials. */
+/** Node that requests admission, and its credentials. */
 export interface Applicant {
   readonly clusterId: string;
   readonly peerId: PeerId;
@@ -70,8 +70,8 @@ export function admit(
     throw new AppError("identity_copied", `this identity is already the node ${other.node_id}`);
   }
   if (config.voters.nodes.includes(nodeId)) {
-    // A new node must not be taken for a former voter of the same name, whose promises it does not
-    // know.
+    // A new node must not be taken for an earlier voter of the same name, whose promises it does
+    // not know.
     throw new AppError(
       "node_name_taken",
       `the former ${nodeId} still counts as a voter: try again when it has been replaced`,
@@ -108,7 +108,7 @@ function assertGood(token: Token, nowMs: number): void {
   if (token.uses_left < 1) throw new AppError("join_token_used");
 }
 
-/** Names the survivors of the former cluster that have not joined this one yet. */
+/** Names the survivors of the previous cluster that have not joined this one yet. */
 export function awaitedSurvivors({
   took_over,
   members,
@@ -147,8 +147,8 @@ export function revokeToken(
 }
 
 /**
- * Keeps valid tokens, and expired ones for some time, so that a node that joins with one is told
- * why it was refused. Their number is limited to keep the record small.
+ * Keeps valid tokens, and expired tokens for some time, so that a node that joins with an expired
+ * token learns why it was refused. Their number is limited to keep the record small.
  */
 export function keptTokens(tokens: Tokens, nowMs: number): Tokens {
   const isDead = ({ revoked_at, uses_left, expires_at }: Token) =>

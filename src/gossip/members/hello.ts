@@ -11,7 +11,7 @@ import { ask } from "../ports/request.ts";
 import type { Deps, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
 import { createDuplicateCheck } from "./duplicate-identity.ts";
 
-/** A daemon that is up answers at once. */
+/** A daemon that is up responds at once. */
 const CHECK_TIMEOUT_MS = 2_000;
 
 export const helloSchema = z.looseObject({
@@ -33,8 +33,8 @@ export const answerSchema = z.looseObject({
   /** Decides which of two daemons with one identity stays. Earlier versions don't send it. */
   uptime_ms: z.number().nonnegative().optional(),
   /**
-   * Set if another daemon runs with the sender's identity. With `newcomer`, that one was there
-   * first.
+   * Set if another daemon runs with the sender's identity. With `newcomer`, the other daemon
+   * started first.
    */
   conflict: z.boolean(),
   newcomer: z.boolean().optional(),
@@ -56,14 +56,15 @@ export interface Hello {
    */
   ask(peer: PeerId, options: RequestOptions): Promise<HelloAnswer>;
   answer(from: PeerId, body: HelloBody): Promise<Uint8Array>;
-  /** Called after a member said hello, with the problem or undefined. */
+  /** Called after a member's hello, with the problem or undefined. */
   onHeard: (peer: PeerId, problem: AppError | undefined) => void;
 }
 
 export function createHello(deps: HelloDeps): Hello {
   const { transport, members, clock } = deps;
   const startedAt = clock.monotonic();
-  // A daemon in doubt yields to any other, which therefore must not be told to yield as well.
+  // A daemon whose identity is unverified yields to any other daemon, which therefore must not be
+  // made to yield as well.
   const uptimeMs = () => (deps.isInDoubt?.() === true ? 0 : clock.monotonic() - startedAt);
 
   const exchange = async (peer: PeerId, options: PeerRequestOptions, check = false) => {
@@ -121,7 +122,7 @@ export function createHello(deps: HelloDeps): Hello {
     async answer(from, body) {
       const config = members.config();
       const isKnown = members.nodeOf(from) !== undefined;
-      // Only members are judged, so that strangers can't fill this node's memory.
+      // Only members are checked, so that unauthenticated peers can't fill this node's memory.
       const isJudged = isKnown && body.check !== true;
       const duplicate = isJudged ? await findDuplicate(from, body.boot_id) : undefined;
       const conflict = duplicate !== undefined;

@@ -1,9 +1,9 @@
 /**
  * Failure detector based on SWIM (Das, Gupta, Motivala 2002) with improvements of Lifeguard. Each
- * period it probes the next member of a shuffled ring, uses indirect probes if there is no answer,
- * and then suspects the member, which can refute this. The cost per node does not depend on the
- * number of nodes.
- * Members begin as alive. One that was never heard is not suspected during GRACE_MS.
+ * period it probes the next member of a shuffled ring, uses indirect probes if there is no
+ * response, and then suspects the member, which can refute this. The cost per node does not depend
+ * on the number of nodes. Members begin as alive. One that was never heard is not suspected during
+ * GRACE_MS.
  */
 import { z } from "zod";
 import {
@@ -26,7 +26,7 @@ const PERIOD_MS = 1_000;
 /** A longer gap between two rounds means that this process was suspended, not just slow. */
 const STOOD_STILL_MS = 5_000;
 /**
- * Time for an answer. It ends with the next tick, because a separate timer would wake the process
+ * Time for a response. It ends with the next tick, because a separate timer would wake the process
  * even if it was cancelled.
  */
 const ANSWER_MS = 1_000;
@@ -71,7 +71,7 @@ export const probeSchema = z.looseObject({
 });
 export const ackSchema = z.looseObject({
   v: z.literal(1),
-  /** For an indirect probe: whether the target answered. */
+  /** For an indirect probe: whether the target responded. */
   ok: z.boolean(),
   state: stateAnswerSchema.optional(),
   incarnation: z
@@ -279,7 +279,7 @@ class Detector implements Liveness {
       const answers = await Promise.all(
         helpers.map((helper) => this.#ask(helper, node, helperLimit)),
       );
-      // No helper answered, so this node may be the one that is slow or cut off.
+      // No helper responded, so this node may be the one that is slow or cut off.
       if (helpers.length > 0 && answers.every((answer) => answer === undefined)) {
         this.#health = Math.min(HEALTH_MAX, this.#health + 1);
       }
@@ -299,7 +299,7 @@ class Detector implements Liveness {
     return ack !== undefined;
   }
 
-  /** Undefined if the helper itself did not answer. */
+  /** Undefined if the helper itself did not respond. */
   async #ask(helper: string, target: string, timeoutMs: number): Promise<boolean | undefined> {
     const ack = await this.#send(helper, target, timeoutMs);
     return ack?.ok;
@@ -336,8 +336,8 @@ class Detector implements Liveness {
     if (!this.#ready)
       throw new AppError("peer_unreachable", "the failure detector has not started");
     const probe = this.#decoded(from, () => decode(probeSchema, body));
-    // Collected before the sender counts as heard, so that the answer tells it what was believed of
-    // it.
+    // Collected before the sender counts as heard, so that the response contains the claims about
+    // the sender.
     const claims = this.#claimsFor(node);
     this.#heard(node, probe.incarnation);
     if (probe.state !== undefined) this.#load?.hear(from, probe.state);
@@ -394,7 +394,7 @@ class Detector implements Liveness {
     return [{ node: receiver, state, incarnation, origin: this.#deps.members.self }, ...claims];
   }
 
-  /** The member has answered, so it is alive whatever was claimed. */
+  /** The member has responded, so it is alive whatever was claimed. */
   #heard(node: string, incarnation: number): void {
     const peer = this.#peers.get(node);
     if (peer === undefined) return;

@@ -17,11 +17,12 @@ import { pickOne } from "../ports/pick.ts";
 import type { Deps, PeerId } from "../ports/ports.ts";
 import type { Warnings } from "./warnings.ts";
 
-/** Pause before a peer that reconnects often is asked again. */
+/** Shortest time between two hellos to a peer that reconnects often. */
 const AGAIN_MS = 5_000;
 /**
- * Interval for asking one more peer, because clocks drift and two daemons with one identity must
- * both be heard. Peers with a warning are always asked, so that it ends soon after the problem.
+ * Interval for sending a hello to one more peer, because clocks drift and two daemons with one
+ * identity must both be heard. Peers with a warning always get a hello, so that the warning ends
+ * soon after the problem.
  */
 const ROUND_MS = 20_000;
 /** Interval for checking this node's published addresses and its clock. */
@@ -51,10 +52,10 @@ export interface WelcomeDeps extends Deps {
   readonly identity: IdentityProof;
 }
 
-/** Tells whether this is certainly the only daemon with this node's identity. */
+/** Reports whether this is certainly the only daemon with this node's identity. */
 export interface IdentityProof {
   isProven(): boolean;
-  /** Call this after a member has confirmed it. */
+  /** Call this after a member has confirmed that no other daemon has the identity. */
   prove(): Promise<void>;
 }
 
@@ -91,11 +92,11 @@ export function createWelcome(deps: WelcomeDeps): {
       await admission.updateAddresses(own);
       toldAt = clock.monotonic();
     } catch (error) {
-      log.debug("this node's addresses could not be told yet", { reason: errorText(error) });
+      log.debug("this node's addresses could not be published yet", { reason: errorText(error) });
     }
   };
   let offsetMs = clock.now() - clock.monotonic();
-  /** After the clock was set, all members are asked for their opinion at once. */
+  /** After the clock was set, it is compared with the clocks of all members at once. */
   const checkClock = (): void => {
     const before = offsetMs;
     offsetMs = clock.now() - clock.monotonic();
@@ -131,24 +132,27 @@ export function createWelcome(deps: WelcomeDeps): {
       // The identity was checked even if the clocks differ too much.
       if (isAppError(error, "clock_skew")) await prove();
       if (judge("asked", node, error)) return;
-      log.debug("a peer did not answer the hello", { node, reason: errorText(error) });
+      log.debug("a peer did not respond to the hello", { node, reason: errorText(error) });
     }
   };
   const prove = async (): Promise<void> => {
     if (identity.isProven()) return;
     await identity.prove().catch((error: unknown) => {
-      log.warn("the next start has to ask the members again", { reason: errorText(error) });
+      log.warn("the identity check could not be stored: the next start repeats it", {
+        reason: errorText(error),
+      });
     });
   };
-  /** @returns true if the operator has to know about it */
+  /** @returns true if the operator has to know about the error */
   const judge = (side: "asked" | "heard", node: string, error: unknown): boolean => {
     if (!isAppError(error)) return false;
     const { code, message: detail } = error;
     const advice = ADVICE[code];
-    // The node was removed meanwhile. Nobody would ask it again, and the warning would never end.
+    // The node was removed meanwhile. It would get no further hello, and the warning would never
+    // end.
     if (advice === undefined || !members.has(node)) return false;
     warnings.raise(`${side} ${node}`, { code, node_id: node, detail, advice });
-    // If two daemons run, the one in an unknown place is the copy.
+    // If two daemons run, the daemon at an unverified location is the copy.
     const isCopy = side === "asked" && code === "identity_copied" && !identity.isProven();
     if (error.meta["newcomer"] === true || isCopy) {
       deps.onCopy(new AppError(code, `${detail}. ${ANOTHER_NODE}`, { cause: error }));

@@ -40,6 +40,6 @@ export function decodeFailure(peer: PeerId, body: Uint8Array): AppError {
     }
     return unreachable(peer, "failed to answer", new Error(message));
   } catch (error) {
-    return unreachable(peer, "sent an unreadable answer", error);
+    return unreachable(peer, "sent an unreadable response", error);
   }
 }

@@ -2,15 +2,19 @@
 import type { z } from "zod";
 import { AppError, JSON_LEVELS, isTooDeep } from "../../domain/index.ts";
 
-/** Leaves room around a request in a record. Far deeper values could not be written again. */
+/**
+ * Allows for the levels that a record adds around a request. Far deeper values could not be written
+ * again.
+ */
 const MAX_LEVELS = 2 * JSON_LEVELS;
 
 export const encodeJson = (value: unknown): Uint8Array =>
   new TextEncoder().encode(JSON.stringify(value));
 
 /**
- * @param what names the message in the error, such as "the answer of node-b"
- * @throws AppError wire_invalid for a body that is over the limit, not JSON, or of another shape
+ * @param what names the message in the error, such as "the response of node-b"
+ * @throws AppError wire_invalid for a body that is over the limit, not JSON, or does not match the
+ *   schema
  */
 export function decodeJson<T>(
   schema: z.ZodType<T>,

@@ -33,7 +33,7 @@ export type Topic = "changes" | "liveness";
  * One protocol id each. A request is one message in each direction, on a stream that stays open.
  */
 export type Protocol =
-  /** Join and hello. Peers that are not members get answers, too. */
+  /** Join and hello. Peers that are not members get responses, too. */
   | "join"
   /** Failure detector. */
   | "probe"
@@ -43,7 +43,7 @@ export type Protocol =
   | "feed"
   /** Swarm: have-maps, manifests and chunks. */
   | "swarm"
-  /** Invitations to lanes, on which chunks travel. */
+  /** Invitations to data channels, on which chunks travel. */
   | "lane"
   /** Requests of the daemon: logs, credentials, details that only one node has. */
   | "ask"
@@ -53,7 +53,7 @@ export type Protocol =
   | "sandboxes"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
-  /** How full a node's disk is. */
+  /** Disk usage of a node. */
   | "storage"
   /** Exports that another node forwards, piece by piece. */
   | "bundle"
@@ -71,9 +71,9 @@ export interface Traffic {
   readonly bytes: number;
 }
 
-/** An invalid message from a peer that was refused. Equal ones from a peer share one entry. */
+/** An invalid message from a peer that was refused. Equal messages from a peer share one entry. */
 export interface Refusal {
-  /** Wall-clock milliseconds of the last one. */
+  /** Wall-clock milliseconds of the latest message. */
   readonly at: number;
   readonly peer: PeerId;
   /** `messages`: a message of a topic, of which only the length was read. */
@@ -120,7 +120,7 @@ export interface Transport {
    */
   subscribe(topic: Topic, handler: (from: PeerId, body: Uint8Array) => Verdict): void;
   /**
-   * @throws AppError peer_unreachable (no connection, no answer in time, connection cut),
+   * @throws AppError peer_unreachable (no connection, no response in time, connection cut),
    * not_a_member, node_removed, wire_invalid (too large, no frame); and what the peer's handler
    * threw, with its code.
    */
@@ -135,7 +135,7 @@ export interface Transport {
     protocol: Protocol,
     handler: (from: PeerId, body: Uint8Array) => Promise<Uint8Array>,
   ): void;
-  /** Sets which peers are members, and their addresses; cuts off all others. */
+  /** Sets which peers are members, and their addresses; disconnects all other peers. */
   setMembers(
     members: ReadonlyMap<PeerId, readonly string[]>,
     removed: ReadonlyMap<PeerId, string>,
@@ -143,7 +143,7 @@ export interface Transport {
   /** Connects to an address, for joining. @throws AppError peer_unreachable */
   dial(addresses: readonly string[], options: RequestOptions): Promise<PeerId>;
   /**
-   * Cuts the connections to a member that is believed dead, so that the next request dials again
+   * Closes the connections to a member that is believed dead, so that the next request dials again
    * instead of waiting for TCP to give up. Keeps them if something has just arrived from it.
    */
   hangUp(peer: PeerId): void;
@@ -152,15 +152,15 @@ export interface Transport {
   connectionsTo(peer: PeerId): readonly string[];
   onConnection(listener: (peer: PeerId, connected: boolean) => void): () => void;
   /**
-   * Counts an answer that does not fit its schema, and keeps it for the operator. The transport
+   * Counts a response that does not fit its schema, and keeps it for the operator. The transport
    * itself does so for requests and messages that their handler refuses.
    */
   refuse(from: PeerId, protocol: Protocol, answer: Uint8Array, why: unknown): void;
-  /** The latest ones, newest first. */
+  /** The latest invalid messages, newest first. */
   refusals(): readonly Refusal[];
   /** Since start, by outcome: `changes:accepted`, `wire_invalid:feed`, `request:feed`, … */
   counters(): Readonly<Record<string, number>>;
-  /** Requests and answers count alike, as one message each. */
+  /** Requests and responses count alike, as one message each. */
   traffic(): readonly Traffic[];
   close(): Promise<void>;
 }
@@ -171,7 +171,7 @@ export interface Transport {
 export interface Members {
   readonly self: string;
   config(): ClusterConfig | undefined;
-  /** Node ids of all members, sorted; only this node when it is alone. */
+  /** Node ids of all members, sorted; only this node when it is not in a cluster. */
   nodes(): readonly string[];
   others(): readonly string[];
   has(nodeId: string): boolean;
@@ -194,7 +194,7 @@ export interface StateMark {
   readonly now?: number | undefined;
 }
 
-/** Data that probes and their answers carry along. */
+/** Data that probes and their responses carry along. */
 export interface ProbeLoad {
   /** The current state of this node's catalog; undefined when there is nothing to send. */
   tell(): StateMark | undefined;
@@ -239,7 +239,7 @@ export interface Registers {
    * first
    * @param options.everywhere a value that stays is accepted again. Otherwise an earlier change
    * that only a minority has accepted can still replace it.
-   * @throws AppError no_quorum when no majority answered in time: the change may have happened
+   * @throws AppError no_quorum when no majority responded in time: the change may have happened
    */
   update<K extends RecordKind>(
     kind: K,

@@ -1,4 +1,4 @@
-/** Requests to peers whose answers are checked like messages that peers send unasked. */
+/** Requests to peers whose responses are validated like unsolicited messages. */
 import type { PeerId, PeerRequestOptions, Protocol, Transport } from "./ports.ts";
 
 export interface PeerQuestion<T> {
@@ -10,7 +10,7 @@ export interface PeerQuestion<T> {
 }
 
 /**
- * Sends a request and reads its answer. An invalid answer is counted and kept for the operator.
+ * Sends a request and reads its response. An invalid response is counted and kept for the operator.
  * @throws what `request` and `read` throw
  */
 export async function ask<T>(

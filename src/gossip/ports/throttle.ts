@@ -1,4 +1,4 @@
-/** Limits how often a thing is logged, so that a peer that repeats itself cannot fill the log. */
+/** Limits how often an event is logged, so that a peer that repeats itself cannot fill the log. */
 import type { Clock } from "../../domain/index.ts";
 
 /**

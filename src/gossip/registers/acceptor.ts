@@ -1,5 +1,5 @@
 /**
- * Voter side of the registers: stores promises and accepted values durably before it answers. It
+ * Voter side of the registers: stores promises and accepted values durably before it responds. It
  * serves one configuration of voters, the newest that it knows, and only once it is active in it
  * (see voters.ts).
  */
@@ -165,7 +165,7 @@ export class Acceptor {
   }
 
   /**
-   * Takes over what a majority of the former voters had, and serves `number` from then on.
+   * Takes over what a majority of the previous voters had, and serves `number` from then on.
    * @throws AppError peer_unreachable while a value is missing
    */
   async activate(number: number, dumps: readonly Dump[]): Promise<void> {
@@ -275,7 +275,7 @@ export class Acceptor {
     const { write, done } = this.#lives.step();
     await this.#persist([...local, write]);
     done();
-    // The disk was found to be an older copy meanwhile. This answer must not count towards a
+    // The disk was found to be an older copy meanwhile. This response must not count towards a
     // majority.
     if (this.#isRestored) return undefined;
     for (const operation of operations) {
@@ -310,15 +310,15 @@ export class Acceptor {
     // registers at some time, and this older value must not be found then.
     const isDeleted = value === undefined && version > (row?.accepted.version ?? 0);
     if (row !== undefined && !isDeleted) return row;
-    // The value may also stem from the time when the node was alone. It is in the catalog, and
-    // below every ballot.
+    // The value may also stem from the time when the node was not in a cluster. It is in the
+    // catalog, and below every ballot.
     const accepted = { ballot: NO_BALLOT, version, ...(value === undefined ? {} : { value }) };
     return { promised: row?.promised ?? NO_BALLOT, accepted };
   }
 
   /**
    * Returns one page of what this voter had when it stopped serving the configuration before
-   * `number`, or undefined if it can't speak for that one.
+   * `number`, or undefined if this voter can't vouch for that configuration.
    */
   dump(
     from: string,
@@ -329,7 +329,7 @@ export class Acceptor {
     const { installed } = this.#state;
     // This voter may already be active in `number`; its rows are then newer, never fewer. Or it was
     // never active in `number` − 1: then it accepted nothing under that and never will, which is a
-    // valid answer, because an active majority has chosen `number`, and every other majority
+    // valid response, because an active majority has chosen `number`, and every other majority
     // overlaps with it.
     if (installed?.number !== number || !this.#gate.isOpen) return undefined;
     // A voter that has forgotten data itself may only help others to recover.

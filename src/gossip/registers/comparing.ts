@@ -1,14 +1,13 @@
 /**
  * Detects a voter whose disk is an older copy. Such a voter has forgotten promises and accepted
  * values, and could help a majority to forget them too. So voters compare what they remember about
- * each other's lives (see lives.ts): all of them at the start, before the first promise, and new
- * lives every minute.
- * A voter that does not answer at the start is waited for only briefly, because it can't be in a
- * majority with this node as long as they are not connected. Each answer of a voter lists the
- * voters that it was not compared with since its start, and a majority never counts two voters if
- * one lists the other. So among the voters that decide anything, each has checked what all the
- * others remember about it.
- * This can't detect a copy if no running voter has heard of a later life.
+ * each other's incarnations (see incarnations.ts): all of them at the start, before the first
+ * promise, and new incarnations every minute. A voter that does not respond at the start is waited
+ * for only briefly, because it can't be in a majority with this node as long as they are not
+ * connected. Each response of a voter lists the voters that it was not compared with since its
+ * start, and a majority never counts two voters if one lists the other. So among the voters that
+ * decide anything, each has checked what all the others remember about it. This can't detect a copy
+ * if no running voter has heard of a later incarnation.
  */
 import {
   errorText,
@@ -22,7 +21,7 @@ import type { VoteGate } from "./gate.ts";
 import type { Life, Lives } from "./incarnations.ts";
 import type { Meeting, RegisterAnswer } from "./messages.ts";
 
-/** Time for voters to answer at the start. Running ones take a few milliseconds. */
+/** Time for voters to respond at the start. Running ones take a few milliseconds. */
 const FIRST_MS = 500;
 const ANSWER_MS = 500;
 const AGAIN_MS = 1_000;
@@ -36,21 +35,21 @@ export interface ComparingDeps {
   readonly lives: Lives;
   readonly gate: VoteGate;
   readonly isUp: (voter: string) => boolean;
-  /** Voters that have said that they don't vote. They are asked until they do. */
+  /** Voters that have reported that they don't vote. They are polled until they do. */
   readonly restored: () => readonly string[];
   /** Newest configuration that this node knows. */
   readonly voters: () => VoterConfig | undefined;
   /** @throws AppError peer_unreachable */
   readonly ask: (voter: string, meet: Meeting, timeoutMs: number) => Promise<RegisterAnswer>;
-  /** Called with lives of this node that its own disk does not know. */
+  /** Called with incarnations of this node that its own disk does not know. */
   readonly onForgotten: (lives: readonly Life[]) => void;
 }
 
 export class Comparing {
   readonly #deps: ComparingDeps;
-  /** Voters that have told what they remember about this node since its start. */
+  /** Voters that have reported what they remember about this node since its start. */
   readonly #met = new Set<string>();
-  /** Voters that are known to have heard of this node's present life. */
+  /** Voters that are known to have heard of this node's current incarnation. */
   readonly #told = new Set<string>();
   readonly #asking = new Set<string>();
   #timer: { cancel(): void } | undefined;
@@ -62,7 +61,7 @@ export class Comparing {
     this.#deps = deps;
   }
 
-  /** Closes the gate at once, and opens it when the reachable voters have answered. */
+  /** Closes the gate at once, and opens it when the reachable voters have responded. */
   start(): void {
     const { clock, gate, members, transport } = this.#deps;
     const open = gate.hold("this voter is still comparing its state with the other voters");
@@ -96,10 +95,14 @@ export class Comparing {
     return this.#others().filter((voter) => !this.#met.has(voter));
   }
 
-  /** Voters that can be asked, and are unmet, don't know of this start, or don't vote yet. */
+  /**
+   * Reachable voters that were not compared with this node yet, don't know of this start, or don't
+   * vote yet.
+   */
   #awaited(): string[] {
     const { members, restored, isUp, lives } = this.#deps;
-    // A meeting may be over before the new life is on the disk, and so before it may be told.
+    // A comparison may be over before the new incarnation is on the disk, and so before it may be
+    // reported.
     const untold = this.#others().filter(
       (one) => lives.present !== undefined && !this.#told.has(one),
     );
@@ -108,7 +111,7 @@ export class Comparing {
     return [...all].filter((voter) => members.peerOf(voter) !== undefined && isUp(voter));
   }
 
-  /** Processes what another voter says in a request or an answer. */
+  /** Processes what another voter reports in a request or a response. */
   hear(voter: string, { life, of }: Meeting): void {
     const { lives, members, gate } = this.#deps;
     const peer = members.peerOf(voter);
@@ -119,7 +122,7 @@ export class Comparing {
     gate.compared();
   }
 
-  /** Returns what this node has to tell that voter. */
+  /** Returns what this node has to report to that voter. */
   meeting(voter: string): Meeting {
     const { lives, members } = this.#deps;
     const { present } = lives;
@@ -129,7 +132,7 @@ export class Comparing {
   }
 
   /**
-   * Present voters, and former ones whose registers they take over. Empty if this node is not a
+   * Current voters, and previous voters whose registers they take over. Empty if this node is not a
    * voter.
    */
   #others(): string[] {
@@ -145,7 +148,7 @@ export class Comparing {
     const others = this.#others();
     if (others.length === 0) return gate.compared();
     await lives.advance().catch((error: unknown) => {
-      log.debug("this voter's life could not be written yet", { reason: errorText(error) });
+      log.debug("this voter's incarnation could not be written yet", { reason: errorText(error) });
     });
     const present = others.filter((voter) => this.#deps.isUp(voter));
     await Promise.all(present.map((voter) => this.#meet(voter)));
@@ -161,18 +164,18 @@ export class Comparing {
       // Voters of earlier releases remember nothing.
       if (!this.#stopped) this.hear(voter, { ...answer, of: answer.of ?? [] });
     } catch {
-      // The voter is asked again as long as it is up.
+      // The request is retried as long as the voter is up.
     } finally {
       this.#asking.delete(voter);
     }
   }
 
-  /** Asks every awaited voter that is not being asked already. */
+  /** Sends a request to every awaited voter that has none in progress. */
   again(): void {
     for (const voter of this.#awaited()) void this.#meet(voter);
   }
 
-  /** Plans the next round: soon while a voter is awaited, otherwise after a minute. */
+  /** Schedules the next round: soon while a voter is awaited, otherwise after a minute. */
   plan(): void {
     const { clock } = this.#deps;
     this.#timer?.cancel();

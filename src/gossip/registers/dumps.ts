@@ -18,7 +18,7 @@ export interface DumpSource {
 }
 
 export class DumpPages {
-  /** Sorted keys of each dump in progress, by the asking node. */
+  /** Sorted keys of each dump in progress, by the requesting node. */
   readonly #underWay = new Map<
     string,
     { readonly number: number; readonly keys: readonly string[] }

@@ -1,12 +1,12 @@
 /**
  * Decides whether this node may vote. Code that doubts the data folder keeps the gate closed until
- * the doubt is resolved. Meanwhile the node promises, accepts and dumps nothing, but still asks the
- * other voters as usual.
+ * the doubt is resolved. Meanwhile the node promises, accepts and dumps nothing, but still sends
+ * requests to the other voters as usual.
  */
 import type { Clock } from "../../domain/index.ts";
 
 /**
- * Shorter than the time that a voter has for its answer, so that a gate that opens soon costs no
+ * Shorter than the time that a voter has for its response, so that a gate that opens soon costs no
  * round.
  */
 const PATIENCE_MS = 1_000;
@@ -24,7 +24,7 @@ export class VoteGate {
   /**
    * Closes the gate. Call this before the cluster starts, or the node may already have voted.
    * @param reason reason why this node does not vote, for operators
-   * @returns a function that ends this hold; it may be called several times
+   * @returns a function that withdraws this reason; it may be called several times
    */
   hold(reason: string): () => void {
     const held = { reason };
@@ -36,8 +36,8 @@ export class VoteGate {
   }
 
   /**
-   * Closes the gate until another voter has told what it remembers about this node, however long
-   * that takes (see comparing.ts). The only voter of a cluster needs nobody.
+   * Closes the gate until another voter has reported what it remembers about this node, however
+   * long that takes (see comparing.ts). The only voter of a cluster needs nobody.
    */
   holdUntilCompared(reason: string): void {
     this.#untilCompared.push(this.hold(reason));
@@ -57,7 +57,7 @@ export class VoteGate {
     return [...this.#holds].map(({ reason }) => reason);
   }
 
-  /** Resolves when the gate is open, or after the time that an asking node waits. */
+  /** Resolves when the gate is open, or after the time that a requesting node waits. */
   async pass(): Promise<void> {
     if (this.isOpen) return;
     await new Promise<void>((resolve) => {

@@ -1,12 +1,12 @@
 /**
- * Tells whether a voter's disk was restored from an older copy.
- * Each start of a voter begins a *life*: a random id and a number. The number rises with each batch
- * of promises, as part of that batch, and continues to rise in later lives. So everything that a
- * voter says about its life is on its disk, and later promises have higher numbers. The other
- * voters remember what they were told. A disk is an older copy if another voter remembers a life
- * that it does not know, or a higher number of a life. Nothing else looks like that: what a power
- * failure destroys was never told, a life that was written but not told is unknown only to others,
- * and a voter that has lost its memory reports nothing.
+ * Detects whether a voter's disk was restored from an older copy. Each start of a voter begins an
+ * *incarnation*: a random id and a number. The number rises with each batch of promises, as part of
+ * that batch, and continues to rise in later incarnations. So everything that a voter reports about
+ * its incarnation is on its disk, and later promises have higher numbers. The other voters remember
+ * what was reported to them. A disk is an older copy if another voter remembers an incarnation that
+ * the disk does not know, or a higher number of an incarnation. Nothing else looks like that: what
+ * a power failure destroys was never reported, an incarnation that was written but not reported is
+ * unknown only to others, and a voter that has lost its memory reports nothing.
  */
 import type { Catalog, Clock, LocalWrite } from "../../domain/index.ts";
 import type { PeerId } from "../ports/ports.ts";
@@ -17,18 +17,18 @@ const TABLE = "setting";
 const OWN_ROW = "voter.lives";
 const HEARD_ROW = "voter.heard";
 /**
- * Number of this node's lives to keep. Earlier ones count as known up to the number of the oldest
- * one kept.
+ * Number of this node's incarnations to keep. Earlier ones count as known up to the number of the
+ * oldest one kept.
  */
 const OWN_KEPT = 16;
 /**
- * Number of lives to keep for each other voter: the highest, because those of a copy are lower than
- * what it lost.
+ * Number of incarnations to keep for each other voter: the highest, because those of a copy are
+ * lower than what it lost.
  */
 const HEARD_KEPT = 4;
 const PEERS_KEPT = 32;
 const SAVE_MS = 1_000;
-/** Exceeds any number of a lost life that may have been told. */
+/** Exceeds any number of a lost incarnation that may have been reported. */
 const LEAP = 2 ** 20;
 
 export interface LifeStep {
@@ -41,14 +41,14 @@ export class Lives {
   readonly #catalog: Catalog;
   readonly #clock: Clock;
   readonly #id: string;
-  /** The present life is last. Numbers never fall. */
+  /** The current incarnation is last. Numbers never fall. */
   #own: Life[] = [["", 0]];
-  /** Number of the present life that is on the disk; 0 if there is none. */
+  /** Number of the current incarnation that is on the disk; 0 if there is none. */
   #durable = 0;
   #heard = new Map<PeerId, readonly Life[]>();
   #saving: { cancel(): void } | undefined;
 
-  /** @param id unique id of this life */
+  /** @param id unique id of this incarnation */
   constructor(catalog: Catalog, clock: Clock, id: string) {
     this.#catalog = catalog;
     this.#clock = clock;
@@ -63,7 +63,9 @@ export class Lives {
     this.#heard = new Map(((await table.get(HEARD_ROW)) ?? []) as [PeerId, Life[]][]);
   }
 
-  /** The present life as far as it may be told. Undefined before any of it is durable. */
+  /**
+   * The current incarnation as far as it may be reported. Undefined before any of it is durable.
+   */
   get present(): Life | undefined {
     return this.#durable === 0 ? undefined : [this.#id, this.#durable];
   }
@@ -85,7 +87,9 @@ export class Lives {
     done();
   }
 
-  /** Returns the lives of this node that another voter remembers and this disk does not know. */
+  /**
+   * Returns the incarnations of this node that another voter remembers and this disk does not know.
+   */
   forgotten(remembered: readonly Life[]): readonly Life[] {
     const [, oldest] = this.#own[0] as Life;
     return remembered.filter(([id, number]) => {
@@ -94,7 +98,7 @@ export class Lives {
     });
   }
 
-  /** Takes over these lives, and raises the present life above them. */
+  /** Takes over these incarnations, and raises the current incarnation above them. */
   async adopt(lives: readonly Life[]): Promise<void> {
     const ids = new Set(lives.map(([id]) => id));
     const others = this.#own.slice(0, -1).filter(([id]) => !ids.has(id));
@@ -104,7 +108,7 @@ export class Lives {
     await this.advance();
   }
 
-  /** Remembers what another voter says about its life. */
+  /** Remembers what another voter reports about its incarnation. */
   hear(peer: PeerId, life: Life | undefined): void {
     if (life === undefined) return;
     const [id, number] = life;

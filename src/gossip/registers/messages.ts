@@ -29,13 +29,13 @@ const operationSchema = z.object({
 });
 export type WireOperation = z.infer<typeof operationSchema>;
 
-/** See lives.ts. */
+/** See incarnations.ts. */
 const lifeSchema = z.tuple([z.string().max(64), z.number().int().nonnegative()]);
 const livesSchema = z.array(lifeSchema).max(16);
 const meetingSchema = z.object({
-  /** Life of the sender. */
+  /** Incarnation of the sender. */
   life: lifeSchema.optional(),
-  /** Lives of the receiver that the sender remembers. */
+  /** Incarnations of the receiver that the sender remembers. */
   of: livesSchema,
 });
 export type Meeting = z.infer<typeof meetingSchema>;
@@ -54,9 +54,9 @@ export const requestSchema = z.looseObject({
   dump: z
     .object({
       after: z.string().max(1_024),
-      /** Leaves out the values, because the asking node has most of them. */
+      /** Leaves out the values, because the requesting node has most of them. */
       bare: z.boolean().optional(),
-      /** Limits the answer to these registers. */
+      /** Limits the response to these registers. */
       keys: z.array(keySchema).max(1_000).optional(),
     })
     .optional(),
@@ -97,7 +97,7 @@ export const answerSchema = z.looseObject({
   unmet: z.array(z.string().max(256)).max(32).optional(),
   /** The voter's disk is an older copy, and it has not read the missing data again. */
   restored: z.literal(true).optional(),
-  /** Answer to `recover`: the highest counter that was ever promised. */
+  /** Response to `recover`: the highest counter that was ever promised. */
   highest: z.number().int().nonnegative().optional(),
 });
 export type RegisterAnswer = z.infer<typeof answerSchema>;

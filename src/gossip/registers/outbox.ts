@@ -23,7 +23,8 @@ type Send = (
 ) => Promise<readonly VotedResult[] | undefined>;
 
 /**
- * Number of messages in progress, so that a lost one does not delay the others until its timeout.
+ * Number of messages in progress, so that a lost message does not delay the others until its
+ * timeout.
  */
 const MESSAGES_AT_ONCE = 4;
 const OPERATIONS_A_MESSAGE = 500;

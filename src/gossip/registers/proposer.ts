@@ -1,5 +1,5 @@
 /**
- * Proposer side of the registers. An update asks a majority for the last accepted value, applies
+ * Proposer side of the registers. An update reads the last accepted value from a majority, applies
  * the change, and has a majority accept the result. The last writer of a register already has a
  * promise for its next ballot, and skips the first step.
  */
@@ -34,8 +34,8 @@ export interface ProposerDeps {
   /** Called with newly chosen voters. Resolves when this node has stored them. */
   readonly learn: (voters: VoterConfig) => Promise<void>;
   /**
-   * Performs one operation at one voter. Undefined if it does not serve `voters`. @throws without
-   * an answer
+   * Performs one operation at one voter. Undefined if it does not serve `voters`. @throws without a
+   * response
    */
   readonly ask: (
     voter: string,
@@ -51,7 +51,7 @@ export interface Decision {
   readonly changed: boolean;
 }
 
-/** Returns the new value, null for a tombstone, or undefined to leave the register alone. */
+/** Returns the new value, null for a tombstone, or undefined to leave the register unchanged. */
 export type RegisterChange = (current: unknown) => unknown;
 
 /** Promise of a majority that came with this node's last write. */
@@ -70,7 +70,7 @@ interface Round {
   readonly everywhere: boolean;
   /** True if no other node knows the register, and nothing was ever proposed for it. */
   readonly isNew: boolean;
-  /** Whether each voter answered the last request of this update. */
+  /** Whether each voter responded to the last request of this update. */
   readonly answered: Map<string, boolean>;
 }
 
@@ -86,8 +86,8 @@ export class Proposer {
   readonly #deps: ProposerDeps;
   readonly #promised = new Map<string, Promised>();
   /**
-   * Contains a part that is unique to this life of the node, because a ballot from before a restart
-   * must never be used for another value.
+   * Contains a part that is unique to this start of the node, because a ballot from before a
+   * restart must never be used for another value.
    */
   readonly #name: string;
   /** Highest counter seen so far, so that a new ballot has a chance. */
@@ -100,7 +100,7 @@ export class Proposer {
 
   /**
    * @param untilMs monotonic time after which the update gives up
-   * @param everywhere lets all voters that answer accept the found value again, so that no voter
+   * @param everywhere lets all voters that respond accept the found value again, so that no voter
    * keeps a different one that only few have accepted
    * @param isNew the caller has just created the register's name, so the first step is skipped
    * @throws AppError no_quorum, errors of `change`, and the signal's reason
@@ -200,7 +200,7 @@ export class Proposer {
     await this.#accept(round, accepted);
     const later = this.#deps.votersIn(round.key, value);
     if (later !== undefined && later.number > round.voters.number) {
-      // Only the new voters decide about the next change, so promises of the former ones are
+      // Only the new voters decide about the next change, so promises of the previous voters are
       // dropped.
       this.#promised.delete(round.key);
       await this.#deps.learn(later);
@@ -319,7 +319,7 @@ const decision = ({ version, value }: Accepted, changed: boolean): Decision => (
 });
 
 /**
- * Creates the error. It names the voters without an answer, so that operators know where to look.
+ * Creates the error. It names the voters without a response, so that operators know where to look.
  */
 function noQuorum({ key, voters, answered }: Round, cause: Error): AppError {
   const silent = voters.nodes.filter((voter) => answered.get(voter) !== true);

@@ -1,7 +1,6 @@
 /**
- * Reads the registers of other voters to take them over. Asks for ballots and promises first, and
- * for a value only if its ballot is higher than the own one, because each ballot has exactly one
- * value.
+ * Reads the registers of other voters to take them over. Requests ballots and promises first, and a
+ * value only if its ballot is higher than this voter's, because each ballot has exactly one value.
  */
 import { isHigher, shareEqual, type Clock, type VoterConfig } from "../../domain/index.ts";
 import type { Acceptor } from "./acceptor.ts";
@@ -68,7 +67,7 @@ export class Reader {
       reading.unmet = answer.unmet ?? [];
       if (answer.next === undefined) return true;
       after = answer.next;
-      // This node answers itself without a turn of the event loop.
+      // This node responds to itself without a turn of the event loop.
       await clock.sleep(0);
     }
     return false;

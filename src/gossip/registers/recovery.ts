@@ -1,16 +1,15 @@
 /**
- * Recovers a voter whose disk is an older copy (lives.ts detects this). It does not vote until it
- * has read again everything that it may have promised and accepted.
- * With n voters and majorities of m, it reads the registers of n − m + 1 others that are active in
- * the present configuration. Before answering, each of them begins to refuse all ballots below a
- * *floor*, which is above every ballot in use at that time. Then this voter does the same, and
- * votes again.
+ * Recovers a voter whose disk is an older copy (incarnations.ts detects this). It does not vote
+ * until it has read again everything that it may have promised and accepted. With n voters and
+ * majorities of m, it reads the registers of n − m + 1 others that are active in the present
+ * configuration. Before responding, each of them begins to refuse all ballots below a *floor*,
+ * which is above every ballot in use at that time. Then this voter does the same, and votes again.
  *
  * - An accepted value whose majority included this voter: m − 1 others had accepted it, and any n −
- *   m + 1 of the n − 1 others include one of them. That one had accepted the value before it was
+ *   m + 1 of the n − 1 others include one of them. That voter had accepted the value before it was
  *   read, because it refused such ballots afterwards. So the value is read, or a later one that was
  *   made from it. Without the refusal, an acceptance on its way could count together with a
- *   forgotten one.
+ *   forgotten acceptance.
  * - A forgotten promise: its proposer writes with a ballot below the floor. This voter refuses
  *   that, and helps nobody to read or write with a lower ballot meanwhile.
  * - Later configurations need no floor: a majority's promise was also given by a voter that was
@@ -37,7 +36,10 @@ import { Reader, emptyReading } from "./reading.ts";
 import { together, type Vote } from "./together.ts";
 
 const BACKOFF = { firstMs: 50, maxMs: 2_000 };
-/** Exceeds the duration of any update that was in progress when this voter's former life ended. */
+/**
+ * Exceeds the duration of any update that was in progress when this voter's previous incarnation
+ * ended.
+ */
 const UNDER_WAY_MS = 2 * LIMITS.registerTimeoutMs;
 const MICROSECONDS = 1_000;
 /** Added to the highest counter, which may have risen meanwhile. */
@@ -80,7 +82,7 @@ export class Recovery {
     this.#startedAt = deps.clock.monotonic();
   }
 
-  /** Begins the recovery. This disk does not know these lives of its own voter. */
+  /** Begins the recovery. This disk does not know these incarnations of its own voter. */
   async found(forgotten: readonly Life[]): Promise<void> {
     const { acceptor, lives } = this.#deps;
     // Everything forgotten is older than this start, so a recovery in progress covers it.
@@ -159,7 +161,7 @@ export class Recovery {
     }
   }
 
-  /** Returns the voters to read, or undefined while too few answer. */
+  /** Returns the voters to read, or undefined while too few respond. */
   async #sources(voters: VoterConfig): Promise<readonly Source[] | undefined> {
     const { nodeId, isMember } = this.#deps;
     const others = voters.nodes.filter((voter) => voter !== nodeId);

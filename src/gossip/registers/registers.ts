@@ -199,7 +199,7 @@ class NodeRegisters implements OpenedRegisters {
   ): Promise<Entry<K> | undefined> {
     const key = `${kind}/${id}`;
     const before = this.#tails.get(key) ?? Promise.resolve();
-    // Includes the time in the queue, so that the caller gets its answer in time.
+    // Includes the time in the queue, so that the caller gets its result in time.
     const untilMs = this.#deps.clock.monotonic() + (options.timeoutMs ?? LIMITS.registerTimeoutMs);
     const fitting = fittingChange(kind, change);
     const result = before.then(() => this.#update(kind, id, fitting, untilMs, options));
@@ -268,7 +268,7 @@ class NodeRegisters implements OpenedRegisters {
     if (decided.version === 0) return undefined;
     const entry = entryOf(kind, id, decided.version, decided.value);
     const held = catalog.get(CLUSTER, kind, id);
-    // Updates this node's catalog before the caller gets the answer.
+    // Updates this node's catalog before the caller gets the result.
     if ((held?.version ?? 0) < entry.version) await catalog.merge([entry]);
     return entry;
   }

@@ -75,7 +75,8 @@ export function merge(
   if (own?.accepted === accepted && isSameBallot(own.promised, promised)) return { row: own };
   const from = dumps.find((dump) => dump.get(key)?.accepted === accepted);
   if (from?.get(key)?.isBare !== true) return { row: { promised, accepted } };
-  // The value was agreed on while a node was alone, and heard since. Each version has one value.
+  // The value was agreed on while a node was not in a cluster, and was replicated since. Each
+  // version has one value.
   const isKnown = isSameBallot(known.ballot, accepted.ballot) && known.version === accepted.version;
   return isKnown ? { row: { promised, accepted: known } } : { row: { promised, accepted }, from };
 }

@@ -1,4 +1,4 @@
-/** Selects answers of voters that may count together, see comparing.ts. */
+/** Selects responses of voters that may count together, see comparing.ts. */
 export interface Vote {
   readonly voter: string;
   /** Voters that this one was not compared with yet. */

@@ -5,10 +5,10 @@
  *   voters that are *active* in k; so there is one k + 1, and it begins only when k is finished.
  * - A voter that hears of k *installs* it: durable before anything else, and from then on it serves
  *   nothing older. It hears of k only after k was chosen, never of what was merely accepted.
- * - It becomes *active* in k when it has asked a majority of the voters of k − 1, each of which
- *   installs k before it answers, and has merged, per register, the value of the highest ballot and
- *   the highest promise. One that never was active in k − 1 counts too: k was chosen by a majority
- *   that was, and any majority meets that one.
+ * - It becomes *active* in k when it has read a majority of the voters of k − 1, each of which
+ *   installs k before it responds, and has merged, per register, the value of the highest ballot
+ *   and the highest promise. A voter that never was active in k − 1 counts too: k was chosen by a
+ *   majority that was, and any majority overlaps with that majority.
  *
  * Why no chosen value is lost: a value chosen under k − 1 was accepted by a majority of its voters
  * before each of these installed k. Every voter active in k has read a majority of k − 1 after they
@@ -16,11 +16,11 @@
  * ballot, which was made from it. Nothing is chosen under k − 1 after that: a majority of its
  * voters refuses. Promises are carried along, so ballots of k are above all that were prepared with
  * a majority before, and an old value that only a minority accepted can never outrank a later one.
- * A voter that is active in k by then may send a newer value, never an older (see reading.ts).
- * What was taken over is not counted as accepted in k: voters that were asked by others may have
- * taken over a higher value, so a reader has a majority of k accept it first.
- * A voter that lost its disk lost its catalog's name too and does not start as that voter again; of
- * one whose disk is an older copy see recovery.ts.
+ * A voter that is active in k by then may send a newer value, never an older (see reading.ts). What
+ * was taken over is not counted as accepted in k: voters that were read by others may have taken
+ * over a higher value, so a reader has a majority of k accept it first. A voter that lost its disk
+ * lost its catalog's name too and does not start as that voter again; for a voter whose disk is an
+ * older copy see recovery.ts.
  */
 import {
   backoffMs,
@@ -119,7 +119,7 @@ export class Voters {
     }
   }
 
-  /** Reads the former voters' registers without values. A majority of them is enough. */
+  /** Reads the previous voters' registers without values. A majority of them is enough. */
   async #dumps(voters: VoterConfig): Promise<readonly Reading[] | undefined> {
     const dumps: Reading[] = [];
     const found = () => together(dumps, neededDumps(voters));
@@ -143,7 +143,8 @@ export class Voters {
 }
 
 /**
- * The first configuration has no former voters. Its voter brings the state from when it was alone.
+ * The first configuration has no previous voters. Its voter brings its state from before the
+ * cluster.
  */
 const neededDumps = ({ previous }: VoterConfig): number =>
   previous.length === 0 ? 0 : majorityOf(previous.length);

@@ -1,5 +1,6 @@
 /**
- * Requests chunks from a peer: over a lane, which verifies and writes them, or over the transport.
+ * Requests chunks from a peer: over a data channel, which verifies and writes them, or over the
+ * transport.
  */
 import { AppError, chunkLength, type ChunkManifest } from "../../domain/index.ts";
 import type { LaneBook } from "../channels/connection-pool.ts";
@@ -42,7 +43,7 @@ interface Ways {
 }
 
 /**
- * Uses the lane to the peer if one is open.
+ * Uses the data channel to the peer if one is open.
  * @throws AppError peer_unreachable, wire_invalid, what the peer threw; DiskFault; the signal's
  * reason
  */
@@ -68,7 +69,10 @@ async function overLane(lane: Lane, sink: ChunkSink, asking: ChunkRequest): Prom
   const { head: bytes, outcomes } = await lane.fetch(message, sink, options);
   const { head } = decodeMessage(chunksAnswerSchema, bytes);
   if (outcomes.length !== head.chunks.length) {
-    throw new AppError("wire_invalid", "a peer's answer over a lane does not match its head");
+    throw new AppError(
+      "wire_invalid",
+      "a peer's response over a data channel does not match its head",
+    );
   }
   return { head, chunk: async (n) => (outcomes[n] === "written" ? "written" : undefined) };
 }

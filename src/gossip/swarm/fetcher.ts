@@ -1,8 +1,9 @@
 /**
  * Fetches one artifact: copies the chunks that this node already has, and requests the rest from
- * several neighbours at once, rarest first, each kept busy with about half a second of data.
- * A neighbour that was complete from the start is first asked for *fresh* chunks, which it chooses
- * itself among those it has given to nobody. All other requests name chunks that are chosen here.
+ * several neighbours at once, rarest first, each kept busy with about half a second of data. The
+ * first requests to a neighbour that was complete from the start are for *fresh* chunks, which it
+ * chooses itself among those it has given to nobody. All other requests name chunks that are chosen
+ * here.
  */
 import {
   AppError,
@@ -180,7 +181,7 @@ export class FetchTask implements Asker {
         for (const bytes of await partial.readChunks([index]))
           await partial.writeChunk(same, bytes);
       this.#missing.delete(same);
-      // Two answers may write the same chunk: it counts once.
+      // Two responses may write the same chunk: it counts once.
       if (!this.#counted.set(same)) continue;
       this.order.push(same);
       this.#room?.wrote(chunkLength(partial.manifest, same));
@@ -190,7 +191,7 @@ export class FetchTask implements Asker {
     this.#deps.onProgress(this);
   }
 
-  /* ---- asking -------------------------------------------------------------------------------- */
+  /* ---- requests ------------------------------------------------------------------------------ */
 
   async ask(
     neighbour: { readonly peerId: string },
@@ -242,7 +243,7 @@ export class FetchTask implements Asker {
     } finally {
       timer?.cancel();
       this.#settle = undefined;
-      // Aborts requests in progress, whose answers are of no use any more.
+      // Aborts requests in progress, whose responses are of no use any more.
       this.#abort.abort(new AppError("job_cancelled", "the fetch has ended"));
     }
   }
@@ -281,7 +282,7 @@ export class FetchTask implements Asker {
     while (neighbour.room(chunkSizeBytes) > 0 && neighbour.notBefore === 0) {
       const most = neighbour.perRequest(chunkSizeBytes);
       const limit = Math.min(neighbour.room(chunkSizeBytes), most);
-      // Waits until there is room for a whole request.
+      // Waits until the window allows a whole request.
       if (limit < most && neighbour.requests > 0) return;
       let fresh = neighbour.seed && neighbour.complete && !neighbour.freshDone;
       if (fresh && this.#chunksLeft <= this.#inFlight.size + neighbour.outstanding) {
@@ -405,7 +406,7 @@ export class FetchTask implements Asker {
     return exclude.bytes;
   }
 
-  /** Verifies and writes the chunks of an answer; returns their size without compression. */
+  /** Verifies and writes the chunks of a response; returns their size without compression. */
   async #take(
     neighbour: Neighbour,
     { head, chunk: arrived }: Arrival,
@@ -449,7 +450,7 @@ export class FetchTask implements Asker {
     const fields = { node_id: nodeId, artifact_id, reason: errorText(error) };
     if (isAppError(error, "chunk_mismatch")) {
       this.#deps.onMismatch(digest, nodeId, Number(error.meta["index"]));
-      this.#deps.log.warn("a peer sent a wrong chunk and is not asked again", fields);
+      this.#deps.log.warn("a peer sent a wrong chunk and gets no more requests", fields);
       return this.#ban(nodeId);
     }
     this.#deps.log.debug("a peer did not deliver", fields);

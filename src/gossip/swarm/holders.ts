@@ -86,7 +86,7 @@ export class Holders {
     );
   }
 
-  /** Nodes to ask: live ones first, then complete ones; otherwise in random order. */
+  /** Nodes to fetch from: live ones first, then complete ones; otherwise in random order. */
   candidates(): Candidate[] {
     const { members } = this.#deps;
     const found = new Map(this.#facts());

@@ -1,5 +1,5 @@
 /**
- * A token bucket that is fair between peers: the one that has got the least comes next. One grant
+ * A token bucket that is fair between peers: the peer that has got the least comes next. One grant
  * may take the bucket into debt, so that a large request never starves.
  */
 import type { Clock } from "../../domain/index.ts";

@@ -9,9 +9,9 @@ import { AppError, REQUEST_CHUNKS_MAX } from "../../domain/index.ts";
 /** The number of chunks of a 1 TiB artifact. */
 const INDEX_MAX = 2 ** 24;
 const HEAD_BYTES_MAX = 256 * 1024;
-/** Most indexes in `haves` of one answer; the next answer has the rest. */
+/** Maximum number of indexes in `haves` of one response; the next response has the rest. */
 export const HAVES_MAX = 4_096;
-/** Most bytes of a manifest in one answer. */
+/** Maximum number of bytes of a manifest in one response. */
 export const MANIFEST_PART_BYTES = 512 * 1024;
 export const FETCHERS_MAX = 32;
 
@@ -33,7 +33,7 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
     indexes: z.array(index).min(1).max(REQUEST_CHUNKS_MAX),
     ...position,
   }),
-  /** Asks for any chunks that the peer has given to nobody yet; the bitfield excludes some. */
+  /** Requests any chunks that the peer has given to nobody yet; the bitfield excludes some. */
   z.object({
     v: version,
     kind: z.literal("fresh"),
@@ -59,7 +59,7 @@ const haves = {
 export const haveAnswerSchema = z.object({
   v: version,
   ...haves,
-  /** Node ids that have asked for this artifact recently. */
+  /** Node ids that have requested this artifact recently. */
   fetchers: z.array(z.string().max(256)).max(FETCHERS_MAX),
 });
 export type HaveAnswer = z.infer<typeof haveAnswerSchema>;

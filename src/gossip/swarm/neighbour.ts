@@ -13,7 +13,7 @@ import type { HavesPart } from "./messages.ts";
 /** Shortest time over which a rate is measured. */
 const RATE_SPAN_MS = 200;
 const RATE_WEIGHT = 0.4;
-/** Long enough for two have-maps and an answer. */
+/** Long enough for two have-maps and a response. */
 const REST_MS = 750;
 
 export class Neighbour {

@@ -3,7 +3,9 @@ import type { Clock, LackingChunks } from "../../domain/index.ts";
 import type { Holders } from "./holders.ts";
 import { Neighbour } from "./neighbour.ts";
 
-/** Most neighbours at once: enough to find every chunk, few enough that have-maps stay cheap. */
+/**
+ * Maximum number of neighbours: enough to find every chunk, few enough that have-maps stay cheap.
+ */
 const NEIGHBOURS_MAX = 16;
 const FAILURES_MAX = 3;
 
@@ -37,7 +39,7 @@ export class Neighbours {
     this.#byNode.delete(nodeId);
   }
 
-  /** Adds candidates up to the limit. Complete ones get at most half of the places. */
+  /** Adds candidates up to the limit. Complete holders get at most half of the slots. */
   meet(missing: LackingChunks): void {
     const now = this.#clock.monotonic();
     for (const { nodeId, failures, requests, notBefore } of [...this]) {

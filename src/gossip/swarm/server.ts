@@ -37,7 +37,7 @@ import type { SwarmStore } from "./store.ts";
 
 /** Forgets a served artifact after this long without requests. */
 const IDLE_MS = 30_000;
-/** Most requests of one peer that may wait for the limiter. */
+/** Maximum number of requests of one peer that may wait for the limiter. */
 const WAITING_PER_PEER = 64;
 const COMPLETE_LOG = "complete";
 /** When a peer reports wrong chunks from here, at most one is read again in this time. */
@@ -97,7 +97,7 @@ export class SwarmServer {
   }
 
   /**
-   * @param pack sends the chunks after the answer by itself; absent: the answer contains them
+   * @param pack sends the chunks after the response by itself; absent: the response contains them
    * @throws AppError wire_invalid, artifact_source_missing, too_many_requests
    */
   async answer(from: PeerId, bytes: Uint8Array, pack?: Pack): Promise<Uint8Array> {

@@ -2,11 +2,12 @@
  * The swarm: exchanges an artifact's chunks between nodes. Each chunk comes from any node that has
  * it, and is served to others as soon as it is here.
  *
- * Chunks travel over lanes (channels/), from disk to disk in a thread of their own; manifests and
- * have-maps travel over the members' connections. Measured (`npm run bench -- swarm`): eight
- * daemons on two cores need half the processor time for a chunk that way, because bytes that pass
- * through the main thread make V8 collect its large heap again and again. Where no lane can be
- * opened, chunks also travel over the members' connections, in the same messages.
+ * Chunks travel over data channels (channels/), from disk to disk in a thread of their own;
+ * manifests and have-maps travel over the members' connections. Measured (`npm run bench --
+ * swarm`): eight daemons on two cores need half the processor time for a chunk that way, because
+ * bytes that pass through the main thread make V8 collect its large heap again and again. Where no
+ * data channel can be opened, chunks also travel over the members' connections, in the same
+ * messages.
  */
 import {
   AppError,
@@ -67,7 +68,7 @@ export interface RunningSwarm extends Swarm {
   stop(): Promise<void>;
 }
 
-/** @throws AppError artifact_not_ready with what the record lacks, before any peer is asked */
+/** @throws AppError artifact_not_ready with what the record lacks, before any request to a peer */
 function assertFetchable({ artifact_id: id, digest, ext4_size_bytes }: ArtifactRecord): void {
   const missing = [
     ...(digest === "" ? ["a digest"] : []),
@@ -163,7 +164,7 @@ class NodeSwarm implements RunningSwarm {
   }
 
   /**
-   * Tells a peer that it sent a wrong chunk: its disk may be damaged, and its own scrub may take
+   * Notifies a peer that it sent a wrong chunk: its disk may be damaged, and its own scrub may take
    * days to find that.
    */
   #accuse(digest: string, nodeId: string, index: number): void {
@@ -172,7 +173,7 @@ class NodeSwarm implements RunningSwarm {
     transport
       .request(members.peerOf(nodeId) ?? "", "swarm", body, { timeoutMs: ACCUSE_TIMEOUT_MS })
       .catch((error: unknown) => {
-        log.debug("a peer could not be told of its wrong chunk", {
+        log.debug("a peer could not be notified of its wrong chunk", {
           node_id: nodeId,
           reason: errorText(error),
         });

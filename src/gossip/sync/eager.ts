@@ -6,7 +6,7 @@ import { LIMITS, type Entry } from "../../domain/index.ts";
 import type { Deps } from "../ports/ports.ts";
 import { encode, toWire, type WireEntry } from "./messages.ts";
 
-/** Size of a batch: below the transport's limit, with room for the envelope. */
+/** Size of a batch: below the transport's limit, with a margin for the envelope. */
 const BATCH_CHARACTERS = 128 * 1024;
 /** Delay that groups changes of one moment, such as a job's record and its facts. */
 const MOMENT_MS = 2;

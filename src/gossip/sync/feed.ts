@@ -34,7 +34,7 @@ import type { Trail } from "./trail.ts";
 import { PeerVersions, type Difference } from "./peer-versions.ts";
 
 const PAGE_HEADERS = 1_000;
-/** All values of an answer are checked and stored in one turn of the event loop. */
+/** All values of a response are checked and stored in one turn of the event loop. */
 const PAGE_KEYS = 100;
 /** A new member's first entries compile the code that checks them, so fewer fit into a turn. */
 const COLD = { entries: 500, perTurn: 5 };
@@ -90,8 +90,8 @@ export class Feed {
   readonly #comparisons = new Counts();
   readonly #differences = new Map<PeerId, Difference>();
   /**
-   * Runs one exchange at a time. After an absence, every member would be asked for the same
-   * changes.
+   * Runs one exchange at a time. After an absence, the same changes would otherwise be requested
+   * from every member.
    */
   #turn: Promise<unknown> = Promise.resolve();
   #exchanges = 0;
@@ -139,7 +139,7 @@ export class Feed {
     return { h: catalog.stateHash(), feed: this.#feedName, seq: catalog.sequence(), now };
   }
 
-  /** Processes a peer's recent state. @returns true if this catalog has the same */
+  /** Processes a peer's recent state. @returns true if this catalog has the same state */
   heard(peer: PeerId, { h, feed, seq }: StateMark): boolean {
     if (h !== this.#deps.catalog.stateHash()) return false;
     this.#comparisons.add("in_sync");
@@ -302,7 +302,7 @@ export class Feed {
       const question = { v: 1, q: "values", keys: left } as const;
       const { e } = await this.#ask(peer, question, valuesAnswerSchema, options);
       const asked = new Set(left.map(([o, k, i]) => `${k}\0${i}\0${o}`));
-      // Ignores entries that were not requested, so that an answer can't prolong this loop.
+      // Ignores entries that were not requested, so that a response can't prolong this loop.
       const usable = e.filter(({ o, k, i }) => asked.delete(`${k}\0${i}\0${o}`));
       if (usable.length === 0) break;
       const isCold = this.#isCatchingUp && this.#checked < COLD.entries;
@@ -364,7 +364,7 @@ export class Feed {
     return ask(this.#deps.transport, asked, options);
   }
 
-  /* ---- answering --------------------------------------------------------------------------- */
+  /* ---- serving ----------------------------------------------------------------------------- */
 
   async #answer(from: PeerId, question: Question): Promise<object> {
     switch (question.q) {

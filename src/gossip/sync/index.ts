@@ -229,7 +229,7 @@ class Replicator implements Replication {
     return state;
   }
 
-  /** Compares with the peer as soon as it may be asked again. */
+  /** Compares with the peer as soon as the pause between comparisons allows. */
   #plan(peer: PeerId): void {
     const { members, clock, log } = this.#deps;
     const nodeId = members.nodeOf(peer);
@@ -246,7 +246,7 @@ class Replicator implements Replication {
     this.#planned.set(peer, timer);
   }
 
-  /** Processes the state of a peer's catalog from a probe or its answer. */
+  /** Processes the state of a peer's catalog from a probe or its response. */
   #hear(peer: PeerId, mark: StateMark): void {
     if (this.#stopped) return;
     const nowMs = this.#deps.clock.monotonic();
@@ -348,7 +348,7 @@ class Replicator implements Replication {
       for (const kind of FACT_KINDS) yield* catalog.list(kind);
     };
     try {
-      // Each slice is judged when its turn comes, because a node may have joined again.
+      // Each slice is filtered when its turn comes, because a node may have joined again.
       for (const some of slices(facts(), FACTS_PER_TURN)) {
         await catalog.purge(
           some.filter(isStranger).map(({ owner, kind, id }) => ({ owner, kind, id })),
@@ -356,7 +356,7 @@ class Replicator implements Replication {
         if (some.length === FACTS_PER_TURN) await this.#deps.clock.sleep(0);
       }
     } catch (error) {
-      log.debug("facts of former members could not be deleted yet", { err: error });
+      log.debug("facts of removed members could not be deleted yet", { err: error });
     }
   }
 }

@@ -7,9 +7,9 @@
 import type { PeerId } from "../ports/ports.ts";
 
 interface Offset {
-  /** Peer's time minus local time, in the middle between request and answer. */
+  /** Peer's time minus local time, in the middle between request and response. */
   readonly ms: number;
-  /** Time from request to answer. The offset can be wrong by half of it. */
+  /** Time from request to response. The offset can be wrong by half of it. */
   readonly roundMs: number;
   readonly atMs: number;
 }
@@ -34,7 +34,7 @@ export class Lags {
     const shiftMs = Math.abs(ms - (known?.ms ?? ms));
     if (shiftMs > PLAUSIBLE_MS) this.#lags.delete(peer);
     const isFresh = known !== undefined && heardMs - known.atMs < FRESH_MS;
-    // The quicker of two answers is more precise.
+    // The quicker of two responses is more precise.
     if (isFresh && known.roundMs <= roundMs && shiftMs <= roundMs / 2) return;
     this.#offsets.set(peer, { ms, roundMs, atMs: heardMs });
   }

@@ -44,13 +44,13 @@ export const questionSchema = z.discriminatedUnion("q", [
     q: z.literal("values"),
     keys: z.array(z.tuple([name, z.string().max(64), name])).max(2_000),
   }),
-  /** Asks which of these deletions the receiver can't undo. */
+  /** Queries which of these deletions the receiver can't undo. */
   z.looseObject({
     v: z.literal(1),
     q: z.literal("settled"),
     keys: z.array(z.tuple([name, z.string().max(64), name, version])).max(2_000),
   }),
-  /** Tells the receiver that it lacks something and should fetch it. */
+  /** Notifies the receiver that it lacks something and should fetch it. */
   z.looseObject({ v: z.literal(1), q: z.literal("pull") }),
 ]);
 export type Question = z.infer<typeof questionSchema>;

@@ -1,4 +1,4 @@
-/** Collects the versions of a peer's entries, to tell how its catalog differs from this one. */
+/** Collects the versions of a peer's entries, to report how its catalog differs from this one. */
 import {
   ENTRY_SCHEMAS,
   type Catalog,

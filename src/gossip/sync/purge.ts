@@ -1,10 +1,10 @@
 /**
  * Deletes old tombstones. A node deletes one that it has had for long enough, after every member
  * has said that it has nothing older. A member that is away delays this until it returns or is
- * removed, so that no node can bring deleted data back.
- * Asking once is enough, because the answer stays true. A member would have to get an older version
- * later, from a node that has one. But all members have answered, and no message travels for as
- * long as a tombstone is kept.
+ * removed, so that no node can bring deleted data back. One request to each member is enough,
+ * because the response stays true. A member would have to get an older version later, from a node
+ * that has one. But all members have responded, and no message travels for as long as a tombstone
+ * is kept.
  */
 import { LIMITS, errorText, isRecordKind, type Entry, type EntryKind } from "../../domain/index.ts";
 import { ask } from "../ports/request.ts";
@@ -157,7 +157,7 @@ export class Purge {
         return this.#ask(peer, keys, { timeoutMs: 5_000 });
       }),
     );
-    // A member that joined meanwhile was not asked.
+    // A member that joined meanwhile got no request.
     const asked = new Set(peers);
     if (members.others().some((nodeId) => !asked.has(members.peerOf(nodeId)))) return [];
     return tombstones.filter((_, index) => answers.every((answer) => answer[index] === true));

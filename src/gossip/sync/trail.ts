@@ -11,7 +11,7 @@ const LATELY_MS = 1_500;
 export class Trail {
   readonly #catalog: Pick<Catalog, "stateHash">;
   readonly #clock: Pick<Clock, "monotonic">;
-  /** Former states with the time when each ended, oldest first. */
+  /** Earlier states with the time when each ended, oldest first. */
   readonly #former = new Map<string, number>();
   #current: string;
 

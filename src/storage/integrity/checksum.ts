@@ -37,7 +37,9 @@ export class CheckedFile {
     return true;
   }
 
-  /** Reports whether `holds`, if necessary after flipping one bit of a short field. */
+  /**
+   * Reports whether the predicate is true, if necessary after flipping one bit of a short field.
+   */
   tryBits(start: number, length: number, holds: () => boolean): boolean {
     if (holds()) return true;
     for (let bit = 0; bit < length * 8; bit++) {

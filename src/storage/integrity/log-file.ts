@@ -12,7 +12,10 @@ const SECTOR_BYTES = 512;
 export interface LogContent {
   /** The fragments of each record, up to the first that can't be read. */
   readonly records: readonly (readonly Buffer[])[];
-  /** Set if valid fragments follow that one. Otherwise it is a write that a crash has cut off. */
+  /**
+   * Set if valid fragments follow the unreadable fragment. Otherwise that is a write that a crash
+   * has cut off.
+   */
   readonly gap?: {
     readonly at: number;
     /** True if it has a sector of zeros, as a power failure leaves among unflushed writes. */

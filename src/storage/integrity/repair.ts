@@ -1,9 +1,9 @@
 /**
  * Verifies the files of a catalog before LevelDB reads them. As the `level` package sets it up,
- * LevelDB skips damaged parts of its log without a word and never checks a table's checksums. A
- * node would serve changed records, and vote without the promises that it has made.
- * One flipped bit in a block is corrected. A catalog with more damage is refused. The database may
- * be open meanwhile: its files only grow or go, and a correction writes what was there before.
+ * LevelDB skips damaged parts of its log silently and never checks a table's checksums. A node
+ * would serve changed records, and vote without the promises that it has made. One flipped bit in a
+ * block is corrected. A catalog with more damage is refused. The database may be open meanwhile:
+ * its files only grow or go, and a correction writes what was there before.
  */
 import { existsSync } from "node:fs";
 import { open, readFile, readdir, truncate, writeFile } from "node:fs/promises";
@@ -23,7 +23,7 @@ function damaged(path: string, at: number, log: Log | undefined): AppError {
   );
 }
 
-/** Reads files into one buffer. A new one for each would add up to the catalog's size. */
+/** Reads files into one buffer. A new buffer for each would add up to the catalog's size. */
 function createReader(): (path: string) => Promise<Buffer> {
   let buffer = Buffer.alloc(0);
   return async (path) => {
@@ -69,8 +69,8 @@ async function mendFile<T>(
 }
 
 /**
- * Ends a log at a hole. Without the later writes the catalog is one of an earlier moment, which
- * the other voters can detect; with them it would only seem complete.
+ * Truncates a log at a hole. Without the later writes the catalog is in an earlier state, which the
+ * other voters can detect; with them it would only seem complete.
  */
 async function mendLog(path: string, log: Log | undefined): Promise<void> {
   const gap = (await mendFile(path, checkLog, log))?.gap;
@@ -89,7 +89,8 @@ async function mendLog(path: string, log: Log | undefined): Promise<void> {
 export async function mendFiles(dir: string, log?: Log, isOpen = false): Promise<void> {
   const names = await readdir(dir);
   const readCurrent = (file: CheckedFile) => {
-    // Looks anew, because a second daemon may just have opened the catalog with a new manifest.
+    // Checks the folder again, because a second daemon may just have opened the catalog with a new
+    // manifest.
     const named = () => {
       const name = /^(MANIFEST-\d+)\n$/.exec(file.bytes.toString())?.[1];
       return name !== undefined && existsSync(join(dir, name)) ? name : undefined;

@@ -129,7 +129,7 @@ describe("artifacts that cannot be read now", () => {
 });
 
 describe("artifacts whose size matches no record", () => {
-  it("are set aside next to earlier ones", () =>
+  it("are quarantined next to earlier ones", () =>
     withFolder(async (root) => {
       for (let life = 0; life < 2; life++) {
         const { dir } = await (await open(root)).publish("rfs-1");
@@ -155,7 +155,7 @@ describe("artifacts whose size matches no record", () => {
 });
 
 describe("the record file of an artifact", () => {
-  it("is put back after an older release has set it aside, if it can be read", () =>
+  it("is restored after an older release has quarantined it, if it can be read", () =>
     withFolder(async (root) => {
       const { dir } = await (await open(root)).publish("rfs-1");
       await rename(join(dir, "rfs-1.json"), join(dir, "rfs-1.json.bad"));

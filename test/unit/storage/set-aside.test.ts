@@ -62,7 +62,7 @@ describe("a catalog that a newer release has written to", () => {
     expect(await rowsOf(database)).toEqual(before);
   });
 
-  it("restores rows that an older release has set aside, once they can be read", async () => {
+  it("restores rows that an older release has quarantined, once they can be read", async () => {
     const { database, text } = await withRecord();
     const aside = (key: string, value: string, at: number) =>
       put(
