@@ -66,7 +66,7 @@ export const accessTokenListSchema = z.object({
   items: z.array(accessTokenViewSchema),
   required: z
     .boolean()
-    .describe("requests over TCP need a token, also those that only read: since the first one"),
+    .describe("requests over TCP need a token, also for reading; true since the first token"),
 });
 export type AccessTokenList = z.infer<typeof accessTokenListSchema>;
 

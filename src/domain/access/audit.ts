@@ -5,7 +5,7 @@ import { AppError } from "../base/errors.ts";
 const count = z.number().int().nonnegative();
 
 export const auditEntrySchema = z.looseObject({
-  node_id: z.string().describe("node that did it"),
+  node_id: z.string().describe("node that handled the request"),
   sequence: count,
   at: z.string(),
   actor: z.string().describe("socket, token:NAME, page:SESSION, anonymous"),
@@ -20,7 +20,7 @@ export const auditEntrySchema = z.looseObject({
 });
 export type AuditEntry = z.infer<typeof auditEntrySchema>;
 
-/** Texts match when they contain the wanted one, in any case. */
+/** A field matches when it contains the filter's text, ignoring case. */
 export const auditFilterSchema = z.object({
   since: z.string().max(64).optional(),
   until: z.string().max(64).optional(),
@@ -73,7 +73,7 @@ export const auditReportSchema = z.object({
   nodes: z.array(
     auditVerdictSchema.extend({
       node_id: z.string(),
-      witnessed: count.describe("earlier states of its trail that other nodes had noted"),
+      witnessed: count.describe("earlier states of its trail that other nodes had recorded"),
     }),
   ),
   unanswered,

@@ -8,8 +8,8 @@ export interface CallContext {
   readonly caller?: Caller;
   readonly signal?: AbortSignal;
   /**
-   * A repeated request, with the same id and content, gets the active job of the first one instead
-   * of a job of its own.
+   * A repeated request, with the same id and content, gets the active job of the first request
+   * instead of a job of its own.
    */
   readonly joins?: boolean;
 }

@@ -5,7 +5,7 @@ import { AppError } from "../base/errors.ts";
 export const ROLES = ["read", "use", "write", "admin"] as const;
 export type Role = (typeof ROLES)[number];
 
-/** Tells people who choose a role what it adds to those before it. */
+/** Describes, for users, what each role adds to the roles before it. */
 export const ROLE_WORDS: Readonly<Record<Role, string>> = {
   read: "see everything but the inside of sandboxes",
   use: "run sandboxes of its templates, and work in those it started",

@@ -14,7 +14,7 @@ export interface SignIns {
   signIn(token: string, from: string): { readonly secret: string; readonly name: string };
   /** The name of the session's token; undefined when the session is unknown or has ended. */
   whoIs(secret: string): string | undefined;
-  /** The same with the token's role, as long as the token is valid. */
+  /** The session's caller, with the token's role, as long as the token is valid. */
   callerOf(secret: string): Caller | undefined;
   signOut(secret: string): void;
 }

@@ -1,4 +1,4 @@
-/** Recognises errors of the host's disk. They are no bugs, and may pass. */
+/** Recognises errors of the host's disk. They are not bugs, and may be temporary. */
 import { isAppError, type ErrorCode } from "./errors.ts";
 
 const CODES = new Map<unknown, ErrorCode>([

@@ -11,12 +11,12 @@ const UNITS: Readonly<Record<string, number>> = {
 const PART = String.raw`(\d+(?:\.\d+)?)\s*(ms|sec|s|min|m|h|d)`;
 const WHOLE = new RegExp(`^(?:${PART}\\s*)+$`);
 
-/** Longer ones are mistakes, and no calendar date could show their end. */
+/** Longer durations are mistakes, and no calendar date could show their end. */
 export const LONGEST_MS = 10 * 365 * 86_400_000;
 
 /**
  * Converts a duration to milliseconds. Zero needs no unit.
- * @param bareMs milliseconds of a number without a unit; without it, such a number is not taken
+ * @param bareMs milliseconds of a number without a unit; if absent, such a number is refused
  * @returns undefined for other text, and for more than ten years
  */
 export function parseDurationMs(text: string, bareMs?: number): number | undefined {

@@ -8,14 +8,14 @@ const hex24 = (random: Random): string => random.uuid().replaceAll("-", "").slic
 export const newTemplateId = (random: Random): string => `tpl-${hex24(random)}`;
 /** `snap-` and 24 hex characters. */
 export const newSnapshotId = (random: Random): string => `snap-${hex24(random)}`;
-/** Hex characters of a sandbox's id that tell its node. */
+/** Hex characters of a sandbox's id that identify its node. */
 const MARK_LENGTH = 6;
 
-/** A short form of a node's id. Two nodes of a cluster rarely have the same one. */
+/** A short form of a node's id. Two nodes of a cluster rarely have the same short form. */
 const markOf = (nodeId: string): string =>
   (rendezvousWeight("sandbox", nodeId) % 16 ** MARK_LENGTH).toString(16).padStart(MARK_LENGTH, "0");
 
-/** `sb-` and 24 hex characters, of which the first 6 tell its node. */
+/** `sb-` and 24 hex characters, of which the first 6 identify its node. */
 export const newSandboxId = (random: Random, nodeId: string): string =>
   `sb-${markOf(nodeId)}${hex24(random).slice(MARK_LENGTH)}`;
 
@@ -25,7 +25,7 @@ const OF_SANDBOX = /^sb-([0-9a-f]{6})[0-9a-f]{18}$/;
 export const isSandboxId = (text: string): boolean => OF_SANDBOX.test(text);
 
 /**
- * Finds the nodes on which a sandbox with that id was started, as far as the id tells: none for an
+ * Finds the nodes on which a sandbox with that id was started, as far as the id shows: none for an
  * id that its creator has chosen.
  */
 export function nodesOfSandboxId(id: string, nodes: Iterable<string>): string[] {

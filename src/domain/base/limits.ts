@@ -20,9 +20,12 @@ export const LIMITS = {
   progressIntervalMs: 250,
   /** Least time between two broadcasts of a progress fact. */
   progressSpreadMs: 250,
-  /** How long the answer to a change is kept for its Idempotency-Key. */
+  /** How long the response to a change is kept for its Idempotency-Key. */
   idempotencyTtlMs: 24 * 60 * 60_000,
-  /** Size of these answers. Beyond it the oldest large ones are dropped; their keys stay known. */
+  /**
+   * Total size of the stored responses. Beyond it the oldest large responses are dropped; their
+   * keys stay known.
+   */
   idempotencyBytes: 8 * 1024 * 1024,
   /** Labels of one template or sandbox, and the characters of their keys and values. */
   labels: 1_000,
@@ -35,16 +38,18 @@ export const LIMITS = {
   pageSessions: 1_000,
   /** Wrong tokens accepted per address on the page: this slows down guessing. */
   wrongTokensPerMinute: 10,
-  /** An access token's last use is written down at most this often. */
+  /** An access token's last use is stored at most this often. */
   tokenUseNotedMs: 60 * 60_000,
   /** How long revoked and expired access tokens are listed, and how many tokens there may be. */
   deadAccessTokenKeptMs: 30 * 24 * 60 * 60_000,
   accessTokens: 10_000,
   /** Rows of the audit trail that a node keeps: a few hundred MiB. */
   auditRows: 500_000,
-  /** Greatest page of the audit trail: an answer between nodes must fit into a frame. */
+  /** Greatest page of the audit trail: a response between nodes must fit into a frame. */
   auditPage: 500,
-  /** Least time between two states of a node's audit trail that others note. */
+  /**
+   * Least time between two states of a node's audit trail that it publishes for others to record.
+   */
   auditHeadToldMs: 60_000,
   /** Default and greatest page size of lists. The snapshot list has its own. */
   pageDefault: 100,
@@ -64,7 +69,7 @@ export const LIMITS = {
   releasedRefsKept: 1_000,
   /** Memory that a sandbox is expected to use until one of its template has been measured. */
   sandboxMemoryBytes: 48 * 1024 ** 2,
-  /** The same for a guest in which steps of a build run. */
+  /** Memory that a guest which runs build steps is expected to use. */
   buildMemoryBytes: 256 * 1024 ** 2,
   /** The most memory that new sandboxes leave free by default, and its share of a small host's. */
   memoryReserveBytes: 256 * 1024 ** 2,
@@ -88,7 +93,7 @@ export const LIMITS = {
   registerRequestTimeoutMs: 1_500,
   /** A voter reads the register if it hears nothing more about a value that it accepted. */
   registerLearnMs: 1_000,
-  /** Timeout for one page of a former voter's registers. */
+  /** Timeout for one page of a previous voter's registers. */
   registerDumpTimeoutMs: 5_000,
   /** A voter that is down for this long is replaced. A reboot takes less. */
   voterReplacedAfterMs: 5 * 60_000,

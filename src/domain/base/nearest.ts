@@ -1,6 +1,9 @@
 /** Finds what a mistyped name was meant to be. */
 
-/** Returns the name that is nearest to the mistyped one, if at most `most` letters differ. */
+/**
+ * Returns the name that is nearest to the mistyped name, if their edit distance is within the
+ * limit.
+ */
 export function nearest(mistyped: string, names: readonly string[], most = 3): string | undefined {
   const [near] = names
     .map((name) => ({ name, distance: editDistance(mistyped, name) }))

@@ -1,4 +1,7 @@
-/** Rules for parts of requests that stored records need not keep: an older release took more. */
+/**
+ * Validation of new requests. Stored records may break these rules, because older releases accepted
+ * more.
+ */
 import { AppError, type FieldProblem } from "./errors.ts";
 
 type Variable = Readonly<{ key: string; value: string }>;

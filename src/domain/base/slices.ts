@@ -4,7 +4,7 @@ import type { Clock } from "./effects.ts";
 /** Entries per turn for a pass that reads a few fields of each: about 2 ms. */
 export const SCANNED_PER_TURN = 500;
 
-/** Groups items into arrays of at most `size`. Reads an item only when its group is asked for. */
+/** Groups items into arrays of at most `size`. Reads an item only when its group is consumed. */
 export function* slices<T>(items: Iterable<T>, size: number): Generator<T[], undefined> {
   let slice: T[] = [];
   for (const item of items) {

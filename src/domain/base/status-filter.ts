@@ -2,8 +2,8 @@
 import { AppError } from "./errors.ts";
 
 /**
- * Returns the status in its own spelling; undefined for a blank one, which filters nothing.
- * @throws AppError invalid_request that lists the known ones
+ * Returns the status in its own spelling; undefined for a blank status, which filters nothing.
+ * @throws AppError invalid_request that lists the known statuses
  */
 export function knownStatus<S extends string>(
   text: string | undefined,

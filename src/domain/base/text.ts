@@ -26,7 +26,8 @@ function firstWrong(bytes: Uint8Array): string {
       end = middle - 1;
     }
   }
-  // The decoder stumbles over what follows a character that has begun: the beginning is wrong.
+  // The decoder fails after the first bytes of an incomplete character: report that character's
+  // first byte.
   let begin = whole - 1;
   while (begin >= 0 && ((bytes[begin] ?? 0) & 0xc0) === 0x80) begin--;
   const lead = bytes[begin] ?? 0;
@@ -39,7 +40,8 @@ function firstWrong(bytes: Uint8Array): string {
 
 /**
  * Decodes text and drops its byte-order mark. An encoding that a mark declares is unambiguous and
- * taken; one that can only be guessed is refused, because a guess turns "Köln" into "K�ln".
+ * accepted; an encoding that can only be guessed is refused, because a guess turns "Köln" into
+ * "K�ln".
  * @param subject names the text in the error, such as `the configuration file /etc/x.toml`
  * @throws AppError with `code`
  */
@@ -65,7 +67,7 @@ export function decodeText(
 /** Characters without a width, which come along when text is copied from a page or a mail. */
 const INVISIBLE = /[\u00ad\u200b-\u200f\u2060\ufeff]/g;
 
-/** Removes what nobody sees around and in a word: blanks at its ends, and invisible characters. */
+/** Removes invisible characters, and blanks at both ends. */
 export const visibleText = (text: string): string => text.replaceAll(INVISIBLE, "").trim();
 
 /**
@@ -110,7 +112,7 @@ export function tokenOf(text: string, subject: string, code: ErrorCode = "config
 /** Levels of objects and arrays in JSON from outside. Deeper ones would exhaust the stack. */
 export const JSON_LEVELS = 100;
 
-/** Reports whether JSON has more levels than `most`, without parsing it. */
+/** Reports whether JSON is nested deeper than the limit, without parsing it. */
 export function isTooDeep(text: string, most = JSON_LEVELS): boolean {
   let level = 0;
   for (let at = 0; at < text.length; at++) {

@@ -14,7 +14,10 @@ export type SpanContext = z.infer<typeof spanContextSchema>;
 
 export const traceIdSchema = z.string().max(256).describe("its OpenTelemetry trace, if it has one");
 
-/** Holds ids, counts and words of this program. Texts of users and guests may contain secrets. */
+/**
+ * Holds ids, counts and this program's own constants. Texts of users and guests may contain
+ * secrets.
+ */
 export type SpanAttributes = Readonly<Record<string, string | number | boolean | undefined>>;
 
 export interface EndedSpan {

@@ -10,7 +10,7 @@ export type PatternPart = Step | { readonly many: Step };
 
 export const ANY_CHARACTER = /[^]/y;
 
-/** Returns the place after the step, or -1 if it does not match there. */
+/** Returns the offset after the step, or -1 if it does not match there. */
 function advance(step: Step, text: string, at: number): number {
   if (typeof step === "string") return text.startsWith(step, at) ? at + step.length : -1;
   step.lastIndex = at;
@@ -18,8 +18,8 @@ function advance(step: Step, text: string, at: number): number {
 }
 
 /**
- * Returns, in ascending order, each place where a match that begins at `from` can end.
- * @param spend is told the work of each part, and may throw to end the search
+ * Returns, in ascending order, each offset where a match that begins at `from` can end.
+ * @param spend receives the cost of each part, and may throw to end the search
  */
 export function matchEnds(
   parts: readonly PatternPart[],
@@ -36,7 +36,7 @@ export function matchEnds(
       continue;
     }
     const reached = new Set(places);
-    // The loop also visits the places that it adds.
+    // The loop also visits the offsets that it adds.
     for (const at of reached) reached.add(Math.max(at, advance(part.many, text, at)));
     spend?.(reached.size);
     places = [...reached];

@@ -46,7 +46,8 @@ export const valuesOfBuild = (job: Pick<JobRecord, "build">): string[] =>
   );
 
 /**
- * Finds an earlier stage by its name, or by its number from 0. Of equal names the last one counts.
+ * Finds an earlier stage by its name, or by its number from 0. If stages share a name, the last one
+ * wins.
  */
 export function findStage(
   stages: readonly Pick<BuildStage, "name">[],
@@ -103,7 +104,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
   assertNoProblems(problems);
 }
 
-/** As it is stored: without the password and what is made up for each request. */
+/** Returns the stored form of the request: without the password and the request id. */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, ...stored } = request;
   return stored;

@@ -12,11 +12,13 @@ const scriptText = z.string().max(65_536);
 const pathText = z.string().min(1).max(4_096);
 
 const common = {
-  /** The step's place in its author's own file, such as `Dockerfile:12`. Errors begin with it. */
+  /**
+   * The step's location in its author's own file, such as `Dockerfile:12`. Errors begin with it.
+   */
   at: z.string().max(1_024).optional(),
-  /** Does this step and all later ones again, although their results are known. */
+  /** Runs this step and all later steps again, even if their results are cached. */
   force: z.boolean().optional(),
-  /** Belongs together with the next step: no result is kept between them. */
+  /** Belongs together with the next step: no result is cached between them. */
   partial: z.boolean().optional(),
 };
 
@@ -26,7 +28,7 @@ export const uploadHash = z.string().regex(/^[0-9a-f]{64}$/, "must be 64 hexadec
 /**
  * `$NAME` and `${NAME}` stand for variables of the steps before, of the image, and of `arguments`
  * steps, also as `${NAME:-default}` and `${NAME:+instead}`. A backslash keeps a dollar sign. Only
- * the words and the input of `run` are passed on as they are. See `expandVariables`.
+ * the argv (`words`) and the input of `run` are passed on as they are. See `expandVariables`.
  */
 export const buildStepSchema = z.discriminatedUnion("type", [
   z.strictObject({
@@ -115,23 +117,24 @@ export const buildTemplateSchema = z.strictObject({
   stages: z.array(stageSchema).min(1).max(64),
   image_changes: imageChangesSchema.optional(),
   /**
-   * A program that runs beside an idle main process, as the stage's last user: the sandbox lives on
-   * when it ends. Without it the image's own command is the sandbox's main process.
+   * A program that runs beside an idle main process, as the stage's last user: the sandbox keeps
+   * running when the program exits. If absent, the image's own command is the sandbox's main
+   * process.
    */
   start: z
     .strictObject({
       command: scriptText.optional(),
       ready: scriptText
         .optional()
-        .describe("run every 2 seconds until it ends with 0; then the snapshot is taken"),
+        .describe("run every 2 seconds until it exits with 0; then the snapshot is taken"),
     })
     .optional(),
   probe: z
     .strictObject({ port: z.number().int().min(1).max(65_535), path: pathText.optional() })
     .optional()
-    .describe("must answer over HTTP before the snapshot is taken; any answer without `path`"),
-  force: z.boolean().optional().describe("does every step again"),
-  registry_username: shortText.optional().describe("for images from the registry of the first one"),
+    .describe("must respond over HTTP before the snapshot; any response without `path`"),
+  force: z.boolean().optional().describe("runs every step again"),
+  registry_username: shortText.optional().describe("for images from the first image's registry"),
   registry_password: z.string().max(4_096).optional(),
   writable_layer_size: z.string().trim().min(1).max(32).optional().describe("10Gi by default"),
   cpu: shortText.optional().describe("of the build and of sandboxes; 2000m by default"),

@@ -14,7 +14,7 @@ export interface ArchiveEntry {
 export interface ArchiveChange {
   /** Returns the new name, or undefined for an entry that is left out. */
   readonly rename: (name: string) => string | undefined;
-  /** Without one, entries keep their owner. */
+  /** If absent, entries keep their owner. */
   readonly owner?: { readonly uid: number; readonly gid: number };
   /** Permission bits of everything; those of the archive by default. */
   readonly mode?: number;
@@ -29,15 +29,13 @@ export interface Archives {
 }
 
 export interface CopyPlan {
-  /**
-   * New names of an entry, without a slash in front. Several if it was asked for more than once.
-   */
+  /** New names of an entry, without a slash in front. Several if it was selected more than once. */
   readonly targets: (name: string) => readonly string[];
   /** Folder that has to exist before anything is copied. */
   readonly folder: string;
 }
 
-/** Returns the name without what means nothing in it, or undefined if it leads out of its root. */
+/** Returns the name without empty and `.` components, or undefined if it leads out of its root. */
 export function cleanName(name: string): string | undefined {
   const parts = name.split("/").filter((part) => part !== "" && part !== ".");
   return parts.includes("..") ? undefined : parts.join("/");

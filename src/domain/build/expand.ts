@@ -42,7 +42,7 @@ export function expandVariables(text: string, valueOf: VariableLookup): string {
 
 interface Expanded {
   readonly value: string;
-  /** The place of the character that ended the text. */
+  /** The offset of the character that ended the text. */
   readonly end: number;
 }
 
@@ -153,7 +153,7 @@ function shortened(
   return value.slice(0, value.length - (lengths.at(which) ?? 0));
 }
 
-/** Replaces the longest match at the first place that has one (`/`), or at each (`//`). */
+/** Replaces the longest match at the first offset that has one (`/`), or at each (`//`). */
 function replaced(
   value: string,
   { pattern, by, operator }: Readonly<Record<"pattern" | "by" | "operator", string>>,
@@ -166,7 +166,7 @@ function replaced(
   do {
     const end = matchEnds(parts, value, at, spend).at(-1);
     if (end === undefined) {
-      // A first `*` has tried all later places already.
+      // A first `*` has tried all later offsets already.
       if (pattern.startsWith("*")) break;
       result += value.charAt(at++);
       continue;

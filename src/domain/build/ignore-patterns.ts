@@ -3,7 +3,7 @@ import { ANY_CHARACTER, wildcards, type PatternPart, type Wildcards } from "../b
 
 interface Rule {
   readonly matches: Wildcards;
-  /** Written with `!`: takes back in what an earlier line left out. */
+  /** Written with `!`: includes again what an earlier line excluded. */
   readonly isException: boolean;
 }
 
@@ -16,7 +16,7 @@ export interface IgnoreResult {
   readonly matches: Matches;
 }
 
-/** Removes what means nothing in a path. */
+/** Normalises a path: resolves `..`, and removes empty and `.` components. */
 function cleanPath(path: string): string {
   const parts: string[] = [];
   for (const part of path.split("/")) {
@@ -67,7 +67,7 @@ export class IgnorePatterns {
     });
   }
 
-  /** Something in an ignored folder may be taken in again. */
+  /** Something in an ignored folder may be included again. */
   get hasExceptions(): boolean {
     return this.#rules.some(({ isException }) => isException);
   }

@@ -8,7 +8,7 @@ type Values = ReadonlyMap<string, string>;
 export interface StepContext {
   /** Environment of later steps, and of the template's sandboxes. */
   readonly env: Values;
-  /** Further variables of later steps alone. */
+  /** Variables that only later steps see, not the sandboxes. */
   readonly args: Values;
   /** Blank for root. */
   readonly user: string;

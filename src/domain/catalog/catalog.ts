@@ -16,7 +16,7 @@ export type LocalTableName =
   | "sandbox"
   /** job id / zero-padded sequence → JobLogLine. */
   | "job-log"
-  /** idempotency key → stored answer */
+  /** idempotency key → stored response */
   | "idempotency"
   /** zero-padded sequence → audit row. */
   | "audit"
@@ -80,7 +80,7 @@ export interface Catalog {
   ): Iterable<Entry<K>>;
   /**
    * Applies entries that supersede the current ones, and local writes, in one durable batch.
-   * Parallel calls share a sync. Returns the entries that were applied; subscribers hear of them
+   * Parallel calls share a sync. Returns the entries that were applied; subscribers are notified
    * after the sync. With `sync: false`, as for progress facts, the batch is not flushed.
    * @throws AppError catalog_degraded when the disk refuses, catalog_unavailable after close
    */
@@ -113,7 +113,7 @@ export interface Catalog {
   stateHash(): string;
   table(name: LocalTableName): LocalTable;
   /**
-   * Finds an unreadable row of that id that no readable one has replaced. When a record is missing,
+   * Finds an unreadable row of that id that no readable row has replaced. When a record is missing,
    * check this before removing anything that the unreadable row may describe.
    */
   setAside(kind: EntryKind | LocalTableName, id: string): SetAside | undefined;

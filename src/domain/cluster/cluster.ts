@@ -1,7 +1,7 @@
 /**
  * Schemas of what members share about the cluster itself: its configuration with members and
- * voters, sessions and leaders, and the views of them. As in schema.ts, each schema validates,
- * gives the type and becomes part of openapi.json.
+ * voters, sessions and leaders, and the views of them. Each schema validates, gives the type and
+ * becomes part of openapi.json.
  */
 import { z } from "zod";
 
@@ -105,7 +105,7 @@ export const leaderSchema = z.looseObject({
 });
 export type LeaderRecord = z.infer<typeof leaderSchema>;
 
-/** Pseudo template id: its leader does the cluster's own periodic work. */
+/** Pseudo template id: its leader runs the cluster's maintenance. */
 export const CLUSTER_CHORES = "@cluster";
 
 /** A fact: how many sandboxes use a template on the node. The full list is fetched on demand. */

@@ -44,8 +44,8 @@ export interface RegisterRow {
   readonly accepted: Accepted;
   /**
    * Number of the voter configuration in which this voter accepted the value. Absent when the voter
-   * copied it from another one, or a lone node wrote it. Copies on a majority don't make a value
-   * chosen: a voter outside of that majority may hold a higher one.
+   * copied it from another voter, or a lone node wrote it. Copies on a majority don't make a value
+   * chosen: a voter outside of that majority may hold a value with a higher ballot.
    */
   readonly acceptedIn?: number;
 }

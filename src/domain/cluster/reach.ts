@@ -1,6 +1,6 @@
 /** Says which ports a node of a cluster has open, and what other hosts must be able to reach. */
 
-/** Artifacts are served this much above the port of the members' own connections. */
+/** Offset of the port for artifacts from the port of the members' own connections. */
 const SWARM_APART = 10;
 
 /** `/ip4/10.0.0.1/tcp/7331` as `10.0.0.1:7331`; other forms stay as they are. */

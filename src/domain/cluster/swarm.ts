@@ -126,9 +126,9 @@ const SCAN_CHUNKS = 8_192;
 
 /**
  * Picks up to `limit` missing chunks that pass `isWanted`, those held by the fewest peers first.
- * Equal ones come in random order, so that nodes asking at the same time ask for different ones.
- * Runs for each neighbour at each answer, so it only keeps the best candidates instead of sorting
- * them all.
+ * Equally rare chunks come in random order, so that nodes that fetch at the same time request
+ * different chunks. Runs for each neighbour at each response, so it only keeps the best candidates
+ * instead of sorting them all.
  */
 export function pickRarest(options: {
   readonly lacking: LackingChunks;
@@ -197,7 +197,7 @@ export class FreshPool {
 /** Seconds of data requested ahead per peer: enough to hide a round trip and a queue. */
 const OUTSTANDING_SECONDS = 0.5;
 const WINDOW_CHUNKS = { first: 4, least: 2, most: 256 } as const;
-/** Keeps an answer near 1 MiB, so that it does not block a shared connection for long. */
+/** Keeps a response near 1 MiB, so that it does not block a shared connection for long. */
 export const REQUEST_CHUNKS_MAX = 16;
 
 /** How many chunks may be outstanding at a peer that delivers at `rateBps` (undefined: unknown). */

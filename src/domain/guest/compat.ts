@@ -155,7 +155,7 @@ export function scanCompat(replica: Judged, node: Judge | undefined): Evaluated 
 }
 
 /**
- * Gives the versions that a READY replica of unknown origin takes over from its node. Undefined
+ * Gives the versions that a READY replica with unknown versions takes over from its node. Undefined
  * when it must not: a stale replica needs a redo, and an unknown version is no baseline.
  */
 export function adoptedBaseline(

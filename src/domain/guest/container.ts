@@ -1,4 +1,4 @@
-/** Shapes of what a template's container runs, in requests and in stored values. */
+/** Schemas of what a template's container runs, in requests and in stored values. */
 import { z } from "zod";
 
 const text = z.string().max(4_096);
@@ -8,7 +8,7 @@ const stringMap = z.record(shortText, text);
 /** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
 export const guestStartSchema = z.looseObject({
   command: z.string().optional(),
-  ready: z.string().optional().describe("repeated until it ends with 0"),
+  ready: z.string().optional().describe("repeated until it exits with 0"),
 });
 
 export const httpProbeSchema = z.strictObject({
@@ -16,7 +16,7 @@ export const httpProbeSchema = z.strictObject({
   path: text
     .startsWith("/")
     .optional()
-    .describe("must answer with a status from 200 to 399; without it, any answer is enough"),
+    .describe("must respond with a status from 200 to 399; if absent, any response is enough"),
   timeout_ms: z.number().int().min(100).max(600_000).default(30_000),
   period_ms: z.number().int().min(10).max(60_000).default(500),
   success_threshold: z.number().int().min(1).max(100).default(1),

@@ -2,10 +2,10 @@
 import { z } from "zod";
 
 /**
- * `exited`: its command ended, with `exit_code` or by `signal`. `out_of_memory`: the guest's kernel
- * ended the command for lack of memory. `powered_off`: a program in it switched it off.
- * `timed_out`: its time was over. `killed`: somebody deleted it, or ended its VM. `node_lost`: its
- * host went down with it. `unknown`: it ended by itself while nobody watched it.
+ * `exited`: its command exited, with `exit_code` or by `signal`. `out_of_memory`: the guest's
+ * kernel killed the command for lack of memory. `powered_off`: a program in it switched it off.
+ * `timed_out`: its timeout expired. `killed`: somebody deleted it, or killed its VM. `node_lost`:
+ * its host went down with it. `unknown`: it stopped by itself while no daemon was watching.
  */
 const SANDBOX_END_REASONS = [
   "exited",
@@ -20,7 +20,7 @@ const SANDBOX_END_REASONS = [
 export const sandboxEndSchema = z.looseObject({
   reason: z.enum(SANDBOX_END_REASONS),
   exit_code: z.number().int().optional(),
-  signal: z.number().int().optional().describe("the signal that ended its command"),
+  signal: z.number().int().optional().describe("the signal that killed its command"),
   detail: z.string().max(4_096).optional(),
   at: z.string(),
 });

@@ -9,7 +9,8 @@ const shortText = z.string().max(256);
 
 export const frozenSchema = z.looseObject({
   /**
-   * Generation of the template that uses these files. A redo asks for later ones, which are booted.
+   * Generation of the template that uses these files. A redo requests later generations, which are
+   * booted.
    */
   generation: z.number().int().nonnegative(),
   /** Template of the frozen sandbox; blank once these files are that template's own. */
@@ -50,7 +51,8 @@ export const frozenFor = (template: Holder, generation: number): Frozen | undefi
 
 /**
  * Explains why a guest frozen with those versions cannot resume on this host; undefined when it
- * can. An unknown version never fits, because resuming memory must not be a gamble.
+ * can. An unknown version never fits, because memory may only be resumed where that is known to
+ * work.
  */
 export function misfit(
   frozen: PublishedVersions & { readonly driver: string },

@@ -1,6 +1,4 @@
-/**
- * The port to what runs in a sandbox: its processes, files and local ports. A driver may have it.
- */
+/** The port to a sandbox's processes, files and local ports. Optional for drivers. */
 
 import type { GuestUse } from "./sandbox-stats.ts";
 
@@ -34,7 +32,7 @@ export interface ProcessOutput {
   readonly bytes: Uint8Array;
 }
 
-/** How a process ended: by itself with a code, or by a signal, whose number is then above 0. */
+/** How a process exited: by itself with a code, or by a signal, whose number is then above 0. */
 export interface ProcessEnd {
   readonly code: number;
   readonly signal: number;
@@ -43,7 +41,7 @@ export interface ProcessEnd {
 export interface OutputReader {
   /** @throws AppError sandbox_unavailable when the connection to the sandbox is lost */
   next(): Promise<IteratorResult<ProcessOutput, ProcessEnd>>;
-  /** Ends this reader. The process goes on, and what nobody reads is thrown away. */
+  /** Closes this reader. The process continues, and output that nobody reads is discarded. */
   leave(): void;
 }
 
@@ -53,14 +51,14 @@ export interface GuestProcess {
   readonly command: readonly string[];
   /** The note that was kept when it was started. */
   readonly note?: unknown;
-  /** Resolves when it has ended; undefined when the connection to the sandbox is lost. */
+  /** Resolves when the process has exited; undefined when the connection to the sandbox is lost. */
   readonly ended: Promise<ProcessEnd | undefined>;
   /**
    * Adds a reader of what it writes from now on. The slowest reader sets the pace of the process,
    * but not of others.
    */
   output(): OutputReader;
-  /** Resolves when the guest has room for more. False when the process has ended. */
+  /** Resolves when the guest can accept more. False when the process has exited. */
   write(input: Uint8Array): Promise<boolean>;
   endInput(): void;
   /** Sends a signal to the process, or also to those it has started. */
@@ -134,19 +132,19 @@ export interface FolderWatch {
 
 /** A connection to a port of the sandbox. */
 export interface GuestConnection {
-  /** Yields what the port sends, as fast as that is taken, until the port ends it. */
+  /** Yields what the port sends, at the reader's pace, until the port closes the connection. */
   output(): AsyncGenerator<Uint8Array, void>;
-  /** Resolves when the guest has room for more. False when the connection has ended. */
+  /** Resolves when the guest can accept more. False when the connection has ended. */
   write(bytes: Uint8Array): Promise<boolean>;
   endInput(): void;
   close(): void;
 }
 
-/** Every path is absolute. A missing one is refused with `file_not_found`. */
+/** Every path is absolute. A missing path is refused with `file_not_found`. */
 export interface GuestFolders {
   /**
    * Lists a folder, in the order of the paths.
-   * @param options.depth 1, the default, for the folder alone
+   * @param options.depth 1, the default, for the folder's own entries
    */
   list(path: string, options?: { depth?: number }): Promise<readonly GuestFile[]>;
   /**
@@ -156,7 +154,7 @@ export interface GuestFolders {
   make(path: string, options: { user: string }): Promise<boolean>;
   /** Renames a file or folder. It replaces a file that has the new name. */
   move(from: string, to: string): Promise<void>;
-  /** Removes a file, or a folder with everything in it. A missing one is no error. */
+  /** Removes a file, or a folder with everything in it. A missing path is not an error. */
   remove(path: string): Promise<void>;
   /**
    * Watches a folder for changes.
@@ -180,7 +178,7 @@ export interface GuestAccess {
   measure(): Promise<GuestUse>;
   accounts(): Promise<GuestAccounts>;
   /**
-   * Connects to a port from inside, so that also one of the sandbox's loopback is reached.
+   * Connects to a port from inside, so that ports on the sandbox's loopback can be reached too.
    * @throws AppError port_closed when nothing listens there
    */
   connect(port: number): Promise<GuestConnection>;
@@ -214,10 +212,10 @@ export interface GuestAccess {
    * @throws AppError file_not_found, file_failed
    */
   read(path: string): Promise<AsyncGenerator<Uint8Array, void>>;
-  /** Reads a file from a position on, and tells its whole size. @throws as `read` */
+  /** Reads a file from a position on, and reports its whole size. @throws as `read` */
   open(path: string, options?: { offset?: number }): Promise<GuestContent>;
   /**
-   * Writes a file and creates its folders. It replaces one that exists.
+   * Writes a file and creates its folders. Replaces an existing file.
    * @throws AppError file_failed
    */
   write(path: string, content: AsyncIterable<Uint8Array>, options: { user: string }): Promise<void>;

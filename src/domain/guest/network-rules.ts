@@ -1,7 +1,7 @@
 /**
  * Rules for what a sandbox may reach: how they are written, and how they work together. A
- * destination in `allow_out` is allowed; another one in `deny_out` is not; the rest is, unless
- * `allow_internet_access` is false, which means the same as `0.0.0.0/0` in `deny_out`.
+ * destination in `allow_out` is allowed; any other destination in `deny_out` is not; the rest is,
+ * unless `allow_internet_access` is false, which means the same as `0.0.0.0/0` in `deny_out`.
  */
 import { z } from "zod";
 import { AppError, type FieldProblem } from "../base/errors.ts";
@@ -131,8 +131,7 @@ export function networkProblems(
 }
 
 /**
- * Describes the network of a guest. Rules that are none, which earlier releases accepted, are left
- * out.
+ * Describes the network of a guest. Invalid rules, which earlier releases accepted, are left out.
  * @param isolate cuts the guest off from the network whatever its rules say
  */
 export function guestNetworkOf(
@@ -161,7 +160,7 @@ export function assertNetwork(config: NetworkConfig, parent = ""): void {
 
 /**
  * Explains which of a guest's rules are not applied on this node; blank if all are. Earlier
- * releases stored rules that are none.
+ * releases stored invalid rules.
  */
 export function networkWarning(
   config: NetworkConfig | undefined,
@@ -169,7 +168,7 @@ export function networkWarning(
   isolate = false,
 ): string {
   if (config === undefined) return "";
-  // The rootfs driver cuts nobody off either.
+  // The rootfs driver does not isolate guests either.
   const { isolated, network } = guestNetworkOf(config, isolate && driver.name !== "rootfs");
   const lost = networkProblems(config).filter(({ detail }) => detail !== WITHOUT_EFFECT);
   const isEnforced = network === undefined || driver.enforcesNetwork?.() === true;

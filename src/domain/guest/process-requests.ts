@@ -15,7 +15,11 @@ export const environmentSchema = z.record(
 );
 
 export const startProcessSchema = z.strictObject({
-  command: z.array(z.string().max(TEXT)).min(1).max(10_000).describe("the program and its words"),
+  command: z
+    .array(z.string().max(TEXT))
+    .min(1)
+    .max(10_000)
+    .describe("the program and its arguments"),
   env: environmentSchema.optional().describe("added to the sandbox's environment"),
   user: z
     .string()
@@ -43,7 +47,7 @@ export const processEventSchema = z.object({
   stdout: z.string().optional(),
   stderr: z.string().optional(),
   exited: z
-    .object({ code: z.number(), signal: z.number().describe("0 if it ended by itself") })
+    .object({ code: z.number(), signal: z.number().describe("0 if it exited normally") })
     .optional(),
   error: z.object({ code: z.string(), detail: z.string() }).optional(),
 });

@@ -1,8 +1,8 @@
-/** Recognises commands that only wait for somebody to type, and end at once without a terminal. */
+/** Recognises commands that only wait for somebody to type, and exit at once without a terminal. */
 
 const PROMPTS = /^(?:.*\/)?(?:(?:ba|da|z|a)?sh|python[\d.]*|node|irb|php|julia|R)$/;
 const PROMPT_OPTIONS = ["-i", "-l", "--login", "-a"];
-/** Programs that become the one that they are given. */
+/** Wrappers that execute the program in their arguments. */
 const STARTERS = /^(?:.*\/)?(?:docker-entrypoint\.sh|tini|dumb-init)$/;
 
 /** @param words a program and its arguments */

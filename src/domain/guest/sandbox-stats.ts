@@ -12,7 +12,7 @@ export const sandboxStatsSchema = z.object({
   memory_host_bytes: bytes
     .optional()
     .describe("memory on the host; what several sandboxes share is divided among them"),
-  memory_total_bytes: bytes.describe("as the sandbox sees it, as all that follows"),
+  memory_total_bytes: bytes.describe("as seen in the sandbox, like the following fields"),
   memory_used_bytes: bytes.optional(),
   memory_cache_bytes: bytes.optional(),
   disk_total_bytes: bytes.optional(),
@@ -25,10 +25,15 @@ export type SandboxStats = z.infer<typeof sandboxStatsSchema>;
 
 /** Resources of the host that a sandbox takes. */
 export interface DriverUse {
-  /** Processor time since the start of its process. Absent without a process, as the next one. */
+  /**
+   * Processor time since the start of its process. Absent without a process, like `memoryBytes`.
+   */
   readonly cpuMs?: number;
   readonly memoryBytes?: number;
-  /** The part of it that no other sandbox shares, and that another sandbox would need as well. */
+  /**
+   * The part of that memory that no other sandbox shares, and that another sandbox would need as
+   * well.
+   */
   readonly ownMemoryBytes?: number;
   readonly diskBytes: number;
 }

@@ -54,7 +54,7 @@ export const createVolumeSchema = z.strictObject({
     .min(VOLUME_BYTES.least)
     .max(VOLUME_BYTES.most)
     .optional()
-    .describe("most that it can hold, 10 GiB by default; it takes space only as it is filled"),
+    .describe("maximum size, 10 GiB by default; it takes space only as it is filled"),
 });
 export type CreateVolumeRequest = z.infer<typeof createVolumeSchema>;
 

@@ -1,7 +1,7 @@
 /**
  * The rules of a node for the images that it may use: named registries, digests instead of tags,
- * and keys that must have signed an image. Patterns are read here; signatures are checked where
- * the registry is asked.
+ * and keys that must have signed an image. Patterns are read here; signatures are checked by the
+ * registry client.
  */
 import { AppError } from "../base/errors.ts";
 import { splitLocalImage, type LocalImageKind } from "./local-image.ts";
@@ -41,7 +41,7 @@ export interface ImagePolicy {
   readonly keys: readonly KeyRule[];
 }
 
-/** The configuration's keys for it. */
+/** The configuration keys of the policy. */
 export interface PolicyConfig {
   readonly image_registries: readonly string[];
   readonly image_digests: "optional" | "required";

@@ -87,7 +87,7 @@ export interface ImageSource {
   ): Promise<ResolvedImage>;
 }
 
-/** Files to add to the image's root filesystem. */
+/** Files to inject into the image's root filesystem. */
 export interface BakeInputs {
   /** PEM of the CubeEgress root CA; absent when it is not requested. */
   readonly caPem?: Uint8Array;

@@ -1,4 +1,4 @@
-/** Conditions that need an operator: each with its cause and the next step. */
+/** Problems that need an operator: each with its cause and the next step. */
 import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
@@ -138,14 +138,14 @@ function noQuorum({ quorum, members, cluster_id }: ClusterView): readonly Attent
   ];
 }
 
-/** Advises on a driver that does not answer. */
+/** Advises on a driver that does not respond. */
 export const driverAdvice = (driver: string): string =>
   driver === "qemu"
     ? "install what is missing, and the node recovers by itself; if this host is to run no more " +
       'guests, delete its sandboxes and set driver = "rootfs"'
     : "repair its executable, then check it with `templatecenter runtime check`";
 
-/** Reports a driver that does not answer, or a host without one unless that is configured. */
+/** Reports a driver that does not respond, or a host without a driver unless that is configured. */
 export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly Attention[] {
   const { node_id: subject, started_at, driver, driver_error, driver_detail } = node;
   const about = { subject, kind: "node" } as const;
@@ -176,7 +176,7 @@ const REFUSES = {
 /** Reports a disk that is nearly full, or cannot be written. */
 export function storageAttention({ node_id, storage }: NodeFact): readonly Attention[] {
   const { mode, write_error, last_error } = storage;
-  // Before the first look at the disk nothing is wrong yet.
+  // Before the first check of the disk nothing is wrong yet.
   if (mode === "healthy" || (mode === "unknown" && last_error === "")) return [];
   return [
     {

@@ -1,4 +1,4 @@
-/** Answers of garbage collection: why something is kept or missing, and what would be removed. */
+/** Responses of garbage collection: why something is kept or missing, and what would be removed. */
 import { z } from "zod";
 import { ARTIFACT_STATUSES } from "../records/artifact.ts";
 import { evictionSchema } from "../node/eviction.ts";
@@ -50,7 +50,7 @@ export const templateWhySchema = z.object({
   artifact_status: text,
   /** References that prevent its deletion. */
   references: z.array(z.object({ kind: z.enum(["job", "sandbox"]), id: text, node_id: text })),
-  /** Nodes that did not answer. Whatever they may hold counts as in use. */
+  /** Nodes that did not respond. Whatever they may hold counts as in use. */
   unanswered: z.array(z.object({ node_id: text, reason: text })),
   nodes: z.array(
     z.object({
@@ -105,7 +105,7 @@ export const unusableSchema = z.object({
 });
 export type Unusable = z.infer<typeof unusableSchema>;
 
-/** Files that one node could do without. */
+/** Reclaimable space on one node. */
 export const wasteSchema = z.object({
   orphans: z.array(orphanSchema),
   /** Absent from nodes of earlier releases. */

@@ -1,4 +1,4 @@
-/** Requests and answers of compat scans, and of taking over a node's versions as baseline. */
+/** Requests and responses of compat scans, and of taking over a node's versions as baseline. */
 import { z } from "zod";
 
 const id = z.string().trim().min(1, "must not be blank").max(256);

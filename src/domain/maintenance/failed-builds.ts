@@ -1,4 +1,4 @@
-/** Finds failed templates and snapshots, and those of them that a later build has made good. */
+/** Finds failed templates and snapshots, and those of them that a later build has superseded. */
 import type { TemplateInfo } from "../records/template-schema.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import type { Attention } from "../records/responses.ts";
@@ -15,7 +15,7 @@ export type Build = Pick<
   | "origin_sandbox_id"
   | "created_at"
 > & {
-  /** The rest, which is read only of failed ones. */
+  /** The rest, which is read only for failed builds. */
   view(): TemplateInfo;
 };
 

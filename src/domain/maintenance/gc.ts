@@ -32,7 +32,7 @@ export interface ReferenceRecords {
 
 const ARTIFACT_ANNOTATION = "cube.master.rootfs.artifact.id";
 
-/** Records never change, and each collection step looks at all of them. */
+/** Records never change, and each collection step scans all of them. */
 const NAMED = new WeakMap<TemplateRecord, readonly string[]>();
 
 /** Lists the artifacts that a template uses: its own, its frozen files and its stored request's. */

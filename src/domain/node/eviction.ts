@@ -1,7 +1,7 @@
 /** Chooses which data to delete first when a disk is short of space. Pure. */
 import { z } from "zod";
 
-/** A copy that its node could do without. */
+/** A copy whose space its node could reclaim. */
 export const evictionSchema = z.object({
   node_id: z.string(),
   artifact_id: z.string(),

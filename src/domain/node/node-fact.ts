@@ -19,13 +19,15 @@ export const nodeFactSchema = z.looseObject({
   warm: z.boolean().optional(),
   driver: shortText.describe("qemu, rootfs or exec"),
   driver_detail: text,
-  driver_error: text.optional().describe("why the driver does not answer; absent while it does"),
+  driver_error: text.optional().describe("why the driver does not respond; absent while it does"),
   guest_image_version: shortText,
   agent_version: shortText,
   guest_versions: z
     .object({ guest_image_version: shortText, agent_version: shortText })
     .optional()
-    .describe("the same two versions, while members of the previous release must not see them"),
+    .describe(
+      "guest image and agent version, while members of the previous release must not see them",
+    ),
   kernel_version: shortText,
   versions_extra: z.record(shortText, text),
   /** Least time between two automatic rebuilds of its stale replicas; absent: none are rebuilt. */
@@ -33,23 +35,23 @@ export const nodeFactSchema = z.looseObject({
   /** Oldest and newest wire version that it supports. */
   wire: z.object({ min: z.number().int(), max: z.number().int() }).optional(),
   record_level: z.number().int().optional().describe("level of the records it reads; absent: 1"),
-  certificate_ends_at: shortText.optional().describe("when the certificate for HTTPS ends"),
+  certificate_ends_at: shortText.optional().describe("when the certificate for HTTPS expires"),
   cpu_count: z.number().int().positive(),
   memory_bytes: z.number().nonnegative(),
   storage: storageSchema,
   /** The configured retention; absent when it is off. */
   retention: z.object({ keep_last: z.number(), unused_ttl_ms: z.number() }).optional(),
   /**
-   * The same for nodes that announce a deletion before it. Earlier releases delete at once and only
-   * read `retention`. A cluster with one of these nodes looks to them as if it had no retention, so
-   * they delete nothing.
+   * The configured retention of nodes that announce deletions in advance. Earlier releases delete
+   * at once and only read `retention`. A cluster with one of these nodes looks to them as if it had
+   * no retention, so they delete nothing.
    */
   retention_rule: z
     .looseObject({ keep_last: z.number(), unused_ttl_ms: z.number(), grace_ms: z.number() })
     .optional(),
   audit_head: auditHeadSchema
     .optional()
-    .describe("end of its audit trail some time ago, for other nodes to note"),
+    .describe("end of its audit trail some time ago, for other nodes to record"),
   p2p_addresses: z
     .array(z.string().max(1_024))
     .max(32)

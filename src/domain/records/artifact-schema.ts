@@ -22,7 +22,7 @@ export const artifactRecordSchema = z.looseObject({
   artifact_id: shortText,
   template_spec_fingerprint: shortText,
   /**
-   * Equal for artifacts with equal bytes: derived from the image's digest and the baked-in files.
+   * Equal for artifacts with equal bytes: derived from the image's digest and the injected files.
    */
   build_key: shortText,
   source_image_ref: text,
@@ -76,10 +76,10 @@ export const artifactInfoSchema = artifactRecordSchema.omit({ download_token: tr
   disk_bytes: z
     .number()
     .optional()
-    .describe("what it takes on the disk of the answering node, if it is there"),
+    .describe("what it takes on the disk of the responding node, if it is there"),
   provenance_status: z
     .enum(PROVENANCE_STATUSES)
     .optional()
-    .describe("who signed the provenance; only where one artifact is asked for"),
+    .describe("who signed the provenance; only when a single artifact is requested"),
 });
 export type ArtifactInfo = z.infer<typeof artifactInfoSchema>;

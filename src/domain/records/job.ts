@@ -87,7 +87,7 @@ export function reachedPercent(job: {
   return job.phases.length === 0 ? 0 : Math.min(job.progress, PHASE_START_PERCENT[job.phase]);
 }
 
-/** Operations on a snapshot at the node of its sandbox, and the words for their success. */
+/** Operations on a snapshot at the node of its sandbox, and the messages for their success. */
 const SNAPSHOT_OUTCOMES: Readonly<Partial<Record<(typeof JOB_OPERATIONS)[number], string>>> = {
   SNAPSHOT_CREATE: "snapshot taken",
   SNAPSHOT_ROLLBACK: "sandbox rolled back",

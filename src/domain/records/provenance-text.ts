@@ -1,4 +1,4 @@
-/** Words for an artifact's origin, on the command line and on the page. */
+/** Describes an artifact's provenance, on the command line and on the page. */
 interface Shown {
   readonly provenance?:
     { readonly node_id: string; readonly built_at: string; readonly key: string } | undefined;

@@ -1,4 +1,4 @@
-/** Answers of the daemon's queries that combine several records or nodes. */
+/** Responses to the daemon's queries that combine several records or nodes. */
 import type { JobLogLine } from "../base/event.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { RuntimeRef } from "./runtime-ref.ts";
@@ -22,7 +22,7 @@ export interface Overview {
   readonly sandboxes: number;
   readonly active_jobs: readonly JobInfo[];
   /**
-   * Conditions that need an operator: no quorum, dead members, lasting divergence, stale or failed
+   * Problems that need an operator: no quorum, dead members, lasting divergence, stale or failed
    * templates and snapshots, low disk space, a driver that cannot run.
    */
   readonly attention: readonly Attention[];
@@ -31,7 +31,7 @@ export interface Overview {
 }
 
 export interface Attention {
-  /** Id of what the condition is about. */
+  /** Id of what the problem is about. */
   readonly subject: string;
   /** Its name, if it has one. */
   readonly name?: string;
@@ -45,9 +45,9 @@ export interface Attention {
 /** Runtime refs found on all nodes. */
 export interface RuntimeRefList {
   readonly items: readonly RuntimeRef[];
-  /** Number of all refs, including those that a node has but does not list in its answer. */
+  /** Number of all refs, including those that a node has but does not list in its response. */
   readonly count: number;
-  /** Nodes that did not answer. Whatever they may hold counts as in use. */
+  /** Nodes that did not respond. Whatever they may hold counts as in use. */
   readonly unanswered: readonly { readonly node_id: string; readonly reason: string }[];
 }
 
@@ -60,6 +60,6 @@ export interface JobLogPage {
    * here.
    */
   readonly read_to: string;
-  /** Nodes that have more lines but did not answer. */
+  /** Nodes that have more lines but did not respond. */
   readonly unanswered: readonly { readonly node_id: string; readonly reason: string }[];
 }

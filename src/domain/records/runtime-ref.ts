@@ -1,6 +1,6 @@
 /**
  * Runtime refs: "this sandbox runs on that snapshot's memory". The sandbox's own node stores the
- * ref and is its only writer. Other nodes know a summary, the fact `refs`, and ask for the details.
+ * ref and is its only writer. Other nodes know a summary, the fact `refs`, and request the details.
  * Here "snapshot" includes templates, because their sandboxes run on a snapshot as well.
  */
 import { z } from "zod";
@@ -67,7 +67,7 @@ export const RELEASE_REASONS = {
   destroyed: "sandbox destroyed",
 } as const;
 
-/** The place and time that a node adds to a request. */
+/** The location and time that a node adds to a request. */
 export interface RefContext {
   readonly nodeId: string;
   readonly nodeIp: string;

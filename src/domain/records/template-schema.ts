@@ -93,7 +93,7 @@ export const templateRecordSchema = z.looseObject({
   artifact_released: z.boolean().optional(),
   /** Imported from a file: there may be no image to rebuild it from. */
   imported_at: rfc3339.optional(),
-  /** Number of the attempt at its replicas. A node rebuilds a replica with a lower one. */
+  /** Number of the attempt at its replicas. A node rebuilds a replica of a lower generation. */
   generation: z.number().int().nonnegative(),
   /** Overrides `generation` for single nodes. */
   generations: z.record(shortText, z.number().int().nonnegative()).optional(),
@@ -102,7 +102,8 @@ export const templateRecordSchema = z.looseObject({
   /** Node ids or addresses that may hold it; empty for every node, including later members. */
   distribution_scope: z.array(shortText).optional(),
   /**
-   * Epoch of the leader that wrote the record last. A leader with a lower one must not write it.
+   * Epoch of the leader that wrote the record last. A leader with a lower epoch must not write the
+   * record.
    */
   epoch: z.number().int().nonnegative().optional(),
   /** While DELETING: the node that deletes it, the attempt, and the status to return to. */
@@ -149,7 +150,7 @@ export const templateInfoSchema = z.object({
   artifact_disk_bytes: z
     .number()
     .optional()
-    .describe("what the root filesystem takes on the disk of the answering node, if it is there"),
+    .describe("what the root filesystem takes on the disk of the responding node, if it is there"),
   replicas: z.array(replicaSchema),
   desired_nodes: z.array(z.string()),
   cube_egress_ca_baked: z.boolean(),

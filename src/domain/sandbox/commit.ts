@@ -1,6 +1,6 @@
 /**
- * Commit: a running sandbox becomes a template. Its own node freezes it and publishes
- * what it froze; from then on the template's leader carries the job like any other's.
+ * Commit: a running sandbox becomes a template. The sandbox's node freezes it and publishes the
+ * files; from then on the template's leader runs the job like any other.
  */
 import { z } from "zod";
 import { sortKeys } from "../records/artifact.ts";
@@ -21,7 +21,7 @@ import { isSnapshotJob } from "./snapshot.ts";
 const { display_name, labels, distribution_scope } = createFromImageSchema.shape;
 
 export const commitTemplateSchema = z.strictObject({
-  /** A second request with the same id and content is answered with the same job. */
+  /** A second request with the same id and content gets the same job. */
   request_id: z.string().trim().min(1, "requestID is required").max(256).optional(),
   sandbox_id: z.string().trim().min(1, "must not be blank").max(256),
   display_name,
@@ -29,8 +29,8 @@ export const commitTemplateSchema = z.strictObject({
   distribution_scope,
   create_request: sandboxRequestSchema
     .optional()
-    .describe("what its sandboxes are started with, over what this one was started with"),
-  wait: z.boolean().optional().describe("accepted and ignored: waiting is the client's poll"),
+    .describe("create request of the template's sandboxes; overrides this sandbox's request"),
+  wait: z.boolean().optional().describe("accepted and ignored: clients poll the job instead"),
 });
 export type CommitTemplateRequest = z.infer<typeof commitTemplateSchema>;
 
@@ -44,7 +44,7 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
     })),
   ]);
 
-/** As it is stored and compared: nothing that is made up for each request is in it. */
+/** Returns the form that is stored and compared: without request ids and `wait`. */
 export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequest {
   const { request_id: _id, wait: _wait, ...stored } = request;
   const own = { ...stored.create_request };
@@ -59,21 +59,24 @@ export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequ
 export const commitOf = (job: JobRecord): CommitTemplateRequest =>
   commitTemplateSchema.parse(job.commit);
 
-/** Everything of the sandbox is published: the rest is as with any template. */
+/**
+ * Reports whether the sandbox's files are published. The job then continues like any template job.
+ */
 export const isCommitFrozen = (job: JobRecord): boolean =>
   job.operation === "COMMIT" && job.artifact_status === "READY";
 
-/** Carried out by the sandbox's own node. */
+/** Reports whether the sandbox's own node runs the job. */
 export const isSandboxJob = (job: JobRecord): boolean =>
   isSnapshotJob(job) || (job.operation === "COMMIT" && !isCommitFrozen(job));
 
-/** Carried out by whoever leads the template. */
+/** Reports whether the template's leader runs the job. */
 export const isTemplateJob = (job: JobRecord): boolean =>
   ["CREATE", "REDO", "IMPORT", "BUILD"].includes(job.operation) || isCommitFrozen(job);
 
 /**
- * The job of an earlier request with the same id stands for this one as well.
- * @throws AppError request_id_conflict when that asked for something else
+ * Checks that a repeated request id comes with the same request, so that the earlier job can be
+ * returned.
+ * @throws AppError request_id_conflict when the earlier request was different
  */
 export function assertSameCommit(earlier: JobRecord, wanted: JobRecord): void {
   if (JSON.stringify(earlier.commit) === JSON.stringify(wanted.commit)) return;
@@ -98,7 +101,7 @@ export function committedSpec(spec: SandboxRequest, templateId: string): Sandbox
   return { ...kept, template_id: templateId, annotations };
 }
 
-/** The same with the artifact in every place that names one. */
+/** Returns the create request with this artifact in every field that names an artifact. */
 export function withArtifact(
   spec: SandboxRequest,
   artifact: Pick<

@@ -1,6 +1,7 @@
 /**
  * Delivers a snapshot to other nodes on demand: which node carries the delivery out, which nodes
- * receive it, and what prevents a node from it as far as that is known before copying. Pure.
+ * receive it, and what prevents a node from receiving it, as far as that is known before copying.
+ * Pure.
  */
 import { z } from "zod";
 import { hasVersions } from "../guest/compat.ts";
@@ -46,15 +47,15 @@ export interface DeliveryPlan {
   readonly carrier: string;
   /** Nodes that should hold the snapshot, including those that already do; sorted. */
   readonly targets: string[];
-  /** Nodes that cannot receive it now. Only filled when all nodes were asked for. */
+  /** Nodes that cannot receive it now. Only filled when all nodes were requested. */
   readonly skipped: Refused[];
 }
 
 /**
  * @param asked ids or addresses; empty for all nodes
  * @throws AppError snapshot_not_found, snapshot_deleting, wrong_status,
- *   template_has_no_ready_replica, node_not_found. If nodes that were asked for cannot have it, the
- *   error names them all and has the code of the first: peer_unreachable, invalid_request,
+ *   template_has_no_ready_replica, node_not_found. If requested nodes cannot receive the snapshot,
+ *   the error names them all and has the code of the first: peer_unreachable, invalid_request,
  *   snapshot_incompatible, storage_not_writable, disk_space_low
  */
 export function planDelivery(sight: DeliverySight, asked: readonly string[]): DeliveryPlan {

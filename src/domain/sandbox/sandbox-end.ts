@@ -1,4 +1,4 @@
-/** Says why sandboxes end, in words for people. */
+/** Describes for users why a sandbox ended. */
 import type { SandboxEnd } from "../guest/end-reason.ts";
 
 const END_TEXTS = {

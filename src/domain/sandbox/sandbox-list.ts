@@ -26,7 +26,7 @@ export interface SandboxFilter {
 export interface SandboxPage {
   readonly items: readonly SandboxInfo[];
   readonly next_token?: string;
-  /** Nodes that did not answer. They may have more sandboxes. */
+  /** Nodes that did not respond. They may have more sandboxes. */
   readonly unanswered?: readonly { readonly node_id: string; readonly reason: string }[];
 }
 

@@ -1,4 +1,4 @@
-/** Requests and answers about pausing, resuming and copying sandboxes. */
+/** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
 import { sandboxSchema, sandboxTimeoutS, publicPorts, sandboxLifeFields } from "./sandbox.ts";
 import { environmentSchema } from "../guest/process-requests.ts";
@@ -19,7 +19,7 @@ export interface ResumedSandbox {
   readonly resumed: boolean;
 }
 
-/** Copies that one request may ask for. */
+/** Maximum number of copies in one request. */
 export const MAX_FORKS = 100;
 
 export const forkSandboxSchema = z.strictObject({

@@ -1,4 +1,4 @@
-/** A sandbox as its own node describes it, and the requests about its life. */
+/** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
@@ -21,11 +21,11 @@ export const sandboxMachine = defineMachine("sandbox", {
 });
 
 const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
-/** A year. A longer time is as good as none. */
+/** Longest timeout: a year. */
 const MAX_SANDBOX_TIMEOUT_S = 366 * 24 * 3_600;
 export const sandboxTimeoutS = z.number().int().min(0).max(MAX_SANDBOX_TIMEOUT_S);
 
-/** Fields of a start request that decide how long the sandbox lives. */
+/** Fields of a start request that control the sandbox's lifecycle. */
 export const sandboxLifeFields = {
   name: z
     .string()
@@ -35,11 +35,11 @@ export const sandboxLifeFields = {
   timeout_s: sandboxTimeoutS
     .min(1)
     .optional()
-    .describe("seconds after which the sandbox ends; without it, it has no end"),
+    .describe("seconds after which the sandbox ends; default: no timeout"),
   on_timeout: z
     .enum(TIMEOUT_ACTIONS)
     .optional()
-    .describe("stop deletes it when its time is over (default); pause keeps its memory and disk"),
+    .describe("at the timeout, stop deletes the sandbox (default); pause keeps memory and disk"),
   auto_resume: z
     .boolean()
     .optional()
@@ -76,7 +76,7 @@ export const sandboxSchema = z.looseObject({
   token_id: shortText.optional().describe("access token that started it"),
   trace_id: traceIdSchema.optional(),
   timeout_s: sandboxTimeoutS.optional(),
-  end_at: z.string().optional().describe("when its time is over; absent while it is paused"),
+  end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
   on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
   auto_resume: z.boolean().optional(),
   paused_at: z.string().optional(),
@@ -97,7 +97,10 @@ export const sandboxSchema = z.looseObject({
 });
 export type SandboxInfo = z.infer<typeof sandboxSchema>;
 
-/** Secrets of one sandbox, which open only that one. Never part of what other nodes learn. */
+/**
+ * Secrets of one sandbox, which give access only to that sandbox. Never part of what other nodes
+ * learn.
+ */
 export interface SandboxTokens {
   /** For envd's protocol: processes and files. */
   readonly envd: string;
@@ -105,15 +108,15 @@ export interface SandboxTokens {
   readonly traffic: string;
 }
 
-/** The port at which each sandbox answers envd's protocol. */
+/** The port at which each sandbox serves envd's protocol. */
 export const ENVD_PORT = 49_983;
 
 export const sandboxTimeoutSchema = z.strictObject({
-  timeout_s: sandboxTimeoutS.nullable().describe("seconds from now; null: it has no end"),
+  timeout_s: sandboxTimeoutS.nullable().describe("seconds from now; null: no timeout"),
   extend_only: z.boolean().optional().describe("never moves the end to an earlier time"),
 });
 export type SandboxTimeoutRequest = z.infer<typeof sandboxTimeoutSchema>;
 
-/** Seconds until the time is over, as an RFC 3339 time. Undefined without a timeout. */
+/** Returns when the timeout expires, as an RFC 3339 time. Undefined without a timeout. */
 export const endAfter = (nowMs: number, timeoutS: number | undefined): string | undefined =>
   timeoutS === undefined ? undefined : new Date(nowMs + timeoutS * 1_000).toISOString();

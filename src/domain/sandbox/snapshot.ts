@@ -156,8 +156,8 @@ export function snapshotInfo(
 export const SNAPSHOT_PAGE = { standard: 20, most: 100 } as const;
 
 /**
- * Makes the test for a list of snapshots. Those in deletion are only included when the filter asks
- * for their status.
+ * Makes the test for a list of snapshots. Those in deletion are only included when the filter names
+ * their status.
  * @throws AppError invalid_request for an unknown status
  */
 export function snapshotFilter(filter: SnapshotFilter): (record: TemplateRecord) => boolean {
@@ -181,8 +181,8 @@ const payloadOf = (job: JobRecord): string =>
   );
 
 /**
- * Checks that a repeated request id comes with the same request, so that the earlier job answers
- * it.
+ * Checks that a repeated request id comes with the same request, so that the earlier job can be
+ * returned.
  * @throws AppError request_id_conflict when the earlier request was different
  */
 export function assertSameRequest(earlier: JobRecord, wanted: JobRecord): void {
@@ -196,7 +196,7 @@ export function assertSameRequest(earlier: JobRecord, wanted: JobRecord): void {
 
 /**
  * Allows one create or rollback at a time per sandbox and one operation at a time per snapshot. A
- * delivery only reads frozen data, so it conflicts with other deliveries alone.
+ * delivery only reads frozen data, so it conflicts only with other deliveries.
  * @throws AppError snapshot_operation_in_progress
  */
 export function assertNoOther(jobs: Iterable<JobRecord>, wanted: JobRecord): void {

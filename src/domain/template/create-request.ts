@@ -40,11 +40,11 @@ export interface CreateRequestInput {
   readonly artifactSizeBytes: number;
   readonly image: ImageConfig;
   readonly request: CreateFromImageRequest;
-  /** The template is from a release whose guests ran as root with the image's arguments. */
+  /** The template is from a legacy release whose guests ran as root with the image's arguments. */
   readonly isFormer?: boolean;
 }
 
-/** Reports whether the request is from such a release. New ones always name a user. */
+/** Reports whether the request is from such a legacy release. New requests always name a user. */
 export const isFormerRequest = (request: SandboxRequest | undefined): boolean => {
   const container = request?.containers?.find((found) => found !== null);
   return container !== undefined && container.security_context?.["user"] === undefined;

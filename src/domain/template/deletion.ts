@@ -1,14 +1,17 @@
 /**
- * Deletion in two steps: the record says DELETING, then every node that may give a
- * runtime ref is fenced. A ref that there is lifts the claim again; without one the record goes.
- * Pure: each step is decided inside the record's quorum change, so that of several deleters and
- * users one wins.
+ * Deletion in two steps: the record says DELETING, then every node that may grant a runtime ref is
+ * fenced. An existing ref lifts the claim again; without refs the record is deleted. Pure: each
+ * step is decided inside the record's quorum change, so that of several deleters and users one
+ * wins.
  */
 import { AppError, type ErrorCode } from "../base/errors.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { templateMachine } from "../records/template.ts";
 
-/** One attempt to delete; ids are never used again, so that a late step of another is noticed. */
+/**
+ * One attempt to delete; ids are never used again, so that a late step of another attempt is
+ * noticed.
+ */
 export interface DeletionClaim {
   readonly id: string;
   readonly node_id: string;
@@ -33,10 +36,10 @@ export function assertUnprotected(
 }
 
 /**
- * The record as DELETING under this claim. One that somebody else deletes is taken over when
+ * Returns the record as DELETING under this claim. Another node's deletion is taken over when
  * `isAtWork` says that nobody carries that attempt out any more.
- * @throws AppError template_attempt_in_progress: it is being made, or deleted by somebody at work;
- *   template_protected, forced or not
+ * @throws AppError template_attempt_in_progress: the template is being created, or another deletion
+ *   is in progress; template_protected, forced or not
  */
 export function claimDeletion(
   record: TemplateRecord,

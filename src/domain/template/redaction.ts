@@ -1,10 +1,10 @@
 /**
- * Hides what only the owner of a template should know: values of environment variables and
+ * Redacts what only the owner of a template should know: values of environment variables and
  * annotations, and passwords. Names stay, so that a reader sees that there is a value. Pure.
  */
 import { ANNOTATIONS } from "./create-request.ts";
 
-/** Stands for a hidden value. */
+/** Placeholder for a redacted value. */
 export const HIDDEN = "(hidden)";
 
 /** Annotations that this product writes itself. They hold ids, digests and sizes. */
@@ -16,8 +16,8 @@ const SECRET_NAME =
 const NO_SECRETS = new Set(["next_token"]);
 
 /**
- * Fields with texts that may quote a value: the last words of a guest, or a command line. Names and
- * references stay as they are, because a version or a word is a value in many images.
+ * Fields with texts that may quote a value: the last output of a guest, or a command line. Names
+ * and references stay as they are, because a version or a word is a value in many images.
  */
 const QUOTING = new Set([
   ...["last_error", "error_message", "error", "message", "detail", "warning", "note"],
@@ -28,7 +28,7 @@ const QUOTING = new Set([
 const LEAST_LENGTH_IN_TEXTS = 6;
 
 interface Rules {
-  /** Replaces a value that is hidden wherever it is. */
+  /** Replaces a value that is always redacted. */
   readonly value: (text: string) => string;
   /** Replaces a text about that template that may quote a value. */
   readonly text: (text: string, templateId: string) => string;
@@ -80,7 +80,7 @@ function walk(value: unknown, rules: Rules, templateId: string, mayQuote = true)
   return mapFields(value, (one, name) => field(name, one, rules, id));
 }
 
-/** Lists the values that `hideValues` hides. */
+/** Lists the values that `hideValues` redacts. */
 export function valuesIn(value: unknown): string[] {
   const found = new Set<string>();
   const note = (text: string): string => {

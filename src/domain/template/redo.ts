@@ -145,7 +145,10 @@ export interface RedoPlan {
   readonly jobId: string;
   readonly mode: RedoMode;
   readonly targets: readonly string[];
-  /** Higher than all earlier ones. Stored in the job, so that a resumed run uses the same. */
+  /**
+   * Higher than all earlier ones. Stored in the job, so that a resumed run uses the same
+   * generation.
+   */
   readonly generation: number;
 }
 
@@ -161,7 +164,7 @@ export function nextRedoGeneration(
   return latest + 1;
 }
 
-/** Asks the targets for the new generation. Applying it twice has no further effect. */
+/** Assigns the new generation to the targets. Applying it twice has no further effect. */
 export function applyRedo(template: TemplateRecord, plan: RedoPlan, at: string): TemplateRecord {
   const { generations: before = {}, artifact_released: _used, ...rest } = template;
   const desired = [...new Set([...template.desired_nodes, ...plan.targets])].sort();
@@ -186,8 +189,8 @@ export function applyRedo(template: TemplateRecord, plan: RedoPlan, at: string):
 }
 
 /**
- * Cleans up after a failed redo: each node that still has its old replica is asked for that
- * generation again instead of the new one.
+ * Cleans up after a failed redo: each node that still has its old replica is assigned that
+ * replica's generation again instead of the new generation.
  */
 export function giveUpRedo(
   template: TemplateRecord,
@@ -202,7 +205,7 @@ export function giveUpRedo(
   return Object.keys(generations).length === 0 ? template : { ...template, generations };
 }
 
-/** Removes the frozen files from the record once no node is asked for a replica of them. */
+/** Removes the frozen files from the record once no node should hold a replica of them. */
 export function dropUnused(template: TemplateRecord): TemplateRecord {
   const { frozen, ...rest } = template;
   const isUsed = template.desired_nodes.some(

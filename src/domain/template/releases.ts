@@ -28,8 +28,8 @@ export function assertAllReadBuilds(nodes: readonly Node[]): void {
 }
 
 /**
- * Gives a probe without a path the one that nodes of level 1 insert when they read it, as long as
- * there are any. Nodes would otherwise hold different values under one version.
+ * Gives a probe without a path the default path that nodes of level 1 insert when they read it, as
+ * long as there are any. Nodes would otherwise hold different values under one version.
  */
 export function withCommonProbe(
   request: CreateFromImageRequest,
@@ -42,9 +42,9 @@ export function withCommonProbe(
 }
 
 /**
- * Moves the versions of the guest files to where nodes of level 1 don't look, as long as there are
- * any. They take every replica from other files for stale and refuse to resolve to it, although
- * this release runs it. Blank versions are unknown to them, which they accept.
+ * Moves the versions of the guest files to a field that nodes of level 1 don't read, as long as
+ * there are any. They take every replica from other files for stale and refuse to resolve to it,
+ * although this release runs it. Blank versions are unknown to them, which they accept.
  */
 export function hideGuestVersions(fact: NodeFact, nodes: readonly Node[]): NodeFact {
   const isMixed = nodesBelow(nodes, 2).some((id) => id !== fact.node_id);

@@ -99,7 +99,7 @@ export const isReadyOnlyAt = (nodeId: string, { kind, replicas }: TemplateInfo):
   );
 
 /**
- * Computes the cost as the answering node sees it.
+ * Computes the cost as the responding node sees it.
  * @param templates at least all those that are ready only at the node
  */
 export function removalCost(

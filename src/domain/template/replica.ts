@@ -1,7 +1,7 @@
 /**
  * Generations of a template's replicas. The record says which generation each node should hold. A
- * node with another one rebuilds it beside the old replica, which serves until the new one is
- * READY.
+ * node with another generation builds a new replica beside the old one, which serves until the new
+ * replica is READY.
  */
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
@@ -12,7 +12,7 @@ type Generations = Pick<TemplateRecord, "generation" | "generations">;
 export const wantedGeneration = (template: Generations, nodeId: string): number =>
   template.generations?.[nodeId] ?? template.generation;
 
-/** The highest generation that any node was asked for. */
+/** The highest generation that was assigned to any node. */
 export const latestGeneration = (template: Generations): number =>
   Math.max(template.generation, ...Object.values(template.generations ?? {}));
 

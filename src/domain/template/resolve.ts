@@ -1,5 +1,5 @@
 /**
- * Chooses the replica that a sandbox starts from and merges its request. Pure, and answered from
+ * Chooses the replica that a sandbox starts from and merges its request. Pure, and computed from
  * what this node knows: when its facts about a peer are outdated, that peer's health says so.
  */
 import { effectiveCompat } from "../guest/compat.ts";

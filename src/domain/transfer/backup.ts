@@ -1,4 +1,4 @@
-/** The content of a backup, and the answers of a restore. docs/recovery.md describes the file. */
+/** The content of a backup, and the responses of a restore. docs/recovery.md describes the file. */
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import type { RecordValues } from "../catalog/entry.ts";
@@ -52,7 +52,10 @@ export type BackupHeader = z.infer<typeof backupHeaderSchema>;
 const troubleSchema = z.object({ template_id: shortText, reason: z.string() });
 export type BackupTrouble = z.infer<typeof troubleSchema>;
 
-/** The end of a backup: templates and snapshots whose files were asked for in vain. */
+/**
+ * The end of a backup: templates and snapshots whose files were requested but could not be
+ * included.
+ */
 export const backupEndSchema = z.object({ missing: z.array(troubleSchema) });
 
 export const restoredSchema = z.object({
@@ -93,7 +96,9 @@ export const isFromImage = (template: TemplateRecord, artifact: ArtifactRecord):
   // Keys of commits and of steps have a prefix.
   /^[0-9a-f]{64}$/.test(artifact.build_key);
 
-/** Reports whether it is in service, and no registry's image would bring its files back. */
+/**
+ * Reports whether the template is in service, and no registry's image would bring its files back.
+ */
 export function isIrreplaceable(template: TemplateRecord, records: BackupRecords): boolean {
   const artifact = records.artifact.get(template.artifact_id ?? "");
   if (artifact === undefined || !isInService(template)) return false;

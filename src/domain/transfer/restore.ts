@@ -19,7 +19,7 @@ export const NOT_IN_BACKUP =
 export const awaitsRestore = (template: TemplateRecord | undefined): boolean =>
   template?.status === "FAILED" && template.last_error === AWAITS_RESTORE;
 
-/** Reports whether a restore should put it into service: it had not failed before the backup. */
+/** Reports whether a restore should rebuild the template: it had not failed before the backup. */
 export const isToRevive = (template: TemplateRecord): boolean =>
   (template.deletion?.from_status ?? template.status) !== "FAILED" || awaitsRestore(template);
 
@@ -28,7 +28,7 @@ export const isOutOfScope = (template: TemplateRecord, nodes: readonly NodeFact[
   template.kind === "template" &&
   !nodes.some((node) => inScope(node, template.distribution_scope ?? []));
 
-/** Drops what referred to the former cluster's nodes, leaders and work in progress. */
+/** Drops what referred to the previous cluster's nodes, leaders and work in progress. */
 export function restoredTemplate(
   saved: TemplateRecord,
   nodes: readonly NodeFact[],

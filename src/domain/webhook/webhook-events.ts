@@ -1,6 +1,6 @@
 /**
- * Decides which events a change is, and what they tell. Fields are picked by name, and none is a
- * free text of a guest or a build: those may quote the values of environment variables.
+ * Derives the events of a change, and their data. Fields are picked by name, and none is a free
+ * text of a guest or a build: those may quote the values of environment variables.
  */
 import { isActiveJob } from "../records/job.ts";
 import { awaitsRestore } from "../transfer/restore.ts";
@@ -32,7 +32,7 @@ const labelsOf = (labels: Readonly<Record<string, string>> = {}): EventData =>
 /** @param record of a template or a snapshot; undefined for its tombstone */
 export function observeTemplate(record: TemplateRecord | undefined, version: number): Observation {
   if (record === undefined) return { of: "template", version, data: { status: "DELETED" } };
-  // A deletion is no news while a node may still refuse it.
+  // A deletion is not reported while a node may still refuse it.
   const before = record.status === "DELETING" ? record.deletion?.from_status : undefined;
   const data = {
     [`${record.kind}_id`]: record.template_id,
@@ -107,7 +107,9 @@ function sandboxEvents(before: EventData | undefined, now: EventData): WebhookEv
   return differ(before, now, "rolled_back_at") ? ["sandbox.rolled_back"] : [];
 }
 
-/** @param before the state that the subject's last event has told; undefined for a new subject */
+/**
+ * @param before the state that the subject's last event has reported; undefined for a new subject
+ */
 export function eventsOf(before: EventData | undefined, seen: Observation): WebhookEventType[] {
   const { of, data } = seen;
   if (of === "build") {

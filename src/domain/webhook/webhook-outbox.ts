@@ -1,5 +1,5 @@
 /**
- * The outbox of one subject: the state that its last event has told, and the events that some
+ * The outbox of one subject: the state that its last event has reported, and the events that some
  * webhook has not received yet. An event is the difference between that state and an observation,
  * so any number of nodes may add the same observation, any number of times, and it is added once.
  */
@@ -66,7 +66,7 @@ export function isNews(outbox: Outbox, seen: Observation): boolean {
   return eventsOf(outbox.state, seen).length > 0;
 }
 
-/** Marks the observation as told, without an event. */
+/** Marks the observation as reported, without an event. */
 export function withKnown(outbox: Outbox, seen: Observation): Outbox {
   if (!isNews(outbox, seen)) return outbox;
   if (seen.of === "build") return { ...outbox, jobs: [...outbox.jobs, seen.jobId] };
@@ -103,7 +103,7 @@ export const mapEvents = (outbox: Outbox, change: (event: QueuedEvent) => Queued
   events: outbox.events.map(change).filter(({ to }) => to.length > 0),
 });
 
-/** Ends the event's way to one webhook. */
+/** Removes one webhook from the event's recipients. */
 export function withoutWebhook(event: QueuedEvent, webhookId: string): QueuedEvent {
   const { [webhookId]: _failed, ...failed } = event.failed;
   const { [webhookId]: _claim, ...claims } = event.claims;
@@ -111,8 +111,8 @@ export function withoutWebhook(event: QueuedEvent, webhookId: string): QueuedEve
 }
 
 /**
- * Returns the pause after a failed attempt. It doubles each time, and up to a fifth is left to
- * chance, so that events which failed together don't return together.
+ * Returns the pause after a failed attempt. It doubles each time, and up to a fifth is random
+ * jitter, so that events which failed together are not retried together.
  * @param chance 0 to 1
  * @param askedMs the receiver's `Retry-After`
  */

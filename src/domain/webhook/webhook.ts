@@ -13,7 +13,7 @@ export const WEBHOOK_LIMITS = {
   /** Attempts at one event by default. They span about a day. */
   attempts: 36,
   firstPauseMs: 1_000,
-  /** Longest pause between attempts, also where a receiver asks for more. */
+  /** Longest pause between attempts, also where a receiver requests a longer pause. */
   longestPauseMs: 3_600_000,
   answerMs: 10_000,
   /** Events that wait for one webhook: in the cluster's records, and on each node. */
@@ -166,7 +166,7 @@ export const webhookProgressSchema = z.object({
   dropped: z.number().int().describe("events that were given up"),
   oldest_pending_at: z.string().optional(),
   last_delivered_at: z.string().optional(),
-  failures: z.array(webhookFailureSchema).describe("the latest ones, newest first"),
+  failures: z.array(webhookFailureSchema).describe("the latest failures, newest first"),
 });
 export type WebhookProgress = z.infer<typeof webhookProgressSchema>;
 
