@@ -187,12 +187,12 @@ describe("import cubesandbox", () => {
     const ask = (url: string) => daemon.cli(["import", "cubesandbox", url, "--all"]);
     expect(await ask(`127.0.0.1:${port}`)).toMatchObject({
       code: 78,
-      stderr: expect.stringContaining(`:${port} does not answer like CubeSandbox`),
+      stderr: expect.stringContaining(`:${port} does not respond like CubeSandbox`),
     });
     await new Promise((resolve) => other.close(resolve));
     expect(await ask(`http://127.0.0.1:${port}/cube/`)).toMatchObject({
       code: 5,
-      stderr: expect.stringMatching(/does not answer: .*ECONNREFUSED/),
+      stderr: expect.stringMatching(/does not respond: .*ECONNREFUSED/),
     });
     expect(await ask("ftp://127.0.0.1")).toMatchObject({ code: 2 });
   });

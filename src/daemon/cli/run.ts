@@ -186,7 +186,7 @@ function report(error: unknown, io: CliIo): number {
     return EXIT_FAILED;
   }
   const { meta } = error;
-  // An error answered by the daemon has no cause; a local one names what the system reported.
+  // An error returned by the daemon has no cause; a local one names what the system reported.
   const text = error.code === "daemon_unreachable" ? error.message : shownError(error);
   const problems = Array.isArray(meta["problems"]) ? meta["problems"].map(String) : [];
   for (const one of problems.length > 1 ? problems : [text]) io.err(`error: ${plain(one)}\n`);

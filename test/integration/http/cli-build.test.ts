@@ -86,7 +86,7 @@ describe("tpl build", () => {
   ])("with %j waits for what can answer", async (options, start, probe) => {
     const done = await build(WEB, options);
     const isFromCheck = probe !== undefined && probe.port === 3000;
-    const told = "Dockerfile:4: HEALTHCHECK is the readiness probe: port 3000/up must answer;";
+    const told = "Dockerfile:4: HEALTHCHECK is the readiness probe: port 3000/up must respond;";
     expect(done.err.includes(`note: ${told}`)).toBe(isFromCheck);
     const [request] = sent();
     expect([request?.start, request?.probe]).toEqual([start, probe]);

@@ -24,7 +24,7 @@ describe("looking at a cluster", () => {
   test("status says since when a member is dead, at which address, and what to do", async () => {
     withDead();
     const { out } = await shell.run("cluster status");
-    expect(out).toMatch(/node-4 has not answered since 2\d{3}-/);
+    expect(out).toMatch(/node-4 has not responded since 2\d{3}-/);
     expect(out).toContain("this node tries /ip4/10.0.0.4/tcp/7331");
     expect(out).toContain("templatecenter cluster remove node-4");
     expect(out).toMatch(

@@ -40,7 +40,7 @@ describe("errors", () => {
     async (command) => {
       const { code, err } = await shell.run(`--server ${url} ${command}`);
       expect(code).toBe(5);
-      expect(err).toContain(`error: ${url} does not answer like a templatecenter daemon\n`);
+      expect(err).toContain(`error: ${url} does not respond like a templatecenter daemon\n`);
       expect(err).toContain("hint: ");
     },
   );

@@ -477,12 +477,12 @@ describe("job", () => {
     expect(out.match(/first|red|third/g)).toEqual(["first", "red", "third"]);
   });
 
-  it("names the node that keeps more of the log and does not answer", async () => {
+  it("names the node that keeps more of the log and does not respond", async () => {
     fixture.service.addLog("job-1", "first");
     fixture.service.silentNodes.push("node-2");
     const { out, err, code } = await run("job log job-1");
     expect([code, out]).toEqual([0, expect.stringMatching(/first\n$/)]);
-    expect(err).toBe("warning: node-2 holds a part of this log and does not answer: it is down\n");
+    expect(err).toBe("warning: node-2 holds a part of this log and does not respond: it is down\n");
   });
 
   it("prints events as JSON lines until the end", async () => {

@@ -87,14 +87,14 @@ export function registerAudit(program: Command, context: CliContext): void {
   const group = withJson(program.command("audit"))
     .description("show who did what, from where and at which node")
     .option("--since <time>", "an age such as 2h or 7d, or a date")
-    .option("--until <time>", "the same")
+    .option("--until <time>", "an age or a date, as for --since")
     .option("--actor <text>", "only callers whose name contains this, such as token:ci")
     .option("--action <text>", "only actions that contain this, such as DELETE")
     .option("--subject <text>", "only changes of what contains this, such as a template's id")
     .option("--result <text>", "only these results: ok, or an error code")
     .option("--node <node>", "only this node's rows")
     .option("--limit <count>", "newest rows to show", atLeastOne, 100)
-    .option("-f, --follow", "go on with what comes later");
+    .option("-f, --follow", "keep printing new rows");
   group.action(async (flags: AuditFlags, command: Command) =>
     context.withClient(command, async (client) => {
       const { json: asJson = false, limit, follow: isFollowed = false, ...given } = flags;
@@ -118,7 +118,7 @@ export function registerAudit(program: Command, context: CliContext): void {
     .option("--node <node>", "only this node's trail")
     .action(async (_flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        // Both commands have these options, and either place is fine.
+        // Both commands have these options, so accept them before or after `verify`.
         const { node, json: asJson } = command.optsWithGlobals<{ node?: string; json?: boolean }>();
         const call = { query: { node }, silenceMs: 0 };
         const report = (await client.json("/v1/audit/verification", call)) as AuditReport;

@@ -26,7 +26,7 @@ async function* received(io: CliIo, download: Download): AsyncGenerator<Uint8Arr
   }
 }
 
-/** Writes the backup while verifying it. It replaces an older file only when it is whole. */
+/** Writes the backup while verifying it. An older file is replaced only by a complete backup. */
 export async function saveBackup(io: CliIo, download: Download, file: string): Promise<Backup> {
   async function* copied(write: (bytes: Uint8Array) => Promise<void>) {
     for await (const bytes of received(io, download)) {
@@ -35,7 +35,7 @@ export async function saveBackup(io: CliIo, download: Download, file: string): P
     }
   }
   if (file === "-") return readBackup(copied((bytes) => io.write(bytes)));
-  // The name is new each time, so that what a killed run has left never stops the next one.
+  // The name is new each time, so that the file of a killed run never blocks the next run.
   const partial = join(dirname(file), `templatecenter-${randomUUID()}.part`);
   const handle = await open(partial, "wx", 0o600);
   try {
@@ -54,7 +54,7 @@ export async function saveBackup(io: CliIo, download: Download, file: string): P
   }
 }
 
-/** @throws AppError artifact_source_missing if it lacks files that were asked for */
+/** @throws AppError artifact_source_missing if the backup lacks requested files */
 export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: true }): void {
   const { header, records, missing } = backup;
   const { created_at, node_id, cluster_id, files } = header;

@@ -45,7 +45,7 @@ async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlag
   showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags);
 }
 
-/** Waits until no template waits. Returns undefined if this client may no longer ask. */
+/** Waits until no template is pending. Returns undefined if this client has lost its access. */
 async function awaitReplicas(io: CliIo, client: Client): Promise<RestoreProgress | undefined> {
   try {
     for (let told = 0; ; await io.clock.sleep(POLL_MS, { signal: io.interrupted })) {

@@ -19,7 +19,7 @@ export function statusText(view: ClusterView): string {
     ).trimEnd(),
   ];
   for (const member of view.members.filter(({ liveness }) => liveness === "dead")) {
-    const head = `${member.node_id} has not answered since ${member.liveness_since}`;
+    const head = `${member.node_id} has not responded since ${member.liveness_since}`;
     lines.push("", head, `  ${deadAdvice(member, view)}`);
   }
   for (const { node_id, detail, advice, since } of view.warnings) {
@@ -71,7 +71,8 @@ export const leadersText = (leaders: ClusterView["leaders"]): string =>
   );
 
 /**
- * One row for each node that holds a part. Transfer rates are known only for the node that answers.
+ * One row for each node that holds a part. Transfer rates are known only for the node that serves
+ * the request.
  */
 export const swarmsText = (swarms: readonly SwarmView[]): string =>
   swarms.length === 0

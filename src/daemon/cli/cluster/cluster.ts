@@ -189,7 +189,7 @@ function tokenState(token: ClusterView["tokens"][number], now: number): string {
 function registerNodes(group: Command, context: CliContext): void {
   const { io } = context;
   withJson(group.command("connect"))
-    .description("connect to a member at its new address; it tells this node where the others are")
+    .description("connect to a member at its new address; it supplies the addresses of the others")
     .argument("<address>", "HOST, HOST:PORT (default 7331), [IPV6]:PORT or a multiaddr")
     .action(async (address: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {

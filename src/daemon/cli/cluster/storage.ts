@@ -8,7 +8,7 @@ export function registerStorage(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("storage"))
     .description("show how full each node's disk is, and what the node still accepts")
-    .option("--refresh", "ask every node now")
+    .option("--refresh", "query every node now")
     .action(async (flags: { json?: boolean; refresh?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const path = flags.refresh === true ? "/v1/storage?refresh=true" : "/v1/storage";
@@ -36,6 +36,6 @@ function storageText({ items, error }: StorageList): string {
   const caches = items.flatMap(({ node_id, build_cache_bytes: bytes = 0 }) =>
     bytes === 0 ? [] : [`${node_id} keeps ${sizeText(bytes)} of results for later builds\n`],
   );
-  const missing = error === undefined ? "" : `\nsome nodes did not answer: ${error}\n`;
+  const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
   return `${rows}${caches.join("")}${missing}`;
 }

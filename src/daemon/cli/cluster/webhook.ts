@@ -1,4 +1,4 @@
-/** `webhook`: addresses that are told about templates, snapshots and sandboxes. */
+/** `webhook`: URLs that receive events about templates, snapshots and sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
 import { AppError, tokenOf } from "../../../domain/core.ts";
 import type {
@@ -102,7 +102,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
       if (made.secret !== undefined) io.out(`${made.secret}\n`);
     });
   withJson(group.command("list").alias("ls"))
-    .description("list webhooks with their waiting events")
+    .description("list webhooks with their pending events")
     .action(async (flags: Flags) => {
       const list = await ask<WebhookList>("GET", "/v1/webhooks");
       io.out(flags.json === true ? json(list) : listText(list));
@@ -117,7 +117,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
       warnOfSilent(io, info);
     });
   withSettings(group.command("update"))
-    .description("change a webhook; its waiting events stay")
+    .description("change a webhook; its pending events stay")
     .argument(...NAME)
     .option("--url <url>", "address that receives the events")
     .action(async (name: string, flags: Flags) => {
@@ -141,7 +141,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
     });
   group
     .command("retry")
-    .description("try the waiting events now, instead of after their pauses")
+    .description("retry the pending events now, without their backoff")
     .argument(...NAME)
     .action(async (name: string) => {
       await ask("POST", `${pathOf(name)}/retry`);
@@ -150,7 +150,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
   group
     .command("delete")
     .alias("rm")
-    .description("delete a webhook, and the events that wait for it")
+    .description("delete a webhook and its pending events")
     .argument(...NAME)
     .action(async (name: string) => {
       await ask("DELETE", pathOf(name));

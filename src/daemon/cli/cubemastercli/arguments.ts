@@ -20,7 +20,7 @@ const WITH_VALUE = new Set([
   ...["env", "dns", "probe", "probe-path", "cpu", "memory", "user", "sandbox-id", "template-id"],
   ...["job-id", "build-id", "snapshot-id", "operation-id", "display-name", "interval", "output"],
 ]);
-/** Groups that have such commands. */
+/** Command groups that `cubemastercli` has, too. */
 const GROUPS = ["tpl", "template", "snapshot", "rollback", "operation", "storage"];
 const YES = /^(?:1|t|true)$/i;
 const NO = /^(?:0|f|false)$/i;
@@ -35,7 +35,7 @@ export interface Addressed {
 
 export interface OldWords {
   readonly addressed: Addressed;
-  /** The command line without them. */
+  /** The command line without the address flags. */
   readonly words: readonly string[];
 }
 
@@ -74,7 +74,7 @@ export function takeAddress(argv: readonly string[]): OldWords {
   return { addressed, words };
 }
 
-/** Reports whether the words are for a command that `cubemastercli` has, too. */
+/** Reports whether the arguments are for a command that `cubemastercli` has, too. */
 const isOfGroup = (words: readonly string[]): boolean =>
   GROUPS.includes(words.find((word, at) => !word.startsWith("-") && !isValue(words, at)) ?? "");
 
@@ -99,7 +99,7 @@ export function readOldWords(argv: readonly string[]): string[] {
     const [, name = "", value] = /^--?([a-z][\w-]+)(?:=(.*))?$/s.exec(word) ?? [];
     if (SWITCHES.has(name)) {
       const next = argv[at + 1] ?? "";
-      // It was allowed to have its value in a word of its own.
+      // `cubemastercli` accepted this flag's value as a separate argument.
       const isApart =
         name === "allow-internet-access" && value === undefined && /^(true|false)$/i.test(next);
       done.push(...switchOf(name, isApart ? next : value));
@@ -113,7 +113,7 @@ export function readOldWords(argv: readonly string[]): string[] {
       if (value === undefined && at + 1 < argv.length) done.push(argv[++at] ?? "");
     } else {
       done.push(word);
-      // The value of another flag may look like one.
+      // The value of another flag may itself look like a flag.
       const isFlag = /^--[\w-]+$/.test(word);
       if (isFlag && /^-[^-]/.test(argv[at + 1] ?? "")) done.push(argv[++at] ?? "");
     }

@@ -34,7 +34,7 @@ const withDetach = (one: Command): Command =>
     .option("--detach", "return at once")
     .option("--wait", "wait until the job ends")
     .addOption(new Option("--no-wait", "the same as --detach").hideHelp())
-    .option("--interval <time>", "pause between questions", seconds, 2);
+    .option("--interval <time>", "polling interval", seconds, 2);
 
 const isDetached = ({ detach, wait }: WaitFlags): boolean => detach === true || wait === false;
 
@@ -66,7 +66,7 @@ function registerFromImage(group: Command, shell: CubeShell): void {
   )
     .addOption(new Option("--alias <name>", "the same as --name").hideHelp())
     .addOption(new Option("--enable-ivshmem", "accepted without effect").hideHelp())
-    .addOption(new Option("--enable-inject-envd", "every sandbox has it").hideHelp())
+    .addOption(new Option("--enable-inject-envd", "every sandbox has envd").hideHelp())
     .action(async (flags: FromImage, one: Command) =>
       context.withClient(one, async (client) => {
         const body = await fromImageRequest(shell, flags, one);
@@ -88,7 +88,7 @@ function registerCreate(group: Command, shell: CubeShell): void {
   const { context, output } = shell;
   withNetwork(command(shell, group, "create", "make a template from a create request"))
     .argument("[file]", "the request as JSON")
-    .option("-f, --file <file>", "the same, as a flag")
+    .option("-f, --file <file>", "the request, as a flag")
     .option("--template-version <version>", "version of the template, also as --version", "v2")
     .addOption(new Option("--snapshot-dir <dir>", "accepted without effect").hideHelp())
     .option("--instance-type <type>", "replaces the request's instance type")
@@ -132,7 +132,7 @@ function registerCommit(group: Command, shell: CubeShell): void {
         if (flags.json === true) return output.json(envelope(ids));
         output.details(Object.entries(ids));
         if (isDetached(flags)) return;
-        // Scripts read the ids from these two lines, so waiting adds none.
+        // Scripts read the ids from these two lines, so print no more lines while waiting.
         const silent = { tell: () => "", write: () => undefined, interval: flags.interval };
         assertReady(await follow(shell, client, job.job_id, silent));
       }),
@@ -149,7 +149,7 @@ function registerRedo(group: Command, shell: CubeShell): void {
   const { context, output } = shell;
   withDetach(command(shell, group, "redo", "make a template's replicas again"))
     .argument("[template]", "id or name")
-    .option("--template-id <id>", "the same, as a flag")
+    .option("--template-id <id>", "the template, as a flag")
     .option("--node <node>", "only on this node, by id or address (repeat for more)", collect)
     .option("--failed-only", "only where the replica has failed")
     .action(async (id: string | undefined, flags: RedoFlags, one: Command) =>

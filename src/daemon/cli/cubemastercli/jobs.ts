@@ -75,10 +75,10 @@ const readJob = async (client: Client, id: string): Promise<JobInfo> =>
   (await client.json(`/v1/jobs/${encodeURIComponent(id)}`)) as JobInfo;
 
 interface Following {
-  /** Returns what is new about the job; equal texts are written once. */
+  /** Summarizes the job's state; `write` is called only when the summary changes. */
   readonly tell: (job: JobInfo) => string;
   readonly write: (job: JobInfo) => void;
-  /** Seconds between questions when there is no event stream. */
+  /** Seconds between polls when there is no event stream. */
   readonly interval?: number | undefined;
 }
 
@@ -134,7 +134,7 @@ export function registerJobCommands(group: Command, shell: CubeShell): void {
     );
   command(shell, group, "watch", "follow the job of a template to its end")
     .option("--job-id <id>", "the job")
-    .option("--interval <time>", "pause between questions", seconds, 2)
+    .option("--interval <time>", "polling interval", seconds, 2)
     .action(async (flags: JobFlags, one: Command) =>
       context.withClient(one, async (client) => {
         const id = required(flags.jobId, "job-id");
@@ -148,7 +148,7 @@ export function registerJobCommands(group: Command, shell: CubeShell): void {
 /** `build-status` and `build-watch`, for templates made from sandboxes. */
 export function registerBuildCommands(group: Command, shell: CubeShell): readonly Command[] {
   const { context, output } = shell;
-  const status = command(shell, group, "build-status", "show how far a sandbox's template is")
+  const status = command(shell, group, "build-status", "show the progress of a sandbox's commit")
     .option("--build-id <id>", "the build, as tpl commit prints it")
     .action(async (flags: JobFlags, one: Command) =>
       context.withClient(one, async (client) => {
@@ -159,7 +159,7 @@ export function registerBuildCommands(group: Command, shell: CubeShell): readonl
     );
   const watch = command(shell, group, "build-watch", "follow a sandbox's template until it is made")
     .option("--build-id <id>", "the build, as tpl commit prints it")
-    .option("--interval <time>", "pause between questions", seconds, 2)
+    .option("--interval <time>", "polling interval", seconds, 2)
     .action(async (flags: JobFlags, one: Command) =>
       context.withClient(one, async (client) => {
         const id = required(flags.buildId, "build-id");

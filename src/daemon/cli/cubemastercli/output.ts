@@ -1,11 +1,11 @@
-/** Writes answers as `cubemastercli` did, or as this program does. */
+/** Writes results as `cubemastercli` did, or as this program does. */
 import type { CliIo } from "../kit/io.ts";
 import { json, plain, table } from "../kit/table.ts";
 
 export type Detail = readonly [name: string, value: string | number];
 
 export interface OldOutput {
-  /** Writes `name: value` lines that are the whole answer. */
+  /** Writes `name: value` lines that are the whole output. */
   details(all: readonly Detail[]): void;
   /** Writes such lines above a table. */
   heading(all: readonly Detail[]): void;
@@ -39,7 +39,7 @@ function timeOf(ms: number): string {
 
 const GAP = 4;
 
-/** Columns four spaces apart. Blank cells stay blank, and the last one is not filled up. */
+/** Columns four spaces apart. Blank cells stay blank, and the last cell is not padded. */
 function wideTable(rows: readonly (readonly string[])[]): string {
   const widths = (rows[0] ?? []).map((_, column) =>
     Math.max(...rows.map((row) => plain(row[column] ?? "").length)),

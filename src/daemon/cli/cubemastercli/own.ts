@@ -1,4 +1,6 @@
-/** Commands of `cubemastercli` that this program has for scripts alone, and not in its help. */
+/**
+ * Commands of `cubemastercli` that this program keeps only for scripts, and hides from its help.
+ */
 import type { Command } from "commander";
 import type { CliContext } from "../kit/context.ts";
 import { registerBuildCommands } from "./jobs.ts";

@@ -1,6 +1,6 @@
 /**
- * The command line of CubeSandbox's `cubemastercli`, for scripts that were written for it. This
- * program has it when it is called by that name.
+ * The command line of CubeSandbox's `cubemastercli`, for scripts that were written for it. It is
+ * used when this program is invoked under that name.
  */
 import { Command, CommanderError } from "commander";
 import { isAppError } from "../../../domain/core.ts";

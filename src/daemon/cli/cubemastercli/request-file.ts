@@ -14,7 +14,7 @@ const NETWORK_NAMES: Readonly<Record<string, string>> = {
   denyOut: "deny_out",
 };
 
-/** Empty lists ask for nothing. */
+/** An empty list counts as unset. */
 const asksNothing = (value: unknown): boolean =>
   value === null || value === undefined || (Array.isArray(value) && value.length === 0);
 
@@ -25,7 +25,7 @@ const networkOf = (config: Fields): Fields =>
       .map(([name, value]) => [NETWORK_NAMES[name] ?? name, value]),
   );
 
-/** A probe named its port inside the kind of request. */
+/** CubeSandbox nests a probe's port and path in `probe_handler.http_get`. */
 function probeOf(probe: Fields): Fields {
   const { probe_handler: handler, probe_timeout_ms: _each, ...rest } = probe;
   const get = isFields(handler) ? handler["http_get"] : undefined;
@@ -39,7 +39,7 @@ const containerOf = (container: unknown): unknown =>
     ? { ...container, probe: probeOf(container["probe"]) }
     : container;
 
-/** Translates the names of fields that are others here. Unknown fields stay. */
+/** Translates the names of fields that are named differently here. Unknown fields stay. */
 export function translated(request: Fields): Record<string, unknown> {
   const {
     requestID: _id,

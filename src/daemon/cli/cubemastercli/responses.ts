@@ -1,4 +1,4 @@
-/** Answers in the JSON of CubeSandbox's own service, which `--json` prints. */
+/** Responses in the JSON format of CubeSandbox's own service, which `--json` prints. */
 import { isActiveJob } from "../../../domain/core.ts";
 import type {
   JobInfo,

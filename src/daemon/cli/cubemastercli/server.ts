@@ -12,7 +12,7 @@ const hostOf = (address: string): string => (address === "0.0.0.0" ? "127.0.0.1"
 /** @throws AppError config_invalid */
 function urlOf(address: string, port: string): URL {
   const isUrl = /^https?:\/\//.test(address);
-  // It may have a port of its own, which an IPv6 address only has after a bracket.
+  // The address may include a port; an IPv6 address only after its closing bracket.
   const [, name = address, own = port] = /^([^:]+|\[.*\]):(\d+)$/.exec(address) ?? [];
   const host = hostOf(name.replace(/^\[(.*)\]$/, "$1"));
   const text = isUrl ? address : `http://${host.includes(":") ? `[${host}]` : host}:${own}`;
@@ -21,7 +21,7 @@ function urlOf(address: string, port: string): URL {
   throw new AppError("config_invalid", `${text} is not an address of a node, as in ${example}`);
 }
 
-/** Reports whether something listens there. */
+/** Reports whether the address accepts TCP connections. */
 const listens = ({ hostname, port, protocol }: URL): Promise<boolean> =>
   new Promise((resolve) => {
     const host = hostname.replace(/^\[(.*)\]$/, "$1");

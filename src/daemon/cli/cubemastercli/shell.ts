@@ -7,7 +7,7 @@ import type { OldOutput } from "./output.ts";
 export interface CubeShell {
   readonly context: CliContext;
   readonly output: OldOutput;
-  /** Leaves the commands out of the help, which they would only fill. */
+  /** Leaves the commands out of the help, which they would only clutter. */
   readonly isHidden?: boolean;
 }
 
@@ -17,7 +17,7 @@ export function required(value: string | undefined, flag: string): string {
   throw new AppError("invalid_request", `${flag} is required`);
 }
 
-/** Adds a command that also prints the service's answer as JSON. */
+/** Adds a command that also prints the service's response as JSON. */
 export const command = (
   { isHidden = false }: CubeShell,
   group: Command,

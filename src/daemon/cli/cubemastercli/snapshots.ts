@@ -1,4 +1,4 @@
-/** Commands of `cubemastercli` for snapshots, and for what is done to them. */
+/** Commands of `cubemastercli` for snapshots, and for operations on them. */
 import type { Command } from "commander";
 import type { SnapshotInfo, SnapshotOperation, StorageList } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
@@ -122,7 +122,7 @@ function registerOne(group: Command, shell: CubeShell): void {
   command(shell, group, "info", "show a snapshot")
     .alias("describe")
     .argument("[snapshot]", "id")
-    .option("--snapshot-id <id>", "the same, as a flag")
+    .option("--snapshot-id <id>", "the snapshot, as a flag")
     .option("--include-request", "also show the stored create request")
     .action(async (id: string | undefined, flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
@@ -138,7 +138,7 @@ function registerOne(group: Command, shell: CubeShell): void {
     );
   command(shell, group, "delete", "delete a snapshot")
     .argument("[snapshot]", "id")
-    .option("--snapshot-id <id>", "the same, as a flag")
+    .option("--snapshot-id <id>", "the snapshot, as a flag")
     .option("--instance-type <type>", "accepted without effect")
     .action(async (id: string | undefined, flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
@@ -152,7 +152,7 @@ function registerOne(group: Command, shell: CubeShell): void {
 /** Adds a command that shows how full the nodes' disks are. */
 export const registerDisks = (group: Command, name: string, shell: CubeShell): Command =>
   command(shell, group, name, "show how full each node's disk is, and what the node still accepts")
-    .option("--refresh", "ask every node now")
+    .option("--refresh", "query every node now")
     .action(async (flags: Flags, one: Command) =>
       shell.context.withClient(one, async (client) => {
         const { output } = shell;
@@ -187,15 +187,15 @@ export const registerRollback = (group: Command, shell: CubeShell): Command =>
 const readOperation = async (client: Client, id: string): Promise<SnapshotOperation> =>
   (await client.json(path("snapshot-operations", id))) as SnapshotOperation;
 
-/** Adds `operation`, which shows what is done to a snapshot. */
+/** Adds `operation`, which shows operations on snapshots. */
 export function registerOperation(program: Command, shell: CubeShell): Command {
   const { context, output } = shell;
   const group = program
     .command("operation", { hidden: shell.isHidden === true })
-    .description("show what is being done to snapshots, and follow it");
+    .description("show and follow operations on snapshots");
   command(shell, group, "status", "show an operation")
     .argument("[operation]", "id")
-    .option("--operation-id <id>", "the same, as a flag")
+    .option("--operation-id <id>", "the operation, as a flag")
     .action(async (id: string | undefined, flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
         const operationId = required(flags.operationId ?? id, "operation-id");
@@ -204,8 +204,8 @@ export function registerOperation(program: Command, shell: CubeShell): Command {
     );
   command(shell, group, "watch", "follow an operation to its end")
     .argument("[operation]", "id")
-    .option("--operation-id <id>", "the same, as a flag")
-    .option("--interval <time>", "pause between questions", seconds, 2)
+    .option("--operation-id <id>", "the operation, as a flag")
+    .option("--interval <time>", "polling interval", seconds, 2)
     .action(async (id: string | undefined, flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
         const operationId = required(flags.operationId ?? id, "operation-id");

@@ -97,7 +97,7 @@ function registerInfo(group: Command, shell: CubeShell): void {
   const { context, output } = shell;
   command(shell, group, "info", "show a template with its replicas")
     .argument("[template]", "id or name")
-    .option("--template-id <id>", "the same, as a flag")
+    .option("--template-id <id>", "the template, as a flag")
     .option("--include-request", "also show the stored create request")
     .action(async (id: string | undefined, flags: InfoFlags, one: Command) =>
       context.withClient(one, async (client) => {
@@ -171,7 +171,7 @@ function registerRender(group: Command, shell: CubeShell): void {
   const { context, output } = shell;
   command(shell, group, "render", "show the request that would start a sandbox")
     .argument("[file]", "sandbox create request as JSON")
-    .option("-f, --file <file>", "the same, as a flag")
+    .option("-f, --file <file>", "the request, as a flag")
     .option("--template-id <id>", "the template; takes precedence over the request's")
     .action(async (given: string | undefined, flags: RenderFlags, one: Command) =>
       context.withClient(one, async (client) => {
@@ -199,7 +199,7 @@ export function registerSetAlias(group: Command, shell: CubeShell): Command {
   const { context, output } = shell;
   return command(shell, group, "set-alias", "change or remove a template's name")
     .argument("[template]", "id or name")
-    .option("--template-id <id>", "the same, as a flag")
+    .option("--template-id <id>", "the template, as a flag")
     .option("--alias <name>", "the new name; a blank one removes it")
     .option("--clear", "remove the name")
     .action(async (id: string | undefined, flags: AliasFlags, one: Command) =>

@@ -1,6 +1,6 @@
 /**
  * Archives for the daemon. Equal files give equal archives, whatever their times and owners are, so
- * that the results of steps are found again.
+ * that steps hit the build cache.
  */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -52,7 +52,7 @@ async function* archiveOf(tree: Tree): AsyncGenerator<Uint8Array> {
   yield ARCHIVE_END;
 }
 
-/** Reads everything once for its hash. It is read again when it is sent. */
+/** Reads the upload once to hash it. It is read again when it is sent. */
 export async function uploadOf(open: Upload["open"]): Promise<Upload> {
   const hash = createHash("sha256");
   let sizeBytes = 0;

@@ -38,7 +38,7 @@ function placeOf(pointer: string, { stages }: BuildTemplateRequest): string {
 }
 
 function check(request: BuildTemplateRequest): void {
-  // As it is sent: without what is undefined.
+  // Validate the request as it is sent: without undefined fields.
   const body = JSON.parse(JSON.stringify(request)) as unknown;
   const { data, error } = buildTemplateSchema.safeParse(body);
   if (error !== undefined) throw invalidFields(error, "the request", buildTemplateSchema);

@@ -110,7 +110,7 @@ export function copySteps(instruction: Instruction, place: Place, stageOf: Stage
   return [{ ...common, type: "context", ...files, ...how }];
 }
 
-/** Folders of volumes exist, like in a container; an empty copy makes one. */
+/** Creates each VOLUME folder by an empty copy, because it exists in a container too. */
 export function volumeSteps({ line, rest }: Instruction, place: Place): PlannedStep[] {
   const { scope, findings, escape } = place;
   const folders = jsonWords(rest) ?? splitWords(rest, escape).map((one) => scope.text(line, one));
@@ -134,7 +134,7 @@ const emptyCopy = (at: string, line: number): Omit<ContextCopy, "to"> => ({
   owner: ROOT,
 });
 
-/** Copies of one path for a mount, at a place that only the build uses. */
+/** Copies the source of a bind mount to a path that only the build uses. */
 export const mountCopy = (
   { line }: Instruction,
   { findings }: Place,

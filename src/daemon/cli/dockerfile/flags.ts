@@ -5,7 +5,7 @@ import type { Findings } from "./plan.ts";
 
 /**
  * Returns the values by name. Options without a value are "true".
- * @param known names, and the reason why one of them can't be used
+ * @param known names, and for an unsupported flag the reason
  */
 export function flagsOf(
   { name, line, flags }: Instruction,

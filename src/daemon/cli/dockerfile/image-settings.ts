@@ -11,7 +11,7 @@ export interface Place {
   readonly escape: Escape;
 }
 
-/** Returns the words of a command in either form. */
+/** Returns the argv of a command in exec or shell form. */
 export function commandOf({ name, line, rest }: Instruction, { scope, findings }: Place): string[] {
   const words = jsonWords(rest);
   if (words !== undefined) return words;
@@ -30,7 +30,7 @@ export function setCommand(instruction: Instruction, place: Place): void {
     return;
   }
   image.entrypoint = words;
-  // The arguments of another entrypoint mean nothing to this one.
+  // An inherited CMD holds arguments for the inherited entrypoint, so drop it.
   if (!place.scope.hasOwnCmd) image.cmd = [];
 }
 
@@ -69,7 +69,7 @@ const LOCAL_URL =
   /\bhttp:\/\/(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])(?::(\d+))?(\/[^\s"'|;&)]*)?/;
 const HTTP_PORT = 80;
 
-/** Takes a check by HTTP for the readiness probe. Others mean nothing to sandboxes. */
+/** Uses an HTTP check as the readiness probe. Other checks have no effect on sandboxes. */
 export function healthCheck(instruction: Instruction, { scope, findings }: Place): void {
   const { line, rest } = instruction;
   scope.image.probe = undefined;
@@ -91,7 +91,7 @@ export function healthCheck(instruction: Instruction, { scope, findings }: Place
 
 function readProbe(url: RegExpExecArray, text: string): NonNullable<ImageSettings["probe"]> {
   const port = Number(url[1] ?? HTTP_PORT);
-  // Without this option curl is content with any answer.
+  // Without `--fail`, curl accepts any response.
   const isStrict = /\bwget\b|\s-[a-zA-Z]*f|--fail/.test(text);
   return isStrict ? { port, path: url[2] ?? "/" } : { port };
 }

@@ -6,13 +6,13 @@ export interface Heredoc {
   readonly content: string;
   /** The name has no quotes: variables in the content are replaced. */
   readonly expands: boolean;
-  /** Written as `<<-`: tabs in front of each line mean nothing. */
+  /** Written as `<<-`: leading tabs are stripped from each line. */
   readonly dropsTabs: boolean;
 }
 
 export interface Flag {
   readonly name: string;
-  /** Undefined for one without `=`. */
+  /** Undefined for a flag without `=`. */
   readonly value: string | undefined;
 }
 
@@ -106,7 +106,7 @@ class Lines {
     return begun === undefined ? undefined : { line: begun, text: whole.trim() };
   }
 
-  /** Calls `refuse` if the line that ends it is missing. */
+  /** Calls `refuse` if the here-document's terminator is missing. */
   heredoc({ name, dropsTabs }: Omit<Heredoc, "content">, refuse: (text: string) => void): string {
     const content: string[] = [];
     const begun = this.#at;
@@ -124,7 +124,7 @@ class Lines {
   }
 }
 
-/** Reads all instructions. Whatever is wrong is told to `refuse`. */
+/** Reads all instructions. Every error is reported to `refuse`. */
 export function readInstructions(text: string, refuse: Refuse): Dockerfile {
   const written = text.replaceAll(/\r\n?/g, "\n").split("\n");
   const escape = readEscape(written, refuse);

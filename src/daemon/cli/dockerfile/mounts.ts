@@ -1,6 +1,6 @@
 /**
- * `RUN --mount`: what is mounted during a step is moved to its place before the step, and away
- * after it. What was there before comes back.
+ * `RUN --mount`: the mount's content is moved to the target before the step, and away after it. The
+ * target's previous content is then restored.
  */
 import { withoutVariables } from "../../../domain/core.ts";
 import { posix } from "node:path";
@@ -81,7 +81,7 @@ mkdir -p "$H"
 place() { case $1 in /*) t=$1 ;; .) t=$W ;; *) t=\${W%/}/$1 ;; esac; }
 mounted() { grep -qs " $t " /proc/mounts; }
 `;
-/** Arguments: number, target. What is to be there is in `$H/m<number>`. */
+/** Arguments: number, target. The mount's content is in `$H/m<number>`. */
 const PUT = `
 put() {
   place "$2"
@@ -91,7 +91,7 @@ put() {
   mv "$H/m$1" "$t"
 }
 `;
-/** Arguments: number, target, and the place to keep it at. */
+/** Arguments: number, target, and the name under which a cache is kept. */
 const TAKE = `
 take() {
   place "$2"

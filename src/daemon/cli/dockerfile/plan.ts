@@ -32,15 +32,15 @@ export interface BuildPlan {
   readonly stages: readonly PlannedStage[];
   readonly image_changes: NonNullable<BuildTemplateRequest["image_changes"]>;
   readonly probe?: NonNullable<BuildTemplateRequest["probe"]>;
-  /** Place of the HEALTHCHECK that the probe comes from. */
+  /** Location of the HEALTHCHECK that the probe comes from. */
   readonly probeAt?: string;
-  /** There is no command, or a shell or the like, which ends at once without a terminal. */
+  /** There is no command, or a shell or the like, which exits at once without a terminal. */
   readonly idles: boolean;
   /** Remarks for the author, with the line. */
   readonly notes: readonly string[];
 }
 
-/** Collects what is wrong with a Dockerfile, so that all of it is told at once. */
+/** Collects the errors of a Dockerfile, so that all are reported at once. */
 export class Findings {
   readonly file: string;
   readonly problems: { line: number; text: string }[] = [];
@@ -58,7 +58,7 @@ export class Findings {
     this.#notes.add(`${this.place(line)}: ${text}`);
   };
 
-  /** Notes what belongs to no line. */
+  /** Adds a note that has no line number. */
   readonly warn = (text: string): void => {
     this.#notes.add(text);
   };

@@ -1,12 +1,12 @@
 /**
  * Shows a build's log as progress: `[3/9] RUN npm ci`, or `[test 3/9]` where there are several
- * stages; what is known already; and output.
+ * stages; cached steps; and output.
  */
 import type { BuildStage } from "../../../domain/index.ts";
 
 interface Shown {
   readonly stage: number;
-  /** Place of the instruction, such as `Dockerfile:12`. */
+  /** Location of the instruction, such as `Dockerfile:12`. */
   readonly at: string;
   readonly label: string;
   /** Index of its last step in the stage. */
@@ -45,7 +45,7 @@ export class BuildProgress {
     if (known !== undefined) return this.#known(known);
     const [, at = "", text = ""] = /^(.*?:\d+): ([^]*)$/.exec(message) ?? [];
     if (this.#placeOf(at) === undefined) return [message];
-    // Anything else about the place is the error that ends the build, which is shown last.
+    // Any other message with this location is the error that ends the build, which is shown last.
     if (!BEGUN.test(text) || at === this.#current) return [];
     this.#current = at;
     return this.#shown.flatMap((one, index) => (one.at === at ? [this.#line(one, index)] : []));

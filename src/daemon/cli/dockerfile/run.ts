@@ -64,7 +64,7 @@ export function runSteps(
   const mounts = mountSteps(instruction, allOf(instruction, "mount"), place, stageOf);
   const step: PlannedStep = { type: "run", at: findings.place(line), ...program };
   const steps = [...mounts.before, step, ...mounts.after];
-  // Only the state without the mounts may be found again.
+  // Only the state without the mounts may be reused from the build cache.
   const last = steps.length - 1;
   return {
     steps: steps.map((one, at) => (at < last ? { ...one, partial: true } : one)),

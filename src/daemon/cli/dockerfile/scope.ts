@@ -3,14 +3,14 @@ import { errorText, expandVariables } from "../../../domain/core.ts";
 import type { Findings } from "./plan.ts";
 import { withoutQuotes, type Escape } from "./words.ts";
 
-/** Settings of the image, which a stage takes over from the one that it begins with. */
+/** Settings of the image, which a stage inherits from its base stage. */
 export interface ImageSettings {
   entrypoint?: string[];
   cmd?: string[];
   readonly ports: Set<number>;
   readonly labels: Map<string, string>;
   probe?: { port: number; path?: string } | undefined;
-  /** Place of the instruction that gives the probe. */
+  /** Location of the instruction that gives the probe. */
   probeAt?: string;
 }
 

@@ -14,11 +14,11 @@ export interface TranslateOptions {
   readonly buildArgs: ReadonlyMap<string, string>;
   /** Name or number of the stage to build; the last one by default. */
   readonly target?: string | undefined;
-  /** The image format's name of it: amd64, arm64. */
+  /** The architecture as OCI names it: amd64, arm64. */
   readonly architecture: string;
 }
 
-/** Usable without an ARG, and not told as unused. */
+/** Usable without an ARG, and not reported as unused. */
 const PROXIES = ["http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy"].flatMap(
   (name) => [name, name.toUpperCase()],
 );
@@ -34,7 +34,7 @@ const platformValues = (architecture: string): [string, string][] =>
 interface WrittenStage {
   readonly from: Instruction;
   readonly number: number;
-  /** In small letters; blank without one. */
+  /** In lower case; blank if the stage has no name. */
   readonly name: string;
   /** The stage, image or `scratch` that it begins with. */
   readonly base: string;
@@ -172,7 +172,7 @@ class Translator {
     );
   }
 
-  /** Reports whether the stage begins with no image at all, whose command it could have. */
+  /** Reports whether the stage derives from `scratch`, and so inherits no command from an image. */
   #isEmpty(stage: WrittenStage): boolean {
     const parent = this.#find(stage.base, stage.number);
     return parent === undefined ? stage.base === "scratch" : this.#isEmpty(parent);
@@ -251,7 +251,7 @@ class Translator {
     return from;
   }
 
-  /** Tells about arguments of the command line that the file does not have. */
+  /** Warns about each `--build-arg` that has no ARG in the file. */
   #checkArguments(instructions: readonly Instruction[]): void {
     const known = instructions
       .filter(({ name }) => name === "ARG")

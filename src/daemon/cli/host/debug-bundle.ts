@@ -1,4 +1,7 @@
-/** Writes a debug bundle: the daemon's report if it answers, and what this host has without it. */
+/**
+ * Writes a debug bundle: the daemon's report if it responds, and otherwise what can be collected on
+ * this host.
+ */
 import { open, rm } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
 import type { Command } from "commander";
@@ -57,7 +60,7 @@ async function collect(context: CliContext, command: Command, version: string): 
       Object.assign(bundle.files, files);
       bundle.missing.push(...missing);
     } catch (error) {
-      // This host tells nothing about a daemon on another one.
+      // This host's state says nothing about a remote daemon.
       if (socketPath === undefined || !isAppError(error)) throw error;
       bundle.note("the daemon's state", error);
       await bundle.addHost({ version, environment: io.env, dataDir, loaded });

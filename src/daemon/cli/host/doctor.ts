@@ -1,6 +1,6 @@
 /**
- * `doctor`: asks the daemon whether this host and its cluster are healthy, and says how to fix what
- * is not.
+ * `doctor`: checks through the daemon whether this host and its cluster are healthy, and says how
+ * to fix what is not.
  */
 import type { Command } from "commander";
 import {
@@ -52,7 +52,7 @@ export function registerDoctor(program: Command, context: CliContext): void {
     });
 }
 
-/** Runs every check. A daemon that does not answer is a finding. */
+/** Runs every check. A daemon that does not respond is a finding. */
 export async function findingsOf(context: CliContext, command: Command): Promise<Finding[]> {
   const { io } = context;
   const findings = [runtimeFinding()];
@@ -120,7 +120,7 @@ const DAY_MS = 24 * 3_600_000;
 /** Time in which an operator can renew a certificate without haste. */
 const RENEWAL_MS = 14 * DAY_MS;
 
-/** Reports nodes whose certificate for HTTPS has ended, or ends soon. */
+/** Reports nodes whose certificate for HTTPS has expired, or expires soon. */
 export function certificateFindings(
   nodes: readonly Pick<NodeFact, "node_id" | "certificate_ends_at">[],
   now: number,
@@ -142,7 +142,7 @@ export function certificateFindings(
   });
 }
 
-/** A sandbox's clock should never be further from its host's. */
+/** Largest acceptable offset between a sandbox's clock and its host's. */
 const CLOCK_MS = 500;
 
 export function clockFinding(sandboxes: readonly SandboxInfo[]): Finding {
@@ -312,7 +312,7 @@ export function keptFinding(failed: readonly Pick<SnapshotInfo, "replicas">[]): 
   };
 }
 
-/** Nodes that do not answer are reported by another check. */
+/** Nodes that do not respond are reported by another check. */
 async function wasteFindings(client: Client): Promise<Finding[]> {
   const plan = (await client.json("/v1/gc?dry_run=true", { method: "POST" })) as GcReport;
   return [collectionFinding(plan), orphansFinding(plan), ...unusableFindings(plan)];
@@ -344,8 +344,7 @@ export function orphansFinding({ orphans }: Pick<GcReport, "orphans">): Finding 
   const check = "orphans";
   const kept = orphans.filter(({ removed }) => !removed);
   if (kept.length === 0) return { check, result: "ok", detail: "no files without a record" };
-  // Nodes of an earlier version do not report `kept`, and delete a sandbox's snapshot when its time
-  // is over: warn before.
+  // Nodes of an earlier version do not report `kept`, and delete a sandbox's snapshot x
   const lasting = kept.filter((one) => one.kept !== undefined || one.name.startsWith("snap-"));
   const [first] = lasting;
   if (first === undefined) {

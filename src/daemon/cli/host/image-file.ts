@@ -85,9 +85,9 @@ export async function buildImage(
     { caFile: options.withCubeCa ?? "", envdPath: "" },
   );
   const output = resolve(options.output);
-  // A link stays a link when its file is replaced.
+  // If the output is a symbolic link, replace its target and keep the link.
   const target = options.force === true ? await realpath(output).catch(() => output) : output;
-  // Layers are large: `/tmp` may be in memory, while the output's disk must have room anyway.
+  // Layers are large: `/tmp` may be in memory, while the output's disk must have free space anyway.
   const scratchDir = await mkdtemp(join(dirname(target), ".templatecenter-image-"));
   const signal = io.interrupted;
   try {
@@ -137,7 +137,7 @@ const storedChunks = (manifest: ChunkManifest): number =>
   Array.from({ length: chunkCount(manifest) }, (_, i) => i).filter((i) => !isHole(manifest, i))
     .length;
 
-/** Names the builder's steps as the others: the unit is in the name of the whole already. */
+/** Strips `_ms` from the builder's timings: the key `timings_ms` already names the unit. */
 const withoutUnit = (timings: Readonly<Record<string, number>>): Record<string, number> =>
   Object.fromEntries(
     Object.entries(timings)

@@ -1,4 +1,4 @@
-/** Registry settings of `image build`: those of the daemon on this host, and flags first. */
+/** Registry settings of `image build`: those of the daemon on this host, overridden by flags. */
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { RegistryCredentials } from "../../../domain/index.ts";
@@ -15,7 +15,7 @@ const KEYS = [
   ...["registry_auth_file", "registry_ca_file", "insecure_registries"],
   ...["image_registries", "image_digests", "image_keys"],
 ];
-/** Errors about the image policy, which must not be left out because of a mistake in it. */
+/** Errors about the image policy, which are fatal: a mistake in the policy must not disable it. */
 const POLICY = /\bimage_(?:registries|digests|keys)\b/;
 
 export interface LoginFlags {

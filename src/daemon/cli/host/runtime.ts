@@ -25,7 +25,7 @@ export function registerRuntime(program: Command, io: CliIo): void {
     .description("check an exec driver's executable against each rule of the contract")
     .option("--rootfs <file>", "ext4 file to boot (default: busybox with a page and a note)")
     .option("--port <port>", "the guest's HTTP port", whole(65_535), DEFAULT_GUEST.port)
-    .option("--path <path>", "path that answers when the guest is ready", DEFAULT_GUEST.path)
+    .option("--path <path>", "path that responds when the guest is ready", DEFAULT_GUEST.path)
     .option(
       "--note-path <path>",
       "path that returns a note, and sets it from the query",

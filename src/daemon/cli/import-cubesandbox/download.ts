@@ -14,7 +14,7 @@ export interface WantedFile extends ArtifactName {
   readonly sizeBytes: number;
 }
 
-/** Attempts in a row that bring no byte. */
+/** Limit of consecutive attempts that receive no byte. */
 const VAIN_TRIES = 5;
 const BACKOFF = { firstMs: 500, maxMs: 4_000 };
 const MODE = 0o600;
@@ -34,7 +34,7 @@ export async function sha256Of(path: string, signal: AbortSignal): Promise<strin
 export interface DownloadOptions {
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** Receives what happens, for the user. */
+  /** Prints progress for the user. */
   readonly say: (text: string) => void;
 }
 
@@ -49,7 +49,7 @@ export async function downloadRootfs(
   path: string,
   options: DownloadOptions,
 ): Promise<void> {
-  // The part that an earlier command has left may be the wrong one.
+  // A partial file from an earlier run may have the wrong content.
   const isContinued = (await sizeOf(path)) > 0;
   try {
     await fetchWhole(service, wanted, path, options);
@@ -110,7 +110,7 @@ async function fetchAll(
   }
 }
 
-/** @throws Error when the connection breaks; AppError when another attempt is no use */
+/** @throws Error when the connection breaks; AppError when a retry cannot help */
 async function fetchOnce(
   service: CubeService,
   wanted: WantedFile,
@@ -119,7 +119,7 @@ async function fetchOnce(
   signal: AbortSignal,
 ): Promise<void> {
   const { start, body } = await service.download(wanted, from, signal);
-  if (start !== from && start !== 0) throw new Error(`the answer begins at byte ${start}`);
+  if (start !== from && start !== 0) throw new Error(`the response begins at byte ${start}`);
   const file = await open(path, start === 0 ? "w" : "r+", MODE).catch((cause: unknown) => {
     throw new AppError("invalid_request", `${path} cannot be written`, { cause });
   });

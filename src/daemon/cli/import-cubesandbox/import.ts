@@ -1,4 +1,4 @@
-/** Carries out `import cubesandbox`: takes templates one after the other, and reports on each. */
+/** Carries out `import cubesandbox`: imports templates one after the other, and reports on each. */
 import { lstat, mkdir, rm, rmdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import {
@@ -74,7 +74,7 @@ interface Run {
   readonly names: Set<string>;
 }
 
-/** Errors that every further template would meet as well. */
+/** Errors with which every further template would fail as well. */
 const COMMON = [
   ...["daemon_unreachable", "unauthorized", "forbidden", "no_quorum", "no_template_nodes"],
   ...["disk_space_low", "storage_not_writable", "daemon_draining", "catalog_degraded"],
@@ -115,7 +115,7 @@ async function downloadFolder({ io }: CliContext, given: string | undefined): Pr
     throw refuse("it can't be created", cause);
   });
   const found = await lstat(folder);
-  // Others can write to the usual place, and may have made the folder before.
+  // Others can write to the default parent folder, and may have made the folder before.
   if (given === undefined && (!found.isDirectory() || found.uid !== user)) {
     throw refuse("it belongs to another user");
   }
@@ -137,7 +137,7 @@ async function rebuild(run: Run, found: Found, name: string): Promise<JobInfo> {
   return (await client.json("/v1/templates/from-image", call)) as JobInfo;
 }
 
-/** Downloads the file unless an earlier template has brought it, and sends it to the daemon. */
+/** Downloads the file unless it was fetched for an earlier template, and sends it to the daemon. */
 async function take(run: Run, found: Found, file: WantedFile, name: string) {
   const { context, client, service, flags, signer, folder } = run;
   const { io } = context;
@@ -199,7 +199,7 @@ async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Resu
     : resultOf(one, "importing", { ...done, job_id: job.job_id });
 }
 
-/** Builds it from its image instead, if its file has turned out to be gone or damaged. */
+/** Falls back to a build from the image if the template's file is missing or corrupt. */
 async function carryOutOrRebuild(run: Run, one: ListedTemplate, plan: Plan): Promise<Result> {
   try {
     return await carryOut(run, one, plan);
@@ -230,7 +230,7 @@ async function planAll(run: Run, wanted: readonly ListedTemplate[]): Promise<Pla
   return plans;
 }
 
-/** Takes the templates in turn. An error that would meet all others too ends that. */
+/** Imports the templates sequentially. After an error in `COMMON`, the rest is not tried. */
 async function takeAll(
   run: Run,
   wanted: readonly ListedTemplate[],
@@ -286,7 +286,7 @@ const reportText = (results: readonly Result[]): string =>
   );
 
 /**
- * Prints a table of what was taken and what was not.
+ * Prints a table of what was imported and what was not.
  * @throws ExitCode 1 if a template that was wanted is not here
  */
 export async function importFromCube(

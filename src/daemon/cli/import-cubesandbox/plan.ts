@@ -21,7 +21,7 @@ export interface Found {
   readonly old: OldTemplate;
   readonly request: OldRequest;
   readonly artifact: OldArtifact | undefined;
-  /** Id that it gets here. */
+  /** The template's id in this cluster. */
   readonly templateId: string;
   readonly notes: readonly string[];
 }
@@ -29,7 +29,7 @@ export interface Found {
 export type Plan =
   | { readonly do: "take"; readonly found: Found; readonly file: WantedFile }
   | { readonly do: "rebuild"; readonly found: Found }
-  /** It is here already. */
+  /** The template already exists in this cluster. */
   | { readonly do: "nothing"; readonly here: TemplateInfo }
   | { readonly do: "refuse"; readonly why: string };
 
@@ -77,7 +77,7 @@ async function findHere(client: Client, id: string): Promise<TemplateInfo | unde
     if (isAppError(error, "template_not_found")) return undefined;
     throw error;
   })) as TemplateInfo | undefined;
-  // A failed import without a record does not stand in the way of another one.
+  // A failed import without a record does not block another import.
   if (known !== undefined && !(known.status === "FAILED" && known.artifact_digest === "")) {
     return known;
   }
@@ -100,7 +100,7 @@ export const rebuildRequestOf = (found: Found) =>
     artifactOf(found.request).writableLayerSize || (found.artifact?.writable_layer_size ?? ""),
   );
 
-/** Plans to build it again if that is wanted and possible. */
+/** Plans to rebuild the template from its image if that is wanted and possible. */
 export function planWithout(found: Found, why: string, { rebuild }: { rebuild: boolean }): Plan {
   const { reference } = imageOf(found);
   if (reference === "") return { do: "refuse", why: `${why}; its image is not known either` };

@@ -15,7 +15,7 @@ const text = z.string().nullish();
 const number = z.number().nullish();
 const texts = z.array(z.string()).nullish();
 const textMap = z.record(z.string(), z.string()).nullish();
-/** Numbers that may be 0 are in an object there. */
+/** Numbers that may be 0 are wrapped in an object by CubeSandbox. */
 const boxed = z
   .union([z.number(), z.looseObject({ value: number }).transform(({ value }) => value ?? 0)])
   .nullish();
@@ -79,7 +79,7 @@ const requestSchema = z.looseObject({
     .nullish(),
   containers: z.array(containerSchema.nullish()).nullish(),
   cube_network_config: networkSchema.nullish(),
-  /** Its name in early releases. */
+  /** The name of `cube_network_config` in early releases. */
   cubevs_context: networkSchema.nullish(),
 });
 export type OldRequest = z.infer<typeof requestSchema>;
@@ -95,7 +95,7 @@ export interface NamedArtifact {
 
 const ARTIFACT = "cube.master.rootfs.artifact.";
 const ROOT_VOLUME = "cube_rootfs_rw";
-/** Annotations about the file there and about single calls. */
+/** Annotations about CubeSandbox's copy of the file, and about single calls. */
 const NOT_KEPT = /^cube\.master\.(rootfs\.artifact\.|rootfs\.job_id$|runtime\.|appsnapshot\.)/;
 const WITHOUT_COUNTERPART = [
   ...["hooks", "prestop", "poststop", "sysctls", "syscalls", "host_aliases"],
@@ -148,7 +148,7 @@ function probeOf({ probe }: OldContainer): Pick<ContainerSpec, "probe"> {
   };
 }
 
-/** Processes ran as root there unless the request named a user, whatever the image said. */
+/** CubeSandbox ran processes as root unless the request named a user, whatever the image said. */
 function userOf({ security_context: context }: OldContainer): string {
   const user = context?.run_as_username || String(context?.run_as_user ?? 0);
   const group = context?.run_as_group;
@@ -190,7 +190,7 @@ function networkOf(request: OldRequest): Pick<SandboxRequest, "cube_network_conf
 const isFilled = (value: unknown): boolean =>
   typeof value === "object" && value !== null && Object.keys(value).length > 0;
 
-/** Names what the template had there and doesn't have here. */
+/** Lists the template's settings that the import drops. */
 export function notesOn(request: OldRequest): string[] {
   const container = firstOf(request);
   const network = request.cube_network_config ?? request.cubevs_context;

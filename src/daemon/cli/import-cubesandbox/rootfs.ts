@@ -1,5 +1,5 @@
 /**
- * Reads what an ext4 file says about itself, and gives it the free space that guests expect.
+ * Reads the superblock of an ext4 file, and gives the file the free space that guests expect.
  * CubeSandbox puts a separate writable layer over a root filesystem; here guests write into it.
  */
 import { open, rm, truncate } from "node:fs/promises";
@@ -64,7 +64,7 @@ const STEADY = { E2FSPROGS_FAKE_TIME: "1", RESIZE2FS_FORCE_ITABLE_INIT: "1", LC_
 
 export interface Roomy {
   readonly path: string;
-  /** Says why there is less room than wanted; blank otherwise. */
+  /** Says why there is less free space than requested; blank otherwise. */
   readonly note: string;
 }
 

@@ -11,7 +11,7 @@ const NOT_FOUND = 130_404;
 /** The service has no such file, or refuses the token that it gave out for it. */
 const GONE: readonly number[] = [130_400, 130_401, NOT_FOUND, 130_593];
 const GONE_STATUS: readonly number[] = [400, 401, 403, 404, 410];
-/** Longest part of an answer that is read for the reason of a refusal. */
+/** Most bytes of an error response that are read to find its reason. */
 const REASON_BYTES = 65_536;
 
 /** The service leaves out what is empty. */
@@ -78,7 +78,7 @@ export interface ArtifactStream {
 export interface CubeService {
   /** The address as messages name it. */
   readonly name: string;
-  /** @throws AppError config_invalid if another service answers; daemon_unreachable */
+  /** @throws AppError config_invalid if another service responds; daemon_unreachable */
   templates(): Promise<ListedTemplate[]>;
   /** @throws AppError template_not_found, fetch_failed */
   template(id: string): Promise<OldTemplate>;
@@ -87,9 +87,9 @@ export interface CubeService {
   /** Returns the kind of work that made the template; blank if the service has forgotten it. */
   operation(jobId: string): Promise<string>;
   /**
-   * Asks for the bytes from `from` on. The service may send all of them.
+   * Requests the bytes from `from` on. The service may send all of them.
    * @throws AppError artifact_source_missing when it doesn't have them, artifact_corrupt when it
-   * has fewer; other errors may pass
+   * has fewer; other errors may be transient
    */
   download(of: ArtifactName, from: number, signal: AbortSignal): Promise<ArtifactStream>;
 }
@@ -120,7 +120,7 @@ export function serviceAddress(given: string): { base: string; authorization?: s
 }
 
 const refusal = (name: string, { ret_code, ret_msg }: { ret_code: number; ret_msg: string }) =>
-  `${name} answered: ${ret_msg || "no reason"} (${ret_code})`;
+  `${name} responded: ${ret_msg || "no reason"} (${ret_code})`;
 
 const parsed = (body: string): unknown => {
   try {
@@ -130,7 +130,7 @@ const parsed = (body: string): unknown => {
   }
 };
 
-/** @param interrupted ends every call */
+/** @param interrupted aborts every call */
 export function openCubeService(given: string, interrupted: AbortSignal): CubeService {
   const { base: name, authorization } = serviceAddress(given);
   const headers = {
@@ -138,7 +138,7 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
     ...(authorization === undefined ? {} : { authorization }),
   };
   const stranger = (cause?: unknown): AppError =>
-    new AppError("config_invalid", `${name} does not answer like CubeSandbox`, {
+    new AppError("config_invalid", `${name} does not respond like CubeSandbox`, {
       cause,
       meta: { hint: `give the address of CubeMaster, whose port is ${PORT} unless it was changed` },
     });
@@ -154,14 +154,14 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
     return fetch(url, { headers: range === undefined ? headers : { ...headers, range }, signal });
   };
 
-  /** Every answer has status 200 and says in its body whether it is an error. */
+  /** Every response has status 200 and says in its body whether it is an error. */
   const ask = async (path: string, query: Record<string, string> = {}) => {
     const signal = AbortSignal.any([interrupted, AbortSignal.timeout(ANSWER_MS)]);
     const body = await send(path, query, { signal })
       .then((response) => response.text())
       .catch((cause: unknown) => {
         interrupted.throwIfAborted();
-        throw new AppError("daemon_unreachable", `${name} does not answer: ${errorText(cause)}`, {
+        throw new AppError("daemon_unreachable", `${name} does not respond: ${errorText(cause)}`, {
           meta: { hint: "check the address, and that CubeMaster runs there" },
         });
       });
@@ -238,7 +238,7 @@ async function refusedDownload(name: string, id: string, response: Response): Pr
   const { status } = response;
   const reason = envelope.success
     ? refusal(name, envelope.data.ret)
-    : `${name} answered with status ${status} and no file`;
+    : `${name} responded with status ${status} and no file`;
   const isGone = envelope.success
     ? GONE.includes(envelope.data.ret.ret_code)
     : status === 200 || GONE_STATUS.includes(status);

@@ -32,7 +32,7 @@ export interface Deps {
   readonly old: OldTemplate;
   readonly request: OldRequest;
   readonly artifact: OldArtifact | undefined;
-  /** Id and name that it gets here. */
+  /** The template's id and name in this cluster. */
   readonly templateId: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -51,14 +51,14 @@ export interface UploadOptions {
 const dateOf = (text: string, now: string): string =>
   Number.isNaN(Date.parse(text)) ? now : new Date(text).toISOString();
 
-/** The bytes alone decide about the id, because the service may build an artifact's file again. */
+/** The id depends only on the content, because the service may build an artifact's file again. */
 function artifactFrom({ digest, manifest }: FileManifest): OwnArtifact {
   const fingerprint = createHash("sha256").update(`cubesandbox ${digest}`).digest("hex");
   const id = artifactIdOf(fingerprint);
   return { id, digest, fingerprint, sizeBytes: manifest.sizeBytes };
 }
 
-/** The image's own configuration is not known there any more: this is what its container runs. */
+/** CubeSandbox does not keep the image's configuration, so derive it from the container. */
 function imageConfigOf({ containers }: SandboxRequest): BundleManifest["artifact"]["image_config"] {
   const container = containers?.[0] ?? {};
   const user = container.security_context?.["user"];

@@ -1,6 +1,6 @@
 /**
  * The HTTP client of the commands. It talks to the daemon's unix socket, or to `--server URL` with
- * a token, and turns a problem answer back into the AppError that the daemon raised.
+ * a token, and turns an error response back into the AppError that the daemon raised.
  */
 import { readFile } from "node:fs/promises";
 import { Agent, request, type IncomingMessage, type RequestOptions } from "node:http";
@@ -45,9 +45,11 @@ interface Call {
 
 export interface Client {
   readonly target: Target;
-  /** @throws AppError as the daemon answered, or daemon_unreachable */
+  /** @throws AppError from the daemon's response, or daemon_unreachable */
   json(path: string, call?: Call): Promise<unknown>;
-  /** Returns the answer as a stream, for downloads and event streams. @throws AppError as `json` */
+  /**
+   * Returns the response as a stream, for downloads and event streams. @throws AppError as `json`
+   */
   open(path: string, call?: Call): Promise<IncomingMessage>;
   close(): void;
 }
@@ -114,8 +116,8 @@ export async function findTarget(io: CliIo, options: ConnectionOptions): Promise
 
 /**
  * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
- * @param interrupted ends calls of `json` that have no signal of their own
- * @param patience waits for an overloaded daemon; without it, its refusal is thrown at once
+ * @param interrupted aborts calls of `json` that have no signal of their own
+ * @param patience waits for an overloaded daemon; if absent, the overload error is thrown at once
  */
 export function createClient(
   target: Target,
@@ -158,7 +160,7 @@ function parse(target: Target, body: string): unknown {
     return JSON.parse(body) as unknown;
   } catch (cause) {
     const hint = "another service may listen there: check --server";
-    const text = `${target.name} does not answer like a templatecenter daemon`;
+    const text = `${target.name} does not respond like a templatecenter daemon`;
     throw new AppError("daemon_unreachable", text, { cause, meta: { hint } });
   }
 }
@@ -187,12 +189,12 @@ function requestOf(target: Target, path: string, call: Call, agent: Agent): Requ
   };
 }
 
-/** Sends one request. Resolves when the head of the answer has arrived. */
+/** Sends one request. Resolves when the response headers have arrived. */
 function exchange(send: typeof request, options: RequestOptions, call: Call) {
   const silenceMs = call.silenceMs ?? SILENCE_MS;
   return new Promise<IncomingMessage>((resolve, reject) => {
     const sent = send(options, resolve);
-    // Errors after the head of the answer show in its body.
+    // Errors after the response headers surface on the body stream.
     sent.on("error", reject);
     sent.once("socket", (socket) => {
       if (!socket.connecting) return;
@@ -225,8 +227,8 @@ function unreachable(target: Target, cause: unknown, signal: AbortSignal | undef
 }
 
 /**
- * Turns a problem answer into its AppError. An answer that is not a problem of the daemon becomes
- * `internal`.
+ * Turns an error response into its AppError. A body that is not the daemon's problem document
+ * becomes `internal`.
  */
 function problemError(status: number, body: string): AppError {
   let value: Record<string, unknown> = {};
@@ -237,7 +239,7 @@ function problemError(status: number, body: string): AppError {
   }
   const { code, detail, type, title, instance, retryable, status: _status, ...meta } = value;
   if (typeof code !== "string" || !(code in ERRORS)) {
-    return new AppError("internal", `the server answered ${status} without a known error code`, {
+    return new AppError("internal", `the server returned ${status} without a known error code`, {
       meta: { hint: "another service may listen there: check --server" },
     });
   }

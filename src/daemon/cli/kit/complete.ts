@@ -1,6 +1,6 @@
 /**
  * Completes half-typed command lines for shells. Commands, options and arguments come from the tree
- * of commands itself; ids and names come from the daemon, which must answer quickly.
+ * of commands itself; ids and names come from the daemon, which must respond quickly.
  */
 import type { Argument, Command, Option } from "commander";
 import { JOB_STATUSES, TEMPLATE_STATUSES } from "../../../domain/core.ts";
@@ -10,7 +10,7 @@ import { plain } from "./table.ts";
 
 /** Tells the shell to complete names of files. */
 export const FILES = ":files";
-/** A shell waits for this while somebody types. */
+/** Timeout for the daemon; short, because the shell blocks while the user types. */
 const DAEMON_MS = 1_000;
 
 interface Candidate {
@@ -18,7 +18,7 @@ interface Candidate {
   readonly about: string;
 }
 
-/** The place of the cursor: in which command, and in which of its arguments or options. */
+/** The position of the cursor: in which command, and in which of its arguments or options. */
 interface Place {
   readonly command: Command;
   /** Number of arguments before the cursor. */
@@ -124,7 +124,7 @@ const textOf = (item: Item, field: string): string => {
   return typeof value === "string" ? value : "";
 };
 
-/** Offers names, and ids where there is no name or where one has begun to type an id. */
+/** Offers names, and ids where there is no name or where the user has begun to type an id. */
 const byName =
   (id: string, ...about: readonly string[]) =>
   (item: Item, word: string): readonly Candidate[] => {
@@ -143,7 +143,7 @@ const byId =
     { value: textOf(item, id), about: about.map((field) => textOf(item, field)).join(" ") },
   ];
 
-/** The first that matches the name of an argument or option says where its values come from. */
+/** The first resource that matches the name of an argument or option supplies its values. */
 const RESOURCES: readonly Resource[] = [
   {
     pattern: /\bsandbox(es)?\b/,
@@ -176,7 +176,7 @@ const RESOURCES: readonly Resource[] = [
   { pattern: /\btag\b/, path: () => "/v1/tags", candidates: byId("name", "template_id") },
 ];
 
-/** Returns nothing when the daemon is away, slow, or refuses to answer. */
+/** Returns nothing when the daemon is down, slow, or returns an error. */
 async function ask(io: CliIo, from: ConnectionOptions, path: string): Promise<readonly Item[]> {
   const late = new AbortController();
   const timer = io.clock.after(DAEMON_MS, () => late.abort());

@@ -100,4 +100,4 @@ export const collect = (value: string, all: string[] | undefined): string[] => [
 
 /** Adds `--json` to a command. */
 export const withJson = (command: Command): Command =>
-  command.option("--json", "print the API's answer as JSON");
+  command.option("--json", "print the API's response as JSON");

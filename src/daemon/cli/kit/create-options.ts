@@ -105,7 +105,7 @@ export function addCreateFlags(command: Command): Command {
     .option("--probe <port>", "HTTP readiness probe on this port (default: first port)", port)
     .option(
       "--probe-path <path>",
-      "path that must answer with a status from 200 to 399 (default: any answer is enough)",
+      "path that must return a status from 200 to 399 (default: any response is enough)",
     )
     .option("--cpu <millicores>", "processor share", positive, 2_000)
     .option("--memory <size>", "memory, such as 512m or 2g; a bare number is MiB", mebibytes, 2_000)

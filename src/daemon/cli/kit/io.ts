@@ -3,11 +3,9 @@ import type { Clock } from "../../../domain/index.ts";
 
 export interface CliTerminal {
   size(): { columns: number; rows: number };
-  /** Returns a function that ends the calls. */
+  /** Returns a function that removes the listener. */
   onResize(call: () => void): () => void;
-  /**
-   * Passes every key on, also Ctrl-C. Returns a function that makes the terminal as it was before.
-   */
+  /** Passes every key on, also Ctrl-C. Returns a function that restores the terminal's mode. */
   raw(): () => void;
 }
 
@@ -39,7 +37,7 @@ export interface CliIo {
   readStdin(): Promise<string>;
   /** Standard input as a stream, for `import -`. */
   stdin(): AsyncIterable<Uint8Array>;
-  /** Writes bytes to standard output or error. Resolves when there is room for more. */
+  /** Writes bytes to standard output or error. Resolves when the stream accepts more. */
   write(bytes: Uint8Array, to?: "stderr"): Promise<void>;
   /** The terminal on standard input; absent without one. */
   readonly terminal?: CliTerminal;

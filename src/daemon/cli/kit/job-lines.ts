@@ -1,4 +1,4 @@
-/** Reads a job's log, which lies on all nodes that have worked on it, while it grows. */
+/** Reads a job's log, which is spread over all nodes that have worked on it, while it grows. */
 import { LIMITS } from "../../../domain/core.ts";
 import type { JobInfo, JobLogLine, JobLogPage } from "../../../domain/index.ts";
 import type { Client } from "./client.ts";
@@ -15,7 +15,7 @@ export interface LogReading {
 
 /**
  * Returns a function that prints the lines added since its last call, and names each node that does
- * not answer once.
+ * not respond, once.
  */
 export function logReader(io: CliIo, client: Client, { jobId, node, print }: LogReading) {
   let after: string | undefined;
@@ -32,7 +32,7 @@ export function logReader(io: CliIo, client: Client, { jobId, node, print }: Log
       if (silent.has(node_id)) continue;
       silent.add(node_id);
       io.err(
-        `warning: ${node_id} holds a part of this log and does not answer: ${plain(reason)}\n`,
+        `warning: ${node_id} holds a part of this log and does not respond: ${plain(reason)}\n`,
       );
     }
   };

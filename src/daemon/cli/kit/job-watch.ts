@@ -129,7 +129,7 @@ async function readEvents(
     }
   } catch (error) {
     if (isAppError(error, "too_many_requests")) return undefined;
-    // A broken stream is not yet an outage: the poll that follows tells.
+    // A broken stream is not yet an outage: the next poll decides.
     if (isAppError(error) || signal.aborted) throw error;
   }
   return ended;

@@ -8,8 +8,8 @@ const refuse = (message: string, cause?: unknown): AppError =>
   new AppError("invalid_request", message, { cause });
 
 /**
- * Tells how a command writes its file: as a new one, by replacing an existing one once the new one
- * is complete, or into whatever has that name, which may be a device.
+ * How a command writes its file: as a new one, by replacing an existing one once the new one is
+ * complete, or into whatever has that name, which may be a device.
  */
 type Manner = "create" | "replace" | "write";
 

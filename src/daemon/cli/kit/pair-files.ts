@@ -29,7 +29,7 @@ export const withLabelFile = (command: Command): Command =>
 
 /**
  * Reads the lines of a file. Blank lines and those that begin with # are comments.
- * @param valueOf gives the value of a key that stands alone; undefined leaves it out
+ * @param valueOf gives the value of a key without `=`; undefined leaves it out
  * @throws AppError invalid_request naming the line
  */
 async function pairsIn(
@@ -59,11 +59,11 @@ async function allPairs(
   return [...(await Promise.all(files.map(read))).flat(), ...typed.map(splitPair)];
 }
 
-/** Variables of `--env-file` and `--env`; the latter count where both have one. */
+/** Variables of `--env-file` and `--env`; the latter wins for a key that both set. */
 export const variablesOf = (io: CliIo, flags: VariableFlags): Promise<Pair[] | undefined> =>
   allPairs((file) => pairsIn(file, "the env file", (key) => io.env[key]), flags.envFile, flags.env);
 
-/** Labels of `--label-file` and `--label`; the latter count where both have one. */
+/** Labels of `--label-file` and `--label`; the latter wins for a key that both set. */
 export async function labelsOf(flags: {
   readonly label?: string[];
   readonly labelFile?: string[];

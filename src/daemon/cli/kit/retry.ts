@@ -1,11 +1,11 @@
-/** Waits as long as an overloaded daemon asks, so that a command can repeat its request. */
+/** Waits for an overloaded daemon's Retry-After, so that a command can retry its request. */
 import { randomInt } from "node:crypto";
 import { OVERLOADED, type AppError } from "../../../domain/core.ts";
 import type { CliIo } from "./io.ts";
 
 /** Longest sum of the pauses for one request. */
 const PATIENCE_MS = 30_000;
-/** Greatest addition to a pause: commands that were refused together must not return together. */
+/** Greatest addition to a pause: commands that were refused together must not retry together. */
 const JITTER_MS = 500;
 
 interface Refusal {
@@ -15,7 +15,9 @@ interface Refusal {
   readonly waitedMs: number;
 }
 
-/** Returns the milliseconds that it has paused. @throws the error if a pause is of no use */
+/**
+ * Returns the milliseconds that it has paused. @throws the error if the request must not be retried
+ */
 export type Patience = (refusal: Refusal, signal: AbortSignal | undefined) => Promise<number>;
 
 export function createPatience(io: Pick<CliIo, "clock" | "err">): Patience {

@@ -42,7 +42,7 @@ export function sizeText(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(1)} ${UNITS[unit] ?? ""}`;
 }
 
-/** Space on the answering node's disk, which is less than the size where a file has holes. */
+/** Space on the responding node's disk, which is less than the size where a file has holes. */
 export const diskText = (bytes: number | undefined): string =>
   bytes === undefined ? "" : sizeText(bytes);
 

@@ -1,4 +1,4 @@
-/** Words for errors that no command expects: refusals of the system, and faults of the program. */
+/** Messages for errors that no command expects: system errors, and bugs in the program. */
 import { shownError } from "./error-text.ts";
 
 const REFUSALS: Readonly<Record<string, string>> = {

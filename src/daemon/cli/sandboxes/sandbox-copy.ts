@@ -1,4 +1,4 @@
-/** `sandbox cp`: files and folders between this machine and sandboxes, as docker cp has it. */
+/** `sandbox cp`: files and folders between this machine and sandboxes, like docker cp. */
 import { spawn } from "node:child_process";
 import { createReadStream, createWriteStream } from "node:fs";
 import { chmod, mkdir, stat } from "node:fs/promises";
@@ -33,7 +33,11 @@ export function registerCopy(group: Command, context: CliContext): void {
         if (from === undefined && to !== undefined) await send(context.io, client, source, to);
         else if (from !== undefined && to === undefined)
           await receive(context.io, client, from, target);
-        else throw new AppError("invalid_request", "one of both must be written as SANDBOX:PATH");
+        else
+          throw new AppError(
+            "invalid_request",
+            "either source or target must be written as SANDBOX:PATH",
+          );
       }),
     );
 }
@@ -44,7 +48,7 @@ interface Place {
   readonly path: string;
 }
 
-/** Undefined for a path on this machine. One with a colon can be written as `./a:b`. */
+/** Undefined for a path on this machine. A local path with a colon can be written as `./a:b`. */
 function placeOf(text: string): Place | undefined {
   const [, id, path] = /^([a-z0-9][a-z0-9-]*):(.*)$/s.exec(text) ?? [];
   if (id === undefined || path === undefined) return undefined;
@@ -145,7 +149,7 @@ async function runTar(
     );
     child.once("close", (code) => {
       if (code === 0) resolve();
-      else reject(new AppError("internal", `tar ended with code ${code}`));
+      else reject(new AppError("internal", `tar exited with code ${code}`));
     });
   });
   done.catch(() => undefined);

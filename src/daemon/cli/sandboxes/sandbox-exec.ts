@@ -1,4 +1,6 @@
-/** `sandbox exec` and `sandbox logs`: commands in sandboxes, with the habits of docker exec. */
+/**
+ * `sandbox exec` and `sandbox logs`: commands in sandboxes, with the conventions of docker exec.
+ */
 import { Readable } from "node:stream";
 import { InvalidArgumentError, type Command } from "commander";
 import { AppError, type ErrorCode } from "../../../domain/core.ts";
@@ -19,14 +21,14 @@ interface ExecFlags {
 }
 
 const SIGINT = 2;
-/** Exit codes of shells for a command that a signal has ended begin here. */
+/** Exit codes of shells for a command killed by a signal begin here. */
 const SIGNALLED = 128;
 
 export function registerExec(group: Command, context: CliContext): void {
   withEnvFile(group.command("exec"))
     .description("run a command in a sandbox; its exit code becomes that of this command")
     .argument("<sandbox>", "sandbox id")
-    .argument("<command...>", "the command and its words, best after --")
+    .argument("<command...>", "the command and its arguments, best after --")
     .option("-i, --interactive", "pass standard input on")
     .option("-t, --tty", "run it in a terminal")
     .option("-u, --user <user>", "name or number, optionally with :group (default: the template's)")
@@ -39,7 +41,7 @@ export function registerExec(group: Command, context: CliContext): void {
     .command("logs")
     .description("print what a sandbox's command has written, also after its end")
     .argument("<sandbox>", "sandbox id")
-    .option("-f, --follow", "go on with what comes later")
+    .option("-f, --follow", "keep printing new output")
     .action(async (id: string, { follow }: { follow?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const path = `/v1/sandboxes/${encodeURIComponent(id)}/log`;
@@ -96,9 +98,9 @@ async function exec(
   throw new AppError("sandbox_unavailable", `the connection to sandbox ${id} was lost`);
 }
 
-/** Passes on input, signals and the terminal's size. Returns what ends that. */
+/** Passes on input, signals and the terminal's size. Returns the cleanup functions. */
 function attach(io: CliIo, client: Client, path: string, flags: ExecFlags): (() => void)[] {
-  // Ctrl-C goes to the command, and must not end the calls that bring it there.
+  // Ctrl-C goes to the command, and must not abort the requests that deliver it.
   const { signal } = new AbortController();
   const change = (body: object) =>
     void client.json(path, { method: "PUT", body, signal }).catch(() => undefined);
@@ -123,7 +125,7 @@ function attach(io: CliIo, client: Client, path: string, flags: ExecFlags): (() 
         signal,
         silenceMs: 0,
       })
-      // The command may end before its input does.
+      // The command may exit before its input ends.
       .catch(() => undefined);
     leave.push(() => input.destroy());
   }

@@ -1,4 +1,4 @@
-/** Commands and flags about how long a sandbox lives. */
+/** Commands and flags for a sandbox's lifecycle: timeout, pause, resume and fork. */
 import { InvalidArgumentError, type Command } from "commander";
 import { AppError, isErrorCode } from "../../../domain/core.ts";
 import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
@@ -75,7 +75,7 @@ export function registerLife(group: Command, context: CliContext): void {
     );
   group
     .command("resume")
-    .description("let paused sandboxes continue where they stood still")
+    .description("let paused sandboxes continue where they were paused")
     .argument("<sandboxes...>", "sandbox ids or names")
     .option("--timeout <time>", "time from now until they end: 90s, 15m, 2h, 1d", secondsOf)
     .action(async (ids: string[], { timeout }: LifeFlags, command: Command) =>

@@ -93,7 +93,7 @@ function registerList(group: Command, context: CliContext): void {
         const page = (await client.json("/v1/sandboxes", { query })) as SandboxPage;
         context.io.out(isJson === true ? json(page) : sandboxTable(page.items));
         for (const { node_id, reason } of page.unanswered ?? []) {
-          context.io.err(`warning: no answer from ${node_id}: ${reason}\n`);
+          context.io.err(`warning: no response from ${node_id}: ${reason}\n`);
         }
       }),
     );

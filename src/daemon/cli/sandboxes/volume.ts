@@ -60,7 +60,7 @@ export function registerVolume(program: Command, context: CliContext): void {
   withJson(group.command("create"))
     .description("create an empty volume on this node")
     .argument("<name>", "lower-case letters, digits and dashes")
-    .option("--size <size>", "most that it can hold (default: 10GiB)", size)
+    .option("--size <size>", "capacity (default: 10GiB)", size)
     .action(async (name: string, flags: { size?: number; json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { name, size_bytes: flags.size };
@@ -75,7 +75,7 @@ export function registerVolume(program: Command, context: CliContext): void {
         const list = (await client.json("/v1/volumes")) as VolumeList;
         io.out(flags.json === true ? json(list) : volumeTable(list));
         for (const { node_id, reason } of list.unanswered ?? []) {
-          io.err(`warning: no answer from ${node_id}: ${reason}\n`);
+          io.err(`warning: no response from ${node_id}: ${reason}\n`);
         }
       }),
     );

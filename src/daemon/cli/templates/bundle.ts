@@ -22,7 +22,10 @@ Examples:
 const BUNDLE_TYPE = "application/x-tar";
 const STANDARD = "-";
 
-/** The file gets its name only when it is complete, so that half a bundle never passes for one. */
+/**
+ * The file gets its name only when it is complete, so that half a bundle never passes for a whole
+ * one.
+ */
 async function writeFileWhole(body: Readable, file: string): Promise<void> {
   const partial = `${file}.part`;
   try {

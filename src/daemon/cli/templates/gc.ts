@@ -87,7 +87,7 @@ function reportText(report: GcReport): string {
       ? []
       : [unusableText(report.unusable)]),
     ...(report.evictions.length === 0 ? [] : [evictionsText(report)]),
-    ...report.unanswered.map(({ node_id, reason }) => `no answer from ${node_id}: ${reason}\n`),
+    ...report.unanswered.map(({ node_id, reason }) => `no response from ${node_id}: ${reason}\n`),
     ...(report.in_touch
       ? []
       : [`nothing is deleted now: ${report.held_back ?? "see \`doctor\`"}\n`]),

@@ -65,7 +65,7 @@ export function registerBuild(group: Command, context: CliContext): void {
     .option("-t, --tag <tag>", "tag that the template gets when it is ready (repeat)", collect)
     .option("--build-arg <name=value>", "value of an ARG; NAME alone takes this shell's", collect)
     .option("--target <stage>", "build this stage (default: the last one)")
-    .option("--no-cache", "do every step again, although its result is known")
+    .option("--no-cache", "do every step again, even if its result is cached")
     .option("--label <key=value>", "label of the template (repeat for more)", pair)
     .option("--cpu <millicores>", "processor share of the build and of sandboxes", positive, 2_000)
     .option("--memory <size>", "memory of both, such as 2g; a bare number is MiB", mebibytes, 2_000)
@@ -80,7 +80,7 @@ export function registerBuild(group: Command, context: CliContext): void {
       "HTTP readiness probe on this port (default: HEALTHCHECK, or the first --expose)",
       port,
     )
-    .option("--no-probe", "take the snapshot without waiting for an answer")
+    .option("--no-probe", "take the snapshot without waiting for a response")
     .option("--idle", "let sandboxes idle instead of running the image's command")
     .option("--start <command>", "let them idle, with this shell command beside")
     .option("--ready <command>", "take the snapshot when this shell command succeeds")
@@ -173,7 +173,7 @@ async function requestOf(
   const start = startOf(io, flags, plan);
   const probe = probeOf(flags, plan, start);
   if (probe !== undefined && probe === plan.probe && flags.quiet !== true) {
-    const what = `port ${probe.port}${probe.path ?? ""} must answer`;
+    const what = `port ${probe.port}${probe.path ?? ""} must respond`;
     const { probeAt: at = "" } = plan;
     io.err(`note: ${at}: HEALTHCHECK is the readiness probe: ${what}; --no-probe leaves it out\n`);
   }
@@ -220,13 +220,13 @@ function probeOf(
 ): BuildPlan["probe"] {
   if (probe === false) return undefined;
   if (typeof probe === "number") return { port: probe };
-  // Nothing answers in a guest that only idles.
+  // No server responds in a guest that only idles.
   if (start !== undefined && start.command === undefined) return undefined;
   const [first] = expose;
   return plan.probe ?? (first === undefined ? undefined : { port: first });
 }
 
-/** Sends what no node has yet. */
+/** Sends the uploads that no node has yet. */
 async function sendUploads(
   io: CliIo,
   client: Client,
@@ -290,7 +290,7 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
 
 const CANCEL_MS = 10_000;
 
-/** Ctrl-C ends the build, as it ends one that runs here. Returns what to say. */
+/** Ctrl-C cancels the build, as it would a local one. Returns the message to print. */
 async function cancel(client: Client, jobId: string): Promise<string> {
   const call = { method: "POST" as const, signal: AbortSignal.timeout(CANCEL_MS) };
   return client.json(`/v1/jobs/${encodeURIComponent(jobId)}/cancel`, call).then(
@@ -299,7 +299,9 @@ async function cancel(client: Client, jobId: string): Promise<string> {
   );
 }
 
-/** Names the line of the Dockerfile. The end of the output is shown unless it has been. */
+/**
+ * Names the line of the Dockerfile. The end of the output is printed unless it was already shown.
+ */
 function failure(io: CliIo, job: JobInfo, isSilent: boolean): AppError {
   const [first = "", ...output] = (job.error_message ?? "").split("\n");
   if (isSilent) for (const line of output) io.err(`${plain(line)}\n`);

@@ -72,9 +72,7 @@ function registerCreate(group: Command, context: CliContext): void {
     .description("create a template from an OCI image")
     .addOption(new Option("--alias <name>", "the same as --name").hideHelp())
     .addOption(new Option("--enable-ivshmem", "accepted without effect").hideHelp())
-    .addOption(
-      new Option("--interval <time>", "pause between questions").argParser(seconds).hideHelp(),
-    )
+    .addOption(new Option("--interval <time>", "polling interval").argParser(seconds).hideHelp())
     .action(async (flags: CreateRun, command: Command) =>
       context.withClient(command, async (client) => {
         const { alias, ...own } = flags;
@@ -335,7 +333,7 @@ function registerWatch(group: Command, context: CliContext): void {
   withJson(group.command("watch"))
     .description("follow a job to its end")
     .argument("[job]", "job id, or a template's id or name")
-    .option("--job-id <id>", "the same")
+    .option("--job-id <id>", "the job, as an option")
     .option("--interval <seconds>", "pause between polls when there is no event stream", seconds, 2)
     .action(async (id: string | undefined, flags: JobFlags, command: Command) =>
       context.withClient(command, async (client) => {
