@@ -209,7 +209,7 @@ describe("the debug bundle of a daemon that is down", () => {
   it("has host, configuration and the log, and no secret", async () => {
     const files = await bundle("--log", join(dir, "log"));
     expect(leaksIn(files, secrets)).toEqual([]);
-    expect(files["README.txt"]).toContain("not included: the daemon's state: no daemon answers");
+    expect(files["README.txt"]).toContain("not included: the daemon's state: no daemon responds");
     expect(files["config.toml"]).toContain('join = "(hidden)"  # file');
     expect(files["data-folder.json"]).toContain("cluster.json");
     expect(files["stored-log.jsonl"]).toContain('"code":"registry_unauthorized"');

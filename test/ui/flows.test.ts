@@ -118,7 +118,7 @@ test("sandboxes that use a template are loaded after the page, and stay listed",
   await page.getByText("the node is drained").waitFor();
   await refs.getByText("1 sandbox runs on it.").waitFor();
   site.service.refs.length = 0;
-  await refs.getByRole("link", { name: "Look again" }).click();
+  await refs.getByRole("link", { name: "Check again" }).click();
   await refs.getByText("No sandbox uses it.").waitFor();
   expect(problems).toEqual([]);
 });

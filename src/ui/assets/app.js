@@ -1,4 +1,7 @@
-/* Small comforts on top of pages that work without them: copy, dialogs, keys, times, live badge. */
+/*
+ * Progressive enhancements for pages that also work without script: copy, dialogs, keys, times,
+ * live badge.
+ */
 (() => {
   window.trustedTypes?.createPolicy("default", { createHTML: (text) => text });
   const $ = (selector, from = document) => from.querySelector(selector);
@@ -39,7 +42,7 @@
   };
   setInterval(tick, 1000);
 
-  // Follow the log until the reader scrolls up; lines that came twice go.
+  // Follow the log until the reader scrolls up; duplicate lines are removed.
   const log = () => $(".log");
   const toEnd = () => {
     if ($("#follow")?.checked && log()) log().scrollTop = log().scrollHeight;
@@ -83,17 +86,17 @@
     tidyLog();
   };
 
-  // The live badge, and the truth when the node cannot be reached.
+  // The live badge, and a notice when the node cannot be reached.
   let state = "connecting";
   let since = Date.now();
   const badge = $("#live");
-  const words = { connecting: "Connecting", live: "Live", paused: "Paused", lost: "Reconnecting" };
+  const labels = { connecting: "Connecting", live: "Live", paused: "Paused", lost: "Reconnecting" };
   const show = (next) => {
     if (next !== state) since = Date.now();
     state = next;
     if (!badge) return;
     badge.dataset.state = next;
-    put(badge, words[next]);
+    put(badge, labels[next]);
     badge.setAttribute("aria-pressed", String(next === "paused"));
     badge.title = next === "paused" ? "Resume live updates (p)" : "Pause live updates (p)";
     if (next === "live") $("#offline").hidden = true;
@@ -162,7 +165,7 @@
     for (const button of $$("[type=submit][disabled]")) button.disabled = false;
   });
 
-  // Keys; off where the visitor said so, and while one types.
+  // Keyboard shortcuts; off if the visitor has disabled them, and while typing.
   let going = false;
   const step = (by) => {
     const rows = $$("#main .row");

@@ -6,44 +6,45 @@
   };
   const token = JSON.parse(document.body.getAttribute("hx-headers:inherited"))["X-CSRF-Token"];
   const wait = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-  const MOST_WAIT = 15_000;
+  const MAX_RETRY_DELAY_MS = 15_000;
 
-  /** Reads why the page has refused a request. */
-  const reasonIn = (text, status) => {
+  /** Reads the reason from an error response. */
+  const readReason = (text, status) => {
     try {
       return JSON.parse(text).detail;
     } catch {
       const page = new DOMParser().parseFromString(text, "text/html");
-      return page.querySelector(".problem .lead")?.textContent ?? `The answer was ${status}.`;
+      return page.querySelector(".problem .lead")?.textContent ?? `The response was ${status}.`;
     }
   };
 
-  /** Asks for a socket, and opens it. Resolves when it is open. */
+  /** Requests a socket's address, and opens the socket. Resolves when it is open. */
   const connect = async (path, plan) => {
     const headers = { "content-type": "application/json", "x-csrf-token": token };
-    const answer = await fetch(path, { method: "POST", headers, body: JSON.stringify(plan) });
-    if (!answer.ok) {
-      const refused = new Error(reasonIn(await answer.text(), answer.status));
-      throw Object.assign(refused, { isFinal: answer.status < 500 });
+    const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(plan) });
+    if (!response.ok) {
+      const refused = new Error(readReason(await response.text(), response.status));
+      throw Object.assign(refused, { isFinal: response.status < 500 });
     }
-    const url = new URL((await answer.json()).address, location.href);
+    const url = new URL((await response.json()).address, location.href);
     url.protocol = url.protocol.replace("http", "ws");
     const socket = new WebSocket(url);
     socket.binaryType = "arraybuffer";
     await new Promise((resolve, reject) => {
       socket.onopen = resolve;
-      socket.onerror = () => reject(new Error("The way to this node carries no WebSockets."));
+      socket.onerror = () =>
+        reject(new Error("The connection to this node does not support WebSockets."));
     });
     window.addEventListener("pagehide", () => socket.close(1000));
     return socket;
   };
 
   /**
-   * Keeps a socket open until `onMessage` says that it has ended. `plan` is asked before each try,
+   * Keeps a socket open until `onMessage` says that it has ended. `plan` is called before each try,
    * `opened` gets the socket.
    */
   const keepOpen = async ({ path, plan, opened, onBytes, onMessage, onLost }) => {
-    for (let pause = 500; ; pause = Math.min(pause * 2, MOST_WAIT)) {
+    for (let pause = 500; ; pause = Math.min(pause * 2, MAX_RETRY_DELAY_MS)) {
       let isOver = false;
       try {
         const socket = await connect(path, plan());
@@ -71,16 +72,16 @@
     /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[()#][0-9A-Za-z]|[=>78A-Za-z])/g;
   const showLog = () => {
     const box = $("#console");
-    const said = $("#console-said");
+    const statusLine = $("#console-said");
     let decoder;
-    let held = "";
+    let pending = "";
     const add = (bytes) => {
-      const text = held + decoder.decode(bytes, { stream: true });
+      const text = pending + decoder.decode(bytes, { stream: true });
       // An escape sequence, or the end of a line, may be cut between two messages.
       const cut = /(?:\x1b[^\x1b]{0,40}|\r)$/.exec(text)?.index ?? text.length;
       const isWhole = text.slice(cut).replace(ESCAPES, "") !== text.slice(cut);
       const at = isWhole ? text.length : cut;
-      held = text.slice(at);
+      pending = text.slice(at);
       const plain = text.slice(0, at).replace(ESCAPES, "").replace(/\r+\n/g, "\n");
       box.append(plain.replace(/[^\n]*\r/g, "").replace(/[\x00-\x08\x0b-\x1f]/g, ""));
       while (box.childNodes.length > LOG_PARTS) box.firstChild.remove();
@@ -92,18 +93,18 @@
       opened() {
         // The log comes again from its beginning.
         decoder = new TextDecoder();
-        held = "";
+        pending = "";
         box.replaceChildren();
-        put(said, "");
+        put(statusLine, "");
       },
       onBytes: add,
       onMessage({ error, ended }) {
-        if (held) add(new TextEncoder().encode("\n"));
-        if (box.childNodes.length === 0 && !error) put(said, "The log is empty.");
-        else put(said, error ? error.detail : ended ? "The log has ended." : "");
+        if (pending) add(new TextEncoder().encode("\n"));
+        if (box.childNodes.length === 0 && !error) put(statusLine, "The log is empty.");
+        else put(statusLine, error ? error.detail : ended ? "The log has ended." : "");
         return true;
       },
-      onLost: (why) => put(said, why),
+      onLost: (why) => put(statusLine, why),
     });
   };
 
@@ -153,11 +154,11 @@
     terminal.open(screen);
     fit.fit();
     new ResizeObserver(() => fit.fit()).observe(screen);
-    // The keyboard on a screen takes half of it.
+    // An on-screen keyboard covers half of the viewport.
     window.visualViewport?.addEventListener("resize", () => {
-      const room = window.visualViewport.height;
-      const isSmall = room < window.innerHeight * 0.8;
-      screen.style.height = isSmall ? `${Math.max(120, room - 190)}px` : "";
+      const height = window.visualViewport.height;
+      const isSmall = height < window.innerHeight * 0.8;
+      screen.style.height = isSmall ? `${Math.max(120, height - 190)}px` : "";
       if (isSmall && screen.contains(document.activeElement)) screen.scrollIntoView();
     });
     return terminal;
@@ -165,7 +166,7 @@
 
   const runTerminal = () => {
     const button = $("#terminal-open");
-    const said = $("#terminal-said");
+    const statusLine = $("#terminal-said");
     const keys = $("#keys");
     const encoder = new TextEncoder();
     let terminal;
@@ -215,7 +216,7 @@
       pid = undefined;
       socket = undefined;
       terminal.options.disableStdin = true;
-      put(said, text);
+      put(statusLine, text);
       put(button, "Open another terminal");
       button.hidden = false;
     };
@@ -226,7 +227,7 @@
 
     const start = () => {
       button.hidden = true;
-      put(said, "Connecting.");
+      put(statusLine, "Connecting.");
       if (terminal === undefined) create();
       else terminal.reset();
       void keepOpen({
@@ -238,7 +239,10 @@
         onBytes: (bytes) => terminal.write(bytes),
         onMessage({ started, exited, error }) {
           if (started) {
-            put(said, pid === undefined ? "" : "Connected again. Output since then is missing.");
+            put(
+              statusLine,
+              pid === undefined ? "" : "Connected again. Output since then is missing.",
+            );
             pid = started.pid;
             terminal.options.disableStdin = false;
             sendSize();
@@ -252,21 +256,22 @@
         },
         onLost(why) {
           terminal.options.disableStdin = true;
-          put(said, why);
+          put(statusLine, why);
         },
       });
     };
 
     button.hidden = false;
     button.addEventListener("click", start);
-    // The text field keeps the focus, and with it the keyboard on the screen.
+    // The text field keeps the focus, so that the on-screen keyboard stays open.
     keys.addEventListener("pointerdown", (event) => event.preventDefault());
     keys.addEventListener("click", async ({ target }) => {
       const key = target.dataset.keyOfTerminal;
       if (key === "control") setControl(!isControl);
       else if (key === "paste") {
         const text = await navigator.clipboard?.readText().catch(() => undefined);
-        if (text === undefined) put(said, "This browser lets you paste only by its own menu.");
+        if (text === undefined)
+          put(statusLine, "This browser lets you paste only by its own menu.");
         else terminal.paste(text);
       } else if (key in SENT) type(SENT[key]);
       terminal.focus();
@@ -280,22 +285,22 @@
     const button = form.querySelector("[type=submit]");
     const [box] = form.querySelectorAll("[data-progress]");
     const [bar] = box.querySelectorAll("progress");
-    const [said] = box.querySelectorAll("[role=status]");
+    const [statusLine] = box.querySelectorAll("[role=status]");
     const request = new XMLHttpRequest();
     const fail = (why) => {
-      put(said, why);
+      put(statusLine, why);
       button.disabled = false;
     };
     button.disabled = true;
     box.hidden = false;
-    put(said, "Sending; keep this page open.");
+    put(statusLine, "Sending; keep this page open.");
     request.upload.onprogress = ({ loaded, total }) => {
       bar.value = (100 * loaded) / total;
-      if (loaded === total) put(said, "Sent. The sandbox is writing the last of it.");
+      if (loaded === total) put(statusLine, "Sent. The sandbox is writing the last of it.");
     };
     request.onload = () => {
       if (request.status < 400) location.assign(request.responseURL);
-      else fail(reasonIn(request.responseText, request.status));
+      else fail(readReason(request.responseText, request.status));
     };
     request.onerror = () => fail("The connection was lost. Files that were sent whole are there.");
     request.open("POST", form.action);

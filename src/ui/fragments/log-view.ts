@@ -13,12 +13,14 @@ export const logLines = (lines: readonly JobLogLine[]): Html =>
     }),
   );
 
-/** Nodes that may have more lines but did not answer. */
+/** Nodes that may have more lines but did not respond. */
 const missing = ({ unanswered }: JobLogPage): Html =>
   join(
     unanswered.map(
       ({ node_id, reason }) =>
-        html`<p class="err">No answer from ${node_id}: ${reason}. Its lines are missing here.</p>`,
+        html`<p class="err">
+          No response from ${node_id}: ${reason}. Its lines are missing here.
+        </p>`,
     ),
   );
 

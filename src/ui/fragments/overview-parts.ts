@@ -72,7 +72,7 @@ const problem = (entry: Attention, now: number, mark: "failed" | "ready"): Html 
     </div>
   </li>`;
 
-/** Failures that a later build has settled. Closed, because they need nobody. */
+/** Failures that a later build has settled. Collapsed, because they need no action. */
 function settledList({ settled = [] }: Overview, now: number): Html {
   if (settled.length === 0) return nothing;
   return html`<details id="settled">

@@ -94,7 +94,7 @@ export const tagTable = (tags: readonly TagRecord[], find: FindTemplate, now: nu
     }),
   );
 
-/** Former templates of the tag, newest first. */
+/** Previous templates of the tag, newest first. */
 export const tagHistory = (tag: TagRecord, find: FindTemplate, now: number): Html =>
   table(
     "History",

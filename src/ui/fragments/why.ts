@@ -1,5 +1,5 @@
 /**
- * Answers that need requests to other nodes, and are therefore loaded after the page: why something
+ * Reports that need requests to other nodes, and are therefore loaded after the page: why something
  * is kept or not ready, and who uses it. Ids: `why-ID` and `refs-ID`.
  */
 import type { ArtifactWhy, RuntimeRefList, TemplateWhy } from "../../domain/index.ts";
@@ -15,7 +15,7 @@ const ask = (id: string, path: string, words: string): Html =>
     >${words}</a
   >`;
 
-/** An element that loads its content by itself. Without script it is a link to the answer. */
+/** An element that loads its content by itself. Without script it is a link to the report. */
 export const lazy = (id: string, path: string, words: string): Html =>
   html`<div
     id="${id}"
@@ -32,11 +32,11 @@ export const lazy = (id: string, path: string, words: string): Html =>
 export const onDemand = (id: string, path: string, words: string): Html =>
   html`<div id="${id}" hx-morph-skip><p>${ask(id, path, words)}</p></div>`;
 
-/** A loaded answer. Live updates of the page leave it unchanged. */
+/** A loaded report. Live updates of the page leave it unchanged. */
 const answer = (id: string, path: string, content: Html): Html =>
   html`<div class="answer" id="${id}" hx-morph-skip>
     ${content}
-    <p class="pager">${ask(id, path, "Look again")}</p>
+    <p class="pager">${ask(id, path, "Check again")}</p>
   </div>`;
 
 export const refusedAnswer = (id: string, path: string, why: string): Html =>
@@ -47,7 +47,7 @@ const silent = (nodes: readonly { node_id: string; reason: string }[]): Html =>
     nodes.map(
       ({ node_id, reason }) =>
         html`<p class="err">
-          No answer from ${node_id}: ${reason}. What it holds counts as held.
+          No response from ${node_id}: ${reason}. Its references still count.
         </p>`,
     ),
   );
@@ -222,7 +222,7 @@ export const refTable = (id: string, list: RuntimeRefList, path: string, now: nu
                   <td><a href="/ui/nodes/${ref.node_id}">${ref.node_id}</a></td>
                   <td>
                     ${statusMark(status(ref.status))}
-                    <div class="sub">${ref.binding_type}, told by ${SOURCES[ref.source]}</div>
+                    <div class="sub">${ref.binding_type}, reported by ${SOURCES[ref.source]}</div>
                     ${
                       ref.last_error === ""
                         ? nothing

@@ -1,7 +1,7 @@
 /** Determines what a visitor may do, and links to the sign-in. */
 import type { Caller } from "../../domain/index.ts";
 
-/** Tells whether the visitor may do what the page offers, and the visitor's name. */
+/** Whether the visitor may do what the page offers, and the visitor's name. */
 export interface Access {
   /** False if this daemon needs no token. */
   readonly required: boolean;
@@ -11,7 +11,7 @@ export interface Access {
   readonly name?: string;
   /** The visitor, as far as known. */
   readonly caller?: Caller | undefined;
-  /** Reason for a visitor who is signed in and may not. */
+  /** Why a signed-in visitor may not do it. */
   readonly refusal?: string;
 }
 

@@ -1,7 +1,7 @@
 /**
- * The role that each action of the page needs. An action without one is for admins only. Links to
- * actions that a visitor's role does not allow are hidden by the style sheet, because live parts of
- * a page are the same for all visitors.
+ * The role that each action of the page needs. An action that is not listed is for admins only.
+ * Links to actions that a visitor's role does not allow are hidden by the style sheet, because live
+ * parts of a page are the same for all visitors.
  */
 import { ROLES, reaches, type Role } from "../../domain/index.ts";
 

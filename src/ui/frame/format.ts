@@ -87,7 +87,7 @@ export function shortDigest(digest: string, keep = 12): string {
   return hex.length > keep ? `${algorithm ?? ""}:${hex.slice(0, keep)}…` : digest;
 }
 
-/** Shortens a job's id, which begins with `op-` or is a UUID, to what tells it from others. */
+/** Shortens a job's id, which begins with `op-` or is a UUID, to its distinguishing prefix. */
 export const shortJob = (id: string): string => id.slice(0, id.startsWith("op-") ? 11 : 8);
 
 /** Quotes one word of a POSIX shell command if necessary. */

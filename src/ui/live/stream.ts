@@ -31,7 +31,7 @@ interface Reader {
   /** Last line that was read, by node. */
   logReadTo: string;
   logDirty: boolean;
-  /** True while other nodes are being asked for their lines. */
+  /** True while other nodes are being queried for their log lines. */
   logAsked: boolean;
   said: string;
   saidAt: number;
@@ -203,7 +203,7 @@ function openReader(
   );
 }
 
-/** Sends up to about 64 kB of a reader's waiting updates. The rest waits for the next round. */
+/** Sends up to about 64 kB of a reader's pending updates. The rest waits for the next round. */
 async function flushReader(
   deps: { queries: Queries; clock: Clock; log: Log },
   reader: Reader,
@@ -220,7 +220,7 @@ async function flushReader(
     rendered.set(key, text);
     body += await text;
   }
-  // Not awaited, because a node that does not answer must not delay other updates.
+  // Not awaited, because a node that does not respond must not delay other updates.
   if (reader.logDirty && !reader.logAsked) void sendLog(deps, reader);
   body += await speech(clock, reader);
   const id = `${lastEvent}~${reader.logReadTo}`;

@@ -1,4 +1,4 @@
-/** Commands and words about access tokens and the audit trail. */
+/** Commands and texts about access tokens and the audit trail. */
 import type {
   AccessTokenView,
   AuditRequest,

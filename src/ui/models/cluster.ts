@@ -58,7 +58,7 @@ function membersHealth({ members }: ClusterView): HealthItem {
   return {
     name: "Members",
     state: as(dead ? "DEAD" : down.length > 0 ? "SUSPECT" : "OK", word),
-    detail: detail === "" ? "all answer" : detail,
+    detail: detail === "" ? "all respond" : detail,
   };
 }
 
@@ -236,8 +236,8 @@ export function removalEffects(nodeId: string, view: ClusterView, cost: RemovalC
   const member = view.members.find((one) => one.node_id === nodeId);
   const effects = [
     member?.liveness === "alive"
-      ? "The node is told about it, and takes no part in the cluster until it joins again."
-      : "The node does not answer. When it returns, it is refused until it leaves and joins again.",
+      ? "The node is notified, and takes no part in the cluster until it joins again."
+      : "The node does not respond. When it returns, it is refused until it leaves and joins again.",
     "Other nodes take over its jobs.",
   ];
   if (cost.onlyReplicas.length > 0) {

@@ -114,7 +114,7 @@ export function resnapshotPlan(
         "of today. The root filesystem stays unchanged.",
       "Existing replicas stay until the sandboxes that use them have ended.",
       ...((row?.origin_sandbox_id ?? "") !== ""
-        ? ["It was made from a sandbox. Its programs start again, without their former memory."]
+        ? ["It was made from a sandbox. Its programs start again, without their previous memory."]
         : []),
     ],
     ...(blocked === undefined ? {} : { blocked }),

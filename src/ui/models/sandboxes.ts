@@ -11,12 +11,12 @@ export const sandboxPath = (idOrName: string, more = ""): string =>
 export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
   status === "STOPPED" || status === "DELETED";
 
-/** `in 12 min`, `no end`, or blank for one that has ended. */
+/** `in 12 min`, `no end`, or blank for a sandbox that has ended. */
 export function endsIn(box: SandboxInfo, now: number): string {
   if (hasEnded(box)) return "";
   const end = parseTime(box.end_at);
   if (end !== undefined) return `in ${formatDuration(Math.max(0, end - now))}`;
-  return box.status === "PAUSED" ? "stands still" : "no end";
+  return box.status === "PAUSED" ? "paused" : "no end";
 }
 
 /** Summarises the sandbox's state, with the reason of its end. */
@@ -35,7 +35,7 @@ export function sandboxSentence(box: SandboxInfo): string {
   return `Runs ${where}. ${end}.`;
 }
 
-/** The way by which the visitor has come. */
+/** How the visitor reaches this node. */
 export interface Visit {
   /** Address of the page. */
   readonly url: string;

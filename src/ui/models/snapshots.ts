@@ -164,7 +164,7 @@ export function deletionPlan(
       ? []
       : [`${count(children.length, "snapshot")} made after it stay usable.`]),
     ...refs.unanswered.map(
-      ({ node_id }) => `No answer from ${node_id}. The deletion is refused until it answers.`,
+      ({ node_id }) => `No response from ${node_id}. The deletion is refused until it responds.`,
     ),
   ];
   const users = refs.items.map((ref) => ref.sandbox_id);

@@ -30,7 +30,7 @@ export function actorText(actor: string): string {
   return actor === "" ? "somebody" : actor;
 }
 
-/** Returns the target of a rollback, or undefined without a former template. */
+/** Returns the target of a rollback, or undefined without a previous template. */
 export const beforeOf = (tag: TagRecord): string | undefined => tag.history.at(-2)?.template_id;
 
 /** Describes the last change of the tag, for a visitor whose change was refused. */
@@ -86,7 +86,7 @@ export function promotePlan(
 export function rollbackTagPlan(tag: TagRecord, find: FindTemplate) {
   const before = beforeOf(tag);
   if (before === undefined) {
-    return { effects: [], blocked: `Tag ${tag.name} has no former template.` };
+    return { effects: [], blocked: `Tag ${tag.name} has no previous template.` };
   }
   const effects = [
     `Tag ${tag.name} points to ${pointsAt(tag.template_id, find)}.`,

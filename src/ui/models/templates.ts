@@ -309,7 +309,7 @@ export function deletePlan(template: TemplateInfo, sandboxes: readonly SandboxIn
 export const guardText = ({ protected: isProtected }: { readonly protected: boolean }) =>
   isProtected ? "It is protected from deletion, including retention." : undefined;
 
-/** Summarises on how many nodes it is not ready. */
+/** Summarises on how many nodes the template is not ready. */
 export function notReady(why: TemplateWhy): string {
   const left = why.nodes.filter((node) => !node.ready).length;
   const all = count(why.nodes.length, "node");
@@ -396,7 +396,8 @@ const NOTICES = {
   "sandbox-paused": "The sandbox is paused. It takes no memory until it is resumed.",
   "sandbox-resumed": "The sandbox runs again.",
   "sandbox-forked": "The copies are running.",
-  "sandbox-partly-forked": "Only some of the copies have started. The others lacked room.",
+  "sandbox-partly-forked":
+    "Only some of the copies have started. The node had no capacity for the others.",
   "sandbox-end-changed": "The end of the sandbox was changed.",
   "files-uploaded": "The upload is complete.",
   "file-removed": "It was removed.",

@@ -40,7 +40,7 @@ export const auditPage = (
       <div>
         <p class="crumb"><a href="/ui/cluster">Cluster</a></p>
         <h1>Audit trail</h1>
-        <p class="lead">Changes, refusals, sign-ins and looks into sandboxes, of all nodes.</p>
+        <p class="lead">Changes, refused requests, sign-ins and sandbox access, on all nodes.</p>
       </div>
     </div>
     <form class="card form" method="get" action="/ui/audit">

@@ -1,4 +1,4 @@
-/** Form that asks what an upgrade would make stale, with the answer. */
+/** Form that previews what an upgrade would make stale, with the result. */
 import type { CompatPreview } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { previewNotes, previewSentence } from "../models/compat.ts";
@@ -120,7 +120,7 @@ export const upgradePage = (view: UpgradeView): Html =>
         <p class="crumb"><a href="/ui/compat">Compat</a></p>
         <h1>Preview of an upgrade</h1>
         <p class="lead">
-          Nothing is changed: the replicas of today are held against these versions.
+          Nothing is changed: the current replicas are compared with these versions.
         </p>
       </div>
     </div>

@@ -38,7 +38,7 @@ export const importPage = (page: PageContext, fields: ImportFields, problem: str
         problem === ""
           ? nothing
           : html`<div class="problems" role="alert" id="problems">
-              <p><b>Not taken in.</b> ${problem}</p>
+              <p><b>Not imported.</b> ${problem}</p>
             </div>`
       }
       <div class="grid">
@@ -66,11 +66,11 @@ export const importPage = (page: PageContext, fields: ImportFields, problem: str
         <label for="i-file">Bundle</label
         ><input id="i-file" name="file" type="file" required aria-describedby="h-i-file" />
         <p class="hint" id="h-i-file">
-          It is not kept in memory: it may be as large as the disk has room.
+          It is not kept in memory: only free disk space limits its size.
         </p>
       </div>
       <p class="hint" data-busy role="status" hidden>
-        Sending; keep this page open. It leads on by itself when the last byte was verified.
+        Sending; keep this page open. You are redirected when the last byte is verified.
       </p>
       <div class="acts">
         ${submitButton(page, "Import", "primary")}<a class="btn" href="/ui/templates">Back</a>

@@ -111,7 +111,7 @@ const dryRun = (model: RetentionModel): Html => {
         ? nothing
         : html`<p class="notice warn">
             ${report.held_back ?? "This node is not in sync with the other nodes yet"}: until then
-            nothing goes${report.in_touch ? " by itself" : ""}.
+            nothing is deleted${report.in_touch ? " automatically" : ""}.
           </p>`
     }
     ${report.items.length === 0 ? nothing : items(model)}
@@ -150,9 +150,9 @@ export const retentionPage = (model: RetentionModel): Html =>
           It is set by <code>retention_keep_last</code> and <code>retention_unused_ttl</code> in the
           configuration file of each node, <code>/etc/templatecenter/config.toml</code> unless the
           daemon was given another, or by <code>TEMPLATECENTER_RETENTION_KEEP_LAST</code> and
-          <code>TEMPLATECENTER_RETENTION_UNUSED_TTL</code>; a node takes it up when it starts. Only
-          what every node has holds, and of that the mildest. What is due is announced, and goes
-          when it still is after <code>retention_grace</code>.
+          <code>TEMPLATECENTER_RETENTION_UNUSED_TTL</code>; a node reads them when it starts. A rule
+          applies only if every node has it, and the mildest setting counts. A template that is due
+          is announced, and deleted if it is still due after <code>retention_grace</code>.
         </p>
         ${ruleTable(model)}
       </div>
@@ -164,5 +164,5 @@ export const retentionPage = (model: RetentionModel): Html =>
     </section>
     <section class="card">
       <h2>From the command line</h2>
-      ${commandBox(commandLines.retentionPreview(), "Look")}
+      ${commandBox(commandLines.retentionPreview(), "Preview")}
     </section>`;

@@ -1,4 +1,4 @@
-/** The page of one sandbox: its state, a terminal, its log, and ways to its files. */
+/** The page of one sandbox: its state, a terminal, its log, and links to its files. */
 import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { formatBytes } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
@@ -97,7 +97,7 @@ const KEYS = [
   ["Paste", "paste"],
 ] as const;
 
-/** The keys that keyboards on a screen lack. */
+/** The keys that on-screen keyboards lack. */
 const keyBar = html`<div class="keys" role="group" aria-label="Keys" id="keys" hidden>
   ${join(
     KEYS.map(

@@ -52,7 +52,7 @@ const silent = ({ unanswered = [] }: SandboxPage): Html =>
   join(
     unanswered.map(
       ({ node_id, reason }) =>
-        html`<p class="err">No answer from ${node_id}: ${reason}. Its sandboxes are missing.</p>`,
+        html`<p class="err">No response from ${node_id}: ${reason}. Its sandboxes are missing.</p>`,
     ),
   );
 
@@ -64,7 +64,7 @@ export interface SandboxListModel {
   readonly path: string;
   /** Address of the list with measurements. Absent if it has them, or there are none. */
   readonly measured?: string;
-  /** Only a node itself reports changes of its sandboxes, so others are asked again and again. */
+  /** Only a node itself reports changes of its sandboxes, so other nodes are polled. */
   readonly hasOthers: boolean;
 }
 

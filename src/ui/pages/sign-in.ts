@@ -23,7 +23,7 @@ export function signInPage(page: PageContext, next: string, error?: AppError): H
     return html`<section class="card confirm">
       <h1>No sign-in needed</h1>
       <p class="lead">
-        ${page.nodeId} asks for no token: everybody who gets here may change things.
+        ${page.nodeId} requires no token: everybody who gets here may change things.
       </p>
       <p><a class="btn" href="/ui/">Overview</a></p>
     </section>`;
@@ -33,7 +33,7 @@ export function signInPage(page: PageContext, next: string, error?: AppError): H
     <p class="lead">
       ${
         !page.access.mayRead
-          ? html`${page.nodeId} asks everybody for a token.`
+          ? html`${page.nodeId} requires a token from everybody.`
           : html`${page.nodeId} shows everything to everybody who gets here, and changes things only
             for those who have a token.`
       }

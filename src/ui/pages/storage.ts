@@ -25,7 +25,7 @@ const tableOf = (caption: string, heads: readonly string[], rows: readonly Html[
 const disks = ({ items }: StorageList, now: number): Html =>
   tableOf(
     "Storage of the nodes",
-    ["Node", "Mode", "In use", "Free", "Looked at"],
+    ["Node", "Mode", "In use", "Free", "Checked"],
     items.map(
       (one) =>
         html`<tr>
@@ -151,7 +151,7 @@ export const storagePage = (list: StorageList, plan: GcReport, now: number): Htm
     ${list.error === undefined ? nothing : html`<p class="err">${list.error}</p>`}
     ${join(
       plan.unanswered.map(
-        ({ node_id, reason }) => html`<p class="err">No answer from ${node_id}: ${reason}</p>`,
+        ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`,
       ),
     )}
     ${disks(list, now)}

@@ -51,7 +51,7 @@ export const tagBody = (tag: TagRecord, find: FindTemplate, now: number): Html =
         ${
           beforeOf(tag) === undefined
             ? html`<button type="button" class="btn" disabled>Roll back</button>
-                <span class="sub">it has no former template</span>`
+                <span class="sub">it has no previous template</span>`
             : confirmLink(`${path}/rollback`, "Roll back")
         }
         ${confirmLink(`${path}/delete`, "Delete", "danger")}
@@ -108,7 +108,7 @@ export const promotePage = (
           aria-describedby="h-promote-tag"
         />
         <p class="hint" id="h-promote-tag">
-          Lower-case letters, digits and dashes; one that is there moves, another is made
+          Lower-case letters, digits and dashes; an existing tag is moved, a new one is created
         </p>
         <datalist id="known-tags">
           ${known.map((name) => html`<option value="${name}"></option>`)}

@@ -33,7 +33,7 @@ export interface TemplateModel {
   readonly swarms: readonly SwarmView[];
   /** Ancestry of the template. */
   readonly lineage: readonly LineageEntry[];
-  /** The node is not in a cluster, so there are no others to ask about. */
+  /** The node is not in a cluster, so there are no other nodes to report on. */
   readonly isAlone: boolean;
   readonly now: number;
 }

@@ -1,6 +1,6 @@
 import { html, type Html } from "../frame/html.ts";
 
-/** Shows one answer as a page. With script, only the answer itself is loaded. */
+/** Shows one report as a page. With script, only the report itself is loaded. */
 export const answerPage = (
   title: string,
   back: { readonly href: string; readonly name: string },

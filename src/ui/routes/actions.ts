@@ -94,13 +94,13 @@ export async function actOrAgain(
     if (!isAppError(error) || error.row.status >= 500 || error.code === "forbidden") throw error;
     const shown = again(error, await readForm(c));
     if (shown === undefined) throw error;
-    // Set for the audit row, because the request was refused although the answer is a page.
+    // Set for the audit row, because the request was refused although the response is a page.
     c.set("failure", error);
     return shown;
   }
 }
 
-/** Shows the confirmation page, with status 409 or 422 after a refusal. */
+/** Shows the confirmation page, with status 409 or 422 after a refused request. */
 export const ask = (
   ui: Ui,
   c: UiContext,

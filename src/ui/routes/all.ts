@@ -1,6 +1,6 @@
 /**
  * The status page's application, mounted at `/ui`. Every page works without script, with links,
- * forms, and a redirect after each POST. Clients that ask for JSON are sent to the API.
+ * forms, and a redirect after each POST. Clients that request JSON are sent to the API.
  */
 import { Hono } from "hono";
 import { csrf } from "hono/csrf";

@@ -107,7 +107,7 @@ function registerImport(app: Hono<UiEnv>, ui: Ui): void {
       return c.redirect(await takeIn(ui, c, form, submissions), 303);
     } catch (error) {
       if (!isAppError(error) || error.row.status >= 500 || error.code === "forbidden") throw error;
-      // Set for the audit row, because the request was refused although the answer is a page.
+      // Set for the audit row, because the request was refused although the response is a page.
       c.set("failure", error);
       return await show(c, form.fields, error);
     } finally {

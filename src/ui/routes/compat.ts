@@ -170,7 +170,7 @@ function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
 function problemOf(issue: { path: PropertyKey[]; message: string } | undefined): string {
   const field = UPGRADE_FIELDS.find((name) => name === issue?.path[0]);
   const text = issue?.message ?? "";
-  return field === undefined ? `Not asked: ${text}.` : `Not asked: ${LABELS[field]} ${text}.`;
+  return field === undefined ? `Not accepted: ${text}.` : `Not accepted: ${LABELS[field]} ${text}.`;
 }
 
 function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {

@@ -25,7 +25,7 @@ export interface BundleFiles {
     headers: Readonly<Record<string, string>>,
     outgoing: ServerResponse | undefined,
   ): Promise<Response>;
-  /** After an early return the rest is read, so that the browser reads the answer. */
+  /** After an early return the rest is read, so that the browser reads the response. */
   read(body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array>;
 }
 
@@ -62,7 +62,7 @@ export interface SandboxSockets {
 
 export interface UiDependencies {
   readonly queries: Queries;
-  /** Returns the queries as a visitor may see their answers. Without it everybody sees all. */
+  /** Returns the queries with results redacted for a visitor. If absent, nothing is redacted. */
   readonly queriesFor?: (visitor: { readonly trusted: boolean }) => Queries;
   readonly commands: Commands;
   readonly signIns: SignIns;
@@ -89,7 +89,7 @@ export interface UiEnv {
     trusted?: boolean;
     from?: string;
     failure?: unknown;
-    /** Another request has this one's row in the audit trail. */
+    /** The request was forwarded to the API, which writes its row in the audit trail. */
     passedOn?: boolean;
   };
 }

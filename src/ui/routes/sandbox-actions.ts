@@ -53,7 +53,7 @@ const pause: Action = {
     title: `Pause ${sandboxName(box)}?`,
     effects: [
       "Its memory is saved on the disk of its node, and its process ends.",
-      "It goes on where it stood still when it is resumed. Connections from outside are cut.",
+      "When it is resumed, it continues where it was paused. Connections from outside are cut.",
     ],
     verb: "Pause",
     command: commandLines.pauseSandbox(box.sandbox_id),
@@ -69,7 +69,7 @@ const resume: Action = {
   name: "resume",
   words: (box) => ({
     title: `Resume ${sandboxName(box)}?`,
-    effects: ["It goes on where it stood still. Its time begins anew."],
+    effects: ["It continues where it was paused. Its timeout starts again."],
     verb: "Resume",
     command: commandLines.resumeSandbox(box.sandbox_id),
     ...needs(box, "PAUSED", "paused"),
@@ -99,7 +99,7 @@ const fork: Action = {
     title: `Start copies of ${sandboxName(box)}?`,
     effects: [
       "Each copy has its memory, disk, labels and environment, and an id of its own.",
-      "The original stands still for a moment.",
+      "The original is paused for a moment.",
     ],
     verb: "Start copies",
     command: commandLines.forkSandbox(box.sandbox_id),

@@ -1,4 +1,4 @@
-/** Asks the API about sandboxes as the page's visitor. */
+/** Calls the sandbox API on behalf of the page's visitor. */
 import { AppError, isErrorCode, mayWorkIn, reaches } from "../../domain/index.ts";
 import type { Caller, SandboxInfo } from "../../domain/index.ts";
 import { signInUrl } from "../frame/access.ts";

@@ -1,4 +1,4 @@
-/** Pages that show, send and take the files of a sandbox. */
+/** Pages that show, download and upload the files of a sandbox. */
 import type { Hono } from "hono";
 import { AppError, attachment } from "../../domain/index.ts";
 import { openUpload, type UploadForm } from "../frame/multipart.ts";

@@ -19,7 +19,7 @@ const visitOf = (ui: Ui, c: UiContext): Visit => ({
   nodeId: ui.queries.nodeId,
 });
 
-/** Measures sandboxes of this node. One that gives no answer is left out. */
+/** Measures sandboxes of this node. A sandbox that does not respond is left out. */
 async function measure(
   { queries }: Ui,
   boxes: readonly SandboxInfo[],
@@ -143,7 +143,7 @@ async function connect(ui: Ui, c: UiContext): Promise<Response> {
     const size = terminalSchema.optional().safeParse(asked.terminal);
     if (!size.success) throw new AppError("invalid_request", "the terminal has no valid size");
     const pid = typeof asked.pid === "number" ? { pid: asked.pid } : {};
-    // The API asks for the role when the socket is opened.
+    // The API checks the role when the socket is opened.
     const address = ui.sandboxSockets.prepare({
       ...visitorOf(c),
       sandboxId: c.req.param("id") ?? "",

@@ -52,7 +52,10 @@ export function findAccess(c: UiContext, nodeId: string, signIns: SignIns): Acce
 
 const isRead = (c: UiContext): boolean => ["GET", "HEAD", "OPTIONS"].includes(c.req.method);
 
-/** @throws AppError unauthorized for a visitor who is not signed in, forbidden for a small role */
+/**
+ * @throws AppError unauthorized for a visitor who is not signed in, forbidden for an insufficient
+ *   role
+ */
 export function assertMayChange(c: UiContext, access: Access): void {
   if (access.mayChange || isRead(c)) return;
   if (access.refusal !== undefined) throw new AppError("forbidden", access.refusal);
@@ -60,8 +63,8 @@ export function assertMayChange(c: UiContext, access: Access): void {
 }
 
 /**
- * Returns the way to the sign-in for visitors who may not read the page.
- * @throws AppError unauthorized for requests of scripts, forbidden for a small role
+ * Returns a redirect to the sign-in for visitors who may not read the page.
+ * @throws AppError unauthorized for requests of scripts, forbidden for an insufficient role
  */
 export function turnAway(c: UiContext, access: Access): Response | undefined {
   const { pathname } = new URL(c.req.url);
@@ -109,7 +112,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
       if (!isAppError(error) || !["unauthorized", "too_many_requests"].includes(error.code)) {
         throw error;
       }
-      // Set for the audit row, because the request was refused although the answer is a page.
+      // Set for the audit row, because the request was refused although the response is a page.
       c.set("failure", error);
       return show(c, next, error);
     }

@@ -53,7 +53,7 @@ async function soon(
     timer?.cancel();
   }
   operation.catch((error: unknown) =>
-    log.warn("a snapshot operation failed after the page was answered", {
+    log.warn("a snapshot operation failed after the response was sent", {
       error: errorText(error),
     }),
   );

@@ -144,7 +144,7 @@ function registerPromote(
         wayOut: html`<a
           class="btn primary"
           href="/ui/promote?${new URLSearchParams({ tag: name, template }).toString()}"
-          >Look again</a
+          >Check again</a
         >`,
       },
       409,
@@ -199,7 +199,7 @@ function registerRollback(
         ...(why === undefined ? {} : { blocked: why }),
         ...(refusal === undefined || beforeOf(tag) === undefined
           ? {}
-          : { wayOut: html`<a class="btn primary" href="${path}/rollback">Look again</a>` }),
+          : { wayOut: html`<a class="btn primary" href="${path}/rollback">Check again</a>` }),
       },
       refusal === undefined ? 200 : 409,
     );

@@ -1,5 +1,5 @@
 /**
- * Answers why something is kept or not ready, and who uses it, with the same queries as the API.
+ * Reports why something is kept or not ready, and who uses it, with the same queries as the API.
  */
 import type { Hono } from "hono";
 import { AppError, isAppError } from "../../domain/index.ts";
@@ -25,7 +25,7 @@ interface Answered {
   readonly command: string;
 }
 
-/** An error is also an answer, and is shown in the same place. */
+/** Shows the report, or the error in its place. */
 async function showAnswer(ui: Ui, c: UiContext, what: Answered, ask: () => Promise<Html>) {
   let body: Html;
   try {

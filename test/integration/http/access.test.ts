@@ -253,7 +253,7 @@ describe("the page", () => {
       "/ui/sign-in?next=%2Fui%2Ftemplates%3Fstatus%3DREADY",
     ]);
     expect((await ask("/ui/stream?topic=overview")).status).toBe(401);
-    expect((await open("/ui/sign-in")).text).toContain("asks everybody for a token");
+    expect((await open("/ui/sign-in")).text).toContain("requires a token from everybody");
   });
 
   it("offers what the role allows, and refuses the rest", async () => {

@@ -544,7 +544,7 @@ describe("the program", () => {
     await server.close(0);
     const { code, err } = await run("tpl list");
     expect(code).toBe(5);
-    expect(err).toContain(`error: no daemon answers at ${dir}/templatecenter.sock\n`);
+    expect(err).toContain(`error: no daemon responds at ${dir}/templatecenter.sock\n`);
     expect(err).toContain(`hint: start it with: templatecenter daemon --data-dir ${dir}`);
     const remote = await run(`tpl list --server ${server.url}`);
     expect([remote.code, remote.err.includes(server.url)]).toEqual([5, true]);

@@ -142,7 +142,7 @@ describe("pages about a sandbox", () => {
       path: "/ui/sandboxes",
       hasOthers: true,
     });
-    expect(String(await list)).toContain("No answer from node-x: no answer within 3 s.");
+    expect(String(await list)).toContain("No response from node-x: no answer within 3 s.");
     expect((await textOfPage("/ui/sandboxes/none")).status).toBe(404);
   });
   test("ask for a sign-in where tokens exist, and show nothing from inside", async () => {

@@ -166,7 +166,7 @@ describe("the forms", () => {
     const { queries } = createUiApp().service;
     const refs = { items: [], count: 0, unanswered: [{ node_id: "n9", reason: "away" }] };
     expect(deletionPlan(queries.snapshot("snap-1"), refs, []).effects.at(-1)).toMatch(
-      /^No answer from n9/,
+      /^No response from n9/,
     );
   });
   test("redirect when the operation takes long, and log how it ended", async () => {

@@ -157,8 +157,8 @@ describe("a tag", () => {
   test("that never moved says so and cannot be rolled back", async () => {
     const page = await markup("/ui/tags/debian-web");
     expect(page).not.toContain("/ui/tags/debian-web/rollback");
-    expect(page).toContain("it has no former template");
-    expect(await markup("/ui/tags/debian-web/rollback")).toContain("has no former template.");
+    expect(page).toContain("it has no previous template");
+    expect(await markup("/ui/tags/debian-web/rollback")).toContain("has no previous template.");
   });
 
   test("is deleted after a confirmation that mentions when it is a template's name", async () => {

@@ -64,7 +64,7 @@ test("the users of a template are listed with node, status and generation", asyn
   const { app } = createUiApp();
   const text = await textOf(app, `/ui/templates/${tplId("a")}/refs`);
   expect(text).toContain("1 sandbox runs on it.");
-  expect(text).toMatch(/sb-4c1f node-a Active memory_backing, told by this daemon 3 1 min ago/);
+  expect(text).toMatch(/sb-4c1f node-a Active memory_backing, reported by this daemon 3 1 min ago/);
   expect(await textOf(app, `/ui/templates/${tplId("c")}/refs`)).toContain("No sandbox uses it.");
 });
 
@@ -96,7 +96,7 @@ test("nodes that do not answer are named, and a refusal replaces the answer", as
   const text = await textOf(app, `/templates/${tplId("a")}/refs`);
   expect(text).toContain("6000 sandboxes run on it; the first 1 are shown.");
   expect(text).toContain(
-    "No answer from node-x: no answer within 5 s. What it holds counts as held.",
+    "No response from node-x: no answer within 5 s. Its references still count.",
   );
   const refused = await app.request(`/templates/${tplId("a")}/why`, HTML);
   expect(refused.status).toBe(200);

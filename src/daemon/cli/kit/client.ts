@@ -220,7 +220,7 @@ function unreachable(target: Target, cause: unknown, signal: AbortSignal | undef
       ? "check the address and that the daemon listens there"
       : `start it with: templatecenter daemon --data-dir ${target.dataDir}` +
         ", or: systemctl start templatecenter";
-  return new AppError("daemon_unreachable", `no daemon answers at ${target.name}`, {
+  return new AppError("daemon_unreachable", `no daemon responds at ${target.name}`, {
     cause,
     meta: { hint },
   });
