@@ -128,7 +128,7 @@ describe("a damaged bundle is refused", () => {
       tarHeader("../../etc/passwd", 0),
       bundle.subarray(second?.at),
     ]);
-    expect(await refusal(more)).toMatch(/manifest.sig is missing at its place/);
+    expect(await refusal(more)).toMatch(/manifest.sig is missing at its position/);
   });
 
   it("with swapped members", async () => {
@@ -142,7 +142,7 @@ describe("a damaged bundle is refused", () => {
       bundle.subarray(end?.at),
     ]);
     expect(segments).toHaveLength(2);
-    expect(await refusal(swapped)).toMatch(/is missing at its place/);
+    expect(await refusal(swapped)).toMatch(/is missing at its position/);
   });
 
   it("if a member's declared size is above the limit", async () => {

@@ -1,6 +1,6 @@
 /**
  * Finds, shares or builds root filesystem artifacts. The bytes depend only on the build key (image
- * digest and baked-in files), so artifacts whose specs differ only in ports or commands share one
+ * digest and injected files), so artifacts whose specs differ only in ports or commands share one
  * file. The artifact's id depends on the whole spec.
  */
 import { createHash } from "node:crypto";
@@ -37,7 +37,7 @@ import { createRecovery } from "./recovery.ts";
 
 export interface BakePlan {
   readonly inputs: BakeInputs;
-  /** Hex SHA-256 of the CA's DER; blank if none is baked in. */
+  /** Hex SHA-256 of the CA's DER; blank if none is injected. */
   readonly caFingerprint: string;
   /** Hex SHA-256 of the agent; blank if none is injected. */
   readonly envdSha256: string;
@@ -378,7 +378,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
           return deps.files.run(spec.artifactId, work);
         }
         const builder = claimed?.builder;
-        // A job of this node that claimed the build and missed the answer waits for this job to
+        // A job of this node that claimed the build and missed the response waits for this job to
         // end.
         if (builder?.node_id === facts.nodeId) {
           ended = builder;

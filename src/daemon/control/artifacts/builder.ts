@@ -1,7 +1,7 @@
 /**
- * Tells which node builds an artifact and which one built it. Records come from a quorum and may
- * arrive before the facts and records that were written earlier. Something that is missing here may
- * therefore exist elsewhere.
+ * Determines which node builds an artifact and which one built it. Records come from a quorum and
+ * may arrive before the facts and records that were written earlier. Something that is missing here
+ * may therefore exist elsewhere.
  */
 import type { ArtifactRecord, Catalog, Clock, RecordValues } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";

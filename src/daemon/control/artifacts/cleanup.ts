@@ -40,7 +40,9 @@ export interface CleanupDeps {
   readonly nodes: Pick<Nodes, "get" | "isMember">;
   /** False while other nodes may know a reference that this node lacks. It then removes nothing. */
   readonly isInTouch: () => boolean;
-  /** Asks a node whether it has the whole artifact undamaged. @throws AppError peer_unreachable */
+  /**
+   * Checks with a node that it has the whole artifact undamaged. @throws AppError peer_unreachable
+   */
   readonly askHolds: (nodeId: string, artifact: ArtifactRecord) => Promise<boolean>;
   readonly isBuilding: (builder: NonNullable<ArtifactRecord["builder"]>) => boolean;
   readonly graceMs: number;
@@ -60,7 +62,7 @@ export interface Cleanup {
   references(): Map<string, ArtifactReference[]>;
   /**
    * Like `references`, but over several turns, so it may miss a change. It only finds candidates:
-   * `advance` and `clean` look again.
+   * `advance` and `clean` check again.
    */
   survey(): Promise<Map<string, ArtifactReference[]>>;
   /** Collects what this node knows about the artifact's use. */
@@ -77,8 +79,9 @@ export interface Cleanup {
   /** Reason why this node's copy has to stay, or undefined. */
   localNeed(artifactId: string): string | undefined;
   /**
-   * Returns a function that tells why this node needs an artifact's bytes now, or undefined if it
-   * could fetch them again later. It knows this moment only: don't keep it over an `await`.
+   * Returns a function that gives the reason why this node needs an artifact's bytes now, or
+   * undefined if it could fetch them again later. The function works on a snapshot of the state:
+   * don't keep it across an `await`.
    */
   localUses(): (artifactId: string) => string | undefined;
   /**
@@ -93,7 +96,7 @@ export interface Cleanup {
   /** Removes this node's copy of a CLEANUP_PENDING artifact. Returns false if that has to wait. */
   clean(artifactId: string): Promise<boolean>;
   /**
-   * Keeps an artifact that is about to be removed for as long as one in use.
+   * Keeps an artifact that is about to be removed for as long as an artifact in use.
    * @throws AppError artifact_not_found, or wrong_status when no removal is due or no copy is left
    */
   undelete(artifactId: string): Promise<ArtifactRecord>;
@@ -197,7 +200,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
         ? [owner]
         : [],
     );
-  /** Asks the holders, because their facts may be outdated. */
+  /** Queries the holders, because their facts may be outdated. */
   const confirmed = async (artifact: ArtifactRecord): Promise<ReadonlySet<string>> => {
     const nodes = otherHolders(artifact);
     const answers = await Promise.allSettled(nodes.map((id) => deps.askHolds(id, artifact)));
@@ -251,7 +254,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
         await rejoin(artifactId);
       }
       if (record?.status !== "CLEANUP_PENDING") return false;
-      // The last look at the folders may be outdated.
+      // The last scan of the folders may be outdated.
       if (whyKept(artifactId) !== undefined) await deps.keeps?.refresh();
       const need = localNeed(artifactId);
       if (need !== undefined) {

@@ -148,8 +148,8 @@ async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport
 }
 
 /**
- * Asks all nodes for unneeded files. `sweep` removes the orphans that are due, `remove` the named
- * one.
+ * Queries all nodes for unneeded files. `sweep` removes the orphans that are due, `remove` the
+ * named one.
  */
 async function wasteOf(
   { nodes, diskAsks }: CollectionDeps,

@@ -1,8 +1,9 @@
 /**
  * Frees disk space when it runs short: first results of build steps, then orphan files, then copies
  * of unreferenced artifacts, then copies that other nodes have too and that nothing needs here. The
- * last copy of a referenced artifact never goes: `Cleanup.evict` names this node in its record
- * before it removes anything. If two nodes rely on each other's copy, one of them is refused.
+ * last copy of a referenced artifact is never evicted: `Cleanup.evict` names this node in its
+ * record before it removes anything. If two nodes rely on each other's copy, one of them is
+ * refused.
  */
 import {
   chooseEvictions,
@@ -35,7 +36,7 @@ export interface EvictionDeps {
 }
 
 export interface Evictions {
-  /** Lists what would be evicted now. Empty while the disk has room. */
+  /** Lists what would be evicted now. Empty while the disk has enough free space. */
   due(): readonly Eviction[];
   /** Frees at least this many bytes, as far as possible. */
   reclaim(bytes: number): Promise<void>;
@@ -114,7 +115,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     try {
       const isGone = await cleanup.evict(artifact_id);
       if (!isGone) return false;
-      log.info("a copy was evicted, the disk is short of room", { artifact_id, kind, bytes, why });
+      log.info("a copy was evicted because disk space is low", { artifact_id, kind, bytes, why });
       deps.onEvicted?.(kind, bytes);
       return true;
     } catch (error) {

@@ -46,7 +46,7 @@ const AT_ONCE = 5;
 
 const WATCHED = new Set(["artifact", "template", "job", "holding", "replica", "node"]);
 /**
- * Delay per turn. Nodes that know a reference write it in turn, twice as many each time, until one
+ * Delay per turn. Nodes that know a reference write it in waves, twice as many each time, until one
  * has succeeded.
  */
 const TURN_MS = 250;
@@ -95,7 +95,7 @@ export class GcWorker {
     });
   }
 
-  /** Looks at every artifact once. Continues with the others when one fails. */
+  /** Checks every artifact once. Continues with the others when one fails. */
   pass(): Promise<void> {
     this.#pass ??= this.#run().finally(() => {
       this.#pass = undefined;

@@ -1,6 +1,6 @@
 /**
  * Keeps the lists of packages beside the artifacts. The node that builds an artifact reads its list
- * from the finished tree; nodes that fetch the artifact get the list as well, or ask for it when
+ * from the finished tree; nodes that fetch the artifact get the list as well, or request it when
  * somebody wants to see it.
  */
 import { createHash } from "node:crypto";
@@ -78,7 +78,7 @@ export function createPackageLists(deps: {
 }): PackageLists {
   const { catalog, store, asks, log, nodeId } = deps;
 
-  /** Accepts only what the artifact's maker has signed, because any member may answer. */
+  /** Accepts only what the artifact's maker has signed, because any member may respond. */
   const isGenuine = async ({ provenance }: ArtifactRecord, bytes: Uint8Array) =>
     provenance?.packages_digest === digestOf(await inflate(bytes));
 

@@ -40,7 +40,7 @@ export const originOf = (
 export interface Provenances {
   /** Returns undefined, and logs why, if this node cannot sign now: the artifact is usable. */
   sign(origin: Origin): Promise<Provenance | undefined>;
-  /** Tells who has signed. Never fails. */
+  /** Classifies the signer of the provenance. Never fails. */
   statusOf(artifact: Proven): Promise<ProvenanceStatus>;
   /**
    * Checks an artifact before its bytes are taken from another node or a bundle.

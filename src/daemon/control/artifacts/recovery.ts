@@ -98,7 +98,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
     }
   };
 
-  /** Lets the other artifacts have their turn, unless the cause holds for all, like no quorum. */
+  /** Logs the error and continues, unless it would affect every artifact, like no_quorum. */
   const passOver = (artifact_id?: string) => (error: unknown) => {
     if (isAppError(error) && error.row.retryable) throw error;
     const fields = { artifact_id, reason: errorText(error) };

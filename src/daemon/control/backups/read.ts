@@ -36,7 +36,9 @@ export interface Backup {
   readonly missing: readonly BackupTrouble[];
 }
 
-/** Gives the place for a file's bytes, which count only once the whole backup has been read. */
+/**
+ * Returns the sink for a file's bytes, which are valid only once the whole backup has been read.
+ */
 export type OnFile = (
   manifest: BundleManifest,
   file: BundleFile,

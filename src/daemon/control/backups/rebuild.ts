@@ -41,14 +41,14 @@ export class Revival {
     this.#deps = deps;
   }
 
-  /** Takes on these templates, besides those that still wait from an earlier restore. */
+  /** Queues these templates, besides those still pending from an earlier restore. */
   async begin(ids: readonly string[]): Promise<void> {
     const all = new Set([...(await this.#waiting()), ...ids]);
     await this.#deps.catalog.table("setting").put(ROW, [...all]);
     this.resume();
   }
 
-  /** Works in the background on whatever waits. */
+  /** Rebuilds the pending templates in the background. */
   resume(): void {
     this.#work = this.#work
       .then(async () => {
@@ -95,7 +95,7 @@ export class Revival {
     while (this.#waits(id)) {
       try {
         const last_error = await this.#redo(id);
-        // A job that fails before it asks for replicas leaves the template as it is.
+        // A job that fails before it requests replicas leaves the template as it is.
         await records.update("template", id, (current) =>
           current && last_error !== "" && awaitsRestore(current)
             ? { ...current, last_error }
@@ -108,7 +108,7 @@ export class Revival {
     }
   }
 
-  /** @returns the reason of a failure, or blank @throws errors that may pass */
+  /** @returns the reason of a failure, or blank @throws errors that may be transient */
   async #redo(id: string): Promise<string> {
     const { records, redo } = this.#deps;
     try {

@@ -43,7 +43,7 @@ export class RestoredFiles {
     return scratch.begin(file, chunks, (bytes) => room.wrote(bytes));
   };
 
-  /** Flushes and closes the file that was begun last. */
+  /** Flushes and closes the most recently opened file. */
   async finish(): Promise<void> {
     if (this.#open === undefined) return;
     const { key, scratch, room } = this.#open;
@@ -95,7 +95,7 @@ export class RestoredFiles {
   /** Removes the files that were not put in place. */
   async drop(): Promise<void> {
     this.#open?.room.release();
-    // The last one may still be open, and a failing disk ends the loop early.
+    // The last file may still be open, and a failing disk ends the loop early.
     for (const scratch of this.#scratches.toReversed()) await scratch.drop();
   }
 }

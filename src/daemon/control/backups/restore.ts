@@ -47,7 +47,7 @@ const withoutNodes = ({ template_id, distribution_scope = [] }: TemplateRecord):
   `it is limited to ${distribution_scope.join(", ")}, which the cluster lacks: ` +
   `\`templatecenter tpl redo ${template_id} --node NODE\` puts it on another node`;
 
-/** Puts the files in place. A template or snapshot whose files can't be used tells the reason. */
+/** Puts the files in place. If they can't be used, the template or snapshot records the reason. */
 async function placeFiles(
   deps: RestoreDeps,
   backup: Backup,
@@ -86,7 +86,7 @@ async function placeFiles(
 
 /**
  * Orders the work. Templates from steps are first, because only their old jobs have the steps, and
- * new jobs push old ones out. Those with a tag follow, because clients ask for them.
+ * new jobs push old ones out. Those with a tag follow, because clients request them.
  */
 function inOrder(lost: readonly TemplateRecord[], { records }: Backup): string[] {
   const built = [...records.job.values()].filter((job) => job.build !== undefined);
@@ -104,7 +104,7 @@ export async function restoreBackup(
   const isInUse = deps.records.list("template").next().done !== true;
   const files = new RestoredFiles(deps);
   async function* admitted(): AsyncGenerator<Uint8Array> {
-    // Leaving the loop closes the source, which lets the sender read the refusal.
+    // Leaving the loop closes the source, which lets the sender read the error response.
     for await (const bytes of source) {
       if (isInUse && !merge) throw inUse();
       yield bytes;

@@ -1,4 +1,4 @@
-/** Writes a backup as a stream: the records, then the files that were asked for. */
+/** Writes a backup as a stream: the records, then the requested files. */
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import {
@@ -34,7 +34,7 @@ export interface BackupContent {
 /**
  * Takes the records of this moment. It never waits, so no write comes in between, and it copies
  * only references, because the catalog never changes a value. Members and join tokens are left out:
- * a restored cluster must not pass for the former one.
+ * a restored cluster must not pass for the original cluster.
  */
 export function recordsOf(catalog: Pick<Catalog, "list">): BackupRecords {
   const records = emptyBackup();
@@ -102,7 +102,7 @@ async function* membersOf({ header, records, open }: BackupContent): AsyncGenera
     if (!isWanted || (template.kind === "template" && written.has(digest))) continue;
     const bundle = await open(template_id).catch((error: unknown) => {
       if (!isAppError(error)) throw error;
-      // Nobody misses the files of a template that has been deleted since.
+      // The files of a template that has been deleted since do not count as missing.
       if (error.code === "template_not_found") return;
       missing.push({ template_id, reason: errorText(error).slice(0, 500) });
     });

@@ -10,7 +10,7 @@ import {
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { StepCache, StepResult } from "./step-cache.ts";
 
-/** Memory of this node. A guest in which steps run needs its own. */
+/** Reserves memory of this node for the guests in which steps run. */
 export interface GuestMemory {
   /** @throws AppError no_capacity */
   holdBuild(base: string, sizeBytes: number): Promise<HeldMemory>;
@@ -37,7 +37,7 @@ const MEBIBYTE = 1_048_576;
 export const withoutGuests = (name: string): AppError =>
   new AppError(
     "driver_unsupported",
-    `the driver ${name} has no way into its guests, so it runs no steps of builds`,
+    `driver ${name} cannot run commands in guests, which build steps need`,
   );
 
 export class BuildGuest {
@@ -52,7 +52,7 @@ export class BuildGuest {
     this.#id = id;
     this.access = access;
     this.#memory = memory;
-    // A step that is running then loses its guest, and ends.
+    // A step that is running then loses its guest, and fails.
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
   }
 
@@ -74,7 +74,7 @@ export class BuildGuest {
   }
 
   /**
-   * Keeps the guest's present state.
+   * Saves the guest's present state in the build cache.
    * @param path keys of all results that led here, the last one for this state
    * @throws AppError disk_space_low, storage_not_writable, snapshot_failed
    */
@@ -84,7 +84,7 @@ export class BuildGuest {
     const room = await space.hold(snapshotBytes(guest), "snapshot");
     try {
       const snapshot = await driver.snapshotSandbox(
-        // Only the disk counts in the end.
+        // Flush the guest's file systems: the artifact is made from the disk.
         { sandboxId: this.#id, snapshotId: id, dir, sync: true },
         { signal },
       );

@@ -1,4 +1,4 @@
-/** Finds and creates users of an image, without programs of it. */
+/** Finds and creates users of an image, without running the image's programs. */
 import {
   AppError,
   isAppError,

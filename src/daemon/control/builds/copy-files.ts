@@ -20,7 +20,7 @@ export interface CopyInput {
   readonly sources: readonly string[];
   /** Absolute, perhaps with a slash at its end. */
   readonly to: string;
-  /** Without one, files keep the numbers that they have. */
+  /** If absent, files keep their uid and gid. */
   readonly owner?: string;
   readonly exclude?: IgnorePatterns;
   readonly mode?: number;
@@ -87,7 +87,7 @@ async function pathsOf(from: GuestAccess, source: string): Promise<string[]> {
   return found;
 }
 
-/** A link is copied as what it leads to. */
+/** Resolves symbolic links: a link's target is copied, not the link. */
 async function followed(from: GuestAccess, path: string): Promise<GuestFile> {
   let file = await from.stat(path);
   for (let links = 0; file.target !== undefined; links++) {
@@ -116,7 +116,7 @@ export async function copyBetween(input: CopyInput, from: GuestAccess): Promise<
     const to = isMany ? `${input.to}/` : input.to;
     const isRenamed = file.type !== "folder" && name(path) !== name(file.path);
     const isFolder = to.endsWith("/") || (isRenamed && (await isFolderAt(input.access, to)));
-    // The archive has the name of what the link leads to.
+    // The archive has the name of the link's target.
     const own = isRenamed && isFolder ? absolutePath(to, name(path)) : to;
     const sources = [path === "/" ? "." : name(file.path)];
     await unpackTo({ ...input, sources, to: own }, () => from.pack(file.path));

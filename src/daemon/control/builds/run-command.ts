@@ -50,7 +50,7 @@ const howOf = ({ code, signal }: ProcessEnd): string =>
   signal === 0 ? `with code ${code}` : `by signal ${signal}`;
 
 /**
- * Resolves when the program has ended with 0.
+ * Resolves when the program has exited with 0.
  * @throws AppError build_step_failed with its code and last lines; errors of its start
  */
 export async function runCommand(
@@ -96,8 +96,8 @@ export async function runCommand(
 }
 
 /**
- * Ends what a step has left running, as it would end with its container. Images without a shell
- * have started nothing that could go on.
+ * Kills the processes that a step has left running, as the exit of a container would. Images
+ * without a shell have started nothing that could keep running.
  */
 export async function endOthers(access: GuestAccess): Promise<void> {
   const words = ["/bin/sh", "-c", "kill -9 -1"];

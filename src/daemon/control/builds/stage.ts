@@ -25,7 +25,7 @@ export interface StageDeps extends GuestDeps, StepLog {
   readonly archives: Archives;
   /** Opens an upload from its beginning. @throws AppError upload_not_found */
   readonly upload: (hash: string) => Promise<AsyncIterable<Uint8Array>>;
-  /** Does every step again. */
+  /** Runs every step again, ignoring the cache. */
   readonly force: boolean;
 }
 
@@ -41,7 +41,7 @@ export interface StageInput {
   readonly base: StageBase;
   /** Finds the stage from which a step copies. */
   readonly stageOf: (name: string) => Stage;
-  /** Names the steps that have no place of their own. */
+  /** Names the steps that have no source location. */
   readonly place: (index: number) => string;
 }
 
@@ -87,7 +87,7 @@ export class Stage {
     this.#contexts = contexts;
   }
 
-  /** Stands for the stage's files. */
+  /** Cache key of the stage's files. */
   get key(): string {
     return this.#keys.at(-1) ?? "";
   }
@@ -99,7 +99,7 @@ export class Stage {
     return [...copied.flatMap((name) => stageOf(name).keys), ...this.#keys];
   }
 
-  /** Reports whether a step is done again although its result is known. */
+  /** Reports whether a step is run again although its result is cached. */
   get isForced(): boolean {
     return this.#deps.force || this.#input.steps.some((step) => step.force === true);
   }
@@ -121,7 +121,7 @@ export class Stage {
     return (this.#made ??= this.#make());
   }
 
-  /** Lets the result go when the build needs it no more. */
+  /** Unpins the cached result when the build no longer needs it. */
   async release(): Promise<void> {
     const made = await this.#made?.catch(() => undefined);
     if (made !== undefined) this.#deps.cache.release(made);
@@ -133,7 +133,7 @@ export class Stage {
     const forced = force ? 0 : steps.findIndex((step) => step.force === true);
     const known = forced < 0 ? steps.length : forced;
     const again = this.#keys[known + 1];
-    // Before anything is held, because a failing disk may refuse it.
+    // Invalidate first: if that fails, no cache entry is pinned yet.
     if (again !== undefined) await cache.forget(again);
     const found = await cache.find(this.#keys.slice(0, known + 1));
     const result = found ?? (await base.boot());
@@ -142,7 +142,7 @@ export class Stage {
     return steps.slice(first).some(changesFiles) ? this.#run(result, first) : result;
   }
 
-  /** Runs the steps from `first` on. Lets `from` go. */
+  /** Runs the steps from `first` on. Releases `from`. */
   async #run(from: StepResult, first: number): Promise<StepResult> {
     const { cache } = this.#deps;
     const { steps } = this.#input;
@@ -261,7 +261,7 @@ function ownerOf({ owner, keep_owner }: CopyStep, context: StepContext): { owner
 const excludedBy = (patterns: readonly string[]): IgnorePatterns =>
   new IgnorePatterns(patterns.map((one) => Buffer.from(one).toString("latin1")));
 
-/** Says first where the error belongs. */
+/** Prefixes the error with the step's location. */
 function atPlace(error: unknown, place: string): AppError {
   const code = isAppError(error) ? error.code : "build_step_failed";
   const meta = isAppError(error) ? error.meta : {};

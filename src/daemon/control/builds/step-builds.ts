@@ -55,7 +55,7 @@ export interface StepBuildDeps extends PublisherDeps {
 export interface StepBuildHooks {
   readonly signal: AbortSignal;
   readonly say: (message: string, level?: "info" | "warn") => void;
-  /** Resolves when everything that was said is stored. */
+  /** Resolves when every line passed to `say` is stored. */
   readonly flush: () => Promise<void>;
   readonly enter: (phase: JobPhase, change?: Partial<JobRecord>) => Promise<unknown>;
   /** Makes the root filesystem of an image. */
@@ -82,7 +82,7 @@ interface Base {
 
 type Fetch = (artifact: ArtifactRecord, signal: AbortSignal) => Promise<unknown>;
 
-/** Length of the hash that tells builds on the same base apart in lists. */
+/** Length of the hash that distinguishes builds on the same base in lists. */
 const SHOWN_HASH = 8;
 
 /** Attempts at an image's root filesystem whose holders are lost one after another. */
@@ -191,7 +191,7 @@ class StepBuild {
     const { file, image } = base;
     const { cpuMillis, memoryMib, isolated } = this.#guest;
     const shape = [cpuMillis, memoryMib, isolated];
-    // Snapshots only fit the versions that made them, and those are known after the trial.
+    // Snapshots only fit the versions that made them, and those are known after the trial boot.
     await driver.probe({ signal });
     const key = sha256([file.digest, shape, await driver.versions()]);
     const boot = async (): Promise<StepResult> => {

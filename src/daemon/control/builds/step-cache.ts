@@ -1,6 +1,7 @@
 /**
  * Results of build steps: snapshots of guests, each in a folder of its own. A build continues from
- * the last step that an earlier one has done as well. Of too many results the oldest ones go first.
+ * the last step that an earlier build has run as well. When the cache is too large, the oldest
+ * results are evicted first.
  */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -17,11 +18,11 @@ import {
 } from "../../../domain/index.ts";
 
 export interface StepResult {
-  /** Names the folder, and stands for exactly these files. */
+  /** Names the folder, and identifies exactly these files. */
   readonly id: string;
-  /** Stands for the base and all steps that led here. */
+  /** Identifies the base and all steps that led here. */
   readonly key: string;
-  /** Keys of the results on the way, the own one included. */
+  /** Keys of the results on the way, including this result's key. */
   readonly path: readonly string[];
   readonly snapshot: DriverSnapshot;
   readonly used_ms: number;
@@ -61,7 +62,7 @@ export class StepCache {
   readonly #results = new Map<string, StepResult>();
   /** Ids of results that running builds need, with the number of these builds. */
   readonly #held = new Map<string, number>();
-  /** Results that are removed as soon as no build holds them. */
+  /** Results that are removed as soon as no build pins them. */
   readonly #leaving = new Map<string, StepResult>();
   #loaded: Promise<void> | undefined;
 
@@ -74,7 +75,7 @@ export class StepCache {
     return [...this.#results.values()].reduce((sum, { snapshot }) => sum + snapshot.bytes, 0);
   }
 
-  /** Reads the results of earlier runs, and removes what is not whole. */
+  /** Reads the results of earlier runs, and removes incomplete ones. */
   load(): Promise<void> {
     return (this.#loaded ??= this.#load());
   }
@@ -104,7 +105,7 @@ export class StepCache {
   }
 
   /**
-   * Finds the result of the most steps, and holds it until `release`.
+   * Finds the result of the most steps, and pins it until `release`.
    * @param keys of the base and of each step, in their order
    */
   async find(keys: readonly string[]): Promise<StepResult | undefined> {
@@ -129,7 +130,7 @@ export class StepCache {
     return undefined;
   }
 
-  /** Keeps and holds a snapshot that lies in the folder of `place`. */
+  /** Stores and pins a snapshot that lies in a folder allocated by this cache. */
   keep(result: Omit<StepResult, "used_ms">): Promise<StepResult> {
     return this.#holding(result, async () => {
       const stored = await this.#store({ ...result, used_ms: this.#deps.clock.now() });
@@ -138,7 +139,7 @@ export class StepCache {
     });
   }
 
-  /** Holds the result for the caller, who cannot release it if the work fails. */
+  /** Pins the result for the caller, who cannot release it if the work fails. */
   async #holding<T>(result: Pick<StepResult, "id">, work: () => Promise<T>): Promise<T> {
     this.hold(result);
     try {

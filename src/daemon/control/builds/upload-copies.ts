@@ -1,6 +1,6 @@
 /**
- * Keeps the uploads of active builds on two nodes, so that a third one can continue a build when
- * the node is gone that has received them.
+ * Keeps the uploads of active builds on two nodes, so that another node can continue a build after
+ * the node that received them is lost.
  */
 import {
   buildOf,
@@ -41,7 +41,7 @@ export interface CopiesDeps {
   readonly log: Log;
 }
 
-/** Begins to keep copies. Returns the function that ends it. */
+/** Begins to keep copies. Returns a function that stops the copying. */
 export function keepUploads({ catalog, records, nodes, uploads, log }: CopiesDeps): () => void {
   /** Builds whose uploads are here, or on their way. */
   const kept = new Set<string>();

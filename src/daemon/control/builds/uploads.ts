@@ -1,6 +1,6 @@
 /**
- * Archives that builds copy files from, by their hash. Each lies on the node that has received it,
- * and on those that have built with it. One that nobody uses is deleted after a day.
+ * Archives that builds copy files from, by their hash. Each is stored on the node that has received
+ * it, and on those that have built with it. An unused upload is deleted after a day.
  */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -31,7 +31,7 @@ export interface ReceivedUpload {
   readonly size_bytes: number;
 }
 
-/** Space is held in steps, because clients need not tell a length. */
+/** Space is reserved in increments, because clients need not send a length. */
 const HOLD_BYTES = 64 * 1_048_576;
 const PART = ".part";
 
@@ -39,7 +39,7 @@ export class Uploads {
   readonly #deps: UploadDeps;
   /** Uploads on their way from other nodes. */
   readonly #fetching = new Map<string, Promise<void>>();
-  /** Set when the way to other nodes is open. */
+  /** Set once requests to other nodes are possible. */
   others: OtherUploads | undefined;
 
   constructor(deps: UploadDeps) {
@@ -131,7 +131,7 @@ export class Uploads {
       const hint = "uploads are deleted after a day without use: upload it again";
       throw new AppError("upload_not_found", `no node has the upload ${hash}; ${hint}`);
     }
-    // Its bytes were checked where they have arrived.
+    // Its bytes were verified by the node that first received them.
     await this.receive(hash, await this.others.read(nodeId, hash), { isNamed: true });
   }
 

@@ -102,7 +102,7 @@ export function createExports(deps: ExportDeps) {
   const { catalog, records, facts, store, clock } = deps;
 
   const elsewhere = (holders: readonly string[]): string =>
-    holders.length === 0 ? "no node has it" : `ask ${[...holders].sort().join(" or ")}`;
+    holders.length === 0 ? "no node has it" : `export it on ${[...holders].sort().join(" or ")}`;
 
   const artifactOf = (record: TemplateRecord): ArtifactRecord => {
     const id = record.artifact_id ?? "";

@@ -72,7 +72,8 @@ export class Members {
     limits: { min: number; max: number },
   ): Promise<{ name: N; bytes: Buffer }> {
     const header = readTarHeader(await this.#input.take(BLOCK_BYTES), names);
-    if (header === undefined) throw invalidBundle(`${names.join(" or ")} is missing at its place`);
+    if (header === undefined)
+      throw invalidBundle(`${names.join(" or ")} is missing at its position`);
     const { name, sizeBytes } = header;
     if (sizeBytes < limits.min || sizeBytes > limits.max) {
       throw invalidBundle(`${name} has ${sizeBytes} bytes`);

@@ -38,7 +38,7 @@ export interface Places {
   readonly places: readonly Place[];
   /**
    * Loads the rows that name folders, and the files beside bytes without a record.
-   * @param withReasons false leaves out what only `whyKept` needs: a look into every folder
+   * @param withReasons false leaves out what only `whyKept` needs: a scan of every folder
    */
   prepare(withReasons?: boolean): Promise<void>;
 }

@@ -13,7 +13,7 @@ import { errorText, type Clock, type Log, type Orphan } from "../../../domain/in
 export interface Place {
   /** Path below the data folder, such as `artifacts/partial`. */
   readonly folder: string;
-  /** Synchronous, so that nothing can happen between the answer and the removal. */
+  /** Synchronous, so that nothing can happen between the check and the removal. */
   readonly isKnown: (name: string) => boolean;
   /** Reason why the entry is never removed by age, or undefined. */
   readonly whyKept?: (name: string) => string | undefined;
@@ -52,7 +52,7 @@ export interface Orphans {
    * keep it. Returns undefined if the path does not exist or is no orphan.
    */
   drop(path: string): Promise<Orphan | undefined>;
-  /** Result of the last look, for metrics. */
+  /** Result of the last scan, for metrics. */
   latest(): readonly Orphan[];
 }
 

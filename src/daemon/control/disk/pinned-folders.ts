@@ -1,4 +1,4 @@
-/** Removes folders without a row, but asks first whether they have to be kept. */
+/** Removes folders without a row, but checks first whether they have to be kept. */
 import { basename, relative } from "node:path";
 import type { Catalog, DriverSnapshot, Folders } from "../../../domain/index.ts";
 import type { Keeps } from "./pins.ts";

@@ -1,7 +1,7 @@
 /**
  * Knows which files have to stay although no record mentions them. A sandbox's snapshot exists
  * once, and so may the root filesystem below it. A record that is lost, unreadable or late is no
- * reason to remove either. Code that removes such files asks here first.
+ * reason to remove either. Code that removes such files checks here first.
  */
 import { readFile, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -193,7 +193,7 @@ const changedAt = (dir: string): Promise<bigint | undefined> =>
   );
 
 async function digestsOf(dir: string): Promise<readonly string[]> {
-  // Asking for a missing file costs more than listing the folder.
+  // Opening a missing file costs more than listing the folder.
   const names: readonly string[] = await readdir(dir).catch(() => RECORDS);
   const texts = await Promise.all(
     RECORDS.filter((name) => names.includes(name)).map((name) =>

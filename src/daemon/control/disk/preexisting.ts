@@ -24,8 +24,8 @@ export const ALL_FORMER = "former-files";
 const FOLDERS = ["artifacts/sha256", "templates", "snapshots", "sandboxes"] as const;
 
 /**
- * Looks once in a catalog's life, before the daemon creates anything and before it could take
- * existing files for orphans.
+ * Scans the data folder once for each catalog, before the daemon creates anything and before it
+ * could take existing files for orphans.
  */
 export async function openFormerFiles(
   catalog: Pick<Catalog, "table">,

@@ -1,6 +1,6 @@
 /**
  * Reserves disk space for big writes. A build, download or snapshot states the most that it needs
- * and holds that space until it ends, so that two of them don't count on the same free space. If
+ * and reserves that space until it ends, so that two of them don't count on the same free space. If
  * there is too little, unneeded files are evicted first.
  */
 import {

@@ -1,6 +1,6 @@
 /**
- * Lists the storage of all nodes, from any node. It uses their facts and their last answers. Facts
- * are published only after larger changes, so nodes with old facts are asked.
+ * Lists the storage of all nodes, from any node. It uses their facts and their last responses.
+ * Facts are published only after larger changes, so nodes with old facts are queried.
  */
 import {
   errorText,
@@ -18,8 +18,8 @@ export interface StorageView {
   /** Current knowledge, by node id. */
   list(): StorageList;
   /**
-   * Asks this node and those whose state is old or unknown, or all of them if forced, and returns
-   * the result.
+   * Queries this node and those whose state is old or unknown, or all of them if forced, and
+   * returns the result.
    */
   refresh(options: { force: boolean }): Promise<StorageList>;
 }

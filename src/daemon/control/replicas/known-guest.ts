@@ -1,6 +1,7 @@
 /**
  * Finds the snapshot of a guest that was booted with the same files and settings. Templates made
- * from steps use it, as each step's result counts until something before it changes.
+ * from steps use it, like the cached result of a step, which is valid until something before it
+ * changes.
  */
 import { isDeepStrictEqual } from "node:util";
 import {

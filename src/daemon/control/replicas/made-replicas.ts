@@ -138,7 +138,7 @@ export class MadeReplicas {
   async lookAgain(ids = [...this.#waiting.keys()], isStarting = false): Promise<readonly string[]> {
     const found: string[] = [];
     for (const [at, id] of ids.entries()) {
-      // Gossip runs already.
+      // Yield to the event loop: gossip is already running.
       if (isStarting && (at + 1) % CHECKS_PER_TURN === 0) await this.#deps.clock.sleep(0);
       const waiting = this.#waiting.get(id);
       if (waiting === undefined) continue;
@@ -246,7 +246,7 @@ export class MadeReplicas {
   /**
    * Handles folders without a row, which a crash or a lost catalog leaves behind. A template's
    * replica can be made again and is removed. A sandbox's snapshot exists only here, and is
-   * registered again from its card.
+   * registered again from its sidecar.
    */
   async #sweep(): Promise<void> {
     const { folders, cards, log, templatesDir, catalog } = this.#deps;
@@ -264,12 +264,12 @@ export class MadeReplicas {
       const card = await cards.read(dir);
       const id = card?.record.template_id ?? "";
       if (card === undefined || this.#waiting.has(id)) {
-        log.warn("a sandbox's snapshot has no row and no card: the folder is kept", { dir });
+        log.warn("a sandbox's snapshot has no row and no sidecar: the folder is kept", { dir });
         continue;
       }
       await catalog.table(TABLE).put(id, card.snapshot);
       this.#waiting.set(id, { snapshot: card.snapshot, generation: 0, reason: "" });
-      log.info("a sandbox's snapshot without a row was registered again from its card", { dir });
+      log.info("a sandbox's snapshot without a row was registered again from its sidecar", { dir });
     }
   }
 }

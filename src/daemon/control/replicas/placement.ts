@@ -163,7 +163,7 @@ export class PlacementWorker {
   }
 
   /**
-   * Takes changed templates and all others in turn, so that neither kind waits for the rest.
+   * Alternates between changed templates and all others, so that neither kind waits for the rest.
    * @returns false when none is left
    */
   #settleSlice(): boolean {
@@ -183,7 +183,7 @@ export class PlacementWorker {
 
   #sight(): Sight {
     const { records, nodes } = this.#deps;
-    // A stopped worker hears of no change.
+    // A stopped worker receives no change events.
     if (this.#stopped) this.#busy = undefined;
     this.#busy ??= new Set(
       [...records.list("job")].filter(isActiveJob).map((job) => job.template_id),
@@ -311,8 +311,8 @@ const goneHolders = (
     .sort();
 
 /**
- * Reports whether a member should have the template: it has a place already, or is healthy,
- * undrained and in its scope. A node that is down keeps its place.
+ * Reports whether a member should have the template: it is among the desired nodes already, or is
+ * healthy, undrained and in its scope. A node that is down stays among them.
  */
 export const isPlacedOn = (template: TemplateRecord, node: NodeFact): boolean =>
   template.desired_nodes.includes(node.node_id) ||

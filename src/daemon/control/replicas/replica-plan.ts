@@ -30,7 +30,7 @@ export interface ReplicaFacts {
   readonly isWaiting: boolean;
   /** A sandbox's snapshot is here that nobody has deleted. */
   readonly isKept: boolean;
-  /** A function, because the answer takes a look at the disk. */
+  /** A function, because it has to read the disk. */
   readonly isInUse: () => boolean;
   /** For a snapshot: other nodes have its files. */
   readonly canFetch: boolean;
@@ -41,7 +41,8 @@ export interface ReplicaFacts {
 
 /**
  * Reports whether the replica was finished by a job that then failed and gave up its artifact. It
- * would keep that artifact on the disk for good. Failed attempts stay, because they tell why.
+ * would keep that artifact on the disk for good. Failed attempts stay, because they record the
+ * error.
  */
 function isLeftOver(
   template: TemplateRecord,

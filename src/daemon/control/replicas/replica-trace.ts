@@ -53,7 +53,7 @@ export function traceReplica(
   return {
     step,
     made({ timings }) {
-      // The driver boots and snapshots in one call, and tells afterwards how long each part took.
+      // The driver boots and snapshots in one call, and reports afterwards how long each part took.
       const at = tracer.now() - OF_SNAPSHOT.reduce((sum, name) => sum + (timings[name] ?? 0), 0);
       if (open.name === "boot" && "snapshot_ms" in timings && at >= open.startMs) {
         step("snapshot", at);

@@ -135,7 +135,7 @@ export class ReplicasWorker {
     return this.#made.whyWaiting(id);
   }
 
-  /** Snapshots of sandboxes on this node, each with the card in its folder. */
+  /** Snapshots of sandboxes on this node, each with the sidecar in its folder. */
   ofSandboxes(): Iterable<KeptSnapshot> {
     return this.#made.ofSandboxes();
   }
@@ -481,7 +481,7 @@ export class ReplicasWorker {
     if (template.kind === "snapshot") {
       await this.#cards.write({ record: template, snapshot }).catch((error: unknown) => {
         // own-snapshots.ts writes it later.
-        this.#deps.log.warn("a snapshot has no card yet", { snapshot_id: id, err: error });
+        this.#deps.log.warn("a snapshot has no sidecar yet", { snapshot_id: id, err: error });
       });
     }
     await this.#made.replace(id, { snapshot, generation }, publish);

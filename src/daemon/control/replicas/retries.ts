@@ -1,7 +1,7 @@
 /** Schedules retries after failures, by id, with pauses that double. */
 import { backoffMs, diskFailureOf, isAppError, type Clock } from "../../../domain/index.ts";
 
-/** Pauses before a retry when the cause may pass: no holder, no space, no peer. */
+/** Pauses before a retry when the cause may be transient: no holder, no space, no peer. */
 const BACKOFF = { firstMs: 5_000, maxMs: 300_000 };
 
 export const mayPass = (error: unknown): boolean =>

@@ -1,7 +1,8 @@
 /**
- * Reads and writes the card of a sandbox's snapshot: a file in its folder with its record and the
- * driver's description. The snapshot exists only once. Its card lets a node register it again when
- * the catalog was lost or is an older copy, or when the node has left the cluster with the record.
+ * Reads and writes the sidecar of a sandbox's snapshot: a file in its folder with its record and
+ * the driver's description. The snapshot exists only once. Its sidecar lets a node register it
+ * again when the catalog was lost or is an older copy, or when the node has left the cluster with
+ * the record.
  */
 import { join } from "node:path";
 import { z } from "zod";
@@ -43,13 +44,13 @@ export interface SnapshotCard {
 }
 
 export interface SnapshotCards {
-  /** Returns undefined if the card is missing or unreadable. */
+  /** Returns undefined if the sidecar is missing or unreadable. */
   read(dir: string): Promise<SnapshotCard | undefined>;
-  /** Writes the card if it has changed. */
+  /** Writes the sidecar if it has changed. */
   write(card: SnapshotCard): Promise<void>;
   /**
-   * Removes the card of a deleted snapshot, so that a folder that is still in use is not registered
-   * again.
+   * Removes the sidecar of a deleted snapshot, so that a folder that is still in use is not
+   * registered again.
    */
   remove(dir: string): Promise<void>;
 }
@@ -58,7 +59,7 @@ export function createSnapshotCards(
   folders: Pick<Folders, "read" | "write" | "remove">,
   log: Log,
 ): SnapshotCards {
-  /** Current content of the cards on the disk, by folder. */
+  /** Current content of the sidecars on the disk, by folder. */
   const texts = new Map<string, string>();
   const pathOf = (dir: string) => join(dir, NAME);
   const read: SnapshotCards["read"] = async (dir) => {
@@ -69,7 +70,7 @@ export function createSnapshotCards(
       texts.set(dir, text);
       return { record, snapshot: { ...snapshot, dir } };
     } catch (error) {
-      log.warn("the card of a snapshot cannot be read", { dir, reason: errorText(error) });
+      log.warn("the sidecar of a snapshot cannot be read", { dir, reason: errorText(error) });
       return undefined;
     }
   };

@@ -35,7 +35,7 @@ export interface Tracked<T> {
   readonly read: () => T;
   /** Reports whether `read` would return old results. */
   readonly isBehind: () => boolean;
-  /** Resolves when it would not. */
+  /** Resolves when `read` would return current results. */
   readonly caughtUp: () => Promise<void>;
 }
 

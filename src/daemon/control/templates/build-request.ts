@@ -1,4 +1,7 @@
-/** Accepts requests to build a template from steps. A newer build of a name ends the one before. */
+/**
+ * Accepts requests to build a template from steps. A newer build of a name cancels the previous
+ * build.
+ */
 import {
   AppError,
   assertAllReadBuilds,
@@ -115,7 +118,7 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
     const isSame = job.operation === "BUILD" && job.request?.display_name === name;
     if (!isSame || job.job_id === jobId || !isActiveJob(job)) continue;
     if (job.created_at > (own?.created_at ?? "")) continue;
-    // The newer build need not wait for the end of the other.
+    // The newer build need not wait for the older build to end.
     void cancelJob(job.job_id, `the newer build ${jobId}`).catch(() => undefined);
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Works on every active job whose template this node leads. `reconcile` looks at all active jobs at
+ * Works on every active job whose template this node leads. `reconcile` checks all active jobs at
  * the start, when a job or a leadership changes, and on a slow timer, so that no job stays RUNNING
  * without a worker.
  */
@@ -191,7 +191,9 @@ export class BuildsWorker {
     });
   }
 
-  /** Returns this node's credentials for the job, or asks the node that received them. */
+  /**
+   * Returns this node's credentials for the job, or requests them from the node that received them.
+   */
   async #findCredentials(job: JobRecord): Promise<RegistryCredentials | undefined> {
     const own = this.#credentials.get(job.job_id);
     if (own !== undefined || job.request?.registry_username === undefined) return own;

@@ -65,7 +65,7 @@ export interface Deletions {
    * @param idOrName a template or a snapshot; its kind determines the checks
    * @throws AppError template_not_found, template_in_use, snapshot_in_use,
    * template_attempt_in_progress, template_protected (forced or not), peer_unreachable (a node that
-   * may have a ref does not answer)
+   * may have a ref does not respond)
    */
   remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }>;
   /**
@@ -270,7 +270,7 @@ class ClusterDeletions implements Deletions {
   }
 
   /**
-   * Nodes that could give a ref now. A node that is away finds the record deleted when it returns.
+   * Nodes that could give a ref now. A node that is down finds the record deleted when it returns.
    */
   #holders(template: TemplateRecord): string[] {
     const { catalog, nodes, isUp } = this.#deps;
@@ -290,7 +290,7 @@ class ClusterDeletions implements Deletions {
   }
 
   /**
-   * @param refs refs of the nodes that answered; for the others their last published refs count
+   * @param refs refs of the nodes that responded; for the others their last published refs count
    * @throws AppError template_in_use, snapshot_in_use
    */
   #assertFree(

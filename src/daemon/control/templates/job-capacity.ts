@@ -25,7 +25,7 @@ const othersFor = (job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] =>
     return isThere && hasRoom && job.no_room_on?.includes(node_id) !== true;
   });
 
-/** Reports whether this node had too little room, and another may have enough. */
+/** Reports whether this node had too little capacity, and another may have enough. */
 export const isLeftToOthers = (job: JobRecord, nodes: Nodes): boolean =>
   job.no_room_on?.includes(nodes.self) === true && othersFor(job, nodes).length > 0;
 
@@ -53,10 +53,10 @@ export function leftToOthers(
   return { ...job, no_room_on: [...new Set([...(job.no_room_on ?? []), nodes.self])] };
 }
 
-/** Returns the job's final error. If room was short, the message covers all nodes. */
+/** Returns the job's final error. If capacity was short, the message covers all nodes. */
 export function endWith(job: JobRecord, error: unknown, nodes: Nodes): unknown {
   if (!lacksRoom(job, error) || nodes.all().length < 2) return error;
-  const message = `no node has room for the build; ${error.message}`;
+  const message = `no node has capacity for the build; ${error.message}`;
   const code = error.code === "no_capacity" ? error.code : "disk_space_low";
   return new AppError(code, message, { cause: error, meta: error.meta });
 }

@@ -190,7 +190,7 @@ export async function askForRedo(
     if (changed && replicasOf(steps.catalog, id).some(({ status }) => status === "READY")) {
       throw new AppError(
         "redo_not_allowed",
-        `the image behind ${id} or what is baked into it has changed: create a new template`,
+        `the image behind ${id} or the files injected into it has changed: create a new template`,
         { meta: { artifact_id: rebuilt.artifact.artifact_id, was: current.artifact_id } },
       );
     }

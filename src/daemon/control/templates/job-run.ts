@@ -57,7 +57,7 @@ export interface BuildDeps {
   readonly nodes: Nodes;
   readonly leases: Leases;
   /**
-   * Asks the node that received the request for its registry credentials.
+   * Fetches the registry credentials from the node that received the request.
    * @throws AppError peer_unreachable
    */
   readonly askCredentials: (job: JobRecord) => Promise<RegistryCredentials | undefined>;

@@ -16,7 +16,10 @@ import type { Records } from "../records/records.ts";
 
 export interface RecordedSource {
   readonly request: CreateFromImageRequest;
-  /** Gives the former id to the same bytes. @throws AppError redo_not_allowed for other bytes */
+  /**
+   * Gives the recorded artifact id to a build of the same bytes. @throws AppError redo_not_allowed
+   * for other bytes
+   */
   specOf(found: ArtifactSpec): ArtifactSpec;
 }
 
@@ -45,7 +48,7 @@ export function recordedSource(
       }
       throw new AppError(
         "redo_not_allowed",
-        `the image behind ${job.template_id} or what is baked into it has changed: create a new template`,
+        `the image behind ${job.template_id} or the files injected into it has changed: create a new template`,
       );
     },
   };

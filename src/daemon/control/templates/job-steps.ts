@@ -93,7 +93,7 @@ async function resolve(
         "are never stored: build the template again",
     );
   }
-  // Every run of the job, and of its redo, uses the images that the first one has found.
+  // Every run of the job, and of its redo, uses the images that the first run has resolved.
   const digest = build.image_digests?.[reference];
   const isFixed = digest !== undefined && splitLocalImage(reference) === undefined;
   return deps.source.resolve(isFixed ? imageInfo(reference, digest) : reference, {

@@ -40,7 +40,7 @@ export type TagCommands = Pick<
   | "protectTemplate"
 >;
 
-/** A user who puts a tag back after a move without an answer relies on it staying there. */
+/** A user who puts a tag back after a move that got no response relies on it staying there. */
 const FINAL = { everywhere: true } as const;
 
 export function createTags(deps: TagDeps): TagCommands {
@@ -193,7 +193,7 @@ export async function claimTemplateName(
   return isNameOf(tag, id) ? "" : `the name ${name} stays with ${tag?.template_id ?? ""}`;
 }
 
-/** Points the tags that a build asked for to its template. A redo changes no tags. */
+/** Points the tags that a build requested to its template. A redo changes no tags. */
 export async function claimTags(records: Records, job: JobRecord, at: string): Promise<void> {
   if (job.operation === "REDO") return;
   const { job_id: id, template_id: templateId } = job;

@@ -1,7 +1,7 @@
 /**
  * Keeps the order of templates in lists, together with builds whose template has no record yet. A
- * build and its template have the same place. Creates full views only for the shown items, because
- * a view copies its replicas, which is too slow for thousands.
+ * build and its template have the same sort position. Creates full views only for the returned
+ * items, because a view copies its replicas, which is too slow for thousands.
  */
 import {
   CLUSTER,

@@ -1,4 +1,4 @@
-/** Joins one kind of outboxes with its recorder, and with a courier for each webhook. */
+/** Joins one kind of outboxes with its recorder, and with a dispatcher for each webhook. */
 import { mapEvents, withoutWebhook, type Outbox } from "../../../domain/index.ts";
 import { Courier, type CourierDeps } from "./dispatcher.ts";
 import { inSlices } from "./retry.ts";

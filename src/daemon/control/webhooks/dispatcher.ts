@@ -1,7 +1,8 @@
 /**
  * Delivers the events of one kind of outboxes to one webhook. Only the first event of each subject
- * is ever sent, and it leaves the outbox after its answer: that is what keeps the order. In a
- * shared outbox a node claims the event by quorum first, so that no other sends it meanwhile.
+ * is ever sent, and it leaves the outbox after the receiver's response: that is what keeps the
+ * order. In a shared outbox a node claims the event by quorum first, so that no other sends it
+ * meanwhile.
  */
 import PQueue from "p-queue";
 import {
@@ -136,7 +137,7 @@ export class Courier {
   #waitMs(webhook: Webhook, subject: string, event: QueuedEvent): number {
     const { outboxes, clock, nodeId } = this.#deps;
     const [claim, failed] = [event.claims[this.#id], event.failed[this.#id]];
-    // Attempts go round the nodes, because one of them may have no way to the receiver.
+    // Attempts go round the nodes, because one of them may be unable to reach the receiver.
     const turnMs = outboxes.turnMs(subject, failed?.attempts);
     if (claim !== undefined) return claim.node_id === nodeId ? 0 : CLAIM_MS + turnMs;
     if (failed === undefined || failed.revision < webhook.revision) return turnMs;
@@ -167,7 +168,7 @@ export class Courier {
     const event = outboxes.isShared ? await this.#claim(subject, planned) : planned;
     if (event === undefined) return false;
     const result = await post(signedPost(webhook, subject, event, clock.now()));
-    // The daemon's end may have cut the request, which must not count against the event.
+    // The daemon's shutdown may have aborted the request, which must not count against the event.
     if (result.error !== undefined && this.#isStopped) return false;
     meter.attempted(webhook.name, result.error === undefined ? "delivered" : "failed");
     await this.#settle(webhook, subject, event, result);
@@ -196,7 +197,7 @@ export class Courier {
       return write((one) => withoutWebhook(one, this.#id));
     }
     const fields = { webhook: webhook.name, event_id: event.id, subject, attempts, error };
-    deps.log[attempts === 1 ? "warn" : "debug"]("a webhook did not take an event", fields);
+    deps.log[attempts === 1 ? "warn" : "debug"]("a webhook did not accept an event", fields);
     const [byte = 0] = deps.random.bytes(1);
     const failed = {
       attempts,

@@ -16,7 +16,7 @@ export interface Outboxes {
   update(subject: string, change: (outbox: Outbox) => Outbox | null): Promise<Outbox>;
   /**
    * Returns how long this node leaves a piece of work to other nodes, so that few collide.
-   * @param round each one begins with another node
+   * @param round each round begins with another node
    */
   turnMs(work: string, round?: number): number;
 }
@@ -28,7 +28,10 @@ export interface Post {
 }
 
 export interface PostResult {
-  /** Absent if the receiver has accepted it. Never has the path of the address, or the answer. */
+  /**
+   * Absent if the receiver has accepted it. Never has the path of the address, or the response
+   * body.
+   */
   readonly error?: string;
   readonly retryAfterMs?: number | undefined;
 }

@@ -52,7 +52,7 @@ export class Recorder {
     if (!isNews(expected, seen)) return;
     const timestamp = new Date(clock.now()).toISOString();
     const turnAt = clock.monotonic() + outboxes.turnMs(subject);
-    // While nothing can be written, states in between give way to the latest one.
+    // While nothing can be written, the latest state replaces the one before it.
     if (waiting.length >= 2 * MAX_PER_SUBJECT) waiting.pop();
     waiting.push({ seen, timestamp, turnAt, isSilent });
     if (this.#waiting.has(subject)) return;
@@ -98,7 +98,8 @@ export class Recorder {
       return { id: event.id, timestamp, to };
     });
     if (next.events.length <= MAX_PER_SUBJECT) return next;
-    // The oldest go, because only the webhooks that are furthest behind still wait for them.
+    // The oldest events are dropped, because only the webhooks that are furthest behind still wait
+    // for them.
     for (const event of next.events.slice(0, -MAX_PER_SUBJECT)) {
       for (const webhook of webhooks().filter((one) => event.to.includes(one.webhook_id))) {
         const attempts = event.failed[webhook.webhook_id]?.attempts ?? 0;

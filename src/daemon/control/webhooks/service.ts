@@ -1,4 +1,4 @@
-/** Carries out what operators ask about webhooks. */
+/** Handles operators' requests about webhooks. */
 import {
   AppError,
   WEBHOOK_LIMITS,

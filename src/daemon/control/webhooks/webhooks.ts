@@ -1,5 +1,5 @@
 /**
- * Runs the webhooks on this node: watches fill the outboxes, and couriers empty them. Without a
+ * Runs the webhooks on this node: watches fill the outboxes, and dispatchers empty them. Without a
  * webhook there is no timer, no record and no row.
  */
 import {
@@ -21,7 +21,7 @@ import { WEBHOOK_RECORD, createWebhookService } from "./service.ts";
 import { TemplateWatch, type TemplateWatchDeps } from "./template-watch.ts";
 
 const SWEEP_MS = 5 * 60_000;
-/** Time for running requests at the daemon's end. Their events are sent again otherwise. */
+/** Time for running requests at the daemon's shutdown. Their events are sent again otherwise. */
 const STOP_MS = 1_000;
 
 export interface WebhooksDeps extends Omit<

@@ -59,7 +59,7 @@ test("any other error, and any error after the build, ends the job", () => {
 test("the error says when no node has room, and a single node's error stays as it is", () => {
   expect(endWith(job(), tooSmall, nodes({ b: 50 }))).toMatchObject({
     code: "disk_space_low",
-    message: "no node has room for the build; 100 are needed",
+    message: "no node has capacity for the build; 100 are needed",
   });
   expect(endWith(job(), tooSmall, nodes({}))).toBe(tooSmall);
 });
@@ -70,6 +70,6 @@ test("a build without memory is left to others, whatever their disks have free",
   expect(leftToOthers(job(), busy, nodes({ b: 50 }))).toMatchObject({ no_room_on: ["a"] });
   expect(endWith(job(), busy, nodes({ b: 50 }))).toMatchObject({
     code: "no_capacity",
-    message: "no node has room for the build; 500 MiB are needed",
+    message: "no node has capacity for the build; 500 MiB are needed",
   });
 });
