@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import type { Command } from "commander";
 import { runCli } from "../../src/daemon/cli/run.ts";
 import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
 import { listen } from "../../src/daemon/http/server/server.ts";
@@ -19,6 +20,8 @@ export interface CliShell {
       readonly env?: Readonly<Record<string, string>>;
       /** `cubemastercli`, or the program's own name. */
       readonly calledAs?: string;
+      /** Gets the program before it runs, to add the local commands. */
+      readonly extend?: (program: Command, io: CliIo) => void;
     },
   ): Promise<{ code: number; out: string; err: string }>;
   close(): Promise<void>;
@@ -42,7 +45,7 @@ export async function openCliShell(
   return {
     fixture,
     url: server.url,
-    async run(line, stdin = "", { env = {}, calledAs = "templatecenter" } = {}) {
+    async run(line, stdin = "", { env = {}, calledAs = "templatecenter", extend } = {}) {
       const ran = { code: -1, out: "", err: "" };
       const io: CliIo = {
         out: (text) => void (ran.out += text),
@@ -59,7 +62,8 @@ export async function openCliShell(
         clock: realClock,
       };
       const words = typeof line === "string" ? line.split(" ") : line;
-      ran.code = await runCli(words, io, { version: "1.2.3", calledAs });
+      const extraCommands = (program: Command) => extend?.(program, io);
+      ran.code = await runCli(words, io, { version: "1.2.3", calledAs, extraCommands });
       return ran;
     },
     async close() {

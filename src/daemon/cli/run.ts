@@ -1,5 +1,5 @@
 /** The command line: command groups, global options, and how errors are reported. */
-import { Command, CommanderError, type Option } from "commander";
+import { Command, CommanderError, InvalidArgumentError, type Option } from "commander";
 import { ERRORS, isAppError } from "../../domain/core.ts";
 import { registerArtifact } from "./templates/artifact.ts";
 import { registerAudit } from "./access/audit.ts";
@@ -175,6 +175,8 @@ function inheritSettings(command: Command): void {
 
 function report(error: unknown, io: CliIo): number {
   if (error instanceof ExitCode) return error.code;
+  // Commander prints only the errors that it throws itself, not those that an action throws.
+  if (error instanceof InvalidArgumentError) io.err(`error: ${plain(error.message)}\n`);
   if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : EXIT_USAGE;
   if (error instanceof Interrupted) {
     io.err(`\n${error.message}\n`);

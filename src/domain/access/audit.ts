@@ -1,5 +1,6 @@
 /** The audit trail: its rows, searches over all nodes, and the result of checking its chains. */
 import { z } from "zod";
+import { parseDurationMs } from "../base/duration.ts";
 import { AppError } from "../base/errors.ts";
 
 const count = z.number().int().nonnegative();
@@ -96,21 +97,14 @@ export const matchesAudit = (
   );
 };
 
-const UNIT_MS: Readonly<Record<string, number>> = {
-  s: 1_000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
-
 /**
  * Converts an age such as `2h`, or a date, to RFC 3339 in UTC, as rows have it.
  * @throws AppError invalid_request
  */
 export function auditTime(text: string, now: number, field: string): string {
-  const [, amount, unit] = /^(\d{1,9})([smhd])$/.exec(text.trim()) ?? [];
-  const at = unit === undefined ? Date.parse(text) : now - Number(amount) * (UNIT_MS[unit] ?? 1);
-  const date = new Date(at);
+  // An age needs its unit, even 0: a bare number is read as a date.
+  const ageMs = /^[\d\s.]*$/.test(text) ? undefined : parseDurationMs(text, undefined, Infinity);
+  const date = new Date(ageMs === undefined ? Date.parse(text) : now - ageMs);
   if (!Number.isNaN(date.getTime())) return date.toISOString();
   const detail = "must be an age such as 30m, 2h or 7d, or a date such as 2026-01-31T08:00:00Z";
   throw new AppError("invalid_request", `${field} ${JSON.stringify(text)} ${detail}`, {

@@ -12,14 +12,19 @@ const PART = String.raw`(\d+(?:\.\d+)?)\s*(ms|sec|s|min|m|h|d)`;
 const WHOLE = new RegExp(`^(?:${PART}\\s*)+$`);
 
 /** Longer durations are mistakes, and no calendar date could show their end. */
-export const LONGEST_MS = 10 * 365 * 86_400_000;
+const MAX_DURATION_MS = 10 * 365 * 86_400_000;
 
 /**
  * Converts a duration to milliseconds. Zero needs no unit.
- * @param bareMs milliseconds of a number without a unit; if absent, such a number is refused
- * @returns undefined for other text, and for more than ten years
+ * @param bareMs milliseconds of a number without a unit; without it, such a number is not taken
+ * @param maxMs longest duration that is taken: ten years by default
+ * @returns undefined for other text
  */
-export function parseDurationMs(text: string, bareMs?: number): number | undefined {
+export function parseDurationMs(
+  text: string,
+  bareMs?: number,
+  maxMs = MAX_DURATION_MS,
+): number | undefined {
   const given = text.trim();
   const isBare = /^\d+(?:\.\d+)?$/.test(given);
   if (isBare && Number(given) === 0) return 0;
@@ -28,5 +33,5 @@ export function parseDurationMs(text: string, bareMs?: number): number | undefin
   const ms = isBare
     ? Number(given) * (bareMs ?? 1)
     : parts.reduce((sum, [, amount, unit]) => sum + Number(amount) * (UNITS[unit ?? ""] ?? 1), 0);
-  return ms <= LONGEST_MS ? Math.round(ms) : undefined;
+  return ms <= maxMs ? Math.round(ms) : undefined;
 }

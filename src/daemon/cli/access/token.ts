@@ -9,8 +9,9 @@ import type {
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
 
-function lifetime(text: string): number | undefined {
-  if (text === "never") return undefined;
+/** Keeps `never` as it is, because commander turns an undefined value into an empty text. */
+function lifetime(text: string): number | "never" {
+  if (text === "never") return text;
   const found = Math.floor((parseDurationMs(text) ?? 0) / 1_000);
   if (found > 0) return found;
   throw new InvalidArgumentError("must be a duration such as 12h or 30d, or never.");
@@ -21,7 +22,7 @@ interface CreateFlags {
   readonly role: string;
   readonly name?: string;
   readonly template?: string[];
-  readonly expires?: number;
+  readonly expires?: number | "never";
   readonly e2b?: boolean;
 }
 
@@ -48,7 +49,8 @@ export function registerToken(program: Command, context: CliContext): void {
     .option("--e2b", "make it in the form that E2B's SDKs accept")
     .action(async (flags: CreateFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const { role, name, template: templates, expires: ttl_seconds, e2b } = flags;
+        const { role, name, template: templates, expires, e2b } = flags;
+        const ttl_seconds = expires === "never" ? undefined : expires;
         const body = { role, name, templates, ttl_seconds, e2b };
         const made = (await client.json("/v1/tokens", {
           method: "POST",

@@ -10,7 +10,7 @@ import type {
 } from "../../../domain/index.ts";
 import { leadersText, reachText, statusText, swarmsText } from "./cluster-text.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { seconds } from "../kit/quantities.ts";
+import { wholeSeconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 
 const ACCEPT = "--accept-data-loss";
@@ -125,13 +125,13 @@ function registerTokens(group: Command, context: CliContext): void {
     .option(
       "--ttl <duration>",
       "lifetime: seconds, or a duration such as 30m, 12h, 7d",
-      seconds,
+      wholeSeconds,
       3_600,
     )
     .option("--uses <count>", "how many nodes may join with it", "1")
     .action(async (flags: { json?: boolean; ttl: number; uses: string }, command: Command) =>
       context.withClient(command, async (client) => {
-        const body = { ttl_seconds: Math.ceil(flags.ttl), uses: wholeNumber("--uses", flags.uses) };
+        const body = { ttl_seconds: flags.ttl, uses: wholeNumber("--uses", flags.uses) };
         const path = "/v1/cluster/join-tokens";
         const call = client.json(path, { method: "POST", body });
         const made = (await call.catch(withFreePort)) as CreatedToken;

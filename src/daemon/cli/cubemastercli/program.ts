@@ -2,7 +2,7 @@
  * The command line of CubeSandbox's `cubemastercli`, for scripts that were written for it. It is
  * used when this program is invoked under that name.
  */
-import { Command, CommanderError } from "commander";
+import { Command, CommanderError, InvalidArgumentError } from "commander";
 import { isAppError } from "../../../domain/core.ts";
 import { createContext, Interrupted } from "../kit/context.ts";
 import { shownError } from "../kit/error-text.ts";
@@ -30,7 +30,7 @@ Before the command:
 This is templatecenter under the name of CubeSandbox's tool. Its other commands: templatecenter --help
 `;
 
-function createProgram(io: CliIo, version: string): Command {
+export function createCubeProgram(io: CliIo, version: string): Command {
   const program = new Command(CUBE_NAME)
     .description("commands of CubeSandbox's cubemastercli, for scripts that use them")
     .option("--data-dir <dir>", "data directory of the local daemon")
@@ -77,7 +77,7 @@ export async function runCubeCli(
   try {
     const { addressed, words } = takeAddress(argv);
     const server = await serverOf(addressed);
-    const program = createProgram(io, version);
+    const program = createCubeProgram(io, version);
     const own = server === undefined ? [] : ["--server", server];
     if (words.length === 0) {
       program.outputHelp();
@@ -91,7 +91,8 @@ export async function runCubeCli(
 }
 
 function report(error: unknown, io: CliIo): number {
-  if (error instanceof CommanderError) {
+  // Commander prints only the errors that it throws itself, not those that an action throws.
+  if (error instanceof CommanderError && !(error instanceof InvalidArgumentError)) {
     if (error.exitCode === 0) return 0;
     if (error.code !== "commander.unknownCommand") return EXIT_FAILED;
     io.err("hint: sandboxes and nodes have commands of their own: templatecenter --help\n");

@@ -11,6 +11,9 @@ export const seconds = (text: string): number => {
   throw new InvalidArgumentError("must be seconds, or a duration such as 90s, 5m or 1h30m.");
 };
 
+/** Accepts what `seconds` accepts, and rounds up: a short time must not become 0. */
+export const wholeSeconds = (text: string): number => Math.ceil(seconds(text));
+
 /** Accepts whole MiB as a number, or a size such as 2g. */
 export const mebibytes = (text: string): number => {
   const mib = Math.floor((parseSizeBytes(text, MIB) ?? 0) / MIB);

@@ -1,23 +1,17 @@
 /** Commands and flags for a sandbox's lifecycle: timeout, pause, resume and fork. */
-import { InvalidArgumentError, type Command } from "commander";
+import type { Command } from "commander";
 import { AppError, isErrorCode } from "../../../domain/core.ts";
 import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { labelsOf } from "../kit/pair-files.ts";
+import { wholeSeconds } from "../kit/quantities.ts";
 import { json } from "../kit/table.ts";
 
-const UNIT_S = { s: 1, m: 60, h: 3_600, d: 86_400 } as const;
-
-/** Converts `90`, `90s`, `15m`, `2h` or `1d` to seconds. */
-export function secondsOf(text: string): number {
-  const [, amount, unit = "s"] = /^(\d{1,9})([smhd])?$/.exec(text) ?? [];
-  if (amount === undefined) {
-    throw new InvalidArgumentError("must be a time such as 90s, 15m, 2h or 1d.");
-  }
-  return Number(amount) * UNIT_S[unit as keyof typeof UNIT_S];
-}
+/** Accepts a duration, or `none`. */
+const timeoutOrNone = (text: string): number | null =>
+  text === "none" ? null : wholeSeconds(text);
 
 export interface LifeFlags {
   readonly name?: string;
@@ -29,7 +23,7 @@ export interface LifeFlags {
 export const addLifeFlags = (command: Command): Command =>
   command
     .option("--name <name>", "name that can be used instead of the id")
-    .option("--timeout <time>", "ends it after this time: 90s, 15m, 2h, 1d", secondsOf)
+    .option("--timeout <time>", "ends it after this time: 90s, 15m, 1h30m, 1d", wholeSeconds)
     .option("--on-timeout <action>", "stop deletes it then (default); pause keeps its memory")
     .option("--auto-resume", "resumes it when it is paused and somebody uses it");
 
@@ -52,9 +46,12 @@ export function registerLife(group: Command, context: CliContext): void {
     .command("timeout")
     .description("change when a sandbox ends")
     .argument("<sandbox>", "sandbox id or name")
-    .argument("<time>", "time from now, such as 90s, 15m, 2h or 1d; none: it has no end")
-    .action(async (id: string, time: string, _flags: unknown, command: Command) => {
-      const timeout_s = time === "none" ? null : secondsOf(time);
+    .argument(
+      "<time>",
+      "time from now, such as 90s, 15m, 1h30m or 1d; none: it has no end",
+      timeoutOrNone,
+    )
+    .action(async (id: string, timeout_s: number | null, _flags: unknown, command: Command) => {
       await context.withClient(command, async (client) => {
         const call = { method: "PUT", body: { timeout_s } } as const;
         const { end_at } = (await client.json(sandboxPath(id, "timeout"), call)) as SandboxInfo;
@@ -77,7 +74,7 @@ export function registerLife(group: Command, context: CliContext): void {
     .command("resume")
     .description("let paused sandboxes continue where they were paused")
     .argument("<sandboxes...>", "sandbox ids or names")
-    .option("--timeout <time>", "time from now until they end: 90s, 15m, 2h, 1d", secondsOf)
+    .option("--timeout <time>", "time from now until they end: 90s, 15m, 1h30m, 1d", wholeSeconds)
     .action(async (ids: string[], { timeout }: LifeFlags, command: Command) =>
       context.withClient(command, async (client) => {
         for (const id of ids) {
@@ -109,7 +106,7 @@ function registerFork(
     .option(
       "--timeout <time>",
       "ends each copy after this time (default: as the sandbox)",
-      secondsOf,
+      wholeSeconds,
     )
     .option("--label <key=value>", "label of the copies (repeat)", pair)
     .action(async (id: string, flags: ForkFlags, command: Command) =>
