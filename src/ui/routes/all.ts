@@ -79,7 +79,7 @@ const urlsOf = (assets: Assets): PageContext["assetUrls"] => ({
 });
 
 /** @throws Error if the package lacks a file of the page */
-export function createUi(deps: UiDependencies): Hono {
+export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: readonly string[] } {
   const assets = loadAssets();
   const assetUrls = urlsOf(assets);
   const visitors = createVisitorQueries(deps);
@@ -96,11 +96,16 @@ export function createUi(deps: UiDependencies): Hono {
     assetUrls,
     notice: noticeText(c.req.query("notice")),
   });
+  const uploadPaths: string[] = [];
   const ui: Ui = {
     ...deps,
     queries: visitors.queries,
     visitors,
     pageOf,
+    uploadPath(path) {
+      uploadPaths.push(path);
+      return path;
+    },
     show: async (c, view, code = 200) => c.html(await layout(view, pageOf(c)), code),
   };
   const app = new Hono<UiEnv>();
@@ -165,7 +170,7 @@ export function createUi(deps: UiDependencies): Hono {
     if (c.req.path === "/ui/" && c.req.method === "GET") return overview(ui, c);
     throw new AppError("not_found", `${c.req.path} does not exist`);
   });
-  return new Hono().route("/", app);
+  return Object.assign(new Hono().route("/", app), { uploadPaths });
 }
 
 const HEADERS = {
@@ -176,6 +181,7 @@ const HEADERS = {
 
 async function overview(ui: Ui, c: UiContext): Promise<Response> {
   const { queries } = ui;
+  await queries.caughtUp?.();
   const stream = streamUrl(ui, "overview");
   const state = queries.overview();
   const recent = queries.listTemplates({ limit: 8, kind: "template" }).items;
@@ -275,6 +281,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
     );
   });
   app.get("/cluster", async (c) => {
+    await queries.caughtUp?.();
     const view = queries.cluster();
     const isWell = view.quorum.available && view.divergence.length === 0;
     return (

@@ -99,7 +99,7 @@ function registerImport(app: Hono<UiEnv>, ui: Ui): void {
       error === undefined ? 200 : codeOf(error),
     );
   app.get("/import", (c) => show(c, {}));
-  app.post("/import", async (c) => {
+  app.post(ui.uploadPath("/import"), async (c) => {
     const body = ui.bundleFiles.read(c.req.raw.body ?? new Blob([]).stream());
     const form = await openUpload(body, c.req.header("content-type") ?? "");
     try {

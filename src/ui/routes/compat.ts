@@ -74,7 +74,8 @@ function rowOf(queries: Queries, idOrName: string): TemplateCompatRow {
 
 function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
   const { queries, clock } = ui;
-  app.get("/compat", (c) => {
+  app.get("/compat", async (c) => {
+    await queries.caughtUp?.();
     const nodes = queries.nodes();
     const rows = Math.floor(CELLS / Math.max(nodes.length, 1));
     const status = knownStatus(c.req.query("status"), COMPAT_STATUSES);
@@ -244,7 +245,8 @@ function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submission
       return withNotice(compatHref(template_id), "baseline-adopted");
     }),
   );
-  app.get("/compat/:id/resnapshot", (c) => {
+  app.get("/compat/:id/resnapshot", async (c) => {
+    await queries.caughtUp?.();
     const row = rowOf(queries, c.req.param("id"));
     const { nodes, effects, blocked } = resnapshotPlan(row, drainedOf(queries));
     const href = compatHref(row.template_id);

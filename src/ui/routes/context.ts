@@ -99,5 +99,7 @@ export type UiContext = Context<UiEnv>;
 export interface Ui extends UiDependencies {
   readonly visitors: VisitorQueries;
   pageOf(c: UiContext): PageContext;
+  /** Declares that a form posts files to the path, so that the server does not limit its size. */
+  uploadPath<Path extends string>(path: Path): Path;
   show(c: UiContext, view: PageView, code?: 200 | 401 | 403 | 409 | 422 | 429): Promise<Response>;
 }

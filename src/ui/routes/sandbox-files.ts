@@ -41,7 +41,7 @@ async function beginning(body: ReadableStream<Uint8Array> | null): Promise<Uint8
 
 export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/sandboxes/:id/files", (c) => showFolder(ui, c));
-  app.post("/sandboxes/:id/files", (c) => takeFiles(ui, c));
+  app.post(ui.uploadPath("/sandboxes/:id/files"), (c) => takeFiles(ui, c));
   app.get("/sandboxes/:id/files/view", async (c) => {
     const [id, path] = [idOf(c), pathIn(c)];
     const answer = await callApi(ui, c, id, { path: `/files${query(path)}` });

@@ -6,7 +6,7 @@ import { httpFixture } from "../../support/http-app.ts";
 
 it("takes a broken escape in an upload's address for the name of an unknown node", async () => {
   const connect = vi.fn().mockRejectedValue(new AppError("not_found"));
-  const { app } = httpFixture({ relay: { connect } as never });
+  const { app } = httpFixture({ relay: { connect } as never, guests: {} as never });
   const incoming = new IncomingMessage(new Socket());
   const options = { method: "PUT", headers: { host: "localhost" } };
   const request = new Request("http://localhost/e2b/uploads/a%zz", options);

@@ -36,18 +36,14 @@ const OF_STATUS: Readonly<Record<number, number>> = {
   410: NOT_FOUND,
 };
 
-/** Codes that a route gives instead. */
-const OF_ROUTE: Readonly<Record<string, Readonly<Record<number, number>>>> = {
-  "POST /cube/template": { [CONFLICT]: PARAMS, [NOT_FOUND]: PARAMS },
-  "POST /cube/template/from-image": { [CONFLICT]: PARAMS, [NOT_FOUND]: PARAMS },
-  "POST /cube/template/redo": { [CONFLICT]: PARAMS, [NOT_FOUND]: PARAMS },
-  "POST /cube/sandbox/commit": { [CONFLICT]: PARAMS },
-  "GET /cube/template/compat": { [INTERNAL]: UNKNOWN, [STORE]: UNKNOWN },
-  "POST /cube/template/compat": { [INTERNAL]: UNKNOWN, [STORE]: UNKNOWN },
-};
+/** Maps the general code of an error to the code that a route gives instead. */
+export type RetCodeOverrides = Readonly<Record<number, number>>;
 
-/** @param route method and pattern, such as `POST /cube/template` */
-export function retCodeOf({ code, row }: AppError, route: string): number {
+export const AS_BAD_PARAMS: RetCodeOverrides = { [CONFLICT]: PARAMS, [NOT_FOUND]: PARAMS };
+export const CONFLICT_AS_BAD_PARAMS: RetCodeOverrides = { [CONFLICT]: PARAMS };
+export const AS_UNKNOWN: RetCodeOverrides = { [INTERNAL]: UNKNOWN, [STORE]: UNKNOWN };
+
+export function retCodeOf({ code, row }: AppError, overrides: RetCodeOverrides = {}): number {
   const general = OF_ERROR[code] ?? OF_STATUS[row.status] ?? (row.status < 500 ? PARAMS : INTERNAL);
-  return OF_ROUTE[route]?.[general] ?? general;
+  return overrides[general] ?? general;
 }

@@ -7,6 +7,7 @@ import { matrixPages, wholeList } from "../kit/whole-list.ts";
 import { bodyOf, required } from "./body.ts";
 import { answer, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
+import { AS_UNKNOWN } from "./codes.ts";
 import type { CubeRoute } from "./route.ts";
 
 const rowView = ({ template_id, instance_type, overall, nodes }: TemplateCompatRow) => ({
@@ -19,8 +20,14 @@ const rowView = ({ template_id, instance_type, overall, nodes }: TemplateCompatR
 });
 
 const matrix: CubeRoute = {
-  name: "GET /cube/template/compat",
-  handle({ queries }, c) {
+  method: "get",
+  path: "/cube/template/compat",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  retCodes: AS_UNKNOWN,
+  async handle({ queries }, c) {
+    await queries.caughtUp?.();
     const {
       stale_templates,
       stale_snapshots = 0,
@@ -49,7 +56,12 @@ const changeSchema = z.object({
 });
 
 const change: CubeRoute = {
-  name: "POST /cube/template/compat",
+  method: "post",
+  path: "/cube/template/compat",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  retCodes: AS_UNKNOWN,
   async handle(deps, c) {
     const body = await bodyOf(deps, c, changeFields, changeSchema);
     const { action, template_id, node_ids, all_nodes } = body;

@@ -3,16 +3,17 @@
  * that nobody takes an error's text for the file.
  */
 import { json, problem, toAppError } from "../kit/response.ts";
-import { routeOf } from "../middleware/metrics.ts";
 import type { AppContext } from "../kit/ports.ts";
+import { routePolicy, type RoutePolicy } from "../kit/route-table.ts";
 import { formerNames } from "./request-view.ts";
 import { isForm, noAgent } from "./body.ts";
-import { retCodeOf, SUCCESS } from "./codes.ts";
+import { retCodeOf, SUCCESS, type RetCodeOverrides } from "./codes.ts";
 
-const FILES: ReadonlySet<string> = new Set([
-  "GET /cube/template/artifact/download",
-  "GET /cube/ca/{filename}",
-]);
+export interface EnvelopeOptions {
+  /** The route sends a file, so its errors have real HTTP statuses. */
+  readonly isFile?: true;
+  readonly retCodes?: RetCodeOverrides;
+}
 
 const PATH = /^\/(?:cube|internal\/meta)\//;
 
@@ -38,16 +39,16 @@ export function refuse(c: AppContext, error: unknown): Response {
   const found = toAppError(error);
   // A request is small without its files.
   const known = found.code === "payload_too_large" && isForm(c) ? noAgent() : found;
-  const route = `${c.req.method === "HEAD" ? "GET" : c.req.method} ${routeOf(c)}`;
+  const route: RoutePolicy & EnvelopeOptions = routePolicy(c);
   const text = known.code === "invalid_request" ? formerNames(known.message) : known.message;
   const ret = {
-    ret_code: retCodeOf(known, route),
+    ret_code: retCodeOf(known, route.retCodes),
     ret_msg: `${text}${hintIn(known.meta["hint"])}`,
     /** Tells conflicts apart that have the same `ret_code`. */
     error_code: known.code,
   };
   const body = { requestID: idOf(c), ret };
-  if (!FILES.has(route)) return json(body);
+  if (route.isFile !== true) return json(body);
   const { status, headers } = problem(known, c.get("requestId"));
   headers.set("content-type", "application/json");
   return new Response(JSON.stringify(body), { status, headers });

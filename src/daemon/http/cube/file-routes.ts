@@ -7,7 +7,13 @@ import { queryOf, required } from "./body.ts";
 import type { CubeRoute } from "./route.ts";
 
 const download: CubeRoute = {
-  name: "GET /cube/template/artifact/download",
+  method: "get",
+  path: "/cube/template/artifact/download",
+  // The handler requires the artifact's download token, or the role write.
+  role: "open",
+  target: "artifact",
+  ownership: "none",
+  isFile: true,
   handle(deps, c) {
     const id = required(queryOf(c, "artifact_id"), "artifact_id");
     return sendArtifact(deps, c, { id, token: queryOf(c, "token") });
@@ -15,7 +21,13 @@ const download: CubeRoute = {
 };
 
 const ca: CubeRoute = {
-  name: "GET /cube/ca/{filename}",
+  method: "get",
+  path: "/cube/ca/{filename}",
+  // A certificate is no secret, and hosts have no token.
+  role: "open",
+  target: "local",
+  ownership: "none",
+  isFile: true,
   async handle({ egressCa }, c) {
     const name = param(c, "filename");
     const found = await egressCa?.();

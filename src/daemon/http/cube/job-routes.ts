@@ -12,11 +12,17 @@ import { bodyOf, queryOf, required } from "./body.ts";
 import { answer } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { fromImageFields, sandboxRequestFields } from "./request-fields.ts";
+import { AS_BAD_PARAMS, CONFLICT_AS_BAD_PARAMS } from "./codes.ts";
 import type { CubeRoute } from "./route.ts";
 import { artifactView, jobView } from "./views.ts";
 
 const fromImage: CubeRoute = {
-  name: "POST /cube/template/from-image",
+  method: "post",
+  path: "/cube/template/from-image",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  retCodes: AS_BAD_PARAMS,
   async handle(deps, c) {
     const body = await bodyOf(deps, c, fromImageFields, createFromImageSchema);
     required(body.request_id, "requestID");
@@ -28,7 +34,11 @@ const fromImage: CubeRoute = {
 };
 
 const showJob: CubeRoute = {
-  name: "GET /cube/template/from-image",
+  method: "get",
+  path: "/cube/template/from-image",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle(deps, c) {
     const id = required(queryOf(c, "job_id"), "job_id");
     return answer(c, { job: jobView(deps, deps.queries.job(id)) });
@@ -46,7 +56,12 @@ const redoFields = fields({
 });
 
 const redo: CubeRoute = {
-  name: "POST /cube/template/redo",
+  method: "post",
+  path: "/cube/template/redo",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  retCodes: AS_BAD_PARAMS,
   async handle(deps, c) {
     const schema = redoSchema.extend({ template_id: z.string().optional() });
     const { template_id, ...request } = await bodyOf(deps, c, redoFields, schema);
@@ -71,7 +86,11 @@ const buildView = (job: JobInfo) => ({
 });
 
 const buildStatus: CubeRoute = {
-  name: "GET /cube/template/build/{id}/status",
+  method: "get",
+  path: "/cube/template/build/{id}/status",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle: ({ queries }, c) => answer(c, buildView(queries.job(param(c)))),
 };
 
@@ -87,7 +106,12 @@ const commitFields = fields({
 });
 
 const commit: CubeRoute = {
-  name: "POST /cube/sandbox/commit",
+  method: "post",
+  path: "/cube/sandbox/commit",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  retCodes: CONFLICT_AS_BAD_PARAMS,
   async handle(deps, c) {
     const schema = commitTemplateSchema.extend({ sandbox_id: z.string().default("") });
     const body = await bodyOf(deps, c, commitFields, schema);
@@ -100,7 +124,11 @@ const commit: CubeRoute = {
 };
 
 const artifact: CubeRoute = {
-  name: "GET /cube/rootfs-artifact",
+  method: "get",
+  path: "/cube/rootfs-artifact",
+  role: "read",
+  target: "artifact",
+  ownership: "none",
   async handle({ queries, artifactSums }, c) {
     const found = queries.artifact(required(queryOf(c, "artifact_id"), "artifact_id"));
     const { artifact_id, status, digest } = found;

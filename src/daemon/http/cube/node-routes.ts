@@ -44,12 +44,20 @@ async function templatesOf(queries: Queries, nodeId: string) {
 }
 
 const list: CubeRoute = {
-  name: "GET /internal/meta/nodes",
+  method: "get",
+  path: "/internal/meta/nodes",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle: ({ queries }, c) => answer(c, { data: queries.nodes().map(nodeView) }),
 };
 
 const info: CubeRoute = {
-  name: "GET /internal/meta/nodes/{id}",
+  method: "get",
+  path: "/internal/meta/nodes/{id}",
+  role: "read",
+  target: "local",
+  ownership: "none",
   async handle({ queries }, c) {
     const node = queries.node(param(c));
     const local_templates = await templatesOf(queries, node.node_id);

@@ -8,7 +8,11 @@ import { hostRequestView, requestView } from "./request-view.ts";
 import type { CubeRoute } from "./route.ts";
 
 export const previewRoute: CubeRoute = {
-  name: "POST /cube/sandbox/preview",
+  method: "post",
+  path: "/cube/sandbox/preview",
+  role: "read",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const request = await bodyOf(deps, c, sandboxRequestFields, SandboxRequestBody);
     const named = request.annotations?.[ANNOTATIONS.templateId];

@@ -1,20 +1,19 @@
 /** Defines the routes below `/cube/`, whose clients read the outcome from the body. */
 import type { Hono } from "hono";
 import type { AppContext, AppEnv, RouteDeps } from "../kit/ports.ts";
-import { routerPath } from "../kit/route.ts";
+import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
 import { keepRequestId } from "./body.ts";
+import type { EnvelopeOptions } from "./envelope.ts";
 
-export interface CubeRoute {
-  /** Method and path, such as `GET /cube/snapshot/{id}`. */
-  readonly name: string;
-  readonly handle: (deps: RouteDeps, c: AppContext) => Response | Promise<Response>;
-}
+export type CubeRoute = RouteDefinition &
+  EnvelopeOptions & {
+    readonly handle: (deps: RouteDeps, c: AppContext) => Response | Promise<Response>;
+  };
 
-export function register(app: Hono<AppEnv>, { name, handle }: CubeRoute, deps: RouteDeps): void {
-  const [method = "", path = ""] = name.split(" ");
-  app.on(method, routerPath(path), (c: AppContext) => {
+export function register(app: Hono<AppEnv>, route: CubeRoute, deps: RouteDeps): void {
+  addRoute(app, route, (c) => {
     keepRequestId(deps, c, c.req.query("request_id") ?? c.req.query("requestID"));
     const queries = deps.queriesFor({ trusted: c.get("trusted") });
-    return handle({ ...deps, queries }, c);
+    return route.handle({ ...deps, queries }, c);
   });
 }

@@ -66,7 +66,11 @@ const createFields = fields({
 });
 
 const create: CubeRoute = {
-  name: "POST /cube/snapshot",
+  method: "post",
+  path: "/cube/snapshot",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const schema = createSnapshotSchema.extend({ sandbox_id: z.string().optional() });
     const { sandbox_id, ...request } = await bodyOf(deps, c, createFields, schema);
@@ -89,7 +93,11 @@ function limitOf(c: AppContext): { limit?: number } {
 const FILTERS = ["snapshot_id", "sandbox_id", "name", "status", "next_token"] as const;
 
 const list: CubeRoute = {
-  name: "GET /cube/snapshot",
+  method: "get",
+  path: "/cube/snapshot",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const given = FILTERS.map((name) => [name, queryOf(c, name)] as const);
     const filter = Object.fromEntries(given.filter(([, value]) => value !== undefined));
@@ -102,7 +110,11 @@ const list: CubeRoute = {
 };
 
 const storage: CubeRoute = {
-  name: "GET /cube/snapshot/storage",
+  method: "get",
+  path: "/cube/snapshot/storage",
+  role: "read",
+  target: "local",
+  ownership: "none",
   async handle({ queries }, c) {
     const { items, error } = await queries.refreshStorage({ force: isOn(c, "refresh") });
     const data = items.map(
@@ -120,7 +132,11 @@ const storage: CubeRoute = {
 };
 
 const info: CubeRoute = {
-  name: "GET /cube/snapshot/{id}",
+  method: "get",
+  path: "/cube/snapshot/{id}",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const includeRequest = isOn(c, "include_request");
     return answer(c, { snapshot: snapshotView(queries.snapshot(param(c), { includeRequest })) });
@@ -140,7 +156,11 @@ function fitOf(queries: Queries, { snapshot_id, replicas }: SnapshotInfo) {
 }
 
 const compatibleNodes: CubeRoute = {
-  name: "GET /cube/snapshot/{id}/compatible-nodes",
+  method: "get",
+  path: "/cube/snapshot/{id}/compatible-nodes",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const snapshot = queries.snapshot(param(c));
     const fits = fitOf(queries, snapshot);
@@ -160,7 +180,11 @@ const compatibleNodes: CubeRoute = {
 const removeFields = fields({ requestID: "request_id", instance_type: false });
 
 const remove: CubeRoute = {
-  name: "DELETE /cube/snapshot/{id}",
+  method: "delete",
+  path: "/cube/snapshot/{id}",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const schema = z.object({ request_id: z.string().trim().max(256).optional() });
     const body = await bodyOf(deps, c, removeFields, schema);
@@ -178,8 +202,12 @@ const rollbackFields = fields({
   instance_type: false,
 });
 
-const rollback = (name: string): CubeRoute => ({
-  name,
+const rollback = (path: string): CubeRoute => ({
+  method: "post",
+  path,
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const text = z.string().optional();
     const schema = z.object({ request_id: text, sandbox_id: text, snapshot_id: text });
@@ -200,13 +228,17 @@ const rollback = (name: string): CubeRoute => ({
 });
 
 const operation: CubeRoute = {
-  name: "GET /cube/operation/{id}",
+  method: "get",
+  path: "/cube/operation/{id}",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle: ({ queries }, c) =>
     answer(c, { operation: operationView(queries.snapshotOperation(param(c))) }),
 };
 
 export const snapshotRoutes: readonly CubeRoute[] = [
   ...[create, list, storage, info, compatibleNodes, remove, operation],
-  rollback("POST /cube/sandbox/rollback"),
-  rollback("POST /cube/sandbox/{id}/rollback"),
+  rollback("/cube/sandbox/rollback"),
+  rollback("/cube/sandbox/{id}/rollback"),
 ];

@@ -10,11 +10,17 @@ import { answer, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { sandboxRequestFields } from "./request-fields.ts";
 import { requestView } from "./request-view.ts";
+import { AS_BAD_PARAMS } from "./codes.ts";
 import type { CubeRoute } from "./route.ts";
 import { summaryView, templateView } from "./views.ts";
 
 const create: CubeRoute = {
-  name: "POST /cube/template",
+  method: "post",
+  path: "/cube/template",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  retCodes: AS_BAD_PARAMS,
   async handle(deps, c) {
     const body = await bodyOf(deps, c, sandboxRequestFields, createTemplateSchema);
     required(body.request_id, "requestID");
@@ -39,7 +45,11 @@ async function listAll(queries: Queries, c: AppContext): Promise<Response> {
 }
 
 const show: CubeRoute = {
-  name: "GET /cube/template",
+  method: "get",
+  path: "/cube/template",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const id = queryOf(c, "template_id");
     if (id === undefined) return listAll(queries, c);
@@ -65,7 +75,11 @@ const deletion = z.object({
 });
 
 const remove: CubeRoute = {
-  name: "DELETE /cube/template",
+  method: "delete",
+  path: "/cube/template",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const { template_id, force } = await bodyOf(deps, c, deletionFields, deletion);
     const id = required(template_id ?? queryOf(c, "template_id"), "template_id");
@@ -77,7 +91,11 @@ const remove: CubeRoute = {
 const aliasFields = fields({ requestID: "request_id", alias: "alias" });
 
 const rename: CubeRoute = {
-  name: "PUT /cube/template/{id}/alias",
+  method: "put",
+  path: "/cube/template/{id}/alias",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const { alias = "" } = await bodyOf(
       ...([deps, c, aliasFields, z.object({ alias: z.string().max(64).optional() })] as const),

@@ -40,7 +40,11 @@ const isKnown = (queries: Queries, name: string): boolean => {
 };
 
 const reserve: E2bRoute = {
-  name: "POST /templates",
+  method: "post",
+  path: "/templates",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     if (await isCubeCreate(c)) return createFromCube(deps, c);
     const { commands, queries } = deps;
@@ -80,7 +84,11 @@ function originOf(c: AppContext): string {
 }
 
 const files: E2bRoute = {
-  name: "GET /templates/{id}/files/{hash}",
+  method: "get",
+  path: "/templates/{id}/files/{hash}",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const upload = uploadNameOf(param(c, "hash"));
     const present = await uploadsOf(deps).has(upload);
@@ -92,7 +100,12 @@ const files: E2bRoute = {
 
 /** The address is the permission. Other nodes pass the request on to the one that gave it. */
 const upload: E2bRoute = {
-  name: "PUT /uploads/{node}",
+  method: "put",
+  path: "/uploads/{node}",
+  role: "open",
+  target: "node",
+  ownership: "none",
+  upload: { type: "application/x-tar" },
   async handle(deps, c) {
     const name = deps.permits.take(c.req.query("permit") ?? "");
     await uploadsOf(deps).receive(name, bytesOf(c), { isNamed: true });
@@ -101,7 +114,11 @@ const upload: E2bRoute = {
 };
 
 const start: E2bRoute = {
-  name: "POST /templates/{id}/builds/{build}",
+  method: "post",
+  path: "/templates/{id}/builds/{build}",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const again = await redoOfBuild(deps, c);
     if (again !== undefined) return again;
@@ -139,7 +156,11 @@ function reasonOf({ error_message: message, phase }: JobInfo) {
 const entryOf = ({ at, level, message }: JobLogLine) => ({ timestamp: at, level, message });
 
 const status: E2bRoute = {
-  name: "GET /templates/{id}/builds/{build}/status",
+  method: "get",
+  path: "/templates/{id}/builds/{build}/status",
+  role: "read",
+  target: "local",
+  ownership: "none",
   async handle({ queries, buildLogs }, c) {
     const job = queries.job(param(c, "build"));
     const limit = Math.min(readCount(c, "limit") ?? MAX_ENTRIES, MAX_ENTRIES);
@@ -164,7 +185,11 @@ const status: E2bRoute = {
 const tagsSchema = z.array(z.string().min(1).max(128)).min(1).max(32);
 
 const assign: E2bRoute = {
-  name: "POST /templates/tags",
+  method: "post",
+  path: "/templates/tags",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle({ commands, queries }, c) {
     const { target, tags } = await bodyOf(c, z.object({ target: z.string(), tags: tagsSchema }));
     const template = findTemplate(queries, target);
@@ -179,7 +204,11 @@ const assign: E2bRoute = {
 };
 
 const unassign: E2bRoute = {
-  name: "DELETE /templates/tags",
+  method: "delete",
+  path: "/templates/tags",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle({ commands }, c) {
     const { name, tags } = await bodyOf(c, z.object({ name: z.string(), tags: tagsSchema }));
     for (const tag of tags) {
@@ -190,7 +219,11 @@ const unassign: E2bRoute = {
 };
 
 const listTags: E2bRoute = {
-  name: "GET /templates/{id}/tags",
+  method: "get",
+  path: "/templates/{id}/tags",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const template = findTemplate(queries, param(c));
     const { name } = parseName(param(c));

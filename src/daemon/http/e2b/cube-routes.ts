@@ -18,12 +18,23 @@ import { findTemplate, snapshotsNamed } from "./templates.ts";
 const MAX_LINES = 100;
 
 const compat: E2bRoute = {
-  name: "GET /templates/compat",
-  handle: ({ queries }) => cubeCompat(queries),
+  method: "get",
+  path: "/templates/compat",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  async handle({ queries }) {
+    await queries.caughtUp?.();
+    return cubeCompat(queries);
+  },
 };
 
 const adopt: E2bRoute = {
-  name: "POST /templates/compat/{id}/adopt-baseline",
+  method: "post",
+  path: "/templates/compat/{id}/adopt-baseline",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle({ commands, queries }, c) {
     const { template_id } = findTemplate(queries, param(c));
     const { updated } = await commands.adoptCompatBaseline(template_id, callContext(c));
@@ -67,10 +78,21 @@ function parsed(text: string): unknown {
   }
 }
 
-const rebuild: E2bRoute = { name: "POST /templates/{id}", handle: redo };
+const rebuild: E2bRoute = {
+  method: "post",
+  path: "/templates/{id}",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  handle: redo,
+};
 
 const change: E2bRoute = {
-  name: "PATCH /templates/{id}",
+  method: "patch",
+  path: "/templates/{id}",
+  role: "write",
+  target: "local",
+  ownership: "none",
   handle: () =>
     json(
       {
@@ -117,7 +139,11 @@ export const cubeBuild = (job: JobInfo) => ({
 export const cubeBuildStatus = (job: JobInfo): string => STATUS[job.status] ?? "building";
 
 const logs: E2bRoute = {
-  name: "GET /templates/{id}/builds/{build}/logs",
+  method: "get",
+  path: "/templates/{id}/builds/{build}/logs",
+  role: "read",
+  target: "local",
+  ownership: "none",
   async handle({ queries, buildLogs }, c) {
     const job = queries.job(param(c, "build"));
     const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
@@ -141,7 +167,11 @@ const logs: E2bRoute = {
 };
 
 const rollback: E2bRoute = {
-  name: "POST /sandboxes/{id}/rollback",
+  method: "post",
+  path: "/sandboxes/{id}/rollback",
+  role: "write",
+  target: "sandbox",
+  ownership: "none",
   async handle({ commands, queries }, c) {
     const schema = z.object({ snapshotID: z.string().trim().min(1, "must not be blank").max(256) });
     const { snapshotID } = await bodyOf(c, schema);

@@ -2,6 +2,7 @@
 import type { Hono } from "hono";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
+import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
 import type { BuildLogs } from "./build-logs.ts";
 import type { LogLines } from "./log-lines.ts";
 import type { MetricsHistory } from "./metrics-history.ts";
@@ -15,23 +16,17 @@ export interface E2bDeps extends RouteDeps {
   readonly permits: UploadPermits;
 }
 
-export interface E2bRoute {
-  /** Method and path, such as `GET /sandboxes/{id}`. */
-  readonly name: string;
+/** The path is below `/e2b`. */
+export type E2bRoute = RouteDefinition & {
   readonly handle: (deps: E2bDeps, c: AppContext) => Response | Promise<Response>;
-}
+};
 
 export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): void {
-  const [method = "", path = ""] = route.name.split(" ");
-  const pattern = path.replaceAll(/\{(\w+)\}/g, ":$1");
-  app.on(
-    method,
-    [`${E2B_BASE}${pattern}`, `${E2B_BASE}/:version{v[0-9]}${pattern}`],
-    (c: AppContext) => {
-      const queries = deps.queriesFor({ trusted: c.get("trusted") });
-      return route.handle({ ...deps, queries }, c);
-    },
-  );
+  const handle = (c: AppContext) => {
+    const queries = deps.queriesFor({ trusted: c.get("trusted") });
+    return route.handle({ ...deps, queries }, c);
+  };
+  addRoute(app, route, handle, [E2B_BASE, `${E2B_BASE}/:version{v[0-9]}`]);
 }
 
 /** Reports whether the request is from one of E2B's own clients, which all say so. */

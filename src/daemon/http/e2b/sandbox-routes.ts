@@ -47,7 +47,11 @@ export function sandboxFor({ queries }: E2bDeps, c: AppContext): SandboxInfo {
 }
 
 const create: E2bRoute = {
-  name: "POST /sandboxes",
+  method: "post",
+  path: "/sandboxes",
+  role: "use",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const body = await bodyOf(c, createSchema);
     const version = versionOf(c);
@@ -114,7 +118,11 @@ function filterOf({ queries }: E2bDeps, c: AppContext): SandboxFilter | undefine
 }
 
 const list: E2bRoute = {
-  name: "GET /sandboxes",
+  method: "get",
+  path: "/sandboxes",
+  role: "read",
+  target: "local",
+  ownership: "none",
   async handle(deps, c) {
     const filter = filterOf(deps, c);
     if (filter === undefined) return json([]);
@@ -134,12 +142,20 @@ const list: E2bRoute = {
 };
 
 const info: E2bRoute = {
-  name: "GET /sandboxes/{id}",
+  method: "get",
+  path: "/sandboxes/{id}",
+  role: "read",
+  target: "sandbox",
+  ownership: "sandbox",
   handle: (deps, c) => json(infoView(deps.queries, sandboxFor(deps, c))),
 };
 
 const kill: E2bRoute = {
-  name: "DELETE /sandboxes/{id}",
+  method: "delete",
+  path: "/sandboxes/{id}",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle({ commands }, c) {
     await commands.deleteSandbox(param(c), callContext(c));
     return empty();
@@ -147,7 +163,11 @@ const kill: E2bRoute = {
 };
 
 const setTimeout: E2bRoute = {
-  name: "POST /sandboxes/{id}/timeout",
+  method: "post",
+  path: "/sandboxes/{id}/timeout",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     const { timeout } = await bodyOf(c, z.object({ timeout: sandboxTimeoutS }));
     const { sandbox_id } = sandboxFor(deps, c);
@@ -157,7 +177,11 @@ const setTimeout: E2bRoute = {
 };
 
 const refresh: E2bRoute = {
-  name: "POST /sandboxes/{id}/refreshes",
+  method: "post",
+  path: "/sandboxes/{id}/refreshes",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     const schema = z.object({ duration: sandboxTimeoutS.default(FORMER_TIMEOUT_S) });
     const { duration } = await bodyOf(c, schema);
@@ -176,8 +200,12 @@ function assertWithMemory({ memory: kept }: { memory?: boolean | undefined }): v
   }
 }
 
-const connect = (name: string): E2bRoute => ({
-  name,
+const connect = (path: string): E2bRoute => ({
+  method: "post",
+  path,
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     const schema = z.object({ timeout: sandboxTimeoutS.default(DEFAULT_TIMEOUT_S), memory });
     const body = await bodyOf(c, schema.extend({ autoPause: z.boolean().optional() }));
@@ -192,7 +220,11 @@ const connect = (name: string): E2bRoute => ({
 });
 
 const pause: E2bRoute = {
-  name: "POST /sandboxes/{id}/pause",
+  method: "post",
+  path: "/sandboxes/{id}/pause",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     assertWithMemory(await bodyOf(c, z.object({ memory })));
     const { sandbox_id } = sandboxFor(deps, c);
@@ -202,7 +234,11 @@ const pause: E2bRoute = {
 };
 
 const fork: E2bRoute = {
-  name: "POST /sandboxes/{id}/fork",
+  method: "post",
+  path: "/sandboxes/{id}/fork",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     const schema = z.object({
       count: z.number().int().min(1).max(MAX_FORKS).default(1),
@@ -225,7 +261,11 @@ const fork: E2bRoute = {
 };
 
 const network: E2bRoute = {
-  name: "PUT /sandboxes/{id}/network",
+  method: "put",
+  path: "/sandboxes/{id}/network",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     const body = await bodyOf(c, updateNetworkSchema);
     const rules = networkOf(body, body.allow_internet_access) ?? {};
@@ -238,6 +278,6 @@ const network: E2bRoute = {
 
 export const sandboxRoutes: readonly E2bRoute[] = [
   ...[create, list, info, kill, setTimeout, refresh, pause, fork, network],
-  connect("POST /sandboxes/{id}/connect"),
-  connect("POST /sandboxes/{id}/resume"),
+  connect("/sandboxes/{id}/connect"),
+  connect("/sandboxes/{id}/resume"),
 ];

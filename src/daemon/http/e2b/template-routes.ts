@@ -22,7 +22,12 @@ import { ENVD_VERSION } from "./views.ts";
 const MAX_SNAPSHOTS = 100;
 
 const createSnapshot: E2bRoute = {
-  name: "POST /sandboxes/{id}/snapshots",
+  method: "post",
+  path: "/sandboxes/{id}/snapshots",
+  role: "write",
+  // The service finds the node of the sandbox.
+  target: "local",
+  ownership: "none",
   async handle({ commands, queries }, c) {
     const schema = z.object({
       name: z.string().max(256).optional(),
@@ -42,7 +47,11 @@ const createSnapshot: E2bRoute = {
 };
 
 const listSnapshots: E2bRoute = {
-  name: "GET /snapshots",
+  method: "get",
+  path: "/snapshots",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const show = (one: SnapshotInfo) => snapshotView(one, isE2bClient(c));
     const sandbox = c.req.query("sandboxID");
@@ -59,7 +68,11 @@ const listSnapshots: E2bRoute = {
 };
 
 const listTemplates: E2bRoute = {
-  name: "GET /templates",
+  method: "get",
+  path: "/templates",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const show = (one: TemplateInfo) => templateView(queries, one, ENVD_VERSION);
     if (versionOf(c) > 1) {
@@ -72,7 +85,11 @@ const listTemplates: E2bRoute = {
 };
 
 const template: E2bRoute = {
-  name: "GET /templates/{id}",
+  method: "get",
+  path: "/templates/{id}",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const found = findTemplate(queries, param(c));
     const shown = templateView(queries, found, ENVD_VERSION);
@@ -84,7 +101,11 @@ const template: E2bRoute = {
 };
 
 const alias: E2bRoute = {
-  name: "GET /templates/aliases/{name}",
+  method: "get",
+  path: "/templates/aliases/{name}",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle({ queries }, c) {
     const { template_id } = findTemplate(queries, param(c, "name"));
     return json({ templateID: template_id, public: false });
@@ -93,7 +114,11 @@ const alias: E2bRoute = {
 
 /** A snapshot's name stands for all snapshots with it, as its older ones can't be reached by it. */
 const remove: E2bRoute = {
-  name: "DELETE /templates/{id}",
+  method: "delete",
+  path: "/templates/{id}",
+  role: "write",
+  target: "local",
+  ownership: "none",
   async handle({ commands, queries }, c) {
     const id = param(c);
     const context = callContext(c);
@@ -118,7 +143,11 @@ const remove: E2bRoute = {
 
 /** There are no teams: a cluster is one. */
 const teams: E2bRoute = {
-  name: "GET /teams",
+  method: "get",
+  path: "/teams",
+  role: "read",
+  target: "local",
+  ownership: "none",
   handle: ({ queries }) => {
     const { cluster_id } = queries.cluster();
     return json([

@@ -13,7 +13,11 @@ const LEVEL = "info";
 const LOGGER = "command";
 
 const metrics: E2bRoute = {
-  name: "GET /sandboxes/{id}/metrics",
+  method: "get",
+  path: "/sandboxes/{id}/metrics",
+  role: "read",
+  target: "sandbox",
+  ownership: "sandbox",
   async handle(deps, c) {
     const { sandbox_id } = sandboxFor(deps, c);
     const [start = 0, end = Infinity] = [readCount(c, "start"), readCount(c, "end")];
@@ -30,7 +34,12 @@ const entryOf = ({ at, text }: LogLine) => ({
 });
 
 const logs: E2bRoute = {
-  name: "GET /sandboxes/{id}/logs",
+  method: "get",
+  path: "/sandboxes/{id}/logs",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
+  inside: "log",
   async handle(deps, c) {
     const isNewer = versionOf(c) > 1;
     const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);

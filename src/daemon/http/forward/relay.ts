@@ -3,7 +3,6 @@
  * directions while they last. The other node trusts this one, which has checked the caller.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { unescape } from "node:querystring";
 import type { Duplex } from "node:stream";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { AppError, isAppError } from "../../../domain/index.ts";
@@ -16,25 +15,12 @@ import {
   type AppContext,
   type AppDeps,
   type AppMiddleware,
+  type SandboxRelay,
 } from "../kit/ports.ts";
+import { findLocalSandbox } from "../kit/local-sandbox.ts";
+import { routePolicy, targetParam } from "../kit/route-table.ts";
 import { callerHeader } from "../middleware/forwarded-caller.ts";
 import { traceHeader } from "../middleware/tracing.ts";
-
-/** Snapshots and rollbacks find their node by themselves. */
-const PATH =
-  /^\/v1\/sandboxes\/([^/]+)(?:\/(?:network|timeout|stats|pause|resume|fork)|(\/(?:processes|files|log)(?:\/.*)?))?$/;
-
-/** The same of E2B's API. */
-const E2B_PATH = /^\/e2b(?:\/v\d)?\/sandboxes\/([^/]+)(?:\/(?!snapshots$)[a-z]+)?$/;
-
-/** Uploads of E2B's clients go to the node that has given the address. */
-const UPLOAD = /^\/e2b\/uploads\/([^/]+)$/;
-
-/** Hosts ask any node for the bytes of an artifact, and for their sum. */
-const OF_BYTES: ReadonlySet<string> = new Set([
-  "/cube/template/artifact/download",
-  "/cube/rootfs-artifact",
-]);
 
 /** Finds a node that has the bytes, for a request that this node can't answer. */
 async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<string | undefined> {
@@ -51,43 +37,46 @@ async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<str
   }
 }
 
-/** Any node answers questions about volumes. */
-const VOLUME = /^\/v1\/volumes\/([^/]+)$/;
+/** Returns the node of the route's target, or undefined if this node serves the request. */
+async function findTargetNode(
+  { queries, auth }: Pick<AppDeps, "queries" | "auth">,
+  relay: SandboxRelay,
+  c: AppContext,
+): Promise<string | undefined> {
+  const { target, inside } = routePolicy(c);
+  switch (target) {
+    case "local":
+      return undefined;
+    case "sandbox":
+      if (findLocalSandbox(queries, targetParam(c)) !== undefined) return undefined;
+      // The other node trusts this one, and would show everything.
+      if (inside !== undefined) assertMayLookInside(c, auth);
+      return relay.nodeOf(targetParam(c));
+    case "volume":
+      return relay.nodeOfVolume(targetParam(c));
+    case "node":
+      return targetParam(c) === queries.nodeId ? undefined : targetParam(c);
+    case "artifact":
+      return holderOf(queries, c);
+  }
+}
 
 export const relayToNode =
-  ({ relay, queries, auth }: Pick<AppDeps, "relay" | "queries" | "auth">): AppMiddleware =>
+  (deps: Pick<AppDeps, "relay" | "queries" | "auth">): AppMiddleware =>
   async (c, next) => {
-    const [, id, inside] = PATH.exec(c.req.path) ?? E2B_PATH.exec(c.req.path) ?? [];
+    const { relay, queries } = deps;
     const { incoming, outgoing } = c.env ?? {};
     const canRelay = relay !== undefined && incoming !== undefined && outgoing !== undefined;
     if (!canRelay || doorOf(c) === "member") return next();
-    const passOn = async (node: string) => {
-      const passed = { caller: c.get("caller"), from: c.get("from"), via: queries.nodeId };
-      const connection = await relay.connect(node);
-      c.set("passedOn", true);
-      const path = c.req.path + new URL(c.req.url).search;
-      Object.assign(incoming.headers, traceHeader(c));
-      await pass(connection, { incoming, outgoing, caller: callerHeader(passed), node, path });
-      return RESPONSE_ALREADY_SENT;
-    };
-    const volume = c.req.method === "DELETE" ? VOLUME.exec(c.req.path)?.[1] : undefined;
-    if (volume !== undefined) {
-      const node = await relay.nodeOfVolume(volume);
-      return node === undefined ? next() : passOn(node);
-    }
-    const uploadTo = UPLOAD.exec(c.req.path)?.[1];
-    if (uploadTo !== undefined) {
-      const node = unescape(uploadTo);
-      return node === queries.nodeId ? next() : passOn(node);
-    }
-    const holder = OF_BYTES.has(c.req.path) ? await holderOf(queries, c) : undefined;
-    if (holder !== undefined) return passOn(holder);
-    if (id === undefined) return next();
-    if (queries.sandboxes().some((one) => one.sandbox_id === id || one.name === id)) return next();
-    // The other node trusts this one, and would show everything.
-    if (inside !== undefined) assertMayLookInside(c, auth);
-    const node = await relay.nodeOf(id);
-    return node === undefined ? next() : passOn(node);
+    const node = await findTargetNode(deps, relay, c);
+    if (node === undefined) return next();
+    const passed = { caller: c.get("caller"), from: c.get("from"), via: queries.nodeId };
+    const connection = await relay.connect(node);
+    c.set("passedOn", true);
+    const path = c.req.path + new URL(c.req.url).search;
+    Object.assign(incoming.headers, traceHeader(c));
+    await pass(connection, { incoming, outgoing, caller: callerHeader(passed), node, path });
+    return RESPONSE_ALREADY_SENT;
   };
 
 interface Passing {

@@ -156,8 +156,8 @@ export interface AppDeps {
   readonly egressCa?: () => Promise<{ readonly name: string; readonly pem: string } | undefined>;
   /** Registry for the HTTP metrics, which `/metrics` prints. */
   readonly metrics: Registry;
-  /** The status page, mounted at `/ui`. */
-  readonly ui?: Hono;
+  /** The status page, mounted at `/ui`, with the paths of its forms that upload files. */
+  readonly ui?: Hono & { readonly uploadPaths?: readonly string[] };
   readonly auth: AuthConfig;
   readonly log: Log;
   readonly clock: Clock;

@@ -1,12 +1,13 @@
 /**
- * Defines a route in one place: its handler, its input schemas and its part of openapi.json, so
- * that the three always agree.
+ * Defines a route of `/v1` in one place: its policy, its handler, its input schemas and its part of
+ * openapi.json, so that they always agree.
  */
 import type { Hono } from "hono";
 import { z } from "@hono/zod-openapi";
 import type { ZodType, output } from "zod";
 import { readBody, readQuery } from "./body.ts";
 import type { AppContext, AppEnv, RouteDeps } from "./ports.ts";
+import { addRoute, type RouteDefinition } from "./route-table.ts";
 
 export interface AnswerSpec {
   readonly description: string;
@@ -19,34 +20,24 @@ export interface AnswerSpec {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-export interface RouteSpec {
-  readonly method: "get" | "post" | "put" | "delete";
-  /** Path with parameters in braces, as in OpenAPI. */
-  readonly path: string;
+interface Documentation {
   readonly summary: string;
   readonly tag: string;
   readonly query: ZodType;
   readonly body?: ZodType;
   /** A request without a body then counts as one with an empty object. */
   readonly mayOmitBody?: boolean;
-  /** Media type of a streamed body. Add the route to `isUpload` as well. */
-  readonly upload?: string;
   readonly answers: Readonly<Record<number, AnswerSpec>>;
   /** Request headers, besides those that every route accepts. */
   readonly headers?: Readonly<Record<string, string>>;
-  /**
-   * True for a POST that changes nothing. It needs no token, no Idempotency-Key and no audit row.
-   */
-  readonly reads?: boolean;
 }
+
+export type RouteSpec = RouteDefinition & Documentation;
 
 export interface Route {
   readonly spec: RouteSpec;
   register(app: Hono<AppEnv>, deps: RouteDeps): void;
 }
-
-/** Converts `/v1/jobs/{id}` to the router's syntax. */
-export const routerPath = (path: string): string => path.replaceAll(/\{(\w+)\}/g, ":$1");
 
 /** Refuses all query parameters. */
 export const noQuery = z.strictObject({});
@@ -59,7 +50,7 @@ type Handle<Q extends ZodType, B extends ZodType> = (
 
 /** @throws (per request) AppError invalid_request, unsupported_media_type, payload_too_large */
 export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.ZodUndefined>(
-  spec: Omit<RouteSpec, "query" | "body"> & { query?: Q; body?: B },
+  spec: RouteDefinition & Omit<Documentation, "query" | "body"> & { query?: Q; body?: B },
   handle: Handle<Q, B>,
 ): Route {
   const { body, mayOmitBody = false } = spec;
@@ -67,7 +58,7 @@ export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.
   return {
     spec: { ...spec, query },
     register(app, deps) {
-      app.on(spec.method.toUpperCase(), routerPath(spec.path), async (c: AppContext) => {
+      addRoute(app, spec, async (c) => {
         const queries = deps.queriesFor({ trusted: c.get("trusted") });
         return handle({ ...deps, queries }, c, {
           query: readQuery(c, query) as output<Q>,

@@ -4,7 +4,6 @@
  */
 import { reaches, type Clock, type Log } from "../../../domain/index.ts";
 import { failureText, toAppError } from "../kit/response.ts";
-import { isChange, needOf } from "./least-roles.ts";
 import {
   fromOf,
   type AppContext,
@@ -12,7 +11,7 @@ import {
   type AuditPort,
   type AuditRow,
 } from "../kit/ports.ts";
-import { isInside } from "./auth.ts";
+import { isChange, routePolicy } from "../kit/route-table.ts";
 import { routeOf } from "./metrics.ts";
 
 const REPEATS_MS = 60_000;
@@ -40,16 +39,17 @@ const subjectOf = (c: AppContext): string =>
   "";
 
 function isWritten(c: AppContext, isRefused: boolean): boolean {
-  if (isRefused || isInside(c.req.path)) return true;
-  const need = needOf(c);
-  const reads = need !== "open" && !reaches(need, "use");
+  const { role, inside } = routePolicy(c);
+  if (isRefused || inside !== undefined) return true;
+  const reads = role !== "open" && !reaches(role, "use");
   return isChange(c.req.method) && !reads && !c.res.headers.has("idempotency-replayed");
 }
 
 const rowOf = (c: AppContext, result: string): AuditRow => {
   const via = c.get("via");
   const token_id = c.get("caller")?.token_id;
-  const object = c.get("object") ?? (isInside(c.req.path) ? c.req.query("path") : undefined);
+  const isInside = routePolicy(c).inside !== undefined;
+  const object = c.get("object") ?? (isInside ? c.req.query("path") : undefined);
   return {
     request_id: c.get("requestId"),
     actor: c.get("actor") ?? "anonymous",

@@ -5,7 +5,8 @@
 import { timingSafeEqual } from "node:crypto";
 import { AppError, assertMayWorkIn, reaches, type Caller } from "../../../domain/index.ts";
 import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
-import { isChange, needOf } from "./least-roles.ts";
+import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
+import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { doorOf, fromOf } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AppMiddleware, AuthConfig, Door } from "../kit/ports.ts";
 import { passedCaller } from "./forwarded-caller.ts";
@@ -20,19 +21,12 @@ export type Identify = (
 export const equalSecrets = (a: string, b: string): boolean =>
   timingSafeEqual(sha256(a), sha256(b));
 
-const SANDBOX = /^\/(?:v1|e2b(?:\/v\d)?)\/sandboxes\/([^/]+)/;
-const INSIDE =
-  /^\/(?:v1\/sandboxes\/[^/]+\/(?:processes|files|log)|e2b(?:\/v\d)?\/sandboxes\/[^/]+\/logs)(?:\/|$)/;
-
-/** Reports whether the request looks into a sandbox or works there. */
-export const isInside = (path: string): boolean => INSIDE.test(path);
-
 /** Error for a caller without a token. */
 function needsToken(c: AppContext): AppError {
   const hint = "send Authorization: Bearer TOKEN, or use the unix socket";
   const text = isChange(c.req.method)
     ? "changes over TCP need a bearer token"
-    : isInside(c.req.path)
+    : routePolicy(c).inside !== undefined
       ? "the inside of a sandbox is only shown with a token"
       : "requests over TCP need a bearer token";
   return new AppError("unauthorized", text, { meta: { hint } });
@@ -40,7 +34,7 @@ function needsToken(c: AppContext): AppError {
 
 /** @throws AppError unauthorized without a token, forbidden with one whose role is too small */
 function assertRole(c: AppContext, caller: Caller): void {
-  const need = needOf(c);
+  const need = routePolicy(c).role;
   if (need === "open" || reaches(caller.role, need)) return;
   if (caller.actor === "anonymous") throw needsToken(c);
   throw new AppError(
@@ -70,12 +64,9 @@ export const authenticate =
     c.set("caller", caller);
     c.set("trusted", isTrusted(caller));
     assertRole(c, caller);
-    const id = SANDBOX.exec(c.req.path)?.[1];
-    if (caller.role === "use" && id !== undefined && needOf(c) === "use") {
+    if (caller.role === "use" && routePolicy(c).ownership === "sandbox") {
       // A sandbox of another node is checked there.
-      const sandbox = queries
-        .sandboxes()
-        .find(({ sandbox_id, name }) => sandbox_id === id || name === id);
+      const sandbox = findLocalSandbox(queries, targetParam(c));
       if (sandbox !== undefined) assertMayWorkIn(caller, sandbox);
     }
     await next();

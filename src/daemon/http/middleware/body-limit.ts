@@ -4,11 +4,10 @@
  */
 import { boundBody } from "../kit/body.ts";
 import type { AppMiddleware } from "../kit/ports.ts";
-import { isUpload } from "../kit/upload.ts";
-import { isChange } from "./least-roles.ts";
+import { isChange, routePolicy } from "../kit/route-table.ts";
 
 /** @throws AppError payload_too_large */
 export const bodyLimit: AppMiddleware = async (c, next) => {
-  if (isChange(c.req.method) && !isUpload(c.req.method, c.req.path)) await boundBody(c);
+  if (isChange(c.req.method) && routePolicy(c).upload === undefined) await boundBody(c);
   await next();
 };

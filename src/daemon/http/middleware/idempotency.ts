@@ -7,18 +7,9 @@ import { createHash } from "node:crypto";
 import { AppError, sortKeys } from "../../../domain/index.ts";
 import { textOf } from "../kit/body.ts";
 import type { AppContext, AppMiddleware, IdempotencyPort, StoredAnswer } from "../kit/ports.ts";
-import { isUpload } from "../kit/upload.ts";
-import { isChange } from "./least-roles.ts";
+import { isChange, routePolicy } from "../kit/route-table.ts";
 
 const KEY = /^[\x21-\x7e]{1,255}$/;
-/** Requests or answers of these routes contain a secret, which is shown once and never stored. */
-const NOT_KEPT: ReadonlySet<string> = new Set([
-  "/v1/backup",
-  "/v1/cluster/join-tokens",
-  "/v1/cluster/join",
-  "/v1/tokens",
-  "/v1/webhooks",
-]);
 const KEPT_HEADERS = ["content-type", "location"];
 
 /**
@@ -69,10 +60,10 @@ export const idempotency =
   (port: IdempotencyPort): AppMiddleware =>
   async (c, next) => {
     const key = c.req.header("idempotency-key");
-    const { method, path } = c.req;
-    if (key === undefined || !isChange(method) || NOT_KEPT.has(path)) return next();
-    // Importing the same bundle again has no effect anyway.
-    if (isUpload(method, path)) return next();
+    if (key === undefined || !isChange(c.req.method)) return next();
+    const { replayable, upload } = routePolicy(c);
+    // An upload can't be hashed without reading it, and importing a bundle twice has no effect.
+    if (replayable === false || upload !== undefined) return next();
     if (!KEY.test(key)) {
       throw new AppError("invalid_request", "Idempotency-Key must be 1 to 255 visible characters");
     }

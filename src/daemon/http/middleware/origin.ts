@@ -4,7 +4,7 @@
  */
 import { AppError } from "../../../domain/index.ts";
 import { doorOf, type AppMiddleware } from "../kit/ports.ts";
-import { isChange } from "./least-roles.ts";
+import { isChange } from "../kit/route-table.ts";
 
 export const sameOrigin: AppMiddleware = async (c, next) => {
   if (isChange(c.req.method) && doorOf(c) === "tcp") {

@@ -6,7 +6,7 @@
 import { isActiveJob, type Clock, type Queries } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppMiddleware, EventStreams } from "../kit/ports.ts";
-import { isUpload } from "../kit/upload.ts";
+import { routePolicy } from "../kit/route-table.ts";
 
 const MAX_WAIT_SECONDS = 900;
 
@@ -48,7 +48,7 @@ export const preferWait =
   (queries: Queries, clock: Clock, streams: EventStreams): AppMiddleware =>
   async (c, next) => {
     await next();
-    if (isUpload(c.req.method, c.req.path)) return;
+    if (routePolicy(c).upload !== undefined) return;
     const seconds = waitSeconds(c.req.header("prefer"));
     const location = c.res.headers.get("location") ?? "";
     const jobId = /^\/v1\/jobs\/([^/]+)$/.exec(location)?.[1];

@@ -4,7 +4,7 @@
  */
 import { spanErrorOf, type Tracer } from "../../../domain/index.ts";
 import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
-import { isChange } from "./least-roles.ts";
+import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
 import { doorOf, type AppContext, type AppMiddleware } from "../kit/ports.ts";
 import { routeOf } from "./metrics.ts";
 
@@ -40,14 +40,11 @@ export const traceRequests =
     });
   };
 
-const TO_GUEST = /^\/v1\/sandboxes\/([^/]+)\/(?:processes|files)(?:\/|$)/;
-
 /** Reports answers of this node's sandboxes to requests for their processes and files. */
 export const noteAnswers =
   (awaitAnswer: AwaitAnswer): AppMiddleware =>
   async (c, next) => {
-    const id = TO_GUEST.exec(c.req.path)?.[1];
-    const onAnswer = id === undefined ? undefined : awaitAnswer(id);
+    const onAnswer = routePolicy(c).inside === "guest" ? awaitAnswer(targetParam(c)) : undefined;
     await next();
     if (onAnswer !== undefined && c.res.ok) onAnswer();
   };

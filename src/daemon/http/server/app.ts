@@ -2,7 +2,7 @@
  * Assembles the HTTP application: a fast path for resolve, the middleware, the routes, the status
  * page, and answers for unknown paths.
  */
-import { Hono } from "hono";
+import { Hono, type Next } from "hono";
 import { AppError } from "../../../domain/index.ts";
 import { problem } from "../kit/response.ts";
 import { noteUnserved, registerCube } from "../cube/cube.ts";
@@ -14,7 +14,6 @@ import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { audit } from "../middleware/audit.ts";
 import { authenticate } from "../middleware/auth.ts";
 import { bodyLimit } from "../middleware/body-limit.ts";
-import { currentTotals } from "../middleware/current-totals.ts";
 import { createHostCheck, hostMiddleware } from "../middleware/host.ts";
 import { idempotency } from "../middleware/idempotency.ts";
 import { createHttpMetrics, measure, routeOf } from "../middleware/metrics.ts";
@@ -35,7 +34,14 @@ import {
   type EventStreams,
   type RouteDeps,
 } from "../kit/ports.ts";
-import { routerPath } from "../kit/route.ts";
+import {
+  OPEN,
+  addRoute,
+  createFindPolicy,
+  routerPath,
+  withPolicy,
+  type FindPolicy,
+} from "../kit/route-table.ts";
 import { ROUTES } from "../v1/all.ts";
 import { createResolve, isResolve, refusalOf } from "../v1/resolve.ts";
 import { createQueriesFor } from "../middleware/redaction.ts";
@@ -47,6 +53,7 @@ export interface HttpApp {
   readonly streams: EventStreams;
   /** Decides when the listeners pass a request on. */
   readonly gate: Gate;
+  readonly findPolicy: FindPolicy;
 }
 
 /** Creates the application without listening. */
@@ -84,14 +91,12 @@ export function createApp(given: AppDeps): HttpApp {
     relayToNode(deps),
     bodyLimit,
   );
-  app.use(currentTotals(deps.queries));
   app.use("/v1/*", preferWait(deps.queries, clock, streams), idempotency(deps.idempotency));
   for (const route of ROUTES) route.register(app, deps);
   app.use(`${E2B_BASE}/*`, idempotency(deps.idempotency));
   registerE2b(app, deps);
   registerCube(app, deps);
-  app.get("/", (c) => c.redirect("/ui/", 302));
-  if (deps.ui !== undefined) app.route("/ui", deps.ui);
+  mountPage(app, deps.ui);
   const onUnmatched = unmatched(app);
   app.notFound((c: AppContext) => {
     if (isForE2b(c)) return refuseUnknown(c, log);
@@ -101,6 +106,7 @@ export function createApp(given: AppDeps): HttpApp {
   return {
     streams,
     gate: createGate(deps, metrics),
+    findPolicy: createFindPolicy(app),
     fetch(request, bindings) {
       if (!isResolve(request)) return app.fetch(request, bindings);
       const refusal = refusalOf(deps, identify, request, bindings);
@@ -110,6 +116,18 @@ export function createApp(given: AppDeps): HttpApp {
         : app.fetch(request, { ...bindings, refusal });
     },
   };
+}
+
+/** The page is `open` here, because it has its own sign-in and checks the roles of its actions. */
+function mountPage(app: Hono<AppEnv>, ui: AppDeps["ui"]): void {
+  const toPage = (_c: AppContext, next: Next) => next();
+  addRoute(app, { ...OPEN, method: "get", path: "/" }, (c) => c.redirect("/ui/", 302));
+  const upload = { type: "multipart/form-data" };
+  for (const path of ui?.uploadPaths ?? []) {
+    addRoute(app, { ...OPEN, method: "post", path, upload }, toPage, ["/ui"]);
+  }
+  app.all("/ui/*", withPolicy(OPEN, toPage));
+  if (ui !== undefined) app.route("/ui", ui);
 }
 
 /** Answers 405 with Allow if the path exists for other methods, otherwise 404. */

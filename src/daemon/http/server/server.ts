@@ -19,7 +19,7 @@ import type { Certificate } from "../../host/tls-certificate.ts";
 import type { Bindings, Door } from "../kit/ports.ts";
 import type { SandboxSockets } from "../page/sandbox-sockets.ts";
 import { createTlsDoor, type TlsDoor } from "./tls-listener.ts";
-import { isTyped, isUpload } from "../kit/upload.ts";
+import { OPEN, type RoutePolicy } from "../kit/route-table.ts";
 
 /**
  * A request's headers must arrive within this time, and a body within `REQUEST_MS`. A streamed body
@@ -109,10 +109,14 @@ export async function listen(options: ListenOptions): Promise<Listening> {
 }
 
 /** Node.js has one limit for all requests, which is too short for streamed bodies. */
-function boundBodyTime(request: IncomingMessage, response: ServerResponse, clock: Clock): void {
-  const path = request.url?.split("?")[0] ?? "";
-  if (isTyped(path)) return;
-  if (isUpload(request.method, path)) {
+function boundBodyTime(
+  request: IncomingMessage,
+  response: ServerResponse,
+  { upload }: RoutePolicy,
+  clock: Clock,
+): void {
+  if (upload?.interactive === true) return;
+  if (upload !== undefined) {
     // HTTP/2 has many requests on a connection, and the time is that of one.
     const timed = request.httpVersionMajor > 1 ? request : request.socket;
     timed.setTimeout(REQUEST_MS, () => void timed.destroy());
@@ -174,6 +178,8 @@ function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): Req
   );
   return (request, response) => {
     const isForPort = gateway?.takes(request) === true;
+    const path = request.url?.split("?", 1)[0] ?? "";
+    const policy = isForPort ? OPEN : app.findPolicy(request.method ?? "GET", path);
     const serve = () => {
       if (isForPort) {
         gateway.serve(request, response, door);
@@ -181,12 +187,11 @@ function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): Req
       }
       // The other member has set the limits.
       if (door !== "member" && request.method !== "GET" && request.method !== "HEAD") {
-        boundBodyTime(request, response, clock);
+        boundBodyTime(request, response, policy, clock);
       }
       return listener(request, response);
     };
-    const path = request.url?.split("?", 1)[0] ?? "";
-    app.gate.enter({ request, response, path, isForPort }, door, serve);
+    app.gate.enter({ request, response, path, isForPort, policy }, door, serve);
   };
 }
 

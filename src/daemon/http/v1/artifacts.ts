@@ -21,6 +21,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/artifacts",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Root filesystem artifacts by id: all of them, or one page",
     tag,
     query: z.strictObject(pageQuery),
@@ -33,6 +36,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/artifacts/{id}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One artifact",
     tag,
     query: z.strictObject({ include_token: flag.optional() }),
@@ -64,6 +70,9 @@ const packages = route(
   {
     method: "get",
     path: "/v1/artifacts/{id}/packages",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The packages in the artifact, as an SPDX 2.3 document",
     tag,
     answers: { 200: { description: "the document", schema: Packages } },
@@ -173,6 +182,10 @@ const content = route(
   {
     method: "get",
     path: "/v1/artifacts/{id}/content",
+    // The handler requires the artifact's download token, or the role write.
+    role: "open",
+    target: "local",
+    ownership: "none",
     summary: "The artifact's bytes. Supports HEAD, one byte range and conditions on the ETag",
     tag,
     query: z.strictObject({ token: z.string().max(256).optional() }),

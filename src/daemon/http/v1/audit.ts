@@ -15,6 +15,9 @@ const search = route(
   {
     method: "get",
     path: "/v1/audit",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Who did what, from where and at which node: all changes, refusals and sign-ins",
     tag,
     query: z.strictObject({
@@ -46,6 +49,9 @@ const verify = route(
   {
     method: "get",
     path: "/v1/audit/verification",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Check every node's audit trail for changed and missing rows",
     tag,
     query: z.strictObject({ node }),

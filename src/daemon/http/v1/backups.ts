@@ -6,7 +6,7 @@ import { BUNDLE_TYPE, archiveHeaders, bodyStream } from "../kit/bundle-files.ts"
 import type { RouteDeps } from "../kit/ports.ts";
 import { flag, route, type Route } from "../kit/route.ts";
 import { RestoreProgressView, RestoredView } from "./schemas.ts";
-import { RESTORE_PATH, bytesOf } from "../kit/upload.ts";
+import { bytesOf } from "../kit/upload.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "backups";
@@ -21,6 +21,10 @@ const write = route(
   {
     method: "post",
     path: "/v1/backup",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    replayable: false,
     summary: "Download the cluster's records and this node's settings as one file",
     tag,
     query: z.strictObject({
@@ -45,13 +49,16 @@ const write = route(
 const restore = route(
   {
     method: "post",
-    path: RESTORE_PATH,
+    path: "/v1/restore",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Restore a backup. Nothing changes until all of it has been verified",
     tag,
     query: z.strictObject({
       merge: flag.optional().describe("add what is missing, although there are templates already"),
     }),
-    upload: BUNDLE_TYPE,
+    upload: { type: BUNDLE_TYPE },
     answers: {
       202: {
         description: "records and files are restored, and the replicas are being made",
@@ -62,14 +69,17 @@ const restore = route(
   },
   async (deps, c, { query }) => {
     const done = await backupsOf(deps).restore(bytesOf(c), { merge: query.merge === true });
-    return json(done, 202, { location: RESTORE_PATH });
+    return json(done, 202, { location: "/v1/restore" });
   },
 );
 
 const progress = route(
   {
     method: "get",
-    path: RESTORE_PATH,
+    path: "/v1/restore",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Show how far this node's last restore has come",
     tag,
     answers: { 200: { description: "the progress", schema: RestoreProgressView } },

@@ -7,7 +7,7 @@ import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
 import { ImportedView } from "./schemas.ts";
 import { BUNDLE_TYPE, sendBundle } from "../kit/bundle-files.ts";
-import { IMPORT_PATH, uploadOf } from "../kit/upload.ts";
+import { uploadOf } from "../kit/upload.ts";
 import { callContext } from "./templates.ts";
 
 async function send(deps: RouteDeps, c: AppContext, kind: string): Promise<Response> {
@@ -32,6 +32,10 @@ const exportTemplate = route(
   {
     method: "get",
     path: "/v1/templates/{id}/export",
+    // A bundle contains the whole template, with its memory.
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Export a template as one signed file. Needs a token if tokens are configured",
     tag: "bundles",
     answers,
@@ -43,6 +47,9 @@ const exportSnapshot = route(
   {
     method: "get",
     path: "/v1/snapshots/{id}/export",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Export a snapshot as one signed file, from a node that has it",
     tag: "bundles",
     answers,
@@ -58,7 +65,10 @@ const listOfText = z
 const importBundle = route(
   {
     method: "post",
-    path: IMPORT_PATH,
+    path: "/v1/import",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Import a bundle. Nothing of it is visible until all of it has been verified",
     tag: "bundles",
     query: z.strictObject({
@@ -76,7 +86,7 @@ const importBundle = route(
         .optional()
         .describe("peer ids of additional trusted keys, besides the members'"),
     }),
-    upload: BUNDLE_TYPE,
+    upload: { type: BUNDLE_TYPE },
     answers: {
       202: {
         description: "the job that creates the template",

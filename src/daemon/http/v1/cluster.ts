@@ -27,17 +27,26 @@ const state = route(
   {
     method: "get",
     path: "/v1/cluster",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Members, quorum, leaders and gossip health, as this node sees them",
     tag,
     answers: { 200: { description: "the cluster", schema: ClusterState } },
   },
-  ({ queries }) => json(queries.cluster()),
+  async ({ queries }) => {
+    await queries.caughtUp?.();
+    return json(queries.cluster());
+  },
 );
 
 const refused = route(
   {
     method: "get",
     path: "/v1/cluster/refused",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The last invalid messages from other nodes, newest first",
     tag,
     answers: { 200: { description: "the messages", schema: listOf(RefusedMessageView) } },
@@ -49,6 +58,10 @@ const createToken = route(
   {
     method: "post",
     path: "/v1/cluster/join-tokens",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    replayable: false,
     summary: "Create a join token. A node outside of a cluster becomes a cluster of one",
     tag,
     body: CreateJoinToken,
@@ -64,6 +77,9 @@ const revokeToken = route(
   {
     method: "delete",
     path: "/v1/cluster/join-tokens/{id}",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Revoke a join token",
     tag,
     answers: { 204: { description: "the token is revoked" } },
@@ -78,6 +94,10 @@ const join = route(
   {
     method: "post",
     path: "/v1/cluster/join",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    replayable: false,
     summary: "Let this node join the cluster that created the token. The node restarts",
     tag,
     body: Join,
@@ -90,6 +110,9 @@ const connect = route(
   {
     method: "post",
     path: "/v1/cluster/connect",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary:
       "Connect this node to a member whose address has changed. Both then exchange the addresses " +
       "of the other members",
@@ -104,6 +127,9 @@ const leave = route(
   {
     method: "post",
     path: "/v1/cluster/leave",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary:
       "Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only " +
       "its snapshots of sandboxes. With `force` it leaves even without a quorum, and " +
@@ -122,6 +148,9 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/nodes/{id}",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Remove a member from the cluster, whether it is up or not",
     tag,
     query: z.strictObject({ accept_data_loss: acceptDataLoss }),
@@ -137,6 +166,9 @@ const drain = route(
   {
     method: "post",
     path: "/v1/nodes/{id}/drain",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Drain a node: it leads no jobs and gets no new templates. Or end the draining",
     tag,
     body: z.strictObject({ drained: z.boolean().default(true) }),
@@ -152,6 +184,9 @@ const swarms = route(
   {
     method: "get",
     path: "/v1/swarms",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Artifacts that are being distributed, and the share that each node has",
     tag,
     answers: { 200: { description: "the distributions", schema: listOf(Swarm) } },
@@ -163,6 +198,9 @@ const swarmOf = route(
   {
     method: "get",
     path: "/v1/artifacts/{id}/swarm",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The distribution of one artifact",
     tag,
     answers: { 200: { description: "its distributions", schema: listOf(Swarm) } },

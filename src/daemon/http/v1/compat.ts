@@ -23,6 +23,9 @@ const matrix = route(
   {
     method: "get",
     path: "/v1/compat",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Templates by nodes: whether each replica matches the versions on its node",
     tag,
     query: z.strictObject({
@@ -37,13 +40,19 @@ const matrix = route(
       200: { description: "one page of templates, and totals over all", schema: CompatMatrix },
     },
   },
-  ({ queries }, _c, { query }) => json(queries.compat(query)),
+  async ({ queries }, _c, { query }) => {
+    await queries.caughtUp?.();
+    return json(queries.compat(query));
+  },
 );
 
 const preview = route(
   {
     method: "get",
     path: "/v1/compat/preview",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Replicas that would be stale if every node had these versions",
     tag,
     query: upgradeQuerySchema,
@@ -56,6 +65,9 @@ const rescan = route(
   {
     method: "post",
     path: "/v1/compat/rescan",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Scan the replicas of nodes again, one node after the other, until one fails",
     tag,
     body: RescanCompat,
@@ -68,6 +80,9 @@ const adopt = route(
   {
     method: "post",
     path: "/v1/templates/{id}/compat/adopt",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary:
       "Assume that replicas of unknown versions were made with the current versions of their nodes",
     tag,
@@ -82,17 +97,26 @@ const resnapshot = route(
   {
     method: "get",
     path: "/v1/compat/resnapshot",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Progress of the automatic replacement of stale replicas",
     tag,
     answers: { 200: { description: "the current progress", schema: ResnapshotState } },
   },
-  ({ queries }) => json(queries.resnapshot()),
+  async ({ queries }) => {
+    await queries.caughtUp?.();
+    return json(queries.resnapshot());
+  },
 );
 
 const resume = route(
   {
     method: "post",
     path: "/v1/compat/resnapshot/resume",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Continue after a failure. Does nothing if it has not stopped",
     tag,
     answers: { 200: { description: "the current progress", schema: ResnapshotState } },

@@ -8,6 +8,9 @@ export const debugRoute = route(
   {
     method: "get",
     path: "/v1/debug",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "This node's state and recent log for a bug report, without secrets",
     tag: "operations",
     query: z.strictObject({

@@ -6,6 +6,9 @@ const document = route(
   {
     method: "get",
     path: "/v1/openapi.json",
+    role: "open",
+    target: "local",
+    ownership: "none",
     summary: "This document",
     tag: "operations",
     answers: {

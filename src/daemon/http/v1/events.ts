@@ -39,6 +39,9 @@ const events = route(
   {
     method: "get",
     path: "/v1/events",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Stream of changes. Begins with hello or resync, then sends one event per change",
     tag: "events",
     query: z.strictObject({

@@ -11,6 +11,9 @@ const collect = route(
   {
     method: "post",
     path: "/v1/gc",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Remove unreferenced artifacts whose grace period is over, now",
     tag,
     query: z.strictObject({
@@ -39,6 +42,9 @@ const whyArtifact = route(
   {
     method: "get",
     path: "/v1/artifacts/{id}/why",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The reasons why an artifact is kept: all references on all nodes",
     tag,
     answers: { 200: { description: "its references", schema: ArtifactWhyView } },
@@ -50,6 +56,9 @@ const whyTemplate = route(
   {
     method: "get",
     path: "/v1/templates/{id}/why",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The users of a template or snapshot, and the reasons why it is not ready on a node",
     tag,
     answers: { 200: { description: "its users and its nodes", schema: TemplateWhyView } },
@@ -61,6 +70,9 @@ const undelete = route(
   {
     method: "post",
     path: "/v1/artifacts/{id}/undelete",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Keep an artifact that is about to be removed. Possible until its copies are gone",
     tag,
     answers: { 200: { description: "the artifact", schema: Artifact } },

@@ -42,6 +42,10 @@ const probe = (path: string, summary: string, read: "live" | "ready"): Route =>
     {
       method: "get",
       path,
+      role: "open",
+      target: "local",
+      ownership: "none",
+      queue: "none",
       summary,
       tag,
       query,
@@ -57,6 +61,10 @@ const metrics = route(
   {
     method: "get",
     path: "/metrics",
+    role: "open",
+    target: "local",
+    ownership: "none",
+    queue: "metrics",
     summary: "Metrics in Prometheus' text format",
     tag,
     answers: { 200: { description: "the metrics", contentType: "text/plain" } },

@@ -19,6 +19,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/jobs",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Jobs, newest first",
     tag,
     query: z.strictObject({
@@ -35,6 +38,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/jobs/{id}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One job with its progress",
     tag,
     answers: { 200: { description: "the job", schema: Job } },
@@ -102,6 +108,9 @@ const events = route(
   {
     method: "get",
     path: "/v1/jobs/{id}/events",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Stream of the job's events: snapshot, then job, progress and log, and finally end",
     tag,
     headers: { "Last-Event-ID": "id of the last received event" },
@@ -128,6 +137,9 @@ const log = route(
   {
     method: "get",
     path: "/v1/jobs/{id}/log",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The job's log lines from all nodes that worked on it, oldest first",
     tag,
     query: z.strictObject({
@@ -157,6 +169,9 @@ const cancel = route(
   {
     method: "post",
     path: "/v1/jobs/{id}/cancel",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Cancel the job. It ends FAILED",
     tag,
     answers: { 202: { description: "the job, which is being cancelled", schema: Job } },

@@ -10,6 +10,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/nodes",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Known nodes by id: all of them, or one page",
     tag,
     query: z.strictObject(pageQuery),
@@ -22,6 +25,9 @@ const self = route(
   {
     method: "get",
     path: "/v1/nodes/self",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The node that answers",
     tag,
     answers: { 200: { description: "this node", schema: Node } },
@@ -33,6 +39,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/nodes/{id}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One node, by id or address",
     tag,
     answers: { 200: { description: "the node", schema: Node } },

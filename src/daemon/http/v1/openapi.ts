@@ -1,7 +1,6 @@
 /** Generates openapi.json from the table of routes. */
 import { OpenAPIHono, z } from "@hono/zod-openapi";
 import { HIDDEN } from "../../../domain/index.ts";
-import { LEAST_ROLES } from "../middleware/least-roles.ts";
 import type { AnswerSpec, Route, RouteSpec } from "../kit/route.ts";
 import { ROUTES } from "./all.ts";
 import { Problem } from "./schemas.ts";
@@ -29,7 +28,7 @@ function answerOf(spec: AnswerSpec) {
 }
 
 function requestHeaders(spec: RouteSpec): z.ZodObject {
-  const changes = spec.method !== "get" && spec.reads !== true;
+  const changes = spec.method !== "get" && spec.role !== "read";
   const common: Record<string, string> = {
     "X-Request-Id": "returned in the answer, and written to logs and audit rows",
     ...(changes ? { "Idempotency-Key": "the same key gets the same answer for 24 hours" } : {}),
@@ -48,14 +47,13 @@ function operationId({ method, path }: RouteSpec): string {
 
 function bodyOf({ body, upload, mayOmitBody }: RouteSpec) {
   if (body === undefined && upload === undefined) return {};
-  const type = upload ?? "application/json";
+  const type = upload?.type ?? "application/json";
   const required = mayOmitBody !== true;
   return { body: { required, content: { [type]: { schema: body ?? bytes } } } };
 }
 
-function accessOf({ method, path }: RouteSpec) {
-  const need = LEAST_ROLES[`${method.toUpperCase()} ${path}`] ?? "admin";
-  return need === "open" ? { security: [] } : { description: `Needs the role ${need}.` };
+function accessOf({ role }: RouteSpec) {
+  return role === "open" ? { security: [] } : { description: `Needs the role ${role}.` };
 }
 
 function register(app: OpenAPIHono, { spec }: Route): void {

@@ -35,6 +35,7 @@ const Process = named("Process", processSchema);
 const File = named("SandboxFile", sandboxFileSchema);
 const Event = named("ProcessEvent", processEventSchema);
 const processPath = "/v1/sandboxes/{id}/processes/{pid}";
+const guestRoute = { inside: "guest", queue: "sandbox" } as const;
 
 function guestsOf(deps: RouteDeps, c: AppContext) {
   assertMayLookInside(c, deps.auth);
@@ -101,6 +102,10 @@ const start = route(
   {
     method: "post",
     path: "/v1/sandboxes/{id}/processes",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Run a command in a sandbox, and stream its output",
     tag,
     body: named("StartProcessRequest", startProcessSchema),
@@ -117,6 +122,10 @@ const list = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/processes",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Processes that were started in a sandbox by this API",
     tag,
     answers: { 200: { description: "the processes", schema: listOf(Process) } },
@@ -131,6 +140,10 @@ const attach = route(
   {
     method: "get",
     path: `${processPath}/output`,
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Stream the output of a running process, from now on",
     tag,
     answers: streamed,
@@ -142,10 +155,14 @@ const input = route(
   {
     method: "post",
     path: `${processPath}/input`,
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Send the body to a process as input, while it arrives",
     tag,
     query: z.strictObject({ end: flag.optional().describe("ends the input after the body") }),
-    upload: BYTES,
+    upload: { type: BYTES, interactive: true },
     answers: { 204: { description: "the process has taken it, or has ended" } },
   },
   async (deps, c, { query }) => {
@@ -160,6 +177,10 @@ const change = route(
   {
     method: "put",
     path: processPath,
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Send a signal to a process, or change the size of its terminal",
     tag,
     body: named("ChangeProcessRequest", changeProcessSchema),
@@ -200,6 +221,10 @@ const read = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/files",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Read a file of a sandbox, or a file or folder as a tar archive",
     tag,
     query: z.strictObject({
@@ -232,6 +257,10 @@ const info = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/files/info",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "One file or folder of a sandbox",
     tag,
     query: z.strictObject({ path }),
@@ -247,6 +276,10 @@ const listFolder = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/files/list",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "The files and folders in a folder of a sandbox",
     tag,
     query: z.strictObject({ path }),
@@ -262,6 +295,10 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/sandboxes/{id}/files",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Remove a file of a sandbox, or a folder with everything in it",
     tag,
     query: z.strictObject({ path }),
@@ -278,6 +315,10 @@ const write = route(
   {
     method: "put",
     path: "/v1/sandboxes/{id}/files",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
     summary: "Write a file of a sandbox, or unpack a tar archive into an existing folder",
     tag,
     query: z.strictObject({
@@ -286,7 +327,7 @@ const write = route(
       create: flag.optional().describe("creates the folder for the archive"),
       user: z.string().max(256).optional().describe("owner of a new file; root by default"),
     }),
-    upload: BYTES,
+    upload: { type: BYTES },
     answers: { 204: { description: "everything is written" } },
   },
   async (deps, c, { query }) => {
@@ -302,6 +343,11 @@ const log = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/log",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    inside: "log",
+    queue: "sandbox",
     summary: "What a sandbox's command has written, and messages of its kernel",
     tag,
     query: z.strictObject({ follow: flag.optional().describe("streams what comes later, too") }),

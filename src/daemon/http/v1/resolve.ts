@@ -19,20 +19,24 @@ import { requestIdOf } from "../middleware/request-id.ts";
 import { isTrusted } from "../kit/callers.ts";
 import type { Bindings, RouteDeps } from "../kit/ports.ts";
 import { noQuery, type Route } from "../kit/route.ts";
+import { addRoute } from "../kit/route-table.ts";
 import { Resolved, SandboxRequestBody } from "./schemas.ts";
 import { hideResolved, maySeeValues, withoutValuesIn } from "../middleware/redaction.ts";
 
-export const RESOLVE_PATH = "/v1/resolve";
+const RESOLVE_PATH = "/v1/resolve";
 
 const spec: Route["spec"] = {
   method: "post",
   path: RESOLVE_PATH,
+  role: "read",
+  target: "local",
+  ownership: "none",
+  queue: "none",
   summary:
     "Find the template or snapshot, node, replica and effective request for a sandbox request",
   tag: "resolve",
   query: noQuery,
   body: SandboxRequestBody,
-  reads: true,
   answers: { 200: { description: "the node and the effective request", schema: Resolved } },
 };
 
@@ -168,5 +172,5 @@ export function isResolve(request: Request): boolean {
 /** Only refused requests get here, and the middleware answers them before. */
 export const resolveRoute: Route = {
   spec,
-  register: (app) => void app.post(RESOLVE_PATH, (c) => problem(c.env.refusal, c.get("requestId"))),
+  register: (app) => addRoute(app, spec, (c) => problem(c.env.refusal, c.get("requestId"))),
 };

@@ -10,6 +10,9 @@ const apply = route(
   {
     method: "post",
     path: "/v1/retention",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Apply the retention policy now, or only list what it would delete",
     tag: "retention",
     query: z.strictObject({

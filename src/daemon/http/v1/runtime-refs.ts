@@ -23,6 +23,9 @@ const listOfSnapshot = route(
   {
     method: "get",
     path: "/v1/snapshots/{id}/runtime-refs",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Sandboxes that use a snapshot or template now, from all nodes: all, or one page",
     tag,
     query: z.strictObject(pageQuery),
@@ -39,6 +42,9 @@ const ofOne = route(
   {
     method: "get",
     path: "/v1/runtime-refs",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The newest active ref of a sandbox, from any node",
     tag,
     query: z.strictObject(ofSandbox),
@@ -51,6 +57,9 @@ const acquire = route(
   {
     method: "post",
     path: "/v1/runtime-refs",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Register that a sandbox of another runtime uses a snapshot",
     tag,
     body: AcquireRef,
@@ -69,6 +78,9 @@ const release = route(
   {
     method: "delete",
     path: "/v1/runtime-refs",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Release all refs of a sandbox. It is no error if there are none",
     tag,
     query: z.strictObject({
@@ -90,6 +102,9 @@ const observe = route(
   {
     method: "put",
     path: "/v1/nodes/self/runtime-refs",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Report the sandboxes that another runtime has on this node, or why it can't tell",
     tag,
     body: ObservedRefsBody,

@@ -36,6 +36,9 @@ const run = route(
   {
     method: "post",
     path: "/v1/sandboxes",
+    role: "use",
+    target: "local",
+    ownership: "none",
     summary: "Start a sandbox on this node from a template's snapshot",
     tag,
     body: RunSandbox,
@@ -86,6 +89,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/sandboxes",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Sandboxes of this node, newest first; all of them unless a limit is given",
     tag,
     query: listQuery,
@@ -109,6 +115,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}",
+    role: "read",
+    target: "sandbox",
+    ownership: "none",
     summary: "One sandbox, by its id or name",
     tag,
     query: z.strictObject({ all: ended }),
@@ -124,6 +133,9 @@ const stats = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/stats",
+    role: "read",
+    target: "sandbox",
+    ownership: "none",
     summary: "What a sandbox uses: processors, memory, disk and network",
     tag,
     answers: { 200: { description: "as of now", schema: Stats } },
@@ -135,6 +147,9 @@ const pause = route(
   {
     method: "post",
     path: "/v1/sandboxes/{id}/pause",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
     summary: "Save a sandbox with its memory, and end its process",
     tag,
     answers: { 200: { description: "the sandbox is PAUSED", schema: Sandbox } },
@@ -146,6 +161,9 @@ const resume = route(
   {
     method: "post",
     path: "/v1/sandboxes/{id}/resume",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
     summary: "Let a paused sandbox continue, or give a running one more time",
     tag,
     body: ResumeSandbox,
@@ -165,6 +183,9 @@ const fork = route(
   {
     method: "post",
     path: "/v1/sandboxes/{id}/fork",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
     summary: "Start copies of a running sandbox, with its memory and disk",
     tag,
     body: ForkSandbox,
@@ -181,6 +202,9 @@ const setTimeout = route(
   {
     method: "put",
     path: "/v1/sandboxes/{id}/timeout",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
     summary: "Change when a sandbox ends",
     tag,
     body: SandboxTimeout,
@@ -193,6 +217,9 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/sandboxes/{id}",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
     summary: "End a sandbox",
     tag,
     answers: { 204: { description: "the sandbox was deleted" } },
@@ -207,6 +234,9 @@ const network = route(
   {
     method: "put",
     path: "/v1/sandboxes/{id}/network",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
     summary: "Replace the rules for what a running sandbox may reach",
     tag,
     body: named("NetworkConfig", networkConfigSchema),

@@ -24,6 +24,10 @@ const create = route(
   {
     method: "post",
     path: "/v1/sandboxes/{id}/snapshots",
+    role: "write",
+    // The service finds the node of the sandbox.
+    target: "local",
+    ownership: "none",
     summary: "Snapshot a running sandbox. Answers when the snapshot is READY",
     tag,
     body: CreateSnapshot,
@@ -45,6 +49,10 @@ const rollback = route(
   {
     method: "post",
     path: "/v1/sandboxes/{id}/rollback",
+    role: "write",
+    // The service finds the node of the sandbox.
+    target: "local",
+    ownership: "none",
     summary: "Roll a running sandbox back to one of its own snapshots",
     tag,
     body: Rollback,
@@ -60,6 +68,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/snapshots",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Snapshots of sandboxes, newest first",
     tag,
     query: z.strictObject({
@@ -85,6 +96,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/snapshots/{id}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One snapshot, with its replicas and users",
     tag,
     query: z.strictObject({ include_request: flag.optional() }),
@@ -98,6 +112,9 @@ const nodes = route(
   {
     method: "get",
     path: "/v1/snapshots/{id}/nodes",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Nodes that can start a sandbox from the snapshot",
     tag,
     answers: { 200: { description: "ids of the nodes", schema: listOf(z.string()) } },
@@ -109,6 +126,9 @@ const deliver = route(
   {
     method: "post",
     path: "/v1/snapshots/{id}/nodes",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Deliver a snapshot to other nodes. Answers when they can start a sandbox from it",
     tag,
     body: DeliverSnapshot,
@@ -122,6 +142,9 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/snapshots/{id}",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Delete an unused snapshot. Answers when it is deleted",
     tag,
     query: z.strictObject({ request_id: z.string().trim().min(1).max(256).optional() }),
@@ -135,6 +158,9 @@ const operation = route(
   {
     method: "get",
     path: "/v1/snapshot-operations/{id}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One operation on a snapshot",
     tag,
     answers: { 200: { description: "the operation", schema: SnapshotOperationView } },
@@ -146,6 +172,9 @@ const tree = route(
   {
     method: "get",
     path: "/v1/lineage",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Ancestry of templates, and of the snapshots of their sandboxes",
     tag,
     query: z.strictObject({

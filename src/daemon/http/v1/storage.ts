@@ -8,6 +8,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/storage",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The storage of every node. Nodes with an old or unknown state are asked first",
     tag: "storage",
     query: z.strictObject({ refresh: flag.optional().describe("ask all nodes") }),

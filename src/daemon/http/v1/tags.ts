@@ -20,6 +20,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/tags",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Tags by name, each with its history",
     tag,
     query: z.strictObject(pageQuery),
@@ -32,6 +35,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/tags/{name}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "A tag's template, and its former ones",
     tag,
     answers: one("the tag"),
@@ -43,6 +49,9 @@ const promote = route(
   {
     method: "put",
     path: "/v1/tags/{name}",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary:
       "Create a tag, or move it to another template, optionally only if it points to a given one",
     tag,
@@ -57,6 +66,9 @@ const rollback = route(
   {
     method: "post",
     path: "/v1/tags/{name}/rollback",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Move a tag back to its previous template",
     tag,
     body: RollbackTag,
@@ -70,6 +82,9 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/tags/{name}",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Delete a tag. Its template stays",
     tag,
     answers: { 204: { description: "the tag was deleted" } },
@@ -86,6 +101,9 @@ const rename = route(
   {
     method: "put",
     path: "/v1/templates/{id}/alias",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Set a template's name, which can be used instead of its id, or remove it",
     tag: "templates",
     body: z.strictObject({ alias: z.string().max(64).nullable().optional() }),
@@ -99,6 +117,9 @@ const label = route(
   {
     method: "put",
     path: "/v1/templates/{id}/labels",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Set labels, and remove those that are null",
     tag: "templates",
     body: LabelTemplate,
@@ -114,6 +135,9 @@ const protect = route(
   {
     method: "put",
     path: "/v1/templates/{id}/protection",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Protect a template from deletion, even a forced one, or end the protection",
     tag: "templates",
     body: protection,
@@ -127,6 +151,9 @@ const protectSnapshot = route(
   {
     method: "put",
     path: "/v1/snapshots/{id}/protection",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Protect a snapshot from deletion, or end the protection",
     tag: "snapshots",
     body: protection,

@@ -37,6 +37,9 @@ const fromImage = route(
   {
     method: "post",
     path: "/v1/templates/from-image",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Create a template from an OCI image. Answers with the job",
     tag,
     body: CreateFromImage,
@@ -62,6 +65,9 @@ const build = route(
   {
     method: "post",
     path: "/v1/templates/build",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Create a template from an image or template and steps. Answers with the job",
     tag,
     body: BuildTemplate,
@@ -87,6 +93,9 @@ const create = route(
   {
     method: "post",
     path: "/v1/templates",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Create a template from a prepared request and an existing root filesystem",
     tag,
     body: CreateTemplate,
@@ -110,6 +119,9 @@ const commit = route(
   {
     method: "post",
     path: "/v1/templates/commit",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Create a template from a running sandbox. Answers with the job",
     tag,
     body: CommitTemplate,
@@ -135,6 +147,9 @@ const redo = route(
   {
     method: "post",
     path: "/v1/templates/{id}/redo",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Make replicas again. Existing ones stay in service until the new ones are ready",
     tag,
     body: RedoTemplate,
@@ -160,6 +175,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/templates",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Templates and snapshots of sandboxes, newest first",
     tag,
     query: z.strictObject({
@@ -181,6 +199,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/templates/{id}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One template, by id or display name, with its replicas",
     tag,
     query: z.strictObject({ include_request: flag.optional() }),
@@ -203,6 +224,9 @@ const request = route(
   {
     method: "get",
     path: "/v1/templates/{id}/request",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The stored create request, with a fresh request id",
     tag,
     answers: { 200: { description: "the request", schema: SandboxRequestBody } },
@@ -214,10 +238,12 @@ const render = route(
   {
     method: "post",
     path: "/v1/templates/{id}/render",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The request that a sandbox would be started with, without starting it",
     tag,
     body: SandboxRequestBody,
-    reads: true,
     answers: {
       200: { description: "the merged request, and the resulting guest", schema: Rendered },
     },
@@ -229,6 +255,9 @@ const replicas = route(
   {
     method: "get",
     path: "/v1/templates/{id}/replicas",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The template's replicas, by node",
     tag,
     answers: { 200: { description: "the replicas", schema: listOf(Replica) } },
@@ -240,6 +269,9 @@ const kind = route(
   {
     method: "get",
     path: "/v1/templates/{id}/kind",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Whether the id belongs to a template or a snapshot",
     tag,
     answers: {
@@ -259,6 +291,9 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/templates/{id}",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Delete a template and its replicas",
     tag,
     query: z.strictObject({ force: flag.optional() }),

@@ -11,6 +11,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/tokens",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Access tokens with their roles, newest first, without their secrets",
     tag,
     answers: { 200: { description: "the tokens", schema: AccessTokens } },
@@ -22,6 +25,10 @@ const create = route(
   {
     method: "post",
     path: "/v1/tokens",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    replayable: false,
     summary:
       "Create an access token. From the first one on, requests over TCP need a token at every node",
     tag,
@@ -38,6 +45,9 @@ const revoke = route(
   {
     method: "delete",
     path: "/v1/tokens/{id}",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Revoke an access token, by its id or name",
     tag,
     answers: { 204: { description: "the token is revoked" } },
@@ -52,6 +62,10 @@ const reset = route(
   {
     method: "delete",
     path: "/v1/tokens",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    replayable: false,
     summary: "Delete all access tokens, so that everything is as before the first one",
     tag,
     answers: { 204: { description: "there are no access tokens" } },

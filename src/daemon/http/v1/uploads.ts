@@ -29,9 +29,12 @@ const put = route(
   {
     method: "put",
     path: "/v1/uploads/{sha256}",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Upload a tar archive, plain or compressed, from which steps of a build copy files",
     tag,
-    upload: TAR,
+    upload: { type: TAR },
     answers: {
       201: {
         description: "the upload, which is deleted after a day without use",
@@ -46,6 +49,9 @@ const get = route(
   {
     method: "get",
     path: "/v1/uploads/{sha256}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "Whether a node has the upload, so that it need not be sent again",
     tag,
     answers: { 200: { description: "it is there", schema: z.object({ sha256: z.string() }) } },
@@ -65,6 +71,9 @@ const content = route(
   {
     method: "get",
     path: "/v1/uploads/{sha256}/content",
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "The uploaded archive, if it is on this node",
     tag,
     answers: { 200: { description: "the archive", contentType: TAR } },

@@ -10,6 +10,10 @@ const create = route(
   {
     method: "post",
     path: "/v1/volumes",
+    // Not `use`: a volume may contain another user's data.
+    role: "write",
+    target: "local",
+    ownership: "none",
     summary: "Create an empty volume on this node",
     tag,
     body: CreateVolume,
@@ -22,6 +26,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/volumes",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "The volumes of all nodes, by name; `unanswered` names nodes that are silent",
     tag,
     answers: { 200: { description: "the volumes", schema: VolumeListed } },
@@ -33,6 +40,9 @@ const info = route(
   {
     method: "get",
     path: "/v1/volumes/{name}",
+    role: "read",
+    target: "local",
+    ownership: "none",
     summary: "One volume of any node, and the sandboxes that have it",
     tag,
     answers: { 200: { description: "the volume", schema: Volume } },
@@ -44,6 +54,10 @@ const remove = route(
   {
     method: "delete",
     path: "/v1/volumes/{name}",
+    // Not `use`: a volume may contain another user's data.
+    role: "write",
+    target: "volume",
+    ownership: "none",
     summary: "Delete a volume with everything in it",
     tag,
     answers: { 204: { description: "the volume was deleted" } },

@@ -28,6 +28,9 @@ const list = route(
   {
     method: "get",
     path: "/v1/webhooks",
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Webhooks with their waiting events and their last failure, without their secrets",
     tag,
     answers: {
@@ -41,6 +44,10 @@ const create = route(
   {
     method: "post",
     path: "/v1/webhooks",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    replayable: false,
     summary: "Create a webhook for the whole cluster. It receives events from now on",
     tag,
     body: named("CreateWebhookRequest", createWebhookSchema),
@@ -60,6 +67,9 @@ const info = route(
   {
     method: "get",
     path,
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "One webhook with its latest failures, from all nodes",
     tag,
     answers: {
@@ -73,6 +83,9 @@ const change = route(
   {
     method: "put",
     path,
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Change the given settings of a webhook. Waiting events stay, and are tried at once",
     tag,
     body: named("ChangeWebhookRequest", changeWebhookSchema),
@@ -89,6 +102,9 @@ const remove = route(
   {
     method: "delete",
     path,
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Delete a webhook, and the events that wait for it",
     tag,
     answers: { 204: { description: "the webhook is deleted" } },
@@ -103,6 +119,9 @@ const test = route(
   {
     method: "post",
     path: `${path}/test`,
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "Send the event webhook.test from this node, once",
     tag,
     answers: {
@@ -119,6 +138,9 @@ const retry = route(
   {
     method: "post",
     path: `${path}/retry`,
+    role: "admin",
+    target: "local",
+    ownership: "none",
     summary: "End the pauses of the events that wait for another attempt",
     tag,
     answers: { 204: { description: "they are tried now" } },

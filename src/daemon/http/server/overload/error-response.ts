@@ -16,7 +16,7 @@ import type { AppDeps } from "../../kit/ports.ts";
 
 const message = "the node is overloaded and has not started this request: try again in a second";
 const error = new AppError("too_many_requests", message, { meta: { reason: OVERLOADED } });
-const ret = { ret_code: retCodeOf(error, ""), ret_msg: message, error_code: error.code };
+const ret = { ret_code: retCodeOf(error), ret_msg: message, error_code: error.code };
 const [beforeId = "", afterId = ""] = JSON.stringify(error.toProblem("ID")).split('"ID"');
 
 interface Form {

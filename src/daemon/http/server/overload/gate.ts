@@ -5,34 +5,32 @@
 import { waitSeconds } from "../../middleware/prefer-wait.ts";
 import { single } from "../../gateway/target.ts";
 import type { AppDeps, Door } from "../../kit/ports.ts";
-import { RESOLVE_PATH } from "../../v1/resolve.ts";
-import { isUpload } from "../../kit/upload.ts";
+import type { RoutePolicy } from "../../kit/route-table.ts";
 import type { OverloadMetrics } from "../../middleware/overload-metrics.ts";
 import { createPaced } from "./paced.ts";
 import type { Queued } from "./queue.ts";
 import { createRefusal, type Arrival } from "./error-response.ts";
 import { Scheduler } from "./scheduler.ts";
 
-/** Paths that never wait. Their answers come from memory, and cost about as much as a refusal. */
-const URGENT: ReadonlySet<string> = new Set([RESOLVE_PATH, "/healthz", "/readyz"]);
-const INSIDE_SANDBOX = /^\/v1\/sandboxes\/[^/]+\/(?:processes|files|log)(?:\/|$)/;
 /** Shortest time between two warnings in the log. */
 const WARN_MS = 60_000;
 
-function kindOf({ request: { method }, path, isForPort }: Arrival) {
-  if (isForPort || INSIDE_SANDBOX.test(path)) return "sandbox";
-  if (path === "/metrics") return "metrics";
+type RoutedArrival = Arrival & { readonly policy: RoutePolicy };
+
+function kindOf({ request: { method }, policy, isForPort }: RoutedArrival) {
+  if (isForPort) return "sandbox";
+  if (policy.queue !== undefined) return policy.queue;
   return method === "GET" || method === "HEAD" ? "read" : "change";
 }
 
-const staysOpen = ({ request, response, path }: Arrival): boolean =>
+const staysOpen = ({ request, response, policy }: RoutedArrival): boolean =>
   response.headersSent ||
-  isUpload(request.method, path) ||
+  policy.upload !== undefined ||
   waitSeconds(single(request.headers["prefer"])) !== undefined;
 
 export interface Gate {
   /** Calls `serve` now or later, or answers 429. Its promise settles at the end of the answer. */
-  enter(arrival: Arrival, door: Door, serve: () => Promise<unknown> | undefined): void;
+  enter(arrival: RoutedArrival, door: Door, serve: () => Promise<unknown> | undefined): void;
   /** Notes a new connection. */
   accepted(): void;
 }
@@ -53,8 +51,8 @@ export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
   return {
     accepted: () => scheduler.accepted(),
     enter(arrival, door, serve) {
-      if (!arrival.isForPort && URGENT.has(arrival.path)) return void serve();
       const kind = kindOf(arrival);
+      if (kind === "none") return void serve();
       const queue = scheduler.queue(`${door} ${kind}`);
       const leave = () => queue.remove(queued);
       const queued: Queued = {

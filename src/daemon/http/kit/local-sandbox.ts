@@ -1,0 +1,15 @@
+/** Finds the sandbox that a request names among those of this node. */
+import type { SandboxInfo } from "../../../domain/index.ts";
+import type { AppDeps } from "./ports.ts";
+
+/** An id takes precedence over a name, as in the services that act on the sandbox. */
+export function findLocalSandbox(
+  queries: Pick<AppDeps["queries"], "sandboxes">,
+  idOrName: string,
+): SandboxInfo | undefined {
+  const sandboxes = queries.sandboxes();
+  return (
+    sandboxes.find(({ sandbox_id }) => sandbox_id === idOrName) ??
+    sandboxes.find(({ name }) => name === idOrName)
+  );
+}
