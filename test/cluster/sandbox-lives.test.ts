@@ -91,7 +91,7 @@ describe("a sandbox of another node", () => {
     const path = `/v1/sandboxes/${id}`;
     const answer = await cluster.node(0).ask("GET", path);
     expect(answer).toMatchObject({ status: 503, body: { code: "peer_unreachable" } });
-    expect(answer.body["detail"]).toContain("is on node-1, which does not answer");
+    expect(answer.body["detail"]).toContain("is on node-1, which does not respond");
     const page = await cluster.node(0).get("/v1/sandboxes?cluster=true");
     expect(page["unanswered"]).toMatchObject([{ node_id: "node-1" }]);
     await cluster.node(1).start();
@@ -106,7 +106,7 @@ it("a node without memory for a sandbox names one that has some", async () => {
   await waitFor("the template", async () => (await own.holders(full, template_id)).length === 4);
   const { status, body } = await cluster.node(full).ask("POST", "/v1/sandboxes", { template_id });
   expect([status, body["code"]]).toEqual([503, "no_capacity"]);
-  expect(body["detail"]).toMatch(/and 0 MiB are free; node node-[012] has room$/);
+  expect(body["detail"]).toMatch(/and 0 MiB are free; node node-[012] has capacity$/);
   expect(await cluster.node(full).items("/v1/sandboxes")).toEqual([]);
   await run(Number(String(body["node_id"]).slice(-1)));
 });

@@ -1,6 +1,6 @@
 /**
  * Access tokens: creates and revokes them by quorum, and finds them in this node's catalog. So a
- * node that is cut off from the others goes on with the tokens that it knows.
+ * node that is cut off from the others keeps using the tokens that it knows.
  */
 import { createHash } from "node:crypto";
 import {
@@ -48,7 +48,7 @@ export interface AccessTokens extends AccessTokenCommands {
   isRequired(): boolean;
   /** @param sha256 of the secret, in hex; also finds tokens that are no longer valid */
   find(sha256: string): AccessToken | undefined;
-  /** Notes the time now and then, in the background. */
+  /** Records the time of last use, throttled and in the background. */
   used(token: AccessToken): void;
   stop(): void;
 }
@@ -90,7 +90,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   const off = catalog.subscribe(({ kind, id, value }) => {
     if (kind !== "cluster" || !isAccessTokenKey(id)) return;
     byHash = undefined;
-    // Expired tokens have records too, so the last one goes only by a reset.
+    // Expired tokens have records too, so only a reset removes the last record.
     setRequired(value !== undefined || keys().length > 0);
   });
 

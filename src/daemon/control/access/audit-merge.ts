@@ -5,10 +5,10 @@ export interface NodeSlice {
   readonly nodeId: string;
   /** In the order of the search. */
   readonly rows: readonly AuditEntry[];
-  /** Sequence and time of the last row that was looked at. */
+  /** Sequence and time of the last row that was scanned. */
   readonly reached: number;
   readonly reached_at: string;
-  /** There may be more matching rows beyond that one. */
+  /** There may be more matching rows beyond that row. */
   readonly more: boolean;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Notes how far the audit trails of other nodes have got. A trail that later ends earlier, or has
- * another row there, was cut or written anew.
+ * Notes the heads of other nodes' audit trails. A trail that later ends before a noted head, or has
+ * another row there, was truncated or rewritten.
  */
 import {
   errorText,
@@ -12,7 +12,10 @@ import {
 import type { Members } from "../../../gossip/index.ts";
 import type { Audit } from "../../../storage/index.ts";
 
-/** Above this number every other note of the older half is dropped, so some stay of any time. */
+/**
+ * Above this number every other note of the older half is dropped, so that notes of every age
+ * remain.
+ */
 const NOTES = 256;
 
 interface Notes {

@@ -1,7 +1,7 @@
 /**
  * Joins and leaves clusters, and handles requests about the cluster itself. Joining or leaving
- * restarts everything inside the process, so that data of the former cluster never mixes with that
- * of the next.
+ * restarts everything inside the process, so that data of the previous cluster never mixes with
+ * that of the next.
  */
 import { createHash } from "node:crypto";
 import {
@@ -49,7 +49,7 @@ export interface ClusterServiceDeps {
   readonly renewIdentity: (clusterId: string) => Promise<void>;
   /** Starts libp2p with that key. @throws AppError config_invalid, identity_copied */
   readonly connect: (presharedKey: string) => Promise<Transport>;
-  /** Restarts everything in the process, soon after the answer was sent. */
+  /** Restarts everything in the process, soon after the response was sent. */
   readonly restart: (reason: string) => void;
   readonly view: () => ClusterView;
 }
@@ -59,7 +59,7 @@ const CONNECT_TIMEOUT_MS = 10_000;
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
-/** Adds the way out for users who wait for voters that never come back. */
+/** Adds recovery advice for users who wait for voters that never come back. */
 const withWayOut = (error: AppError): AppError =>
   new AppError(
     "no_quorum",
@@ -199,7 +199,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
         if (force !== true) throw withWayOut(error);
         state = "surviving";
         salvage = await salvageOthers({ ...cluster, catalog: deps.catalog });
-        log.info("took over the records of the members that answer", { nodes: salvage.nodes });
+        log.info("took over the records of the members that respond", { nodes: salvage.nodes });
       }
     }
     await writeClusterFile(dataDir, { ...file, state, salvage, admission: undefined });

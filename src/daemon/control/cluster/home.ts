@@ -1,6 +1,6 @@
 /**
- * Identifies the place where this node runs, to tell a moved or copied data folder from the
- * original.
+ * Identifies the host and folder where this node runs, to distinguish a moved or copied data folder
+ * from the original.
  */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";

@@ -54,8 +54,8 @@ export async function leftBehind(
 }
 
 /**
- * Gives what a cluster that this node founds must know of the former one. Its members count as
- * removed, so that no job or snapshot waits for them.
+ * Gives what a cluster that this node founds must know of its previous cluster. Its members count
+ * as removed, so that no job or snapshot waits for them.
  */
 export async function inheritance(
   catalog: Pick<Catalog, "table">,

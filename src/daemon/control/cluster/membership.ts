@@ -63,9 +63,9 @@ export interface Membership {
   /** Signs with this node's key, and creates it if necessary. @throws AppError identity_copied */
   signer(): Promise<Signer>;
   /**
-   * Creates the identity for joining a cluster. It differs from the folder's former one, and stays
-   * the same in each attempt, because the answer to an earlier attempt may have been lost after the
-   * admission.
+   * Creates the identity for joining a cluster. It differs from the folder's previous identity, and
+   * stays the same in each attempt, because the response to an earlier attempt may have been lost
+   * after the admission.
    */
   renewIdentity(clusterId: string): Promise<void>;
   /** Starts libp2p with that key. @throws AppError config_invalid, identity_copied */

@@ -21,7 +21,7 @@ export interface NodeFactDeps {
   readonly driver: RuntimeDriver;
   /** Reason why this driver was chosen. */
   readonly driverDetail: () => string;
-  /** Reason why the driver does not answer, or undefined. */
+  /** Reason why the driver does not respond, or undefined. */
   readonly driverFailure?: () => string | undefined;
   readonly clock: Clock;
   readonly log: Log;
@@ -29,7 +29,7 @@ export interface NodeFactDeps {
   readonly version: string;
   readonly nodeIp: string;
   readonly address: () => string;
-  /** When the certificate of the API ends, if it has one. */
+  /** When the certificate of the API expires, if it has one. */
   readonly certificateEnd?: () => number | undefined;
   readonly cpuCount: number;
   readonly memoryBytes: number;

@@ -8,8 +8,8 @@ export const jobsOf = (records: Pick<Records, "list">, templateId: string): JobR
     .sort((a, b) => b.attempt_no - a.attempt_no || (a.created_at < b.created_at ? 1 : -1));
 
 /**
- * Tells when a template was requested, by its first job. Its record gets this time as well, so that
- * its place in lists stays the same when the record is created.
+ * Returns when a template was requested, by its first job. Its record gets this time as well, so
+ * that its position in lists stays the same when the record is created.
  */
 export const askedAt = (jobs: readonly JobRecord[]): string | undefined =>
   jobs.map(({ created_at }) => created_at).sort()[0];

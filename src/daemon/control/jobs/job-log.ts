@@ -41,7 +41,7 @@ export interface JobLog {
 const key = (jobId: string, sequence: number): string =>
   `${jobId}/${String(sequence).padStart(15, "0")}`;
 
-/** Leaves room for several lines per millisecond. The number has 15 digits until the year 5138. */
+/** Allows for several lines per millisecond. The number has 15 digits until the year 5138. */
 const numberAt = (milliseconds: number): number => Math.max(1, Math.floor(milliseconds) * 100);
 
 const CONTROL = /\u001b\[[0-9;?]*[A-Za-z]|[\u0000-\u0008\u000b-\u001f\u007f]/g;

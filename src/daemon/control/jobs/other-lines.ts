@@ -1,7 +1,7 @@
 /**
  * Reads a job's log lines from other nodes, for a stream of the job's events. Other nodes don't
- * announce new lines, so they are asked when the job moves on. The ids of events contain how far
- * each node's lines were read, so that a reader who reconnects misses nothing.
+ * announce new lines, so they are polled when the job makes progress. The ids of events contain how
+ * far each node's lines were read, so that a reader who reconnects misses nothing.
  */
 import type { JobLogLine, Queries } from "../../../domain/index.ts";
 import { parseReadTo, readToText } from "./job-log.ts";
@@ -9,7 +9,7 @@ import { keepersOf } from "./job-record.ts";
 
 export interface OtherLines {
   /**
-   * Sends new lines. Also resolves if a node does not answer; it is asked again the next time.
+   * Sends new lines. Also resolves if a node does not respond; it is polled again the next time.
    * @param options.isLast true for the last call; it does not wait for nodes that can only have old
    * lines
    */

@@ -1,4 +1,4 @@
-/** Recognises repeated requests for a template, so that a client may ask again after a timeout. */
+/** Recognises repeated requests for a template, so that a client may retry after a timeout. */
 import { createHash } from "node:crypto";
 import {
   isActiveJob,

@@ -1,6 +1,6 @@
 /**
  * Decides whether this node may know less than the other nodes. Records that it has not received,
- * could not read or had to set aside may be references, so until then it removes nothing.
+ * could not read or had to quarantine may be references, so until then it removes nothing.
  */
 import type { Cluster } from "../../../gossip/index.ts";
 

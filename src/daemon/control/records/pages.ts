@@ -12,7 +12,7 @@ export interface Row<T> {
 
 /**
  * Marks the tokens of lists that earlier releases sorted by the last change. Theirs are refused,
- * because they name no place in the present order.
+ * because they name no position in the present order.
  */
 export const BY_AGE = "created ";
 
@@ -50,13 +50,13 @@ export function pageOf<T>(rows: Iterable<Row<T>>, size: number, mark = ""): Page
   return { items };
 }
 
-/** Reports whether the caller asks for a page. Short lists are otherwise answered whole. */
+/** Reports whether the caller requests a page. Short lists are otherwise returned whole. */
 export const wantsPage = ({ limit, next_token }: PageRequest): boolean =>
   limit !== undefined || next_token !== undefined;
 
 /**
- * Gives a page of a short list, or all of it to callers who ask for no page: their clients read
- * only one answer.
+ * Gives a page of a short list, or all of it to callers who request no page: their clients read
+ * only one response.
  * @param keyOf a key that never changes
  * @param order `up` if the list begins with the lowest key
  */

@@ -25,7 +25,7 @@ export interface Records {
   get<K extends RecordKind>(kind: K, id: string): RecordValues[K] | undefined;
   list<K extends RecordKind>(kind: K): IterableIterator<RecordValues[K]>;
   /**
-   * Reads one record from a quorum. Unlike `get`, which answers from this node's catalog, it sees
+   * Reads one record from a quorum. Unlike `get`, which reads from this node's catalog, it sees
    * every change that was acknowledged before the call, on any node.
    * @throws AppError like `update`
    */

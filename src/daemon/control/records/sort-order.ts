@@ -40,7 +40,7 @@ export class Places {
     this.#sorted.splice(lowerBound(this.#sorted, key, keyOf), 0, place);
   }
 
-  /** Returns the places behind `key`, newest first. The list may change between two of them. */
+  /** Yields the entries after `key`, newest first. The list may change during the iteration. */
   *from(key?: string): Iterable<Place> {
     let at = key === undefined ? this.#sorted.length : lowerBound(this.#sorted, key, keyOf);
     for (;;) {

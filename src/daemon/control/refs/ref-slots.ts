@@ -16,7 +16,7 @@ export const FIELD = {
   previousOfSnapshot: 9,
 } as const;
 
-/** Room for the sandbox's id, enough for a UUID. A shorter id ends with a zero byte. */
+/** Bytes for the sandbox's id, enough for a UUID. A shorter id ends with a zero byte. */
 export const SANDBOX_BYTES = 36;
 const SANDBOX_AT = 40;
 const SLOT_BYTES = SANDBOX_AT + SANDBOX_BYTES;

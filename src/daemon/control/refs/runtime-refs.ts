@@ -51,7 +51,7 @@ interface WriteOptions {
 
 export interface RuntimeRefs {
   /**
-   * Acquires a ref, and releases the sandbox's former ref of the same binding.
+   * Acquires a ref, and releases the sandbox's previous ref of the same binding.
    * @throws AppError snapshot_not_found, snapshot_deleting, catalog_degraded
    */
   acquire(
@@ -67,7 +67,7 @@ export interface RuntimeRefs {
   usedSnapshots(): ReadonlySet<string>;
   /** Takes over what a runtime has seen running. Its other refs are released. */
   refresh(observed: readonly ObservedRef[], source: RuntimeRef["source"]): Promise<void>;
-  /** Notes that the runtime could not be asked. Its refs stay, with the message. */
+  /** Notes that the runtime could not be queried. Its refs stay, with the message. */
   fail(message: string, source: RuntimeRef["source"]): Promise<void>;
   /** Generation for the sandbox's next rollback. */
   nextGeneration(sandboxId: string): number;
@@ -253,7 +253,7 @@ class NodeRefs implements RuntimeRefs {
   }
 
   /**
-   * Changes the refs of a source in slices. Stops when a later report has come, which knows better.
+   * Changes the refs of a source in slices. Stops when a later report supersedes this one.
    * @param first rows to write with the first slice
    */
   async #changeAll(
@@ -330,7 +330,7 @@ class NodeRefs implements RuntimeRefs {
     return new Date(this.#deps.clock.now()).toISOString();
   }
 
-  /** A new sighting alone is not written. It is stored with the next other change. */
+  /** A change of only `last_seen_at` is not written. It is stored with the next other change. */
   #isNews(row: RuntimeRef): boolean {
     const known = this.#active.get(row);
     if (known === undefined || row.status !== "ACTIVE") return true;
@@ -394,7 +394,7 @@ class NodeRefs implements RuntimeRefs {
 
   /**
    * Publishes what other nodes must know before they release the snapshot. Starting a sandbox does
-   * not wait for it, because `fence` asks this node directly.
+   * not wait for it, because `fence` queries this node directly.
    */
   #tell(templateId: string): Promise<void> {
     const { facts, log } = this.#deps;

@@ -1,6 +1,6 @@
 /**
- * Tells when the time of each sandbox is over. The end is stored as wall-clock time, but measured
- * by the monotonic clock, so that a host whose clock is set ends no sandbox too early.
+ * Reports when each sandbox's timeout expires. The deadline is stored as wall-clock time, but
+ * measured by the monotonic clock, so that a host whose clock is set ends no sandbox too early.
  */
 import type { Clock } from "../../../domain/index.ts";
 
@@ -31,7 +31,7 @@ export class Deadlines {
     if (!Number.isNaN(leftMs)) this.#add(sandboxId, Math.max(0, leftMs));
   }
 
-  /** Calls back again after this time, because what was to be done has failed. */
+  /** Calls back again after this time, because the timeout's action has failed. */
   repeat(sandboxId: string, afterMs: number): void {
     if (!this.#dues.has(sandboxId)) return;
     this.#dues.get(sandboxId)?.timer.cancel();

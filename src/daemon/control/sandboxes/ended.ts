@@ -1,6 +1,6 @@
 /**
  * Keeps the records and logs of deleted sandboxes for a while, so that somebody can still find out
- * why one ended. Both are bounded: the oldest go first.
+ * why one ended. Both are bounded: the oldest are removed first.
  */
 import { join } from "node:path";
 import {
@@ -19,7 +19,7 @@ import {
 export interface EndedDeps {
   readonly catalog: Pick<Catalog, "table" | "merge">;
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
-  /** An own folder for the logs. */
+  /** A dedicated folder for the logs. */
   readonly dir: string;
   readonly clock: Pick<Clock, "now">;
   readonly log: Log;
@@ -65,7 +65,7 @@ export class EndedSandboxes {
     return all.sort((a, b) => (endedAt(a) < endedAt(b) ? 1 : -1)).map(({ info }) => info);
   }
 
-  /** Stores the end of a log. A full disk loses it, but does not keep the sandbox. */
+  /** Stores the tail of a log. On a full disk the log is lost, but the sandbox is still deleted. */
   async keepLog(sandboxId: string, { bytes }: LogPart): Promise<void> {
     this.#logBytes.delete(sandboxId);
     if (bytes.length === 0) return;

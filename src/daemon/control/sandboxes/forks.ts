@@ -59,7 +59,7 @@ function copyOf(
 
 /**
  * Call this while no other operation on the sandbox runs.
- * @returns one entry for each copy; one may fail alone
+ * @returns one entry for each copy; copies fail independently
  * @throws AppError driver_unsupported, no_capacity, snapshot_failed when none could be started
  */
 export async function forkSandbox(

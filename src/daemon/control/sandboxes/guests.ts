@@ -50,7 +50,7 @@ export function createGuests({
   readonly sandboxes: Sandboxes;
 }): SandboxGuests {
   const unsupported = () =>
-    new AppError("driver_unsupported", `the driver ${driver.name} has no way into its sandboxes`);
+    new AppError("driver_unsupported", `driver ${driver.name} cannot run commands in sandboxes`);
   const access = async (idOrName: string): Promise<GuestAccess> => {
     const sandboxId = sandboxes.idOf(idOrName);
     await sandboxes.wake(sandboxId);

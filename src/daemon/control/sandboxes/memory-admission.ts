@@ -30,14 +30,14 @@ export interface MemoryHold {
 export interface BuildHold {
   /** Call this when the guest runs. @param measure returns the bytes that only it uses */
   started(measure: () => Promise<number>): void;
-  /** Call this before the guest ends. The next one of its kind gets room for what it has used. */
+  /** Call this before the guest ends. Its peak use sets the next reservation for the same base. */
   release(): Promise<void>;
 }
 
 class RunningBuild {
   readonly #need: number;
   #measure: () => Promise<number> = () => Promise.resolve(0);
-  /** The most that was measured. */
+  /** The peak measured use. */
   used = 0;
 
   constructor(need: number) {
@@ -150,7 +150,7 @@ export class MemoryRoom {
 const LEARNING_MS = 10_000;
 
 /**
- * Measures a sandbox when it has settled, for the room that the next ones need.
+ * Measures a sandbox when it has settled, to size the reservations of later sandboxes.
  * @param base the template or snapshot that it runs on
  */
 export function learnUse(

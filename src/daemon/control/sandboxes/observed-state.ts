@@ -68,7 +68,7 @@ export function running(info: SandboxInfo, found: DriverSandbox): SandboxInfo {
   };
 }
 
-/** Describes a sandbox whose process has ended. Its folder stays until somebody removes it. */
+/** Describes a sandbox whose process has exited. Its folder stays until somebody removes it. */
 export const stopped = ({ note: _note, ...info }: SandboxInfo, end: SandboxEnd): SandboxInfo => ({
   ...info,
   status: "STOPPED",
@@ -81,7 +81,7 @@ export const withClock = (info: SandboxInfo, offsetMs: number | undefined): Sand
     ? info
     : { ...info, clock_offset_ms: offsetMs };
 
-/** Asks the driver why a sandbox's process has ended. */
+/** Gets the exit status of a sandbox's process from the driver. */
 export async function endSeen(
   driver: Pick<RuntimeDriver, "endOf">,
   sandboxId: string,
@@ -131,7 +131,7 @@ export const withoutRow = (
 export const hasChanged = (before: SandboxInfo, now: SandboxInfo): boolean =>
   (["status", "note", "pid", "snapshot_id"] as const).some((key) => before[key] !== now[key]);
 
-/** Describes a sandbox without a process whose memory is kept. Its time stands still. */
+/** Describes a sandbox without a process whose memory is kept. Its timeout does not run. */
 export function paused(info: SandboxInfo, at: string): SandboxInfo {
   const { pid: _pid, note: _note, end: _end, end_at: _endAt, ...rest } = info;
   return { ...rest, status: "PAUSED", paused_at: info.paused_at ?? at };

@@ -1,6 +1,7 @@
 /**
- * Decides for which snapshots VM processes wait. Starting the process is most of a restore, but a
- * waiting one takes memory, so by default they exist only while a snapshot is in demand.
+ * Sizes the warm pool of VM processes for each snapshot. Starting the process is most of a restore,
+ * but a warm process takes memory, so by default the pool exists only while a snapshot is in
+ * demand.
  */
 import type {
   Clock,
@@ -26,7 +27,7 @@ export interface DemandDeps {
   readonly log: Log;
 }
 
-/** Sandboxes that can use the same waiting processes. */
+/** Sandboxes that can use the same warm processes. */
 interface Kind {
   readonly snapshot: DriverSnapshot;
   readonly guest: GuestSpec;
@@ -38,7 +39,7 @@ export class PoolDemand {
   readonly #deps: DemandDeps;
   readonly #kinds = new Map<string, Kind>();
   readonly #timers = new Set<{ cancel(): void }>();
-  /** Changes take turns, so that the node's limit holds and the last size stays. */
+  /** Changes are serialized, so that the node's limit holds and the last size stays. */
   #changing = Promise.resolve();
   #isClosed = false;
 
@@ -65,7 +66,7 @@ export class PoolDemand {
     this.#timers.add(timer);
   }
 
-  /** Leaves the waiting processes to the driver, which ends them when it closes. */
+  /** Leaves the warm processes to the driver, which ends them when it closes. */
   close(): void {
     this.#isClosed = true;
     for (const timer of this.#timers) timer.cancel();

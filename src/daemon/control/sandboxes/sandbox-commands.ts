@@ -35,8 +35,8 @@ export interface SandboxCommandDeps {
 export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands {
   const { queries, replicas, sandboxes, sandboxAsks, refuseWhenDraining } = deps;
   /**
-   * Two nodes that are asked at the same moment may still give out a name twice, and so may nodes
-   * that do not reach each other.
+   * Two nodes that get a request at the same moment may still give out a name twice, and so may
+   * nodes that do not reach each other.
    */
   const assertFree = async (name: string): Promise<void> => {
     const { place } = await sandboxAsks.find(name);
@@ -44,13 +44,17 @@ export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands
     const what = `the name ${name} belongs to sandbox ${place.sandboxId} on node ${place.nodeId}`;
     throw new AppError("sandbox_already_exists", what);
   };
-  /** Adds the node that has room to the refusal of one that has none. */
+  /** Adds a node that has capacity to a no_capacity error. */
   const nameOther = async (templateId: string, error: unknown): Promise<never> => {
     if (!isAppError(error, "no_capacity")) throw error;
     const node = await sandboxAsks.room(templateId, Number(error.meta["needed"]));
     if (node === undefined) throw error;
-    const meta = { ...error.meta, node_id: node, hint: `start it on node ${node}, which has room` };
-    throw new AppError("no_capacity", `${error.message}; node ${node} has room`, { meta });
+    const meta = {
+      ...error.meta,
+      node_id: node,
+      hint: `start it on node ${node}, which has capacity`,
+    };
+    throw new AppError("no_capacity", `${error.message}; node ${node} has capacity`, { meta });
   };
   return {
     async runSandbox(request, context) {

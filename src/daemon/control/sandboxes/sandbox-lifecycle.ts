@@ -1,4 +1,4 @@
-/** Pauses, resumes and ends sandboxes, on request or when their time is over. */
+/** Pauses, resumes and ends sandboxes, on request or when their timeout expires. */
 import {
   AppError,
   endAfter,
@@ -38,7 +38,7 @@ export interface LifeDeps {
   readonly remove: (sandboxId: string, end: SandboxEnd) => Promise<void>;
 }
 
-/** Wait before a sandbox whose time is over is ended again, after that has failed. */
+/** Delay before the action of an expired timeout is retried. */
 const RETRY_MS = 10_000;
 
 export class SandboxLife {
@@ -54,7 +54,7 @@ export class SandboxLife {
     this.#deadlines = new Deadlines(deps.clock, (id) => void this.#onDue(id));
   }
 
-  /** Adds the end of a sandbox that begins to run now. */
+  /** Adds the deadline of a sandbox that begins to run now. */
   begun(info: SandboxInfo): SandboxInfo {
     const { end_at: _before, ...rest } = info;
     const end_at = endAfter(this.#deps.clock.now(), info.timeout_s);
@@ -71,7 +71,8 @@ export class SandboxLife {
     return queue.run(sandboxId, async () => {
       const info = rows.find(sandboxId);
       if (info.status === "STOPPED") {
-        throw new AppError("wrong_status", `sandbox ${sandboxId} is STOPPED: its time is over`);
+        const message = `cannot change the timeout of sandbox ${sandboxId}: it is STOPPED`;
+        throw new AppError("wrong_status", message);
       }
       return this.#store(info, this.#withTimeout(info, request));
     });
@@ -102,7 +103,7 @@ export class SandboxLife {
     if (isPaused && info.auto_resume === true) await this.resume(sandboxId);
   }
 
-  /** Ends a pause that is under way. The sandbox runs on. */
+  /** Aborts a pause that is in progress. The sandbox keeps running. */
   interrupt(sandboxId: string): void {
     const what = `sandbox ${sandboxId} is being deleted`;
     this.#pausing.get(sandboxId)?.abort(new AppError("sandbox_not_found", what));
@@ -114,7 +115,7 @@ export class SandboxLife {
     await Promise.allSettled(this.#working);
   }
 
-  /** Does something that ends before the daemon does. */
+  /** Runs work that is aborted and awaited when the daemon stops. */
   async during<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { signal } = this.#closing;
     signal.throwIfAborted();
@@ -131,14 +132,14 @@ export class SandboxLife {
   }
 
   /**
-   * Moves only the end. The time that a sandbox gets when it is resumed stays, unless it had none:
-   * one that was paused by a short timeout would otherwise be paused again at once.
+   * Moves only the deadline. The timeout that applies after a resume stays, unless there was none:
+   * a sandbox that was paused by a short timeout would otherwise be paused again at once.
    */
   #withTimeout(info: SandboxInfo, { timeout_s, extend_only }: SandboxTimeoutRequest): SandboxInfo {
     const { timeout_s: usual, end_at: former, ...rest } = info;
     if (timeout_s === null) return extend_only === true && former === undefined ? info : rest;
     const given = timeout_s > 0 ? { timeout_s } : {};
-    // A paused sandbox has no end. Its time begins when it is resumed.
+    // A paused sandbox has no deadline. Its timeout starts when it is resumed.
     if (info.status === "PAUSED") return { ...info, ...given };
     const end_at = endAfter(this.#deps.clock.now(), timeout_s) ?? "";
     if (extend_only === true && (former === undefined || end_at <= former)) return info;
@@ -199,11 +200,11 @@ export class SandboxLife {
     const { rows, queue, clock, log, remove } = this.#deps;
     try {
       await queue.run(sandboxId, async () => {
-        // The time may have been extended while an operation on the sandbox was under way.
+        // The timeout may have been extended while an operation on the sandbox was under way.
         const info = rows.known.get(sandboxId);
         if (info === undefined || !this.#deadlines.isOver(sandboxId)) return;
         const { status, on_timeout: action = "stop" } = info;
-        log.info("the sandbox's time is over", { sandbox_id: sandboxId, action });
+        log.info("the sandbox has timed out", { sandbox_id: sandboxId, action });
         const at = new Date(clock.now()).toISOString();
         if (action === "stop") await remove(sandboxId, { reason: "timed_out", at });
         else if (status === "RUNNING") await this.during(() => this.#pause(sandboxId));
@@ -211,7 +212,7 @@ export class SandboxLife {
     } catch (error) {
       if (this.#closing.signal.aborted) return;
       const fields = { sandbox_id: sandboxId, reason: errorText(error) };
-      log.warn("a sandbox whose time is over could not be ended yet", fields);
+      log.warn("a sandbox that has timed out could not be ended yet", fields);
       this.#deadlines.repeat(sandboxId, RETRY_MS);
     }
   }

@@ -1,4 +1,4 @@
-/** Answers queries about sandboxes. */
+/** Handles queries about sandboxes. */
 import {
   AppError,
   selectSandboxes,

@@ -48,7 +48,7 @@ export class SandboxRows {
   readonly known = new Map<string, SandboxInfo>();
   /** Requests that started the sandboxes. A snapshot of a sandbox starts with the same request. */
   readonly specs = new Map<string, SandboxRequest>();
-  /** Apart from `known`, because that is shown, published and copied. */
+  /** Separate from `known`, because that is returned to clients, published and copied. */
   readonly #tokens = new Map<string, SandboxTokens>();
   /** Snapshots of running rollbacks, by sandbox id. */
   readonly targets = new Map<string, string>();
@@ -97,13 +97,14 @@ export class SandboxRows {
       unclaimed.delete(id);
       yield rest;
     }
-    // It also leaves the tokens of the sandboxes that it deletes. A failure only keeps them longer.
+    // The previous release also leaves the tokens of the sandboxes that it deletes. A failure only
+    // keeps them longer.
     const local = [...unclaimed.keys()].map((id) => tokenRow(id));
     if (local.length > 0) await catalog.merge([], { local }).catch(() => undefined);
   }
 
   /**
-   * Returns the sandbox's tokens. One from an earlier release gets its first ones.
+   * Returns the sandbox's tokens. Creates them for a sandbox from an earlier release.
    * @throws AppError sandbox_not_found, catalog_degraded
    */
   async tokensOf(sandboxId: string): Promise<SandboxTokens> {

@@ -21,7 +21,7 @@ interface Reading {
 /** Time between two readings of the processor time, if there is no recent one. */
 const WINDOW_MS = 250;
 const RECENT_MS = 60_000;
-/** A guest that does not answer in this time is only measured from outside. */
+/** A guest that does not respond in this time is only measured from outside. */
 const ANSWER_MS = 3_000;
 const MEBIBYTE = 1_048_576;
 

@@ -1,14 +1,14 @@
-/** Traces each sandbox of this node from the command that starts it to its first answer. */
+/** Traces each sandbox of this node from the command that starts it to its first response. */
 import { inSpan, type Commands, type SandboxInfo, type Tracer } from "../../../domain/index.ts";
 import type { Sandboxes } from "./sandboxes-port.ts";
 
 /**
  * Notes that a request for the inside of a sandbox has arrived.
- * @returns a function to call when the sandbox answers it; undefined if it has answered before
+ * @returns a function to call when the sandbox responds; undefined if it has responded before
  */
 export type AwaitAnswer = (idOrName: string, port?: number) => (() => void) | undefined;
 
-/** Sandboxes that nobody asks would otherwise be remembered for ever. */
+/** Sandboxes that get no request would otherwise be remembered for ever. */
 const MAX_UNANSWERED = 10_000;
 
 export function traceSandboxes(

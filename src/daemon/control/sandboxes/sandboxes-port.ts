@@ -1,4 +1,4 @@
-/** Operations on this host's sandboxes for the rest of the daemon, and the parts they need. */
+/** Operations on this host's sandboxes for the rest of the daemon, and their dependencies. */
 import type {
   Clock,
   DriverSnapshot,
@@ -66,14 +66,15 @@ export interface Sandboxes {
     signal?: AbortSignal;
   }): Promise<SandboxInfo>;
   /**
-   * @param by who asked for it
+   * @param by who requested the removal
    * @throws AppError sandbox_not_found
    */
   remove(sandboxId: string, by?: string): Promise<void>;
   /** @throws AppError sandbox_not_found, wrong_status */
   setTimeout(sandboxId: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
   /**
-   * Saves the sandbox with its memory, and ends its process. It runs on after a failure.
+   * Saves the sandbox with its memory, and ends its process. After a failure the sandbox keeps
+   * running.
    * @throws AppError sandbox_not_found, wrong_status, disk_space_low, snapshot_failed,
    *   driver_unsupported
    */
@@ -91,7 +92,7 @@ export interface Sandboxes {
    */
   wake(idOrName: string): Promise<void>;
   /**
-   * Starts copies of a running sandbox. One may fail alone.
+   * Starts copies of a running sandbox. Copies fail independently.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,
    *   driver_unsupported
    */
@@ -134,7 +135,9 @@ export interface Sandboxes {
   uses(templateId: string): boolean;
   /** Reports whether a sandbox uses that generation of the template's replica. */
   runsOn(templateId: string, generation: number): boolean;
-  /** Updates all sandboxes: those whose process has ended become STOPPED, others may get a note. */
+  /**
+   * Updates all sandboxes: those whose process has exited become STOPPED, others may get a note.
+   */
   refresh(): Promise<void>;
   /**
    * Call this at the start. Adopts running sandboxes, undoes interrupted starts, and forgets
@@ -143,7 +146,7 @@ export interface Sandboxes {
   recover(): Promise<void>;
   /**
    * Stops pausing, resuming and ending sandboxes, which the next daemon continues. Those that are
-   * being paused run on.
+   * being paused keep running.
    */
   close(): Promise<void>;
 }

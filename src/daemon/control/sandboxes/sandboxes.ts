@@ -1,7 +1,7 @@
 /**
  * Manages the sandboxes on this host. A sandbox's row is durable before its process starts, and is
- * deleted when somebody removes the sandbox or its time is over. Nothing else ends a sandbox: a
- * running one stays, whatever is wrong with it or its row, and one whose process has ended keeps
+ * deleted when somebody removes the sandbox or its timeout expires. Nothing else ends a sandbox: a
+ * running one stays, whatever is wrong with it or its row, and one whose process has exited keeps
  * its disk.
  */
 import { join } from "node:path";
@@ -68,7 +68,7 @@ class NodeSandboxes implements Sandboxes {
   readonly #queue = new KeyedLock();
   /** Ids and names of sandboxes that are starting. */
   readonly #starts = new Set<string>();
-  /** Pids of those whose VM has ended before their start was stored. */
+  /** Pids of sandboxes whose VM has exited before their start was stored. */
   readonly #early = new Map<string, number>();
   /** Sandboxes of a driver that this daemon does not use now. */
   readonly #foreign = new Set<string>();
@@ -318,7 +318,7 @@ class NodeSandboxes implements Sandboxes {
         kept = new Set((await this.#paused()).keys());
     } catch (error) {
       // Refs are never released in doubt.
-      await refs.fail(`the driver could not be asked: ${errorText(error)}`, "driver");
+      await refs.fail(`the driver could not be queried: ${errorText(error)}`, "driver");
       throw error;
     }
     for (const info of before) {
@@ -360,7 +360,7 @@ class NodeSandboxes implements Sandboxes {
         known.set(id, stranger);
         log.warn("the sandbox can't be used now", { sandbox_id: id, why: stranger.note });
       } else if (info.status !== "STARTING" && found !== undefined) {
-        // It was resumed, and its row was not written any more.
+        // The sandbox was resumed, but the daemon stopped before it wrote the row.
         const isResumed = info.status === "PAUSED";
         known.set(id, isResumed ? this.#life.begun(running(info, found)) : running(info, found));
       } else if (info.status !== "STARTING" && isEnded) {
@@ -390,7 +390,7 @@ class NodeSandboxes implements Sandboxes {
     return this.#life.close();
   }
 
-  /** Describes the sandbox after a look at this host. */
+  /** Combines the sandbox's row with the state observed on this host. */
   async #seen(
     info: SandboxInfo,
     alive: ReturnType<typeof byId>,
@@ -420,7 +420,7 @@ class NodeSandboxes implements Sandboxes {
     this.#life.follow(sandbox_id);
   }
 
-  /** Called when a VM has ended. It may be one that the sandbox does not use any more. */
+  /** Called when a VM process has exited. The sandbox may no longer use that process. */
   async #onEnd(sandboxId: string, pid: number): Promise<void> {
     if (this.#starts.has(sandboxId)) return void this.#early.set(sandboxId, pid);
     await this.#queue.run(sandboxId, async () => {

@@ -1,6 +1,6 @@
 /**
  * Signatures that allow one file of a sandbox to be read or written, as E2B's clients make them. A
- * signed URL may name no sandbox: the token tells whose it is.
+ * signed URL may name no sandbox: the token identifies the sandbox.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { SandboxTokens } from "../../../domain/index.ts";
@@ -25,7 +25,7 @@ export function signatureOf(
   return `v1_${hash(parts.join(":")).toString("base64").replace(/=+$/, "")}`;
 }
 
-/** Compares in constant time. Does not look at the time. */
+/** Compares in constant time. Does not check the expiry. */
 export const isSignedWith = (token: string, signed: SignedFile): boolean =>
   timingSafeEqual(hash(signatureOf(token, signed)), hash(signed.signature));
 

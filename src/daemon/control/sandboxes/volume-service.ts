@@ -67,7 +67,7 @@ export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
     const found = items.find((one) => one.name === name);
     if (found !== undefined) return found;
     const silent = unanswered.map((one) => one.node_id).join(", ");
-    const hint = silent === "" ? "" : `; it may be on ${silent}, which did not answer`;
+    const hint = silent === "" ? "" : `; it may be on ${silent}, which did not respond`;
     throw new AppError("volume_not_found", `volume ${JSON.stringify(name)} not found${hint}`);
   };
   const nodeOf = async (name: string): Promise<string | undefined> => {

@@ -1,7 +1,7 @@
 /**
  * Keeps the records of sandboxes' snapshots on this node's disk. Such a snapshot exists only once,
  * so it is removed only after somebody has deleted it. If its record is missing, it is restored
- * from the snapshot's card. If the snapshot can't be started now, its replica says why.
+ * from the snapshot's sidecar. If the snapshot can't be started now, its replica says why.
  */
 import {
   CLUSTER,
@@ -44,7 +44,7 @@ const RETRY_MS = 2_000;
 
 export class OwnSnapshots {
   readonly #deps: OwnSnapshotDeps;
-  /** Snapshots without record and card that were already logged. */
+  /** Snapshots without record and sidecar that were already logged. */
   readonly #nameless = new Set<string>();
   #looking: Promise<void> | undefined;
   #timer: { cancel(): void } | undefined;
@@ -124,8 +124,8 @@ export class OwnSnapshots {
   }
 
   /**
-   * Restores the record from the card, in this node's current cluster. Returns undefined if that is
-   * impossible now.
+   * Restores the record from the sidecar, in this node's current cluster. Returns undefined if that
+   * is impossible now.
    */
   async #giveRecord({ id, snapshot, reason }: KeptSnapshot): Promise<TemplateRecord | undefined> {
     const { catalog, records, replicas, facts, clock, log, isInTouch } = this.#deps;
@@ -138,7 +138,7 @@ export class OwnSnapshots {
     if (card === undefined) {
       if (!this.#nameless.has(id)) {
         const fields = { snapshot_id: id, dir: snapshot.dir };
-        log.warn("a sandbox's snapshot has no record and no card: the folder is kept", fields);
+        log.warn("a sandbox's snapshot has no record and no sidecar: the folder is kept", fields);
       }
       this.#nameless.add(id);
       return undefined;
@@ -226,7 +226,7 @@ export class OwnSnapshots {
   }
 }
 
-/** Drops fields that only had a meaning in the former cluster. */
+/** Drops fields that only had a meaning in the previous cluster. */
 function adoptedRecord(
   {
     epoch: _epoch,

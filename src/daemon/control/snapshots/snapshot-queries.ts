@@ -1,4 +1,4 @@
-/** Answers queries about snapshots of sandboxes and their operations, from this node's catalog. */
+/** Handles queries about snapshots of sandboxes and their operations, from this node's catalog. */
 import {
   AppError,
   CLUSTER,

@@ -357,7 +357,7 @@ export class SnapshotsWorker {
     const { replicas, sandboxes } = this.#deps;
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     if (job.operation === "COMMIT") return this.#handOver(job);
-    // Its disk may have come back since the last regular look.
+    // Its disk may have come back since the last periodic check.
     if (replicas.whyWaiting(id) !== undefined) await replicas.lookAgain();
     const snapshot = replicas.snapshot(id);
     if (job.operation === "SNAPSHOT_CREATE") {

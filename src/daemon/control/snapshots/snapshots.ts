@@ -1,8 +1,8 @@
 /**
- * Accepts requests for snapshots of running sandboxes, on any node. A request is answered when the
+ * Accepts requests for snapshots of running sandboxes, on any node. The response is sent when the
  * operation has ended, and the operation continues even if its caller no longer waits. The job's id
  * is derived from the request id. So a quorum decides which of two equal requests was first, and
- * the second one gets the first one's answer.
+ * the second request gets the result of the first.
  */
 import { createHash } from "node:crypto";
 import {
@@ -93,7 +93,7 @@ export interface Snapshots {
 type PlaceDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxAsks">;
 
 /**
- * Returns the sandbox's id and node, after asking the other nodes if necessary.
+ * Returns the sandbox's id and node, after querying the other nodes if necessary.
  * @throws AppError sandbox_not_found, peer_unreachable
  */
 export async function placeOfSandbox(
@@ -106,7 +106,7 @@ export async function placeOfSandbox(
   const asked = await sandboxAsks?.find(idOrName);
   if (asked?.place !== undefined) return asked.place;
   if (asked?.unanswered.length === 0) throw notFound(idOrName);
-  // Nodes of earlier releases know only this question.
+  // Nodes of earlier releases know only this request.
   const { refs, unanswered } = await clusterRefs.find({ sandboxId: idOrName });
   const [ref] = refs;
   if (ref !== undefined) return { sandboxId: idOrName, nodeId: ref.node_id, isEnded: false };
@@ -116,8 +116,8 @@ export async function placeOfSandbox(
   throw new AppError(
     "peer_unreachable",
     home === undefined
-      ? `sandbox ${idOrName} is on none of the nodes that answered; no answer from ${silent.join(", ")}`
-      : `sandbox ${idOrName} is on ${home}, which does not answer`,
+      ? `sandbox ${idOrName} is on none of the nodes that responded; no response from ${silent.join(", ")}`
+      : `sandbox ${idOrName} is on ${home}, which does not respond`,
     { meta: { nodes: home === undefined ? silent : [home] } },
   );
 }
@@ -183,8 +183,8 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
   });
 
   /**
-   * Writes the job if it is new, and waits until it has ended. A repeated request is answered even
-   * if the sandbox is gone.
+   * Writes the job if it is new, and waits until it has ended. A repeated request gets its result
+   * even if the sandbox is gone.
    */
   const submit = async (
     wanted: JobRecord,
@@ -227,7 +227,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
       // Another request has deleted it meanwhile. `findSnapshot` throws the error for snapshots.
       if (isAppError(error, "template_not_found")) findSnapshot(records, id);
       const code = errorCodeOf(error);
-      // After a refusal the caller may try again with the same request id.
+      // After a client error the caller may try again with the same request id.
       if (!isAppError(error) || error.row.status >= 500) {
         const failed = failJob(job, "fail", { message: errorText(error), code }, now());
         await records.update("job", job.job_id, () => failed);

@@ -37,8 +37,8 @@ export function takeVolumes(
 }
 
 /**
- * Memory that is copied knows the volume as it is now. Later it would damage a volume that has
- * changed.
+ * A copy of the guest's memory caches the volume's present state. Restoring it later would corrupt
+ * a volume that has changed.
  * @throws AppError sandbox_has_volumes
  */
 export function assertNoVolumes({ sandbox_id, volumes = [] }: SandboxInfo, what: string): void {

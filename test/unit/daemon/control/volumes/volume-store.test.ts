@@ -114,6 +114,6 @@ describe("a request about a volume", () => {
     const unanswered = [{ node_id: "b", reason: "it is down" }];
     expect(await service.listVolumes()).toMatchObject({ items: [{ name: "data" }], unanswered });
     const starting = service.assertHere([{ name: "other", path: "/data" }]);
-    await expect(starting).rejects.toThrow("it may be on b, which did not answer");
+    await expect(starting).rejects.toThrow("it may be on b, which did not respond");
   });
 });
