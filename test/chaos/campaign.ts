@@ -152,7 +152,7 @@ export class Campaign {
     return found.length > 0 ? found : most;
   }
 
-  /** Takes over how requests without an answer have ended, so that users work with the results. */
+  /** Records the outcomes of requests that got no response, so that users work with the results. */
   #learn(): void {
     const { templates, flipped, bases } = this.#ledger;
     const seen = new Set(this.sights[0]?.templates.map((one) => one.template_id));

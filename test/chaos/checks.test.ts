@@ -96,7 +96,7 @@ describe("the checks", () => {
     expect(violations([good, { ...good, ...change() }], told()).join("\n")).toMatch(expected);
   });
 
-  it("allow both results of a deletion without an answer, and one of an acknowledged one", () => {
+  it("allow both results of a deletion without a response, and one of a confirmed deletion", () => {
     const ledger = told();
     ledger.tags.note("stable", ABSENT, "unknown");
     for (const sight of [good, { ...good, tags: [] }]) {
@@ -129,7 +129,7 @@ describe("the checks", () => {
     }
   });
 
-  it("tell a planned end of a daemon from another", async () => {
+  it("distinguish a planned exit of a daemon from an unplanned one", async () => {
     const watched = new WatchedDaemon(daemon);
     await watched.kill();
     await watched.start();

@@ -41,7 +41,7 @@ export async function flipBit(path: string, bit: number): Promise<void> {
 
 const othersOf = ({ fleet, host }: Scene) => fleet.hosts.filter((other) => other !== host);
 
-/** Faults that the daemon's process lives through. */
+/** Faults that the daemon's process survives. */
 const SURVIVED = {
   async sigstop({ host }) {
     host.daemon.signal("SIGSTOP");
@@ -69,7 +69,7 @@ const SURVIVED = {
     return () => host.run("tc", "qdisc", "del", "dev", "eth0", "root");
   },
   async "full-disk"({ host }) {
-    // The first call takes most of the room without writing it.
+    // The first call takes most of the space without writing it.
     await host.disk.fill(8 * 1024 ** 2);
     await host.disk.fill();
     return () => host.disk.free();

@@ -40,7 +40,7 @@ await import(${JSON.stringify(await buildExecutable())});
   return path;
 }
 
-/** Asks a daemon that runs `weighedExecutable(dir)` for its memory. */
+/** Reads the memory use of a daemon that runs `weighedExecutable(dir)`. */
 export async function weigh(daemon: TestDaemon, dir: string): Promise<NodeJS.MemoryUsage> {
   const path = join(dir, `memory-${daemon.pid}`);
   await rm(path, { force: true });
@@ -51,7 +51,7 @@ export async function weigh(daemon: TestDaemon, dir: string): Promise<NodeJS.Mem
   });
 }
 
-/** Notes each end of a daemon that was not asked for. */
+/** Records each unexpected exit of a daemon. */
 export class WatchedDaemon {
   readonly daemon: TestDaemon;
   readonly exits: string[] = [];
@@ -126,7 +126,7 @@ export async function startFleet(): Promise<Fleet> {
   flags.push("--artifact-grace", "5s", "--orphan-grace", "10s", "--storage-thresholds", "70,85,95");
   const cluster = await TestCluster.make(HOSTS, flags, (index) => {
     const { disk, clock } = hardware[index] as Hardware;
-    // Reading the offset at every look at the clock would cost more than the daemon's work.
+    // Reading the offset at every read of the clock would cost more than the daemon's work.
     const env = { ...clock.env, FAKETIME_NO_CACHE: "0", FAKETIME_CACHE_DURATION: "1" };
     return { main, env, dataDir: join(disk.path, "data") };
   });

@@ -1,4 +1,4 @@
-/** Records what the cluster has told its users, and so what it may show from now on. */
+/** Records what the cluster has reported to its users, and so what it may show from now on. */
 
 export const ABSENT = "absent";
 export const PRESENT = "present";
@@ -57,11 +57,13 @@ export class Ledger {
   readonly jobs = new Map<string, string>();
   /** Templates that a deletion may have reached. Their jobs go with them. */
   readonly doomed = new Set<string>();
-  /** Damaged artifacts, as `NODE DIGEST`, with the time by which the node must have looked. */
+  /**
+   * Damaged artifacts, as `NODE DIGEST`, with the time by which the node must have checked them.
+   */
   readonly flipped = new Map<string, number>();
   /** Snapshots, as `NODE ID`, with the key in `flipped` of an artifact that shares their file. */
   readonly sharing: (readonly [snapshot: string, copy: string])[] = [];
-  /** Answers that were wrong when they were given. */
+  /** Responses that were wrong when they were given. */
   readonly wrong: string[] = [];
 
   /** Reports whether the node's copy of the snapshot is still waiting for its repair. */

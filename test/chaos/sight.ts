@@ -87,7 +87,7 @@ async function mountedOf(daemon: TestDaemon): Promise<string[]> {
   return (await Promise.all(records)).join().match(/artifacts\/sha256\/\w+/g) ?? [];
 }
 
-/** Files that were whole, with their change time: hashing them again at each look is slow. */
+/** Files that were whole, with their change time: hashing them again at each check is slow. */
 const whole = new Set<string>();
 
 async function damagedOf(daemon: TestDaemon): Promise<string[]> {
@@ -101,7 +101,7 @@ async function damagedOf(daemon: TestDaemon): Promise<string[]> {
   return damaged;
 }
 
-/** @throws if the daemon does not answer, or something goes away while it is looked at */
+/** @throws if the daemon does not respond, or something goes away while it is inspected */
 export async function look(daemon: TestDaemon): Promise<Sight> {
   const cluster = (await daemon.get("/v1/cluster")) as ClusterState;
   const fds = `/proc/${daemon.pid}/fd`;

@@ -1,4 +1,4 @@
-/** Users who work with any node, whatever state it is in, and write down what they are told. */
+/** Users who work with any node, whatever state it is in, and record the responses. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Row } from "../support/daemon.ts";
@@ -21,7 +21,7 @@ const MAX_OBJECTS = {
 const PORT = 8080;
 /** The word of a guest that was started from damaged memory. */
 const ANY_WORD = "any word";
-/** Refusals that promise that nothing was changed. */
+/** Errors that promise that nothing was changed. */
 const REFUSALS = /_in_use$|_not_found$|^template_has_no_ready_replica$|^ECONNREFUSED$/;
 
 interface Reply {
@@ -32,9 +32,9 @@ interface Reply {
 const isSnapshot = (id: string) => id.startsWith("snap-");
 
 export class Users {
-  /** Answers by operation and result. */
+  /** Responses by operation and result. */
   readonly answers: Record<string, Record<string, number>> = {};
-  /** Requests without an answer so far. */
+  /** Requests without a response so far. */
   readonly waiting = new Set<{ readonly host: Host; readonly what: string }>();
   readonly #fleet: Fleet;
   readonly #ledger: Ledger;
@@ -62,7 +62,7 @@ export class Users {
     }
   }
 
-  /** Begins operations until the signal. Resolves when all have their answers. */
+  /** Begins operations until the signal. Resolves when all have their responses. */
   async work(signal: AbortSignal): Promise<void> {
     const weights: [number, (host: Host) => Promise<unknown>][] = [
       [3, (host) => this.#build(host)],
@@ -90,7 +90,9 @@ export class Users {
     await Promise.all(begun);
   }
 
-  /** Uses everything that was acknowledged: resolves templates, asks guests, starts snapshots. */
+  /**
+   * Uses everything that was acknowledged: resolves templates, queries guests, starts snapshots.
+   */
   async useAll(): Promise<void> {
     const { templates, sandboxes, words, wrong } = this.#ledger;
     const isSound = (id: string) => !words.of(id).includes(ANY_WORD);
@@ -263,7 +265,7 @@ export class Users {
     return host.run("curl", "-sf", "--noproxy", "*", "-m", "30", url).catch(() => undefined);
   }
 
-  /** Compares a guest's memory with the ledger. Returns whether the guest answered. */
+  /** Compares a guest's memory with the ledger. Returns whether the guest responded. */
   async #hear(id: string): Promise<boolean> {
     const word = await this.#talk(id);
     // The reference guest reads its word from the disk, and has none while that fails.
@@ -293,7 +295,7 @@ export class Users {
     if (this.#snapshots().length >= MAX_OBJECTS.snapshots) return;
     await this.#withOne(sandboxes.living(), async (id) => {
       const word = `w${++this.#count}`;
-      // A rollback without an answer may still replace the word.
+      // A rollback without a response may still replace the word.
       const isSure = (await this.#talk(id, word)) === word && words.of(id).length === 1;
       words.note(id, word, isSure ? "done" : "unknown");
       const reply = await this.#ask("snapshot", host, `POST /v1/sandboxes/${id}/snapshots`, {});
@@ -325,7 +327,7 @@ export class Users {
     if (id !== undefined) await this.#ask("deliver", host, `POST /v1/snapshots/${id}/nodes`, sent);
   }
 
-  /** Leaves some of each kind, so that they live through several faults. */
+  /** Leaves some of each kind, so that they survive several faults. */
   #delete(host: Host): Promise<void> {
     const kinds = [this.#templates(), this.#snapshots()].filter((ids) => ids.length > 3);
     return this.#withOne(kinds.flat(), (id) => this.#remove(host, id));

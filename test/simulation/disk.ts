@@ -138,7 +138,7 @@ class SimulatedCatalog implements Catalog {
     entries: readonly Entry[],
     options: { local?: readonly LocalWrite[]; sync?: boolean } = {},
   ): Promise<readonly Entry[]> {
-    // Writes from an earlier life of the process have no effect.
+    // Writes from an earlier incarnation of the process have no effect.
     if (this.#host.life !== this.#life) return new Promise(() => undefined);
     this.#host.world.turn();
     const write = clone({ entries, local: options.local ?? [] });
@@ -215,7 +215,7 @@ class SimulatedCatalog implements Catalog {
     return (this.#hash >>> 0).toString(16);
   }
 
-  /** Values are read back after the flush, so none is ever set aside. */
+  /** Values are read back after the flush, so none is ever quarantined. */
   setAside(): undefined {
     return undefined;
   }

@@ -34,7 +34,7 @@ export function configOf(names: readonly string[], voters: readonly string[]): C
   };
 }
 
-/** State of one life of the process, dropped as a whole by a crash. */
+/** State of one incarnation of the process, dropped as a whole by a crash. */
 export interface Life {
   readonly catalog: Catalog;
   readonly transport: Transport;
@@ -74,7 +74,7 @@ export class SimNode {
     return this.host.name;
   }
 
-  /** @param begin starts the node's own work for this life */
+  /** @param begin starts the node's own work for this incarnation */
   async start(begin: (node: SimNode, life: Life) => void): Promise<void> {
     const { host } = this;
     host.up = true;

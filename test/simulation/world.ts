@@ -191,7 +191,10 @@ function pop(heap: Event[]): void {
   heap[at] = last;
 }
 
-/** A machine with its clock. Each life ends with a crash, after which its callbacks never run. */
+/**
+ * A machine with its clock. Each incarnation ends with a crash, after which its callbacks never
+ * run.
+ */
 export class Host {
   readonly world: World;
   readonly name: string;
@@ -209,7 +212,7 @@ export class Host {
     this.wallOffset = world.chance.between(-1, 1) * world.faults.skewMs;
   }
 
-  /** Runs the callback in this life, or later if the host is stopped. */
+  /** Runs the callback in this incarnation, or later if the host is stopped. */
   later(trueMs: number, run: () => void): { cancel(): void } {
     const { life } = this;
     const fire = () => {
@@ -354,7 +357,7 @@ export class Network {
         const { life } = host;
         const finish = (settleIt: () => void) => {
           timer.cancel();
-          // The caller may be dead. An earlier life never gets the answer.
+          // The caller may be dead. An earlier incarnation never gets the response.
           if (host.life === life) settleIt();
         };
         this.#carry(self, to, (there) => {

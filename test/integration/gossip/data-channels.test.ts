@@ -1,4 +1,4 @@
-/** Chunks sent over lanes between the disks of nodes, with real threads, TLS and files. */
+/** Chunks sent over data channels between the disks of nodes, with real threads, TLS and files. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { open, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -46,7 +46,7 @@ async function expectBytes(node: SwarmNode, artifactId: string, bytes: Uint8Arra
 const streamed = (net: SwarmNet): number =>
   [...net.nodes.values()].reduce((sum, { sentBytes }) => sum + sentBytes, 0);
 
-/** The first artifact opens the lanes. Until then chunks travel over the transport. */
+/** The first artifact opens the data channels. Until then chunks travel over the transport. */
 async function openLanes(net: SwarmNet, from: SwarmNode, to: readonly SwarmNode[]): Promise<void> {
   let made = 0;
   await waitFor(async () => {
@@ -57,7 +57,7 @@ async function openLanes(net: SwarmNet, from: SwarmNode, to: readonly SwarmNode[
   });
 }
 
-describe("lanes", () => {
+describe("data channels", () => {
   it("carry an artifact to several nodes; the members' connections only carry small messages", () =>
     withNet(async (net) => {
       const ids = ["a", "b", "c", "d"];
@@ -65,7 +65,7 @@ describe("lanes", () => {
       const [builder, ...others] = opened;
       if (builder === undefined) throw new Error("no builder");
       await openLanes(net, builder, others);
-      // One lane per pair, because each node has chunks that the others need.
+      // One data channel per pair, because each node has chunks that the others need.
       const before = streamed(net);
       const bytes = Buffer.concat([
         randomBytes(24 * MIB + 17),
@@ -96,13 +96,13 @@ describe("lanes", () => {
       expect(received).toBeLessThanOrEqual(CHUNK_SIZE_BYTES);
     }));
 
-  it("a peer with a damaged file is no longer asked, and the chunks come from others", () =>
+  it("a peer with a damaged file gets no more requests, and the chunks come from others", () =>
     withNet(async (net) => {
       const enter = (id: string) => net.open(id, { lanes: lanesOf() });
       const [good, bad, taker] = [await enter("good"), await enter("bad"), await enter("taker")];
       await openLanes(net, bad, [taker]);
       let made = 0;
-      // All chunks of an artifact may come from the good peer before the other one has answered.
+      // All chunks of an artifact may come from the good peer before the other one has responded.
       await waitFor(async () => {
         const id = `rfs-${++made}`;
         const bytes = randomBytes(4 * MIB);
@@ -117,7 +117,7 @@ describe("lanes", () => {
       });
     }));
 
-  it("chunks travel over the transport when no lane can be opened", () =>
+  it("chunks travel over the transport when no data channel can be opened", () =>
     withNet(async (net) => {
       const taken = lanesOf();
       const { port = 0 } = (await taken.invite("peer-x")) ?? {};
@@ -131,7 +131,7 @@ describe("lanes", () => {
     }));
 });
 
-describe("lanes whose thread dies during a transfer", () => {
+describe("data channels whose thread dies during a transfer", () => {
   it("leave the remaining chunks to the transport", () =>
     withNet(async (net) => {
       const dying = join(net.root, "dying.mjs");
@@ -146,14 +146,14 @@ describe("lanes whose thread dies during a transfer", () => {
     }));
 });
 
-describe("an invitation to a lane", () => {
+describe("an invitation to a data channel", () => {
   const sinkOf = async (lanes: Lanes, root: string) => {
     const manifest = manifestOf(randomBytes(CHUNK_SIZE_BYTES));
     await writeFile(`${root}/sink`, "");
     return lanes.open(`${root}/sink`, manifest);
   };
 
-  it("admits the owner of its key once; others get no answer, and removed members are cut off", () =>
+  it("admits the owner of its key once; others get no response; removed members are cut off", () =>
     withFolder(async (root) => {
       const [host, guest] = [lanesOf(), lanesOf()];
       try {
@@ -188,7 +188,7 @@ describe("an invitation to a lane", () => {
       }
     }));
 
-  it("is required: a stranger's handshake fails", async () => {
+  it("is required: an uninvited peer's handshake fails", async () => {
     const host = lanesOf();
     try {
       const { port = 0 } = (await host.invite("peer-guest")) ?? {};

@@ -9,7 +9,7 @@ afterEach(async () => {
   for (const close of closers.splice(0)) close();
 });
 
-test("a small request and its answer are one message each, without opening a window", async () => {
+test("a small request and its response are one message each, and open no window", async () => {
   const [one, two] = [await world.peer(), await world.peer()];
   const { address, there, back, close } = await cable(two);
   closers.push(close);

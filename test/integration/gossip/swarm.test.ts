@@ -72,7 +72,7 @@ describe("the swarm", () => {
       expect(countOf(net, "b")).toEqual(before);
     }));
 
-  it("asks no node for an artifact without digest or size, and lists what is missing", () =>
+  it("sends no request for an artifact without digest or size, and lists what is missing", () =>
     withNet(async (net) => {
       const [builder, other] = await openAll(net, ["a", "b"]);
       if (builder === undefined || other === undefined) throw new Error("no nodes");
@@ -128,7 +128,7 @@ describe("the swarm", () => {
       expect(view?.nodes.find(({ node_id }) => node_id === "b")?.reused_chunks).toBe(93);
     }));
 
-  it("stops asking a peer that sends wrong chunks, and gets them from others", () =>
+  it("stops fetching from a peer that sends wrong chunks, and gets them from others", () =>
     withNet(async (net) => {
       const [good, bad, taker] = await openAll(net, ["good", "bad", "taker"]);
       if (good === undefined || bad === undefined || taker === undefined) throw new Error("none");

@@ -59,7 +59,7 @@ test("a folder that was moved on its host continues as the same node", async () 
   expect(asked).toEqual([folder]);
   expect(doubts).toEqual([]);
   expect(await markOf()).toBe("new");
-  // A restored folder at the old place no longer owns the key.
+  // A restored folder at the old path no longer owns the key.
   await rm(folder, { recursive: true });
   expect((await openIdentity(to)).equals(key)).toBe(true);
   await mkdir(folder);

@@ -57,7 +57,7 @@ test("an idle connection stays open", async () => {
   expect([...limits.values()].filter((ms) => ms !== 0)).toEqual([]);
 });
 
-test("a member that was declared dead is dialled again, and asked on the new connection", async () => {
+test("a member that was declared dead is dialled again, and the new connection is used", async () => {
   const [one, two] = [await world.peer(), await world.peer()];
   echo(one);
   echo(two);

@@ -66,7 +66,7 @@ test("the receiver refuses a request over the limit, and serves others as before
   expect(text(await two.request(one.peerId, "feed", bytes("on"), SOON))).toBe("on");
 });
 
-test("an unreadable answer is counted and kept by the node that asked", async () => {
+test("an unreadable response is counted and kept by the requesting node", async () => {
   const { one, two } = await setUp();
   one.handle("refs", () => Promise.resolve(bytes("[]")));
   const read = (answer: Uint8Array) => decodeJson(z.object({}), answer, "the answer");

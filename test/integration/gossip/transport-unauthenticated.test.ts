@@ -5,7 +5,7 @@ const world = new PeerWorld();
 afterEach(() => world.end());
 const SOON = { timeoutMs: 10_000 };
 
-test("a stranger can only join, and only while strangers are admitted", async () => {
+test("an unauthenticated peer can only join, and only while such peers are admitted", async () => {
   const member = await world.peer({ admitStrangers: () => true });
   const stranger = await world.peer();
   member.setMembers(addressBook([member]), new Map());
@@ -18,7 +18,7 @@ test("a stranger can only join, and only while strangers are admitted", async ()
   });
 });
 
-test("a stranger is disconnected when none are admitted", async () => {
+test("an unauthenticated peer is disconnected when none are admitted", async () => {
   const member = await world.peer();
   const stranger = await world.peer();
   member.setMembers(addressBook([member]), new Map());
@@ -29,7 +29,7 @@ test("a stranger is disconnected when none are admitted", async () => {
   expect(member.connections()).toEqual([]);
 });
 
-test("a removed peer is told so, and can ask to join again", async () => {
+test("a removed peer learns of its removal, and can request to join again", async () => {
   const member = await world.peer();
   const gone = await world.peer();
   member.handle("join", (_from, body) => Promise.resolve(body));
@@ -60,7 +60,7 @@ test("a removed member is disconnected, and its messages are ignored", async () 
   expect(heard).toEqual(["from inside"]);
 });
 
-test("a stranger that is joining stays connected when another one is admitted", async () => {
+test("a peer that is joining stays connected when another one is admitted", async () => {
   const member = await world.peer({ admitStrangers: () => true });
   const [first, second] = [await world.peer(), await world.peer()];
   member.setMembers(addressBook([member]), new Map());
@@ -82,7 +82,7 @@ test("a stranger that is joining stays connected when another one is admitted", 
   expect(await outcome).toBe("me too");
 });
 
-test("a stranger that becomes a member can send large requests on its open streams", async () => {
+test("a peer that becomes a member can send large requests on its open streams", async () => {
   const member = await world.peer({ admitStrangers: () => true });
   const joiner = await world.peer();
   const third = await world.peer();
@@ -97,7 +97,7 @@ test("a stranger that becomes a member can send large requests on its open strea
   expect((await joiner.request(member.peerId, "ask", large, SOON)).length).toBe(large.length);
 });
 
-test("at most sixteen strangers are connected at once", async () => {
+test("at most sixteen unauthenticated peers are connected at once", async () => {
   const member = await world.peer({ admitStrangers: () => true });
   member.setMembers(addressBook([member]), new Map());
   const strangers = await Promise.all(Array.from({ length: 20 }, () => world.peer()));
@@ -106,7 +106,7 @@ test("at most sixteen strangers are connected at once", async () => {
   expect(member.connections().length).toBe(16);
 });
 
-test("a peer with another network key is told so, and so is the node that it called", async () => {
+test("both sides report it when a peer has another network key", async () => {
   const member = await world.peer({ admitStrangers: () => true });
   const foreign = await world.peer({ presharedKey: "cd".repeat(32) });
   member.setMembers(addressBook([member]), new Map());

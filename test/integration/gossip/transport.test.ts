@@ -101,7 +101,7 @@ test("a handler that throws on a message does not stop the node", async () => {
   expect(text(await one.request(two.peerId, "ask", bytes("alive"), SOON))).toBe("alive");
 });
 
-test("many concurrent requests in both directions each get their own answer", async () => {
+test("many concurrent requests in both directions each get their own response", async () => {
   const [one, two] = await pair();
   echo(one);
   echo(two);
@@ -113,7 +113,7 @@ test("many concurrent requests in both directions each get their own answer", as
   expect(back).toEqual(asked);
 });
 
-test("fifty answers of one mebibyte arrive completely", async () => {
+test("fifty responses of one mebibyte arrive completely", async () => {
   const [one, two] = await pair();
   two.handle("swarm", (_from, body) => Promise.resolve(new Uint8Array(1 << 20).fill(body[0] ?? 0)));
   const answers = await Promise.all(
@@ -133,7 +133,7 @@ test("a request to the node itself does not use the network", async () => {
   expect(text(await alone.request(alone.peerId, "ask", bytes("me"), SOON))).toBe("me");
 });
 
-test("an error of the handler is thrown at the asking side with code and meta", async () => {
+test("an error of the handler is thrown at the requesting side with code and meta", async () => {
   const [one, two] = await pair();
   two.handle("ask", () =>
     Promise.reject(new AppError("fenced", "a later leader is here", { meta: { epoch: 7 } })),
@@ -145,7 +145,7 @@ test("an error of the handler is thrown at the asking side with code and meta", 
   });
 });
 
-test("a request times out if its handler never answers", async () => {
+test("a request times out if its handler never responds", async () => {
   const [one, two] = await pair();
   two.handle("ask", () => new Promise(() => undefined));
   await expect(one.request(two.peerId, "ask", bytes(""), { timeoutMs: 200 })).rejects.toMatchObject(
@@ -163,7 +163,7 @@ test("a request over the frame limit is refused, and the stream stays open", asy
   expect(text(await one.request(two.peerId, "ask", bytes("small"), SOON))).toBe("small");
 });
 
-test("an answer over the frame limit is refused, and the stream stays open", async () => {
+test("a response over the frame limit is refused, and the stream stays open", async () => {
   const [one, two] = await pair();
   two.handle("ask", (_from, body) =>
     Promise.resolve(body.length === 0 ? new Uint8Array(8 * 1024 * 1024 + 1) : body),

@@ -15,7 +15,7 @@ async function openBelow(dir: string): Promise<string[]> {
   return (await Promise.all(targets)).filter((target) => target.startsWith(dir));
 }
 
-it("an upload that finds no room leaves no file", () =>
+it("an upload that finds no disk space leaves no file", () =>
   withFolder(async (dir) => {
     const space = { hold: () => Promise.reject(new AppError("disk_space_low")) };
     const deps = { dir, space, clock: realClock, random: { uuid: randomUUID } };

@@ -49,7 +49,7 @@ it("a template that is updated with large requests", () =>
     expect(await folderBytes(dir)).toBeLessThan(MAX_BYTES);
   }));
 
-it("large answers, which are kept for repeated requests", () =>
+it("large responses, which are kept for repeated requests", () =>
   withFolder(async (dir) => {
     const catalog = await open(dir);
     let store = createIdempotencyStore(catalog, realClock);

@@ -67,7 +67,7 @@ describe("artifacts that cannot be read now", () => {
     ["the manifest is refused", "chunks.bin", looping],
     ["the sidecar is refused (EISDIR)", "rfs-1.json", folder],
     ["another file system covers them", "", coveredByMount],
-  ])("stay in their place and are used again later: %s", (_, name, fault) =>
+  ])("stay where they are and are used again later: %s", (_, name, fault) =>
     withFolder(async (root) => {
       const { digest, dir } = await (await open(root)).publish("rfs-1");
       const { ino } = await stat(join(dir, "rootfs.ext4"));

@@ -23,7 +23,7 @@ const late: Disaster = (sim, node) => {
   node.machine.unreadableUntil = sim.world.now + sim.world.chance.between(500, 8_000);
 };
 
-/** The same while the daemon runs. */
+/** The disk with the snapshots is unreadable for a while as the daemon runs. */
 const unreadable: Disaster = (sim, node) => {
   node.machine.unreadableUntil = sim.world.now + sim.world.chance.between(50, 5_000);
 };

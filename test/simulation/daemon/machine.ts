@@ -85,8 +85,8 @@ export class Machine {
   }
 
   /**
-   * Waits as long as an effect on the host takes. Calls from an earlier life of the daemon never
-   * return.
+   * Waits as long as an effect on the host takes. Calls from an earlier incarnation of the daemon
+   * never return.
    * @throws Error if the disk is full, or the seed has drawn a failure
    */
   async takes(lowMs: number, highMs: number, options: { signal?: AbortSignal } = {}) {
@@ -149,7 +149,7 @@ export class Machine {
     this.dirs.set(dir, snapshot);
   }
 
-  /** Power loss. Unlike the end of a daemon, this ends the VMs. */
+  /** Power loss. Unlike the exit of a daemon, this stops the VMs. */
   powerOff(): void {
     this.vms.clear();
     this.boot();

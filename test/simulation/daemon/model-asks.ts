@@ -1,4 +1,4 @@
-/** Shared by the commands of a sequence: requests to the cluster, and their allowed answers. */
+/** Shared by the commands of a sequence: requests to the cluster, and their allowed responses. */
 import type { ErrorCode, RedoRequest } from "../../../src/domain/index.ts";
 import type { Cluster, Outcome, State } from "./model.ts";
 
@@ -36,7 +36,7 @@ export const idsOf = ({ templates, snapshots }: State): string[] => [
 export const codeOf = (outcome: Outcome<unknown> | undefined): ErrorCode | "ok" =>
   outcome !== undefined && "code" in outcome ? outcome.code : "ok";
 
-/** @throws Error for any other answer */
+/** @throws Error for any other response */
 export function expectCode(
   what: string,
   outcome: Outcome<unknown> | undefined,
@@ -47,7 +47,7 @@ export function expectCode(
   return code === "ok";
 }
 
-/** @throws Error unless the answer is a value */
+/** @throws Error unless the response is a value */
 export function valueOf<T>(what: string, outcome: Outcome<T> | undefined): T {
   if (outcome === undefined || "code" in outcome) {
     throw new Error(`${what}: ${codeOf(outcome)}, not ok`);

@@ -203,7 +203,10 @@ function begin({ state, cluster, node, choice: { first, second } }: Input): Unde
   return possible[second % possible.length]?.[1]();
 }
 
-/** Starts any operation, and kills the asked node, the sandbox's node or the leader during it. */
+/**
+ * Starts any operation, and kills the node that got the request, the sandbox's node or the leader
+ * during it.
+ */
 export const crashDuring: Act = async (input) => {
   const { state, cluster, node, choice } = input;
   const { first, second } = choice;

@@ -38,7 +38,7 @@ export interface SnapshotState {
   /** Its sandbox, and the node that has its files. */
   readonly of: string;
   readonly node: string;
-  /** Interrupted by the end of a daemon, or its node was removed. It can only be deleted. */
+  /** Interrupted by the exit of a daemon, or its node was removed. It can only be deleted. */
   readonly failed: boolean;
 }
 
@@ -178,13 +178,16 @@ export class Cluster {
     }
   }
 
-  /** Runs the world until the call has answered. @throws Error without an answer, or on a fault */
+  /** Runs the world until the call has returned. @throws Error without a response, or on a fault */
   async answer<T>(call: Promise<T>): Promise<Outcome<T>> {
     const [outcome] = await this.atOnce(0, [() => call]);
     return outcome as Outcome<T>;
   }
 
-  /** The same for several calls, each started this many milliseconds after the previous one. */
+  /**
+   * Runs the world until several calls have returned, each started this many milliseconds after the
+   * previous one.
+   */
   async atOnce<T>(gapMs: number, calls: readonly (() => Promise<T>)[]): Promise<Outcome<T>[]> {
     const outcomes: Outcome<T>[] = [];
     let fault: unknown;
@@ -225,8 +228,8 @@ export class Cluster {
   }
 
   /**
-   * Settles updates that were never answered: voters read what they have accepted, without being
-   * told whether it was chosen.
+   * Settles updates that never got a response: voters read what they have accepted, without being
+   * notified whether it was chosen.
    */
   async decided(): Promise<void> {
     await this.until("everything is decided", () => this.nodes.every(hasLearned));
@@ -346,6 +349,6 @@ function hasLearned({ disk, daemon }: DaemonNode): boolean {
   return true;
 }
 
-/** A snapshot that was interrupted by a daemon's end is FAILED until it is deleted. */
+/** A snapshot that was interrupted by a daemon's exit is FAILED until it is deleted. */
 const isCutOff = ({ kind, status }: TemplateRecord): boolean =>
   kind === "snapshot" && status === "FAILED";

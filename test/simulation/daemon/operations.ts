@@ -75,7 +75,7 @@ function countDeath(sim: Simulation, name: string): void {
   }
 }
 
-/** The end of a daemon leaves its VMs running; the end of a host does not. */
+/** The exit of a daemon leaves its VMs running; the crash of a host does not. */
 export function die(sim: Simulation, node: DaemonNode, isPower: boolean): void {
   countDeath(sim, node.name);
   drawnOf(sim).truth.troubled(node.name);
@@ -190,7 +190,7 @@ const run: Ask = async (asking) => {
   sim.world.count("sandboxes started");
 };
 
-/** Any node may be asked for the sandboxes of its own. */
+/** Any node may get requests for its own sandboxes. */
 const pause: Ask = async ({ sim, commands, context, node }) => {
   const running = sandboxesOf(node).filter(({ status }) => status === "RUNNING");
   if (running.length === 0) return;
@@ -232,7 +232,7 @@ const snapshot: Ask = async (asking) => {
   if (sandboxId === undefined) return;
   const id = repeats ? again.id : context.requestId;
   const request = { sandboxId, id, snapshot: repeats ? again.snapshot : "" };
-  // Recorded before the answer, because two nodes may get the same request at once.
+  // Recorded before the response, because two nodes may get the same request at once.
   if (!repeats) drawn.requests.unshift(request);
   const done = await commands.createSnapshot(sandboxId, { request_id: id }, context);
   // After a deletion its operations are forgotten, and the same id may be used again.
@@ -298,14 +298,14 @@ const ASKED: readonly (readonly [weight: number, ask: Ask])[] = [
 const NAMES_OF = new Map(ASKED.map(([, ask]) => [ask, ask.name]));
 const WEIGHTS = ASKED.flatMap(([weight, ask]) => Array.from({ length: weight }, () => ask));
 
-/** Every refusal has a reason that lets the caller react. */
+/** Every error response has a reason that lets the caller react. */
 function judge(sim: Simulation, error: unknown): void {
   if (isAppError(error) && error.code !== "internal") {
     sim.world.count(`refused: ${error.code}`);
     return;
   }
   const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
-  // A host with a full or broken disk answers with its own error.
+  // A host with a full or broken disk responds with its own error.
   if (/ENOSPC|EIO/.test(text)) return sim.world.count("refused: disk");
   sim.fail(`an operation failed with ${text}`);
 }

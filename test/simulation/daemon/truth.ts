@@ -17,7 +17,7 @@ import type { World } from "../world.ts";
 import type { DaemonNode } from "./daemon-node.ts";
 import type { BuildUnderWay } from "./images.ts";
 
-/** A node that was believed dead this recently may not have been asked. */
+/** A node that was believed dead this recently may not have been queried. */
 const AWAY_MS = 20_000;
 /** A host that has just resumed learns within this time that its leadership is over. */
 const WOKEN_MS = 1_500;
@@ -138,7 +138,7 @@ export class Truth {
     );
   }
 
-  /** Checks that a ref outlives its snapshot only if its node could not be asked. */
+  /** Checks that a ref outlives its snapshot only if its node could not be queried. */
   #onDeleted(id: string): void {
     this.#world.count("deletions");
     const away = new Set(this.#nodes().flatMap((node) => (this.isAway(node) ? [node.name] : [])));

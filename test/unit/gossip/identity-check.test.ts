@@ -3,7 +3,7 @@ import { heldUntilProven } from "../../../src/gossip/identity-check.ts";
 import type { OpenedRegisters } from "../../../src/gossip/registers/registers.ts";
 import { MemberNet } from "../../support/members.ts";
 
-test("a node that may be a copy neither votes nor writes until a member has answered", async () => {
+test("a node that may be a copy neither votes nor writes until a member responds", async () => {
   const net = new MemberNet();
   const { cluster } = await net.found("a");
   let isProven = false;

@@ -26,7 +26,7 @@ const write = async (count: number, more: { actor?: string } = {}) => {
 };
 
 describe("a cut", () => {
-  it("at the end shows against a head that others have noted", async () => {
+  it("at the end shows against a head that others have recorded", async () => {
     await write(5);
     const head = (await audit.head())!;
     expect(await audit.verify([head])).toMatchObject({ intact: true, rows: 5 });

@@ -48,7 +48,7 @@ describe("catalog", () => {
     await expect(openOver(database)).rejects.toMatchObject({ code: "catalog_too_new" });
   });
 
-  it("sets aside unreadable rows with their bytes, and opens", async () => {
+  it("quarantines unreadable rows with their bytes, and opens", async () => {
     const database = memoryDatabase();
     const first = await openOver(database);
     await first.merge([templateEntry("good", 1), templateEntry("bad", 1)]);

@@ -12,7 +12,7 @@ async function setUp() {
 }
 
 describe("idempotency store", () => {
-  it("repeats the answer to the same request, and refuses another one", async () => {
+  it("replays the response to the same request, and refuses a different request", async () => {
     const { catalog, clock } = await setUp();
     const store = createIdempotencyStore(catalog, clock);
     expect(await store.begin("key\n1", "h")).toEqual({ state: "new" });
@@ -48,7 +48,7 @@ describe("idempotency store", () => {
     expect(await next.begin("k", "h")).toEqual({ state: "new" });
   });
 
-  it("stores large answers again after the catalog could not be read once", async () => {
+  it("stores large responses again after the catalog could not be read once", async () => {
     const { catalog, clock } = await setUp();
     const table = catalog.table("idempotency");
     vi.spyOn(catalog, "table").mockReturnValue(table);
@@ -64,7 +64,7 @@ describe("idempotency store", () => {
     expect(await store.begin("second", "h")).toEqual({ state: "replay", answer: large });
   });
 
-  it("forgets answers when they expire", async () => {
+  it("forgets responses when they expire", async () => {
     const { catalog, clock } = await setUp();
     const store = createIdempotencyStore(catalog, clock);
     await store.begin("old", "h");

@@ -135,7 +135,7 @@ describe("stored and current status", () => {
     expect(effectiveCompat({ ...moved, compat_status: "STALE" }, down)).toBe("STALE");
     expect(effectiveCompat({ ...moved, compat_status: undefined }, down)).toBe("UNKNOWN");
   });
-  test("if all READY replicas are stale, the refusal lists their nodes in order", () => {
+  test("if all READY replicas are stale, the error lists their nodes in order", () => {
     const all = ["c", "a", "b"].map((id) => ({ ...moved, node_id: id }));
     const refusal = choose([node("b"), node("c"), node("a")], all);
     expect(refusal).toMatchObject({

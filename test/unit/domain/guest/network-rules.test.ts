@@ -15,7 +15,7 @@ describe("a network rule", () => {
   test.each([
     ...["quatsch !!", "10.0.0.0/33", "999.1.1.1", "10.0.0", "010.0.0.1", "10.0.0.0/", "", "::/129"],
     ...["10.0.0.0/8/8", "10.0.0.0/-1", "10.0.0.1-9", "fe80::1%eth0", "http://example.com", "[::1]"],
-  ])("%j is none, and is refused with its field", (rule) => {
+  ])("%j is invalid, and is refused with its field", (rule) => {
     const problems = networkProblems({ deny_out: ["10.0.0.1", rule], allow_out: [rule] });
     expect(problems.map(({ pointer }) => pointer)).toEqual([
       "/cube_network_config/allow_out/0",
@@ -39,7 +39,7 @@ describe("a network rule", () => {
 });
 
 describe("a guest's network", () => {
-  test("has no rules without any denial, and none that are stored but are no rules", () => {
+  test("has no rules without any denial, and leaves out invalid stored rules", () => {
     expect(guestNetworkOf({ allow_out: ["10.0.0.1"] })).toEqual({ isolated: false });
     expect(guestNetworkOf({ deny_out: ["quatsch !!"] })).toEqual({ isolated: false });
   });

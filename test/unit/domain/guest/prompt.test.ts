@@ -1,4 +1,4 @@
-/** Commands of images that end at once when nobody types. */
+/** Commands of images that exit at once when nobody types. */
 import { expect, test } from "vitest";
 import { isPrompt } from "../../../../src/domain/index.ts";
 

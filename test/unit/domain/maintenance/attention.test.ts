@@ -81,7 +81,7 @@ describe("failed builds", () => {
   });
 });
 
-describe("other conditions", () => {
+describe("other problems", () => {
   test("stale snapshots are not counted as templates, and cannot be rebuilt", () => {
     const rest = { stale_replicas: 2, affected_nodes: 1, missing_replicas: 0, unknown_replicas: 0 };
     const found = compatAttention(

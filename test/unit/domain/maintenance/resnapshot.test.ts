@@ -1,4 +1,4 @@
-/** Tests the rules for renewing stale replicas: their order, and how each one ends. */
+/** Tests the rules for rebuilding stale replicas: their order, and how each one ends. */
 import { describe, expect, test } from "vitest";
 import {
   RESNAPSHOT_ASK_MS,
@@ -136,7 +136,7 @@ describe("the next replica", () => {
   });
 });
 
-describe("a renewal", () => {
+describe("a rebuild", () => {
   test("waits while its redo runs, or another job works on the template", () => {
     const own = world({ jobs: [redo({ status: "RUNNING" })] });
     expect(step(own, running)).toEqual({ step: "wait", ms: 3_600_000 });

@@ -95,7 +95,7 @@ describe("receivers of a delivery, and the node that carries it out", () => {
   });
 });
 
-describe("refusals before anything is copied", () => {
+describe("errors before anything is copied", () => {
   it.each([
     ["a template", { snapshot: aSnapshot("t", { kind: "template" }) }, "snapshot_not_found"],
     ["one that is gone", { snapshot: undefined }, "snapshot_not_found"],

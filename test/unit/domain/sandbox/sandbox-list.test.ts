@@ -13,7 +13,7 @@ const random = {
 };
 
 describe("a new sandbox's id", () => {
-  it("tells its node among the members, and fits into a host name", () => {
+  it("identifies its node among the members, and fits into a host name", () => {
     const nodes = Array.from({ length: 200 }, (_, index) => `host-${index}.example`);
     for (const node of nodes) {
       const id = newSandboxId(random, node);

@@ -39,7 +39,7 @@ describe("the command of a template", () => {
     expect(guestOf({ request })).toMatchObject({ command: ["sh"], args: [], user: "app" });
   });
 
-  test("keeps user and arguments of a former release when it is made again", () => {
+  test("keeps user and arguments of a legacy release when it is made again", () => {
     const request = { ...input.request, container_overrides: { command: ["sh"] } };
     const made = generateCreateRequest({ ...input, request, isFormer: true });
     expect(guestSpecOf(made)).toMatchObject({ command: ["sh"], args: ["--all"] });

@@ -17,7 +17,7 @@ it("refuses builds from steps until all nodes are upgraded, and names the others
   expect(() => assertAllReadBuilds(upgraded)).not.toThrow();
 });
 
-it("gives a probe the former default path only beside nodes that would insert it", () => {
+it("gives a probe the legacy default path only beside nodes that would insert it", () => {
   const request = createFromImageSchema.parse({
     source_image_ref: "web",
     writable_layer_size: "1Gi",

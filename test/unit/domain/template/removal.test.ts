@@ -118,7 +118,7 @@ describe("data that exists on one node only and cannot be made again", () => {
     expect(idsOf({ ...held, "rfs-new": ["a", "b"] })).toEqual(["committed", "old-import"]);
   });
 
-  test("is listed in the refusal, with what to do", () => {
+  test("is listed in the error, with what to do", () => {
     expect(() => assertNothingLost("a", [])).not.toThrow();
     const copies = Array.from({ length: 21 }, (_, index) => ({
       kind: "snapshot" as const,

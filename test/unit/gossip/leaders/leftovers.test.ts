@@ -1,4 +1,4 @@
-/** Tests which records the cluster's chores drop and which they keep. */
+/** Tests which records the cluster's maintenance drops and which it keeps. */
 import { expect, test } from "vitest";
 import {
   CLUSTER,

@@ -64,7 +64,7 @@ test("a node that others cannot reach refuses to create a token, and says what t
   });
 });
 
-test("a removed node is told so at its next hello, and can join again with a token", async () => {
+test("a removed node learns of it at its next hello, and can rejoin with a token", async () => {
   const { host, first, token, config, run } = await setUp(2);
   const b = host("b");
   await run(b.admission.join(token, b.self));

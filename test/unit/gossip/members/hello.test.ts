@@ -98,7 +98,7 @@ test("two daemons that replace each other's connection are found", async () => {
   expect(heard).toEqual([undefined, undefined, "identity_copied", "identity_copied"]);
 });
 
-test("two connections to one daemon cost one question each, and one connection none", async () => {
+test("two connections to one daemon cost one request each, and one connection none", async () => {
   const { net, b, connected } = setUp();
   expect(await b.say()).toBe("well");
   expect(net.messages).toBe(2);
@@ -118,7 +118,7 @@ test("a second daemon with the same identity learns at once that it came second"
   expect(heard).toEqual([undefined, "identity_copied", "identity_copied", undefined]);
 });
 
-test("a copy that passed while the original did not answer is found at its next hello", async () => {
+test("a copy that passed while the original was silent is found at its next hello", async () => {
   const { net, start } = setUp();
   const copy = await start("copy");
   net.down.add("pb");
@@ -135,7 +135,7 @@ test("the daemon that started first stays, whatever its connection and the wall 
   expect([await b.say(), await copy.say()]).toEqual(["conflict", "newcomer"]);
 });
 
-test("neither daemon has to exit while answers are too slow to tell which came first", async () => {
+test("neither daemon has to exit while slow responses hide which came first", async () => {
   const { net, b, start } = setUp();
   const copy = await start("copy");
   net.delayMs = () => 900;
@@ -144,7 +144,7 @@ test("neither daemon has to exit while answers are too slow to tell which came f
   expect([await b.say(), await copy.say()]).toEqual(["conflict", "newcomer"]);
 });
 
-test("a daemon in doubt does not displace one that started later", async () => {
+test("a daemon with an unverified identity does not displace one that started later", async () => {
   const { start, connected } = setUp();
   connected.pop();
   const moved = await start("moved", { isInDoubt: true });

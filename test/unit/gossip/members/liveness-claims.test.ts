@@ -14,7 +14,8 @@ const encode = (body: object) => new TextEncoder().encode(JSON.stringify({ v: 1,
 const decode = (body: Uint8Array) => JSON.parse(new TextDecoder().decode(body)) as Message;
 
 /**
- * `n0` runs the real detector. `n1` and the others answer every probe and record what they receive.
+ * `n0` runs the real detector. `n1` and the others respond to every probe and record what they
+ * receive.
  */
 async function detector(size: number) {
   const net = new Net();
@@ -86,7 +87,7 @@ test("an accused node refutes with a higher incarnation, and publishes that at o
   const after = await incarnation();
   expect(after).toBe(before + 5);
   expect(news).toContainEqual({ node: "n0", state: "alive", incarnation: after, origin: "n0" });
-  // Claims that are already refuted, or say that the node is alive, need no answer.
+  // Claims that are already refuted, or say that the node is alive, need no response.
   await say("n2", "n0", "dead", before);
   await say("n2", "n0", "alive", after);
   expect(await incarnation()).toBe(after);
@@ -103,7 +104,7 @@ test("a claim with an impossible incarnation is ignored", async () => {
   expect(liveness.stateOf("n2")).toBe("alive");
 });
 
-test("a refutation survives a restart: the next life has a higher incarnation", async () => {
+test("a refutation survives a restart: the next start has a higher incarnation", async () => {
   const { net, say, incarnation, liveness, make } = await detector(4);
   await net.line.run(100);
   await say("n1", "n0", "dead", 41);
@@ -193,7 +194,7 @@ test("a node that slept during a probe accuses nobody because of it", async () =
   const isAsked = () => probed.slice(before).some(({ message }) => message.target === "n1");
   for (let ms = 0; ms < 10_000 && !isAsked(); ms++) await net.line.run(1);
   expect(isAsked()).toBe(true);
-  // The helpers were asked, but their answers are lost while the node sleeps.
+  // The helpers got the requests, but their responses are lost while the node sleeps.
   deps.clock.frozen = true;
   net.down.add("pn0");
   await net.line.run(30_000);

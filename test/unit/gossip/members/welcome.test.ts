@@ -53,7 +53,7 @@ function setUp(peers: readonly string[], isProven = true, first: Record<string, 
   return { line, warnings, answers, asked, welcome, copies, identity };
 }
 
-test("peers that connected before the start are asked at once, then a random one in each round", async () => {
+test("the start sends a hello to all connected peers, and each round to a random one", async () => {
   const { line, asked, welcome } = setUp(["a", "b", "c"]);
   expect(asked.splice(0)).toEqual(["a", "b", "c"]);
   await line.run(2 * ROUND_MS + 2_000);
@@ -61,7 +61,7 @@ test("peers that connected before the start are asked at once, then a random one
   welcome.stop();
 });
 
-test("a peer with a problem is asked in each round until the problem is gone", async () => {
+test("a peer with a problem gets a hello in each round until the problem is gone", async () => {
   const { line, warnings, answers, asked, welcome } = setUp(["a", "b", "c"]);
   await line.run(1);
   asked.length = 0;
@@ -79,7 +79,7 @@ test("a peer with a problem is asked in each round until the problem is gone", a
   welcome.stop();
 });
 
-test("a node that may run twice asks all peers at once until one answers", async () => {
+test("a node that may run twice sends hellos to all peers until one responds", async () => {
   const away = new AppError("peer_unreachable");
   const set = setUp(["a", "b"], false, { a: away, b: away });
   const { line, answers, asked, welcome, copies, identity } = set;
@@ -96,7 +96,7 @@ test("a node that may run twice asks all peers at once until one answers", async
   welcome.stop();
 });
 
-test("of two daemons with one identity, the one at a new place stops", async () => {
+test("of two daemons with one identity, the one at a new location stops", async () => {
   const conflict = new AppError("identity_copied", "two", { meta: { newcomer: false } });
   for (const isProven of [true, false]) {
     const { line, welcome, copies } = setUp(["a"], isProven, { a: conflict });

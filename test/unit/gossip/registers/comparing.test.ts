@@ -1,4 +1,6 @@
-/** Tests that other voters learn of a voter's start, by which they tell an older copy of it. */
+/**
+ * Tests that other voters learn of a voter's start, by which they recognise an older copy of it.
+ */
 import { expect, test } from "vitest";
 import type { VoterConfig } from "../../../../src/domain/index.ts";
 import { Comparing } from "../../../../src/gossip/registers/comparing.ts";
@@ -6,7 +8,7 @@ import { VoteGate } from "../../../../src/gossip/registers/gate.ts";
 import { Lives, type Life } from "../../../../src/gossip/registers/incarnations.ts";
 import { MemberNet } from "../../../support/members.ts";
 
-test("a start is told soon to a voter that was met before the start was on the disk", async () => {
+test("a start is soon reported to a voter that was compared before it was durable", async () => {
   const net = new MemberNet();
   const { catalog, clock, log, config } = await net.found("a");
   const voters: VoterConfig = { ...config().voters, nodes: ["a", "b"] };

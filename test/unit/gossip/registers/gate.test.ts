@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { MemberNet } from "../../../support/members.ts";
 
-test("a node that must be compared first votes after another voter has answered", async () => {
+test("a node that must be compared first votes after another voter has responded", async () => {
   const net = new MemberNet();
   const a = await net.found("a");
   const b = await net.join(a, "b");

@@ -7,7 +7,7 @@ const MAX_WAITING = 10_000;
 /** The outbox sends up to four messages at once. Further operations have to wait. */
 const operation = (index: number): WireOperation => ({ k: `template/${index}`, p: [1, "n1"] });
 
-/** Makes an outbox whose voter answers only after `answer` is called. `sent` has the messages. */
+/** Makes an outbox whose voter responds only after `answer` is called. `sent` has the messages. */
 function heldOutbox() {
   const sent: (readonly WireOperation[])[] = [];
   let answer: () => void = () => undefined;

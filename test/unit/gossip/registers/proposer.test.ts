@@ -17,7 +17,7 @@ const unreachable: Answer = async () => {
 const outbid: Answer = async () => ({ ok: false, promised: [9, "n9"] });
 const busy: Answer = async () => undefined;
 
-/** Updates one register at voters that answer as given in `answers`. */
+/** Updates one register at voters that respond as given in `answers`. */
 async function update(answers: Record<string, Answer>, isNew = false) {
   const net = new Net();
   const { clock, random } = hostDeps(net, "n0", voters.nodes);
@@ -72,7 +72,7 @@ test.each([
   expect((error as Error).message).toContain("no answer from n1, n2");
 });
 
-test("a voter that answers but refuses is not listed as silent", async () => {
+test("a voter that responds but refuses is not listed as silent", async () => {
   const error = await update({ n0: agrees, n1: outbid, n2: unreachable });
   expect(error).toMatchObject({ code: "no_quorum", meta: { silent: ["n2"] } });
   const all = await update({ n0: agrees, n1: outbid, n2: busy });
@@ -80,7 +80,7 @@ test("a voter that answers but refuses is not listed as silent", async () => {
   expect((all as Error).message).not.toContain("no answer");
 });
 
-test("a voter that stops answering during an update is named", async () => {
+test("a voter that stops responding during an update is named", async () => {
   let asked = 0;
   const dies: Answer = async (...rest) => (++asked > 2 ? unreachable(...rest) : outbid(...rest));
   const error = await update({ n0: agrees, n1: dies, n2: unreachable });

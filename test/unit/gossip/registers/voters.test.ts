@@ -9,13 +9,13 @@ const NAMES = ["a", "b", "c", "d"];
 const REGISTERS = 20;
 const VALUE = "of-a-record";
 
-// If each voter read every value from every former voter, that would be 80 MB each with 10,000
+// If each voter read every value from every previous voter, that would be 80 MB each with 10,000
 // records.
-test("a voter asks only for values that it lacks, and for each once", async () => {
+test("a voter requests only values that it lacks, and each once", async () => {
   const world = new World(1, { ...NO_FAULTS, skewMs: 20 });
   const network = new Network(world);
   const config = configOf(NAMES, NAMES.slice(0, 3));
-  /** The number of values received in answers, by the node that asked. */
+  /** The number of values received in responses, by the requesting node. */
   const fetched = new Map<string, number>();
   const open = network.transport.bind(network);
   network.transport = (host) => {

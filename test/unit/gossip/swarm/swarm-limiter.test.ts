@@ -37,7 +37,7 @@ function steppedClock() {
 }
 
 describe("the rate limiter", () => {
-  it("keeps to its rate and shares it equally between lanes", async () => {
+  it("keeps to its rate and shares it equally between queues", async () => {
     const { clock, advance } = steppedClock();
     const limiter = new Limiter(clock, 1_000_000);
     const got = new Map<string, number>();

@@ -45,7 +45,7 @@ describe("a first comparison", () => {
     expect(late.replication.counts()).toMatchObject({ entries: { merged: 4_500 } });
   });
 
-  test("asks again for values that did not fit in the answer", async () => {
+  test("requests values again that did not fit in the response", async () => {
     const { net, a } = await pair();
     const ids = Array.from({ length: 12 }, (_, at) => `t${at}`);
     await a.write(...ids.map((id) => bulky(id, 30 * 1024)));
@@ -53,7 +53,7 @@ describe("a first comparison", () => {
     const late = await net.open("late", { rounds: false });
     await late.syncWith("a");
     expect(sameState([a, late])).toBe(true);
-    // Three values fit in one answer of 100 KiB.
+    // Three values fit in one response of 100 KiB.
     expect(late.asked("values").map(({ keys }) => keys.length)).toEqual([12, 9, 6, 3]);
   });
 });
@@ -72,7 +72,7 @@ describe("a later comparison", () => {
     expect(b.replication.isCatchingUp()).toBe(false);
   });
 
-  test("of equal catalogs takes one question", async () => {
+  test("of equal catalogs takes one request", async () => {
     const { a, b } = await pair();
     await a.write(...templates(3));
     await b.syncWith("a");
@@ -82,7 +82,7 @@ describe("a later comparison", () => {
     expect(b.replication.peers()[0]).toMatchObject({ inSync: true, divergedSince: 0 });
   });
 
-  test("asks only for later changes, also after a restart", async () => {
+  test("requests only later changes, also after a restart", async () => {
     const { net, a, b } = await pair();
     await a.write(...templates(50));
     await b.syncWith("a");
@@ -140,7 +140,7 @@ function handlerOf(net: ReplicaNet, name: string) {
   return handler;
 }
 
-/** Replaces the node's answers to one kind of question. */
+/** Replaces the node's responses to one kind of request. */
 function pretend(net: ReplicaNet, name: string, kind: Question["q"], answer: () => object): void {
   const handler = handlerOf(net, name);
   net.hosts
@@ -150,7 +150,7 @@ function pretend(net: ReplicaNet, name: string, kind: Question["q"], answer: () 
     );
 }
 
-describe("a peer that gives invalid answers", () => {
+describe("a peer that gives invalid responses", () => {
   test("ends the comparison when its feed does not advance", async () => {
     const { net, a, b } = await pair();
     await a.write(templateEntry("x", 1));
@@ -206,7 +206,7 @@ describe("a difference that pulling does not resolve", () => {
     expect(whole).toBeLessThanOrEqual(8);
     for (const node of [a, b]) {
       const times = node.questions.filter(({ question }) => question.q === "state");
-      // Each comparison takes two questions. There is one in 16 s, also when both nodes start them.
+      // Each comparison takes two requests. There is one in 16 s, also when both nodes start them.
       expect(times.length).toBeLessThanOrEqual((2 * minutes * 60) / 16 + 4);
       expect(times.length).toBeGreaterThan(minutes);
     }
@@ -275,7 +275,7 @@ describe("a node that joins or returns", () => {
     for (const node of [a, b, back]) expect(idsOf(node, "template")).toEqual(["y"]);
   });
 
-  test("asks one of many members for the changes that it missed, not all of them", async () => {
+  test("requests the changes that it missed from one of many members, not from all", async () => {
     const net = new ReplicaNet();
     net.setMembers(Array.from({ length: 20 }, (_, index) => `n${index}`));
     const nodes: Replica[] = [];

@@ -14,7 +14,7 @@ async function deafPair(options: { rounds: boolean }) {
   const a = await net.open("a", options);
   const b = await net.open("b", options);
   net.deaf.add("pa").add("pb");
-  // Each node asks the other once for its clock.
+  // Each node requests the other's clock once.
   for (let probes = 0; probes < 2; probes++) {
     a.probe(b);
     await net.line.run(3_000);
@@ -30,7 +30,7 @@ async function probeFor(milliseconds: number, net: ReplicaNet, a: Replica, b: Re
   }
 }
 
-test("nodes whose probes show equal states ask no questions", async () => {
+test("nodes whose probes show equal states send no requests", async () => {
   const { net, a, b } = await deafPair({ rounds: true });
   await probeFor(AWHILE, net, a, b);
   expect([...a.questions, ...b.questions]).toEqual([]);

@@ -73,12 +73,12 @@ describe("a tombstone", () => {
     for (const node of [a, b]) expect(await tombstones(node)).toEqual([]);
   });
 
-  test("is kept when a new member joins while the others are being asked", async () => {
+  test("is kept when a new member joins while the others are being queried", async () => {
     const { net, a, b } = await deleted();
     const handlers = net.hosts.get("pb")!.handlers;
     const answer = handlers.get("feed")!;
     handlers.set("feed", async (from, body) => {
-      // There are as many members as before, but one of them was not asked.
+      // There are as many members as before, but one of them was not queried.
       if (Buffer.from(body).includes('"settled"')) net.setMembers(["a", "b", "d"]);
       return answer(from, body);
     });
