@@ -43,7 +43,7 @@ import type { Retention } from "./templates/retention.ts";
 import { submitRedo } from "./templates/redo.ts";
 import type { ClusterRefs } from "./refs/ref-rpc.ts";
 import type { RuntimeRefs } from "./refs/runtime-refs.ts";
-import type { SandboxAsks } from "./sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc } from "./sandboxes/sandbox-rpc.ts";
 import { createSandboxCommands } from "./sandboxes/sandbox-commands.ts";
 import type { Sandboxes } from "./sandboxes/sandboxes.ts";
 import { idOfSandbox, type Snapshots } from "./snapshots/snapshots.ts";
@@ -88,7 +88,7 @@ export interface CommandDeps {
   readonly builds: BuildsWorker;
   readonly replicas: ReplicasWorker;
   readonly sandboxes: Sandboxes;
-  readonly sandboxAsks: SandboxAsks;
+  readonly sandboxRpc: SandboxRpc;
   readonly snapshots: Snapshots;
   readonly volumeService: VolumeService;
   readonly refs: RuntimeRefs;

@@ -2,7 +2,7 @@
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
-import { answerAsks } from "../control/jobs/job-rpc.ts";
+import { serveJobRpc } from "../control/jobs/job-rpc.ts";
 import { readBakePlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
@@ -113,7 +113,7 @@ export function createBuilds(
 ): Work {
   const { config, log, clock, random, metrics } = deps;
   const { catalog, records, facts, jobLog, store, folders, space, keeps, mounts } = state;
-  const { cluster, nodes, leases, asks, diskAsks } = state;
+  const { cluster, nodes, leases, jobRpc, diskRpc } = state;
   const { transport, members } = cluster;
   const isBuilding = (builder: Builder) =>
     isLedBy(
@@ -133,7 +133,7 @@ export function createBuilds(
     clock,
     log: log.child({ module: "gc" }),
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
-    askHolds: (nodeId, { artifact_id, digest }) => diskAsks.holds(nodeId, artifact_id, digest),
+    askHolds: (nodeId, { artifact_id, digest }) => diskRpc.holds(nodeId, artifact_id, digest),
     isBuilding,
     graceMs: config.artifact_grace_ms,
     grace,
@@ -176,9 +176,9 @@ export function createBuilds(
     log: log.child({ module: "builds" }),
     concurrency: config.concurrent_builds,
     onJobEnd: (job) => metrics.jobEnded(job),
-    askCredentials: (job) => asks.credentials(job),
+    askCredentials: (job) => jobRpc.credentials(job),
   });
-  answerAsks({
+  serveJobRpc({
     transport,
     members,
     records,

@@ -230,8 +230,8 @@ function createServices(
   const { config, log, clock, random, metrics } = deps;
   const { catalog, records, hub, jobLog, store, mounts, storage } = state;
   const { provenances, packageLists } = state;
-  const { cluster, membership, nodes, leases, asks, diskAsks, accessTokens, auditTrail } = state;
-  const { sandboxes, sandboxAsks, replicas, refs, clusterRefs, snapshotWork } = runtime;
+  const { cluster, membership, nodes, leases, jobRpc, diskRpc, accessTokens, auditTrail } = state;
+  const { sandboxes, sandboxRpc, replicas, refs, clusterRefs, snapshotWork } = runtime;
   const { members, transport } = cluster;
   const policy = imagePolicy(config);
   const outOfTouch = () => whyOutOfTouch({ cluster, mounts });
@@ -245,7 +245,7 @@ function createServices(
     cleanup,
     clock,
     clusterRefs,
-    diskAsks,
+    diskRpc,
     whyOutOfTouch: outOfTouch,
   });
   const compat = createCompat({
@@ -268,7 +268,7 @@ function createServices(
     storage,
     store,
     sandboxes,
-    sandboxAsks,
+    sandboxRpc,
     clusterRefs,
     collection,
     compat,
@@ -282,7 +282,7 @@ function createServices(
     driver: runtime.driver,
     isolateGuests: isolatesGuests(config),
     rootfsOnly: config.driver === "rootfs",
-    askJobLog: (nodeId, jobId, options) => asks.jobLog(nodeId, jobId, options),
+    askJobLog: (nodeId, jobId, options) => jobRpc.jobLog(nodeId, jobId, options),
     cluster: view,
     caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     swarms: () => cluster.swarm.views(),
@@ -321,7 +321,7 @@ function createServices(
     records,
     nodes,
     sandboxes,
-    sandboxAsks,
+    sandboxRpc,
     clusterRefs,
     deletions,
     clock,
@@ -335,7 +335,7 @@ function createServices(
     store,
     volumeService: runtime.volumeService,
     sandboxes,
-    sandboxAsks,
+    sandboxRpc,
     replicas,
     refs,
     clusterRefs,

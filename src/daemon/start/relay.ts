@@ -23,7 +23,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
         throw error;
       }
     },
-    signerOf: async (signed) => deps.sandboxAsks?.signerOf(signed),
+    signerOf: async (signed) => deps.sandboxRpc?.signerOf(signed),
     nodeOfVolume: (name) => deps.volumeService.nodeOf(name),
     async connect(nodeId) {
       const peer = members.peerOf(nodeId);

@@ -17,7 +17,7 @@ import { createStrangers } from "../runtime/foreign-sandboxes.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import { MemoryRoom } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
-import { createSandboxAsks, type SandboxAsks } from "../control/sandboxes/sandbox-rpc.ts";
+import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
 import { createSandboxes, type Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type VolumeService } from "../control/sandboxes/volume-service.ts";
 import { isolatesGuests } from "./secrets.ts";
@@ -47,7 +47,7 @@ export interface OpenedRuntime extends DriverDeps {
   /** References of this node's sandboxes to templates. */
   readonly refs: RuntimeRefs;
   /** Questions about other nodes' sandboxes. */
-  readonly sandboxAsks: SandboxAsks;
+  readonly sandboxRpc: SandboxRpc;
   readonly volumeService: VolumeService;
   /** The same of all members. */
   readonly clusterRefs: ClusterRefs;
@@ -220,8 +220,8 @@ function createQuestions(
     replicas,
     memory,
   }: Pick<OpenedRuntime, "driver" | "sandboxes" | "replicas"> & { readonly memory: MemoryRoom },
-): Pick<OpenedRuntime, "sandboxAsks" | "volumeService"> {
-  const sandboxAsks = createSandboxAsks({
+): Pick<OpenedRuntime, "sandboxRpc" | "volumeService"> {
+  const sandboxRpc = createSandboxRpc({
     nodes,
     sandboxes,
     transport: cluster.transport,
@@ -236,9 +236,9 @@ function createQuestions(
     driver,
     space,
     others: () => cluster.members.others(),
-    ask: (nodeId) => sandboxAsks.volumes(nodeId),
+    ask: (nodeId) => sandboxRpc.volumes(nodeId),
   });
-  return { sandboxAsks, volumeService };
+  return { sandboxRpc, volumeService };
 }
 
 /** Created after the runtime: snapshots, commits and deliveries of sandboxes need artifacts too. */

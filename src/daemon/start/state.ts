@@ -22,8 +22,8 @@ import {
 import { createAudit, openArtifactStore } from "../../storage/index.ts";
 import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
-import { createAsks, type Asks } from "../control/jobs/job-rpc.ts";
-import { createDiskAsks, type DiskAsks } from "../control/disk/disk-rpc.ts";
+import { createJobRpc, type JobRpc } from "../control/jobs/job-rpc.ts";
+import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
 import { openFormerFiles, type FormerFiles } from "../control/disk/preexisting.ts";
 import { keepingFolders } from "../control/disk/pinned-folders.ts";
 import { createKeeps, keepsNothing, type Keeps } from "../control/disk/pins.ts";
@@ -122,10 +122,10 @@ export interface ClusterState {
   /** By node id: how many of its replicas are ready. */
   readonly coverage: ReturnType<typeof createCoverage>;
   readonly leases: Leases;
-  /** Questions to other members about jobs. */
-  readonly asks: Asks;
-  /** Questions to any member about its disk. */
-  readonly diskAsks: DiskAsks;
+  /** Requests to other members about jobs. */
+  readonly jobRpc: JobRpc;
+  /** Requests to any member about its disk. */
+  readonly diskRpc: DiskRpc;
   /** The disks of all members. */
   readonly storage: StorageView;
   readonly accessTokens: AccessTokens;
@@ -286,11 +286,11 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
   const records = withJobTraces(createRecords(catalog, cluster.registers), deps.tracer);
   const leases = createLeases(leadership, clock, log);
-  const asks = createAsks({ transport, members });
+  const jobRpc = createJobRpc({ transport, members });
   const waste: WasteSource = {
     answer: () => Promise.resolve({ orphans: [], evictions: [] }),
   };
-  const diskAsks = createDiskAsks({
+  const diskRpc = createDiskRpc({
     transport,
     members,
     own: {
@@ -301,8 +301,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       waste: (sweep, remove) => waste.answer(sweep, remove),
     },
   });
-  const storage = createStorageView({ nodes, asks: diskAsks, clock });
-  const origins = createOrigins(deps, { ...host, cluster, diskAsks });
+  const storage = createStorageView({ nodes, diskRpc, clock });
+  const origins = createOrigins(deps, { ...host, cluster, diskRpc });
   const accessTokens = createAccessTokens({ catalog, records, clock, random, log });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
@@ -333,8 +333,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     membership,
     nodes,
     leases,
-    asks,
-    diskAsks,
+    jobRpc,
+    diskRpc,
     storage,
     ...origins,
     accessTokens,
@@ -346,7 +346,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
 /** Creates what knows where artifacts come from, and what is in them. */
 function createOrigins(
   { config, clock, log, metrics, version }: DaemonDeps,
-  { catalog, cluster, diskAsks, membership, store }: HostDeps & Pick<State, "cluster" | "diskAsks">,
+  { catalog, cluster, diskRpc, membership, store }: HostDeps & Pick<State, "cluster" | "diskRpc">,
 ): Pick<State, "provenances" | "packageLists" | "swarm"> {
   const { members, liveness, swarm } = cluster;
   const provenances = createProvenances({
@@ -362,7 +362,7 @@ function createOrigins(
     nodeId: config.node_id,
     catalog,
     store,
-    asks: diskAsks,
+    diskRpc,
     isUp: (nodeId) => liveness.isUp(nodeId),
     log: log.child({ module: "packages" }),
   });

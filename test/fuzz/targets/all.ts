@@ -12,7 +12,7 @@ import { frames, rows, wire } from "./members.ts";
 import { packages } from "./packages.ts";
 import { packets } from "./packets.ts";
 import { page } from "./page.ts";
-import { questions } from "./questions.ts";
+import { messages } from "./messages.ts";
 import { configuration, values } from "./settings.ts";
 import { overlays, snapshots } from "./snapshots.ts";
 import { logs, traces } from "./telemetry.ts";
@@ -30,7 +30,7 @@ export const TARGETS: Readonly<Record<string, Target>> = {
   backup,
   frames,
   wire,
-  questions,
+  messages,
   rows,
   agent,
   drivers,

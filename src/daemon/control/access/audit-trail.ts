@@ -17,39 +17,22 @@ import {
   type AuditRequest,
   type Clock,
 } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Transport } from "../../../gossip/index.ts";
+import type { Transport } from "../../../gossip/index.ts";
 import type { Audit } from "../../../storage/index.ts";
 import { parseReadTo, readToText } from "../jobs/job-log.ts";
-import { askMember } from "../rpc/member-request.ts";
+import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { createWitness, type WitnessDeps } from "./audit-witness.ts";
 import { mergeSlices } from "./audit-merge.ts";
 
 const SEARCH_MS = 5_000;
 /** A long trail takes some seconds. */
 const VERIFY_MS = 120_000;
-/** Rows per answer of a node. Keeps answers below the transport's frame limit. */
+/** Rows per response of a node. Keeps responses below the transport's frame limit. */
 const MAX_ROWS = LIMITS.auditPage;
 const MAX_NOTED = 10_000;
 
 const whole = z.number().int().nonnegative();
-export const questionSchema = z.discriminatedUnion("what", [
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("search"),
-    filter: auditFilterSchema,
-    before: whole.optional(),
-    after: whole.optional(),
-    limit: whole.max(MAX_ROWS),
-  }),
-  z.looseObject({ v: z.literal(1), what: z.literal("noted"), node_id: z.string() }),
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("verify"),
-    noted: z.array(auditHeadSchema).max(MAX_NOTED),
-  }),
-]);
-type Question = z.infer<typeof questionSchema>;
-
 const rowSchema = z.looseObject({
   sequence: whole,
   at: z.string(),
@@ -60,14 +43,40 @@ const rowSchema = z.looseObject({
   request_id: z.string(),
   details: z.record(z.string(), z.unknown()).optional(),
 });
-const sliceSchema = z.looseObject({
-  rows: z.array(rowSchema),
-  reached: whole,
-  reached_at: z.string(),
-  more: z.boolean(),
-  head: whole,
+
+export const auditProtocol = defineProtocol({
+  id: "audit",
+  subject: "a question about the audit trail",
+  omits: { responseVersion: true },
+  methods: {
+    search: {
+      request: z.object({
+        filter: auditFilterSchema,
+        before: whole.optional(),
+        after: whole.optional(),
+        limit: whole.max(MAX_ROWS),
+      }),
+      response: z.looseObject({
+        rows: z.array(rowSchema),
+        reached: whole,
+        reached_at: z.string(),
+        more: z.boolean(),
+        head: whole,
+      }),
+      timeoutMs: SEARCH_MS,
+    },
+    noted: {
+      request: z.object({ node_id: z.string() }),
+      response: z.looseObject({ noted: z.array(auditHeadSchema) }),
+      timeoutMs: SEARCH_MS,
+    },
+    verify: {
+      request: z.object({ noted: z.array(auditHeadSchema).max(MAX_NOTED) }),
+      response: auditVerdictSchema,
+      timeoutMs: VERIFY_MS,
+    },
+  },
 });
-const notedSchema = z.looseObject({ noted: z.array(auditHeadSchema) });
 
 export interface AuditTrail {
   readonly log: Audit;
@@ -102,37 +111,26 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
   const { audit, transport, members, clock } = deps;
   const witness = createWitness(deps);
 
-  const answer = async (question: Question): Promise<object> => {
-    switch (question.what) {
-      case "search": {
-        const { filter, what: _what, v: _v, ...range } = question;
-        const { rows, ...slice } = await audit.search(filter, range);
-        return { ...slice, rows: rows.map(({ previous: _chain, ...row }) => row) };
-      }
-      case "noted":
-        return { noted: await witness.noted(question.node_id) };
-      case "verify":
-        return audit.verify(question.noted);
-    }
+  const handlers: RpcHandlers<typeof auditProtocol.methods> = {
+    async search({ filter, ...range }) {
+      const { rows, ...slice } = await audit.search(filter, range);
+      return { ...slice, rows: rows.map(({ previous: _chain, ...row }) => row) };
+    },
+    noted: async ({ node_id }) => ({ noted: await witness.noted(node_id) }),
+    verify: ({ noted }) => audit.verify(noted),
   };
-  transport.handle("audit", async (_from, body) =>
-    encodeJson(await answer(decodeJson(questionSchema, body, "a question about the audit trail"))),
-  );
-  const ask = async <T>(nodeId: string, question: Question, schema: z.ZodType<T>): Promise<T> => {
-    if (nodeId === members.self) return schema.parse(await answer(question));
-    const timeoutMs = question.what === "verify" ? VERIFY_MS : SEARCH_MS;
-    return askMember(deps, nodeId, { protocol: "audit", question, answer: schema, timeoutMs });
-  };
-  /** Answers of the nodes, and the reasons of those that gave none. */
-  const askAll = async <T>(nodes: readonly string[], one: (nodeId: string) => Promise<T>) => {
+  serveRpc(transport, auditProtocol, handlers);
+  const client = createRpcClient(deps, auditProtocol, handlers);
+  /** Returns the responses of the nodes, and the reasons of those that gave none. */
+  const callAll = async <T>(nodes: readonly string[], one: (nodeId: string) => Promise<T>) => {
     const settled = await Promise.allSettled(nodes.map(one));
-    const answers: T[] = [];
+    const responses: T[] = [];
     const unanswered: { node_id: string; reason: string }[] = [];
     settled.forEach((result, at) => {
-      if (result.status === "fulfilled") answers.push(result.value);
+      if (result.status === "fulfilled") responses.push(result.value);
       else unanswered.push({ node_id: nodes[at] ?? "", reason: reasonOf(result.reason) });
     });
-    return { answers, unanswered };
+    return { responses, unanswered };
   };
   const nodesOf = (nodeId: string | undefined): readonly string[] => {
     const wanted = nodeId === "self" ? members.self : nodeId;
@@ -146,41 +144,40 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
     const filter = auditFilterSchema.parse(given);
     const size = Math.min(Math.max(limit, 1), MAX_ROWS);
     const from = parseReadTo(after ?? next_token ?? "");
-    const { answers, unanswered } = await askAll(nodesOf(node), async (nodeId) => {
+    const { responses, unanswered } = await callAll(nodesOf(node), async (nodeId) => {
       const at = from.get(nodeId);
       // A node that came later has no position yet, and begins with its next row.
       const range =
         after === undefined
           ? { ...(at === undefined ? {} : { before: at }), limit: size }
           : { after: at ?? Number.MAX_SAFE_INTEGER, limit: size };
-      const question = { v: 1, what: "search", filter, ...range } as const;
-      const slice = await ask(nodeId, question, sliceSchema);
+      const slice = await client.call(nodeId, "search", { filter, ...range });
       return { nodeId, ...slice, rows: slice.rows.map((row) => ({ ...row, node_id: nodeId })) };
     });
-    const { items, positions } = mergeSlices(answers, size, after !== undefined);
+    const { items, positions } = mergeSlices(responses, size, after !== undefined);
     if (after !== undefined) {
       return { items, read_to: readToText(new Map([...from, ...positions])), unanswered };
     }
-    const isMore = answers.some(({ nodeId }) => (positions.get(nodeId) ?? 0) > 1);
+    const isMore = responses.some(({ nodeId }) => (positions.get(nodeId) ?? 0) > 1);
     return {
       items,
       ...(isMore ? { next_token: readToText(positions) } : {}),
-      read_to: readToText(new Map(answers.map(({ nodeId, head }) => [nodeId, head]))),
+      read_to: readToText(new Map(responses.map(({ nodeId, head }) => [nodeId, head]))),
       unanswered,
     };
   };
 
   const verify = async (nodeId?: string): Promise<AuditReport> => {
-    const checked = await askAll(nodesOf(nodeId), async (node_id) => {
-      const question = { v: 1, what: "noted", node_id } as const;
+    const checked = await callAll(nodesOf(nodeId), async (node_id) => {
       const others = members.nodes().filter((other) => other !== node_id);
-      const { answers } = await askAll(others, (other) => ask(other, question, notedSchema));
-      const noted = distinct(answers.flatMap((one) => one.noted));
-      const asked = { v: 1, what: "verify", noted } as const;
-      const verdict = await ask(node_id, asked, auditVerdictSchema);
+      const { responses } = await callAll(others, (other) =>
+        client.call(other, "noted", { node_id }),
+      );
+      const noted = distinct(responses.flatMap((one) => one.noted));
+      const verdict = await client.call(node_id, "verify", { noted });
       return { ...verdict, node_id, witnessed: noted.length };
     });
-    const { answers: nodes, unanswered } = checked;
+    const { responses: nodes, unanswered } = checked;
     return { intact: nodes.every((one) => one.intact), nodes, unanswered };
   };
 

@@ -25,7 +25,7 @@ import {
   type TemplateWhy,
 } from "../../../domain/index.ts";
 import type { Cleanup } from "./cleanup.ts";
-import type { DiskAsks } from "../disk/disk-rpc.ts";
+import type { DiskRpc } from "../disk/disk-rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
@@ -37,7 +37,7 @@ export interface CollectionDeps {
   readonly cleanup: Cleanup;
   readonly clock: Clock;
   readonly clusterRefs: Pick<ClusterRefs, "find">;
-  readonly diskAsks: Pick<DiskAsks, "waste">;
+  readonly diskRpc: Pick<DiskRpc, "waste">;
   /** Reason why this node may lack references that other nodes know; blank if it is up to date. */
   readonly whyOutOfTouch: () => string;
 }
@@ -152,12 +152,12 @@ async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport
  * named one.
  */
 async function wasteOf(
-  { nodes, diskAsks }: CollectionDeps,
+  { nodes, diskRpc }: CollectionDeps,
   sweep: boolean,
   remove?: string,
 ): Promise<Pick<GcReport, "orphans" | "unusable" | "evictions" | "unanswered">> {
   const names = nodes.all().map(({ node_id }) => node_id);
-  const asked = await Promise.allSettled(names.map((name) => diskAsks.waste(name, sweep, remove)));
+  const asked = await Promise.allSettled(names.map((name) => diskRpc.waste(name, sweep, remove)));
   const found = asked.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
   return {
     orphans: found.flatMap(({ orphans }) => orphans),

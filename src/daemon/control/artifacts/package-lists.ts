@@ -17,7 +17,7 @@ import {
   type Log,
   type PackageList,
 } from "../../../domain/index.ts";
-import type { DiskAsks } from "../disk/disk-rpc.ts";
+import type { DiskRpc } from "../disk/disk-rpc.ts";
 
 /** The longest list has 20,000 packages of some 60 bytes. */
 const INFLATED_BYTES = 32 * 1024 * 1024;
@@ -72,11 +72,11 @@ export function createPackageLists(deps: {
   readonly nodeId: string;
   readonly catalog: Pick<Catalog, "list">;
   readonly store: Pick<ArtifactStore, "packages" | "keepPackages">;
-  readonly asks: Pick<DiskAsks, "packages">;
+  readonly diskRpc: Pick<DiskRpc, "packages">;
   readonly isUp: (nodeId: string) => boolean;
   readonly log: Log;
 }): PackageLists {
-  const { catalog, store, asks, log, nodeId } = deps;
+  const { catalog, store, diskRpc, log, nodeId } = deps;
 
   /** Accepts only what the artifact's maker has signed, because any member may respond. */
   const isGenuine = async ({ provenance }: ArtifactRecord, bytes: Uint8Array) =>
@@ -91,7 +91,7 @@ export function createPackageLists(deps: {
       if (holder === nodeId || holder === "") continue;
       try {
         if (!deps.isUp(holder)) throw new AppError("peer_unreachable", `${holder} is down`);
-        const bytes = await asks.packages(holder, digest);
+        const bytes = await diskRpc.packages(holder, digest);
         if (bytes === undefined || !(await isGenuine(artifact, bytes))) continue;
         await store.keepPackages(digest, bytes);
         return bytes;

@@ -1,6 +1,6 @@
 /**
  * Relays bundles between nodes. A node that lacks the files passes on what a holder exports, piece
- * by piece. It asks for a piece when its reader has taken the one before.
+ * by piece. It requests a piece when its reader has taken the previous piece.
  */
 import { z } from "zod";
 import {
@@ -11,26 +11,39 @@ import {
   type Clock,
   type Random,
 } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
+import type { Members, Transport } from "../../../gossip/index.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Export } from "./exports.ts";
 
 /** Size of a piece: well below the transport's frame limit, and enough to use the link fully. */
 const PIECE_BYTES = 1024 * 1024;
 /** Time to read and deflate a piece on a busy host. */
-const ASK_TIMEOUT_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** An export whose reader takes nothing for this long is closed. */
 const IDLE_MS = 5 * 60_000;
 /** Limits open exports, because each keeps files open. */
 const MAX_OPEN = 16;
 
 const id = z.string().min(1).max(256);
-export const questionSchema = z.discriminatedUnion("what", [
-  z.looseObject({ v: z.literal(1), what: z.literal("open"), template_id: id }),
-  z.looseObject({ v: z.literal(1), what: z.literal("next"), export_id: id }),
-  z.looseObject({ v: z.literal(1), what: z.literal("close"), export_id: id }),
-]);
-type Question = z.infer<typeof questionSchema>;
-const openedSchema = z.looseObject({ export_id: id, manifest: bundleManifestSchema });
+export const bundleProtocol = defineProtocol({
+  id: "bundle",
+  subject: "a question about a bundle",
+  methods: {
+    open: {
+      request: z.object({ template_id: id }),
+      response: z.looseObject({ export_id: id, manifest: bundleManifestSchema }),
+      timeoutMs: TIMEOUT_MS,
+    },
+    /** The response is empty at the end of the export. */
+    next: { request: z.object({ export_id: id }), response: "bytes", timeoutMs: TIMEOUT_MS },
+    close: {
+      request: z.object({ export_id: id }),
+      response: z.looseObject({}),
+      timeoutMs: TIMEOUT_MS,
+    },
+  },
+});
 
 export interface RelayDeps {
   readonly transport: Transport;
@@ -49,7 +62,7 @@ interface Served {
   idle: { cancel(): void };
 }
 
-/** Answers other nodes and asks them. The returned `open` works wherever the files are. */
+/** Serves exports to other nodes. The returned `open` works wherever the files are. */
 export function createRelay(deps: RelayDeps): { open: RelayDeps["open"] } {
   serve(deps);
   return {
@@ -61,7 +74,7 @@ export function createRelay(deps: RelayDeps): { open: RelayDeps["open"] } {
         const reasons: string[] = [];
         for (const node of holders.sort()) {
           try {
-            return await askFor(deps, node, templateId, signal);
+            return await openRemote(deps, node, templateId, signal);
           } catch (failed) {
             signal?.throwIfAborted();
             reasons.push(`${node}: ${errorText(failed)}`);
@@ -91,16 +104,15 @@ function serve({ transport, clock, random, open }: RelayDeps): void {
   const giveUpLater = (exportId: string) =>
     clock.after(IDLE_MS, () => void drop(exportId).catch(() => undefined));
 
-  const begin = async (peer: string, templateId: string): Promise<Uint8Array> => {
+  const begin = async (peer: string, templateId: string) => {
     if (served.size >= MAX_OPEN) {
       throw new AppError("too_many_requests", `${MAX_OPEN} bundles are being sent to other nodes`);
     }
     const { manifest, body } = await open(templateId);
     const export_id = random.uuid();
     served.set(export_id, { peer, body, idle: giveUpLater(export_id) });
-    return encodeJson({ v: 1, export_id, manifest });
+    return { export_id, manifest };
   };
-  /** Returns nothing at the end of the export. */
   const next = async (peer: string, exportId: string): Promise<Uint8Array> => {
     const one = served.get(exportId);
     if (one?.peer !== peer) {
@@ -123,42 +135,36 @@ function serve({ transport, clock, random, open }: RelayDeps): void {
       throw error;
     }
   };
-  transport.handle("bundle", async (from, body) => {
-    const question = decodeJson(questionSchema, body, "a question about a bundle");
-    if (question.what === "open") return begin(from, question.template_id);
-    if (question.what === "next") return next(from, question.export_id);
-    if (served.get(question.export_id)?.peer === from) await drop(question.export_id);
-    return encodeJson({ v: 1 });
+  serveRpc(transport, bundleProtocol, {
+    open: ({ template_id }, peer) => begin(peer, template_id),
+    next: ({ export_id }, peer) => next(peer, export_id),
+    async close({ export_id }, peer) {
+      if (served.get(export_id)?.peer === peer) await drop(export_id);
+      return {};
+    },
   });
 }
 
-async function askFor(
-  { transport, members }: RelayDeps,
+async function openRemote(
+  deps: RelayDeps,
   nodeId: string,
   templateId: string,
   signal: AbortSignal | undefined,
 ): Promise<Export> {
-  const peer = members.peerOf(nodeId);
-  if (peer === undefined) throw new AppError("peer_unreachable", `${nodeId} is not a member`);
-  const ask = (question: Question): Promise<Uint8Array> =>
-    transport.request(peer, "bundle", encodeJson(question), {
-      timeoutMs: ASK_TIMEOUT_MS,
-      ...(signal === undefined || question.what === "close" ? {} : { signal }),
-    });
-  const answer = await ask({ v: 1, what: "open", template_id: templateId });
-  const opened = decodeJson(openedSchema, answer, `the answer of ${nodeId}`);
-  const about = { v: 1, export_id: opened.export_id } as const;
+  const client = createRpcClient(deps, bundleProtocol);
+  const opened = await client.call(nodeId, "open", { template_id: templateId }, { signal });
+  const request = { export_id: opened.export_id };
   let isOver = false;
   const body: Export["body"] = {
     async next() {
       if (isOver) return { done: true, value: undefined };
-      const value = await ask({ ...about, what: "next" });
+      const value = await client.call(nodeId, "next", request, { signal });
       isOver = value.length === 0;
       return isOver ? { done: true, value: undefined } : { done: false, value };
     },
     async return() {
       // Without this message the holder closes the export after a timeout.
-      if (!isOver) void ask({ ...about, what: "close" }).catch(() => undefined);
+      if (!isOver) void client.call(nodeId, "close", request).catch(() => undefined);
       isOver = true;
       return { done: true, value: undefined };
     },

@@ -1,34 +1,39 @@
 /** Messages between nodes about their disks. */
 import { z } from "zod";
 import { storageSchema, wasteSchema, type NodeStorage, type Waste } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../rpc/member-request.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
 
-const ASK_TIMEOUT_MS = 3_000;
 /** Removing gigabytes takes time. */
 const SWEEP_TIMEOUT_MS = 60_000;
 
 const id = z.string().min(1).max(256);
-export const questionSchema = z.discriminatedUnion("what", [
-  z.looseObject({ v: z.literal(1), what: z.literal("measure") }),
-  z.looseObject({ v: z.literal(1), what: z.literal("holds"), artifact_id: id, digest: id }),
-  z.looseObject({ v: z.literal(1), what: z.literal("packages"), digest: id }),
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("waste"),
-    sweep: z.boolean(),
-    /** Name of the file to remove. Nodes of earlier versions ignore it. */
-    remove: z.string().max(1_024).optional(),
-  }),
-]);
-type Question = z.infer<typeof questionSchema>;
+export const storageProtocol = defineProtocol({
+  id: "storage",
+  subject: "a question about storage",
+  methods: {
+    measure: { request: z.object({}), response: z.looseObject({ storage: storageSchema }) },
+    holds: {
+      request: z.object({ artifact_id: id, digest: id }),
+      response: z.looseObject({ holds: z.boolean() }),
+    },
+    packages: {
+      request: z.object({ digest: id }),
+      response: z.looseObject({ packages: z.base64().optional() }),
+    },
+    waste: {
+      request: z.object({
+        sweep: z.boolean(),
+        /** Name of the file to remove. Nodes of earlier versions ignore it. */
+        remove: z.string().max(1_024).optional(),
+      }),
+      response: wasteSchema,
+    },
+  },
+});
 
-const measuredSchema = z.looseObject({ storage: storageSchema });
-const holdsSchema = z.looseObject({ holds: z.boolean() });
-const packagesSchema = z.looseObject({ packages: z.base64().optional() });
-
-/** This node's answers. */
-export interface DiskAnswers {
+/** The operations on this node's disk that other members may request. */
+export interface LocalDisk {
   measure(): Promise<NodeStorage>;
   /** Reports whether this node has the whole artifact and knows of no damage. */
   holds(artifactId: string, digest: string): boolean;
@@ -41,8 +46,8 @@ export interface DiskAnswers {
   waste(sweep: boolean, remove?: string): Promise<Waste>;
 }
 
-/** Asks any member, including this node. */
-export interface DiskAsks {
+/** Calls any member, including this node. */
+export interface DiskRpc {
   /** @throws AppError peer_unreachable, wire_invalid */
   measure(nodeId: string): Promise<NodeStorage>;
   /** @throws AppError peer_unreachable, wire_invalid */
@@ -53,59 +58,35 @@ export interface DiskAsks {
   waste(nodeId: string, sweep: boolean, remove?: string): Promise<Waste>;
 }
 
-export function createDiskAsks(deps: {
-  readonly transport: Transport;
-  readonly members: Members;
-  readonly own: DiskAnswers;
-}): DiskAsks {
+export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): DiskRpc {
   const { transport, members, own } = deps;
-  const answer = async (question: Question): Promise<object> => {
-    switch (question.what) {
-      case "measure":
-        return { storage: await own.measure() };
-      case "holds":
-        return { holds: own.holds(question.artifact_id, question.digest) };
-      case "packages": {
-        const packages = await own.packages(question.digest);
-        return packages === undefined ? {} : { packages: Buffer.from(packages).toString("base64") };
-      }
-      case "waste":
-        return own.waste(question.sweep, question.remove);
-    }
-  };
-  transport.handle("storage", async (_from, body) =>
-    encodeJson({
-      v: 1,
-      ...(await answer(decodeJson(questionSchema, body, "a question about storage"))),
-    }),
-  );
+  serveRpc(transport, storageProtocol, {
+    measure: async () => ({ storage: await own.measure() }),
+    holds: ({ artifact_id, digest }) => ({ holds: own.holds(artifact_id, digest) }),
+    async packages({ digest }) {
+      const packages = await own.packages(digest);
+      return packages === undefined ? {} : { packages: Buffer.from(packages).toString("base64") };
+    },
+    waste: ({ sweep, remove }) => own.waste(sweep, remove),
+  });
 
-  const ask = <T>(nodeId: string, question: Question, answerSchema: z.ZodType<T>): Promise<T> => {
-    const isLong = question.what === "waste" && (question.sweep || question.remove !== undefined);
-    return askMember(deps, nodeId, {
-      protocol: "storage",
-      question,
-      answer: answerSchema,
-      timeoutMs: isLong ? SWEEP_TIMEOUT_MS : ASK_TIMEOUT_MS,
-    });
-  };
+  const client = createRpcClient(deps, storageProtocol);
   return {
     async measure(nodeId) {
       if (nodeId === members.self) return own.measure();
-      return (await ask(nodeId, { v: 1, what: "measure" }, measuredSchema)).storage;
+      return (await client.call(nodeId, "measure", {})).storage;
     },
-    async holds(nodeId, artifactId, digest) {
-      const question: Question = { v: 1, what: "holds", artifact_id: artifactId, digest };
-      return (await ask(nodeId, question, holdsSchema)).holds;
+    async holds(nodeId, artifact_id, digest) {
+      return (await client.call(nodeId, "holds", { artifact_id, digest })).holds;
     },
     async packages(nodeId, digest) {
-      const { packages } = await ask(nodeId, { v: 1, what: "packages", digest }, packagesSchema);
+      const { packages } = await client.call(nodeId, "packages", { digest });
       return packages === undefined ? undefined : Buffer.from(packages, "base64");
     },
     waste(nodeId, sweep, remove) {
       if (nodeId === members.self) return own.waste(sweep, remove);
-      const named = remove === undefined ? {} : { remove };
-      return ask(nodeId, { v: 1, what: "waste", sweep, ...named }, wasteSchema);
+      const options = sweep || remove !== undefined ? { timeoutMs: SWEEP_TIMEOUT_MS } : {};
+      return client.call(nodeId, "waste", { sweep, remove }, options);
     },
   };
 }

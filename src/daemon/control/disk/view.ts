@@ -12,7 +12,7 @@ import {
   type StorageList,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { DiskAsks } from "./disk-rpc.ts";
+import type { DiskRpc } from "./disk-rpc.ts";
 
 export interface StorageView {
   /** Current knowledge, by node id. */
@@ -26,10 +26,10 @@ export interface StorageView {
 
 export function createStorageView(deps: {
   readonly nodes: Pick<Nodes, "all" | "self">;
-  readonly asks: Pick<DiskAsks, "measure">;
+  readonly diskRpc: Pick<DiskRpc, "measure">;
   readonly clock: Pick<Clock, "now">;
 }): StorageView {
-  const { nodes, asks, clock } = deps;
+  const { nodes, diskRpc, clock } = deps;
   const heard = new Map<string, NodeStorage>();
   const asking = new Map<string, Promise<string | undefined>>();
 
@@ -56,7 +56,7 @@ export function createStorageView(deps: {
   const ask = async (nodeId: string, last: NodeStorage): Promise<string | undefined> => {
     const at = () => Math.floor(clock.now() / 1_000);
     try {
-      heard.set(nodeId, await asks.measure(nodeId));
+      heard.set(nodeId, await diskRpc.measure(nodeId));
       return undefined;
     } catch (error) {
       heard.set(nodeId, unknownStorage(errorText(error), at(), last));

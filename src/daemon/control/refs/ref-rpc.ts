@@ -1,6 +1,6 @@
 /**
  * Manages runtime refs across the cluster. Each node keeps its own refs, so any node asks the nodes
- * concerned. Nodes without an answer are listed, and their refs count as in use.
+ * concerned. Nodes without a response are listed, and their refs count as in use.
  */
 import { z } from "zod";
 import {
@@ -11,42 +11,42 @@ import {
   type AcquireRefRequest,
   type RuntimeRef,
 } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../rpc/member-request.ts";
+import type { Members, Transport } from "../../../gossip/index.ts";
+import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { RuntimeRefs } from "./runtime-refs.ts";
 
-const ASK_TIMEOUT_MS = 3_000;
-/** Refs per answer. Keeps answers below the transport's frame limit. */
+/** Refs per response. Keeps responses below the transport's frame limit. */
 const MAX_REFS = 5_000;
 
 const id = z.string().min(1).max(256);
 const version = z.number().int().positive().optional();
-export const questionSchema = z.discriminatedUnion("what", [
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("list"),
-    snapshot_id: id.optional(),
-    sandbox_id: id.optional(),
-    after: z.number().int().nonnegative().optional(),
-  }),
-  z.looseObject({ v: z.literal(1), what: z.literal("acquire"), request: acquireRefSchema }),
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("release"),
-    sandbox_id: id,
-    reason: z.string().max(1_024),
-  }),
-  z.looseObject({ v: z.literal(1), what: z.literal("fence"), snapshot_id: id, version }),
-  z.looseObject({ v: z.literal(1), what: z.literal("unfence"), snapshot_id: id, version }),
-]);
-type Question = z.infer<typeof questionSchema>;
-
-export const answerSchema = z.looseObject({
+/** All methods respond with some of these fields. */
+const response = z.looseObject({
   refs: z.array(runtimeRefSchema).default([]),
   count: z.number().int().nonnegative().default(0),
 });
-type Answer = z.infer<typeof answerSchema>;
+type RefResponse = z.infer<typeof response>;
+
+export const refProtocol = defineProtocol({
+  id: "refs",
+  subject: "a question about runtime refs",
+  methods: {
+    list: {
+      request: z.object({
+        snapshot_id: id.optional(),
+        sandbox_id: id.optional(),
+        after: z.number().int().nonnegative().optional(),
+      }),
+      response,
+    },
+    acquire: { request: z.object({ request: acquireRefSchema }), response },
+    release: { request: z.object({ sandbox_id: id, reason: z.string().max(1_024) }), response },
+    fence: { request: z.object({ snapshot_id: id, version }), response },
+    unfence: { request: z.object({ snapshot_id: id, version }), response },
+  },
+});
 
 export interface FoundRefs {
   readonly refs: readonly RuntimeRef[];
@@ -95,74 +95,59 @@ export interface ClusterRefDeps {
 export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
   const { refs, transport, members, nodes } = deps;
 
-  const answer = async (question: Question): Promise<Partial<Answer>> => {
-    switch (question.what) {
-      case "list": {
-        const found = refs.active({
-          ...(question.snapshot_id === undefined ? {} : { templateId: question.snapshot_id }),
-          ...(question.sandbox_id === undefined ? {} : { sandboxId: question.sandbox_id }),
-        });
-        const { after = 0 } = question;
-        const rest = found.filter((ref) => ref.id > after);
-        return { refs: rest.slice(0, MAX_REFS), count: found.length };
-      }
-      case "acquire": {
-        deps.assertReplica(question.request.snapshot_id);
-        return { refs: [await refs.acquire(question.request, "runtime")], count: 1 };
-      }
-      case "release":
-        return { count: await refs.releaseBySandbox(question.sandbox_id, question.reason) };
-      case "fence": {
-        const held = await refs.fence(question.snapshot_id, question.version);
-        return { refs: held.slice(0, MAX_REFS), count: held.length };
-      }
-      case "unfence":
-        await refs.unfence(question.snapshot_id, question.version);
-        return {};
-    }
-  };
-  transport.handle("refs", async (_from, body) =>
-    encodeJson({
-      v: 1,
-      ...(await answer(decodeJson(questionSchema, body, "a question about runtime refs"))),
+  const handlers: RpcHandlers<typeof refProtocol.methods> = {
+    list({ snapshot_id, sandbox_id, after = 0 }) {
+      const found = refs.active({
+        ...(snapshot_id === undefined ? {} : { templateId: snapshot_id }),
+        ...(sandbox_id === undefined ? {} : { sandboxId: sandbox_id }),
+      });
+      const rest = found.filter((ref) => ref.id > after);
+      return { refs: rest.slice(0, MAX_REFS), count: found.length };
+    },
+    async acquire({ request }) {
+      deps.assertReplica(request.snapshot_id);
+      return { refs: [await refs.acquire(request, "runtime")], count: 1 };
+    },
+    release: async ({ sandbox_id, reason }) => ({
+      count: await refs.releaseBySandbox(sandbox_id, reason),
     }),
-  );
-
-  const ask = async (nodeId: string, question: Question): Promise<Answer> => {
-    if (nodeId === members.self) return answerSchema.parse(await answer(question));
-    return askMember(deps, nodeId, {
-      protocol: "refs",
-      question,
-      answer: answerSchema,
-      timeoutMs: ASK_TIMEOUT_MS,
-    });
+    async fence(request) {
+      const held = await refs.fence(request.snapshot_id, request.version);
+      return { refs: held.slice(0, MAX_REFS), count: held.length };
+    },
+    async unfence(request) {
+      await refs.unfence(request.snapshot_id, request.version);
+      return {};
+    },
   };
-  /** Asks again until the node has listed all its refs. */
-  const askWhole = async (nodeId: string, question: Question & { what: "list" }) => {
-    const first = await ask(nodeId, question);
+  serveRpc(transport, refProtocol, handlers);
+  const client = createRpcClient(deps, refProtocol, handlers);
+
+  /** Repeats the request until the node has listed all its refs. */
+  const listAll = async (nodeId: string, filter: { snapshot_id?: string; sandbox_id?: string }) => {
+    const first = await client.call(nodeId, "list", filter);
     const found = [...first.refs];
     for (let last = found.at(-1); last !== undefined && found.length < first.count;) {
       const after = last.id;
-      const { refs: more } = await ask(nodeId, { ...question, after });
+      const { refs: more } = await client.call(nodeId, "list", { ...filter, after });
       // Earlier releases don't know `after`, and begin at their first ref again.
       found.push(...more.filter((ref) => ref.id > after));
       last = found.at(-1)?.id === after ? undefined : found.at(-1);
     }
     return { refs: found, count: first.count };
   };
-  const askAll = async (nodeIds: readonly string[], question: Question) => {
-    const asked = await Promise.allSettled(
-      nodeIds.map((nodeId) =>
-        question.what === "list" ? askWhole(nodeId, question) : ask(nodeId, question),
-      ),
-    );
-    const answers: Answer[] = [];
+  const callAll = async (
+    nodeIds: readonly string[],
+    call: (nodeId: string) => Promise<RefResponse>,
+  ) => {
+    const settled = await Promise.allSettled(nodeIds.map(call));
+    const responses: RefResponse[] = [];
     const unanswered: { node_id: string; reason: string }[] = [];
-    asked.forEach((one, index) => {
-      if (one.status === "fulfilled") answers.push(one.value);
+    settled.forEach((one, index) => {
+      if (one.status === "fulfilled") responses.push(one.value);
       else unanswered.push({ node_id: nodeIds[index] ?? "", reason: errorText(one.reason) });
     });
-    return { answers, unanswered };
+    return { responses, unanswered };
   };
   const assertAll = (unanswered: readonly { node_id: string; reason: string }[], what: string) => {
     const [first] = unanswered;
@@ -176,16 +161,13 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
 
   return {
     async find({ templateId, sandboxId }) {
-      const question: Question = {
-        v: 1,
-        what: "list",
-        ...(templateId === undefined ? {} : { snapshot_id: templateId }),
-        ...(sandboxId === undefined ? {} : { sandbox_id: sandboxId }),
-      };
-      const { answers, unanswered } = await askAll(members.nodes(), question);
+      const filter = { snapshot_id: templateId, sandbox_id: sandboxId };
+      const { responses, unanswered } = await callAll(members.nodes(), (nodeId) =>
+        listAll(nodeId, filter),
+      );
       return {
-        refs: answers.flatMap((one) => one.refs),
-        count: answers.reduce((sum, one) => sum + one.count, 0),
+        refs: responses.flatMap((one) => one.refs),
+        count: responses.reduce((sum, one) => sum + one.count, 0),
         unanswered,
       };
     },
@@ -195,7 +177,7 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
       if (known === undefined) {
         throw new AppError("node_not_found", `node ${JSON.stringify(nodeId)} not found`);
       }
-      const { refs: made } = await ask(known.node_id, { v: 1, what: "acquire", request });
+      const { refs: made } = await client.call(known.node_id, "acquire", { request });
       const [ref] = made;
       if (ref === undefined)
         throw new AppError("wire_invalid", `${nodeId} did not create a runtime ref`);
@@ -204,21 +186,25 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
     async release(sandboxId, reason) {
       const own = await refs.releaseBySandbox(sandboxId, reason);
       if (own > 0) return own;
-      const question: Question = { v: 1, what: "release", sandbox_id: sandboxId, reason };
-      const { answers, unanswered } = await askAll(members.others(), question);
-      const count = answers.reduce((sum, one) => sum + one.count, 0);
+      const { responses, unanswered } = await callAll(members.others(), (nodeId) =>
+        client.call(nodeId, "release", { sandbox_id: sandboxId, reason }),
+      );
+      const count = responses.reduce((sum, one) => sum + one.count, 0);
       // All refs of a sandbox are on one node.
       if (count === 0) assertAll(unanswered, `the refs of ${sandboxId} may not have been released`);
       return count;
     },
     async fence(templateId, nodeIds, version) {
-      const question: Question = { v: 1, what: "fence", snapshot_id: templateId, version };
-      const { answers, unanswered } = await askAll(nodeIds, question);
+      const { responses, unanswered } = await callAll(nodeIds, (nodeId) =>
+        client.call(nodeId, "fence", { snapshot_id: templateId, version }),
+      );
       assertAll(unanswered, `${templateId} could not be locked for deletion on all nodes`);
-      return answers.flatMap((one) => one.refs);
+      return responses.flatMap((one) => one.refs);
     },
     async unfence(templateId, nodeIds, version) {
-      await askAll(nodeIds, { v: 1, what: "unfence", snapshot_id: templateId, version });
+      await callAll(nodeIds, (nodeId) =>
+        client.call(nodeId, "unfence", { snapshot_id: templateId, version }),
+      );
     },
   };
 }

@@ -28,8 +28,9 @@ import {
   type TemplateCompatMatrix,
   type Upgrade,
 } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../rpc/member-request.ts";
+import type { Members, Transport } from "../../../gossip/index.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { keyOfToken, pageOf, pageSize } from "../records/pages.ts";
@@ -42,13 +43,22 @@ const SCAN_TIMEOUT_MS = 30_000;
 const ADOPT_TIMEOUT_MS = 5_000;
 const PREVIEWED_PER_TURN = 100;
 
-export const questionSchema = z.discriminatedUnion("what", [
-  z.looseObject({ v: z.literal(1), what: z.literal("scan") }),
-  z.looseObject({ v: z.literal(1), what: z.literal("adopt"), template_id: z.string().max(256) }),
-]);
-type Question = z.infer<typeof questionSchema>;
-const scanAnswer = z.looseObject({ scan: nodeScanSchema });
-const adoptAnswer = z.looseObject({ updated: adoptedCompatSchema.shape.updated });
+export const compatProtocol = defineProtocol({
+  id: "compat",
+  subject: "a question about compat",
+  methods: {
+    scan: {
+      request: z.object({}),
+      response: z.looseObject({ scan: nodeScanSchema }),
+      timeoutMs: SCAN_TIMEOUT_MS,
+    },
+    adopt: {
+      request: z.object({ template_id: z.string().max(256) }),
+      response: z.looseObject({ updated: adoptedCompatSchema.shape.updated }),
+      timeoutMs: ADOPT_TIMEOUT_MS,
+    },
+  },
+});
 
 export interface CompatDeps {
   readonly catalog: Catalog;
@@ -89,22 +99,11 @@ export function createCompat(deps: CompatDeps): Compat {
     return scanner.scan();
   };
   const adoptSelf = async (templateId: string) => ((await scanner.adopt(templateId)) ? 1 : 0);
-  transport.handle("compat", async (_from, body) => {
-    const question = decodeJson(questionSchema, body, "a question about compat");
-    return question.what === "scan"
-      ? encodeJson({ v: 1, scan: await scanSelf() })
-      : encodeJson({ v: 1, updated: await adoptSelf(question.template_id) });
+  serveRpc(transport, compatProtocol, {
+    scan: async () => ({ scan: await scanSelf() }),
+    adopt: async ({ template_id }) => ({ updated: await adoptSelf(template_id) }),
   });
-  const askScan = async (nodeId: string): Promise<NodeScan> => {
-    const question: Question = { v: 1, what: "scan" };
-    const asked = { protocol: "compat", question, answer: scanAnswer } as const;
-    return (await askMember(deps, nodeId, { ...asked, timeoutMs: SCAN_TIMEOUT_MS })).scan;
-  };
-  const askAdopt = async (nodeId: string, templateId: string): Promise<number> => {
-    const question: Question = { v: 1, what: "adopt", template_id: templateId };
-    const asked = { protocol: "compat", question, answer: adoptAnswer } as const;
-    return (await askMember(deps, nodeId, { ...asked, timeoutMs: ADOPT_TIMEOUT_MS })).updated;
-  };
+  const client = createRpcClient(deps, compatProtocol);
 
   /** A node that is down can't scan, so this is the last known state of its replicas. */
   const scanOfDown = (node: NodeFact): NodeScan => {
@@ -119,7 +118,7 @@ export function createCompat(deps: CompatDeps): Compat {
   };
   const scanOf = async (node: NodeFact): Promise<NodeScan> => {
     if (node.node_id === nodes.self) return scanSelf();
-    return node.healthy ? askScan(node.node_id) : scanOfDown(node);
+    return node.healthy ? (await client.call(node.node_id, "scan", {})).scan : scanOfDown(node);
   };
 
   return {
@@ -167,7 +166,7 @@ export function createCompat(deps: CompatDeps): Compat {
             const count =
               nodeId === nodes.self
                 ? await adoptSelf(templateId)
-                : await askAdopt(nodeId, templateId);
+                : (await client.call(nodeId, "adopt", { template_id: templateId })).updated;
             if (count > 0) updated.push(nodeId);
           } catch (error) {
             failed.push({ node_id: nodeId, reason: errorText(error) });

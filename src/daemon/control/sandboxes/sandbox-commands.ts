@@ -14,7 +14,7 @@ import {
   type SandboxRequest,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import type { SandboxAsks } from "./sandbox-rpc.ts";
+import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { VolumeService } from "./volume-service.ts";
 
@@ -25,7 +25,7 @@ export interface SandboxCommandDeps {
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
   readonly volumeService: Pick<VolumeService, "assertHere">;
-  readonly sandboxAsks: Pick<SandboxAsks, "find" | "room">;
+  readonly sandboxRpc: Pick<SandboxRpc, "find" | "room">;
   /** Chooses a replica. @throws AppError template_not_found, template_has_no_ready_replica */
   readonly resolve: (request: SandboxRequest) => ResolveResult;
   /** @throws AppError daemon_draining */
@@ -33,13 +33,13 @@ export interface SandboxCommandDeps {
 }
 
 export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands {
-  const { queries, replicas, sandboxes, sandboxAsks, refuseWhenDraining } = deps;
+  const { queries, replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
   /**
    * Two nodes that get a request at the same moment may still give out a name twice, and so may
    * nodes that do not reach each other.
    */
   const assertFree = async (name: string): Promise<void> => {
-    const { place } = await sandboxAsks.find(name);
+    const { place } = await sandboxRpc.find(name);
     if (place === undefined || place.isEnded) return;
     const what = `the name ${name} belongs to sandbox ${place.sandboxId} on node ${place.nodeId}`;
     throw new AppError("sandbox_already_exists", what);
@@ -47,7 +47,7 @@ export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands
   /** Adds a node that has capacity to a no_capacity error. */
   const nameOther = async (templateId: string, error: unknown): Promise<never> => {
     if (!isAppError(error, "no_capacity")) throw error;
-    const node = await sandboxAsks.room(templateId, Number(error.meta["needed"]));
+    const node = await sandboxRpc.room(templateId, Number(error.meta["needed"]));
     if (node === undefined) throw error;
     const meta = {
       ...error.meta,

@@ -5,15 +5,15 @@ import {
   type SandboxInfo,
   type SandboxQueries,
 } from "../../../domain/index.ts";
-import type { SandboxAsks } from "./sandbox-rpc.ts";
+import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
 export interface SandboxQueryDeps {
   readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "measure">;
-  readonly sandboxAsks: Pick<SandboxAsks, "list">;
+  readonly sandboxRpc: Pick<SandboxRpc, "list">;
 }
 
-export function createSandboxQueries({ sandboxes, sandboxAsks }: SandboxQueryDeps): SandboxQueries {
+export function createSandboxQueries({ sandboxes, sandboxRpc }: SandboxQueryDeps): SandboxQueries {
   const find = (all: readonly SandboxInfo[], id: string): SandboxInfo | undefined =>
     all.find(({ sandbox_id }) => sandbox_id === id) ?? all.find(({ name }) => name === id);
   return {
@@ -25,7 +25,7 @@ export function createSandboxQueries({ sandboxes, sandboxAsks }: SandboxQueryDep
       throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
     },
     async listSandboxes(filter = {}) {
-      if (filter.cluster === true) return sandboxAsks.list(filter);
+      if (filter.cluster === true) return sandboxRpc.list(filter);
       const ended = filter.all === true ? sandboxes.ended() : [];
       return selectSandboxes([...sandboxes.list(), ...ended], filter);
     },

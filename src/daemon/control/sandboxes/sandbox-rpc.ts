@@ -1,6 +1,6 @@
 /**
- * Questions to other nodes about their sandboxes. Nobody has to spread news of a sandbox: its id
- * tells the node that started it, and all others are asked directly.
+ * Requests to other nodes about their sandboxes. Sandboxes are not gossiped: an id names the node
+ * that started the sandbox, and the other nodes are asked directly.
  */
 import { z } from "zod";
 import {
@@ -16,59 +16,60 @@ import {
   type VolumeInfo,
   type SandboxPage,
 } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../rpc/member-request.ts";
+import type { Members, Transport } from "../../../gossip/index.ts";
+import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { SignedFile } from "./signed-files.ts";
 
-const ASK_TIMEOUT_MS = 3_000;
 const word = z.string().max(1_024);
 
-export const questionSchema = z.discriminatedUnion("what", [
-  z.looseObject({ v: z.literal(1), what: z.literal("find"), sandbox: word }),
-  z.looseObject({ v: z.literal(1), what: z.literal("room"), template_id: word }),
-  z.looseObject({ v: z.literal(1), what: z.literal("volumes") }),
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("signed"),
-    path: z.string().max(16_384),
-    user: word,
-    operation: z.enum(["read", "write"]),
-    expires: word.optional(),
-    signature: word,
-  }),
-  z.looseObject({
-    v: z.literal(1),
-    what: z.literal("list"),
-    filter: z.looseObject({
-      all: z.boolean().optional(),
-      statuses: z.array(z.enum(SANDBOX_STATUSES)).optional(),
-      labels: z.array(z.string().max(8_192)).max(1_000).optional(),
-      template: word.optional(),
-      name: word.optional(),
-      started_after: word.optional(),
-      oldest_first: z.boolean().optional(),
-      limit: z.number().int().positive().optional(),
-      next_token: word.optional(),
-    }),
-  }),
-]);
-type Question = z.infer<typeof questionSchema>;
-
-const foundSchema = z.looseObject({
-  found: z.object({ sandbox_id: z.string(), is_ended: z.boolean() }).optional(),
-});
-const signerSchema = z.looseObject({ sandbox_id: z.string().optional() });
-const roomSchema = z.looseObject({ free_bytes: z.number().nonnegative() });
-const pageSchema = z.looseObject({
-  items: z.array(sandboxSchema),
-  next_token: z.string().optional(),
+export const sandboxProtocol = defineProtocol({
+  id: "sandboxes",
+  subject: "a question about sandboxes",
+  methods: {
+    find: {
+      request: z.object({ sandbox: word }),
+      response: z.looseObject({
+        found: z.object({ sandbox_id: z.string(), is_ended: z.boolean() }).optional(),
+      }),
+    },
+    room: {
+      request: z.object({ template_id: word }),
+      response: z.looseObject({ free_bytes: z.number().nonnegative() }),
+    },
+    volumes: { request: z.object({}), response: z.looseObject({ volumes: z.array(volumeSchema) }) },
+    signed: {
+      request: z.object({
+        path: z.string().max(16_384),
+        user: word,
+        operation: z.enum(["read", "write"]),
+        expires: word.optional(),
+        signature: word,
+      }),
+      response: z.looseObject({ sandbox_id: z.string().optional() }),
+    },
+    list: {
+      request: z.object({
+        filter: z.looseObject({
+          all: z.boolean().optional(),
+          statuses: z.array(z.enum(SANDBOX_STATUSES)).optional(),
+          labels: z.array(z.string().max(8_192)).max(1_000).optional(),
+          template: word.optional(),
+          name: word.optional(),
+          started_after: word.optional(),
+          oldest_first: z.boolean().optional(),
+          limit: z.number().int().positive().optional(),
+          next_token: word.optional(),
+        }),
+      }),
+      response: z.looseObject({ items: z.array(sandboxSchema), next_token: z.string().optional() }),
+    },
+  },
 });
 
 type Unanswered = NonNullable<SandboxPage["unanswered"]>;
-
-const volumesSchema = z.looseObject({ volumes: z.array(volumeSchema) });
 
 export interface SandboxPlace {
   readonly sandboxId: string;
@@ -77,7 +78,7 @@ export interface SandboxPlace {
   readonly isEnded: boolean;
 }
 
-export interface SandboxAsks {
+export interface SandboxRpc {
   /**
    * Finds a sandbox of another node by its id or name. One that was deleted within the last day is
    * found only if there is no other.
@@ -95,7 +96,7 @@ export interface SandboxAsks {
   room(templateId: string, bytes: number): Promise<string | undefined>;
 }
 
-export interface SandboxAskDeps {
+export interface SandboxRpcDeps {
   readonly transport: Transport;
   readonly members: Members;
   readonly nodes: Pick<Nodes, "get">;
@@ -110,48 +111,42 @@ const isOf =
   ({ sandbox_id, name }: SandboxInfo): boolean =>
     sandbox_id === idOrName || name === idOrName;
 
-export function createSandboxAsks(deps: SandboxAskDeps): SandboxAsks {
+export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes } = deps;
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {
     const ended = filter.all === true ? sandboxes.ended() : [];
     return selectSandboxes([...sandboxes.list(), ...ended], filter);
   };
-  const answer = async (question: Question): Promise<object> => {
-    if (question.what === "room") {
-      const free = await deps.roomFor(question.template_id);
-      return { free_bytes: Math.min(free, Number.MAX_SAFE_INTEGER) };
-    }
-    if (question.what === "signed") return { sandbox_id: sandboxes.signerOf(question) };
-    if (question.what === "volumes") return { volumes: await deps.ownVolumes() };
-    if (question.what === "list") {
-      return ownPage({ limit: LIMITS.pageMax, ...(question.filter as SandboxFilter) });
-    }
-    const live = sandboxes.list().find(isOf(question.sandbox));
-    const found = live ?? sandboxes.ended().find(isOf(question.sandbox));
-    if (found === undefined) return {};
-    return { found: { sandbox_id: found.sandbox_id, is_ended: live === undefined } };
-  };
-  transport.handle("sandboxes", async (_from, body) => {
-    const question = decodeJson(questionSchema, body, "a question about sandboxes");
-    return encodeJson({ v: 1, ...(await answer(question)) });
+  serveRpc(transport, sandboxProtocol, {
+    find({ sandbox }) {
+      const live = sandboxes.list().find(isOf(sandbox));
+      const found = live ?? sandboxes.ended().find(isOf(sandbox));
+      if (found === undefined) return {};
+      return { found: { sandbox_id: found.sandbox_id, is_ended: live === undefined } };
+    },
+    room: async ({ template_id }) => ({
+      free_bytes: Math.min(await deps.roomFor(template_id), Number.MAX_SAFE_INTEGER),
+    }),
+    volumes: async () => ({ volumes: await deps.ownVolumes() }),
+    signed: (signed) => ({ sandbox_id: sandboxes.signerOf(signed) }),
+    list: ({ filter }) => ownPage({ limit: LIMITS.pageMax, ...(filter as SandboxFilter) }),
   });
 
-  const ask = async <T>(nodeId: string, question: Question, schema: z.ZodType<T>): Promise<T> => {
+  const client = createRpcClient(deps, sandboxProtocol);
+  const call: typeof client.call = async (nodeId, name, request) => {
     // A node that seems to be down would only be waited for.
     if (nodes.get(nodeId)?.healthy === false) throw new Error("it seems to be down");
-    const asked = { protocol: "sandboxes", question, answer: schema } as const;
-    return askMember(deps, nodeId, { ...asked, timeoutMs: ASK_TIMEOUT_MS });
+    return client.call(nodeId, name, request);
   };
 
   const findOn = async (nodeIds: readonly string[], idOrName: string) => {
-    const question: Question = { v: 1, what: "find", sandbox: idOrName };
     const unanswered: { node_id: string; reason: string }[] = [];
     const places: SandboxPlace[] = [];
     await Promise.all(
       nodeIds.map(async (nodeId) => {
         try {
-          const { found } = await ask(nodeId, question, foundSchema);
+          const { found } = await call(nodeId, "find", { sandbox: idOrName });
           if (found === undefined) return;
           places.push({ nodeId, sandboxId: found.sandbox_id, isEnded: found.is_ended });
         } catch (error) {
@@ -169,8 +164,9 @@ export function createSandboxAsks(deps: SandboxAskDeps): SandboxAsks {
     let next = filter.next_token;
     do {
       const one = { ...filter, ...(next === undefined ? {} : { next_token: next }) };
-      const question = { v: 1, what: "list", filter: one } as Question;
-      const page = nodeId === members.self ? ownPage(one) : await ask(nodeId, question, pageSchema);
+      // The other node refuses unknown statuses.
+      const request = { filter: one } as RpcRequest<typeof sandboxProtocol.methods.list>;
+      const page = nodeId === members.self ? ownPage(one) : await call(nodeId, "list", request);
       items.push(...page.items);
       next = page.next_token;
     } while (next !== undefined && filter.limit === undefined);
@@ -190,26 +186,25 @@ export function createSandboxAsks(deps: SandboxAskDeps): SandboxAsks {
       return { ...rest, unanswered: [...(first?.unanswered ?? []), ...rest.unanswered] };
     },
     async signerOf(signed) {
-      const question: Question = { v: 1, what: "signed", ...signed };
       const found = await Promise.all(
         members.others().map(async (nodeId) => {
-          // Nodes of earlier releases do not know the question, and have no such sandbox.
-          const said = await ask(nodeId, question, signerSchema).catch(() => undefined);
-          const sandboxId = said?.sandbox_id;
+          // Nodes of earlier releases do not know the method, and have no such sandbox.
+          const response = await call(nodeId, "signed", signed).catch(() => undefined);
+          const sandboxId = response?.sandbox_id;
           return sandboxId === undefined ? [] : { sandboxId, nodeId, isEnded: false };
         }),
       );
       return found.flat()[0];
     },
     async volumes(nodeId) {
-      return (await ask(nodeId, { v: 1, what: "volumes" }, volumesSchema)).volumes;
+      return (await call(nodeId, "volumes", {})).volumes;
     },
     async room(templateId, bytes) {
-      const question: Question = { v: 1, what: "room", template_id: templateId };
+      const request = { template_id: templateId };
       const found = await Promise.all(
         members.others().map(async (nodeId) => {
-          const said = await ask(nodeId, question, roomSchema).catch(() => undefined);
-          return { nodeId, free: said?.free_bytes ?? 0 };
+          const response = await call(nodeId, "room", request).catch(() => undefined);
+          return { nodeId, free: response?.free_bytes ?? 0 };
         }),
       );
       const [best] = found.sort((a, b) => b.free - a.free);

@@ -38,7 +38,7 @@ import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
-import type { SandboxAsks, SandboxPlace } from "../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc, SandboxPlace } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-queries.ts";
 
@@ -49,7 +49,7 @@ export interface SnapshotDeps {
   readonly sandboxes: Pick<Sandboxes, "list">;
   readonly clusterRefs: Pick<ClusterRefs, "find">;
   /** Absent without other nodes. */
-  readonly sandboxAsks?: Pick<SandboxAsks, "find" | "signerOf">;
+  readonly sandboxRpc?: Pick<SandboxRpc, "find" | "signerOf">;
   readonly deletions: Pick<Deletions, "remove">;
   readonly clock: Clock;
   readonly random: Random;
@@ -90,20 +90,20 @@ export interface Snapshots {
   ): Promise<SnapshotOperation>;
 }
 
-type PlaceDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxAsks">;
+type PlaceDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxRpc">;
 
 /**
  * Returns the sandbox's id and node, after querying the other nodes if necessary.
  * @throws AppError sandbox_not_found, peer_unreachable
  */
 export async function placeOfSandbox(
-  { sandboxes, nodes, clusterRefs, sandboxAsks }: PlaceDeps,
+  { sandboxes, nodes, clusterRefs, sandboxRpc }: PlaceDeps,
   idOrName: string,
 ): Promise<SandboxPlace> {
   const isIt = (one: SandboxInfo) => one.sandbox_id === idOrName || one.name === idOrName;
   const own = sandboxes.list().find(isIt);
   if (own !== undefined) return { sandboxId: own.sandbox_id, nodeId: nodes.self, isEnded: false };
-  const asked = await sandboxAsks?.find(idOrName);
+  const asked = await sandboxRpc?.find(idOrName);
   if (asked?.place !== undefined) return asked.place;
   if (asked?.unanswered.length === 0) throw notFound(idOrName);
   // Nodes of earlier releases know only this request.
@@ -137,13 +137,13 @@ export async function nodeOfSandbox(deps: PlaceDeps, sandboxId: string): Promise
  * text itself when there is none: a repeated request may be about a sandbox that is gone.
  */
 export async function idOfSandbox(
-  { sandboxes, sandboxAsks }: Pick<PlaceDeps, "sandboxes" | "sandboxAsks">,
+  { sandboxes, sandboxRpc }: Pick<PlaceDeps, "sandboxes" | "sandboxRpc">,
   idOrName: string,
 ): Promise<string> {
   const own = sandboxes.list().find((one) => one.name === idOrName);
   const isId = sandboxes.list().some((one) => one.sandbox_id === idOrName);
   if (isId || own !== undefined || isSandboxId(idOrName)) return own?.sandbox_id ?? idOrName;
-  return (await sandboxAsks?.find(idOrName))?.place?.sandboxId ?? idOrName;
+  return (await sandboxRpc?.find(idOrName))?.place?.sandboxId ?? idOrName;
 }
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");

@@ -9,19 +9,26 @@ import {
   type WebhookList,
   type WebhookProgress,
 } from "../../../domain/index.ts";
-import { decodeJson, encodeJson, type Members, type Transport } from "../../../gossip/index.ts";
-import { askMember } from "../rpc/member-request.ts";
+import type { Members, Transport } from "../../../gossip/index.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Channel } from "./channel.ts";
 import type { History } from "./history.ts";
 
-const ASK_MS = 3_000;
-
-export const questionSchema = z.looseObject({
-  v: z.literal(1),
-  ids: z.array(z.string()).max(1_000),
-  failures: z.number().int().min(0).max(WEBHOOK_LIMITS.failuresShown),
+export const webhookProtocol = defineProtocol({
+  id: "webhooks",
+  subject: "a question about webhooks",
+  omits: { what: true, responseVersion: true },
+  methods: {
+    progress: {
+      request: z.object({
+        ids: z.array(z.string()).max(1_000),
+        failures: z.number().int().min(0).max(WEBHOOK_LIMITS.failuresShown),
+      }),
+      response: z.looseObject({ items: z.array(webhookProgressSchema) }),
+    },
+  },
 });
-export const answerSchema = z.looseObject({ items: z.array(webhookProgressSchema) });
 
 export interface ProgressDeps {
   readonly transport: Transport;
@@ -31,7 +38,10 @@ export interface ProgressDeps {
   readonly history: History;
 }
 
-export type AskProgress = (webhooks: readonly Webhook[], failures: number) => Promise<WebhookList>;
+export type CollectProgress = (
+  webhooks: readonly Webhook[],
+  failures: number,
+) => Promise<WebhookList>;
 
 function sumOf(some: readonly (WebhookProgress | undefined)[], failures: number): WebhookProgress {
   const all = some.flatMap((one) => one ?? []);
@@ -52,22 +62,22 @@ function sumOf(some: readonly (WebhookProgress | undefined)[], failures: number)
   };
 }
 
-/** Answers other members, and returns the function that asks them all. */
-export function shareProgress(deps: ProgressDeps): AskProgress {
+/** Serves this node's progress, and returns the function that collects that of all members. */
+export function shareProgress(deps: ProgressDeps): CollectProgress {
   const { transport, members, shared, local, history } = deps;
-  const own = ({ ids, failures }: z.infer<typeof questionSchema>) =>
+  const own = (ids: readonly string[], failures: number) =>
     ids.map((id) => sumOf([local.couriers.get(id)?.progress(failures), history.of(id)], failures));
-  transport.handle("webhooks", async (_from, body) =>
-    encodeJson({ items: own(decodeJson(questionSchema, body, "a question about webhooks")) }),
-  );
+  serveRpc(transport, webhookProtocol, {
+    progress: ({ ids, failures }) => ({ items: own(ids, failures) }),
+  });
+  const client = createRpcClient(deps, webhookProtocol);
   return async (webhooks, failures) => {
     const unanswered: WebhookList["unanswered"] = [];
     if (webhooks.length === 0) return { items: [], unanswered };
-    const question = { v: 1 as const, ids: webhooks.map((one) => one.webhook_id), failures };
-    const asked = { protocol: "webhooks", question, answer: answerSchema } as const;
+    const ids = webhooks.map((one) => one.webhook_id);
     const others = members.others().map(async (node_id) => {
       try {
-        return (await askMember(deps, node_id, { ...asked, timeoutMs: ASK_MS })).items;
+        return (await client.call(node_id, "progress", { ids, failures })).items;
       } catch (error) {
         const reason = errorText(error).includes("could not negotiate")
           ? "it runs an earlier release, which sends no events of its sandboxes"
@@ -76,10 +86,10 @@ export function shareProgress(deps: ProgressDeps): AskProgress {
         return [];
       }
     });
-    const answers = [...(await Promise.all(others)), own(question)];
+    const responses = [...(await Promise.all(others)), own(ids, failures)];
     const items = webhooks.map((webhook, index) => {
       const ofCluster = shared.couriers.get(webhook.webhook_id)?.progress(failures);
-      const ofNodes = answers.map((answer) => answer[index]);
+      const ofNodes = responses.map((response) => response[index]);
       return { ...webhookView(webhook), ...sumOf([ofCluster, ...ofNodes], failures) };
     });
     return { items, unanswered };

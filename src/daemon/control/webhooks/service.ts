@@ -13,7 +13,7 @@ import {
 import type { Records } from "../records/records.ts";
 import { newEventId, signedPost } from "./message.ts";
 import type { WebhookDeps } from "./ports.ts";
-import type { AskProgress } from "./progress.ts";
+import type { CollectProgress } from "./progress.ts";
 import { wantsSandboxes } from "./sandbox-watch.ts";
 import { wantsTemplates, type TemplateWatch } from "./template-watch.ts";
 
@@ -23,7 +23,7 @@ const SECRET_BYTES = 32;
 export interface ServiceDeps extends WebhookDeps {
   readonly records: Records;
   readonly templates: TemplateWatch;
-  readonly progress: AskProgress;
+  readonly progress: CollectProgress;
 }
 
 const notFound = (name: string) =>

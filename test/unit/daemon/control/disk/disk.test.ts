@@ -35,7 +35,7 @@ describe("the storage of all nodes", () => {
             ([node_id, storage]) => ({ node_id, node_ip: "", healthy: true, storage }) as NodeFact,
           ),
       },
-      asks: {
+      diskRpc: {
         async measure(nodeId) {
           asked.push(nodeId);
           const answer = answers[nodeId];

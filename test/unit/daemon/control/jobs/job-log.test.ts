@@ -2,7 +2,7 @@
  * Tests the log of a job on which several nodes have worked: one order, and silent nodes are named.
  */
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { answerAsks, createAsks } from "../../../../../src/daemon/control/jobs/job-rpc.ts";
+import { serveJobRpc, createJobRpc } from "../../../../../src/daemon/control/jobs/job-rpc.ts";
 import {
   createJobLog,
   readClusterLog,
@@ -145,9 +145,9 @@ test("another node answers a request for more lines than one answer holds", asyn
       handle: (_protocol: string, handler: typeof answer) => void (answer = handler),
       request: (_peer: string, _protocol: string, body: Uint8Array) => answer("host-1", body),
     },
-  } as never as Parameters<typeof createAsks>[0];
-  answerAsks({ ...deps, jobLog, records: {} as never, credentialsOf: () => undefined });
-  const lines = await createAsks(deps).jobLog("host-2", "job-1", { limit: 100_000 });
+  } as never as Parameters<typeof createJobRpc>[0];
+  serveJobRpc({ ...deps, jobLog, records: {} as never, credentialsOf: () => undefined });
+  const lines = await createJobRpc(deps).jobLog("host-2", "job-1", { limit: 100_000 });
   expect(lines.map(({ message }) => message)).toEqual(["phase PULLING"]);
 });
 

@@ -1,0 +1,56 @@
+/** Messages that are nothing but JSON and a schema: of members, terminals and token servers. */
+import { bundleProtocol } from "../../../src/daemon/control/bundles/relay.ts";
+import { auditProtocol } from "../../../src/daemon/control/access/audit-trail.ts";
+import { storageProtocol } from "../../../src/daemon/control/disk/disk-rpc.ts";
+import { jobProtocol } from "../../../src/daemon/control/jobs/job-rpc.ts";
+import { refProtocol } from "../../../src/daemon/control/refs/ref-rpc.ts";
+import { compatProtocol } from "../../../src/daemon/control/replicas/compat.ts";
+import type { RpcMethods, RpcProtocol } from "../../../src/daemon/control/rpc/protocol.ts";
+import { sandboxProtocol } from "../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
+import { webhookProtocol } from "../../../src/daemon/control/webhooks/progress.ts";
+import * as terminal from "../../../src/daemon/http/page/terminal-socket.ts";
+import * as registry from "../../../src/daemon/images/source/auth.ts";
+import * as lanes from "../../../src/gossip/channels/connection-pool.ts";
+import * as admission from "../../../src/gossip/members/admission.ts";
+import * as hello from "../../../src/gossip/members/hello.ts";
+import * as liveness from "../../../src/gossip/members/liveness.ts";
+import { schemasIn } from "../examples.ts";
+import { mapValues, type Target } from "../target.ts";
+import { jsonMessage } from "./members.ts";
+
+const PROTOCOLS = [
+  auditProtocol,
+  bundleProtocol,
+  compatProtocol,
+  jobProtocol,
+  refProtocol,
+  sandboxProtocol,
+  storageProtocol,
+  webhookProtocol,
+];
+
+const MODULES = {
+  terminal,
+  registry,
+  lanes,
+  admission,
+  hello,
+  liveness,
+};
+
+const rpcSchemas = ({ id, methods, requestSchema }: RpcProtocol<RpcMethods>) => [
+  [`${id} request`, requestSchema] as const,
+  ...Object.entries(methods).flatMap(([name, { response }]) =>
+    // The response to `open` is a bundle's manifest, which has a target of its own.
+    response === "bytes" || name === "open" ? [] : [[`${id} ${name} response`, response] as const],
+  ),
+];
+
+export const messages: Target = () => {
+  const schemas = Object.entries(MODULES).flatMap(([topic, module]) =>
+    Object.entries(schemasIn(module)).map(
+      ([name, schema]) => [`${topic} ${name}`, schema] as const,
+    ),
+  );
+  return mapValues(Object.fromEntries([...PROTOCOLS.flatMap(rpcSchemas), ...schemas]), jsonMessage);
+};
