@@ -1,49 +1,79 @@
 import { configDefaults, defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
+import { TimeReporter } from "./test/harness/time-reporter.ts";
 
-/** Tests that start no process of their own: they can share one, which loads each module once. */
+/** Set by `npm test`, which leaves out long files and the variants of test/support/long.ts. */
+const isShortRun = process.env["TEST_RUN"] === "short";
+
+/** Tests that start no process of their own. */
 const UNITS = ["unit", "property", "compliance"].map((folder) => `test/${folder}/**/*.test.ts`);
-/** Campaigns and rare cases, for `npm run test:all` and CI; `npm test` leaves them out. */
+/** Campaigns and rare cases, for `npm run test:all` and CI. */
 const LONG = "test/**/*.long.test.ts";
+/**
+ * Files that need a process of their own, because they replace modules, watch the whole process, or
+ * leave drivers and transports behind as a crash does. All others share their worker's process,
+ * which then loads each module once.
+ */
+const ISOLATED = [
+  "test/integration/{gossip,runtime}/**/*.test.ts",
+  "test/integration/storage/{descriptors,failing-disk}.test.ts",
+  "test/integration/bulk.test.ts",
+];
 
-/** Where the files that take longest are: one that starts last is waited for alone. */
-const LONGEST = [".long.", "/simulation/", "/cluster/", "/e2e/", "/runtime/", "/ui/"];
+/**
+ * The order of files. Those that take longest come first, because one that starts last is waited for
+ * alone. `e2e/api` also makes the trial boot for all guests, while clusters use the other workers.
+ */
+const ORDER = ["/e2e/api.", ".long.", "/cluster/", "/ui/", "/e2e/", "/runtime/", "/simulation/"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId, project }: TestSpecification) => {
-      const place = LONGEST.findIndex((part) => moduleId.includes(part));
-      return project.name === "units" ? LONGEST.length + 1 : place < 0 ? LONGEST.length : place;
+      if (project.name === "units") return ORDER.length + 1;
+      const place = ORDER.findIndex((part) => moduleId.includes(part));
+      return place < 0 ? ORDER.length : place;
     };
-    // The order of the base class, by the last run or by size, stays within a folder.
+    // The order of the base class, by project and then by the last run or by size, stays within a
+    // folder. A worker keeps its process only while the next file is of the same project.
     return (await super.sort(files)).sort((one, other) => rank(one) - rank(other));
   }
 }
 
-export default defineConfig({
+/** Does not extend the root, whose `maxWorkers` would then override that of the command line. */
+const project = (name: string, include: string[], exclude: string[], isolate: boolean) => ({
   test: {
-    // Two cores: file-level parallelism above two only makes the boot tests time out.
-    maxWorkers: 2,
+    name,
+    include,
+    exclude: [...configDefaults.exclude, ...exclude],
+    isolate,
+    setupFiles: ["test/harness/setup-file.ts"],
     testTimeout: 300_000,
     hookTimeout: 300_000,
     // A busy machine needs longer than the default of one second for what is only a moment here.
     expect: { poll: { timeout: 60_000 } },
     // A failed comparison of messages shows them whole.
     chaiConfig: { truncateThreshold: 1_000 },
-    reporters: ["default"],
+  },
+});
+
+const budget = isShortRun
+  ? { runSeconds: 420, fileSeconds: 60 }
+  : { runSeconds: 1_800, fileSeconds: 600 };
+
+export default defineConfig({
+  test: {
+    // Tests of daemons wait for leases and disks much of their time, so two workers leave two cores
+    // partly idle. With more than three, guests only boot more slowly.
+    maxWorkers: 3,
+    globalSetup: "test/harness/setup-run.ts",
+    reporters: ["default", new TimeReporter(budget)],
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
     sequence: { sequencer: LongestFirst },
     projects: [
-      { extends: true, test: { name: "units", include: UNITS, isolate: false } },
-      {
-        extends: true,
-        test: {
-          name: "features",
-          include: ["test/**/*.test.ts"],
-          exclude: [...configDefaults.exclude, ...UNITS, LONG],
-        },
-      },
-      { extends: true, test: { name: "long", include: [LONG] } },
+      project("units", UNITS, [LONG], false),
+      project("features", ["test/**/*.test.ts"], [...UNITS, ...ISOLATED, LONG], false),
+      project("isolated", ISOLATED, [LONG], true),
+      ...(isShortRun ? [] : [project("long", [LONG], [], true)]),
     ],
   },
 });

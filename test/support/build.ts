@@ -31,8 +31,12 @@ async function removeOld(): Promise<void> {
   }
 }
 
+let built: Promise<string> | undefined;
+
 /** @returns the path of `main.js` */
-export async function buildExecutable(): Promise<string> {
+export const buildExecutable = (): Promise<string> => (built ??= build());
+
+async function build(): Promise<string> {
   const dir = join(cache, await stateOfSource());
   const main = join(dir, "dist/daemon/main.js");
   if ((await stat(main).catch(() => undefined)) !== undefined) return main;

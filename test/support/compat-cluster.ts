@@ -9,8 +9,8 @@ import { expect } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { TestCluster } from "./cluster.ts";
 import { waitFor, type Row } from "./daemon.ts";
+import { skipTrial } from "./guest-daemon.ts";
 import { TestGuestDir, type GuestVersions } from "./guest-versions.ts";
-import { giveTrial, keepTrial } from "./trial.ts";
 
 interface Line {
   readonly template_id: string;
@@ -45,12 +45,10 @@ export class CompatCluster {
     const image = (await assembleDemoImage(join(dir, "image"))).reference;
     const guests = Array.from({ length: count }, (_, at) => new TestGuestDir(join(dir, `${at}`)));
     const installed = (guests[0] as TestGuestDir).versions;
-    // Without a stored result, each node would boot a trial guest to find out what the same host
-    // can do.
     const folders = guests.map((_, at) => join(dir, `data-${at}`));
     for (const folder of folders) {
       await mkdir(folder, { mode: 0o700 });
-      await giveTrial(folder);
+      await skipTrial(folder);
     }
     const cluster = await TestCluster.make(
       count,
@@ -65,7 +63,6 @@ export class CompatCluster {
 
   async remove(): Promise<void> {
     await this.cluster.remove();
-    await keepTrial(this.cluster.node(0).dataDir);
     await rm(this.#dir, { recursive: true, force: true });
   }
 

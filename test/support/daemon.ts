@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Agent, fetch } from "undici";
 import { buildExecutable } from "./build.ts";
+import { recordStart } from "./daemon-logs.ts";
 
 export type Row = Record<string, unknown>;
 
@@ -129,6 +130,10 @@ export class TestDaemon {
     return pid;
   }
 
+  get isRunning(): boolean {
+    return this.#child?.exitCode === null && this.#child.signalCode === null;
+  }
+
   /** Everything the process has written to stderr, over all its restarts. */
   get output(): string {
     return this.#output;
@@ -161,6 +166,7 @@ export class TestDaemon {
       env: { ...process.env, ...env },
     });
     this.#child = child;
+    recordStart(this);
     // Node's global agent would keep a connection to the previous process.
     await this.#agent?.destroy();
     const socketPath = join(this.dataDir, "templatecenter.sock");

@@ -1,13 +1,8 @@
 /** A daemon with a template for tests that drive its sandboxes with E2B's SDK. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { expect } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { Row, TestDaemon } from "./daemon.ts";
 import { askSdk } from "./e2b-sdk.ts";
-import { guestAssets } from "./guest.ts";
-import { guestDaemon } from "./guest-daemon.ts";
+import { startWebDaemon } from "./guest-daemon.ts";
 
 export interface SdkSandbox {
   readonly id: string;
@@ -39,20 +34,8 @@ export const askSandbox = (url: string, { id, envdToken }: SdkSandbox, body: str
 };
 
 /** Starts a daemon with a template of the demo image: busybox, and a web server at port 8080. */
-export async function sdkNode(flags: readonly string[] = []): Promise<SdkNode> {
-  const dir = mkdtempSync(join(tmpdir(), "tc-e2b-"));
-  await guestAssets();
-  await assembleDemoImage(join(dir, "image"));
-  const daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0", ...flags]);
-  await daemon.start();
-  const job = await daemon.submit({
-    source_image_ref: `oci:${join(dir, "image")}:demo`,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
-  });
-  expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });
-  const { template_id: templateId } = job;
+export async function sdkNode(): Promise<SdkNode> {
+  const { daemon, templateId } = await startWebDaemon();
   return {
     daemon,
     templateId,
@@ -63,9 +46,6 @@ export async function sdkNode(flags: readonly string[] = []): Promise<SdkNode> {
       return tokensOf(daemon, String(started.body["sandbox_id"]));
     },
     ask: (sandbox, body, url = daemon.url) => askSandbox(url, sandbox, body),
-    async remove() {
-      await daemon.remove();
-      rmSync(dir, { recursive: true });
-    },
+    remove: () => daemon.remove(),
   };
 }

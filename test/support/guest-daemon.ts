@@ -1,18 +1,100 @@
-/** A daemon for tests that boot guests; it already knows what this host can do. */
-import { TestDaemon, type Surroundings } from "./daemon.ts";
-import { openDriver } from "./guest.ts";
+/** Daemons for tests that run guests. They skip the work that is the same for every test. */
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { TestDaemon, waitFor, type Surroundings } from "./daemon.ts";
+import { guestAssets, openDriver } from "./guest.ts";
+import { sharedFolder } from "./shared.ts";
+import { giveTrial } from "./trial.ts";
 
-/**
- * Creates the daemon without starting it. With an empty data folder it would boot trial guests
- * first, which takes half a minute on a busy machine.
- */
+const LOOPBACK = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+
+/** Boots the trial guests, unless `trial.ts` has a result that still applies to this host. */
+async function runTrial(dataDir: string): Promise<void> {
+  await guestAssets();
+  const { driver } = await openDriver(dataDir);
+  await driver.close({ keepSandboxes: false });
+}
+
+/** Saves a node from booting trial guests, which takes half a minute on a busy machine. */
+export async function skipTrial(dataDir: string): Promise<void> {
+  await sharedFolder("trial", runTrial);
+  await giveTrial(dataDir);
+}
+
+/** Creates a daemon with the QEMU driver and no templates, without starting it. */
 export async function guestDaemon(
   flags: readonly string[] = [],
   around: Surroundings = {},
 ): Promise<TestDaemon> {
   const daemon = await TestDaemon.make("qemu", flags, around);
-  const { driver } = await openDriver(daemon.dataDir);
-  // Once the probe has answered, the result is in the data folder.
-  await driver.probe();
+  await skipTrial(daemon.dataDir);
   return daemon;
+}
+
+const WEB_NODE = ["--node-id", "a", ...LOOPBACK];
+
+async function makeWebNode(dataDir: string): Promise<void> {
+  const image = await sharedFolder("demo-image", async (dir) => {
+    await assembleDemoImage(dir);
+  });
+  const daemon = await guestDaemon(WEB_NODE, { dataDir });
+  try {
+    await daemon.start();
+    const { job_id } = await daemon.submit({
+      source_image_ref: `oci:${image}:demo`,
+      display_name: "web",
+      writable_layer_size: "64Mi",
+      exposed_ports: [8080],
+      distribution_scope: ["a"],
+      container_overrides: {
+        resources: { cpu: "1000m", mem: "128Mi" },
+        probe: { port: 8080, path: "/health" },
+      },
+    });
+    const { status, error_message } = await daemon.ended(job_id);
+    if (status !== "READY") throw new Error(`the shared template failed: ${error_message}`);
+    await daemon.stop();
+  } finally {
+    await daemon.remove();
+  }
+}
+
+/**
+ * Starts the node `a` with the template `web`, which only that node gets: the demo image, with
+ * busybox and a web server at port 8080. The template is booted once in a run, and each daemon has
+ * its own copy of the data folder, so a test may change or delete anything.
+ */
+export async function startWebDaemon(
+  flags: readonly string[] = [],
+  around: Surroundings = {},
+): Promise<{ daemon: TestDaemon; templateId: string }> {
+  const prepared = await sharedFolder("web-node", makeWebNode);
+  const daemon = await TestDaemon.make("qemu", [...WEB_NODE, ...flags], around);
+  // Unlike `cp` of Node.js, this keeps the holes of disks and memory files.
+  await promisify(execFile)("cp", ["-a", `${prepared}/.`, daemon.dataDir]);
+  await daemon.start();
+  const template = await daemon.get("/v1/templates/web");
+  return { daemon, templateId: String(template["template_id"]) };
+}
+
+/** Starts a node without templates, and waits until it is a healthy member beside `first`. */
+export async function startMember(
+  first: TestDaemon,
+  nodeId: string,
+  around: Surroundings = {},
+): Promise<TestDaemon> {
+  const member = await guestDaemon(["--node-id", nodeId, ...LOOPBACK], around);
+  await member.start();
+  const { body } = await first.ask("POST", "/v1/cluster/join-tokens", {});
+  const joined = await member.ask("POST", "/v1/cluster/join", { token: body["token"] });
+  if (joined.status !== 202) throw new Error(`the join failed: ${JSON.stringify(joined.body)}`);
+  for (const node of [first, member]) {
+    await waitFor("both nodes to be healthy", async () => {
+      // A node listens again once it is a member.
+      const nodes = await node.items("/v1/nodes").catch(() => []);
+      return nodes.filter(({ healthy }) => healthy).length === 2;
+    });
+  }
+  return member;
 }

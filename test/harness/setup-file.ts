@@ -1,0 +1,28 @@
+/** Runs before each test file: prints daemon logs after failures, and restores the environment. */
+import { aroundAll, beforeEach, vi, type RunnerTask } from "vitest";
+import { forgetDaemons, watchDaemons } from "../support/daemon-logs.ts";
+
+/** Reports whether a `beforeAll` or `afterAll` has failed, whose errors belong to the group. */
+const hasFailedHook = (task: Readonly<RunnerTask>): boolean =>
+  task.type === "suite" && (task.result?.errors !== undefined || task.tasks.some(hasFailedHook));
+
+function print(logs: string): void {
+  if (logs !== "") console.error(logs);
+}
+
+beforeEach(({ onTestFailed }) => {
+  const logs = watchDaemons();
+  onTestFailed(() => print(logs()));
+});
+
+// eslint-disable-next-line no-empty-pattern -- Vitest reads the fixtures from this pattern.
+aroundAll(async (runFile, {}, file) => {
+  const logs = watchDaemons();
+  await runFile();
+  if (hasFailedHook(file)) print(logs());
+  // The next file may run in this process.
+  forgetDaemons();
+  vi.unstubAllEnvs();
+  vi.restoreAllMocks();
+  vi.useRealTimers();
+});
