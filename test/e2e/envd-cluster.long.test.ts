@@ -6,7 +6,7 @@ import { request as secureRequest } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { makePair } from "../support/certificates.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import {
@@ -18,7 +18,7 @@ import {
 } from "../support/e2b-node.ts";
 import { installSdk } from "../support/e2b-sdk.ts";
 import { EnvdCalls, eventsOf } from "../support/envd-calls.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { startMember } from "../support/guest-daemon.ts";
 
 let a: SdkNode;
 let b: TestDaemon;
@@ -28,9 +28,9 @@ const dir = mkdtempSync(join(tmpdir(), "tc-envd-"));
 
 beforeAll(async () => {
   // Also for the SDK, whose process inherits it. The certificate is of this test.
-  process.env["NODE_TLS_REJECT_UNAUTHORIZED"] = "0";
+  vi.stubEnv("NODE_TLS_REJECT_UNAUTHORIZED", "0");
   await installSdk();
-  a = await sdkNode(["--node-id", "a"]);
+  a = await sdkNode();
   // Over HTTPS, the SDK speaks HTTP/2.
   const { cert, key } = makePair("localhost");
   writeFileSync(join(dir, "cert.pem"), cert);
@@ -39,16 +39,7 @@ beforeAll(async () => {
     TEMPLATECENTER_TLS_CERT_FILE: join(dir, "cert.pem"),
     TEMPLATECENTER_TLS_KEY_FILE: join(dir, "key.pem"),
   };
-  const flags = ["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
-  b = await guestDaemon(flags, { env });
-  await b.start();
-  const { body } = await a.daemon.ask("POST", "/v1/cluster/join-tokens", {});
-  await b.ask("POST", "/v1/cluster/join", { token: body["token"] });
-  const healthy = async () => (await a.daemon.items("/v1/nodes")).filter((node) => node["healthy"]);
-  await waitFor("both nodes", async () => (await healthy()).length === 2);
-  // It listens anew once it is a member.
-  const isReady = async () => (await fetch(`${b.url}/readyz`).catch(() => undefined))?.ok;
-  await waitFor("the API of the other node", isReady);
+  b = await startMember(a.daemon, "b", { env });
   one = await a.run({ sandbox_id: "one", name: "first" });
 });
 afterAll(async () => {
