@@ -8,7 +8,11 @@ import { pathToFileURL } from "node:url";
 
 const SDKS = ["e2b", "@e2b/code-interpreter"];
 const CLI = "@e2b/cli";
-const TESTS = ["test/e2e/envd.test.ts", "test/e2e/e2b-api.test.ts", "test/e2e/e2b-sdk-api.test.ts"];
+const TESTS = [
+  "test/e2e/envd.test.ts",
+  "test/e2e/e2b-api.long.test.ts",
+  "test/e2e/e2b-sdk-api.test.ts",
+];
 
 const dir = mkdtempSync(join(tmpdir(), "sdk-latest-"));
 try {

@@ -9,6 +9,7 @@ import type { ClusterState } from "../support/cluster.ts";
 import { Collector } from "../support/collector.ts";
 import { TestDaemon, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { gatedDriver } from "../support/exec-driver.ts";
+import { longTest } from "../support/long.ts";
 
 const NAMES = ["a", "b", "c"];
 const CALLER = "00f067aa0ba902b7";
@@ -158,7 +159,7 @@ describe("a sandbox's trace", () => {
   });
 });
 
-it("a job stays one trace when its leader is killed", async () => {
+longTest("a job stays one trace when its leader is killed", async () => {
   await writeFile(join(dir, "gate"), "");
   const { job_id, trace_id, template_id } = await node("a").submit(request());
   await collector.span(trace_id, "POST /v1/templates/from-image");

@@ -7,6 +7,7 @@ import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { writeBackup } from "../../src/daemon/control/backups/write.ts";
 import { loadConfig } from "../../src/daemon/host/config.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
+import { longTest } from "../support/long.ts";
 import {
   change,
   documented,
@@ -69,14 +70,14 @@ it("writes a small, private file with the settings, and says what it does not pr
   expect(config).toMatchObject({ node_id: "old", retention_keep_last: 7 });
 });
 
-it("refuses a blank name and a folder's name before it asks for a backup", async () => {
+longTest("refuses a blank name and a folder's name before it asks for a backup", async () => {
   const blank = await documented(old, "backup FILE", { FILE: "" }, 2);
   expect(blank.stderr).toContain("the name of the file to write is blank");
   const folder = await documented(old, "backup FILE", { FILE: `${site.dir}/new/` }, 2);
   expect(folder.stderr).toContain("new/ ends with a slash");
 });
 
-it("refuses a truncated or damaged file before anything changes", async () => {
+longTest("refuses a truncated or damaged file before anything changes", async () => {
   const node = await site.start("careful");
   const good = await readFile(file("all").FILE);
   const flipped = Buffer.from(good);
@@ -91,7 +92,7 @@ it("refuses a truncated or damaged file before anything changes", async () => {
   expect((await node.names("work")).filter((name) => name.startsWith("import"))).toEqual([]);
 });
 
-it("rebuilds templates from records, names the rest, and mends that from files", async () => {
+longTest("rebuilds templates from records, names the rest, and mends that from files", async () => {
   const node = await site.start("new");
   const { stdout, stderr } = await documented(node, "restore FILE", file("small"), 1);
   expect(stdout).toContain("ready: 2\n");
@@ -126,7 +127,7 @@ it("restores a whole new cluster without the registry", async () => {
   expect(stdout).toContain("it is limited to a, which the cluster lacks");
 });
 
-it("continues after a crash, also with templates whose jobs are no longer kept", async () => {
+longTest("continues after a crash, also with templates whose jobs are no longer kept", async () => {
   const backup = await readBackup(createReadStream(file("plain").FILE));
   const { job, template } = backup.records;
   job.clear();
@@ -146,7 +147,7 @@ it("continues after a crash, also with templates whose jobs are no longer kept",
   expect(await seenBy(node)).toEqual(before);
 });
 
-it("brings access tokens back with their roles, and undoes no revocation", async () => {
+longTest("brings access tokens back with their roles, and undoes no revocation", async () => {
   const [from, to] = await Promise.all([site.start("from"), site.start("to")]);
   const made = await change(from, "POST", "/v1/tokens", { name: "ci", role: "write" });
   const headers = { authorization: `Bearer ${String(made["token"])}` };

@@ -17,6 +17,7 @@ import { buildExecutable } from "../support/build.ts";
 import { runCli, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestAssets, makeGuestRootfs } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { longTest } from "../support/long.ts";
 
 const WEB = "tpl-0123456789abcdef01234567";
 const ODD = "tpl-web, the second";
@@ -120,12 +121,12 @@ describe("import cubesandbox", () => {
     expect((await daemon.items("/v1/jobs")).length).toBe(2);
   });
 
-  it("made templates that can be made again like others", async () => {
+  longTest("made templates that can be made again like others", async () => {
     const { body } = await daemon.ask("POST", `/v1/templates/${WEB}/redo`, {});
     expect(await daemon.ended(String(body["job_id"]))).toMatchObject({ status: "READY" });
   });
 
-  it("builds a template again whose root filesystem is gone", async () => {
+  longTest("builds a template again whose root filesystem is gone", async () => {
     const { reference } = await assembleDemoImage(join(dir, "image"));
     const gone = { ...rootfs, id: "rfs-gone", bytes: Buffer.alloc(0), image: reference };
     service.artifacts.push(gone);
@@ -146,7 +147,7 @@ describe("import cubesandbox", () => {
     expect(again.rows[GONE]).toMatchObject({ outcome: "present", local_template_id: here });
   });
 
-  it("tells for each template why it was not taken, and leaves nothing of it", async () => {
+  longTest("tells for each template why it was not taken, and leaves nothing of it", async () => {
     const before = await daemon.items("/v1/artifacts");
     const wrong = createRequest({ ...rootfs, sha256: "0".repeat(64) });
     const text = { ...rootfs, id: "rfs-text", bytes: Buffer.alloc(2_000_000, "text") };

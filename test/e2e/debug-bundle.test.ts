@@ -11,6 +11,7 @@ import { TestDaemon, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { debugBundle, leaksIn } from "../support/debug-bundle.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 import { startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
+import { longSuite, longTest } from "../support/long.ts";
 
 const secrets: Record<string, string> = {};
 /** Returns the secret of that kind. A new one has no form by which it could be recognised. */
@@ -189,21 +190,24 @@ describe("the debug bundle of a running daemon", () => {
     expect(leaksIn(files, { output: "printed {" })).toEqual([]);
   });
 
-  it("has the output of guests on request, without the values that they were given", async () => {
-    const admin = ["--server", daemon.url, "--token", plant("API token")];
-    const files = await bundle(...admin, "--guest-output");
-    expect(files[`jobs/${failedBoot.job_id}.log`]).toMatch(/printed .*A=\(hidden\)/);
-    expect(leaksIn(files, secrets)).toEqual([]);
-  });
+  longTest(
+    "has the output of guests on request, without the values that they were given",
+    async () => {
+      const admin = ["--server", daemon.url, "--token", plant("API token")];
+      const files = await bundle(...admin, "--guest-output");
+      expect(files[`jobs/${failedBoot.job_id}.log`]).toMatch(/printed .*A=\(hidden\)/);
+      expect(leaksIn(files, secrets)).toEqual([]);
+    },
+  );
 
-  it("is only for admins, and replaces no file", async () => {
+  longTest("is only for admins, and replaces no file", async () => {
     const writer = bundle("--server", daemon.url, "--token", plant("access token"));
     await expect(writer).rejects.toThrow("needs the role admin");
     await expect(bundle(join(dir, "log"))).rejects.toThrow("exists already");
   });
 });
 
-describe("the debug bundle of a daemon that is down", () => {
+longSuite("the debug bundle of a daemon that is down", () => {
   beforeAll(() => daemon.kill());
 
   it("has host, configuration and the log, and no secret", async () => {

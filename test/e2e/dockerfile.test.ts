@@ -12,6 +12,7 @@ import { waitFor, type Job, type TestDaemon } from "../support/daemon.ts";
 import { inSandbox, writeFiles } from "../support/dockerfiles.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
+import { longTest } from "../support/long.ts";
 
 let dir: string;
 let base: string;
@@ -35,13 +36,15 @@ const SMALL = ["--memory", "128", "--writable-layer-size", "64m"];
 const build = (...flags: string[]) =>
   daemon.cli(["tpl", "build", join(dir, "context"), ...SMALL, ...flags]);
 
-it("builds stages, scripts, mounts and files into a template, and knows them again", async () => {
-  write({
-    "src/main.txt": "one\n",
-    "src/skip.log": "",
-    "lock.txt": "locked\n",
-    ".dockerignore": "**/*.log\n",
-    Dockerfile: `ARG BASE
+longTest(
+  "builds stages, scripts, mounts and files into a template, and knows them again",
+  async () => {
+    write({
+      "src/main.txt": "one\n",
+      "src/skip.log": "",
+      "lock.txt": "locked\n",
+      ".dockerignore": "**/*.log\n",
+      Dockerfile: `ARG BASE
 FROM $BASE AS build
 ARG VERSION=1
 WORKDIR /src
@@ -68,31 +71,35 @@ HEALTHCHECK CMD wget -q http://localhost:8080/main.txt
 EXPOSE 8080
 CMD ["httpd", "-f", "-p", "8080", "-h", "/app"]
 `,
-  });
-  const flags = ["--build-arg", `BASE=${base}`, "--build-arg", "VERSION=2", "--name", "web"];
-  const first = await build(...flags);
-  expect(first.code, first.stderr).toBe(0);
-  expect(first.stdout).toContain("status: READY");
-  expect(first.stderr).toContain("[build 2/4] RUN --mount=type=bind,source=lock.txt");
-  expect(first.stderr).not.toContain(".templatecenter-build");
-  const said = await inSandbox(
-    daemon,
-    "web",
-    "cat /made/out; ls -ln /made /app | tr -s ' '; hello you; pwd; ls -d /data; ls -A /; id -u",
-  );
-  expect(said).toMatch(/^locked\nversion 2\nkept\n/);
-  expect(said).toMatch(/-rw-r----- 1 1000 1000 \d+ .* out\n/);
-  expect(said).toMatch(/1000 1000 4 .* main.txt\n/);
-  expect(said).toContain("hello you from blue\n/home/app\n/data\n");
-  expect(said).not.toMatch(/skip.log|lock.txt/);
-  expect(said.slice(said.indexOf("/data\n"))).not.toMatch(/templatecenter|cache/);
-  write({ "src/main.txt": "two\n" });
-  const second = await build(...flags, "-q");
-  expect(second).toMatchObject({ code: 0, stdout: expect.stringMatching(/^tpl-\w+\n$/) as string });
-  const third = await build(...flags);
-  expect(third.stderr).toMatch(/\[stage-1 5\/5\] WORKDIR \/home\/app \(cached\)/);
-  expect(await inSandbox(daemon, second.stdout.trim(), "cat /app/main.txt")).toBe("two\n");
-});
+    });
+    const flags = ["--build-arg", `BASE=${base}`, "--build-arg", "VERSION=2", "--name", "web"];
+    const first = await build(...flags);
+    expect(first.code, first.stderr).toBe(0);
+    expect(first.stdout).toContain("status: READY");
+    expect(first.stderr).toContain("[build 2/4] RUN --mount=type=bind,source=lock.txt");
+    expect(first.stderr).not.toContain(".templatecenter-build");
+    const said = await inSandbox(
+      daemon,
+      "web",
+      "cat /made/out; ls -ln /made /app | tr -s ' '; hello you; pwd; ls -d /data; ls -A /; id -u",
+    );
+    expect(said).toMatch(/^locked\nversion 2\nkept\n/);
+    expect(said).toMatch(/-rw-r----- 1 1000 1000 \d+ .* out\n/);
+    expect(said).toMatch(/1000 1000 4 .* main.txt\n/);
+    expect(said).toContain("hello you from blue\n/home/app\n/data\n");
+    expect(said).not.toMatch(/skip.log|lock.txt/);
+    expect(said.slice(said.indexOf("/data\n"))).not.toMatch(/templatecenter|cache/);
+    write({ "src/main.txt": "two\n" });
+    const second = await build(...flags, "-q");
+    expect(second).toMatchObject({
+      code: 0,
+      stdout: expect.stringMatching(/^tpl-\w+\n$/) as string,
+    });
+    const third = await build(...flags);
+    expect(third.stderr).toMatch(/\[stage-1 5\/5\] WORKDIR \/home\/app \(cached\)/);
+    expect(await inSandbox(daemon, second.stdout.trim(), "cat /app/main.txt")).toBe("two\n");
+  },
+);
 
 it("snapshots a started server when it is ready, and gives the template its tags", async () => {
   write({ Dockerfile: `FROM ${base}\nRUN mkdir /www\nEXPOSE 8080\n` });

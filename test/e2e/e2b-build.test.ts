@@ -8,6 +8,7 @@ import type { Row, TestDaemon } from "../support/daemon.ts";
 import { askSdk, installSdk } from "../support/e2b-sdk.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { longTest } from "../support/long.ts";
 
 let dir: string;
 let image: string;
@@ -92,8 +93,10 @@ it("every kind of step, a start command, tags, and a second build from the cache
   expect(found.exists).toBe(true);
 });
 
-it("a failing step names the line of the program, and force runs everything again", async () => {
-  const found = (await sdk(`
+longTest(
+  "a failing step names the line of the program, and force runs everything again",
+  async () => {
+    const found = (await sdk(`
     const bad = begin().fromImage(IMAGE).runCmd("echo fine").runCmd("echo broken; exit 3");
     const failed = await build(bad, "bad");
     const good = () => begin().fromImage(IMAGE).runCmd("od -An -tx1 -N8 /dev/urandom > ~/random");
@@ -106,8 +109,11 @@ it("a failing step names the line of the program, and force runs everything agai
     const next = await build(begin().fromTemplate("random").runCmd("echo more > more"), "next");
     return { failed, first, again, next, same: same === one, differs: other !== one, said: await run("next", "cat more") };
   `)) as Row;
-  expect(found["failed"]).toMatchObject({
-    error: expect.stringMatching(/^BuildError: the command ended with code 3:\nbroken$/) as string,
-  });
-  expect(found).toMatchObject({ same: true, differs: true, said: "more\n" });
-});
+    expect(found["failed"]).toMatchObject({
+      error: expect.stringMatching(
+        /^BuildError: the command ended with code 3:\nbroken$/,
+      ) as string,
+    });
+    expect(found).toMatchObject({ same: true, differs: true, said: "more\n" });
+  },
+);

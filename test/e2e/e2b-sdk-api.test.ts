@@ -13,6 +13,7 @@ import { e2bCli, installCli } from "../support/e2b-cli.ts";
 import { makeDomain, type TestDomain } from "../support/e2b-domain.ts";
 import { askSdk, installSdk } from "../support/e2b-sdk.ts";
 import { GuestPair } from "../support/guest-pair.ts";
+import { longCases } from "../support/long.ts";
 
 let domain: TestDomain;
 let pair: GuestPair;
@@ -49,7 +50,7 @@ const sdk = (mode: Mode, body: string): Promise<unknown> =>
 const create = async (mode: Mode): Promise<string> =>
   String(await sdk(mode, `return (await Sandbox.create("web", { timeoutMs: 600_000 })).sandboxId`));
 
-describe.each(["address", "domain"] as const)("by %s", (mode) => {
+describe.each<Mode>(["address", ...longCases(["domain"])])("by %s", (mode) => {
   const other = mode === "address" ? "domain" : "address";
 
   it("Sandbox.create gives a sandbox with what was asked for", async () => {
@@ -238,7 +239,7 @@ it("the README's lines work as they are", async () => {
   expect(stdout).toMatch(/^hello from sb-[0-9a-f]{24}\n/);
 });
 
-describe.each(["address", "domain"] as const)("by %s", (mode) => {
+describe.each<Mode>([...longCases(["address"]), "domain"])("by %s", (mode) => {
   it("the CLI creates, lists, shows, pauses, resumes and kills sandboxes", async () => {
     const cli = async (...words: string[]) => {
       const done = await e2bCli(words, envOf(mode));

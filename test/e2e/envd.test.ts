@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { installSdk } from "../support/e2b-sdk.ts";
 import { sdkNode, type SdkNode, type SdkSandbox } from "../support/e2b-node.ts";
+import { longTest } from "../support/long.ts";
 
 let node: SdkNode;
 let one: SdkSandbox;
@@ -76,7 +77,7 @@ describe("commands.run", () => {
     });
   });
 
-  it("ends a command whose time is over", async () => {
+  longTest("ends a command whose time is over", async () => {
     const found = await ask(`
       const { commands } = sandbox;
       const late = await commands.run("sleep 1000", { timeoutMs: 2000 }).catch((error) => error);
@@ -86,7 +87,7 @@ describe("commands.run", () => {
     expect(found).toEqual(["TimeoutError", 0]);
   });
 
-  it("runs fifty at once, beside one whose output is read slowly", async () => {
+  longTest("runs fifty at once, beside one whose output is read slowly", async () => {
     const found = await ask(`
       const { commands } = sandbox;
       let release;
@@ -234,7 +235,7 @@ describe("files", () => {
     expect(found).toEqual([200, "6", "by url", 206, "url", 401, 401]);
   });
 
-  it("tells when the disk is full", async () => {
+  longTest("tells when the disk is full", async () => {
     const found = await ask(`
       const { files, commands } = sandbox;
       await commands.run("busybox dd if=/dev/zero of=/fill bs=1M; true");

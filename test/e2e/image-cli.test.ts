@@ -6,6 +6,7 @@ import { makePair } from "../support/certificates.ts";
 import { runCli } from "../support/daemon.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
 import { ImageFiles, type Built } from "./image-files.ts";
+import { longCases, longTest } from "../support/long.ts";
 
 let files: ImageFiles;
 let dir: string;
@@ -22,23 +23,26 @@ beforeAll(async () => {
 afterAll(() => files.remove());
 
 describe("image build", () => {
-  it("produces the same bytes with the Go package's environment, and needs no mount", async () => {
-    const environment = {
-      CUBEMASTER_NATIVE_ROOTFS_EXPORT_ENABLED: "maybe",
-      CUBEMASTER_NATIVE_ROOTFS_EXPORT_JOBS: "abc",
-    };
-    Object.assign(process.env, environment);
-    try {
-      expect((await files.build("native.ext4")).digest).toBe(plain.digest);
-    } finally {
-      for (const name of Object.keys(environment)) Reflect.deleteProperty(process.env, name);
-    }
-    expect(await readFile("/proc/self/mounts", "utf8")).not.toContain(dir);
-    // A failed build leaves no incomplete file.
-    const broken = ["image", "build", "oci-archive:/dev/null", "-o", join(dir, "broken.ext4")];
-    expect((await runCli(main, broken)).code).not.toBe(0);
-    await expect(stat(join(dir, "broken.ext4"))).rejects.toMatchObject({ code: "ENOENT" });
-  });
+  longTest(
+    "produces the same bytes with the Go package's environment, and needs no mount",
+    async () => {
+      const environment = {
+        CUBEMASTER_NATIVE_ROOTFS_EXPORT_ENABLED: "maybe",
+        CUBEMASTER_NATIVE_ROOTFS_EXPORT_JOBS: "abc",
+      };
+      Object.assign(process.env, environment);
+      try {
+        expect((await files.build("native.ext4")).digest).toBe(plain.digest);
+      } finally {
+        for (const name of Object.keys(environment)) Reflect.deleteProperty(process.env, name);
+      }
+      expect(await readFile("/proc/self/mounts", "utf8")).not.toContain(dir);
+      // A failed build leaves no incomplete file.
+      const broken = ["image", "build", "oci-archive:/dev/null", "-o", join(dir, "broken.ext4")];
+      expect((await runCli(main, broken)).code).not.toBe(0);
+      await expect(stat(join(dir, "broken.ext4"))).rejects.toMatchObject({ code: "ENOENT" });
+    },
+  );
 
   it("produces the same bytes and digest for the same image", async () => {
     const again = await files.build("again.ext4");
@@ -55,27 +59,29 @@ describe("image build", () => {
     expect(large.digest).not.toBe(plain.digest);
   });
 
-  it.for([
-    {
-      what: "an image that is not there",
-      args: ["oci:/nowhere:demo", "-o", "OUT"],
-      code: 3,
-      says: "nowhere",
-    },
-    {
-      what: "a reference that is none",
-      args: ["http://UPPER//", "-o", "OUT"],
-      code: 2,
-      says: "reference",
-    },
-    { what: "a missing output", args: ["IMAGE"], code: 2, says: "output" },
-    {
-      what: "free space that is no size",
-      args: ["IMAGE", "-o", "OUT", "--free-space", "much"],
-      code: 2,
-      says: "much",
-    },
-  ])("refuses $what and leaves no file", async ({ args, code, says }) => {
+  it.for(
+    longCases([
+      {
+        what: "an image that is not there",
+        args: ["oci:/nowhere:demo", "-o", "OUT"],
+        code: 3,
+        says: "nowhere",
+      },
+      {
+        what: "a reference that is none",
+        args: ["http://UPPER//", "-o", "OUT"],
+        code: 2,
+        says: "reference",
+      },
+      { what: "a missing output", args: ["IMAGE"], code: 2, says: "output" },
+      {
+        what: "free space that is no size",
+        args: ["IMAGE", "-o", "OUT", "--free-space", "much"],
+        code: 2,
+        says: "much",
+      },
+    ]),
+  )("refuses $what and leaves no file", async ({ args, code, says }) => {
     const out = join(dir, "refused.ext4");
     const given = args.map((arg) => (arg === "OUT" ? out : arg === "IMAGE" ? image : arg));
     const ended = await runCli(main, ["image", "build", ...given]);
@@ -84,7 +90,7 @@ describe("image build", () => {
     await expect(stat(out)).rejects.toThrow("ENOENT");
   });
 
-  it("does not overwrite an existing file, unless it is told to", async () => {
+  longTest("does not overwrite an existing file, unless it is told to", async () => {
     const out = join(dir, "plain.ext4");
     const ended = await runCli(main, ["image", "build", image, "-o", out, "--free-space", "64Mi"]);
     expect(ended).toEqual({
@@ -105,16 +111,18 @@ describe("image build", () => {
     expect((await readdir(dir)).filter((name) => name.startsWith("."))).toEqual([]);
   });
 
-  it.for([
-    { what: "a folder", out: () => dir, says: "is a folder: name a file in it" },
-    {
-      what: "a missing folder",
-      out: () => join(dir, "no/a"),
-      says: "no/a cannot be written: no such file or directory",
-    },
-    { what: "a file as folder", out: () => join(dir, "plain.ext4/a"), says: "cannot be written" },
-    { what: "a device", out: () => "/dev/null", says: "/dev/null is not a regular file" },
-  ])("refuses $what as output, before it reads the image", async ({ out, says }) => {
+  it.for(
+    longCases([
+      { what: "a folder", out: () => dir, says: "is a folder: name a file in it" },
+      {
+        what: "a missing folder",
+        out: () => join(dir, "no/a"),
+        says: "no/a cannot be written: no such file or directory",
+      },
+      { what: "a file as folder", out: () => join(dir, "plain.ext4/a"), says: "cannot be written" },
+      { what: "a device", out: () => "/dev/null", says: "/dev/null is not a regular file" },
+    ]),
+  )("refuses $what as output, before it reads the image", async ({ out, says }) => {
     for (const option of ["-o", "--manifest"]) {
       if (option === "--manifest" && out() === "/dev/null") continue;
       const more = option === "-o" ? ["--force"] : ["-o", join(dir, "unused.ext4")];
@@ -169,7 +177,7 @@ describe("image build from a registry", () => {
     vi.unstubAllEnvs();
   });
 
-  it("is possible beside a configuration that is not valid", async () => {
+  longTest("is possible beside a configuration that is not valid", async () => {
     vi.stubEnv("TEMPLATECENTER_JOB_DEADLINE", "soon");
     vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
     const args = ["image", "build", from, "-o", join(dir, "r5.ext4"), "--registry-auth-file"];

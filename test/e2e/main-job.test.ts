@@ -18,6 +18,7 @@ import {
 } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { leftovers } from "../support/leftovers.ts";
+import { longTest } from "../support/long.ts";
 import { startDockerRegistry, type DockerRegistry } from "../support/registry.ts";
 
 const PHASES = [
@@ -173,7 +174,7 @@ describe("an image from a registry", () => {
     expect(await leftovers(daemon)).toEqual([]);
   });
 
-  it("builds nothing again for the same spec, or one with other ports", async () => {
+  longTest("builds nothing again for the same spec, or one with other ports", async () => {
     const made = async (more?: Row) => daemon.ended((await daemon.submit(request(more))).job_id);
     const [same, shared] = await Promise.all([made(), made({ exposed_ports: [8080, 9090] })]);
     expect(same).toMatchObject({ status: "READY", artifact_id: first.artifact_id });
@@ -201,7 +202,7 @@ describe("an image from a registry", () => {
     expect(await leftovers(daemon)).toEqual([]);
   });
 
-  it("fails with the guest's console output if its probe is never answered", async () => {
+  longTest("fails with the guest's console output if its probe is never answered", async () => {
     const overrides = {
       resources: { cpu: "1000m", mem: "128Mi" },
       probe: {

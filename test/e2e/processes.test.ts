@@ -9,11 +9,10 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { WebSocket } from "undici";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
-import { guestAssets } from "../support/guest.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { guestDaemon, startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { longCases, longTest } from "../support/long.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-processes-"));
 let a: TestDaemon;
@@ -21,27 +20,11 @@ let b: TestDaemon;
 let main = "";
 
 beforeAll(async () => {
-  await guestAssets();
   main = await buildExecutable();
-  await assembleDemoImage(join(dir, "image"));
-  const make = (name: string) =>
-    guestDaemon(["--node-id", name, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  [a, b] = await Promise.all([make("a"), make("b")]);
-  await Promise.all([a.start(), b.start()]);
-  const { body } = await a.ask("POST", "/v1/cluster/join-tokens", {});
-  await b.ask("POST", "/v1/cluster/join", { token: body["token"] });
-  const areBoth = async () => (await a.items("/v1/nodes")).filter((node) => node["healthy"]);
-  await waitFor("both nodes", async () => (await areBoth()).length === 2);
-  const job = await a.submit({
-    source_image_ref: `oci:${join(dir, "image")}:demo`,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    distribution_scope: ["a"],
-    container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
-  });
-  expect(await a.ended(job.job_id)).toMatchObject({ status: "READY" });
-  const { template_id } = job;
-  const run = { template_id, sandbox_id: "one", env: { OWN: "of one" } };
+  const web = await startWebDaemon();
+  a = web.daemon;
+  b = await startMember(a, "b");
+  const run = { template_id: web.templateId, sandbox_id: "one", env: { OWN: "of one" } };
   expect((await a.ask("POST", "/v1/sandboxes", run)).status).toBe(201);
 });
 afterAll(async () => {
@@ -89,7 +72,10 @@ printf '\\201\\006got %2d' "$(head -c 11 | busybox wc -c)"
 cat
 `;
 
-describe.each(["its own node", "another node"])("a sandbox, from %s", (which) => {
+/** A request to another node also passes through the sandbox's own. */
+const NODES = [...longCases(["its own node"]), "another node"];
+
+describe.each(NODES)("a sandbox, from %s", (which) => {
   const node = () => (which === "another node" ? b : a);
 
   it("runs a command with input, options, output and exit code", async () => {
@@ -176,7 +162,7 @@ it("a sandbox with a malformed name is unknown", async () => {
   expect((await a.ask("GET", "/v1/sandboxes/%zz")).status).toBe(404);
 });
 
-it("without a token, no node shows the inside of a sandbox", async () => {
+longTest("without a token, no node shows the inside of a sandbox", async () => {
   const tokens = join(dir, "tokens");
   writeFileSync(tokens, "secret-of-the-test\n");
   const c = await guestDaemon([

@@ -1,9 +1,6 @@
 /** The life of a real sandbox, by the command line and over restarts of its daemon. */
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { askSandbox } from "../support/ask-sandbox.ts";
 import { buildExecutable } from "../support/build.ts";
 import {
@@ -14,34 +11,17 @@ import {
   type Row,
   type TestDaemon,
 } from "../support/daemon.ts";
-import { guestAssets } from "../support/guest.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
 
-let dir: string;
 let daemon: TestDaemon;
 let main: string;
 let template_id: string;
 
 beforeAll(async () => {
-  await guestAssets();
   main = await buildExecutable();
-  dir = await mkdtemp(join(tmpdir(), "tc-life-"));
-  const { reference } = await assembleDemoImage(join(dir, "image"));
-  daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  await daemon.start();
-  const job = await daemon.submit({
-    source_image_ref: reference,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
-  });
-  expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });
-  ({ template_id } = job);
+  ({ daemon, templateId: template_id } = await startWebDaemon());
 });
-afterAll(async () => {
-  await daemon.remove();
-  await rm(dir, { recursive: true, force: true });
-});
+afterAll(() => daemon.remove());
 
 const cli = async (...args: string[]) => {
   const done = await runCli(main, ["--data-dir", daemon.dataDir, "sandbox", ...args]);

@@ -3,10 +3,10 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { askSandbox } from "../support/ask-sandbox.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { guestDaemon, startWebDaemon } from "../support/guest-daemon.ts";
+import { longTest } from "../support/long.ts";
 
 let dir: string;
 let daemon: TestDaemon;
@@ -14,20 +14,7 @@ let templateId: string;
 
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-snapshot-"));
-  await assembleDemoImage(join(dir, "image"));
-  daemon = await guestDaemon();
-  await daemon.start();
-  const job = await daemon.submit({
-    source_image_ref: `oci:${join(dir, "image")}:demo`,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    container_overrides: {
-      resources: { cpu: "1000m", mem: "128Mi" },
-      probe: { port: 8080, path: "/health" },
-    },
-  });
-  expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });
-  templateId = job.template_id;
+  ({ daemon, templateId } = await startWebDaemon());
 });
 
 afterAll(async () => {
@@ -82,35 +69,38 @@ describe("a running sandbox", () => {
     await waitFor("its files to go", async () => !(await daemon.names("templates")).includes(id));
   });
 
-  it("survives a kill of the daemon during the freeze, and the operation is settled", async () => {
-    const sandbox = await start(templateId, "sb-three");
-    await note(sandbox, "alive");
-    const path = "/v1/sandboxes/sb-three/snapshots";
-    const asked = daemon.ask("POST", path, { request_id: "cut" }).catch(() => undefined);
-    const active = async () =>
-      (await daemon.items("/v1/jobs")).find((job) => job["operation"] === "SNAPSHOT_CREATE");
-    const job = await waitFor("the operation", async () => {
-      const found = await active();
-      if (found?.["status"] !== "RUNNING") return undefined;
-      // Until the snapshot's record exists, only the job must be settled.
-      const record = await daemon.ask("GET", `/v1/snapshots/${String(found["resource_id"])}`);
-      return record.status === 200 ? found : undefined;
-    });
-    await daemon.kill();
-    await asked;
-    await daemon.start();
-    const operation = `/v1/snapshot-operations/${String(job["job_id"])}`;
-    const settled = await waitFor("it to be settled", async () => {
-      const found = await daemon.get(operation);
-      return ["READY", "FAILED"].includes(String(found["status"])) ? found : undefined;
-    });
-    const left = await daemon.get(`/v1/snapshots/${String(settled["snapshot_id"])}`);
-    expect(left["status"]).toBe(settled["status"]);
-    expect(await note(await daemon.get("/v1/sandboxes/sb-three"))).toBe("alive");
-    const again = await snapshot("sb-three", { request_id: "after" });
-    expect((await daemon.get(`/v1/snapshots/${again}/nodes`))["items"]).toHaveLength(1);
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-three");
-  });
+  longTest(
+    "survives a kill of the daemon during the freeze, and the operation is settled",
+    async () => {
+      const sandbox = await start(templateId, "sb-three");
+      await note(sandbox, "alive");
+      const path = "/v1/sandboxes/sb-three/snapshots";
+      const asked = daemon.ask("POST", path, { request_id: "cut" }).catch(() => undefined);
+      const active = async () =>
+        (await daemon.items("/v1/jobs")).find((job) => job["operation"] === "SNAPSHOT_CREATE");
+      const job = await waitFor("the operation", async () => {
+        const found = await active();
+        if (found?.["status"] !== "RUNNING") return undefined;
+        // Until the snapshot's record exists, only the job must be settled.
+        const record = await daemon.ask("GET", `/v1/snapshots/${String(found["resource_id"])}`);
+        return record.status === 200 ? found : undefined;
+      });
+      await daemon.kill();
+      await asked;
+      await daemon.start();
+      const operation = `/v1/snapshot-operations/${String(job["job_id"])}`;
+      const settled = await waitFor("it to be settled", async () => {
+        const found = await daemon.get(operation);
+        return ["READY", "FAILED"].includes(String(found["status"])) ? found : undefined;
+      });
+      const left = await daemon.get(`/v1/snapshots/${String(settled["snapshot_id"])}`);
+      expect(left["status"]).toBe(settled["status"]);
+      expect(await note(await daemon.get("/v1/sandboxes/sb-three"))).toBe("alive");
+      const again = await snapshot("sb-three", { request_id: "after" });
+      expect((await daemon.get(`/v1/snapshots/${again}/nodes`))["items"]).toHaveLength(1);
+      await daemon.ask("DELETE", "/v1/sandboxes/sb-three");
+    },
+  );
 
   it("is frozen and rolled back from the command line", async () => {
     const sandbox = await start(templateId, "sb-four");
@@ -151,7 +141,7 @@ describe("a running sandbox", () => {
     expect((await daemon.ask("DELETE", committed)).status).toBe(200);
   });
 
-  it("is exported, and continues in another cluster", async () => {
+  longTest("is exported, and continues in another cluster", async () => {
     const sandbox = await start(templateId, "sb-carried");
     expect(await note(sandbox, "carried")).toBe("carried");
     const id = await snapshot("sb-carried", { display_name: "far" });
@@ -197,7 +187,7 @@ describe("a running sandbox", () => {
     }
   });
 
-  it("is backed up, and continues on a new node", async () => {
+  longTest("is backed up, and continues on a new node", async () => {
     expect(await note(await start(templateId, "sb-saved"), "saved")).toBe("saved");
     const template_id = await snapshot("sb-saved");
     const file = join(dir, "all.backup");

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { Collector } from "../support/collector.ts";
 import { TestDaemon, waitFor, type Job } from "../support/daemon.ts";
+import { longTest } from "../support/long.ts";
 
 const TRACE = "4bf92f3577b34da6a3ce929d0e0e4736";
 let collector: Collector;
@@ -32,13 +33,16 @@ async function runJob(traceparent = ""): Promise<Job> {
   return daemon.ended(((await answer.json()) as Job).job_id);
 }
 
-it("a daemon runs without traces when the host's variables ask for gRPC, and says so", async () => {
-  await start({ ...collector.env, OTEL_EXPORTER_OTLP_PROTOCOL: "grpc" });
-  await daemon.says("OTEL_EXPORTER_OTLP_PROTOCOL must be http/protobuf or http/json");
-  expect(await runJob(`00-${TRACE}-00f067aa0ba902b7-01`)).not.toHaveProperty("trace_id");
-  await daemon.stop();
-  expect(collector.requests).toEqual([]);
-});
+longTest(
+  "a daemon runs without traces when the host's variables ask for gRPC, and says so",
+  async () => {
+    await start({ ...collector.env, OTEL_EXPORTER_OTLP_PROTOCOL: "grpc" });
+    await daemon.says("OTEL_EXPORTER_OTLP_PROTOCOL must be http/protobuf or http/json");
+    expect(await runJob(`00-${TRACE}-00f067aa0ba902b7-01`)).not.toHaveProperty("trace_id");
+    await daemon.stop();
+    expect(collector.requests).toEqual([]);
+  },
+);
 
 it("a daemon sends protobuf with the given headers, at the latest when it stops", async () => {
   const env = { OTEL_EXPORTER_OTLP_HEADERS: "x-key=a%20b", OTEL_BSP_SCHEDULE_DELAY: "3600000" };
@@ -51,7 +55,7 @@ it("a daemon sends protobuf with the given headers, at the latest when it stops"
   expect(body.toString("hex")).toContain(job["trace_id"]);
 });
 
-it("a daemon follows the sampler and the caller's decision", async () => {
+longTest("a daemon follows the sampler and the caller's decision", async () => {
   const sampler = { OTEL_TRACES_SAMPLER: "parentbased_always_off", OTEL_SERVICE_NAME: "fleet" };
   await start({ ...collector.env, ...sampler });
   expect(await runJob()).not.toHaveProperty("trace_id");
@@ -61,21 +65,24 @@ it("a daemon follows the sampler and the caller's decision", async () => {
   expect(collector.spans.filter(({ traceId }) => traceId !== TRACE)).toEqual([]);
 });
 
-it("a daemon works and stops while its collector refuses, cuts connections or hangs", async () => {
-  const patient = { OTEL_EXPORTER_OTLP_TIMEOUT: "3600000", OTEL_BSP_EXPORT_TIMEOUT: "3600000" };
-  await start({ ...collector.env, ...patient });
-  collector.manner = 401;
-  await runJob();
-  await daemon.says("spans are dropped until the collector takes them again");
-  collector.manner = 200;
-  await collector.span((await runJob())["trace_id"], "job CREATE");
-  await daemon.says("the collector takes spans again");
-  expect(daemon.output.match(/spans are dropped/g)).toHaveLength(1);
-  for (const manner of ["cut", "hang"] as const) {
-    collector.manner = manner;
-    const before = collector.requests.length;
+longTest(
+  "a daemon works and stops while its collector refuses, cuts connections or hangs",
+  async () => {
+    const patient = { OTEL_EXPORTER_OTLP_TIMEOUT: "3600000", OTEL_BSP_EXPORT_TIMEOUT: "3600000" };
+    await start({ ...collector.env, ...patient });
+    collector.manner = 401;
     await runJob();
-    await waitFor("an export", () => collector.requests.length > before);
-  }
-  expect((await daemon.stop()).code).toBe(0);
-});
+    await daemon.says("spans are dropped until the collector takes them again");
+    collector.manner = 200;
+    await collector.span((await runJob())["trace_id"], "job CREATE");
+    await daemon.says("the collector takes spans again");
+    expect(daemon.output.match(/spans are dropped/g)).toHaveLength(1);
+    for (const manner of ["cut", "hang"] as const) {
+      collector.manner = manner;
+      const before = collector.requests.length;
+      await runJob();
+      await waitFor("an export", () => collector.requests.length > before);
+    }
+    expect((await daemon.stop()).code).toBe(0);
+  },
+);

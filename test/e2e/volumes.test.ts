@@ -1,49 +1,23 @@
 /** Volumes of a node, by the command line, from another node, and over restarts of the daemon. */
-import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { runCli, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
-import { guestAssets } from "../support/guest.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { longTest } from "../support/long.ts";
 
-let dir: string;
 let main: string;
 let a: TestDaemon;
 let b: TestDaemon;
 
 beforeAll(async () => {
-  await guestAssets();
   main = await buildExecutable();
-  dir = await mkdtemp(join(tmpdir(), "tc-volumes-"));
-  const { reference } = await assembleDemoImage(join(dir, "image"));
-  const make = (id: string) =>
-    guestDaemon(["--node-id", id, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  [a, b] = await Promise.all([make("a"), make("b")]);
-  await Promise.all([a.start(), b.start()]);
-  const { body } = await a.ask("POST", "/v1/cluster/join-tokens", {});
-  expect(await b.ask("POST", "/v1/cluster/join", { token: body["token"] })).toMatchObject({
-    status: 202,
-  });
-  await waitFor("both nodes", async () => {
-    const nodes = await a.items("/v1/nodes");
-    return nodes.filter((node) => node["healthy"]).length === 2;
-  });
-  const job = await a.submit({
-    source_image_ref: reference,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    display_name: "web",
-    distribution_scope: ["a"],
-    container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
-  });
-  expect(await a.ended(job.job_id)).toMatchObject({ status: "READY" });
+  a = (await startWebDaemon()).daemon;
+  b = await startMember(a, "b");
 });
 afterAll(async () => {
   await Promise.all([a, b].map((daemon) => daemon.remove()));
-  await rm(dir, { recursive: true, force: true });
 });
 
 const tryCli = (daemon: TestDaemon, ...args: string[]) =>
@@ -119,7 +93,7 @@ describe("a volume", () => {
     expect(gone).toMatchObject({ status: 404, body: { code: "volume_not_found" } });
   });
 
-  it("is refused with the reason when its request is wrong", async () => {
+  longTest("is refused with the reason when its request is wrong", async () => {
     for (const body of [
       ...[{ name: "Data" }, { name: "../x" }, { name: "" }, {}],
       ...[
@@ -149,7 +123,7 @@ describe("a volume", () => {
     await cli("volume", "delete", "small");
   });
 
-  it("is still there when its record is lost", async () => {
+  longTest("is still there when its record is lost", async () => {
     await cli("volume", "create", "bare", "--size", "16m");
     await run("filler", "bare:/data");
     await sh("filler", "echo mine > /data/note");

@@ -1,42 +1,17 @@
 /** VM processes that a daemon starts ahead for a template in demand. */
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { askSandbox } from "../support/ask-sandbox.ts";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
-import { guestAssets } from "../support/guest.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
 
-let dir: string;
 let daemon: TestDaemon;
 let template_id: string;
 
 beforeAll(async () => {
-  await guestAssets();
-  dir = await mkdtemp(join(tmpdir(), "tc-waiting-"));
-  const { reference } = await assembleDemoImage(join(dir, "image"));
-  daemon = await guestDaemon([
-    "--p2p-listen",
-    "/ip4/127.0.0.1/tcp/0",
-    "--sandbox-pool-size",
-    "auto",
-  ]);
-  await daemon.start();
-  const job = await daemon.submit({
-    source_image_ref: reference,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
-  });
-  expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });
-  ({ template_id } = job);
+  ({ daemon, templateId: template_id } = await startWebDaemon(["--sandbox-pool-size", "auto"]));
 });
-afterAll(async () => {
-  await daemon.remove();
-  await rm(dir, { recursive: true, force: true });
-});
+afterAll(() => daemon.remove());
 
 const waiting = () => processesBelow(join(daemon.dataDir, "sandboxes/.waiting"));
 

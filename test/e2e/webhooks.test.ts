@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import type { WebhookInfo } from "../../src/domain/index.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
+import { longTest } from "../support/long.ts";
 import {
   secretOf,
   startReceiver,
@@ -146,7 +147,7 @@ describe("a webhook", () => {
     expect(bodies(200)).toEqual(expect.arrayContaining(bodies(503)));
   });
 
-  it("drops an event after its attempts, and says so", async () => {
+  longTest("drops an event after its attempts, and says so", async () => {
     const broken = await another("broken", { attempts: 2 });
     broken.answer = () => 500;
     await must("PUT", `/v1/templates/${base}/labels`, { labels: { lost: "yes" } });
@@ -204,7 +205,7 @@ describe("a webhook", () => {
     }
   });
 
-  it("comes back from a backup, with its secret", async () => {
+  longTest("comes back from a backup, with its secret", async () => {
     const file = join(dir, "backup.tar");
     await expect.poll(() => info("all")).toMatchObject({ pending: 0 });
     expect(await daemon.cli(["backup", file])).toMatchObject({ code: 0 });

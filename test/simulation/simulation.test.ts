@@ -2,9 +2,10 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { runSeeds } from "../../scripts/sim.mjs";
+import { longTest } from "../support/long.ts";
 
 describe("the simulation", () => {
-  it("holds in all seeds that have failed before", async () => {
+  longTest("holds in all seeds that have failed before", async () => {
     const text = readFileSync(new URL("seeds.txt", import.meta.url), "utf8");
     for (const line of text.split("\n")) {
       const [, scenario, seed] = /^(\w+) (\d+) /.exec(line) ?? [];

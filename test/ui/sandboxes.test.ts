@@ -9,11 +9,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chromium, type Browser, type Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { violations } from "../support/axe.ts";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
-import { waitFor, type TestDaemon } from "../support/daemon.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import type { TestDaemon } from "../support/daemon.ts";
+import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { longCases, longTest } from "../support/long.ts";
 
 let dir: string;
 let browser: Browser;
@@ -23,24 +23,8 @@ let template: string;
 
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-sandbox-page-"));
-  await assembleDemoImage(join(dir, "image"));
-  const make = (name: string) =>
-    guestDaemon(["--node-id", name, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  [a, b] = await Promise.all([make("a"), make("b")]);
-  await Promise.all([a.start(), b.start()]);
-  const { body } = await a.ask("POST", "/v1/cluster/join-tokens", {});
-  await b.ask("POST", "/v1/cluster/join", { token: body["token"] });
-  const areBoth = async () => (await a.items("/v1/nodes")).filter((node) => node["healthy"]);
-  await waitFor("both nodes", async () => (await areBoth()).length === 2);
-  const job = await a.submit({
-    source_image_ref: `oci:${join(dir, "image")}:demo`,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-    distribution_scope: ["a"],
-    container_overrides: { resources: { cpu: "1000m", mem: "128Mi" }, probe: { port: 8080 } },
-  });
-  expect(await a.ended(job.job_id)).toMatchObject({ status: "READY" });
-  template = job.template_id;
+  ({ daemon: a, templateId: template } = await startWebDaemon());
+  b = await startMember(a, "b");
   await run("one");
   browser = await chromium.launch(CHROMIUM);
 });
@@ -82,7 +66,10 @@ const COLOUR = `(() => {
   return green && getComputedStyle(green).color;
 })()`;
 
-describe.each(["its own node", "another node"])("a sandbox's page on %s", (which) => {
+/** A request to another node also passes through the sandbox's own. */
+const NODES = [...longCases(["its own node"]), "another node"];
+
+describe.each(NODES)("a sandbox's page on %s", (which) => {
   const node = () => (which === "another node" ? b : a);
   let page: Page;
   let problems: string[];
@@ -145,7 +132,7 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
     expect(problems).toEqual([]);
   });
 
-  test("fits a phone, whose terminal has the keys that its keyboard lacks", async () => {
+  longTest("fits a phone, whose terminal has the keys that its keyboard lacks", async () => {
     await page.setViewportSize(PHONE);
     await page.reload();
     await openTerminal(page);
@@ -247,29 +234,32 @@ async function openCable(node: TestDaemon) {
   };
 }
 
-test("a shell whose connection was cut is found again, and a closed page ends its shell", async () => {
-  const cable = await openCable(a);
-  const page = await browser.newPage();
-  const shells = async () => (await a.items("/v1/sandboxes/one/processes")).length;
-  await expect.poll(shells).toBe(0);
-  await page.goto(`${cable.url}/ui/sandboxes/one`);
-  await openTerminal(page);
-  await page.keyboard.type("own=kept; echo set\n");
-  await screen(page).getByText(/^set$/).waitFor();
-  for (const time of [1, 2, 3]) {
-    cable.cut();
-    await page.getByText("Trying again.").first().waitFor();
-    await page.getByText("Connected again.").waitFor();
-    await page.keyboard.type(`echo $own ${time}\n`);
-    await screen(page)
-      .getByText(new RegExp(`^kept ${time}$`))
-      .waitFor();
-  }
-  expect(await shells()).toBe(1);
-  await page.close();
-  await expect.poll(shells).toBe(0);
-  cable.close();
-});
+longTest(
+  "a shell whose connection was cut is found again, and a closed page ends its shell",
+  async () => {
+    const cable = await openCable(a);
+    const page = await browser.newPage();
+    const shells = async () => (await a.items("/v1/sandboxes/one/processes")).length;
+    await expect.poll(shells).toBe(0);
+    await page.goto(`${cable.url}/ui/sandboxes/one`);
+    await openTerminal(page);
+    await page.keyboard.type("own=kept; echo set\n");
+    await screen(page).getByText(/^set$/).waitFor();
+    for (const time of [1, 2, 3]) {
+      cable.cut();
+      await page.getByText("Trying again.").first().waitFor();
+      await page.getByText("Connected again.").waitFor();
+      await page.keyboard.type(`echo $own ${time}\n`);
+      await screen(page)
+        .getByText(new RegExp(`^kept ${time}$`))
+        .waitFor();
+    }
+    expect(await shells()).toBe(1);
+    await page.close();
+    await expect.poll(shells).toBe(0);
+    cable.close();
+  },
+);
 
 test("the list has the sandboxes of all nodes, with addresses that work, and filters them", async () => {
   const page = await browser.newPage({ viewport: WIDE });

@@ -78,7 +78,7 @@ function titlesOf(path: string): string[] {
     if (!ts.isCallExpression(node)) return [];
     const [title] = node.arguments;
     const caller = node.expression.getText();
-    if (title === undefined || !/^(it|test|describe)\b/.test(caller)) return [];
+    if (title === undefined || !/^(it|test|describe|longTest|longSuite)\b/.test(caller)) return [];
     return ts.isStringLiteralLike(title) ? [title.text] : [];
   });
 }
