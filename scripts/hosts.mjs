@@ -17,14 +17,15 @@ const DRIVER_TESTS = ["select", "qemu", "qemu.long", "snapshot", "snapshot.long"
   .map((name) => `test/integration/runtime/${name}.test.ts`)
   .join(" ");
 
-const debian = (suite, qemuFrom) => () => {
+const debian = (suite, options) => () => {
+  const { qemuFrom, isDemoOnly = false } = options ?? {};
   const root = openRoot(join(cache, qemuFrom ?? suite), suite);
   const packages =
     "nodejs npm ca-certificates qemu-system-x86 qemu-utils e2fsprogs busybox-static cpio";
   root.install(packages.split(" "), qemuFrom);
   root.copy(source, "/src/templatecenter");
   const { status: demo } = root.run("cd /src/templatecenter && npm run demo -- --exit");
-  if (demo !== 0) return false;
+  if (demo !== 0 || isDemoOnly) return demo === 0;
   return root.run(`cd /src/templatecenter && npx vitest run ${DRIVER_TESTS}`).status === 0;
 };
 
@@ -44,17 +45,21 @@ const node = (major) => () => {
 
 const HOSTS = {
   "debian-13": debian("trixie"),
-  "debian-13-backports": debian("trixie", "trixie-backports"),
+  "debian-13-backports": debian("trixie", { qemuFrom: "trixie-backports" }),
   "node-20": node(20),
   "node-22": node(22),
   "node-24": node(24),
   "node-26": node(26),
 };
 
+/** Short forms for CI, which run only when they are named. */
+const SHORT = { "debian-13-demo": debian("trixie", { isDemoOnly: true }) };
+const KNOWN = { ...HOSTS, ...SHORT };
+
 const wanted = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(HOSTS);
-const unknown = wanted.filter((name) => !Object.hasOwn(HOSTS, name));
+const unknown = wanted.filter((name) => !Object.hasOwn(KNOWN, name));
 if (unknown.length > 0) {
-  console.error(`unknown: ${unknown.join(", ")}; there are: ${Object.keys(HOSTS).join(", ")}`);
+  console.error(`unknown: ${unknown.join(", ")}; there are: ${Object.keys(KNOWN).join(", ")}`);
   process.exit(2);
 }
 mkdirSync(cache, { recursive: true });
@@ -62,7 +67,7 @@ const results = [];
 for (const name of wanted) {
   console.error(`\n== ${name}`);
   const began = Date.now();
-  const ok = HOSTS[name]();
+  const ok = KNOWN[name]();
   results.push({ name, ok, minutes: (Date.now() - began) / 60_000 });
   // Ends here, so that the output's last lines tell about the failure.
   if (!ok) break;
