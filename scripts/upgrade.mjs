@@ -1,14 +1,28 @@
-// Runs the tests that mix the released version with the present one. They are apart from the
-// others, because they need the project's history.
+// Runs the tests that mix a released commit with the present program. They are separate from the
+// other tests because they need the project's history.
+// npm run test:upgrade -- [--from RELEASE] [--short] [FILE…]
 import { spawnSync } from "node:child_process";
-import { buildReleased } from "./lib/released.mjs";
+import { parseArgs } from "node:util";
+import { RELEASES, buildReleased } from "./lib/released.mjs";
 
-try {
-  await buildReleased();
-} catch (error) {
+async function prepare() {
+  const { values, positionals } = parseArgs({
+    allowPositionals: true,
+    options: {
+      from: { type: "string", multiple: true, default: [...RELEASES] },
+      short: { type: "boolean", default: false },
+    },
+  });
+  for (const release of values.from) await buildReleased(release);
+  return { ...values, files: positionals };
+}
+
+const { from, short, files } = await prepare().catch((error) => {
   console.error(`error: ${error.message}`);
   process.exit(1);
-}
+});
 const args = ["vitest", "run", "--config", "test/upgrade/vitest.config.ts"];
-const ran = spawnSync("npx", [...args, ...process.argv.slice(2)], { stdio: "inherit" });
-process.exitCode = ran.status ?? 1;
+const projects = from.map((release) => `--project=${release}`);
+const env = { ...process.env, UPGRADE_SHORT: short ? "1" : "" };
+const result = spawnSync("npx", [...args, ...projects, ...files], { stdio: "inherit", env });
+process.exitCode = result.status ?? 1;

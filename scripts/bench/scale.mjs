@@ -215,7 +215,7 @@ async function compareAll(daemons) {
 /** Starts the released version on the same data, because hosts differ in speed by twice or more. */
 async function printReleased(daemon, oursMs) {
   await daemon.kill();
-  await daemon.restart(await buildReleased());
+  await daemon.restart(await buildReleased("b0686d1"));
   const ms = Math.round((await probe(daemon)).now.wallMs);
   const memory = `with ${memoryMb(daemon, "VmHWM")} MB`;
   console.log(

@@ -12,7 +12,7 @@ async function readyMs(main) {
 }
 
 export async function benchStart() {
-  const released = await buildReleased();
+  const released = await buildReleased("b0686d1");
   const times = { ours: [], released: [] };
   for (let round = 0; round < ROUNDS; round++) {
     times.ours.push(await readyMs());

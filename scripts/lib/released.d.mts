@@ -1,2 +1,3 @@
-export const RELEASED_COMMIT: string;
-export function buildReleased(commit?: string): Promise<string>;
+export type Release = "b0686d1" | "f9e846cc";
+export const RELEASES: readonly Release[];
+export function buildReleased(release: Release): Promise<string>;

@@ -1,4 +1,4 @@
-// Builds the last released version from its commit, with the packages of its own lock file, for
+// Builds a release from its commit, with the packages of its own lock file, for
 // tests and benchmarks that run it beside the present one.
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -7,7 +7,14 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
-export const RELEASED_COMMIT = "b0686d1e81d5a45931545e6ac016f0e3d5a19164";
+/** Both report the version 0.1.0, so they are named by their commits. */
+const COMMITS = new Map([
+  ["b0686d1", "b0686d1e81d5a45931545e6ac016f0e3d5a19164"],
+  ["f9e846cc", "f9e846ccb594818ec6743fdb50f3949c28bef470"],
+]);
+
+/** The releases, oldest first. */
+export const RELEASES = [...COMMITS.keys()];
 
 const root = join(import.meta.dirname, "../..");
 const caches = process.env.XDG_CACHE_HOME || join(homedir(), ".cache");
@@ -28,12 +35,16 @@ async function assertCommit(commit) {
 }
 
 /** Returns the path of the released `main.js`. Only the first call on a machine builds it. */
-export async function buildReleased(commit = RELEASED_COMMIT) {
+export async function buildReleased(release) {
+  const commit = COMMITS.get(release);
+  if (commit === undefined) {
+    throw new Error(`unknown release ${release}: use ${RELEASES.join(" or ")}`);
+  }
   const cache = join(caches, "templatecenter/released");
   const main = join(cache, commit, "dist/daemon/main.js");
   if (existsSync(main)) return main;
   await assertCommit(commit);
-  console.error(`building the released version ${commit.slice(0, 7)} in ${cache}`);
+  console.error(`building release ${release} in ${cache}`);
   await mkdir(cache, { recursive: true });
   const made = await mkdtemp(join(cache, "new-"));
   try {

@@ -1,8 +1,7 @@
-/** Programs, scripts and configurations for the released version keep working. */
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
+/** Programs, scripts and configurations for the released commits keep working. */
 import type { Command } from "commander";
 import { describe, expect, it } from "vitest";
+import { RELEASES } from "../../scripts/lib/released.mjs";
 import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
 import { registerLocal } from "../../src/daemon/cli/host/local.ts";
 import { runCli } from "../../src/daemon/cli/run.ts";
@@ -10,11 +9,9 @@ import { environmentName, loadConfig } from "../../src/daemon/host/config.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
 import { realClock } from "../support/real-clock.ts";
+import { readReleased } from "../support/released.ts";
 import { lostOfApi, type ApiDocument } from "./api-change.ts";
 import { commandTree, lostCommands, type CommandTree } from "./command-tree.ts";
-
-const released = (name: string): unknown =>
-  JSON.parse(readFileSync(join(import.meta.dirname, "../fixtures/released", name), "utf8"));
 
 interface Changeable {
   readonly properties: Record<string, { enum?: string[]; maxLength?: number }>;
@@ -22,8 +19,8 @@ interface Changeable {
 }
 type Schemas = Record<"Job" | "CreateFromImageRequest", Changeable>;
 
-describe("the API", () => {
-  const then = released("api.json") as ApiDocument;
+describe.each(RELEASES)("the API of %s", (release) => {
+  const then = readReleased(release, "api") as ApiDocument;
   const now = JSON.parse(JSON.stringify(openApiDocument("1"))) as ApiDocument;
 
   it("has every route, parameter, field and value of the release, and no new requirements", () => {
@@ -49,7 +46,7 @@ describe("the API", () => {
       "body.labels is required now",
     ],
     [
-      "room for long texts",
+      "long values",
       ({ CreateFromImageRequest: it }) => (it.properties["source_image_ref"]!.maxLength = 3),
       "source_image_ref has maxLength 3 now",
     ],
@@ -60,18 +57,18 @@ describe("the API", () => {
   });
 });
 
-describe("the command line", () => {
-  const then = released("cli.json") as CommandTree;
+describe.each(RELEASES)("the command line of %s", (release) => {
+  const then = readReleased(release, "cli") as CommandTree;
 
   it("has every command, argument and flag of the release, and no new requirements", async () => {
     const now = await presentCommands();
     expect(lostCommands(then, now)).toEqual([]);
     const { "tpl list": list = [], "tpl watch": _gone, ...rest } = now;
     const changed = { ...rest, "tpl list": [...list.filter((it) => it !== "--json"), "<>"] };
-    expect(lostCommands(then, changed)).toEqual([
+    expect(lostCommands(then, changed).sort()).toEqual([
+      "command tpl watch is gone",
       "tpl list: --json is gone",
       "tpl list: <> is required now",
-      "command tpl watch is gone",
     ]);
   });
 });
@@ -104,8 +101,8 @@ async function presentCommands(): Promise<CommandTree> {
   return commandTree(found[0]!);
 }
 
-describe("the configuration", () => {
-  const then = released("config.json") as Readonly<Record<string, readonly unknown[]>>;
+describe.each(RELEASES)("the configuration of %s", (release) => {
+  const then = readReleased(release, "config") as Readonly<Record<string, readonly unknown[]>>;
   const cases = Object.entries(then).flatMap(([key, values]) =>
     values.map((value): [string, unknown] => [key, value]),
   );

@@ -1,70 +1,93 @@
-/**
- * Data folders written by daemons of the released version, and what their API answered about them.
- */
-import { readFile, readdir, stat } from "node:fs/promises";
+/** Data that the released commits wrote, and what their API listed about it. */
+import { readFileSync } from "node:fs";
+import { readdir, rm, stat } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { execa } from "execa";
+import type { Release } from "../../scripts/lib/released.mjs";
 import type { Row } from "./daemon.ts";
 
-const fixtures = join(import.meta.dirname, "../fixtures/released");
+const fixturePath = (release: Release, name: string) =>
+  join(import.meta.dirname, "../fixtures/released", release, name);
 
-export type ReleasedFolder = "alone" | "three";
+export const readReleased = (release: Release, name: string): unknown =>
+  JSON.parse(readFileSync(fixturePath(release, `${name}.json`), "utf8"));
 
-/** Unpacks a data folder below `dir`; holes in its files stay holes. */
-export async function unpackReleased(name: ReleasedFolder, dir: string): Promise<void> {
-  const unpacker = "zstd -d --long=27";
-  await execa("tar", [
-    "-I",
-    unpacker,
-    "-x",
-    "-S",
-    "-f",
-    join(fixtures, `${name}.tar.zst`),
-    "-C",
-    dir,
-  ]);
-}
-
-/** Returns the last answers of the released API's lists, keyed by the last part of their path. */
-export async function releasedLists(name: ReleasedFolder): Promise<Record<string, Row[]>> {
-  return JSON.parse(await readFile(join(fixtures, `${name}.json`), "utf8")) as never;
+/** Unpacks an archive below `dir`; holes in its files stay holes. */
+export async function unpackReleased(
+  release: Release,
+  name: "alone" | "three" | "files",
+  dir: string,
+): Promise<void> {
+  const extract = (archive: string, zstdFlags: string) =>
+    execa("tar", ["-I", `zstd -d ${zstdFlags}`, "-x", "-S", "-f", archive], { cwd: dir });
+  if (release === "b0686d1" || name !== "alone") {
+    await extract(fixturePath(release, `${name}.tar.zst`), "--long=27");
+    return;
+  }
+  // The guests of both releases have the same kernel in memory, so the later archive is a patch.
+  const base = fixturePath("b0686d1", "alone.tar.zst");
+  await execa("zstd", ["-d", "--long=27", base, "-o", "base.tar"], { cwd: dir });
+  await extract(fixturePath(release, "alone.patch.zst"), "--long=29 --patch-from=base.tar");
+  await rm(join(dir, "base.tar"));
 }
 
 /**
- * Fields that may change after an upgrade: the node's address and the time of the last compat scan.
+ * Returns the last lists of the released API, keyed by the last part of their path. Deleted
+ * sandboxes and revoked tokens are left out, because a daemon forgets them after some days.
  */
-const MAY_CHANGE = new Set(["node_ip", "compat_checked_unix"]);
+export function releasedLists(release: Release, name: "alone" | "three"): Record<string, Row[]> {
+  const lists = Object.entries(readReleased(release, name) as Record<string, Row[]>);
+  const isPermanent = (row: Row) => row["status"] !== "DELETED" && row["state"] !== "revoked";
+  return Object.fromEntries(lists.map(([kind, rows]) => [kind, rows.filter(isPermanent)]));
+}
+
+/** Fields that depend on the host, its file system or the time. */
+const MAY_CHANGE = new Set([
+  "node_ip",
+  "compat_checked_unix",
+  "disk_bytes",
+  "artifact_disk_bytes",
+  "used_bytes",
+  // A webhook's attempts go on, and the time of its last delivery is kept in memory only.
+  "failures",
+  "last_delivered_at",
+]);
 
 /**
  * Reduces `now` to what `then` also has, in the order of `then`: new fields and a new order are no
  * loss.
  */
-export function keptOf(then: unknown, now: unknown): unknown {
-  if (Array.isArray(then) && Array.isArray(now)) return keptItems(then, now);
+export function projectOnto(then: unknown, now: unknown): unknown {
+  if (Array.isArray(then) && Array.isArray(now)) return projectItems(then, now);
   if (!isRow(then) || !isRow(now)) return now;
   const fields = Object.entries(then).map(([name, value]) => {
-    return [name, MAY_CHANGE.has(name) ? value : keptOf(value, now[name])];
+    return [name, MAY_CHANGE.has(name) ? value : projectOnto(value, now[name])];
   });
   return Object.fromEntries(fields);
 }
 
 const isRow = (value: unknown): value is Row => typeof value === "object" && value !== null;
 
-function keptItems(then: readonly unknown[], now: readonly unknown[]): unknown[] {
+function projectItems(then: readonly unknown[], now: readonly unknown[]): unknown[] {
   return then.map((item, index) => {
-    const id = idOf(item);
-    return keptOf(item, id === undefined ? now[index] : now.find((one) => idOf(one) === id));
+    const field = ID_FIELDS.find((name) => isRow(item) && item[name] !== undefined);
+    if (field === undefined) return projectOnto(item, now[index]);
+    const match = now.find((row) => isRow(row) && row[field] === (item as Row)[field]);
+    return projectOnto(item, match);
   });
 }
 
 /** Fields that identify a row in the API's lists; the first one present counts. */
-const NAMES = ["job_id", "snapshot_id", "change_id", "name", "node_id", "template_id"];
-
-function idOf(row: unknown): unknown {
-  return isRow(row)
-    ? NAMES.map((name) => row[name]).find((value) => value !== undefined)
-    : undefined;
-}
+const ID_FIELDS = [
+  "sequence",
+  "job_id",
+  "snapshot_id",
+  "change_id",
+  "name",
+  "node_id",
+  "template_id",
+  "artifact_id",
+];
 
 /** Lists paths and sizes of the files of artifacts, templates and snapshots. */
 export async function filesBelow(dir: string): Promise<string[]> {

@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
+import { RELEASES } from "../../scripts/lib/released.mjs";
 
 const root = join(import.meta.dirname, "../..");
 const tracked = execFileSync("git", ["ls-files", "-co", "--exclude-standard"], { cwd: root })
@@ -53,12 +54,18 @@ describe("the repository", () => {
     const large = tracked.filter((path) => {
       // Images, and files generated from the whole API.
       const isLarge = path.startsWith("docs/images/") || path === "openapi.json";
-      // The memory of a guest, which shows that it survives an upgrade.
-      const isFolder = /^test\/fixtures\/released\/\w+\.tar\.zst$/.test(path);
-      const limit = isFolder ? 13_000_000 : isLarge ? 500_000 : 200_000;
-      return path !== "package-lock.json" && statSync(join(root, path)).size > limit;
+      const isReleasedData = /^test\/fixtures\/released\/\w+\/[\w.]+\.zst$/.test(path);
+      if (isReleasedData || path === "package-lock.json") return false;
+      return statSync(join(root, path)).size > (isLarge ? 500_000 : 200_000);
     });
     expect(large).toEqual([]);
+  });
+  // Most of it is the memory of guests, which shows that they survive an upgrade.
+  test.each(RELEASES)("contains less than 15 MB of fixtures of release %s", (release) => {
+    const files = tracked.filter((path) => path.startsWith(`test/fixtures/released/${release}/`));
+    const bytes = files.reduce((sum, path) => sum + statSync(join(root, path)).size, 0);
+    expect(files).not.toEqual([]);
+    expect(bytes).toBeLessThan(15_000_000);
   });
   test("contains no path of the machine it was written on", () => {
     const own = ["/work/", "/root/"].map((start) => `${start}main`);

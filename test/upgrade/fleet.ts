@@ -2,20 +2,29 @@
 import { mkdtemp, rm, symlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect } from "vitest";
+import { expect, inject } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { buildReleased } from "../../scripts/lib/released.mjs";
+import { buildReleased, type Release } from "../../scripts/lib/released.mjs";
 import { buildExecutable } from "../support/build.ts";
 import type { ClusterState } from "../support/cluster.ts";
 import { TestDaemon, type Row } from "../support/daemon.ts";
+import { referenceDriver } from "../support/exec-driver.ts";
+
+declare module "vitest" {
+  interface ProvidedContext {
+    /** The release that the nodes start with. */
+    release: Release;
+    isShort: boolean;
+  }
+}
 
 export type Version = "released" | "present";
 
-/** Returns the body of a successful answer. @throws Error for any other */
+/** Returns the body of a successful response. @throws Error for any other response */
 export async function must(node: TestDaemon, method: string, path: string, body?: unknown) {
-  const answer = await node.ask(method, path, body);
-  if (answer.status < 300) return answer.body;
-  throw new Error(`${method} ${path}: ${answer.status} ${JSON.stringify(answer.body)}`);
+  const response = await node.ask(method, path, body);
+  if (response.status < 300) return response.body;
+  throw new Error(`${method} ${path}: ${response.status} ${JSON.stringify(response.body)}`);
 }
 
 /** Waits until the job is READY. @returns the id of its template */
@@ -55,9 +64,20 @@ export class Fleet {
     return node;
   }
 
+  /** Starts three voters of the released version with the exec driver. */
+  async addVoters(): Promise<[TestDaemon, TestDaemon, TestDaemon]> {
+    const flags = ["--exec-driver", await referenceDriver(this.dir)];
+    const first = await this.add("exec", flags);
+    const others = [await this.add("exec", flags), await this.add("exec", flags)] as const;
+    await expect.poll(() => first.get("/v1/cluster")).toHaveProperty("quorum.voters.length", 3);
+    return [first, ...others];
+  }
+
   /** Stops the node if it runs, and starts the version on its data. */
   async restart(node: TestDaemon, version: Version): Promise<void> {
-    const main = await (version === "released" ? buildReleased() : buildExecutable());
+    const main = await (version === "released"
+      ? buildReleased(inject("release"))
+      : buildExecutable());
     expect((await node.stop()).code).not.toBe("timeout");
     const link = this.#links.get(node)!;
     await rm(link, { force: true });
@@ -67,9 +87,9 @@ export class Fleet {
 
   /** Waits until all nodes have the same catalog, see each other, and can vote. */
   async agree(): Promise<void> {
-    const look = async () => {
-      const asked = this.nodes.map((node) => node.get("/v1/cluster") as Promise<ClusterState>);
-      const states = await Promise.all(asked);
+    const summarize = async () => {
+      const requests = this.nodes.map((node) => node.get("/v1/cluster") as Promise<ClusterState>);
+      const states = await Promise.all(requests);
       return states.map(({ state_hash, members, quorum, warnings }) => ({
         same: state_hash === states[0]?.state_hash,
         alive: members.filter(({ liveness }) => liveness === "alive").length,
@@ -77,8 +97,8 @@ export class Fleet {
         warnings,
       }));
     };
-    const whole = { same: true, alive: this.nodes.length, votes: true, warnings: [] };
-    await expect.poll(look).toEqual(this.nodes.map(() => whole));
+    const healthy = { same: true, alive: this.nodes.length, votes: true, warnings: [] };
+    await expect.poll(summarize).toEqual(this.nodes.map(() => healthy));
   }
 
   /** Returns the request for a template of a new image, which serves the text. */

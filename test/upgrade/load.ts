@@ -29,7 +29,7 @@ export class Load {
     });
   }
 
-  /** Takes nodes out of service, and waits for their last answers. */
+  /** Takes nodes out of service, and waits for their last responses. */
   async remove(nodes: readonly TestDaemon[]): Promise<void> {
     await Promise.all(nodes.map(async (node) => this.#stops.get(node)?.()));
   }

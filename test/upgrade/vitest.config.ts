@@ -1,13 +1,26 @@
 import { defineConfig } from "vitest/config";
+import { RELEASES } from "../../scripts/lib/released.mjs";
+
+/** The short form has fewer restarts, and no QEMU guests. */
+const isShort = process.env["UPGRADE_SHORT"] === "1";
 
 export default defineConfig({
   test: {
-    include: ["test/upgrade/*.upgrade.ts"],
     maxWorkers: 1,
     globalSetup: "test/harness/setup-run.ts",
     setupFiles: ["test/harness/setup-file.ts"],
     testTimeout: 1_800_000,
     hookTimeout: 900_000,
     expect: { poll: { timeout: 120_000, interval: 250 } },
+    // Each release runs the common tests, and those in its own folder.
+    projects: RELEASES.map((release) => ({
+      extends: true,
+      test: {
+        name: release,
+        include: ["test/upgrade/*.upgrade.ts", `test/upgrade/${release}/*.upgrade.ts`],
+        exclude: isShort ? ["**/guests.upgrade.ts"] : [],
+        provide: { release, isShort },
+      },
+    })),
   },
 });

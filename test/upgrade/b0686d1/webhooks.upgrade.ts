@@ -1,15 +1,12 @@
-/** Webhooks in a cluster whose majority runs the released version, which knows nothing of them. */
+/** Webhooks in a cluster whose majority runs b0686d1, which has no webhooks. */
 import { expect, it, onTestFinished } from "vitest";
-import { referenceDriver } from "../support/exec-driver.ts";
-import { startReceiver, tinyTemplate } from "../support/webhook-receiver.ts";
-import { Fleet, finished, must } from "./fleet.ts";
+import { startReceiver, tinyTemplate } from "../../support/webhook-receiver.ts";
+import { Fleet, finished, must } from "../fleet.ts";
 
-it("one present node reports the changes of released ones, also after its way back", async () => {
+it("one present node reports the changes of released ones, also after a downgrade", async () => {
   const [fleet, receiver] = await Promise.all([Fleet.make(), startReceiver()]);
   onTestFinished(() => fleet.remove().finally(() => receiver.close()));
-  const flags = ["--exec-driver", await referenceDriver(fleet.dir)];
-  const add = () => fleet.add("exec", flags);
-  const [old, , node] = [await add(), await add(), await add()];
+  const [old, , node] = await fleet.addVoters();
   await fleet.restart(node, "present");
   await fleet.agree();
   await must(node, "POST", "/v1/webhooks", { name: "ci", url: receiver.url });

@@ -1,18 +1,20 @@
-/** A node with tracing in one cluster with the released version, which has none. */
+/** A node with tracing in one cluster with b0686d1, which has no tracing. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
-import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
-import { buildReleased } from "../../scripts/lib/released.mjs";
-import { Collector } from "../support/collector.ts";
-import { TestDaemon, waitFor } from "../support/daemon.ts";
+import { assembleOciLayout } from "../../../scripts/lib/oci-layout.mjs";
+import { buildReleased } from "../../../scripts/lib/released.mjs";
+import { Collector } from "../../support/collector.ts";
+import { TestDaemon, waitFor } from "../../support/daemon.ts";
 
-it("a released member keeps the trace of a job, whichever node is asked or leads", async () => {
+it("a released member keeps the trace of a job, whichever node gets the request or leads", async () => {
   const dir = await mkdtemp(join(tmpdir(), "tc-traces-"));
   const collector = await Collector.start();
   const flags = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--node-id"];
-  const old = await TestDaemon.make("rootfs", [...flags, "old"], { main: await buildReleased() });
+  const old = await TestDaemon.make("rootfs", [...flags, "old"], {
+    main: await buildReleased("b0686d1"),
+  });
   const traced = await TestDaemon.make("rootfs", [...flags, "new"], { env: collector.env });
   onTestFinished(async () => {
     await Promise.all([old.remove(), traced.remove(), rm(dir, { recursive: true })]);
@@ -31,14 +33,14 @@ it("a released member keeps the trace of a job, whichever node is asked or leads
   await assembleOciLayout(dir, { layers: [{ entries }], tag: "demo" });
   const request = { source_image_ref: `oci:${dir}:demo`, writable_layer_size: "64Mi" };
 
-  for (const asked of [old, traced]) {
+  for (const entry of [old, traced]) {
     // The leader follows from the template's random id.
     for (const leaders = new Set(); leaders.size < 2;) {
-      const job = await old.ended((await asked.submit(request)).job_id);
+      const job = await old.ended((await entry.submit(request)).job_id);
       expect(job).toMatchObject({ status: "READY", ready_node_count: 2 });
       const leader = job["worked_by"];
       leaders.add(leader);
-      if (asked === traced || leader === "new") await collector.span(job["trace_id"], "replica");
+      if (entry === traced || leader === "new") await collector.span(job["trace_id"], "replica");
       if (leader === "new") await collector.span(job["trace_id"], "job CREATE");
     }
   }

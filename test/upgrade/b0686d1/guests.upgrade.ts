@@ -2,9 +2,9 @@
 import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
-import { buildReleased } from "../../scripts/lib/released.mjs";
-import { guestDir, runCli, type TestDaemon } from "../support/daemon.ts";
-import { Fleet, finished, must } from "./fleet.ts";
+import { buildReleased } from "../../../scripts/lib/released.mjs";
+import { guestDir, runCli, type TestDaemon } from "../../support/daemon.ts";
+import { Fleet, finished, must } from "../fleet.ts";
 
 /** Stores a word on the sandbox's disk if one is given, and returns the stored one. */
 async function note(node: TestDaemon, id: string, word = ""): Promise<string> {
@@ -18,10 +18,10 @@ async function run(node: TestDaemon, sandbox_id: string, template_id: string): P
   expect(await note(node, sandbox_id, sandbox_id)).toBe(sandbox_id);
 }
 
-it("keeps guests and their templates through an upgrade and the way back", async () => {
+it("keeps guests and their templates through an upgrade and a downgrade", async () => {
   const fleet = await Fleet.make();
   onTestFinished(() => fleet.remove());
-  const released = await buildReleased();
+  const released = await buildReleased("b0686d1");
   const [oldFiles, files] = [join(released, "../../../guest"), join(fleet.dir, "guest")];
   expect(await runCli(released, ["guest", "install", "--dir", oldFiles])).toMatchObject({
     code: 0,
@@ -51,7 +51,7 @@ it("keeps guests and their templates through an upgrade and the way back", async
   await fleet.restart(node, "present");
   await fleet.agree();
   await run(node, "with-new-files", before);
-  // The old node must not take the replica of the upgraded one for stale.
+  // The old node must not consider the upgraded node's replica stale.
   const there = { template_id: before, distribution_scope: ["n0"] };
   await must(old, "POST", "/v1/resolve", there);
   const during = await finished(node, await node.submit(await fleet.request("during")));

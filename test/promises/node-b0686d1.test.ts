@@ -1,6 +1,4 @@
-/**
- * Opens the data folder of a node of the released version with the present daemon, at another path.
- */
+/** Opens the data folder of a node of b0686d1 with the present daemon, at another path. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,7 +7,7 @@ import { askSandbox } from "../support/ask-sandbox.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { TestGuestDir, type GuestVersions } from "../support/guest-versions.ts";
-import { filesBelow, keptOf, releasedLists, unpackReleased } from "../support/released.ts";
+import { filesBelow, projectOnto, releasedLists, unpackReleased } from "../support/released.ts";
 
 let dir = "";
 let daemon: TestDaemon;
@@ -18,8 +16,8 @@ let files: string[];
 
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-released-"));
-  await unpackReleased("alone", dir);
-  then = await releasedLists("alone");
+  await unpackReleased("b0686d1", "alone", dir);
+  then = releasedLists("b0686d1", "alone");
   // An upgrade of the program leaves the guest's kernel and init as they were installed.
   const guest = new TestGuestDir(join(dir, "guest"));
   const [replica] = then["snapshots"]![0]!["replicas"] as (Row & GuestVersions)[];
@@ -40,7 +38,7 @@ afterAll(async () => {
 it("still has every record and file unchanged, also after a garbage collection", async () => {
   const expectAll = async () => {
     for (const [kind, items] of Object.entries(then)) {
-      expect(keptOf(items, await daemon.items(`/v1/${kind}`))).toEqual(items);
+      expect(projectOnto(items, await daemon.items(`/v1/${kind}`))).toEqual(items);
     }
   };
   await expectAll();

@@ -1,0 +1,75 @@
+/** Sends each kind of request between members from f9e846cc to the present version, and back. */
+import { join } from "node:path";
+import { expect, it, onTestFinished } from "vitest";
+import type { TestDaemon } from "../../support/daemon.ts";
+import { startReceiver } from "../../support/webhook-receiver.ts";
+import { Fleet, finished, must } from "../fleet.ts";
+
+async function succeeds(node: TestDaemon, ...args: string[]): Promise<string> {
+  const result = await node.cli(args);
+  expect(result, args.join(" ")).toMatchObject({ code: 0 });
+  return result.stdout;
+}
+
+it("serves requests about nodes of the other version, and allows a downgrade", async () => {
+  const [fleet, receiver] = await Promise.all([Fleet.make(), startReceiver()]);
+  onTestFinished(() => fleet.remove().finally(() => receiver.close()));
+  const [old, upgraded] = await fleet.addVoters();
+  await must(old, "POST", "/v1/webhooks", { name: "ci", url: receiver.url });
+  await fleet.restart(upgraded, "present");
+  await fleet.agree();
+  expect(await old.get("/v1/nodes/n0")).toMatchObject({ version: "0.1.0" });
+  expect(await old.get("/v1/nodes/n1")).not.toMatchObject({ version: "0.1.0" });
+
+  const directions = [
+    [old, upgraded, "n1"],
+    [upgraded, old, "n0"],
+  ] as const;
+  for (const [entry, owner, node_id] of directions) {
+    const request = { ...(await fleet.request(node_id)), distribution_scope: [node_id] };
+    const job = await entry.submit(request);
+    const template_id = await finished(entry, job);
+    await receiver.until(template_id, "template.build_succeeded");
+    await fleet.agree();
+    expect(await entry.log(job.job_id)).toEqual(await owner.log(job.job_id));
+
+    const sandbox_id = `sb-${node_id}`;
+    const path = `/v1/sandboxes/${sandbox_id}`;
+    await must(owner, "POST", "/v1/sandboxes", { template_id, sandbox_id });
+    expect(await entry.get(path)).toMatchObject({ node_id, status: "RUNNING" });
+    expect(await entry.items("/v1/sandboxes?cluster=true")).toMatchObject([{ sandbox_id }]);
+    expect(await must(entry, "PUT", `${path}/timeout`, { timeout_s: 3_600 })).toHaveProperty(
+      "end_at",
+    );
+    expect((await entry.ask("DELETE", `/v1/templates/${template_id}`)).status).toBe(409);
+    const { snapshot_id } = await must(entry, "POST", `${path}/snapshots`, {});
+    await must(entry, "POST", `${path}/rollback`, { snapshot_id });
+    await succeeds(entry, "tpl", "export", template_id, "-o", join(fleet.dir, `${node_id}.bundle`));
+
+    for (const list of ["audit", "webhooks", "volumes"]) {
+      expect((await entry.get(`/v1/${list}`))["unanswered"] ?? [], list).toEqual([]);
+    }
+    expect(await succeeds(entry, "audit", "verify")).toMatch(/(INTACT[^]*){3}/);
+    await succeeds(entry, "storage", "--refresh");
+    await must(entry, "POST", "/v1/compat/rescan", { all_nodes: true });
+
+    const backup = join(fleet.dir, `${node_id}.backup`);
+    await succeeds(entry, "backup", backup, "--artifacts");
+    await succeeds(owner, "restore", backup, "--check");
+    await must(entry, "DELETE", path);
+    await receiver.until(sandbox_id, "sandbox.deleted");
+  }
+
+  // Tokens are an obstacle only for a downgrade to b0686d1.
+  await succeeds(upgraded, "token", "create", "--role", "read");
+  await expect.poll(async () => (await old.ask("GET", "/v1/tags")).status).toBe(401);
+  await fleet.restart(upgraded, "released");
+  expect((await upgraded.ask("GET", "/v1/tags")).status).toBe(401);
+  await expect.poll(() => upgraded.cli(["token", "reset"])).toMatchObject({ code: 0 });
+  for (const node of fleet.nodes) {
+    await expect.poll(async () => (await node.ask("GET", "/v1/tags")).status).toBe(200);
+  }
+  await fleet.agree();
+  for (const node of fleet.nodes) expect(await node.items("/v1/cluster/refused")).toEqual([]);
+  expect(fleet.complaints()).toEqual([]);
+});
