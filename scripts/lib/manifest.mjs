@@ -6,7 +6,8 @@ import { APART_PACKAGES } from "./bundle.mjs";
  * about supported versions of Node.js.
  */
 export function publishedManifest(text) {
-  const { dependencies, devDependencies, overrides, scripts, ...manifest } = JSON.parse(text);
+  const { dependencies, bundleDependencies, devDependencies, overrides, scripts, ...manifest } =
+    JSON.parse(text);
   const needed = Object.entries(dependencies).filter(([name]) => APART_PACKAGES.includes(name));
   return `${JSON.stringify({ ...manifest, dependencies: Object.fromEntries(needed) }, null, 2)}\n`;
 }

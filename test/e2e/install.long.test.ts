@@ -1,6 +1,6 @@
 /** The package works when npm installs it, from a tarball and from a git repository. */
 import { execFile, execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { existsSync, lstatSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -22,6 +22,9 @@ const source = join(import.meta.dirname, "../..");
 const dir = mkdtempSync(join(tmpdir(), "tc-install-"));
 const repository = join(dir, "repository");
 const QUIET = ["--no-audit", "--no-fund"];
+const git = (...args: string[]) => execFileSync("git", args, { cwd: repository });
+const commit = (...args: string[]) =>
+  git("-c", "user.name=test", "-c", "user.email=test@example.org", "commit", "--quiet", ...args);
 
 /** Commits the current sources to a repository of their own, without node_modules and dist. */
 beforeAll(async () => {
@@ -34,11 +37,9 @@ beforeAll(async () => {
   const pack = ["-c", "--null", "-T", "-"];
   const files = execFileSync("tar", pack, { cwd: source, input, maxBuffer: 2 ** 30 });
   execFileSync("tar", ["-x", "-C", repository], { input: files });
-  const git = (...args: string[]) => execFileSync("git", args, { cwd: repository });
   git("init", "--quiet");
   git("add", "--all");
-  const author = ["-c", "user.name=test", "-c", "user.email=test@example.org"];
-  git(...author, "commit", "--quiet", "--message", "All files");
+  commit("--message", "All files");
 });
 afterAll(() => rmSync(dir, { recursive: true, force: true }));
 
@@ -66,10 +67,9 @@ async function mainJob(folder: string): Promise<void> {
   }
 }
 
-test("a tarball is installed without a warning about Node.js, and works", async () => {
+test("a fresh clone's tarball is installed without a warning about Node.js, and works", async () => {
   const packed = join(dir, "packed");
   mkdirSync(packed);
-  await run("npm", ["ci", "--ignore-scripts", ...QUIET], repository);
   await run("npm", ["pack", "--pack-destination", packed], repository);
   rmSync(join(repository, "node_modules"), { recursive: true });
   const [tarball = ""] = readdirSync(packed);
@@ -94,4 +94,20 @@ test("a git repository is built by its installation, and works", async () => {
   mkdirSync(folder);
   await run("npm", ["install", ...QUIET, `git+file://${repository}`], folder);
   await mainJob(join(folder, "node_modules/templatecenter"));
+});
+
+test("a git repository is installed globally, also over an earlier installation", async () => {
+  const prefix = join(dir, "global-from-git");
+  const folder = join(prefix, "lib/node_modules/templatecenter");
+  for (const round of ["first", "second"]) {
+    const url = `git+file://${repository}`;
+    await run("npm", ["install", "--global", "--prefix", prefix, ...QUIET, url]);
+    // A link would lead to npm's temporary clone.
+    expect(lstatSync(folder).isDirectory(), round).toBe(true);
+    const { stdout } = await run(join(prefix, "bin/templatecenter"), ["--version"]);
+    expect(stdout, round).toMatch(/^\d+\.\d+\.\d+\n$/);
+    // A new commit, so that npm has something to replace the installation with.
+    commit("--allow-empty", "--message", "Next version");
+  }
+  await mainJob(folder);
 });

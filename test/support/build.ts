@@ -16,7 +16,8 @@ async function stateOfSource(): Promise<string> {
   const hash = createHash("sha256");
   const entries = await readdir(join(root, "src"), { withFileTypes: true, recursive: true });
   const paths = entries.filter((e) => e.isFile()).map((e) => join(e.parentPath, e.name));
-  for (const path of paths.sort()) {
+  // The executable reads its version from package.json.
+  for (const path of [...paths.sort(), join(root, "package.json")]) {
     const { mtimeMs, size } = await stat(path);
     hash.update(`${path} ${mtimeMs} ${size}\n`);
   }

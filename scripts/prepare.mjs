@@ -1,0 +1,37 @@
+// Builds dist/ when npm installs or packs this folder, also if npm has not installed its packages.
+// That is so in a fresh clone, and with `npm install --global git+…`.
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync, realpathSync, unlinkSync } from "node:fs";
+import { join } from "node:path";
+
+const root = realpathSync(join(import.meta.dirname, ".."));
+
+/**
+ * To prepare a git dependency, npm runs `npm install` in a temporary clone. That inner run inherits
+ * `--global`: it installs no packages, and replaces the installation's folder by a link to the
+ * clone. The outer run would unpack the package through this link, and then delete it with the
+ * clone. So the link becomes a folder again.
+ *
+ * The inner run also deletes what the outer one has already unpacked in the folder. Because
+ * package.json has `bundleDependencies`, the outer run unpacks this package before its dependencies.
+ */
+function removeLinkToTemporaryClone() {
+  const { _PACOTE_NO_PREPARE_: gitDependencies, npm_config_global_prefix: prefix } = process.env;
+  if (gitDependencies === undefined || prefix === undefined) return;
+  const installed = join(prefix, "lib/node_modules/templatecenter");
+  if (installed === root || !existsSync(installed) || realpathSync(installed) !== root) return;
+  unlinkSync(installed);
+  mkdirSync(installed);
+}
+
+function installBuildTools() {
+  if (existsSync(join(root, "node_modules/rolldown"))) return;
+  // These flags override the settings that the calling npm passes on in the environment.
+  const here = ["--global=false", "--location=project", "--prefix", root, "--dry-run=false"];
+  const args = ["ci", ...here, "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"];
+  execFileSync("npm", args, { cwd: root, stdio: ["ignore", 2, 2] });
+}
+
+removeLinkToTemporaryClone();
+installBuildTools();
+await import("./build.mjs");
