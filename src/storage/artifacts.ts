@@ -18,6 +18,7 @@ import {
   decodeChunkManifest,
   encodeChunkManifest,
   errorText,
+  isNoFile,
   isSafeId,
   type ArtifactRecord,
   type ArtifactSidecar,
@@ -200,7 +201,7 @@ class FileArtifactStore implements ArtifactStore {
     try {
       return await readFile(this.#path(hexOf(digest), PACKAGES));
     } catch (error) {
-      if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+      if (isNoFile(error)) return undefined;
       throw error;
     }
   }

@@ -9,6 +9,7 @@ import {
   AppError,
   matchesAudit,
   sortKeys,
+  timestampNow,
   type AuditFilter,
   type AuditHead,
   type Clock,
@@ -136,7 +137,7 @@ export function createAudit(
       const rest = {
         ...input,
         sequence: sequence + 1,
-        at: new Date(clock.now()).toISOString(),
+        at: timestampNow(clock),
         previous,
       };
       return { ...rest, hash: hashOf(rest) };

@@ -4,7 +4,13 @@
  */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { encodeChunkManifest, errorText, type Log, type ReadManifest } from "../domain/index.ts";
+import {
+  encodeChunkManifest,
+  errorText,
+  isNoFile,
+  type Log,
+  type ReadManifest,
+} from "../domain/index.ts";
 import { replaceFile } from "./durable.ts";
 import { CHUNKS, ROOTFS, type HeldBytes } from "./inventory.ts";
 
@@ -69,8 +75,4 @@ export class Flaws {
 }
 
 /** Reports whether the path does not exist. Any other error says nothing about that. */
-export const isLost = (path: string): Promise<boolean> =>
-  stat(path).then(
-    () => false,
-    (error: unknown) => error instanceof Error && "code" in error && error.code === "ENOENT",
-  );
+export const isLost = (path: string): Promise<boolean> => stat(path).then(() => false, isNoFile);

@@ -19,6 +19,7 @@ import {
   encodeChunkManifest,
   errorText,
   holesOf,
+  isNoFile,
   type ChunkManifest,
   type Log,
   type PartialArtifact,
@@ -94,7 +95,7 @@ export class Partials {
       if ((await digestHex(bytes)) !== hex) throw new Error("its hash does not match");
       return decodeChunkManifest(bytes);
     } catch (error) {
-      if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+      if (isNoFile(error)) return undefined;
       this.#log.warn("the manifest of a partial artifact cannot be read", {
         digest: `sha256:${hex}`,
         reason: errorText(error),

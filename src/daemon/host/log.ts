@@ -5,7 +5,14 @@
  */
 import { fstatSync } from "node:fs";
 import { pino, type DestinationStream } from "pino";
-import { errorText, isAppError, type Clock, type Log, type LogFields } from "../../domain/index.ts";
+import {
+  errorText,
+  isAppError,
+  timestampNow,
+  type Clock,
+  type Log,
+  type LogFields,
+} from "../../domain/index.ts";
 
 export type LogLevel = "debug" | "info" | "warn" | "error";
 export type LogFormat = "auto" | "json" | "pretty" | "journal";
@@ -107,7 +114,7 @@ export function createLog(options: {
       // Children of pino keep the level they were created with, so `wrap` checks the level itself.
       level: "debug",
       base: null,
-      timestamp: () => `,"time":"${new Date(clock.now()).toISOString()}"`,
+      timestamp: () => `,"time":"${timestampNow(clock)}"`,
       formatters: { level: (label) => ({ level: label }) },
     },
     stream,

@@ -4,6 +4,7 @@ import {
   AppError,
   BACKUP_FORMAT,
   BACKUP_VERSION,
+  timestampNow,
   type BackupFiles,
   type BackupHeader,
   type Backups,
@@ -44,7 +45,7 @@ function headerOf(deps: DaemonDeps, state: State, files: BackupFiles): BackupHea
   return {
     format: BACKUP_FORMAT,
     version: BACKUP_VERSION,
-    created_at: new Date(deps.clock.now()).toISOString(),
+    created_at: timestampNow(deps.clock),
     node_id: deps.config.node_id,
     cluster_id: state.cluster.members.config()?.cluster_id ?? "",
     program: `templatecenter ${deps.version}`,

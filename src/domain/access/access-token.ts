@@ -5,11 +5,10 @@
  * because voters of earlier releases refuse messages about a kind that they don't know.
  */
 import { z } from "zod";
+import { rfc3339, shortText } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { ROLES } from "./roles.ts";
 
-const shortText = z.string().max(256);
-const rfc3339 = z.string();
 const PATTERN = /^[A-Za-z0-9*][A-Za-z0-9*._:/@-]{0,127}$/;
 const DAY_SECONDS = 24 * 3_600;
 

@@ -3,10 +3,10 @@
  * it. Dockerfiles and builders of clients are translated into this one form.
  */
 import { z } from "zod";
+import { shortText } from "../base/schema-fields.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { nameSchema } from "../records/tag.ts";
 
-const shortText = z.string().max(256);
 /** A script of a here-document may be long. */
 const scriptText = z.string().max(65_536);
 const pathText = z.string().min(1).max(4_096);

@@ -4,10 +4,8 @@
  * becomes part of openapi.json.
  */
 import { z } from "zod";
+import { rfc3339, shortText, text } from "../base/schema-fields.ts";
 
-const shortText = z.string().max(256);
-const text = z.string().max(4_096);
-const rfc3339 = z.string();
 const count = z.number().int().nonnegative();
 
 /* ---- records --------------------------------------------------------------------------------- */
@@ -47,7 +45,6 @@ export const joinTokenSchema = z.looseObject({
   /** A revoked token admits no node. Its record stays, so that a node using it learns why. */
   revoked_at: rfc3339.optional(),
 });
-export type JoinTokenRecord = z.infer<typeof joinTokenSchema>;
 
 /** The record `cluster/config`; its id is always CONFIG_ID. */
 export const clusterConfigSchema = z.looseObject({

@@ -1,9 +1,6 @@
 /** Schemas of what a template's container runs, in requests and in stored values. */
 import { z } from "zod";
-
-const text = z.string().max(4_096);
-const shortText = z.string().max(256);
-const stringMap = z.record(shortText, text);
+import { shortText, stringMap, text } from "../base/schema-fields.ts";
 
 /** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
 export const guestStartSchema = z.looseObject({

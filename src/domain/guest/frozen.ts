@@ -3,9 +3,8 @@
  * distributed as an artifact, and the versions that a node must match to resume the guest. Pure.
  */
 import { z } from "zod";
+import { shortText } from "../base/schema-fields.ts";
 import { evaluateCompat, versionDeltas, type PublishedVersions } from "./compat.ts";
-
-const shortText = z.string().max(256);
 
 export const frozenSchema = z.looseObject({
   /**

@@ -66,4 +66,3 @@ export const sandboxFileSchema = z.object({
 });
 
 export const processSchema = z.object({ pid: z.number(), command: z.array(z.string()) });
-export type ProcessInfo = z.infer<typeof processSchema>;

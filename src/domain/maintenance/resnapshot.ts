@@ -5,6 +5,7 @@
  * Each step follows from the current state alone, so any node can continue after a crash.
  */
 import { z } from "zod";
+import { rfc3339, shortText } from "../base/schema-fields.ts";
 import { scanCompat } from "../guest/compat.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -17,8 +18,6 @@ export const RESNAPSHOT_ASK_MS = 5 * 60_000;
 /** Nodes may learn of a job's end before they learn of the replica that it made. */
 export const RESNAPSHOT_HEAR_MS = 60_000;
 
-const shortText = z.string().max(256);
-const rfc3339 = z.string();
 const count = z.number().int().nonnegative();
 
 const turnSchema = z.object({

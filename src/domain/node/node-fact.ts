@@ -1,10 +1,8 @@
 /** The fact that each node publishes about itself. */
 import { z } from "zod";
 import { auditHeadSchema } from "../access/audit.ts";
+import { shortText, text } from "../base/schema-fields.ts";
 import { storageSchema } from "./storage-status.ts";
-
-const text = z.string().max(4_096);
-const shortText = z.string().max(256);
 
 export const nodeFactSchema = z.looseObject({
   node_id: shortText,

@@ -8,7 +8,6 @@ export const ARTIFACT_STATUSES = [
   "CLEANUP_PENDING",
   "ORPHANED",
 ] as const;
-export type ArtifactStatus = (typeof ARTIFACT_STATUSES)[number];
 
 /** State machine of a root filesystem artifact. */
 export const artifactMachine = defineMachine("artifact", {

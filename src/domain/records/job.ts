@@ -36,7 +36,6 @@ export const JOB_OPERATIONS = [
 ] as const;
 
 export const JOB_STATUSES = ["PENDING", "RUNNING", "READY", "FAILED"] as const;
-export type JobStatus = (typeof JOB_STATUSES)[number];
 
 /** READY and FAILED are terminal: trying again is a new job. */
 export const jobMachine = defineMachine("job", {

@@ -3,13 +3,11 @@
  * no provenance, and stay valid.
  */
 import { z } from "zod";
+import { shortText, text } from "../base/schema-fields.ts";
 import { sortKeys } from "./artifact.ts";
 
 /** Prefix of the signed bytes. The same key also signs bundles. */
 const SIGNED_PREFIX = "templatecenter provenance 1\0";
-
-const text = z.string().max(4_096);
-const shortText = z.string().max(256);
 
 /** Later releases may add fields: the signature covers all of them. */
 export const provenanceSchema = z.looseObject({

@@ -5,8 +5,8 @@
  */
 import { z } from "zod";
 import { groupBy } from "../base/groups.ts";
+import { shortText } from "../base/schema-fields.ts";
 
-const shortText = z.string().max(256);
 const rfc3339 = z.iso.datetime({ offset: true });
 
 export const MEMORY_BACKING = "memory_backing";
@@ -166,24 +166,3 @@ export function refreshRows(
 /** One more than any earlier generation of the sandbox, and at least 1. */
 export const nextGeneration = (generations: readonly number[]): number =>
   Math.max(0, ...generations) + 1;
-
-const SNAPSHOT_ANNOTATION = "cube.master.runtime.snapshot.id";
-const ATTACHED_ANNOTATION = "cube.master.runtime.snapshot.attached_at";
-
-/**
- * Reads the ref from a sandbox's annotations; undefined when they name no snapshot. An invalid time
- * is left out.
- */
-export function refFromSandboxData(sandbox: {
-  readonly sandbox_id: string;
-  readonly annotations?: Readonly<Record<string, string>>;
-}): ObservedRef | undefined {
-  const snapshot = (sandbox.annotations?.[SNAPSHOT_ANNOTATION] ?? "").trim();
-  if (snapshot === "") return undefined;
-  const attached = sandbox.annotations?.[ATTACHED_ANNOTATION] ?? "";
-  return {
-    snapshot_id: snapshot,
-    sandbox_id: sandbox.sandbox_id,
-    ...(rfc3339.safeParse(attached).success ? { attached_at: attached } : {}),
-  };
-}

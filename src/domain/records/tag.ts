@@ -5,8 +5,7 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
-
-const shortText = z.string().max(256);
+import { shortText } from "../base/schema-fields.ts";
 
 /**
  * Tags and display names. They are accepted wherever a template's id is, so they must not look

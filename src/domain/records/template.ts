@@ -9,7 +9,6 @@ export const TEMPLATE_STATUSES = [
   "FAILED",
   "DELETING",
 ] as const;
-export type TemplateStatus = (typeof TEMPLATE_STATUSES)[number];
 
 /** State machine of a template's or snapshot's record. */
 export const templateMachine = defineMachine("template", {

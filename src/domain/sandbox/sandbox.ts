@@ -1,13 +1,11 @@
 /** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
+import { shortText, text } from "../base/schema-fields.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { defineMachine } from "../base/state-machine.ts";
 import { traceIdSchema } from "../base/tracing.ts";
 import { volumeMountSchema } from "../guest/volume.ts";
-
-const text = z.string().max(4_096);
-const shortText = z.string().max(256);
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;

@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
+import { shortText } from "../base/schema-fields.ts";
 import { frozenFor } from "../guest/frozen.ts";
 import type { JobPhase } from "../records/job.ts";
 import { isFailedReplica, latestGeneration, wantedGeneration } from "./replica.ts";
@@ -13,8 +14,6 @@ import { templateMachine } from "../records/template.ts";
 
 export const REDO_MODES = ["ALL", "NODES", "FAILED_ONLY", "FAILED_NODES"] as const;
 export type RedoMode = (typeof REDO_MODES)[number];
-
-const shortText = z.string().max(256);
 
 export const redoSchema = z.strictObject({
   request_id: shortText.optional(),

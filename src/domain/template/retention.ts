@@ -4,7 +4,6 @@
  * template.
  */
 import { z } from "zod";
-import { groupBy } from "../base/groups.ts";
 import { LIMITS } from "../base/limits.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
@@ -161,30 +160,21 @@ export function limitOfLine(
   return times.findLast((at) => plausible(at, now) !== undefined && --left === 0);
 }
 
-function limitsOf(policy: RetentionPolicy, templates: TemplateRecord[], now: number): LineLimits {
-  const limits = new Map<string, string>();
-  for (const [key, line] of groupBy(templates, lineKey)) {
-    limits.set(key, limitOfLine(policy, line, now) ?? "");
-  }
-  return limits;
-}
-
 const UNKNOWN_USE = "its last use is unknown, because a clock was wrong";
 
 /**
  * Lists everything that the policy selects, with the reason to keep it if there is one; oldest
  * first.
- * @param known limits of the templates' lines, if the sight has only a part of a line
+ * @param limits `limitOfLine` by `lineKey`, because `sight` may have only a part of a line
  */
 export function planRetention(
   policy: RetentionPolicy,
   sight: RetentionSight,
-  known?: LineLimits,
+  limits: LineLimits,
 ): RetentionItem[] {
   const templates = [...sight.templates].filter(
     (one) => one.kind === "template" && (isUsable(one) || one.status === "FAILED"),
   );
-  const limits = known ?? limitsOf(policy, templates, sight.now);
   const superseded = new Set(
     templates.filter(
       (one) =>

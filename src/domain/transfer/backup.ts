@@ -1,6 +1,7 @@
 /** The content of a backup, and the responses of a restore. docs/recovery.md describes the file. */
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
+import { shortText } from "../base/schema-fields.ts";
 import type { RecordValues } from "../catalog/entry.ts";
 import { splitLocalImage } from "../image/local-image.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
@@ -27,7 +28,6 @@ export const emptyBackup = (): BackupRecords => ({
 export const BACKUP_FILES = ["none", "irreplaceable", "all"] as const;
 export type BackupFiles = (typeof BACKUP_FILES)[number];
 
-const shortText = z.string().max(256);
 const count = z.number().int().nonnegative();
 
 export const backupHeaderSchema = z.object({

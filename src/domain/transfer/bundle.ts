@@ -6,6 +6,7 @@
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
 import { artifactIdOf, isSafeId } from "../base/ids.ts";
+import { shortText, text } from "../base/schema-fields.ts";
 import { sortKeys } from "../records/artifact.ts";
 import { provenanceSchema } from "../records/provenance.ts";
 import {
@@ -30,8 +31,6 @@ export const BUNDLE_FILE_BYTES = 128 * 1024 ** 3;
 /** Limits parallel imports: each reads, inflates and hashes as fast as it can. */
 export const CONCURRENT_IMPORTS = 2;
 
-const text = z.string().max(4_096);
-const shortText = z.string().max(256);
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
 const bytes = z.number().int().nonnegative().max(BUNDLE_FILE_BYTES);
 

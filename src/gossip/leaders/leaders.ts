@@ -11,6 +11,7 @@ import {
   endWatched,
   errorText,
   isOver,
+  timestampNow,
   watchLeftMs,
   watchSession,
   type Entry,
@@ -250,7 +251,7 @@ class Leaders implements Leadership {
         incarnation,
         epoch,
         released: false,
-        since: new Date(clock.now()).toISOString(),
+        since: timestampNow(clock),
       };
     });
     const record = claimed?.value;

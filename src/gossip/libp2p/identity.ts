@@ -6,7 +6,7 @@ import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from "@
 import type { PrivateKey, PublicKey } from "@libp2p/interface";
 import { peerIdFromPrivateKey, peerIdFromString } from "@libp2p/peer-id";
 import { z } from "zod";
-import { AppError, type Log } from "../../domain/index.ts";
+import { AppError, isNoFile, type Log } from "../../domain/index.ts";
 import { ANOTHER_NODE, START_ALONE } from "../members/advice.ts";
 
 const NAME = "identity.key";
@@ -150,7 +150,7 @@ const damaged = (path: string, cause: unknown): AppError =>
 /** @throws AppError config_invalid */
 async function readIdentity(path: string): Promise<Stored | undefined> {
   const text = await readFile(path, "utf8").catch((error: unknown) => {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+    if (isNoFile(error)) return undefined;
     throw new AppError("config_invalid", `${path} cannot be read`, { cause: error });
   });
   if (text === undefined) return undefined;

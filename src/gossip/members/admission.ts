@@ -11,6 +11,7 @@ import {
   clusterConfigSchema,
   errorText,
   isAppError,
+  timestampNow,
   type ClusterConfig,
   type CreatedToken,
   type Entry,
@@ -103,7 +104,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   const { transport, members, clock, log, registers, sha256Hex } = deps;
   const hello = createHello(deps);
   const mayTell = createThrottle(clock);
-  const stamp = () => new Date(clock.now()).toISOString();
+  const stamp = () => timestampNow(clock);
 
   const change = async (
     apply: (config: ClusterConfig) => ClusterConfig | undefined,

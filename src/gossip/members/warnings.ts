@@ -3,7 +3,13 @@
  * begins and from time to time while it lasts, and is part of the cluster's state until it is
  * resolved.
  */
-import type { Clock, ClusterWarning, ErrorCode, Log } from "../../domain/index.ts";
+import {
+  timestampNow,
+  type Clock,
+  type ClusterWarning,
+  type ErrorCode,
+  type Log,
+} from "../../domain/index.ts";
 import { createThrottle } from "../ports/throttle.ts";
 
 export interface Warnings {
@@ -39,7 +45,7 @@ export function createWarnings({ clock, log }: { clock: Clock; log: Log }): Warn
     raise(key, warning) {
       const before = standing.get(key);
       const isSame = before?.code === warning.code;
-      const since = isSame ? before.since : new Date(clock.now()).toISOString();
+      const since = isSame ? before.since : timestampNow(clock);
       standing.set(key, { ...warning, since });
       if (!isSame) tell();
       const { code, node_id: node, detail: reason, advice } = warning;

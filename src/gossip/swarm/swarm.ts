@@ -16,6 +16,7 @@ import {
   holesOf,
   isAppError,
   seededRandom,
+  timestampNow,
   untilTick,
   type ArtifactRecord,
   type Holding,
@@ -301,7 +302,7 @@ class NodeSwarm implements RunningSwarm {
   async #concluded(done: Promise<void>, artifact: ArtifactRecord): Promise<void> {
     await done;
     const { artifact_id, digest, ext4_size_bytes: size_bytes } = artifact;
-    const verified_at = new Date(this.#deps.clock.now()).toISOString();
+    const verified_at = timestampNow(this.#deps.clock);
     await this.#deps.publishHolding(artifact_id, {
       artifact_id,
       digest,

@@ -1,7 +1,7 @@
 import type { JobInfo } from "../../domain/index.ts";
 import { hasDeadline, isActiveJob } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
-import { formatBytes, shortDigest, shortJob } from "../frame/format.ts";
+import { formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { sentenceCase, status } from "../frame/status.ts";
 import { jobSentence } from "../models/templates.ts";
 import { confirmLink, copyable, facts, statusMark, timeAgo, warningText } from "./bits.ts";
@@ -55,9 +55,9 @@ export const jobFacts = (job: JobInfo, now: number): Html =>
       ],
       ["Writable layer", job.writable_layer_size],
       ["Attempt", `${job.attempt_no}${job.runs > 1 ? `, taken up ${job.runs} times` : ""}`],
-      ["Downloaded", job.pull_downloaded_bytes > 0 ? formatBytes(job.pull_downloaded_bytes) : ""],
+      ["Downloaded", job.pull_downloaded_bytes > 0 ? formatSize(job.pull_downloaded_bytes) : ""],
       ["Entries", job.entries > 0 ? String(job.entries) : undefined],
-      ["Written", job.written_bytes > 0 ? formatBytes(job.written_bytes) : undefined],
+      ["Written", job.written_bytes > 0 ? formatSize(job.written_bytes) : undefined],
       [
         "Fingerprint",
         job.template_spec_fingerprint

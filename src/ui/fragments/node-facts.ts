@@ -1,6 +1,6 @@
 import type { NodeFact } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { nodeSentence, storageText } from "../models/templates.ts";
 import { copyable, facts, statusMark, timeAgo, unusualType } from "./bits.ts";
@@ -32,7 +32,7 @@ export const nodeFacts = (node: NodeFact, now: number): Html =>
         ["Driver", `${node.driver}${node.driver_detail === "" ? "" : ` · ${node.driver_detail}`}`],
         ["Disk", disk(node)],
         ["Processors", String(node.cpu_count)],
-        ["Memory", formatBytes(node.memory_bytes)],
+        ["Memory", formatSize(node.memory_bytes)],
         ["Guest image", node.guest_image_version || "unknown"],
         ["Agent", node.agent_version || "unknown"],
         ["Guest kernel", node.kernel_version || "unknown"],

@@ -1,7 +1,7 @@
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
 import { isActiveJob } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { count, formatBytes, shortDigest, shortJob } from "../frame/format.ts";
+import { count, formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
 import type { LeaderView } from "../models/cluster.ts";
 import { templateName, templateSentence } from "../models/templates.ts";
@@ -99,12 +99,12 @@ export const sizeFacts = (bytes: number, onDisk: number | undefined): [string, s
   bytes === 0
     ? []
     : [
-        ["Size", `${formatBytes(bytes)}, with the free space that sandboxes get`],
+        ["Size", `${formatSize(bytes)}, with the free space that sandboxes get`],
         [
           "On disk",
           onDisk === undefined
             ? "not on this node"
-            : `${formatBytes(onDisk)} on this node, shared by templates with the same content`,
+            : `${formatSize(onDisk)} on this node, shared by templates with the same content`,
         ],
       ];
 

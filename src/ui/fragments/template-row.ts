@@ -2,7 +2,7 @@ import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
 import { isActiveJob } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
 import { replicaCounts, replicaViews, templateName } from "../models/templates.ts";
 import { statusMark, timeAgo } from "./bits.ts";
@@ -39,11 +39,11 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
     </td>
     <td>${replicaStrip(template)}</td>
     <td class="num">
-      ${template.artifact_size_bytes > 0 ? formatBytes(template.artifact_size_bytes) : "–"}
+      ${template.artifact_size_bytes > 0 ? formatSize(template.artifact_size_bytes) : "–"}
       ${
         template.artifact_disk_bytes === undefined
           ? nothing
-          : html`<div class="sub">${formatBytes(template.artifact_disk_bytes)} on disk</div>`
+          : html`<div class="sub">${formatSize(template.artifact_disk_bytes)} on disk</div>`
       }
     </td>
     <td class="num">${timeAgo(template.updated_at, now)}</td>

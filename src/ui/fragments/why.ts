@@ -3,7 +3,7 @@
  * is kept or not ready, and who uses it. Ids: `why-ID` and `refs-ID`.
  */
 import type { ArtifactWhy, RuntimeRefList, TemplateWhy } from "../../domain/index.ts";
-import { count, formatBytes } from "../frame/format.ts";
+import { count, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { nodeStatus, status } from "../frame/status.ts";
 import { notReady, phaseWord } from "../models/templates.ts";
@@ -103,7 +103,7 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
                       ${node.healthy ? nothing : statusMark(status("UNHEALTHY"))}
                     </th>
                     <td>
-                      ${node.holding === "none" ? "none" : `${node.holding}, ${formatBytes(node.size_bytes)}`}${
+                      ${node.holding === "none" ? "none" : `${node.holding}, ${formatSize(node.size_bytes)}`}${
                         node.is_removing ? ", being removed" : ""
                       }
                     </td>
@@ -172,7 +172,7 @@ export const templateWhy = (why: TemplateWhy, path: string): Html =>
                           compat ${status(node.compat_status).word}
                         </div>
                       </td>
-                      <td>${node.storage_mode}, ${formatBytes(node.free_bytes)} free</td>
+                      <td>${node.storage_mode}, ${formatSize(node.free_bytes)} free</td>
                       <td>${node.holds_artifact ? "here" : "not here"}</td>
                     </tr>`,
                 ),

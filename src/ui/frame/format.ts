@@ -1,27 +1,18 @@
 /** Formats numbers, sizes and times for people. Pure: `now` is always a parameter. */
+import { formatBytes } from "../../domain/index.ts";
 
-const BINARY_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"] as const;
-const DECIMAL_UNITS = ["B", "kB", "MB", "GB", "TB"] as const;
-
-function scale(value: number, base: number, units: readonly string[]): string {
-  let at = 0;
-  let rest = value;
-  while (rest >= base && at < units.length - 1) {
-    rest /= base;
-    at += 1;
-  }
-  const digits = at === 0 || rest >= 100 ? 0 : rest >= 10 ? 1 : 2;
-  return `${Number(rest.toFixed(digits))} ${units[at] ?? ""}`;
-}
+/** Rounds to three significant digits, without trailing zeros. */
+const threeDigits = (amount: number): string =>
+  String(Number(amount.toFixed(amount >= 100 ? 0 : amount >= 10 ? 1 : 2)));
 
 /** Formats stored sizes in powers of 1024. */
-export const formatBytes = (bytes: number): string =>
-  Number.isFinite(bytes) && bytes >= 0 ? scale(bytes, 1024, BINARY_UNITS) : "–";
+export const formatSize = (bytes: number): string =>
+  Number.isFinite(bytes) && bytes >= 0 ? formatBytes(bytes, threeDigits) : "–";
 
 /** Formats transfer rates in powers of 1000, as whole numbers from 10 upwards. */
 export function formatRate(bytesPerSecond: number): string {
   if (!Number.isFinite(bytesPerSecond) || bytesPerSecond <= 0) return "";
-  const [number = "0", unit = "B"] = scale(bytesPerSecond, 1000, DECIMAL_UNITS).split(" ");
+  const [number = "0", unit = "B"] = formatBytes(bytesPerSecond, threeDigits, 1_000).split(" ");
   const value = Number(number);
   return `${value >= 10 ? Math.round(value) : Number(value.toFixed(1))} ${unit}/s`;
 }

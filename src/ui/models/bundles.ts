@@ -7,7 +7,7 @@ import type {
   SnapshotInfo,
   TemplateInfo,
 } from "../../domain/index.ts";
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { snapshotName } from "./snapshots.ts";
 import { status } from "../frame/status.ts";
 import { adviceFor, sentence, templateName } from "./templates.ts";
@@ -83,7 +83,7 @@ export function exportPlan(
   const effects = [
     isSnapshot
       ? "One file: the definition, the root filesystem, and the snapshot of memory and disk."
-      : `One file: the definition and the root filesystem (${formatBytes(sizeBytes)}, without its holes).`,
+      : `One file: the definition and the root filesystem (${formatSize(sizeBytes)}, without its holes).`,
     "It is signed with this node's key; another cluster can import it on its status page or by command.",
     "It contains the create request with all environment variables, which may be secrets.",
     ...(isSnapshot

@@ -10,7 +10,7 @@ import {
   type SwarmView,
   type TemplateInfo,
 } from "../../domain/index.ts";
-import { count, formatBytes, formatRate, parseTime, roughDuration } from "../frame/format.ts";
+import { count, formatSize, formatRate, parseTime, roughDuration } from "../frame/format.ts";
 import { status, type Status } from "../frame/status.ts";
 import { templateName } from "./templates.ts";
 
@@ -167,7 +167,7 @@ function shareText(swarm: SwarmView, node: SwarmView["nodes"][number]): string {
     node.reused_chunks === 0 ? "" : `${node.reused_chunks} reused`,
     node.complete || node.down_bps === 0 ? "" : `receives ${formatRate(node.down_bps)}`,
     node.up_bps === 0 ? "" : `sends ${formatRate(node.up_bps)}`,
-    node.sent_bytes === 0 ? "" : `sent ${formatBytes(node.sent_bytes)}`,
+    node.sent_bytes === 0 ? "" : `sent ${formatSize(node.sent_bytes)}`,
   ]
     .filter((part) => part !== "")
     .join(" · ");
@@ -176,7 +176,7 @@ function shareText(swarm: SwarmView, node: SwarmView["nodes"][number]): string {
 /** `2 of 5 nodes have all of 128 MiB.` */
 export function swarmSentence(swarm: SwarmView, shares: readonly ShareView[]): string {
   const complete = shares.filter((share) => share.complete).length;
-  return `${complete} of ${count(shares.length, "node")} have all of ${formatBytes(swarm.size_bytes)}.`;
+  return `${complete} of ${count(shares.length, "node")} have all of ${formatSize(swarm.size_bytes)}.`;
 }
 
 /* ---- sessions and messages ------------------------------------------------------------------- */

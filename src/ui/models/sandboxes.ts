@@ -1,7 +1,7 @@
 /** Texts, filters and addresses of sandboxes. Pure. */
 import { SANDBOX_STATUSES, endText } from "../../domain/index.ts";
 import type { SandboxFilter, SandboxInfo, SandboxStats } from "../../domain/index.ts";
-import { absoluteTime, formatBytes, formatDuration, parseTime } from "../frame/format.ts";
+import { absoluteTime, formatSize, formatDuration, parseTime } from "../frame/format.ts";
 import { sentence } from "./templates.ts";
 
 export const sandboxName = ({ name, sandbox_id }: SandboxInfo): string => name ?? sandbox_id;
@@ -82,8 +82,8 @@ export const cpuText = ({ cpu_used_pct: used, cpu_count: count }: SandboxStats):
 
 export const memoryText = (use: SandboxStats): string =>
   use.memory_used_bytes === undefined
-    ? formatBytes(use.memory_total_bytes)
-    : `${formatBytes(use.memory_used_bytes)} of ${formatBytes(use.memory_total_bytes)}`;
+    ? formatSize(use.memory_total_bytes)
+    : `${formatSize(use.memory_used_bytes)} of ${formatSize(use.memory_total_bytes)}`;
 
 export interface SandboxQuery {
   readonly status: string;

@@ -9,7 +9,7 @@ import type {
   SnapshotFilter,
   SnapshotInfo,
 } from "../../domain/index.ts";
-import { count, formatBytes } from "../frame/format.ts";
+import { count, formatSize } from "../frame/format.ts";
 import { nodeChoices, shortList } from "./redo.ts";
 import { sentence } from "./templates.ts";
 
@@ -129,7 +129,7 @@ export function deliveryPlan(snapshot: SnapshotInfo, nodes: readonly NodeFact[])
   const holders = snapshot.replicas.flatMap(({ node_id, status }) =>
     status === "READY" ? [node_id] : [],
   );
-  const size = formatBytes(snapshot.rootfs_size_bytes_at_snapshot);
+  const size = formatSize(snapshot.rootfs_size_bytes_at_snapshot);
   const from = holders.length === 0 ? "" : ` from ${shortList(holders)}`;
   const effects = [
     `Memory and disk (${size}) are copied${from} as chunks.`,
@@ -156,7 +156,7 @@ export function deletionPlan(
   children: readonly LineageEntry[],
 ) {
   const nodes = snapshot.replicas.map((replica) => replica.node_id);
-  const size = formatBytes(snapshot.rootfs_size_bytes_at_snapshot);
+  const size = formatSize(snapshot.rootfs_size_bytes_at_snapshot);
   const effects = [
     `Snapshot ${snapshotName(snapshot)} (${size}) is deleted. This cannot be undone.`,
     nodes.length === 0 ? "No node has it." : `It is removed on ${shortList(nodes)}.`,

@@ -21,7 +21,7 @@ import type {
 } from "../../domain/index.ts";
 import {
   count,
-  formatBytes,
+  formatSize,
   formatDuration,
   formatRate,
   absoluteTime,
@@ -299,7 +299,7 @@ export function deletePlan(template: TemplateInfo, sandboxes: readonly SandboxIn
       : `${count(held.length, "node")} (${held.join(", ")}) remove the replica and its snapshot.`,
   ];
   if (template.artifact_size_bytes > 0) {
-    const size = formatBytes(template.artifact_size_bytes);
+    const size = formatSize(template.artifact_size_bytes);
     effects.push(`The root filesystem (${size}) stays until no template needs it.`);
   }
   return { effects, users };
@@ -318,7 +318,7 @@ export function notReady(why: TemplateWhy): string {
 
 /** Describes the state on one node, with the reason first. */
 export function nodeWhy(node: TemplateWhy["nodes"][number]): string[] {
-  const disk = `${formatBytes(node.free_bytes)} free, storage ${node.storage_mode}`;
+  const disk = `${formatSize(node.free_bytes)} free, storage ${node.storage_mode}`;
   return [
     node.ready ? "Sandboxes can be started there." : sentence(node.why),
     ...(node.error_message === "" ? [] : [`Last error: ${failure(node.error_message)}.`]),
@@ -360,7 +360,7 @@ export const storageMeaning = (storage: NodeFact["storage"]): string =>
 
 /** Free space, with an explanation of the storage mode. */
 export function storageText({ storage }: NodeFact): string {
-  const free = `${formatBytes(storage.free_bytes)} free of ${formatBytes(storage.total_bytes)}`;
+  const free = `${formatSize(storage.free_bytes)} free of ${formatSize(storage.total_bytes)}`;
   const meaning = storageMeaning(storage);
   return meaning === "" ? free : `${free} · ${meaning}`;
 }

@@ -3,7 +3,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { commandBox, copyable, facts, statusMark, timeAgo } from "../fragments/bits.ts";
 import { sizeFacts } from "../fragments/template-head.ts";
 import { lazy } from "../fragments/why.ts";
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { html, join, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 
@@ -27,7 +27,7 @@ export const artifactPage = (artifact: ArtifactInfo, now: number): Html => {
           ["Artifact", copyable(id)],
           ["Digest", artifact.digest === "" ? undefined : copyable(artifact.digest)],
           ...sizeFacts(artifact.ext4_size_bytes, artifact.disk_bytes),
-          ["Files in it", formatBytes(artifact.data_bytes)],
+          ["Files in it", formatSize(artifact.data_bytes)],
           ["Image", copyable(artifact.source_image_ref)],
           ["Image digest", copyable(artifact.source_image_digest)],
           ["Last error", artifact.last_error],

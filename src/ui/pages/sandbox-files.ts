@@ -1,5 +1,5 @@
 /** Folders and files of a sandbox. */
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 import { commandBox, confirmLink, emptyState, timeAgo } from "../fragments/bits.ts";
@@ -63,7 +63,7 @@ const row = (id: string, folder: string, file: SandboxFile, now: number): Html =
           : html`<a class="row" href="${href}">${file.name}${isFolder ? "/" : ""}</a>`
       }<span class="dim">${link}</span>
     </th>
-    <td class="num">${file.type === "file" ? formatBytes(file.size_bytes) : ""}</td>
+    <td class="num">${file.type === "file" ? formatSize(file.size_bytes) : ""}</td>
     <td><code>${modeText(file.mode, isFolder)}</code></td>
     <td class="num">${timeAgo(file.modified_at, now)}</td>
     <td class="act">

@@ -1,6 +1,6 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
 import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import {
@@ -176,7 +176,7 @@ const files = ({ box, refusal }: SandboxModel): Html =>
 const factsOf = (model: SandboxModel): Html => {
   const { box, templateName, visit, now } = model;
   const labels = Object.entries(box.labels).map(([key, value]) => `${key}=${value}`);
-  const memory = box.memory_mib === undefined ? "" : `, ${formatBytes(box.memory_mib * 1_048_576)}`;
+  const memory = box.memory_mib === undefined ? "" : `, ${formatSize(box.memory_mib * 1_048_576)}`;
   return live(
     "sandbox-facts",
     model,
@@ -231,18 +231,18 @@ export const sandboxUse = (id: string, use: SandboxStats | undefined): Html =>
         : facts([
             ["Processors", cpuText(use)],
             ["Memory", memoryText(use)],
-            ["On the host", use.memory_host_bytes && formatBytes(use.memory_host_bytes)],
+            ["On the host", use.memory_host_bytes && formatSize(use.memory_host_bytes)],
             [
               "Disk",
               use.disk_used_bytes === undefined
                 ? undefined
-                : `${formatBytes(use.disk_used_bytes)} of ${formatBytes(use.disk_total_bytes ?? 0)}`,
+                : `${formatSize(use.disk_used_bytes)} of ${formatSize(use.disk_total_bytes ?? 0)}`,
             ],
             [
               "Network",
               use.network_received_bytes === undefined
                 ? undefined
-                : `${formatBytes(use.network_received_bytes)} in, ${formatBytes(use.network_sent_bytes ?? 0)} out`,
+                : `${formatSize(use.network_received_bytes)} in, ${formatSize(use.network_sent_bytes ?? 0)} out`,
             ],
           ] as Parameters<typeof facts>[0])
     }

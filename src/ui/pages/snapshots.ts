@@ -4,7 +4,7 @@
 import { TEMPLATE_STATUSES } from "../../domain/index.ts";
 import type { LineageEntry, Page, SnapshotInfo } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { formatBytes } from "../frame/format.ts";
+import { formatSize } from "../frame/format.ts";
 import { commandBox, confirmLink, copyable, emptyState, facts } from "../fragments/bits.ts";
 import { protectedMark, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
@@ -28,7 +28,7 @@ const snapshotRow = (one: SnapshotInfo, now: number): Html =>
     <td><code>${one.origin_sandbox_id || "–"}</code></td>
     <td>${one.origin_node_id || "–"}</td>
     <td class="num">${one.runtime_ref_count}</td>
-    <td class="num">${formatBytes(one.rootfs_size_bytes_at_snapshot)}</td>
+    <td class="num">${formatSize(one.rootfs_size_bytes_at_snapshot)}</td>
     <td class="num">${timeAgo(one.updated_at, now)}</td>
   </tr>`;
 
@@ -198,7 +198,7 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
           ],
           [
             "On disk",
-            `${formatBytes(snapshot.rootfs_size_bytes_at_snapshot)}, besides the root filesystem that it was started from`,
+            `${formatSize(snapshot.rootfs_size_bytes_at_snapshot)}, besides the root filesystem that it was started from`,
           ],
           ["Storage", snapshot.storage_backend],
           ["Outlives its sandbox", snapshot.retain ? "yes" : "no"],

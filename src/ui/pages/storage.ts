@@ -1,7 +1,7 @@
 /** Shows how full the disks are, and a dry run of garbage collection on all nodes. */
 import type { GcReport, StorageList, Unusable } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { count, formatBytes, parseTime } from "../frame/format.ts";
+import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
 import { storageMeaning } from "../models/templates.ts";
 
@@ -41,7 +41,7 @@ const disks = ({ items }: StorageList, now: number): Html =>
             ></meter>
             ${Math.round(one.usage_pct)} %
           </td>
-          <td>${formatBytes(one.free_bytes)} of ${formatBytes(one.total_bytes)}</td>
+          <td>${formatSize(one.free_bytes)} of ${formatSize(one.total_bytes)}</td>
           <td>${timeAgo(new Date(one.last_updated_at * 1_000).toISOString(), now)}</td>
         </tr>`,
     ),
@@ -70,7 +70,7 @@ const artifacts = ({ items }: GcReport, now: number): Html =>
           <td>${one.why}</td>
           <td>${timeAgo(one.due_at, now)}</td>
           <td>
-            ${one.nodes.map(({ node_id, bytes }) => `${node_id} ${formatBytes(bytes)}`).join(", ")}
+            ${one.nodes.map(({ node_id, bytes }) => `${node_id} ${formatSize(bytes)}`).join(", ")}
           </td>
         </tr>`,
     ),
@@ -85,7 +85,7 @@ const orphans = ({ orphans: found }: GcReport, now: number): Html =>
         html`<tr>
           <th scope="row"><code>${one.folder}/${shortName(one.name)}</code></th>
           <td>${one.node_id}</td>
-          <td>${formatBytes(one.bytes)}</td>
+          <td>${formatSize(one.bytes)}</td>
           <td>${one.kept === undefined ? timeAgo(one.due_at, now) : `never: ${one.kept}`}</td>
         </tr>`,
     ),
@@ -119,7 +119,7 @@ const evictions = ({ evictions: due }: GcReport): Html =>
             <a href="/ui/artifacts/${one.artifact_id}"><code>${one.artifact_id}</code></a>
           </th>
           <td>${one.node_id}</td>
-          <td>${formatBytes(one.bytes)}</td>
+          <td>${formatSize(one.bytes)}</td>
           <td>${one.why}</td>
         </tr>`,
     ),
@@ -139,7 +139,7 @@ export const storagePage = (list: StorageList, plan: GcReport, now: number): Htm
           ${
             plan.items.length + plan.orphans.length === 0
               ? "Everything stored here is in use: there is nothing to remove."
-              : `${formatBytes(plan.bytes)} in ${count(plan.items.length, "root filesystem")} without a user; ${count(plan.orphans.length, "file")} without a record.`
+              : `${formatSize(plan.bytes)} in ${count(plan.items.length, "root filesystem")} without a user; ${count(plan.orphans.length, "file")} without a record.`
           }
         </p>
       </div>

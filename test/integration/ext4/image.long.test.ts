@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { afterAll, expect, test } from "vitest";
 import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
-import { sharedChunkRatio } from "../../../src/domain/index.ts";
+import { sharedChunkRatio } from "../../support/shared-chunks.ts";
 import {
   CLEAN,
   everyKind,

@@ -3,7 +3,7 @@ import { closeSync, existsSync, openSync, readSync } from "node:fs";
 import { afterAll, expect, test } from "vitest";
 import { verifyImage } from "../../../src/daemon/images/ext4/verify.ts";
 import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
-import { sharedChunkRatio } from "../../../src/domain/index.ts";
+import { sharedChunkRatio } from "../../support/shared-chunks.ts";
 import {
   ACL,
   CLEAN,

@@ -21,7 +21,7 @@ const at = (seconds: number): string => new Date(START + seconds * 1_000).toISOS
 
 describe("numbers and times", () => {
   test("sizes, rates and durations are short and have a unit", () => {
-    expect(format.formatBytes(1_395_864_371)).toBe("1.3 GiB");
+    expect(format.formatSize(1_395_864_371)).toBe("1.3 GiB");
     expect(format.formatRate(41_400_000)).toBe("41 MB/s");
     expect(format.formatRate(0)).toBe("");
     const spans = [16, 420, 12_000, 184_000, 7_500_000].map(format.formatDuration);

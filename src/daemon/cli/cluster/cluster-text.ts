@@ -1,7 +1,7 @@
 /** Text output of the `cluster` commands. */
-import { deadAdvice, differingOn, reachTexts } from "../../../domain/core.ts";
+import { deadAdvice, differingOn, formatBytes, reachTexts } from "../../../domain/core.ts";
 import type { ClusterView, Divergence, MemberView, SwarmView } from "../../../domain/index.ts";
-import { sizeText, table } from "../kit/table.ts";
+import { table } from "../kit/table.ts";
 
 export function statusText(view: ClusterView): string {
   if (!view.clustered) {
@@ -85,8 +85,8 @@ export const swarmsText = (swarms: readonly SwarmView[]): string =>
             node.node_id,
             sharePercent(swarm, node),
             `${node.have_chunks}/${swarm.chunk_count}`,
-            node.down_bps === 0 ? "" : `${sizeText(node.down_bps)}/s`,
-            node.up_bps === 0 ? "" : `${sizeText(node.up_bps)}/s`,
+            node.down_bps === 0 ? "" : `${formatBytes(node.down_bps)}/s`,
+            node.up_bps === 0 ? "" : `${formatBytes(node.up_bps)}/s`,
             Object.keys(node.sources).sort().join(","),
           ]),
         ),

@@ -1,7 +1,8 @@
 import type { Command } from "commander";
+import { formatBytes } from "../../../domain/core.ts";
 import type { NodeFact, Page } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, lines, sizeText, table } from "../kit/table.ts";
+import { json, lines, table } from "../kit/table.ts";
 
 /** `node`: list, info. */
 export function registerNode(program: Command, context: CliContext): void {
@@ -56,6 +57,6 @@ const nodeText = (node: NodeFact): string =>
     ["agent_version", node.agent_version],
     ["kernel_version", node.kernel_version],
     ["cpu_count", node.cpu_count],
-    ["memory", sizeText(node.memory_bytes)],
-    ["storage", `${node.storage.mode}, ${sizeText(node.storage.free_bytes)} free`],
+    ["memory", formatBytes(node.memory_bytes)],
+    ["storage", `${node.storage.mode}, ${formatBytes(node.storage.free_bytes)} free`],
   ]);

@@ -1,7 +1,8 @@
 import type { Command } from "commander";
+import { formatBytes } from "../../../domain/core.ts";
 import type { StorageList } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, sizeText, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
 
 /** `storage`: how full the nodes' disks are. */
 export function registerStorage(program: Command, context: CliContext): void {
@@ -25,8 +26,8 @@ function storageText({ items, error }: StorageList): string {
       one.node_id,
       one.mode,
       `${one.usage_pct}%`,
-      sizeText(one.free_bytes),
-      sizeText(one.total_bytes),
+      formatBytes(one.free_bytes),
+      formatBytes(one.total_bytes),
       String(one.volume_count ?? "-"),
       String(one.snapshot_count ?? "-"),
       new Date(one.last_updated_at * 1_000).toISOString(),
@@ -34,7 +35,7 @@ function storageText({ items, error }: StorageList): string {
     ]),
   );
   const caches = items.flatMap(({ node_id, build_cache_bytes: bytes = 0 }) =>
-    bytes === 0 ? [] : [`${node_id} keeps ${sizeText(bytes)} of results for later builds\n`],
+    bytes === 0 ? [] : [`${node_id} keeps ${formatBytes(bytes)} of results for later builds\n`],
   );
   const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
   return `${rows}${caches.join("")}${missing}`;

@@ -1,16 +1,13 @@
 /** Reads the daemon's configuration from flags, environment and file. */
 import { hostname } from "node:os";
 import type { Command } from "commander";
+import { isNoFile } from "../../../domain/core.ts";
 import { loadConfig, type LoadedConfig } from "../../host/config.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { checkConfig } from "../../start/check.ts";
 import type { CliIo } from "../kit/io.ts";
 
-const isMissing = (error: unknown): boolean =>
-  error instanceof Error &&
-  error.cause instanceof Error &&
-  "code" in error.cause &&
-  error.cause.code === "ENOENT";
+const isMissing = (error: unknown): boolean => error instanceof Error && isNoFile(error.cause);
 
 /**
  * Reads and checks the configuration, for the daemon and for `config check` alike. The default file

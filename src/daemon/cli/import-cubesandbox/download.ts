@@ -3,9 +3,15 @@ import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
-import { AppError, backoffMs, errorText, isAppError, type Clock } from "../../../domain/index.ts";
+import {
+  AppError,
+  backoffMs,
+  errorText,
+  formatBytes,
+  isAppError,
+  type Clock,
+} from "../../../domain/index.ts";
 import { writeFailure } from "../kit/output-file.ts";
-import { sizeText } from "../kit/table.ts";
 import type { ArtifactName, CubeService } from "./service.ts";
 
 export interface WantedFile extends ArtifactName {
@@ -88,7 +94,7 @@ async function fetchAll(
   for (;;) {
     const from = await sizeOf(path);
     if (from === wanted.sizeBytes) return;
-    const size = sizeText(wanted.sizeBytes);
+    const size = formatBytes(wanted.sizeBytes);
     if (vain === 0) say(`downloading ${size}${from > 0 ? ` from byte ${from} on` : ""}`);
     try {
       await fetchOnce(service, wanted, path, from > wanted.sizeBytes ? 0 : from, signal);

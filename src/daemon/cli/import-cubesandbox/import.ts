@@ -6,6 +6,7 @@ import {
   errorText,
   isAppError,
   parseSizeBytes,
+  timestampNow,
   type JobInfo,
 } from "../../../domain/index.ts";
 import { newSigner, type Signer } from "../../../gossip/index.ts";
@@ -153,7 +154,7 @@ async function take(run: Run, found: Found, file: WantedFile, name: string) {
     const isSame = templateId === old.template_id;
     const labels: Record<string, string> = isSame ? {} : { [OLD_ID]: old.template_id };
     const deps = { ...found, name, labels };
-    const now = new Date(io.clock.now()).toISOString();
+    const now = timestampNow(io.clock);
     say("importing");
     const options = { client, signer, from: service.name, nodes: flags.node, now, signal };
     return { job: await uploadTemplate(roomy.path, deps, options), note: roomy.note };

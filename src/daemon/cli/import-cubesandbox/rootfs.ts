@@ -4,9 +4,14 @@
  */
 import { open, rm, truncate } from "node:fs/promises";
 import { execa } from "execa";
-import { AppError, BUNDLE_FILE_BYTES, errorText } from "../../../domain/index.ts";
+import {
+  AppError,
+  BUNDLE_FILE_BYTES,
+  errorText,
+  formatBytes,
+  isNoFile,
+} from "../../../domain/index.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
-import { sizeText } from "../kit/table.ts";
 
 const SUPERBLOCK = 1_024;
 const MAGIC = 0xef53;
@@ -84,7 +89,7 @@ export async function withRoom(
   const more = (wantedBytes - freeBytes) / (1 - lost);
   const enough = Math.ceil((sizeBytes + more) / ALIGNED) * ALIGNED;
   const size = Math.min(enough, BUNDLE_FILE_BYTES);
-  const most = `its guests can write less than there: a root filesystem has at most ${sizeText(size)}`;
+  const most = `its guests can write less than there: a root filesystem has at most ${formatBytes(size)}`;
   try {
     await copySparse(path, copy, signal);
     await truncate(copy, size);
@@ -98,7 +103,7 @@ export async function withRoom(
   } catch (error) {
     signal.throwIfAborted();
     await rm(copy, { force: true });
-    const isMissing = error instanceof Error && "code" in error && error.code === "ENOENT";
+    const isMissing = isNoFile(error);
     const why = isMissing ? "resize2fs is missing: install e2fsprogs" : errorText(error);
     const free = Math.floor(freeBytes / 1024 ** 2);
     return { path, note: `its guests can write only ${free} MiB: ${why}` };

@@ -1,4 +1,5 @@
 /** Text output: tables with fitting columns, `name: value` lines, sizes. */
+import { formatBytes } from "../../../domain/core.ts";
 
 // Control characters: terminals obey them, so texts from an image or a registry must not contain
 // any.
@@ -30,20 +31,8 @@ export const lines = (pairs: readonly (readonly [string, unknown])[]): string =>
     .map(([name, value]) => `${name}: ${plain(String(value))}\n`)
     .join("");
 
-const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
-
-export function sizeText(bytes: number): string {
-  let value = bytes;
-  let unit = 0;
-  while (value >= 1_024 && unit < UNITS.length - 1) {
-    value /= 1_024;
-    unit += 1;
-  }
-  return `${unit === 0 ? value : value.toFixed(1)} ${UNITS[unit] ?? ""}`;
-}
-
 /** Space on the responding node's disk, which is less than the size where a file has holes. */
 export const diskText = (bytes: number | undefined): string =>
-  bytes === undefined ? "" : sizeText(bytes);
+  bytes === undefined ? "" : formatBytes(bytes);
 
 export const json = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;

@@ -1,10 +1,11 @@
 /** `sandbox stats`: what sandboxes use. */
 import type { Command } from "commander";
+import { formatBytes } from "../../../domain/core.ts";
 import type { SandboxPage, SandboxStats } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { sandboxPath } from "./sandbox-lifecycle.ts";
-import { json, sizeText, table } from "../kit/table.ts";
+import { json, table } from "../kit/table.ts";
 
 const HEAD = ["SANDBOX_ID", "CPU", "MEMORY", "ON_HOST", "DISK", "RECEIVED", "SENT"];
 
@@ -29,7 +30,7 @@ async function runningOn(client: Client): Promise<string[]> {
   return items.map(({ sandbox_id }) => sandbox_id);
 }
 
-const size = (bytes: number | undefined): string => (bytes === undefined ? "" : sizeText(bytes));
+const size = (bytes: number | undefined): string => (bytes === undefined ? "" : formatBytes(bytes));
 const share = (used: number | undefined, total: number | undefined): string =>
   used === undefined ? "" : `${size(used)} / ${size(total)}`;
 

@@ -1,9 +1,9 @@
 /** `volume`: folders that outlive sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
-import { parseSizeBytes } from "../../../domain/core.ts";
+import { formatBytes, parseSizeBytes } from "../../../domain/core.ts";
 import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, lines, sizeText, table } from "../kit/table.ts";
+import { json, lines, table } from "../kit/table.ts";
 
 const EXAMPLES = `
 Examples:
@@ -44,8 +44,8 @@ const volumeText = (one: VolumeInfo): string =>
   lines([
     ["name", one.name],
     ["node_id", one.node_id],
-    ["size", sizeText(one.size_bytes)],
-    ["used", sizeText(one.used_bytes)],
+    ["size", formatBytes(one.size_bytes)],
+    ["used", formatBytes(one.used_bytes)],
     ["used_by", usersText(one)],
     ["created_at", one.created_at],
     ["created_by", one.created_by],
@@ -107,7 +107,7 @@ const volumeTable = ({ items }: VolumeList): string =>
   table(
     ["NAME", "NODE_ID", "SIZE", "USED", "USED_BY", "CREATED_AT"],
     items.map((one) => [
-      ...[one.name, one.node_id, sizeText(one.size_bytes), sizeText(one.used_bytes)],
+      ...[one.name, one.node_id, formatBytes(one.size_bytes), formatBytes(one.used_bytes)],
       ...[usersText(one), one.created_at],
     ]),
   );

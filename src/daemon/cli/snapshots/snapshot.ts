@@ -1,11 +1,11 @@
 import { Option, type Command } from "commander";
-import { ALL_NODES, AppError } from "../../../domain/core.ts";
+import { ALL_NODES, AppError, formatBytes } from "../../../domain/core.ts";
 import type { LineageEntry, Page, SnapshotInfo, SnapshotOperation } from "../../../domain/index.ts";
 import { registerExport } from "../templates/bundle.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { required } from "../cubemastercli/shell.ts";
 import { registerProtect } from "../templates/tag.ts";
-import { json, lines, sizeText, table } from "../kit/table.ts";
+import { json, lines, table } from "../kit/table.ts";
 
 const EXAMPLES = `
 Examples:
@@ -222,7 +222,7 @@ const snapshotText = (one: SnapshotInfo): string =>
     ["origin_node_id", one.origin_node_id],
     ["parent_id", one.parent_id],
     ["size_bytes", one.rootfs_size_bytes_at_snapshot],
-    ["on_disk", sizeText(one.rootfs_size_bytes_at_snapshot)],
+    ["on_disk", formatBytes(one.rootfs_size_bytes_at_snapshot)],
     ["runtime_refs", `${one.runtime_ref_count} ${one.runtime_ref_sandboxes.join(", ")}`.trim()],
     ["replicas", one.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
     ["created_at", one.created_at],
@@ -243,7 +243,7 @@ const snapshotTable = (page: Page<SnapshotInfo>): string =>
       one.origin_node_id,
       String(one.runtime_ref_count),
       one.created_at,
-      sizeText(one.rootfs_size_bytes_at_snapshot),
+      formatBytes(one.rootfs_size_bytes_at_snapshot),
     ]),
   ) + (page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`);
 

@@ -2,12 +2,12 @@ import { createWriteStream } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
 import type { Command } from "commander";
-import { AppError, provenanceText } from "../../../domain/core.ts";
+import { AppError, formatBytes, provenanceText } from "../../../domain/core.ts";
 import type { ArtifactInfo, Page, SpdxDocument } from "../../../domain/index.ts";
 import { registerUndelete } from "./gc.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
-import { diskText, json, lines, sizeText, table } from "../kit/table.ts";
+import { diskText, json, lines, table } from "../kit/table.ts";
 
 const path = (id: string, rest = ""): string => `/v1/artifacts/${encodeURIComponent(id)}${rest}`;
 
@@ -63,7 +63,7 @@ const artifactTable = (items: readonly ArtifactInfo[]): string =>
     items.map((one) => [
       one.artifact_id,
       one.status,
-      sizeText(one.ext4_size_bytes),
+      formatBytes(one.ext4_size_bytes),
       one.digest,
       one.source_image_ref,
       one.created_at,

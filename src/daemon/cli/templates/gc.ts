@@ -1,4 +1,5 @@
 import { Option, type Command } from "commander";
+import { formatBytes } from "../../../domain/core.ts";
 import type {
   ArtifactInfo,
   ArtifactWhy,
@@ -7,7 +8,7 @@ import type {
   Unusable,
 } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, lines, sizeText, table } from "../kit/table.ts";
+import { json, lines, table } from "../kit/table.ts";
 
 /** `gc` and `why`: deletes unused artifacts, and explains why something is kept or missing. */
 export function registerGc(program: Command, context: CliContext): void {
@@ -101,7 +102,7 @@ const orphansText = ({ orphans }: GcReport): string =>
     orphans.map((one) => [
       `${one.folder}/${one.name}`,
       one.node_id,
-      sizeText(one.bytes),
+      formatBytes(one.bytes),
       one.changed_at,
       one.kept === undefined ? one.due_at : "never",
       one.error ?? (one.removed ? "removed" : ["kept", one.kept].filter(Boolean).join(": ")),
@@ -117,7 +118,13 @@ const unusableText = (unusable: readonly Unusable[]): string =>
 const evictionsText = ({ evictions }: GcReport): string =>
   table(
     ["SHORT_OF_ROOM", "ARTIFACT_ID", "KIND", "SIZE", "WHY"],
-    evictions.map((one) => [one.node_id, one.artifact_id, one.kind, sizeText(one.bytes), one.why]),
+    evictions.map((one) => [
+      one.node_id,
+      one.artifact_id,
+      one.kind,
+      formatBytes(one.bytes),
+      one.why,
+    ]),
   );
 
 function artifactsText(report: GcReport): string {
@@ -134,7 +141,7 @@ function artifactsText(report: GcReport): string {
   );
   const nodes = table(
     ["NODE_ID", "ARTIFACTS", "SIZE"],
-    report.nodes.map((one) => [one.node_id, String(one.artifacts), sizeText(one.bytes)]),
+    report.nodes.map((one) => [one.node_id, String(one.artifacts), formatBytes(one.bytes)]),
   );
   return `${items}\n${nodes}`;
 }
@@ -157,7 +164,7 @@ const artifactText = (one: ArtifactWhy): string =>
       one.nodes.map((node) => [
         node.is_member ? node.node_id : `${node.node_id} (removed)`,
         node.holding,
-        sizeText(node.size_bytes),
+        formatBytes(node.size_bytes),
         node.is_removing ? "yes" : "no",
         node.replicas.join(",") || "-",
         String(node.runtime_ref_count),

@@ -2,7 +2,14 @@
 import { join, resolve } from "node:path";
 import { Readable } from "node:stream";
 import type { Command } from "commander";
-import { AppError, decodeText, ERRORS, errorText, type ErrorCode } from "../../../domain/core.ts";
+import {
+  AppError,
+  decodeText,
+  ERRORS,
+  errorText,
+  formatBytes,
+  type ErrorCode,
+} from "../../../domain/core.ts";
 import type { BuildTemplateRequest, JobInfo } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { hostPlatform } from "../../images/source/platform.ts";
@@ -19,7 +26,7 @@ import { jobLines } from "../kit/job.ts";
 import { followLog } from "../kit/job-lines.ts";
 import { labelsOf, withLabelFile } from "../kit/pair-files.ts";
 import { mebibytes } from "../kit/quantities.ts";
-import { json, plain, sizeText } from "../kit/table.ts";
+import { json, plain } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
 
 const EXAMPLES = `
@@ -240,7 +247,7 @@ async function sendUploads(
       () => false,
     );
     if (isKnown) continue;
-    if (isShown) io.err(`sending ${sizeText(sizeBytes)}\n`);
+    if (isShown) io.err(`sending ${formatBytes(sizeBytes)}\n`);
     const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
     await client.json(path, {
       method: "PUT",

@@ -1,5 +1,5 @@
 import { Option, type Command } from "commander";
-import { AppError, isAppError, replicaState } from "../../../domain/core.ts";
+import { AppError, formatBytes, isAppError, replicaState } from "../../../domain/core.ts";
 import type {
   JobInfo,
   ReplicaStatus,
@@ -12,7 +12,7 @@ import { networkText } from "../cubemastercli/responses.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines } from "../kit/job.ts";
-import { diskText, json, lines, plain, sizeText, table } from "../kit/table.ts";
+import { diskText, json, lines, plain, table } from "../kit/table.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
   allPages,
@@ -135,7 +135,7 @@ function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
 
 /** The size that sandboxes see, and what it takes on the disk. */
 const sizesOf = (one: TemplateInfo): [string, string] => [
-  one.artifact_size_bytes === 0 ? "" : sizeText(one.artifact_size_bytes),
+  one.artifact_size_bytes === 0 ? "" : formatBytes(one.artifact_size_bytes),
   diskText(one.artifact_disk_bytes),
 ];
 
@@ -184,7 +184,7 @@ function templateText(one: TemplateDetail): string {
     ? `added: guests trust the egress proxy's CA ${one.cube_egress_ca_fingerprint}`
     : "";
   const artifact =
-    one.artifact_id === "" ? "" : `${one.artifact_id} ${sizeText(one.artifact_size_bytes)}`;
+    one.artifact_id === "" ? "" : `${one.artifact_id} ${formatBytes(one.artifact_size_bytes)}`;
   const labels = Object.entries(one.labels).map(([key, value]) => `${key}=${value}`);
   const head = lines([
     ["template_id", one.template_id],

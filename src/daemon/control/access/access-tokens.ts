@@ -14,6 +14,7 @@ import {
   accessTokenView,
   errorText,
   isAccessTokenKey,
+  timestampNow,
   type AccessToken,
   type AccessTokenList,
   type Catalog,
@@ -70,7 +71,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   let byHash: ReadonlyMap<string, AccessToken> | undefined;
   let isRequired = false;
   const noting = new Set<string>();
-  const now = (): string => new Date(clock.now()).toISOString();
+  const now = (): string => timestampNow(clock);
 
   const keys = (): string[] =>
     [...catalog.list("cluster", { owner: CLUSTER })].map(({ id }) => id).filter(isAccessTokenKey);

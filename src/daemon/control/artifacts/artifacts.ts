@@ -13,6 +13,7 @@ import {
   errorText,
   fingerprintInput,
   parseSizeBytes,
+  timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
   type BakeInputs,
@@ -131,7 +132,7 @@ interface Claimant {
 export function createArtifacts(deps: ArtifactDeps): Artifacts {
   const { records, facts, store, clock } = deps;
   const oneBuild = new KeyedLock();
-  const iso = () => new Date(clock.now()).toISOString();
+  const iso = () => timestampNow(clock);
   const deadline = () => Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
 
   const hold = (artifact: ArtifactRecord) => {

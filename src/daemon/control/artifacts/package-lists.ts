@@ -11,6 +11,7 @@ import {
   AppError,
   PACKAGE_KINDS,
   errorText,
+  shortText,
   type ArtifactRecord,
   type ArtifactStore,
   type Catalog,
@@ -22,11 +23,10 @@ import type { DiskRpc } from "../disk/disk-rpc.ts";
 /** The longest list has 20,000 packages of some 60 bytes. */
 const INFLATED_BYTES = 32 * 1024 * 1024;
 
-const text = z.string().max(256);
 const storedSchema = z.looseObject({
   version: z.literal(1),
-  distribution: text,
-  packages: z.array(z.tuple([z.enum(PACKAGE_KINDS), text, text, text])).max(100_000),
+  distribution: shortText,
+  packages: z.array(z.tuple([z.enum(PACKAGE_KINDS), shortText, shortText, shortText])).max(100_000),
   unread: z.array(z.string().max(8_192)).max(100),
 });
 

@@ -4,6 +4,7 @@ import {
   errorText,
   provenanceBytes,
   provenanceMismatch,
+  timestampNow,
   type Clock,
   type CreateFromImageRequest,
   type Log,
@@ -84,7 +85,7 @@ export function createProvenances(deps: {
           options: origin.options ?? {},
           builder: `templatecenter ${deps.version}`,
           node_id: nodeId,
-          built_at: new Date(clock.now()).toISOString(),
+          built_at: timestampNow(clock),
           key: own.key,
         };
         const signature = Buffer.from(await own.sign(provenanceBytes(signed))).toString("base64");

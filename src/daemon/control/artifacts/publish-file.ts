@@ -5,6 +5,7 @@
 import {
   LIMITS,
   holesOf,
+  timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
   type ChunkManifest,
@@ -68,7 +69,7 @@ export async function publishFile(
     await folders.remove(scratch);
     await folders.link(file.path, scratch);
   }
-  const at = new Date(clock.now()).toISOString();
+  const at = timestampNow(clock);
   const holes = holesOf(manifest).count * manifest.chunkSizeBytes;
   const provenance = await deps.provenances.sign({
     image_ref: about.source_image_ref ?? "",

@@ -5,6 +5,7 @@ import {
   errorText,
   isAppError,
   isRecordKind,
+  timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
   type Catalog,
@@ -89,7 +90,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
               ...current,
               status: artifactMachine.next(id, "BUILDING", "fail"),
               last_error: "the daemon stopped during the build",
-              updated_at: new Date(clock.now()).toISOString(),
+              updated_at: timestampNow(clock),
             }
           : undefined,
       );

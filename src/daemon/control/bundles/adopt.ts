@@ -3,6 +3,7 @@ import {
   AppError,
   LIMITS,
   takeProvenance,
+  timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
   type Clock,
@@ -65,7 +66,7 @@ export function adoptArtifact(
       assertAdoptable(current, wanted);
       return undefined;
     });
-    const at = new Date(clock.now()).toISOString();
+    const at = timestampNow(clock);
     const gc_deadline = Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
     const made: ArtifactRecord = {
       ...takeProvenance(wanted),

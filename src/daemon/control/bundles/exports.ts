@@ -8,6 +8,7 @@ import {
   ROOTFS_FILE,
   portableArtifact,
   portableTemplate,
+  timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
   type BundleFile,
@@ -180,7 +181,7 @@ export function createExports(deps: ExportDeps) {
         format: BUNDLE_FORMAT,
         version: BUNDLE_VERSION,
         kind,
-        created_at: new Date(clock.now()).toISOString(),
+        created_at: timestampNow(clock),
         creator: {
           node_id: facts.nodeId,
           cluster_id: deps.members.config()?.cluster_id ?? "",

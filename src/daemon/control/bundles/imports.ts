@@ -15,6 +15,7 @@ import {
   parseTemplateId,
   renamedTemplate,
   takeProvenance,
+  timestampNow,
   visibleText,
   type ArtifactRecord,
   type BundleManifest,
@@ -99,7 +100,7 @@ export async function placeSnapshot(
 export function createImports(deps: ImportDeps) {
   const { records, nodes, clock, random, store, log } = deps;
   let underWay = 0;
-  const now = () => new Date(clock.now()).toISOString();
+  const now = () => timestampNow(clock);
 
   const assertSigned = async (
     { creator }: BundleManifest,

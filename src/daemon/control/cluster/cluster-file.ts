@@ -6,7 +6,7 @@
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { AppError } from "../../../domain/index.ts";
+import { AppError, isNoFile } from "../../../domain/index.ts";
 import { START_ALONE, type Salvage } from "../../../gossip/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 
@@ -39,7 +39,7 @@ export async function readClusterFile(dataDir: string): Promise<ClusterFile | un
   try {
     text = await readFile(path, "utf8");
   } catch (cause) {
-    if (cause instanceof Error && "code" in cause && cause.code === "ENOENT") return undefined;
+    if (isNoFile(cause)) return undefined;
     throw new AppError("config_invalid", `${path} cannot be read`, { cause });
   }
   try {

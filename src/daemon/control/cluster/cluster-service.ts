@@ -9,6 +9,7 @@ import {
   assertNothingLost,
   isActiveJob,
   isAppError,
+  timestampNow,
   type Catalog,
   type Clock,
   type ClusterView,
@@ -93,7 +94,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
       cluster.attach(transport);
       await cluster.admission.bootstrap({
         clusterId: file.cluster_id,
-        inherited: await inheritance(deps.catalog, new Date(deps.clock.now()).toISOString()),
+        inherited: await inheritance(deps.catalog, timestampNow(deps.clock)),
         nodeId,
         peerId: transport.peerId,
         addresses: transport.addresses(),

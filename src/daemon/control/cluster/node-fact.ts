@@ -5,6 +5,7 @@ import {
   RECORD_LEVEL,
   sortKeys,
   hideGuestVersions,
+  timestampNow,
   type AuditHead,
   type Clock,
   type Log,
@@ -70,7 +71,7 @@ const hasMoved = (fact: NodeFact, last: NodeFact): boolean =>
  * changes have happened, and returns the current fact. An idle cluster thus sends nothing.
  */
 export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
-  const startedAt = new Date(deps.clock.now()).toISOString();
+  const startedAt = timestampNow(deps.clock);
   const { facts } = deps;
   return async () => {
     const { extra, ...versions } = await deps.driver.versions();

@@ -5,8 +5,7 @@
  */
 import { statSync } from "node:fs";
 import { join } from "node:path";
-import { AppError, errorText, type Log } from "../../../domain/index.ts";
-import { isNoFile } from "./errno.ts";
+import { AppError, errorText, isNoFile, type Log } from "../../../domain/index.ts";
 
 export interface Mounts {
   /** Reason why nothing may be removed now, or undefined if all folders are unchanged. */

@@ -8,12 +8,12 @@ import { join } from "node:path";
 import {
   CLUSTER,
   errorText,
+  noneIfMissing,
   shareEqual,
   slices,
   type Catalog,
   type SetAside,
 } from "../../../domain/index.ts";
-import { noneIfMissing } from "./errno.ts";
 import type { FormerFiles } from "./preexisting.ts";
 
 export interface Keeps {

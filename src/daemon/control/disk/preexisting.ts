@@ -4,9 +4,8 @@
  */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import type { Catalog, Log } from "../../../domain/index.ts";
+import { noneIfMissing, type Catalog, type Log } from "../../../domain/index.ts";
 import { FORMER_FILES } from "../../../storage/index.ts";
-import { noneIfMissing } from "./errno.ts";
 
 /** Paths below the data folder, such as `templates/snap-1`. */
 export interface FormerFiles {

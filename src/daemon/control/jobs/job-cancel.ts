@@ -6,6 +6,7 @@ import {
   AppError,
   isActiveJob,
   isAppError,
+  timestampNow,
   type Catalog,
   type Clock,
   type JobRecord,
@@ -36,7 +37,7 @@ export function createCancelJob(deps: CancelDeps): CancelJob {
     ...job,
     cancel_requested: true,
     cancelled_by: actor,
-    updated_at: new Date(clock.now()).toISOString(),
+    updated_at: timestampNow(clock),
   });
 
   return async (id, actor) => {

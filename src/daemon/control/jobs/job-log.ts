@@ -3,7 +3,7 @@
  * receive new lines at once. Lines are numbered by their time, so that the lines of several nodes
  * can be merged.
  */
-import { CLUSTER, LIMITS, errorText } from "../../../domain/index.ts";
+import { CLUSTER, LIMITS, errorText, timestampNow } from "../../../domain/index.ts";
 import type {
   Catalog,
   Clock,
@@ -122,7 +122,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
     append(jobId, level, message) {
       const text = message.replaceAll(CONTROL, "").trimEnd().slice(0, LIMITS.jobLogLineBytes);
       if (text === "") return;
-      const at = new Date(clock.now()).toISOString();
+      const at = timestampNow(clock);
       writing = writing
         .then(() => store(jobId, { at, level, message: text }))
         .catch((error: unknown) => log.warn("job log line lost", { job_id: jobId, err: error }));

@@ -3,7 +3,7 @@
  * that reconnect. An id is `<boot>.<sequence>`. After a restart the old ids are unknown, and the
  * reader loads the whole state again.
  */
-import { LIMITS } from "../../../domain/index.ts";
+import { LIMITS, timestampNow } from "../../../domain/index.ts";
 import type { Catalog, ChangeEvent, Clock, Entry, Random } from "../../../domain/index.ts";
 
 export interface EventHub {
@@ -20,7 +20,7 @@ export function createEventHub(clock: Clock, random: Random): EventHub {
   let sequence = 0;
   return {
     publish(type, subject, data) {
-      const at = new Date(clock.now()).toISOString();
+      const at = timestampNow(clock);
       const event = { id: `${boot}.${++sequence}`, at, type, subject, data };
       ring.push(event);
       if (ring.length > LIMITS.eventRing) ring.shift();

@@ -15,6 +15,7 @@ import {
   refreshRows,
   releaseRef,
   slices,
+  timestampNow,
   type AcquireRefRequest,
   type Catalog,
   type Clock,
@@ -327,7 +328,7 @@ class NodeRefs implements RuntimeRefs {
   }
 
   #now(): string {
-    return new Date(this.#deps.clock.now()).toISOString();
+    return timestampNow(this.#deps.clock);
   }
 
   /** A change of only `last_seen_at` is not written. It is stored with the next other change. */

@@ -12,6 +12,7 @@ import {
   isCounted,
   snapshotStatus,
   statusFromReplicas,
+  timestampNow,
   type Catalog,
   type Clock,
   type Log,
@@ -200,7 +201,7 @@ export class PlacementWorker {
     try {
       const led = await leases.use(templateId, async (lease) => {
         const records = ledRecords(this.#deps.records, lease);
-        const at = new Date(clock.now()).toISOString();
+        const at = timestampNow(clock);
         await records.update("template", templateId, (current) => {
           const now = this.#sight();
           const change = current === undefined ? undefined : this.#wantedOf(current, now);

@@ -5,6 +5,7 @@ import {
   errorText,
   guestSpecOf,
   sandboxMachine,
+  timestampNow,
   type Clock,
   type KeyedLock,
   type Log,
@@ -163,7 +164,7 @@ export class SandboxLife {
         room.release();
       }
       // The newest state: it may have got a note meanwhile.
-      await rows.see(paused(rows.find(sandboxId), new Date(clock.now()).toISOString()));
+      await rows.see(paused(rows.find(sandboxId), timestampNow(clock)));
       this.follow(sandboxId);
       return rows.find(sandboxId);
     } finally {
@@ -205,7 +206,7 @@ export class SandboxLife {
         if (info === undefined || !this.#deadlines.isOver(sandboxId)) return;
         const { status, on_timeout: action = "stop" } = info;
         log.info("the sandbox has timed out", { sandbox_id: sandboxId, action });
-        const at = new Date(clock.now()).toISOString();
+        const at = timestampNow(clock);
         if (action === "stop") await remove(sandboxId, { reason: "timed_out", at });
         else if (status === "RUNNING") await this.during(() => this.#pause(sandboxId));
       });

@@ -1,5 +1,6 @@
 /** Measures what sandboxes use, on the host and as they see it themselves. */
 import {
+  timestampNow,
   type Clock,
   type DriverUse,
   type GuestUse,
@@ -38,7 +39,7 @@ export class SandboxMeter {
     const [{ use, usedPct }, guest] = await Promise.all([this.#onHost(info), this.#inside(info)]);
     return {
       sandbox_id: info.sandbox_id,
-      at: new Date(clock.now()).toISOString(),
+      at: timestampNow(clock),
       cpu_count: info.cpu_count ?? 1,
       ...(usedPct === undefined ? {} : { cpu_used_pct: usedPct }),
       ...(use?.cpuMs === undefined ? {} : { cpu_ms: use.cpuMs }),

@@ -13,6 +13,7 @@ import {
   isBuildGuest,
   KeyedLock,
   newSandboxId,
+  timestampNow,
   traceIdField,
   type DriverSnapshot,
   type ForkedSandbox,
@@ -489,6 +490,6 @@ class NodeSandboxes implements Sandboxes {
   }
 
   #now(): string {
-    return new Date(this.#deps.clock.now()).toISOString();
+    return timestampNow(this.#deps.clock);
   }
 }

@@ -15,6 +15,7 @@ import {
   guestSpecOf,
   mergeRequest,
   sortKeys,
+  timestampNow,
   withArtifact,
   type ArtifactRecord,
   type DriverSnapshot,
@@ -233,7 +234,7 @@ async function define(
 ): Promise<void> {
   const { artifact, frozen, request, parent, parentId, warning } = made;
   const { display_name, labels = {}, distribution_scope: scope = [] } = commitOf(job);
-  const at = new Date(clock.now()).toISOString();
+  const at = timestampNow(clock);
   const record: TemplateRecord = {
     template_id: job.resource_id,
     instance_type: parent?.instance_type ?? job.instance_type,

@@ -10,6 +10,7 @@ import {
   deliveryProgress,
   frozenArtifactId,
   isActiveJob,
+  timestampNow,
   type ArtifactStore,
   type Catalog,
   type DeliveryProgress,
@@ -121,7 +122,7 @@ async function widen(
   { job_id: jobId, resource_id: id, target_nodes = [] }: JobRecord,
   frozen: Frozen,
 ): Promise<void> {
-  const at = new Date(clock.now()).toISOString();
+  const at = timestampNow(clock);
   const union = (nodes: readonly string[]) => [...new Set([...nodes, ...target_nodes])].sort();
   await records.update("template", id, (now) => {
     const snapshot = assertDeliverable(now);

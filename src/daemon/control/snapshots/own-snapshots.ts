@@ -8,6 +8,7 @@ import {
   SCANNED_PER_TURN,
   errorText,
   slicesInTurns,
+  timestampNow,
   type Catalog,
   type Clock,
   type DriverSnapshot,
@@ -143,7 +144,7 @@ export class OwnSnapshots {
       this.#nameless.add(id);
       return undefined;
     }
-    const at = new Date(clock.now()).toISOString();
+    const at = timestampNow(clock);
     const adopted = adoptedRecord(card.record, { nodeId: facts.nodeId, reason, at });
     const record = await records.update("template", id, (now) =>
       now === undefined ? adopted : undefined,
@@ -158,7 +159,7 @@ export class OwnSnapshots {
    */
   async #takePlace(id: string, record: TemplateRecord): Promise<TemplateRecord> {
     const { records, facts, clock } = this.#deps;
-    const at = new Date(clock.now()).toISOString();
+    const at = timestampNow(clock);
     const withSelf = (nodes: readonly string[]) => [...new Set([...nodes, facts.nodeId])].sort();
     const changed = await records.update("template", id, (now) => {
       if (now === undefined || now.status === "DELETING") return undefined;

@@ -5,6 +5,7 @@ import {
   isActiveJob,
   isAppError,
   templateMachine,
+  timestampNow,
   type Catalog,
   type Clock,
   type JobRecord,
@@ -41,7 +42,7 @@ export async function failSandboxJob(
   if (job.operation === "SNAPSHOT_DELIVER") {
     await dropDelivery(deps, job, isAppError(error, "job_cancelled"));
   }
-  const at = new Date(deps.clock.now()).toISOString();
+  const at = timestampNow(deps.clock);
   const code = errorCodeOf(error);
   const event = code === "job_cancelled" ? "cancel" : "fail";
   await deps.records.update("job", job.job_id, (current) =>
@@ -58,7 +59,7 @@ export async function changeStatus(
   { from, event }: { readonly from: TemplateRecord["status"]; readonly event: "ready" | "fail" },
   change: Partial<TemplateRecord>,
 ): Promise<void> {
-  const at = new Date(clock.now()).toISOString();
+  const at = timestampNow(clock);
   await records.update("template", id, (current) =>
     current?.status === from
       ? {

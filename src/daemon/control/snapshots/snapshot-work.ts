@@ -16,6 +16,7 @@ import {
   isActiveJob,
   isAppError,
   isSandboxJob,
+  timestampNow,
   type Catalog,
   type DriverSnapshot,
   type JobPhase,
@@ -433,7 +434,7 @@ export class SnapshotsWorker {
   }
 
   #now(): string {
-    return new Date(this.#deps.clock.now()).toISOString();
+    return timestampNow(this.#deps.clock);
   }
 }
 

@@ -21,6 +21,7 @@ import {
   nodesOfSandboxId,
   snapshotDeadline,
   snapshotOperation,
+  timestampNow,
   type CallContext,
   type Catalog,
   type Clock,
@@ -153,7 +154,7 @@ export const operationId = (requestId: string): string => `op-${sha256Hex(reques
 
 export function createSnapshots(deps: SnapshotDeps): Snapshots {
   const { catalog, records, nodes, clock } = deps;
-  const now = () => new Date(clock.now()).toISOString();
+  const now = () => timestampNow(clock);
 
   const newJob = (
     operation: SnapshotJobOperation,

@@ -14,6 +14,7 @@ import {
   normalizeFromImage,
   reservedOf,
   storedBuild,
+  timestampNow,
   type ReservedBuild,
   type BuildTemplateRequest,
   type CallContext,
@@ -98,7 +99,7 @@ export async function reserveBuild(
 /** @throws AppError job_not_found, job_not_active when it has its steps already */
 async function fill(deps: BuildRequestDeps, jobId: string, change: Partial<JobRecord>) {
   const { records, clock, jobDeadlineMs } = deps;
-  const at = new Date(clock.now()).toISOString();
+  const at = timestampNow(clock);
   const deadline_at = new Date(clock.now() + jobDeadlineMs).toISOString();
   const job = await records.update("job", jobId, (current) => {
     if (current === undefined) throw new AppError("job_not_found", `job ${jobId} not found`);

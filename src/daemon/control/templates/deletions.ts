@@ -17,6 +17,7 @@ import {
   isAppError,
   liftDeletion,
   stillInUse,
+  timestampNow,
   type Catalog,
   type Clock,
   type DeletionClaim,
@@ -172,7 +173,7 @@ class ClusterDeletions implements Deletions {
 
   #newClaim(): DeletionClaim {
     const { random, nodes, clock } = this.#deps;
-    return { id: random.uuid(), node_id: nodes.self, at: new Date(clock.now()).toISOString() };
+    return { id: random.uuid(), node_id: nodes.self, at: timestampNow(clock) };
   }
 
   async #working(claim: DeletionClaim, work: () => Promise<void>): Promise<void> {
@@ -258,7 +259,7 @@ class ClusterDeletions implements Deletions {
   /** If the record can't be written now, `resume` lifts the claim later. */
   async #lift(templateId: string, claim: DeletionClaim): Promise<void> {
     const { records, clock, log } = this.#deps;
-    const at = new Date(clock.now()).toISOString();
+    const at = timestampNow(clock);
     try {
       await records.update("template", templateId, (current) =>
         liftDeletion(current, claim.id, at),

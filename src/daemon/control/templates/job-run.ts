@@ -12,6 +12,7 @@ import {
   isAppError,
   reservedOf,
   splitLocalImage,
+  timestampNow,
   type ArtifactRecord,
   type Catalog,
   type Clock,
@@ -120,7 +121,7 @@ export class JobRun {
   }
 
   #now(): string {
-    return new Date(this.#deps.clock.now()).toISOString();
+    return timestampNow(this.#deps.clock);
   }
 
   async #enter(

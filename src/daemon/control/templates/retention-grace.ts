@@ -9,6 +9,7 @@ import {
   goesAt,
   isStanding,
   isWorthStoring,
+  timestampNow,
   type Clock,
   type Log,
   type RetentionItem,
@@ -112,7 +113,7 @@ export class RetentionGrace {
   async #announce(item: RetentionItem, basis: string, grace_ms: number): Promise<void> {
     const { clock, log } = this.#deps;
     const { template_id, reason, line } = item;
-    const at = new Date(clock.now()).toISOString();
+    const at = timestampNow(clock);
     const notice: RetentionNotice = {
       basis,
       reason,
@@ -132,7 +133,7 @@ export class RetentionGrace {
   }
 
   async #store(id: string, { announced_at }: RetentionNotice, countedMs: number): Promise<void> {
-    const counted_at = new Date(this.#deps.clock.now()).toISOString();
+    const counted_at = timestampNow(this.#deps.clock);
     await this.#write(id, (current) =>
       current?.announced_at === announced_at
         ? { ...current, counted_ms: countedMs, counted_at }

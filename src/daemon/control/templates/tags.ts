@@ -9,6 +9,7 @@ import {
   promoteTag,
   relabel,
   rollbackTag,
+  timestampNow,
   type CallContext,
   type Clock,
   type Commands,
@@ -45,7 +46,7 @@ const FINAL = { everywhere: true } as const;
 
 export function createTags(deps: TagDeps): TagCommands {
   const { records, queries, clock, random } = deps;
-  const now = () => new Date(clock.now()).toISOString();
+  const now = () => timestampNow(clock);
   const changeOf = (name: string, { actor }: CallContext, expected?: string | null): TagChange => ({
     name,
     id: random.uuid(),
@@ -129,7 +130,7 @@ async function edit(
   change: (template: TemplateRecord) => Partial<TemplateRecord>,
 ): Promise<TemplateInfo> {
   const { template_id: id } = queries.template(idOrName);
-  const at = new Date(clock.now()).toISOString();
+  const at = timestampNow(clock);
   const written = await records.update("template", id, (current) => {
     if (current?.status === "DELETING") {
       throw new AppError("template_attempt_in_progress", `${id} is being deleted`);

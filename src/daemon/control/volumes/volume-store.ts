@@ -4,7 +4,13 @@
  */
 import { join } from "node:path";
 import { z } from "zod";
-import { AppError, type Clock, type Folders, type Log } from "../../../domain/index.ts";
+import {
+  AppError,
+  timestampNow,
+  type Clock,
+  type Folders,
+  type Log,
+} from "../../../domain/index.ts";
 
 /** Works on the images' files. */
 export interface VolumeImages {
@@ -67,7 +73,7 @@ export class Volumes {
         err: error,
       });
       const size = await images?.measure(this.imageOf(name)).catch(() => undefined);
-      const created_at = new Date(clock.now()).toISOString();
+      const created_at = timestampNow(clock);
       this.#known.set(name, { name, size_bytes: size?.sizeBytes ?? 0, created_at });
     }
   }
@@ -94,7 +100,7 @@ export class Volumes {
     }
     this.#making.add(name);
     try {
-      const created_at = new Date(clock.now()).toISOString();
+      const created_at = timestampNow(clock);
       const record = { size_bytes: sizeBytes, created_at, created_by: by };
       await folders.write(this.#file(name, RECORD), JSON.stringify({ format: 1, ...record }));
       await images.make(this.imageOf(name), sizeBytes);

@@ -1,5 +1,6 @@
 /** Remembers, for each webhook, this node's last delivery and the events that it has dropped. */
 import {
+  timestampNow,
   WEBHOOK_LIMITS,
   errorText,
   webhookProgressSchema,
@@ -85,6 +86,6 @@ export class History {
   }
 
   #now(): string {
-    return new Date(this.#deps.clock.now()).toISOString();
+    return timestampNow(this.#deps.clock);
   }
 }

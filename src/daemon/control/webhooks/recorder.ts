@@ -4,6 +4,7 @@
  */
 import PQueue from "p-queue";
 import {
+  timestampNow,
   WEBHOOK_LIMITS,
   isNews,
   wantsEvent,
@@ -50,7 +51,7 @@ export class Recorder {
     const waiting = this.#waiting.get(subject) ?? [];
     const expected = waiting.reduce((at, one) => withKnown(at, one.seen), outboxes.get(subject));
     if (!isNews(expected, seen)) return;
-    const timestamp = new Date(clock.now()).toISOString();
+    const timestamp = timestampNow(clock);
     const turnAt = clock.monotonic() + outboxes.turnMs(subject);
     // While nothing can be written, the latest state replaces the one before it.
     if (waiting.length >= 2 * MAX_PER_SUBJECT) waiting.pop();

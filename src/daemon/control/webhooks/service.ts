@@ -1,6 +1,7 @@
 /** Handles operators' requests about webhooks. */
 import {
   AppError,
+  timestampNow,
   WEBHOOK_LIMITS,
   WEBHOOK_SECRET_PREFIX,
   carrierRecord,
@@ -51,7 +52,7 @@ function changed(
 
 export function createWebhookService(deps: ServiceDeps): WebhookService {
   const { records, templates, progress, webhooks, clock, random, nodeId } = deps;
-  const now = () => new Date(clock.now()).toISOString();
+  const now = () => timestampNow(clock);
 
   const find = async (name: string): Promise<Webhook> => {
     if (!tokenNameSchema.safeParse(name).success) throw notFound(name);

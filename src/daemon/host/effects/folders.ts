@@ -1,4 +1,5 @@
 import { readFile, readdir, rm } from "node:fs/promises";
+import { isNoFile } from "../../../domain/core.ts";
 import type { Folders } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import { linkOrCopy } from "./file-copy.ts";
@@ -10,7 +11,7 @@ export const realFolders: Folders = {
   link: linkOrCopy,
   read: (path) =>
     readFile(path, "utf8").catch((error: unknown) => {
-      if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+      if (isNoFile(error)) return undefined;
       throw error;
     }),
   write: (path, text) => replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" }),

@@ -2,7 +2,6 @@ import { describe, expect, it } from "vitest";
 import {
   acquireRows,
   nextGeneration,
-  refFromSandboxData,
   refreshRows,
   type RefContext,
   type RuntimeRef,
@@ -86,29 +85,4 @@ describe("a runtime's report", () => {
 it("the next generation after 3 and 5 is 6; the first is 1", () => {
   expect(nextGeneration([3, 5])).toBe(6);
   expect(nextGeneration([])).toBe(1);
-});
-
-describe("refs from a sandbox's annotations", () => {
-  const of = (annotations?: Record<string, string>) =>
-    refFromSandboxData({
-      sandbox_id: "sb-1",
-      ...(annotations === undefined ? {} : { annotations }),
-    });
-
-  it("need the annotation that names the snapshot", () => {
-    expect(of()).toBeUndefined();
-    expect(of({ "cube.master.runtime.snapshot.id": "  " })).toBeUndefined();
-  });
-
-  it("omit an invalid time", () => {
-    const id = { "cube.master.runtime.snapshot.id": "snap-1" };
-    const at = "cube.master.runtime.snapshot.attached_at";
-    expect(of({ ...id, [at]: "yesterday" })).toEqual({
-      snapshot_id: "snap-1",
-      sandbox_id: "sb-1",
-    });
-    expect(of({ ...id, [at]: "2026-11-21T00:00:00.123456789Z" })?.attached_at).toBe(
-      "2026-11-21T00:00:00.123456789Z",
-    );
-  });
 });

@@ -9,11 +9,11 @@ import {
   isActiveJob,
   isHole,
   jobMachine,
-  sharedChunkRatio,
   supersedes,
   templateMachine,
   toMermaid,
 } from "../../../../src/domain/index.ts";
+import { sharedChunkRatio } from "../../../support/shared-chunks.ts";
 
 describe("state machines", () => {
   test("READY and FAILED jobs accept no event", () => {

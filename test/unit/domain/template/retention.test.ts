@@ -1,6 +1,9 @@
 import { describe, expect, it, test } from "vitest";
 import {
   graceInForce,
+  groupBy,
+  limitOfLine,
+  lineKey,
   lineOf,
   planRetention,
   policyInForce,
@@ -41,18 +44,21 @@ const plan = (
   policy: Partial<RetentionPolicy>,
   templates: readonly TemplateRecord[],
   sight: Partial<RetentionSight> = {},
-) =>
-  planRetention(
-    { keep_last: 0, unused_ttl_ms: 0, ...policy },
-    {
-      templates,
-      tags: [],
-      use: () => ({ count: 0, lastUsedAt: "" }),
-      hasActiveJob: () => false,
-      now: NOW,
-      ...sight,
-    },
+) => {
+  const whole = { keep_last: 0, unused_ttl_ms: 0, ...policy };
+  const seen = {
+    templates,
+    tags: [],
+    use: () => ({ count: 0, lastUsedAt: "" }),
+    hasActiveJob: () => false,
+    now: NOW,
+    ...sight,
+  };
+  const limits = [...groupBy(templates, lineKey)].map(
+    ([key, line]) => [key, limitOfLine(whole, line, seen.now) ?? ""] as const,
   );
+  return planRetention(whole, seen, new Map(limits));
+};
 const going = (items: ReturnType<typeof plan>) =>
   items.filter(({ kept_by }) => kept_by === "").map(({ template_id }) => template_id);
 

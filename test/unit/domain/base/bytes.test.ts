@@ -1,0 +1,16 @@
+import { expect, test } from "vitest";
+import { formatBytes } from "../../../../src/domain/index.ts";
+
+test.each([
+  [0, "0 B"],
+  [1_023, "1023 B"],
+  [1_024, "1.0 KiB"],
+  [1.5 * 1_024 ** 3, "1.5 GiB"],
+  [2_048 * 1_024 ** 5, "2048.0 PiB"],
+])("%d bytes are formatted as %s", (bytes, text) => {
+  expect(formatBytes(bytes)).toBe(text);
+});
+
+test("a caller may choose the rounding and powers of 1000", () => {
+  expect(formatBytes(1_234_567, (amount) => amount.toFixed(2), 1_000)).toBe("1.23 MB");
+});
