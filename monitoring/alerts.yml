@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses log lines"
           description: >-
-            Check that the log's disk has room and that its reader, usually journald, runs.
+            Check that the log's disk has space and that its reader, usually journald, runs.
 
       - alert: TemplatecenterWebhookBehind
         expr: >-

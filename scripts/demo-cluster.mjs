@@ -44,7 +44,7 @@ class Node {
     });
   }
 
-  async ask(method, path, body) {
+  async call(method, path, body) {
     const answer = await fetch(`${this.url}${path}`, {
       method,
       ...(body === undefined
@@ -85,17 +85,17 @@ const isActive = (job) => job.status === "PENDING" || job.status === "RUNNING";
 /** Waits until every node of `names` has the template, as `node` sees it. */
 const readyOn = (node, templateId, names) =>
   until(`${templateId} to be ready on ${names.join(", ")}`, async () => {
-    const template = await node.ask("GET", `/v1/templates/${templateId}`).catch(() => undefined);
+    const template = await node.call("GET", `/v1/templates/${templateId}`).catch(() => undefined);
     const ready = template?.replicas.filter((replica) => replica.status === "READY") ?? [];
     const held = new Set(ready.map((replica) => replica.node_id));
     return names.every((name) => held.has(name)) ? template : undefined;
   });
 
 async function enter(node, seed) {
-  const { token } = await seed.ask("POST", "/v1/cluster/join-tokens", {});
-  await node.ask("POST", "/v1/cluster/join", { token });
+  const { token } = await seed.call("POST", "/v1/cluster/join-tokens", {});
+  await node.call("POST", "/v1/cluster/join", { token });
   await until(`${node.name} to be a member`, async () => {
-    const state = await node.ask("GET", "/v1/cluster").catch(() => undefined);
+    const state = await node.call("GET", "/v1/cluster").catch(() => undefined);
     return state?.clustered && state.members.some((member) => member.node_id === node.name);
   });
 }
@@ -112,7 +112,7 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
     return node;
   };
   const create = (node, name) =>
-    node.ask("POST", "/v1/templates/from-image", {
+    node.call("POST", "/v1/templates/from-image", {
       source_image_ref: image.reference,
       writable_layer_size: "1Gi",
       display_name: name,
@@ -132,7 +132,7 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
     await until(
       "all nodes to see each other, and enough voters to survive the loss of one",
       async () => {
-        const { members, quorum } = await first.ask("GET", "/v1/cluster");
+        const { members, quorum } = await first.call("GET", "/v1/cluster");
         const isSettled = quorum.voters.length >= 3 && !quorum.changing;
         return (
           isSettled && members.every((member) => member.liveness === "alive" && member.in_sync)
@@ -147,7 +147,7 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
     let began = performance.now();
     const job = await create(last, "demo");
     const template = await readyOn(last, job.template_id, names);
-    const built = await last.ask("GET", `/v1/jobs/${job.job_id}`);
+    const built = await last.call("GET", `/v1/jobs/${job.job_id}`);
     console.log(
       `  built on ${built.worked_by} and READY on all ${count} nodes after ` +
         seconds(performance.now() - began),
@@ -157,7 +157,7 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
     began = performance.now();
     const second = await create(first, "demo-takeover");
     const running = await until("a leader to work on it", async () => {
-      const found = await first.ask("GET", `/v1/jobs/${second.job_id}`).catch(() => undefined);
+      const found = await first.call("GET", `/v1/jobs/${second.job_id}`).catch(() => undefined);
       return found?.worked_by && isActive(found) ? found : undefined;
     });
     const leader = nodes.find((node) => node.name === running.worked_by);
@@ -165,8 +165,8 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
     await leader.end("SIGKILL");
     console.log(`  ${leader.name} was killed in phase ${running.phase}`);
     const ended = await until("another node to finish the job", async () => {
-      // The witness may not have heard of the job before its leader died.
-      const found = await witness.ask("GET", `/v1/jobs/${second.job_id}`).catch(() => undefined);
+      // The witness may not have received the job before its leader died.
+      const found = await witness.call("GET", `/v1/jobs/${second.job_id}`).catch(() => undefined);
       return found === undefined || isActive(found) ? undefined : found;
     });
     console.log(
@@ -186,7 +186,7 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
     const more = await add();
     await enter(more, first);
     await until(`${more.name} to have all templates`, async () => {
-      const { members } = await first.ask("GET", "/v1/cluster");
+      const { members } = await first.call("GET", "/v1/cluster");
       return members.find((member) => member.node_id === more.name)?.warm;
     });
     console.log(

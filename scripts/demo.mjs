@@ -1,6 +1,6 @@
 // Shows the whole product on this machine: sets up, starts a daemon in a temporary directory,
-// creates a template from a small OCI image, starts a sandbox from its snapshot, asks it over HTTP,
-// and prints timings and the address of the status page. `--exit` stops after the checks.
+// creates a template from a small OCI image, starts a sandbox from its snapshot, queries it by
+// HTTP, and prints timings and the address of the status page. `--exit` stops after the checks.
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
@@ -24,7 +24,7 @@ if (options.help) {
   console.log(`npm run demo -- [--exit] [--nodes N] [--driver qemu|rootfs] [--listen HOST:PORT]
                 [--data-dir DIR]
 
-Makes a template from an image, starts a sandbox from its snapshot and asks it over HTTP.
+Makes a template from an image, starts a sandbox from its snapshot and queries it by HTTP.
 With --nodes N (3 to 9), N daemons on loopback become a cluster instead; their driver is rootfs
 when no other is asked for, because N guests at once are much for one machine.
 Stays up until Ctrl-C; --exit ends it after the checks (exit code 0 when all held).`);
@@ -67,7 +67,7 @@ function cli(args, { capture = false } = {}) {
 async function startDaemon() {
   const args = [main, "daemon", "--data-dir", dataDir, "--listen", options.listen];
   args.push("--log-level", "warn", "--guest-dir", guestDir);
-  // Lets the demo run on a nearly full disk, as long as there is room for it.
+  // Lets the demo run on a nearly full disk, as long as its files fit.
   args.push("--storage-thresholds", "100,100,100");
   if (options.driver) args.push("--driver", options.driver);
   const began = performance.now();
@@ -100,14 +100,14 @@ async function stopDaemon() {
   if (code !== 0) throw new Error(`the daemon did not stop cleanly: ${code}`);
 }
 
-/** Returns the sandbox's answer, and the time since the request to start it. */
+/** Returns the sandbox's response, and the time since the request to start it. */
 async function askSandbox(sandbox, began) {
   const address = sandbox.ports["8080"];
   if (address === undefined) return undefined;
   for (;;) {
     const answer = await fetch(`http://${address.host}:${address.port}/`).catch(() => undefined);
     if (answer?.ok) return { text: (await answer.text()).trim(), after: performance.now() - began };
-    if (performance.now() - began > 30_000) throw new Error("the sandbox did not answer in 30 s");
+    if (performance.now() - began > 30_000) throw new Error("the sandbox did not respond in 30 s");
     await sleep(2);
   }
 }
@@ -150,14 +150,14 @@ async function run() {
   const cold = replica.timings?.first_answer_ms;
   console.log(`  sandbox ${sandbox.sandbox_id} running ${ms(running)} after the request`);
   if (asked === undefined) {
-    console.log("  the rootfs driver runs no VM, so there is no HTTP server to ask");
+    console.log("  the rootfs driver runs no VM, so there is no HTTP server to query");
   } else {
-    console.log(`  GET / answered ${ms(asked.after)} after the request: ${asked.text}`);
+    console.log(`  GET / responded ${ms(asked.after)} after the request: ${asked.text}`);
     if (!asked.text.includes("hello from a sandbox"))
-      throw new Error("the sandbox sent an unexpected answer");
+      throw new Error("the sandbox sent an unexpected response");
     if (cold) {
       console.log(
-        `  cold boot to first answer: ${ms(cold)}, ${(cold / asked.after).toFixed(1)} times as long`,
+        `  cold boot to first response: ${ms(cold)}, ${(cold / asked.after).toFixed(1)} times as long`,
       );
     }
   }

@@ -69,7 +69,7 @@ for (const name of wanted) {
   const began = Date.now();
   const ok = KNOWN[name]();
   results.push({ name, ok, minutes: (Date.now() - began) / 60_000 });
-  // Ends here, so that the output's last lines tell about the failure.
+  // Exits here, so that the output's last lines describe the failure.
   if (!ok) break;
 }
 console.log();

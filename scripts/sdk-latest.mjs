@@ -24,7 +24,7 @@ try {
     JSON.parse(readFileSync(join(dir, "node_modules", name, "package.json"), "utf8")).version;
   for (const name of [...SDKS, CLI]) console.log(`${name} ${versionOf(name)}`);
 
-  // The tests' scripts import the SDK by its name: it is looked for here instead.
+  // The tests' scripts import the SDK by its name: it is resolved here instead.
   const parentURL = pathToFileURL(join(dir, "index.mjs")).href;
   const hooks = `export const resolve = (name, context, next) =>
     next(name, ${JSON.stringify(SDKS)}.includes(name)

@@ -16,5 +16,5 @@ export function runFresh(
   options: { from: number; seeds?: number; minutes?: number },
   jobs: number,
 ): Promise<{ failed?: Found; totals: Readonly<Record<string, number>> }>;
-/** Names of the slips that were not noticed. */
+/** Names of the mutants that were not noticed. */
 export function runMutants(jobs: number): Promise<string[]>;

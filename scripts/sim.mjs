@@ -29,7 +29,7 @@ const CHUNK = 100;
 export async function runSeeds(scenario, first, count, { mutant, untilMs = 0 } = {}) {
   const main = await compileProgram("test/simulation/main.ts", { mutant });
   return new Promise((resolve, reject) => {
-    // Gives short-lived objects more room, because most of a simulated world becomes garbage
+    // Gives short-lived objects more heap, because most of a simulated world becomes garbage
     // quickly.
     const young = "--max-semi-space-size=32";
     const args = [young, main, scenario, first, count, untilMs];
@@ -93,7 +93,7 @@ export async function runMutants(jobs) {
   return missed;
 }
 
-/** Runs fresh seeds of all scenarios in turn. @returns statistics and the first failure */
+/** Runs fresh seeds of all scenarios round-robin. @returns statistics and the first failure */
 export async function runFresh(scenarios, options, jobs) {
   const first = options.from;
   const until = options.minutes === undefined ? 0 : Date.now() + options.minutes * 60_000;
@@ -156,7 +156,7 @@ const USAGE = `npm run sim -- [options]: the cluster's protocols in simulation
   --seeds K        so many fresh seeds
   --seed N         one seed again, in each scenario or in that of --scenario
   --scenario S     one of ${SCENARIOS.join(", ")}, operations, disasters
-  --mutants        every known slip, each of which must be noticed
+  --mutants        every known mutant, each of which must be noticed
   --model N        so many sequences of operations against a model
   --jobs J         processes at once (default: one for each core)`;
 

@@ -1,5 +1,5 @@
-// BitTorrent tracker for one torrent: answers each announcement with all other peers. Its address
-// is the first argument.
+// BitTorrent tracker for one torrent: responds to each announcement with all other peers. Its
+// address is the first argument.
 import { createServer } from "node:http";
 
 /** Seconds after which a peer should announce itself again. */

@@ -1,4 +1,4 @@
-// Compares a build from steps with the same build again, whose steps are known by then.
+// Compares a build from steps with the same build again, whose steps are cached by then.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

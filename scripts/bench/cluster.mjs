@@ -30,7 +30,7 @@ async function changeTimes(cluster, changes) {
   const times = [];
   for (let change = 0; change < changes; change++) {
     const began = performance.now();
-    // Asks for an image that does not exist: the change is the job's record, and the job ends at
+    // Requests an image that does not exist: the change is the job's record, and the job ends at
     // once.
     const job = await daemons[change % daemons.length].call("POST", "/v1/templates/from-image", {
       source_image_ref: "oci:/nonexistent:none",

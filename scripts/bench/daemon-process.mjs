@@ -34,7 +34,7 @@ async function end(child, signal) {
 }
 
 /**
- * Waits until /readyz answers, and returns the daemon's address. @throws when the process exits
+ * Waits until /readyz responds, and returns the daemon's address. @throws when the process exits
  * first
  */
 async function readyUrl(child, dataDir, dispatcher) {
@@ -67,7 +67,7 @@ async function callApi(url, dispatcher, method, path, body) {
 }
 
 /**
- * Starts a daemon and waits until /readyz answers. The result has the milliseconds that this took.
+ * Starts a daemon and waits until /readyz responds. The result has the milliseconds that this took.
  * @param {string[]} extra flags
  * @param {string} [namespace] network namespace; the API is then called through the daemon's socket
  * @param {string[]} [nodeFlags] of Node.js

@@ -1,13 +1,13 @@
-// Sends requests over plain sockets, which costs far less than answering them. It runs in a process
+// Sends requests over plain sockets, which costs far less than serving them. It runs in a process
 // of its own, so that it does not delay the requests whose time is measured.
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** Requests beyond this many unanswered ones are not sent, and the result shows the lower rate. */
+/** Requests beyond this many pending ones are not sent, and the result shows the lower rate. */
 const MAX_OPEN = 10_000;
 const CLIENTS = 16;
 
-/** Opens a connection, and returns a function that sends one request and awaits its answer. */
+/** Opens a connection, and returns a function that sends one request and awaits its response. */
 function open(port) {
   const socket = connect({ port, host: "127.0.0.1", noDelay: true });
   let settle, head, missing;
@@ -23,12 +23,12 @@ function open(port) {
     settle(head[9] === "2" ? "served" : isRefusal ? "refused" : "failed");
   });
   socket.on("error", () => undefined).on("close", () => settle("failed"));
-  const ask = (text) =>
+  const sendRequest = (text) =>
     new Promise((resolve) => {
       [settle, head] = [resolve, undefined];
       socket.write(text);
     });
-  return { ask, close: () => socket.resetAndDestroy() };
+  return { sendRequest, close: () => socket.resetAndDestroy() };
 }
 
 /** Sends `rate` requests a second whatever comes back; without a rate, as many as are served. */
@@ -40,7 +40,7 @@ async function flood({ port, method, path, body = "", reconnects, rate, seconds 
     const number = counts.sent++;
     const content = body.replace("{n}", number);
     const connection = idle.pop() ?? open(port);
-    const result = await connection.ask(
+    const result = await connection.sendRequest(
       `${method} ${path} HTTP/1.1\r\nhost: localhost\r\n` +
         `content-type: application/json\r\ncontent-length: ${content.length}\r\n\r\n${content}`,
     );

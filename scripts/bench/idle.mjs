@@ -62,17 +62,17 @@ async function idleCost(daemons) {
   return {
     count: daemons.length,
     cpuPct: mean(cpu),
-    cpuMostPct: Math.max(...cpu),
+    cpuMaxPct: Math.max(...cpu),
     bytesPerSecond: mean(pids.map((pid) => (after.get(pid) - bytes.get(pid)) / seconds)),
     memory: mean(pids.map(memoryBytes)),
   };
 }
 
-const rowOf = ({ count, cpuPct, cpuMostPct, bytesPerSecond, memory }) =>
+const rowOf = ({ count, cpuPct, cpuMaxPct, bytesPerSecond, memory }) =>
   printRow({
     name: `Idle daemon in a cluster of ${count}, a node: processor and bytes received`,
     ours:
-      `${cpuPct.toFixed(2)} % of a core (most ${cpuMostPct.toFixed(2)} %), ` +
+      `${cpuPct.toFixed(2)} % of a core (max ${cpuMaxPct.toFixed(2)} %), ` +
       `${bytesPerSecond.toFixed(0)} B/s, ${(memory / 2 ** 20).toFixed(0)} MiB of memory`,
     ratio: `${cpuPct.toFixed(2)} %`,
     target: `${CPU_PCT} % and 2 KB/s`,

@@ -38,7 +38,7 @@ function baselineMs(layout, work) {
   return performance.now() - began;
 }
 
-/** Lets the measurements take turns, so that all meet the same conditions. */
+/** Interleaves the measurements, so that all run under equal load. */
 async function inTurns(count, ...measurements) {
   const results = measurements.map(() => []);
   for (let i = 0; i < count; i++) {

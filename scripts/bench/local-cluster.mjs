@@ -19,7 +19,7 @@ const JOIN_MS = 120_000;
 /** Error codes of a cluster whose voters are busy. The join succeeds a moment later. */
 const PASSING = new Set(["no_quorum", "peer_unreachable", "not_ready", undefined]);
 
-/** Makes the daemon join, and retries when the voters did not answer in time. */
+/** Makes the daemon join, and retries when the voters did not respond in time. */
 async function join(daemon, member, name) {
   const attempt = async () => {
     try {
@@ -27,7 +27,7 @@ async function join(daemon, member, name) {
       await daemon.call("POST", "/v1/cluster/join", { token });
     } catch (error) {
       if (error.code === "already_clustered") return true;
-      // An attempt without an answer may have registered the name under an identity that is gone.
+      // An attempt without a response may have registered the name under an identity that is gone.
       if (error.code === "node_name_taken") await member.call("DELETE", `/v1/nodes/${name}`);
       else if (!PASSING.has(error.code)) throw error;
       await sleep(500);
@@ -50,8 +50,8 @@ async function untilInSync(daemons, timeoutMs) {
   await until(
     `${daemons.length} daemons to agree`,
     async () => {
-      // Asks one daemon at a time: polling all of them at once would delay the work that it waits
-      // for.
+      // Queries one daemon at a time: polling all of them at once would delay the work that it
+      // waits for.
       const state = await daemons[next].call("GET", "/v1/cluster").catch(() => undefined);
       if (!isWhole(state)) return false;
       if (++next < daemons.length) return false;

@@ -1,5 +1,5 @@
 // Floods one node of three with ten times the requests that it can serve, and measures resolves,
-// probes and the cluster meanwhile. All requests follow a timetable, not the answers.
+// probes and the cluster meanwhile. All requests follow a timetable, not the responses.
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -16,7 +16,9 @@ import { printRow } from "./table.mjs";
 const TEMPLATES = 40;
 /** Longer than a lease, which is lost if its renewals are held up. */
 const FLOOD_S = 9;
-/** Open connections of the client that resolves. The probes measure what a new one waits. */
+/**
+ * Open connections of the client that resolves. The probes measure how long a new connection waits.
+ */
 const POOL = 16;
 
 async function flood(load) {
@@ -25,7 +27,7 @@ async function flood(load) {
   return (await once(child, "message"))[0];
 }
 
-/** Resolves with true if the answer has the status 200. */
+/** Resolves with true if the response has the status 200. */
 const succeeds = (url, agent, body) =>
   new Promise((resolve) => {
     const method = body === undefined ? "GET" : "POST";
@@ -91,7 +93,7 @@ async function measure(name, load, { daemons, registry, resolve }) {
     {
       name: `${name}: requests a second, ${times.toFixed(1)} times the ${capacity.toFixed(0)} it can serve`,
       ours: `${rate(counts.served)} served, ${rate(counts.refused)} refused with Retry-After`,
-      ratio: `${faults} other answers, failed resolves or probes, suspected nodes or lost leases`,
+      ratio: `${faults} other responses, failed resolves or probes, suspected nodes or lost leases`,
       target: "none",
       met: faults === 0 && counts.refused > 0 && times > 9.5,
     },

@@ -1,4 +1,4 @@
-// Times restores by the daemon and by bare QEMU in turns, one at a time and many at once.
+// Times restores by the daemon and by bare QEMU alternately, one at a time and many at once.
 import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { median } from "./table.mjs";
@@ -11,19 +11,19 @@ const answers = (port) =>
     get({ host: "127.0.0.1", port, agent: false }, onAnswer).on("error", () => resolve(false));
   });
 
-/** Resolves with the time of the guest's first HTTP answer. */
+/** Resolves with the time of the guest's first HTTP response. */
 export async function firstAnswer(port) {
   const until = performance.now() + ANSWER_MS;
   while (!(await answers(port))) {
-    if (performance.now() > until) throw new Error(`the guest at port ${port} does not answer`);
+    if (performance.now() > until) throw new Error(`the guest at port ${port} does not respond`);
     await sleep(1);
   }
   return performance.now();
 }
 
 /**
- * Gives sandboxes the form of the VMs of `bareQemu`. One counts as running when the API has
- * answered, which includes its durable record.
+ * Gives sandboxes the form of the VMs of `bareQemu`. A sandbox counts as running when the API has
+ * responded, which includes its durable record.
  */
 export const sandboxesOf =
   (daemon, { template_id }) =>
@@ -57,16 +57,19 @@ export const timeOne = (prepare) =>
   withVms(prepare, 1, async ([{ runningAt, driverMs, port }], began) => ({
     running: driverMs ?? runningAt - began,
     returned: runningAt - began,
-    answered: (await firstAnswer(port)) - began,
+    respondedMs: (await firstAnswer(port)) - began,
   }));
 
 export const timeMany = (count) => (prepare) =>
   withVms(prepare, count, async (started, began) => ({
     running: Math.max(...started.map((one) => one.runningAt)) - began,
-    answered: Math.max(...(await Promise.all(started.map((one) => firstAnswer(one.port))))) - began,
+    respondedMs:
+      Math.max(...(await Promise.all(started.map((one) => firstAnswer(one.port))))) - began,
   }));
 
-/** Returns the medians of each kind of VM. Turns spread the host's changing speed over all. */
+/**
+ * Returns the medians of each kind of VM. Interleaving spreads the host's changing speed over all.
+ */
 export async function inTurns(kinds, rounds, time) {
   const runs = kinds.map(() => []);
   for (let round = 0; round < rounds; round++) {

@@ -36,7 +36,7 @@ const sharedRow = (sandboxes) =>
     await Promise.all(started.map(({ port }) => firstAnswer(port)));
     const { files, resident, proportional } = shared(started);
     return printRow({
-      name: "20 sandboxes of one snapshot: guest memory they hold, against as if each had its own",
+      name: "20 sandboxes of one snapshot: guest memory they use, against as if each had its own",
       ours: `${Math.round(proportional / 1024)} MiB in ${files} file`,
       reference: `${Math.round(resident / 1024)} MiB`,
       ratio: (resident / proportional).toFixed(1),
@@ -54,8 +54,8 @@ function againstBare(name, ours, bare) {
     target: "at most 1.3",
     met: ours.running <= 1.3 * bare.running,
   });
-  if (ours.returned !== undefined) console.log(`  the API's answer: ${ms(ours.returned)}`);
-  console.log(`  the guest's answer: ${ms(ours.answered)} against ${ms(bare.answered)}`);
+  if (ours.returned !== undefined) console.log(`  the API's response: ${ms(ours.returned)}`);
+  console.log(`  the guest's response: ${ms(ours.respondedMs)} against ${ms(bare.respondedMs)}`);
   return row;
 }
 
@@ -68,17 +68,17 @@ async function compare(work, reference, daemons) {
   const [ours, fresh, bare] = await inTurns([usual, unpooled, qemu], RUNS, timeOne);
   return [
     againstBare("Sandbox of a template in demand: guest running, median", ours, bare),
-    againstBare("The same without a waiting process", fresh, bare),
+    againstBare("Sandbox restored without the warm pool", fresh, bare),
     printRow({
-      name: "First HTTP answer of a template in demand: restore against cold boot, median",
-      ours: ms(ours.answered),
+      name: "First HTTP response of a template in demand: restore against cold boot, median",
+      ours: ms(ours.respondedMs),
       reference: ms(cold),
-      ratio: (cold / ours.answered).toFixed(1),
+      ratio: (cold / ours.respondedMs).toFixed(1),
       target: "at least 30 times faster",
-      met: cold / ours.answered >= 30,
+      met: cold / ours.respondedMs >= 30,
     }),
     againstBare(
-      `${AT_ONCE} sandboxes of one snapshot at once: the API's last answer, median`,
+      `${AT_ONCE} sandboxes of one snapshot at once: the API's last response, median`,
       ...(await inTurns([usual, qemu], 3, timeMany(AT_ONCE))),
     ),
     await sharedRow(unpooled),

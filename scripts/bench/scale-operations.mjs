@@ -18,7 +18,7 @@ async function send(daemon, method, path, body) {
   }
 }
 
-/** Each round asks about another template, so that no answer comes from a cache. */
+/** Each round requests another template, so that no response comes from a cache. */
 const call = (method, path, bodyOf) => ({
   name: `${method} ${path}`,
   run: (daemon, round) =>
@@ -61,7 +61,7 @@ const CONSTANT = [
   ].map(get),
 ];
 
-/** Operations that look at every template. */
+/** Operations that read every template. */
 const LINEAR = [
   ...[
     "/metrics",
@@ -92,7 +92,7 @@ const LINEAR = [
   command("doctor"),
 ];
 
-/** Operations that clients repeat all day, so that their slowest answers matter too. */
+/** Operations that clients repeat all day, so that their slowest responses matter too. */
 export const FREQUENT = CONSTANT.filter(({ name }) =>
   /v1\/(resolve|(templates|compat).*=100$)/.test(name),
 );

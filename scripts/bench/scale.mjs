@@ -212,7 +212,7 @@ async function compareAll(daemons) {
   return rows;
 }
 
-/** Starts the released version on the same data, because hosts differ in speed by twice or more. */
+/** Starts release b0686d1 on the same data, because hosts differ in speed by twice or more. */
 async function printReleased(daemon, oursMs) {
   await daemon.kill();
   await daemon.restart(await buildReleased("b0686d1"));

@@ -41,14 +41,14 @@ function rows(name, figures, limits) {
   return [
     printRow({
       name: `Pause of a sandbox of 256 MiB that is snapshotted, ${name}, median of ${CYCLES}`,
-      ours: `${pause.toFixed(1)} ms (most ${Math.max(...figures.pauses).toFixed(1)} ms)`,
+      ours: `${pause.toFixed(1)} ms (max ${Math.max(...figures.pauses).toFixed(1)} ms)`,
       ratio: `${pause.toFixed(1)} ms`,
       target: `at most ${limits.pauseMs} ms`,
       met: pause <= limits.pauseMs,
     }),
     printRow({
-      name: `Rollback to the first HTTP answer, ${name}, median of ${CYCLES}`,
-      ours: `${answer.toFixed(0)} ms (most ${Math.max(...figures.answers).toFixed(0)} ms)`,
+      name: `Rollback to the first HTTP response, ${name}, median of ${CYCLES}`,
+      ours: `${answer.toFixed(0)} ms (max ${Math.max(...figures.answers).toFixed(0)} ms)`,
       ratio: `${answer.toFixed(0)} ms`,
       target: "at most 400 ms",
       met: answer <= 400,

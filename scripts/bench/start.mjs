@@ -1,4 +1,4 @@
-// Measures the start of the daemon against that of the released version.
+// Measures the start of the daemon against that of release b0686d1.
 import { buildReleased } from "../lib/released.mjs";
 import { startDaemon } from "./daemon-process.mjs";
 import { median, printRow } from "./table.mjs";
@@ -23,7 +23,7 @@ export async function benchStart() {
     printRow({
       name: "Daemon ready with an empty catalog, from exec to /readyz, median",
       ours: `${median(times.ours).toFixed(0)} ms`,
-      reference: `${median(times.released).toFixed(0)} ms of the released version`,
+      reference: `${median(times.released).toFixed(0)} ms of release b0686d1`,
       ratio: ratio.toFixed(2),
       target: "at most 0.5",
       met: ratio <= 0.5,

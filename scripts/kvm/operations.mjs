@@ -57,14 +57,14 @@ async function ask(method, path, body) {
   return text === "" ? undefined : JSON.parse(text);
 }
 
-/** Returns the answer of the guest's web server. */
+/** Returns the response of the guest's web server. */
 async function page(sandbox, path) {
   const { host, port } = sandbox.ports["8080"];
   for (let tries = 0; ; tries++) {
     const signal = AbortSignal.timeout(20_000);
     const answer = await fetch(`http://${host}:${port}${path}`, { signal }).catch((error) => error);
     if (answer.ok) return (await answer.text()).trim();
-    if (tries > 40) throw new Error(`no answer from ${path}`, { cause: answer });
+    if (tries > 40) throw new Error(`no response from ${path}`, { cause: answer });
     await sleep(250);
   }
 }

@@ -18,7 +18,7 @@ export const NETFILTER = join(runtime, "assets/netfilter-x86-64");
 
 /** Compiles the sources in the runtime's folder `guest/agent` to the file `to`. */
 export const compileAgent = (to) => compile("guest/agent", to);
-/** Compiles those in the folder `guest/netfilter`. */
+/** Compiles the sources in the folder `guest/netfilter`. */
 export const compileNetfilter = (to) => compile("guest/netfilter", to);
 
 function compile(name, to) {

@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { assembleOciLayout } from "./oci-layout.mjs";
 
-/** Begins a page. Some HTTP clients refuse an answer whose header lines end differently. */
+/** Begins a page. Some HTTP clients refuse a response whose header lines end differently. */
 const CGI_START = "#!/bin/sh\nprintf 'content-type: text/plain\\r\\n\\r\\n'\n";
 const BUSYBOX = ["/bin/busybox", "/usr/bin/busybox"];
 

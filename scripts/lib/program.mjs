@@ -28,7 +28,7 @@ const sourceUrls = {
 
 /** @param mutant an entry of test/simulation/mutants.mjs, which changes a file's text */
 const slip = (mutant) => ({
-  name: "slip",
+  name: "mutant",
   transform: {
     filter: { id: /\.ts$/ },
     handler(code, id) {

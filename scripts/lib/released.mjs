@@ -1,5 +1,5 @@
-// Builds a release from its commit, with the packages of its own lock file, for
-// tests and benchmarks that run it beside the present one.
+// Builds a release from its commit, with the packages of its own lock file, for tests and
+// benchmarks that run it beside the present one.
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";

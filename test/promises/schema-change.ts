@@ -88,7 +88,7 @@ export class SchemaChange {
     return [...lost, ...required.map((name) => `${where}.${name} is required now`)];
   }
 
-  /** Lists what a client could read from an answer before and no longer can. */
+  /** Lists what a client could read from a response before and no longer can. */
   answer(then: Schema, now: Schema, where: string): string[] {
     if (this.#isSeen("answer", then, now)) return [];
     const had = merged(this.#then, then);
