@@ -1,7 +1,7 @@
 /**
  * The audit trail of the cluster. Each node keeps its own rows, and any node searches them all. A
- * node's fact tells the end of its trail now and then; the others note it, so that a node whose
- * trail was cut or written anew is found out.
+ * node's fact publishes the head of its trail periodically; the others note it, so that a truncated
+ * or rewritten trail is detected.
  */
 import { z } from "zod";
 import {
@@ -190,7 +190,7 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
     async toldHead() {
       if (clock.monotonic() - toldAt < LIMITS.auditHeadToldMs) return told;
       told = await audit.head();
-      // A trail that has just begun is told soon.
+      // A trail that has just begun is published soon.
       if (told !== undefined) toldAt = clock.monotonic();
       return told;
     },

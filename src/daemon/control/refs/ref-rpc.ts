@@ -1,6 +1,6 @@
 /**
- * Manages runtime refs across the cluster. Each node keeps its own refs, so any node asks the nodes
- * concerned. Nodes without a response are listed, and their refs count as in use.
+ * Manages runtime refs across the cluster. Each node keeps its own refs, so any node queries the
+ * nodes concerned. Nodes without a response are listed, and their refs count as in use.
  */
 import { z } from "zod";
 import {
@@ -52,7 +52,7 @@ export interface FoundRefs {
   readonly refs: readonly RuntimeRef[];
   /** Number of all refs. */
   readonly count: number;
-  /** Nodes that did not answer, with the reason. They may have more refs. */
+  /** Nodes that did not respond, with the reason. They may have more refs. */
   readonly unanswered: readonly { readonly node_id: string; readonly reason: string }[];
 }
 
@@ -64,7 +64,7 @@ export interface ClusterRefs {
    * node_not_found, and like `acquire` of runtime-refs.ts
    */
   acquire(request: AcquireRefRequest): Promise<RuntimeRef>;
-  /** @throws AppError peer_unreachable when a node that may have a ref did not answer */
+  /** @throws AppError peer_unreachable when a node that may have a ref did not respond */
   release(sandboxId: string, reason: string): Promise<number>;
   /**
    * Stops all given nodes from giving refs to the snapshot, and returns the existing refs.
@@ -153,7 +153,7 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
     const [first] = unanswered;
     if (first === undefined) return;
     const names = unanswered.map(({ node_id }) => node_id).sort();
-    throw new AppError("peer_unreachable", `${what}: no answer from ${names.join(", ")}`, {
+    throw new AppError("peer_unreachable", `${what}: no response from ${names.join(", ")}`, {
       meta: { nodes: names },
       cause: new Error(first.reason),
     });

@@ -84,7 +84,7 @@ export interface Compat {
    */
   rescan(request: RescanCompatRequest): Promise<CompatScan>;
   /**
-   * @throws AppError template_not_found; peer_unreachable when a healthy node did not answer; a
+   * @throws AppError template_not_found; peer_unreachable when a healthy node did not respond; a
    * repetition is safe
    */
   adopt(templateId: string): Promise<AdoptedCompat>;
@@ -141,7 +141,7 @@ export function createCompat(deps: CompatDeps): Compat {
     preview: (upgrade) => preview(deps, upgrade),
     async rescan({ node_ids, all_nodes }) {
       if (node_ids.length === 0 && !all_nodes) {
-        throw new AppError("invalid_request", "name the nodes to scan, or ask for all of them", {
+        throw new AppError("invalid_request", "name the nodes to scan, or request all of them", {
           meta: { errors: [{ pointer: "/node_ids", detail: "is empty and all_nodes is false" }] },
         });
       }

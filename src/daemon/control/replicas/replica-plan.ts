@@ -12,10 +12,10 @@ import {
 } from "../../../domain/index.ts";
 
 /**
- * `mend`: fetch the missing root filesystem and reuse the replica's own files.
+ * `repair`: fetch the missing root filesystem and reuse the replica's own files.
  * `abandon`: publish that an interrupted attempt is not continued.
  */
-export type ReplicaPlan = "make" | "mend" | "abandon" | "remove" | "nothing";
+export type ReplicaPlan = "make" | "repair" | "abandon" | "remove" | "nothing";
 
 export interface ReplicaFacts {
   readonly nodeId: string;
@@ -65,7 +65,7 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   // A snapshot has a sandbox's memory, which can't be made again, only fetched.
   const isFrozen = template.kind === "snapshot";
   if (isFrozen && isMade) return "nothing";
-  if (isFrozen && sight.canMend) return sight.retry === "later" ? "nothing" : "mend";
+  if (isFrozen && sight.canMend) return sight.retry === "later" ? "nothing" : "repair";
   if (isFrozen && !sight.canFetch) return "nothing";
   const generation = wantedGeneration(template, sight.nodeId);
   if (replica?.status === "READY") {

@@ -326,7 +326,7 @@ export class ReplicasWorker {
     const work = {
       remove: () => cleanReplica(this.#deps, templateId, () => this.#drop(templateId)),
       abandon: () => tellAbandoned(this.#deps.facts, templateId),
-      mend: () => this.#mend(templateId, abort.signal),
+      repair: () => this.#mend(templateId, abort.signal),
       make: () => this.#make(templateId, abort.signal),
     }[plan]();
     const done = work.then(

@@ -1,6 +1,6 @@
 /**
  * Requests to other nodes about their sandboxes. Sandboxes are not gossiped: an id names the node
- * that started the sandbox, and the other nodes are asked directly.
+ * that started the sandbox, and the other nodes are queried directly.
  */
 import { z } from "zod";
 import {
