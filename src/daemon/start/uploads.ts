@@ -3,7 +3,7 @@ import { request, type IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../domain/index.ts";
 import type { Members } from "../../gossip/index.ts";
 import type { OtherUploads } from "../control/builds/uploads.ts";
-import { callerHeader } from "../http/middleware/forwarded-caller.ts";
+import { callerHeader } from "../http/forward/forwarded-caller.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../http/kit/ports.ts";
 
 /** Members asked at the same time. */

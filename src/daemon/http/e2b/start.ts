@@ -11,7 +11,7 @@ import {
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { callerHeader } from "../middleware/forwarded-caller.ts";
+import { callerHeader } from "../forward/forwarded-caller.ts";
 import { traceHeader } from "../middleware/tracing.ts";
 import {
   CALLER_HEADER,

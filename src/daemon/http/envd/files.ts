@@ -10,7 +10,7 @@ import { partsOf } from "./connect.ts";
 import { METADATA_PREFIX } from "./entries.ts";
 import { errnoOf, isFullDisk, rpcErrorOf, RpcError, statusOf } from "./errors.ts";
 import type { GuestCall } from "./guest-call.ts";
-import { filesOf } from "./multipart.ts";
+import { filesOf } from "../kit/multipart.ts";
 import { pathFor, userOf, type CallUser } from "./user.ts";
 
 const METADATA_HEADER = "x-metadata-";

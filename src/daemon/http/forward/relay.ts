@@ -7,7 +7,7 @@ import type { Duplex } from "node:stream";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { AppError, isAppError } from "../../../domain/index.ts";
 import { assertMayLookInside } from "../middleware/auth.ts";
-import { passRequest, passedHeaders } from "./forward-request.ts";
+import { passRequest, passedHeaders } from "./proxy.ts";
 import {
   CALLER_HEADER,
   CLIENT_HOST_HEADER,
@@ -19,7 +19,7 @@ import {
 } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { routePolicy, targetParam } from "../kit/route-table.ts";
-import { callerHeader } from "../middleware/forwarded-caller.ts";
+import { callerHeader } from "./forwarded-caller.ts";
 import { traceHeader } from "../middleware/tracing.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't answer. */

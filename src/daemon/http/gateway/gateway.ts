@@ -9,7 +9,7 @@ import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../
 import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
 import { sha256, type GuessLimit } from "../kit/callers.ts";
 import { hostName } from "../middleware/host.ts";
-import { answerWith, passRequest, passedHeaders, sendOn } from "../forward/forward-request.ts";
+import { answerWith, passRequest, passedHeaders, sendOn } from "../forward/proxy.ts";
 import { CALLER_HEADER, type Door } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { TRAFFIC_HEADER, assertMayUsePorts, createPortRules } from "./port-rules.ts";

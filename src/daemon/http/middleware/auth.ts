@@ -9,7 +9,7 @@ import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { doorOf, fromOf } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AppMiddleware, AuthConfig, Door } from "../kit/ports.ts";
-import { passedCaller } from "./forwarded-caller.ts";
+import { passedCaller } from "../forward/forwarded-caller.ts";
 
 export type Identify = (
   door: Door,

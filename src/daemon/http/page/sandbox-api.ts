@@ -6,7 +6,7 @@ import { request, type IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Caller, type Queries } from "../../../domain/index.ts";
-import { callerHeader } from "../middleware/forwarded-caller.ts";
+import { callerHeader } from "../forward/forwarded-caller.ts";
 import { CALLER_HEADER, type Bindings, type SandboxRelay } from "../kit/ports.ts";
 
 /** The page's visitor, whom the page has identified. */

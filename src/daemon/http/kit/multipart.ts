@@ -3,8 +3,8 @@ import { once } from "node:events";
 import type { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { Busboy, type BusboyFileStream } from "@fastify/busboy";
-import { partsOf } from "./connect.ts";
-import { RpcError } from "./errors.ts";
+import { partsOf } from "../envd/connect.ts";
+import { RpcError } from "../envd/errors.ts";
 
 export interface FormFile {
   /** The file's name as the client gave it, which may be a path. */
