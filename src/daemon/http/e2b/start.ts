@@ -1,6 +1,5 @@
 /** Starts sandboxes where there is room and a snapshot of their template. */
 import { createHash } from "node:crypto";
-import { request, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import {
   AppError,
@@ -11,15 +10,9 @@ import {
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { callerHeader } from "../forward/forwarded-caller.ts";
-import { traceHeader } from "../middleware/tracing.ts";
-import {
-  CALLER_HEADER,
-  CLIENT_HOST_HEADER,
-  doorOf,
-  type AppContext,
-  type RouteDeps,
-} from "../kit/ports.ts";
+import { connectionLost, requestMember } from "../forward/client.ts";
+import { forwardingContext } from "../forward/forwarded-caller.ts";
+import { doorOf, type AppContext, type RouteDeps } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
 import { notOffered } from "./body.ts";
 import type { E2bError } from "./error-response.ts";
@@ -59,31 +52,25 @@ async function askNode(
   { path, body }: { readonly path: string; readonly body: unknown },
 ): Promise<Answered> {
   if (relay === undefined) throw new AppError("peer_unreachable", `no way to node ${nodeId}`);
-  const connection = await relay.connect(nodeId);
-  const passed = { caller: c.get("caller"), from: c.get("from"), via: queries.nodeId };
-  const headers = {
-    host: "localhost",
-    connection: "close",
-    "content-type": "application/json",
-    [CALLER_HEADER]: callerHeader(passed),
-    [CLIENT_HOST_HEADER]: c.req.header("host") ?? "",
-    ...traceHeader(c),
+  const { onBehalfOf, headers } = forwardingContext(c, queries.nodeId);
+  // Not peer_unreachable: the sandbox may have been started, so no other node must be tried.
+  const lostResponseCode = "wire_invalid";
+  const response = await requestMember(relay, nodeId, {
+    method: "POST",
+    path,
+    headers: { ...headers, "content-type": "application/json" },
+    body: JSON.stringify(body),
+    onBehalfOf,
+    // If the client disconnects, the other node cancels the start.
+    signal: c.req.raw.signal,
+    lostResponseCode,
+  });
+  const answered = {
+    status: response.statusCode ?? 502,
+    body: await text(response).catch((cause: unknown) => {
+      throw connectionLost(nodeId, lostResponseCode, cause);
+    }),
   };
-  let answered: Answered;
-  try {
-    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-      const asked = request({ createConnection: () => connection, method: "POST", path, headers });
-      asked.once("response", resolve).on("error", reject).end(JSON.stringify(body));
-      // A client that leaves takes its sandbox with it.
-      c.req.raw.signal.addEventListener("abort", () => asked.destroy(), { once: true });
-    });
-    answered = { status: answer.statusCode ?? 502, body: await text(answer) };
-  } catch (cause) {
-    // The sandbox may have been started all the same.
-    throw new AppError("wire_invalid", `node ${nodeId} has cut the connection`, { cause });
-  } finally {
-    connection.destroy();
-  }
   const refusal = refusalIn(answered.body);
   if (refusal !== undefined) throw refusal;
   c.set("passedOn", true);

@@ -1,17 +1,16 @@
-/** Passes a request on over a given connection, and its answer back, both while they arrive. */
-import {
-  request,
-  type ClientRequest,
-  type IncomingHttpHeaders,
-  type IncomingMessage,
-  type OutgoingHttpHeaders,
-  type ServerResponse,
+/** Streams a client's request on over a given connection, and the response back. */
+import type {
+  IncomingHttpHeaders,
+  IncomingMessage,
+  OutgoingHttpHeaders,
+  ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
+import { sendRequest } from "./client.ts";
 
-/** Headers that belong to one connection. HTTP/2 refuses them. */
-const OF_CONNECTION = new Set([
+/** Headers that belong to one connection. HTTP/2 rejects them. */
+const HOP_BY_HOP = new Set([
   "connection",
   "keep-alive",
   "proxy-connection",
@@ -19,59 +18,35 @@ const OF_CONNECTION = new Set([
   "upgrade",
 ]);
 
-/** The headers that are meant for the other end. */
-export const passedHeaders = (headers: IncomingHttpHeaders): OutgoingHttpHeaders =>
+export const endToEndHeaders = (headers: IncomingHttpHeaders): OutgoingHttpHeaders =>
   Object.fromEntries(
-    Object.entries(headers).filter(([name]) => !OF_CONNECTION.has(name) && !name.startsWith(":")),
+    Object.entries(headers).filter(([name]) => !HOP_BY_HOP.has(name) && !name.startsWith(":")),
   );
 
-export interface Passed {
+/** Sends a response back to the client as it arrives. */
+export async function pipeResponse(
+  response: IncomingMessage,
+  outgoing: ServerResponse,
+): Promise<void> {
+  outgoing.writeHead(response.statusCode ?? 502, endToEndHeaders(response.headers));
+  outgoing.flushHeaders();
+  await pipeline(response, outgoing).catch(() => void outgoing.destroy());
+}
+
+interface ProxiedRequest {
   readonly connection: Duplex;
   readonly incoming: IncomingMessage;
+  readonly outgoing: ServerResponse;
   readonly headers: OutgoingHttpHeaders;
-  /** With the query; that of the request by default. */
-  readonly path?: string;
+  readonly onAnswer?: () => void;
 }
 
-/** Sends the request's head. Its body follows while it arrives. */
-export function sendOn({
-  connection,
-  incoming,
-  headers,
-  path = incoming.url,
-}: Passed): ClientRequest {
-  const asked = request({
-    createConnection: () => connection,
-    method: incoming.method,
-    path,
-    headers,
-  });
-  // The answer may come before the end of the request's body.
-  pipeline(incoming, asked).catch(() => undefined);
-  return asked;
-}
-
-/** Sends an answer back as it arrives. */
-export async function answerWith(answer: IncomingMessage, outgoing: ServerResponse): Promise<void> {
-  outgoing.writeHead(answer.statusCode ?? 502, passedHeaders(answer.headers));
-  outgoing.flushHeaders();
-  await pipeline(answer, outgoing).catch(() => void outgoing.destroy());
-}
-
-/** Passes a request on. @throws Error when the other end gives no answer */
-export async function passRequest(
-  passed: Passed & { readonly outgoing: ServerResponse; readonly onAnswer?: () => void },
-): Promise<void> {
-  const { connection, outgoing } = passed;
+/** @throws Error when the other end does not respond */
+export async function proxyRequest(proxied: ProxiedRequest): Promise<void> {
+  const { connection, incoming, outgoing, headers } = proxied;
   outgoing.once("close", () => connection.destroy());
-  const asked = sendOn({ ...passed, headers: { ...passed.headers, connection: "close" } });
-  const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-    asked.once("response", resolve);
-    asked.on("error", reject);
-    // Nobody has asked for another protocol.
-    asked.once("upgrade", () => reject(new Error("the answer changes the protocol")));
-    asked.once("close", () => reject(new Error("the connection was closed without an answer")));
-  });
-  passed.onAnswer?.();
-  await answerWith(answer, outgoing);
+  const { method, url: path } = incoming;
+  const response = await sendRequest(connection, { method, path, headers, body: incoming });
+  proxied.onAnswer?.();
+  await pipeResponse(response, outgoing);
 }

@@ -2,15 +2,12 @@
  * Passes requests for a sandbox or volume of another node on to that node, whole and in both
  * directions while they last. The other node trusts this one, which has checked the caller.
  */
-import type { IncomingMessage, ServerResponse } from "node:http";
-import type { Duplex } from "node:stream";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { AppError, isAppError } from "../../../domain/index.ts";
+import { isAppError } from "../../../domain/index.ts";
 import { assertMayLookInside } from "../middleware/auth.ts";
-import { passRequest, passedHeaders } from "./proxy.ts";
+import { requestMember } from "./client.ts";
+import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import {
-  CALLER_HEADER,
-  CLIENT_HOST_HEADER,
   doorOf,
   type AppContext,
   type AppDeps,
@@ -19,8 +16,7 @@ import {
 } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { routePolicy, targetParam } from "../kit/route-table.ts";
-import { callerHeader } from "./forwarded-caller.ts";
-import { traceHeader } from "../middleware/tracing.ts";
+import { forwardingContext } from "./forwarded-caller.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't answer. */
 async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<string | undefined> {
@@ -70,34 +66,20 @@ export const relayToNode =
     if (!canRelay || doorOf(c) === "member") return next();
     const node = await findTargetNode(deps, relay, c);
     if (node === undefined) return next();
-    const passed = { caller: c.get("caller"), from: c.get("from"), via: queries.nodeId };
-    const connection = await relay.connect(node);
     c.set("passedOn", true);
-    const path = c.req.path + new URL(c.req.url).search;
-    Object.assign(incoming.headers, traceHeader(c));
-    await pass(connection, { incoming, outgoing, caller: callerHeader(passed), node, path });
+    const clientGone = new AbortController();
+    outgoing.once("close", () => clientGone.abort());
+    const { onBehalfOf, headers } = forwardingContext(c, queries.nodeId);
+    // The other node must not see the secret.
+    const { authorization: _token, "x-api-key": _key, ...rest } = endToEndHeaders(incoming.headers);
+    const response = await requestMember(relay, node, {
+      method: incoming.method,
+      path: c.req.path + new URL(c.req.url).search,
+      headers: { ...rest, ...headers },
+      body: incoming,
+      onBehalfOf,
+      signal: clientGone.signal,
+    });
+    await pipeResponse(response, outgoing);
     return RESPONSE_ALREADY_SENT;
   };
-
-interface Passing {
-  readonly incoming: IncomingMessage;
-  readonly outgoing: ServerResponse;
-  readonly caller: string;
-  readonly node: string;
-  readonly path: string;
-}
-
-async function pass(
-  connection: Duplex,
-  { incoming, outgoing, caller, node, path }: Passing,
-): Promise<void> {
-  // The other node must not see the secret.
-  const { authorization: _token, "x-api-key": _key, ...headers } = passedHeaders(incoming.headers);
-  const client = { [CLIENT_HOST_HEADER]: incoming.headers.host ?? "" };
-  const named = { ...headers, ...client, host: "localhost", [CALLER_HEADER]: caller };
-  try {
-    await passRequest({ connection, incoming, outgoing, headers: named, path });
-  } catch (cause) {
-    throw new AppError("peer_unreachable", `node ${node} has cut the connection`, { cause });
-  }
-}

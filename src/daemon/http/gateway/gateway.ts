@@ -9,7 +9,8 @@ import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../
 import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
 import { sha256, type GuessLimit } from "../kit/callers.ts";
 import { hostName } from "../middleware/host.ts";
-import { answerWith, passRequest, passedHeaders, sendOn } from "../forward/proxy.ts";
+import { startRequest } from "../forward/client.ts";
+import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts";
 import { CALLER_HEADER, type Door } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { TRAFFIC_HEADER, assertMayUsePorts, createPortRules } from "./port-rules.ts";
@@ -52,7 +53,7 @@ function headersFor(
   { sandboxId, port }: Target,
   { isNode, door, admitted }: { isNode: boolean; door: Door; admitted: Admitted },
 ): OutgoingHttpHeaders {
-  const { [TOKEN_HEADER]: _token, [CALLER_HEADER]: _caller, ...passed } = passedHeaders(headers);
+  const { [TOKEN_HEADER]: _token, [CALLER_HEADER]: _caller, ...passed } = endToEndHeaders(headers);
   passed["host"] ??= single(headers[":authority"]);
   if (door !== "member") {
     const before = headers["x-forwarded-for"];
@@ -159,7 +160,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
     const onAnswer = deps.awaitAnswer?.(way.target.sandboxId, way.target.port);
     const reached = { ...(await reach(incoming, way)), onAnswer };
     if ("sandbox" in reached) return deps.envd.serve(incoming, outgoing, reached);
-    await passRequest({ ...reached, incoming, outgoing });
+    await proxyRequest({ ...reached, incoming, outgoing });
   };
 
   const change = async (
@@ -178,7 +179,8 @@ export function createGateway(deps: GatewayDeps): Gateway {
       connection: "upgrade",
       upgrade,
     };
-    const asked = sendOn({ connection, incoming, headers });
+    const { method, url: path } = incoming;
+    const asked = startRequest(connection, { method, path, headers, body: incoming });
     await new Promise<void>((resolve, reject) => {
       asked.on("error", reject);
       asked.once("upgrade", (answer, guest, first) => {
@@ -189,7 +191,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
         resolve(join(client, guest));
       });
       // The port does not want the other protocol.
-      asked.once("response", (answer) => resolve(answerWith(answer, closing(incoming, client))));
+      asked.once("response", (answer) => resolve(pipeResponse(answer, closing(incoming, client))));
     });
   };
 

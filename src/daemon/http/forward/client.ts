@@ -1,0 +1,107 @@
+/** The HTTP client for an open connection to another member, or to the port of a guest. */
+import {
+  request,
+  type ClientRequest,
+  type IncomingMessage,
+  type OutgoingHttpHeaders,
+} from "node:http";
+import type { Duplex, Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { AppError, type Clock, type ErrorCode } from "../../../domain/index.ts";
+import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
+import { callerHeader, type PassedCaller } from "./forwarded-caller.ts";
+
+export interface OutgoingRequest {
+  readonly method: string | undefined;
+  /** With the query. */
+  readonly path: string | undefined;
+  readonly headers?: OutgoingHttpHeaders;
+  /** A stream is sent as it arrives. */
+  readonly body?: string | Readable | undefined;
+}
+
+/** Starts a request. The caller listens for its response, upgrade and errors. */
+export function startRequest(
+  connection: Duplex,
+  { method, path, headers, body }: OutgoingRequest,
+): ClientRequest {
+  const outgoing = request({ createConnection: () => connection, method, path, headers });
+  // The response may come before the end of the request's body.
+  if (typeof body === "object") pipeline(body, outgoing).catch(() => undefined);
+  else outgoing.end(body);
+  return outgoing;
+}
+
+/**
+ * Sends the only request of a connection, and resolves when the response's head has arrived.
+ * @throws Error if no response comes
+ */
+export function sendRequest(
+  connection: Duplex,
+  outgoing: OutgoingRequest,
+): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    const headers = { ...outgoing.headers, connection: "close" };
+    startRequest(connection, { ...outgoing, headers })
+      .once("response", resolve)
+      // Errors may also come after the response has begun.
+      .on("error", reject)
+      .once("upgrade", () => reject(new Error("the response switches protocols unasked")))
+      .once("close", () => reject(new Error("the connection was closed without a response")));
+  });
+}
+
+/** Headers by which a member's API accepts a request on behalf of the caller. */
+export const memberHeaders = (onBehalfOf: PassedCaller) => ({
+  host: "localhost",
+  [CALLER_HEADER]: callerHeader(onBehalfOf),
+});
+
+export interface MemberRequest extends OutgoingRequest {
+  /** The other member trusts this description, so the caller must have been identified. */
+  readonly onBehalfOf: PassedCaller;
+  /** Closes the connection, also during the response's body. */
+  readonly signal?: AbortSignal | undefined;
+  /** Limit for the time from the open connection to the response's head. */
+  readonly timeout?: { readonly clock: Pick<Clock, "after">; readonly ms: number };
+  /**
+   * Code of the error for a request that was sent but got no response, and so may have been carried
+   * out. `peer_unreachable` by default, as for a member that can't be connected to.
+   */
+  readonly lostResponseCode?: ErrorCode;
+}
+
+export const connectionLost = (nodeId: string, code: ErrorCode, cause: unknown): AppError =>
+  new AppError(code, `node ${nodeId} has cut the connection`, { cause });
+
+/**
+ * Sends a request to another member's API, on a connection of its own. Read or destroy the
+ * response: that closes the connection.
+ * @throws AppError peer_unreachable, or `lostResponseCode`
+ */
+export async function requestMember(
+  relay: Pick<SandboxRelay, "connect">,
+  nodeId: string,
+  { onBehalfOf, signal, timeout, lostResponseCode, ...outgoing }: MemberRequest,
+): Promise<IncomingMessage> {
+  const connection = await relay.connect(nodeId);
+  const close = () => void connection.destroy();
+  // The request and the response report the connection's errors.
+  connection.on("error", () => undefined);
+  signal?.addEventListener("abort", close, { once: true });
+  connection.once("close", () => signal?.removeEventListener("abort", close));
+  const timer = timeout?.clock.after(timeout.ms, () =>
+    connection.destroy(new Error(`no response within ${timeout.ms} ms`)),
+  );
+  try {
+    signal?.throwIfAborted();
+    const headers = { ...outgoing.headers, ...memberHeaders(onBehalfOf) };
+    const response = await sendRequest(connection, { ...outgoing, headers });
+    return response.once("close", close);
+  } catch (cause) {
+    close();
+    throw connectionLost(nodeId, lostResponseCode ?? "peer_unreachable", cause);
+  } finally {
+    timer?.cancel();
+  }
+}
