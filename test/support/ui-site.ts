@@ -4,7 +4,8 @@ import { Hono } from "hono";
 import type { AddressInfo } from "node:net";
 import { createUi } from "../../src/ui/index.ts";
 import type { AuthConfig } from "../../src/daemon/http/kit/ports.ts";
-import { readOut, sendBundle } from "../../src/daemon/http/kit/bundle-files.ts";
+import { openForm } from "../../src/daemon/http/page/upload-form.ts";
+import { sendBundle } from "../../src/daemon/http/kit/bundle-files.ts";
 import { createPageSessions } from "../../src/daemon/http/page/page-sessions.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
@@ -59,7 +60,7 @@ export const openToAll = createPageSessions({
 });
 
 /** The same functions that the daemon passes in. */
-export const bundleFiles = { send: sendBundle, read: readOut };
+export const bundleFiles = { send: sendBundle, openForm };
 
 export const silentLog: Log = {
   debug: () => undefined,

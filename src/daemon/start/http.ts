@@ -22,7 +22,8 @@ import { createGuessLimit } from "../http/kit/callers.ts";
 import { createEnvd } from "../http/envd/envd.ts";
 import { createAdmit } from "../http/gateway/admission.ts";
 import { createGateway } from "../http/gateway/gateway.ts";
-import { readOut, sendBundle } from "../http/kit/bundle-files.ts";
+import { openForm } from "../http/page/upload-form.ts";
+import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberDoor } from "../http/server/member-listener.ts";
 import type {
   AppDeps,
@@ -109,7 +110,7 @@ export async function openDoor(
     version,
     clock,
     random,
-    bundleFiles: { send: sendBundle, read: readOut },
+    bundleFiles: { send: sendBundle, openForm },
     log: log.child({ module: "ui" }),
     signal: closing.signal,
   });

@@ -14,9 +14,8 @@ import {
   type ImportFields,
 } from "../models/bundles.ts";
 import { commandLines } from "../models/command-lines.ts";
-import type { Ui, UiContext, UiEnv } from "./context.ts";
+import type { Ui, UiContext, UiEnv, UploadForm } from "./context.ts";
 import { html, join, type Html } from "../frame/html.ts";
-import { openUpload, type UploadForm } from "../frame/multipart.ts";
 import { importPage } from "../pages/import.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 
@@ -100,8 +99,7 @@ function registerImport(app: Hono<UiEnv>, ui: Ui): void {
     );
   app.get("/import", (c) => show(c, {}));
   app.post(ui.uploadPath("/import"), async (c) => {
-    const body = ui.bundleFiles.read(c.req.raw.body ?? new Blob([]).stream());
-    const form = await openUpload(body, c.req.header("content-type") ?? "");
+    const form = await ui.bundleFiles.openForm(c.req.raw);
     try {
       assertToken(c, form.fields["csrf_token"]);
       return c.redirect(await takeIn(ui, c, form, submissions), 303);

@@ -16,7 +16,18 @@ import type { Session } from "../frame/session.ts";
 import type { Access } from "../frame/access.ts";
 import type { VisitorQueries } from "./visitor-queries.ts";
 
-/** Sends and receives bundles over a socket, like the API. */
+export interface UploadForm {
+  /** The fields before the first file. */
+  readonly fields: Readonly<Record<string, string>>;
+  /** The first file's content. Undefined if no file was chosen. */
+  readonly file: AsyncGenerator<Uint8Array> | undefined;
+  /** Yields every file, in place of `file`. Read each to its end before the next. */
+  readonly files: () => AsyncGenerator<{ name: string; content: AsyncGenerator<Uint8Array> }>;
+  /** Reads the rest, so that the browser finishes sending and reads the response. */
+  readonly close: () => Promise<void>;
+}
+
+/** Streams bundles to the browser and uploaded files from it, like the API. */
 export interface BundleFiles {
   send(
     deps: { readonly commands: Commands; readonly log: Log },
@@ -25,8 +36,8 @@ export interface BundleFiles {
     headers: Readonly<Record<string, string>>,
     outgoing: ServerResponse | undefined,
   ): Promise<Response>;
-  /** After an early return the rest is read, so that the browser reads the response. */
-  read(body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array>;
+  /** Reads a form up to its first file. @throws AppError invalid_request */
+  openForm(request: Request): Promise<UploadForm>;
 }
 
 /** The API of the node that has a sandbox, used on behalf of a visitor. */

@@ -1,7 +1,6 @@
 /** Pages that show, download and upload the files of a sandbox. */
 import type { Hono } from "hono";
 import { AppError, attachment } from "../../domain/index.ts";
-import { openUpload, type UploadForm } from "../frame/multipart.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { cleanPath, parentOf, textOf, within } from "../models/sandboxes.ts";
 import { filePage, filesPath, folderPage, type SandboxFile } from "../pages/sandbox-files.ts";
@@ -96,8 +95,7 @@ const baseName = (name: string): string => {
 /** Writes each file while it arrives. */
 async function takeFiles(ui: Ui, c: UiContext): Promise<Response> {
   const id = idOf(c);
-  const body = ui.bundleFiles.read(c.req.raw.body ?? new Blob([]).stream());
-  const form: UploadForm = await openUpload(body, c.req.header("content-type") ?? "");
+  const form = await ui.bundleFiles.openForm(c.req.raw);
   try {
     assertToken(c, form.fields["csrf_token"]);
     const folder = cleanPath(form.fields["path"]);

@@ -10,7 +10,7 @@ import { tokenIn } from "../../../src/daemon/http/kit/callers.ts";
 import { parse, readMessage, readMessages } from "../../../src/daemon/http/envd/connect.ts";
 import { RpcError } from "../../../src/daemon/http/envd/errors.ts";
 import * as messages from "../../../src/daemon/http/envd/messages.ts";
-import { filesOf } from "../../../src/daemon/http/kit/multipart.ts";
+import { readFormFiles } from "../../../src/daemon/http/envd/files.ts";
 import { basicUser } from "../../../src/daemon/http/envd/user.ts";
 import { signedFileOf } from "../../../src/daemon/http/gateway/signed-request.ts";
 import { targetOf } from "../../../src/daemon/http/gateway/target.ts";
@@ -22,7 +22,7 @@ import { parseRetryAfter } from "../../../src/daemon/images/source/retry.ts";
 import { decodeText, passwordOf, retryPauseMs, tokenOf } from "../../../src/domain/index.ts";
 import { decodeJoinToken, encodeJoinToken } from "../../../src/gossip/members/join-token.ts";
 import { readNext } from "../../../src/ui/frame/access.ts";
-import { openUpload } from "../../../src/ui/frame/multipart.ts";
+import { openUpload } from "../../../src/daemon/http/page/upload-form.ts";
 import { tokenHash } from "../../support/http-app.ts";
 import { examplesOf, schemasIn } from "../examples.ts";
 import { codes, collect, mapValues, shortText, some, streamOf, type Target } from "../target.ts";
@@ -130,9 +130,12 @@ const FORM = [
   "--cut--\r\n",
 ].join("");
 
-async function contentsOf(files: AsyncIterable<{ name: string; content: AsyncIterable<unknown> }>) {
+type File = ({ name: string } | { fileName: string }) & { content: AsyncIterable<unknown> };
+
+async function contentsOf(files: AsyncIterable<File>) {
   const found: unknown[] = [];
-  for await (const { name, content } of files) {
+  for await (const { content, ...file } of files) {
+    const name = "name" in file ? file.name : file.fileName;
     assert.equal(typeof name, "string");
     found.push([name, await buffer(content)]);
   }
@@ -153,7 +156,7 @@ export const multipart: Target = () => ({
     samples: [FORM],
     isStream: true,
     refuses: isRpcError,
-    read: ({ pieces }) => contentsOf(filesOf(Readable.from(pieces), FORM_TYPE)),
+    read: ({ pieces }) => contentsOf(readFormFiles(Readable.from(pieces), FORM_TYPE)),
   },
 });
 

@@ -1,101 +1,10 @@
-/** Tests bundles on the page: a form that is read as a stream, the text before it, and refusals. */
+/** Tests bundles on the page: import, export and their errors. */
 import { describe, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
 import { exportPlan, holderOf, importRequestOf } from "../../../src/ui/models/bundles.ts";
-import { openUpload } from "../../../src/ui/frame/multipart.ts";
 import { createUiApp, SNAP, tplId } from "../../support/ui-site.ts";
 
 const HTML = { headers: { accept: "text/html" } };
-
-/**
- * Makes a stream of pieces of one length. `taken` counts the bytes read, and `closed` is set when
- * the stream ends or is abandoned.
- */
-function source(bytes: Uint8Array, length: number) {
-  const seen = { taken: 0, closed: false };
-  const stream = (async function* () {
-    try {
-      for (let at = 0; at < bytes.length; at += length) {
-        const piece = bytes.subarray(at, at + length);
-        seen.taken += piece.length;
-        yield piece;
-      }
-    } finally {
-      seen.closed = true;
-    }
-  })();
-  return { stream, seen };
-}
-
-const TYPE = "multipart/form-data; boundary=XyZ";
-const part = (head: string, body: string) =>
-  `--XyZ\r\nContent-Disposition: form-data; ${head}\r\n\r\n${body}\r\n`;
-/** A file whose content looks like the boundary. */
-const FILE = `a\r\n--Xy\r\n--X\r\n-\r\n\r\n--${"z".repeat(300)}\r\n`;
-const FORM = Buffer.from(
-  part('name="csrf_token"', "t") +
-    part('name="display_name"', "na me\r\n2") +
-    part('name="file"; filename="a.bundle"', FILE) +
-    "--XyZ--\r\n",
-  "latin1",
-);
-
-const textOf = async (stream: AsyncIterable<Uint8Array> | undefined): Promise<string> => {
-  const parts: Uint8Array[] = [];
-  for await (const bytes of stream ?? []) parts.push(bytes);
-  return Buffer.concat(parts).toString("latin1");
-};
-
-describe("a form with a file", () => {
-  test.each([1, 2, 3, 7, 64, 10_000])("is read the same in pieces of %i bytes", async (length) => {
-    const { stream, seen } = source(FORM, length);
-    const form = await openUpload(stream, TYPE);
-    expect(form.fields).toEqual({ csrf_token: "t", display_name: "na me\r\n2" });
-    expect(await textOf(form.file)).toBe(FILE);
-    await form.close();
-    expect(seen.closed).toBe(true);
-  });
-
-  test("holds only one piece of the file and a boundary in memory", async () => {
-    const big = Buffer.concat([
-      FORM.subarray(0, -Buffer.byteLength("\r\n--XyZ--\r\n")),
-      Buffer.alloc(1_000_000, "x"),
-      Buffer.from("\r\n--XyZ--\r\n"),
-    ]);
-    const { stream, seen } = source(big, 1_000);
-    const { file, close } = await openUpload(stream, TYPE);
-    let given = 0;
-    for await (const bytes of file ?? []) {
-      given += bytes.length;
-      expect(seen.taken - given).toBeLessThan(2_500);
-    }
-    expect(given).toBe(FILE.length + 1_000_000);
-    await close();
-  });
-
-  test("has its fields but no file when none was chosen", async () => {
-    const form = part('name="a"', "1") + part('name="file"; filename=""', "") + "--XyZ--\r\n";
-    const { fields, file } = await openUpload(source(Buffer.from(form), 5).stream, TYPE);
-    expect(fields).toEqual({ a: "1" });
-    expect(file).toBeUndefined();
-  });
-
-  test.each([
-    ["cut off", FORM.subarray(0, 60), TYPE],
-    ["of another type", FORM, "application/x-www-form-urlencoded"],
-    ["with a field that is too long", Buffer.from(part('name="a"', "x".repeat(70_000))), TYPE],
-  ])("%s is refused, and its stream is closed", async (_what, bytes, type) => {
-    const { stream, seen } = source(bytes, 100);
-    await stream.next();
-    await expect(openUpload(stream, type)).rejects.toMatchObject({ code: "invalid_request" });
-    expect(seen.closed).toBe(true);
-  });
-
-  test("that is truncated inside the file fails while the file is read", async () => {
-    const { file } = await openUpload(source(FORM.subarray(0, -30), 50).stream, TYPE);
-    await expect(textOf(file)).rejects.toThrow("the file is truncated");
-  });
-});
 
 describe("import", () => {
   async function send(fields: Record<string, string> = {}, file?: string, failWith?: unknown) {

@@ -9,7 +9,6 @@ import {
   sandboxSentence,
   textOf,
 } from "../../../src/ui/models/sandboxes.ts";
-import { openUpload } from "../../../src/ui/frame/multipart.ts";
 import { sandboxesPage } from "../../../src/ui/pages/sandboxes.ts";
 import { aSandbox } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
@@ -91,25 +90,6 @@ test("paths are cleaned, and rights and texts are shown as people know them", ()
   expect(textOf(Buffer.from("ää").subarray(0, 3))).toBe("ä");
   expect(textOf(Buffer.from([0xff, 0x41]))).toBeUndefined();
   expect(textOf(Buffer.from("a\0b"))).toBeUndefined();
-});
-
-test("a form gives every file in turn, however its bytes arrive", async () => {
-  const file = (name: string, text: string) =>
-    `--x\r\nContent-Disposition: form-data; name="file"; filename="${name}"\r\n\r\n${text}\r\n`;
-  const field = '--x\r\nContent-Disposition: form-data; name="path"\r\n\r\n/srv\r\n';
-  const body = Buffer.from(`${field}${file("a %22ä%22", "one")}${file("b", "")}--x--\r\n`);
-  async function* bytes(): AsyncGenerator<Uint8Array> {
-    for (const byte of body) yield Buffer.from([byte]);
-  }
-  const form = await openUpload(bytes(), "multipart/form-data; boundary=x");
-  expect(form.fields).toEqual({ path: "/srv" });
-  const found: string[] = [];
-  for await (const { name, content } of form.files()) {
-    const parts: Uint8Array[] = [];
-    for await (const part of content) parts.push(part);
-    found.push(`${name}: ${Buffer.concat(parts).toString()}`);
-  }
-  expect(found).toEqual(['a "ä": one', "b: "]);
 });
 
 describe("pages about a sandbox", () => {

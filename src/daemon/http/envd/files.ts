@@ -10,7 +10,7 @@ import { partsOf } from "./connect.ts";
 import { METADATA_PREFIX } from "./entries.ts";
 import { errnoOf, isFullDisk, rpcErrorOf, RpcError, statusOf } from "./errors.ts";
 import type { GuestCall } from "./guest-call.ts";
-import { filesOf } from "../kit/multipart.ts";
+import { readForm, type FormFile, type FormProblem } from "../kit/multipart.ts";
 import { pathFor, userOf, type CallUser } from "./user.ts";
 
 const METADATA_HEADER = "x-metadata-";
@@ -126,6 +126,32 @@ async function keepMetadata(
   }
 }
 
+const invalidForm = (problem: FormProblem, detail: string): RpcError =>
+  new RpcError(
+    "invalid_argument",
+    problem === "content type"
+      ? "the form's content type has no boundary"
+      : `the form is not valid: ${detail}`,
+  );
+
+/** Yields the files of a form one at a time. @throws RpcError invalid_argument */
+export async function* readFormFiles(
+  body: Readable,
+  contentType: string,
+): AsyncGenerator<FormFile> {
+  const source = partsOf(body)[Symbol.asyncIterator]();
+  try {
+    for await (const part of readForm(source, { contentType, invalid: invalidForm })) {
+      if ("fileName" in part) yield part;
+    }
+  } finally {
+    // The rest has to arrive before the connection can be used again. Not awaited, because the
+    // source may be waiting for a client that is waiting for the response.
+    const discardRest = () => void body.resume();
+    void source.return?.().then(discardRest, discardRest);
+  }
+}
+
 async function upload(call: GuestCall): Promise<void> {
   const { access, request, response, url } = call;
   const user = await callUser(call);
@@ -146,7 +172,8 @@ async function upload(call: GuestCall): Promise<void> {
   if (isZipped) pipeline(request, body as ReturnType<typeof createGunzip>).catch(() => undefined);
   try {
     if (type.toLowerCase().startsWith("multipart/form-data")) {
-      for await (const { name, content } of filesOf(body, type)) await put(asked || name, content);
+      for await (const file of readFormFiles(body, type))
+        await put(asked || file.fileName, file.content);
     } else await put(asked, partsOf(body));
   } finally {
     body.resume();
