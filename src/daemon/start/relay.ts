@@ -1,4 +1,4 @@
-/** Finds the nodes of sandboxes, and the way to their API. */
+/** Finds the nodes of sandboxes, and connects to the API of those nodes. */
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
 import { placeOfSandbox } from "../control/snapshots/snapshots.ts";

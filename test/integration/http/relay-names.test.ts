@@ -11,7 +11,7 @@ it("takes a broken escape in an upload's address for the name of an unknown node
   const options = { method: "PUT", headers: { host: "localhost" } };
   const request = new Request("http://localhost/e2b/uploads/a%zz", options);
   const answer = await app.fetch(request, {
-    door: "unix",
+    listener: "unix",
     incoming,
     outgoing: new ServerResponse(incoming),
   });

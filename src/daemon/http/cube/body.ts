@@ -39,7 +39,7 @@ export function required(value: string | undefined, name: string): string {
   });
 }
 
-/** Takes over the client's id of the request, for the answer, the log and the audit trail. */
+/** Takes over the client's id of the request, for the response, the log and the audit trail. */
 export function keepRequestId({ random }: RouteDeps, c: AppContext, id: unknown): void {
   if (typeof id !== "string" || id === "") return;
   c.set("givenId", id);
@@ -67,7 +67,9 @@ export async function bodyOf<S extends ZodType>(
   return parsed.data;
 }
 
-/** The value of a query parameter; undefined for a blank one, as clients send what they lack. */
+/**
+ * The value of a query parameter; undefined for a blank one, which clients send for an unset value.
+ */
 export const queryOf = (c: AppContext, name: string): string | undefined =>
   c.req.query(name)?.trim() || undefined;
 

@@ -28,7 +28,7 @@ export function registerCube(app: Hono<AppEnv>, deps: RouteDeps): void {
   for (const route of CUBE_ROUTES) register(app, route, deps);
 }
 
-/** Notes a route that is not served, which a script may need. It is answered with a real 404. */
+/** Logs a request for a route that is not served, which a script may need. It gets a real 404. */
 export function noteUnserved(c: AppContext, log: Log): void {
   const { method, path } = c.req;
   const client = c.req.header("user-agent") ?? "unknown";

@@ -1,5 +1,5 @@
 /**
- * Answers below `/cube/`: status 200 with the outcome in `ret`. Only files have real statuses, so
+ * Responses below `/cube/`: status 200 with the outcome in `ret`. Only files have real statuses, so
  * that nobody takes an error's text for the file.
  */
 import { json, problem, toAppError } from "../kit/response.ts";
@@ -19,7 +19,7 @@ const PATH = /^\/(?:cube|internal\/meta)\//;
 
 export const isCubePath = (path: string): boolean => PATH.test(path);
 
-/** Reports whether the answer is for a client that expects an envelope. */
+/** Reports whether the response is for a client that expects an envelope. */
 export const isForCube = (c: AppContext): boolean => isCubePath(c.req.path);
 
 const idOf = (c: AppContext): string => c.get("givenId") ?? c.get("requestId");
@@ -44,7 +44,7 @@ export function refuse(c: AppContext, error: unknown): Response {
   const ret = {
     ret_code: retCodeOf(known, route.retCodes),
     ret_msg: `${text}${hintIn(known.meta["hint"])}`,
-    /** Tells conflicts apart that have the same `ret_code`. */
+    /** Distinguishes conflicts that have the same `ret_code`. */
     error_code: known.code,
   };
   const body = { requestID: idOf(c), ret };

@@ -1,7 +1,6 @@
 /**
- * Reads the fields of requests as their former reader did: in any spelling (`requestID`,
- * `RequestID`, `request_id`), with null, "" and 0 for what is not given, and without those that it
- * did not know.
+ * Reads the fields of requests as CubeMaster did: in any spelling (`requestID`, `RequestID`,
+ * `request_id`), with null, "" and 0 for what is not given, and ignoring unknown fields.
  */
 import { invalidField } from "../kit/response.ts";
 
@@ -11,8 +10,8 @@ export type Fields = Readonly<Record<string, unknown>>;
 export type Convert = (value: unknown, pointer: string, ignored: string[]) => unknown;
 
 /**
- * By the former name: the name here, alone or with a conversion. A field with `false` is known, and
- * has no effect here.
+ * Maps CubeMaster's name of a field to the name here, optionally with a conversion. A field with
+ * `false` is known, and has no effect here.
  */
 export type Names = Readonly<Record<string, string | readonly [string, Convert] | false>>;
 
@@ -28,11 +27,11 @@ const asksNothing = (value: unknown): boolean =>
   value === false ||
   (typeof value === "object" && Object.values(value as object).every(asksNothing));
 
-/** @param others what happens to a field that is not in the table and asks for something */
+/** @param others what happens to a field that is not in the table and has a non-empty value */
 export function fields(names: Names, others: "ignored" | "kept" | "refused" = "ignored"): Convert {
   const known = new Map(Object.entries(names).map(([name, rule]) => [plain(name), rule]));
   return (value, pointer, ignored) => {
-    // The request's schema refuses it by its name.
+    // The request's schema rejects the field by name.
     if (!isFields(value)) return value;
     const read: Record<string, unknown> = {};
     for (const [name, given] of Object.entries(value)) {
@@ -62,7 +61,7 @@ export const each =
         )
       : value;
 
-/** Refuses a field by its name if it asks for something. */
+/** Rejects a field by name unless its value is empty. */
 export const notOffered =
   (why = "is not supported here"): Convert =>
   (value, pointer) => {

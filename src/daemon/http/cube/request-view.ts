@@ -83,6 +83,6 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
   [/\/display_name\b/g, "/alias"],
 ];
 
-/** Names the fields in an error's text as the client has them. */
+/** Rewrites the field names in an error's text to CubeMaster's spelling. */
 export const formerNames = (text: string): string =>
   NAMES.reduce((done, [name, former]) => done.replaceAll(name, former), text);

@@ -21,7 +21,7 @@ import { requestView } from "./request-view.ts";
 import type { CubeRoute } from "./route.ts";
 import { replicaViews } from "./views.ts";
 
-/** The request stops waiting when its caller leaves. The operation continues. */
+/** The request stops waiting when its caller disconnects. The operation continues. */
 const waiting = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
 
 function snapshotView(snapshot: SnapshotInfo) {
@@ -143,7 +143,7 @@ const info: CubeRoute = {
   },
 };
 
-/** Tells whether a node can run the snapshot: it has it, or the versions it was frozen with. */
+/** Reports whether a node can run the snapshot: the node has a replica, or the same versions. */
 function fitOf(queries: Queries, { snapshot_id, replicas }: SnapshotInfo) {
   const ready = replicas.find(({ status }) => status === "READY");
   const driver = ready === undefined ? "" : queries.node(ready.node_id).driver;

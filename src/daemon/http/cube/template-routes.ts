@@ -24,7 +24,7 @@ const create: CubeRoute = {
   async handle(deps, c) {
     const body = await bodyOf(deps, c, sandboxRequestFields, createTemplateSchema);
     required(body.request_id, "requestID");
-    // The request stops waiting when its caller leaves. The job continues.
+    // The request stops waiting when its caller disconnects. The job continues.
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const template = await deps.commands.createTemplate(body, context);
     c.set("subject", template.template_id);

@@ -1,6 +1,6 @@
 /**
- * Reads bodies of E2B's clients. A field that asks for something which is not offered is refused by
- * its name; one that asks for nothing, such as an empty list, is accepted.
+ * Reads bodies of E2B's clients. An unsupported field is rejected by name if it is set, and
+ * accepted if its value is empty, such as an empty list.
  */
 import { z, type ZodType, type output } from "zod";
 import { AppError } from "../../../domain/index.ts";
@@ -13,7 +13,7 @@ const asksNothing = (value: unknown): boolean => {
   return typeof value === "object" && Object.values(value).every(asksNothing);
 };
 
-/** An empty list of these asks for something, too. */
+/** These fields count as set even when the list is empty. */
 const ASKED_WHEN_EMPTY: ReadonlySet<string> = new Set(["dnsServers"]);
 
 /** @throws AppError invalid_request naming the field */

@@ -5,7 +5,7 @@ import { bound } from "../kit/callers.ts";
 const MAX_KNOWN = 1_000;
 
 export class BuildLogs {
-  /** Places in logs, by job and number of lines. Older lines of a long log are dropped. */
+  /** Positions in logs, by job and number of lines. Older lines of a long log are dropped. */
   readonly #places = new Map<string, string>();
 
   async read(

@@ -44,7 +44,7 @@ type Step = z.infer<typeof stepSchema>;
 export const uploadNameOf = (filesHash: string): string =>
   createHash("sha256").update(`e2b files ${filesHash}`).digest("hex");
 
-/** Where commands run, as far as it is known before the build. */
+/** User and folder of commands, as far as it is known before the build. */
 interface Place {
   readonly user: string;
   /** Undefined for the home of whoever runs the command. */
@@ -75,7 +75,7 @@ const textOf = (command: string, place: Place): string =>
 
 const hex = (port: string): string => Number(port).toString(16).toUpperCase().padStart(4, "0");
 
-/** Small images lack the programs with which clients ask whether something is ready. */
+/** Small images lack the programs with which clients check readiness. */
 function readyWith(command: string): string {
   const port = /^\[ -n "\$\(ss -Htuln sport = :(\d{1,5})\)" \]$/.exec(command)?.[1];
   if (port !== undefined) {
@@ -105,7 +105,7 @@ function pairsOf(args: readonly string[]): [string, string][] {
   );
 }
 
-/** @throws AppError invalid_request for a step that is not offered */
+/** @throws AppError invalid_request for an unsupported step */
 function stepOf({ type, args, filesHash }: Step, place: Place): [BuildStep, Place] {
   const [first = "", second = "", owner = "", mode = ""] = args ?? [];
   switch (type.toUpperCase()) {
@@ -176,7 +176,7 @@ export function buildRequestOf(body: StartBuild, inherited?: Place): BuildTempla
     place = next;
   }
   const command = startCmd === undefined || startCmd === "" ? undefined : startCmd;
-  // Without a question, a server gets some time.
+  // Without a ready command, a server gets a fixed time to start.
   const ready = readyCmd || (command === undefined ? undefined : "sleep 20");
   const start = {
     ...(command === undefined ? {} : { command: textOf(command, place) }),

@@ -16,7 +16,7 @@ import type { E2bRoute } from "./route.ts";
 import { DEFAULT_TAG, findTemplate, ownNameOf, parseName } from "./templates.ts";
 
 const MEBIBYTES = "Mi";
-/** Entries of a build's log in one answer. */
+/** Entries of a build's log in one response. */
 const MAX_ENTRIES = 100;
 
 const reserveSchema = z.object({
@@ -98,7 +98,7 @@ const files: E2bRoute = {
   },
 };
 
-/** The address is the permission. Other nodes pass the request on to the one that gave it. */
+/** The address is the permission. Other nodes forward the request to the node that issued it. */
 const upload: E2bRoute = {
   method: "put",
   path: "/uploads/{node}",
@@ -167,7 +167,7 @@ const status: E2bRoute = {
     const offset = readCount(c, "logsOffset") ?? 0;
     const lines = await buildLogs.read(queries, job.job_id, { offset, limit });
     const logEntries = lines.map(entryOf);
-    // E2B's clients ask for the log with the status, and know a build that waits.
+    // E2B's clients ask for the log with the status, and know the status `waiting`.
     const isE2b = c.req.query("logsOffset") !== undefined;
     const shown = isE2b ? STATUS[job.status] : cubeBuildStatus(job);
     return json({

@@ -11,9 +11,9 @@ import {
 import { invalidField } from "../kit/response.ts";
 import { notOffered, refuseOthers } from "./body.ts";
 
-/** Seconds that a sandbox lives when its client says nothing. */
+/** Timeout of a sandbox whose client sets none. */
 export const DEFAULT_TIMEOUT_S = 300;
-/** The same for the first version of the route. */
+/** Default timeout of the unversioned route. */
 export const FORMER_TIMEOUT_S = 15;
 
 const rules = z.array(z.string());
@@ -28,7 +28,7 @@ export const createSchema = z.object({
   timeout: sandboxTimeoutS.optional(),
   metadata: z.record(z.string().max(256), z.string().max(4_096)).optional(),
   envVars: environmentSchema.optional(),
-  /** The name that clients of CubeSandbox may use for it. */
+  /** The name that clients of CubeSandbox may use for `envVars`. */
   envs: environmentSchema.optional(),
   autoPause: z.boolean().optional(),
   autoPauseMemory: z.boolean().optional(),
@@ -75,7 +75,7 @@ export function networkOf(
   return network;
 }
 
-/** @throws AppError invalid_request naming a field that is not offered */
+/** @throws AppError invalid_request naming an unsupported field */
 export function runRequestOf(body: CreateBody, templateId: string): RunSandboxRequest {
   const { network = {}, autoPause = false } = body;
   if (body.autoPauseMemory === false) {

@@ -61,7 +61,7 @@ export async function isCubeCreate(c: AppContext): Promise<boolean> {
     const body = JSON.parse(await textOf(c)) as unknown;
     return typeof body === "object" && body !== null && OWN_FIELDS.some((name) => name in body);
   } catch {
-    // The refusal comes from the one that validates the body.
+    // The handler that validates the body reports the error.
     return false;
   }
 }
@@ -127,7 +127,7 @@ function requestOf(body: CreateBody): Record<string, unknown> {
   };
 }
 
-/** The client's names of fields that a refusal may be about. */
+/** The client's names of fields that an error may name. */
 const CLIENT_NAMES: Readonly<Record<string, string>> = {
   source_image_ref: "image",
   display_name: "name",
@@ -152,7 +152,7 @@ const OWN_NAMES = new RegExp(Object.keys(CLIENT_NAMES).join("|"), "g");
 const inClientWords = (words: string): string =>
   words.replaceAll(OWN_NAMES, (name) => CLIENT_NAMES[name] ?? name);
 
-/** Returns a refusal with the client's names of the fields; other errors as they are. */
+/** Returns a validation error with the client's names of the fields; other errors as they are. */
 function toClient(error: unknown): unknown {
   if (!isAppError(error, "invalid_request")) return error;
   const errors = (error.meta.errors ?? []).map(({ pointer, detail }) => ({
@@ -163,7 +163,7 @@ function toClient(error: unknown): unknown {
   return new AppError("invalid_request", inClientWords(error.message), { meta, cause: error });
 }
 
-/** Answers with the job at once. @throws AppError as `createFromImage` */
+/** Responds with the job at once. @throws AppError as `createFromImage` */
 export async function createFromCube(deps: E2bDeps, c: AppContext): Promise<Response> {
   const body = await bodyOf(c, createSchema);
   try {

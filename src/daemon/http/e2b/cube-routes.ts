@@ -135,7 +135,7 @@ export const cubeBuild = (job: JobInfo) => ({
   message: job.error_message,
 });
 
-/** These clients know no build that waits. */
+/** These clients have no status for a waiting build. */
 export const cubeBuildStatus = (job: JobInfo): string => STATUS[job.status] ?? "building";
 
 const logs: E2bRoute = {

@@ -36,7 +36,7 @@ export const cubeTemplate = (template: TemplateInfo) => ({
   }),
 });
 
-/** The same for a single template, with its replicas and what its sandboxes are started with. */
+/** CubeSandbox's fields of a single template, with its replicas and its sandbox request. */
 export function cubeDetail(queries: Queries, template: TemplateInfo) {
   const shown = { ...cubeTemplate(template), replicas: template.replicas };
   let request: SandboxRequest;
@@ -86,7 +86,7 @@ const rowOf = (row: TemplateCompatMatrix["templates"][number]) => ({
   nodes: row.nodes.map(cellOf),
 });
 
-/** Answers with the whole matrix. */
+/** Responds with the whole matrix. */
 export function cubeCompat(queries: Pick<Queries, "compat">): Response {
   const { summary } = queries.compat({ limit: 1 });
   return wholeList(matrixPages(queries), rowOf, (templates) => ({

@@ -42,10 +42,10 @@ export function createPathOf(allowedHosts: readonly string[]): (request: Request
 const clientOf = (c: AppContext): string =>
   c.req.header("user-agent") ?? c.req.header("package_version") ?? "unknown";
 
-/** Reports whether the answer is for one of E2B's clients, which may have a wrong path. */
+/** Reports whether the response is for one of E2B's clients, which may have a wrong path. */
 export const isForE2b = (c: AppContext): boolean => isE2bPath(c.req.path) || isE2bClient(c);
 
-/** Answers a route that is not served, which a newer client may need. */
+/** Responds with 404 for a route that is not served, which a newer client may need. */
 export function refuseUnknown(c: AppContext, log: Log): Response {
   const { method, path } = c.req;
   log.warn("a client of E2B asked for a route that is not served", {

@@ -1,11 +1,11 @@
 /**
- * Answers errors in E2B's form. Its clients decide by the number in the body, and repeat a request
+ * Error responses in E2B's form. Its clients decide by the number in the body, and retry a request
  * by `Should-Retry`.
  */
 import type { ErrorCode } from "../../../domain/index.ts";
 import { json, toAppError } from "../kit/response.ts";
 
-/** Refusals after which nothing was made, and that may be over soon. */
+/** Transient errors after which nothing was created, so that a retry is safe. */
 const WORTH_REPEATING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "no_capacity",
   "daemon_draining",

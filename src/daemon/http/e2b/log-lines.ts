@@ -58,7 +58,7 @@ export class LogLines {
     const { notes = [], stop } = this.#followed.get(id) ?? {};
     const end = position + bytes.length;
     if ((notes.at(-1)?.end ?? end) < end) {
-      // The connection that told of new lines has ended, as it does with each pause.
+      // The connection that reported new lines has ended, as it does with each pause.
       this.#note(notes, end);
       stop?.abort();
       this.#followed.delete(id);

@@ -1,6 +1,6 @@
 /**
  * Measures sandboxes regularly, so that clients get more than one point. Only those that were
- * started or asked for through E2B's API are measured, and a few at a time: with many sandboxes the
+ * started or queried through E2B's API are measured, and a few at a time: with many sandboxes the
  * points of each are further apart.
  */
 import { isAppError, type Clock, type SandboxStats } from "../../../domain/index.ts";
@@ -77,7 +77,7 @@ export class MetricsHistory {
     );
   }
 
-  /** A paused sandbox uses nothing, but has to be asked for, to find out whether it is gone. */
+  /** A paused sandbox uses nothing, but has to be queried to find out whether it is gone. */
   #measure(sandboxId: string, one: Followed, isKept = true): Promise<void> {
     one.at = this.#deps.clock.monotonic();
     one.measuring = this.#add(sandboxId, one, isKept).finally(() => (one.measuring = undefined));

@@ -36,6 +36,6 @@ export const isE2bClient = (c: AppContext): boolean => c.req.header("publisher")
 export const versionOf = (c: AppContext): number =>
   Number(c.req.param("version")?.slice("v".length) ?? 1);
 
-/** Answers with a page of a list. Clients read the next page's token from a header. */
+/** Headers for a page of a list. Clients read the next page's token from a header. */
 export const pageHeaders = (next: string | undefined): Record<string, string> =>
   next === undefined ? {} : { "x-next-token": next };

@@ -1,4 +1,4 @@
-/** Routes that start, list and show sandboxes, and change how long they live. */
+/** Routes that start, list and show sandboxes, and change their timeouts. */
 import { z } from "zod";
 import {
   AppError,
@@ -34,8 +34,8 @@ import { infoView, sandboxView } from "./views.ts";
 const empty = () => new Response(null, { status: 204 });
 
 /**
- * Returns a sandbox of this node that its caller may use. One that has ended by itself is gone for
- * E2B's clients, although it keeps its disk.
+ * Returns a sandbox of this node that its caller may use. A sandbox that has stopped by itself is
+ * gone for E2B's clients, although it keeps its disk.
  * @throws AppError sandbox_not_found, forbidden
  */
 export function sandboxFor({ queries }: E2bDeps, c: AppContext): SandboxInfo {
@@ -111,7 +111,7 @@ function filterOf({ queries }: E2bDeps, c: AppContext): SandboxFilter | undefine
     labels: labelsIn(c.req.query("metadata")),
     oldest_first: order === "asc",
     ...(template === undefined ? {} : { template }),
-    // The moment itself belongs to the list.
+    // E2B's `startedAfter` is inclusive.
     ...(after === undefined ? {} : { started_after: new Date(after - 1).toISOString() }),
     ...readPage(c),
   };

@@ -1,4 +1,4 @@
-/** Starts sandboxes where there is room and a snapshot of their template. */
+/** Starts sandboxes on a node that has capacity and a snapshot of their template. */
 import { createHash } from "node:crypto";
 import { text } from "node:stream/consumers";
 import {
@@ -19,7 +19,7 @@ import type { E2bError } from "./error-response.ts";
 import type { E2bDeps } from "./route.ts";
 import { sandboxView } from "./views.ts";
 
-/** Refusals of a node that do not speak for the others. */
+/** Errors after which another node may still succeed. */
 const OF_THIS_NODE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "no_capacity",
   "template_has_no_ready_replica",
@@ -34,7 +34,7 @@ interface Answered {
   readonly body: string;
 }
 
-/** The error with which the other node has refused, if that does not speak for all nodes. */
+/** Returns the error in a node's response, if another node may still succeed. */
 function refusalIn(body: string): AppError | undefined {
   const { error_code: code = "", message } = JSON.parse(body) as Partial<E2bError>;
   return isErrorCode(code) && OF_THIS_NODE.has(code) ? new AppError(code, message) : undefined;
@@ -42,8 +42,8 @@ function refusalIn(body: string): AppError | undefined {
 
 /**
  * Sends a request to another node's E2B API.
- * @throws AppError peer_unreachable; wire_invalid when nobody knows whether it was carried out; the
- *   refusals of that node alone
+ * @throws AppError peer_unreachable; wire_invalid when nobody knows whether it was carried out;
+ *   errors after which another node may still succeed
  */
 async function askNode(
   { relay, queries }: Pick<RouteDeps, "relay" | "queries">,
@@ -119,7 +119,7 @@ async function startHere(deps: E2bDeps, c: AppContext, wanted: RunSandboxRequest
 const isOfThisNode = (error: unknown): boolean => isAppError(error) && OF_THIS_NODE.has(error.code);
 
 /**
- * Starts a sandbox on this node, or else on one that has room.
+ * Starts a sandbox on this node, or else on another that has capacity.
  * @param body the client's request, for another node
  * @throws AppError as `runSandbox`
  */
@@ -169,7 +169,7 @@ export function nameOfKey(c: AppContext, body: unknown): string | undefined {
 }
 
 /**
- * Answers a repeated request with the sandbox that another node has started for the first one.
+ * Responds to a retried request with the sandbox that another node has started for the first one.
  * @throws AppError idempotency_in_progress while that starts
  */
 export async function answerWithNamed(

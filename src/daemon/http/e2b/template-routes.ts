@@ -112,7 +112,9 @@ const alias: E2bRoute = {
   },
 };
 
-/** A snapshot's name stands for all snapshots with it, as its older ones can't be reached by it. */
+/**
+ * A snapshot's name deletes all snapshots with that name, because the name reaches only the newest.
+ */
 const remove: E2bRoute = {
   method: "delete",
   path: "/templates/{id}",
@@ -141,7 +143,7 @@ const remove: E2bRoute = {
   },
 };
 
-/** There are no teams: a cluster is one. */
+/** There are no teams: the cluster counts as a single team. */
 const teams: E2bRoute = {
   method: "get",
   path: "/teams",

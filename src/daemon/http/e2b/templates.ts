@@ -49,8 +49,8 @@ export function snapshotsNamed(queries: SnapshotLists, text: string): readonly S
 }
 
 /**
- * E2B's clients get the qualified name as the id, as from E2B. Others get the id, which alone tells
- * snapshots with one name apart.
+ * E2B's clients get the qualified name as the id, as from E2B. Others get the id, which alone
+ * distinguishes snapshots with the same name.
  */
 export function snapshotView(one: SnapshotInfo, isForE2b: boolean) {
   const { snapshot_id, display_name } = one;

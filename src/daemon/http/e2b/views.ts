@@ -8,7 +8,7 @@ import { diskMbOf } from "./templates.ts";
 /** The version of E2B's protocol that is served. Clients decide by it what they may use. */
 export const ENVD_VERSION = "0.6.4";
 
-/** Clients need an end for a sandbox that has none. */
+/** Clients need an end time also for a sandbox without a timeout. */
 const NO_END = "2999-01-01T00:00:00.000Z";
 
 const templateOf = (queries: Queries, templateId: string): TemplateInfo | undefined => {
@@ -24,7 +24,7 @@ const aliasOf = (template: TemplateInfo | undefined) =>
   template === undefined || template.display_name === "" ? {} : { alias: template.display_name };
 
 /**
- * The answer with which a client can use the sandbox. Only the sandbox's node knows its tokens.
+ * The response with which a client can use the sandbox. Only the sandbox's node knows its tokens.
  * @throws AppError sandbox_not_found, catalog_degraded
  */
 export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2bDeps) {

@@ -48,13 +48,13 @@ export function parse<T>(schema: ZodType<T>, message: unknown): T {
 
 export type Kind = "unary" | "stream";
 
-/** Returns undefined for another media type, which is answered with 415. */
+/** Returns undefined for another media type, which gets 415. */
 export function kindOf({ headers }: IncomingMessage): Kind | undefined {
   const type = (headers["content-type"] ?? "").split(";")[0]?.trim().toLowerCase();
   return type === STREAM ? "stream" : type === UNARY ? "unary" : undefined;
 }
 
-/** Reads parts without ending the connection, on which the answer has to go out. */
+/** Reads chunks without closing the connection, on which the response has to go out. */
 export const partsOf = (body: Readable): AsyncIterable<Buffer> => ({
   [Symbol.asyncIterator]: () =>
     body.iterator({ destroyOnReturn: false }) as AsyncIterableIterator<Buffer>,
@@ -99,13 +99,13 @@ export async function* readMessages(request: IncomingMessage): AsyncGenerator<un
   }
 }
 
-/** Reads the only message of a request whose answer is a stream. */
+/** Reads the only message of a request whose response is a stream. */
 export async function readFirst(request: IncomingMessage): Promise<unknown> {
   try {
     for await (const message of readMessages(request)) return message;
     return {};
   } finally {
-    // A connection that is not read does not tell when the client leaves.
+    // A connection that is not read does not report when the client disconnects.
     request.resume();
   }
 }
@@ -129,7 +129,7 @@ export interface StreamDeps {
   readonly keepAlive: object;
 }
 
-/** An answer of many messages. */
+/** A response of many messages. */
 export class MessageStream {
   readonly #response: ServerResponse;
   readonly #deps: StreamDeps;
@@ -152,12 +152,12 @@ export class MessageStream {
     this.#wait();
   }
 
-  /** Aborted when the client has left. */
+  /** Aborted when the client has disconnected. */
   get gone(): AbortSignal {
     return this.#gone.signal;
   }
 
-  /** Resolves when the client has room for more. */
+  /** Resolves when the client can take more. */
   async send(message: object): Promise<void> {
     if (this.gone.aborted) return;
     this.#wait();
@@ -183,7 +183,7 @@ export class MessageStream {
     this.#response.end(frame({ error: { code, message } }, FLAG.end));
   }
 
-  /** Ends the stream before its time. */
+  /** Ends the stream early. */
   cut(error: RpcError): void {
     this.end(error);
     this.#gone.abort();
@@ -199,7 +199,7 @@ export class MessageStream {
 
 const timeout = z.coerce.number().int().positive().max(2_147_483_647);
 
-/** The time that the client gives the call. Undefined for any time. */
+/** The client's timeout for the call. Undefined if there is none. */
 export function timeoutOf({ headers }: IncomingMessage): number | undefined {
   const read = timeout.safeParse(single(headers["connect-timeout-ms"]));
   return read.success ? read.data : undefined;

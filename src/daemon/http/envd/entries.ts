@@ -25,7 +25,7 @@ export function metadataOf({ attributes = {} }: GuestFile): Record<string, strin
   );
 }
 
-/** @param path as it was asked for, if it is not the file's own */
+/** @param path as it was requested, if it is not the file's own */
 export function entryOf(file: GuestFile, accounts: GuestAccounts, path = file.path): object {
   const { target, targetMode } = file;
   const isBroken = target !== undefined && targetMode === undefined;

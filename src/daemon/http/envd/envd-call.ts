@@ -7,6 +7,6 @@ export interface EnvdCall {
   readonly response: ServerResponse;
   readonly sandbox: SandboxInfo;
   readonly url: URL;
-  /** Tells the sandbox's trace that it has answered. May be called more than once. */
+  /** Records the sandbox's first response in its trace. May be called more than once. */
   readonly onAnswer?: () => void;
 }

@@ -36,7 +36,7 @@ export interface EnvdDeps {
 }
 
 /**
- * Answers whether the sandbox can be used, which wakes one that may be woken.
+ * Reports whether the sandbox can be used, and resumes a paused one that allows it.
  * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable
  */
 async function answerHealth({ guests }: EnvdDeps, call: EnvdCall): Promise<void> {
@@ -81,7 +81,7 @@ const SERVICES: Readonly<Record<string, Service>> = {
 const own = <T>(all: Readonly<Record<string, T>>, name: string): T | undefined =>
   Object.hasOwn(all, name) ? all[name] : undefined;
 
-/** Failures that clients cause are theirs to see. */
+/** Logs a failure, at debug level if the client caused it. */
 function tell(log: Log, { sandbox, url }: EnvdCall, error: unknown): void {
   const fields = { sandbox_id: sandbox.sandbox_id, call: url.pathname, err: error };
   const isOurs = rpcErrorOf(error).code === "internal";
@@ -99,7 +99,7 @@ async function answerStream(
   const stream = new MessageStream(request, response, { clock, keepAlive, onMessage });
   const close = () => stream.cut(new RpcError("unavailable", "the daemon is stopping"));
   closing.addEventListener("abort", close, { once: true });
-  // The time of a new process is its own, and not that of its stream.
+  // The timeout of `Start` applies to the process, not to its stream.
   const timeoutMs = name === "Start" ? undefined : timeoutOf(call.request);
   const late = () => stream.cut(new RpcError("deadline_exceeded", "the time of the call is over"));
   const timer = timeoutMs === undefined ? undefined : clock.after(timeoutMs, late);
@@ -151,13 +151,13 @@ async function route(deps: EnvdDeps, states: GuestStates, call: EnvdCall): Promi
   if (response.statusCode < 400) call.onAnswer?.();
 }
 
-/** Errors about the sandbox itself, which the gateway answers. */
+/** Errors about the sandbox itself, for which the gateway sends the response. */
 const OF_SANDBOX = new Set(["sandbox_not_found", "wrong_status", "sandbox_unavailable"]);
 
 export function createEnvd(deps: EnvdDeps) {
   const states = new GuestStates(deps);
   return {
-    /** @throws AppError about the sandbox, before anything was answered */
+    /** @throws AppError about the sandbox, before the response has begun */
     async serve(
       request: IncomingMessage,
       response: ServerResponse,

@@ -1,4 +1,4 @@
-/** Tells the end of a sandbox from a lost connection, as E2B's clients need it. */
+/** Distinguishes a stopped sandbox from a lost connection, as E2B's clients need it. */
 import {
   AppError,
   isAppError,
@@ -7,7 +7,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 
-/** A VM that has just ended, or is being ended, may still seem to run for this long. */
+/** A VM that has just exited, or is being stopped, may still seem to run for this long. */
 const LOOKS = 30;
 const LOOK_MS = 100;
 

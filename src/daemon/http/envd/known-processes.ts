@@ -8,7 +8,7 @@ import {
 import { RpcError } from "./errors.ts";
 import { noteSchema, type Input, type ProcessNote, type Selector } from "./messages.ts";
 
-/** Time for which the end of a process can still be asked for. */
+/** Time for which the exit status of a process can still be requested. */
 const ENDED_MS = 30_000;
 /** Input that may wait for a process which does not read. */
 const INPUT_BYTES = 32 * 1_048_576;
@@ -19,7 +19,7 @@ export interface KnownProcess {
   readonly note: ProcessNote;
   /** Set when its input was closed. */
   isClosed: boolean;
-  /** Set when its time was over before its end. */
+  /** Set when it exceeded its timeout. */
   isLate: boolean;
   inputBytes: number;
   end?: ProcessEnd;
@@ -85,7 +85,7 @@ export class KnownProcesses {
   }
 }
 
-/** Resolves when the process has room for more. @throws RpcError */
+/** Resolves when the process can take more input. @throws RpcError */
 export async function sendInput(known: KnownProcess, { stdin, pty }: Input): Promise<void> {
   const { note, process } = known;
   const hasTerminal = note.pty === true;

@@ -46,7 +46,7 @@ export const noteSchema = z.object({
   tag: z.string().optional(),
   pty: z.boolean().optional(),
   stdin: z.boolean().optional(),
-  /** Unix time in ms at which its time is over. */
+  /** Unix time in ms at which the process times out. */
   until: z.number().optional(),
 });
 export type ProcessNote = z.infer<typeof noteSchema>;

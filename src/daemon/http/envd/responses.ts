@@ -1,4 +1,4 @@
-/** Answers that are not streams. */
+/** Responses that are not streams. */
 import type { ServerResponse } from "node:http";
 import { ANY_SITE } from "../gateway/signed-request.ts";
 

@@ -61,7 +61,10 @@ export class Watchers {
     return id;
   }
 
-  /** Makes room for a new watcher. The limit for running ones leaves some that have ended. */
+  /**
+   * Evicts ended watchers for a new one. The limit for running watchers ensures that some have
+   * ended.
+   */
   #forgetEnded(): void {
     if (this.#fetched.size < MAX_KEPT) return;
     const oldest = [...this.#fetched].find(([, { isOver }]) => isOver);

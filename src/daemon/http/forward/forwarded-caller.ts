@@ -1,4 +1,4 @@
-/** Describes a caller to the member to which a request is passed on. */
+/** Describes a caller to the member to which a request is forwarded. */
 import { z } from "zod";
 import { AppError, ROLES, type Caller } from "../../../domain/index.ts";
 import { CALLER_HEADER, CLIENT_HOST_HEADER, type AppContext } from "../kit/ports.ts";
@@ -6,7 +6,7 @@ import { traceHeader } from "../middleware/tracing.ts";
 
 const schema = z.looseObject({
   actor: z.string(),
-  /** A role that only later releases know is none. */
+  /** A role that only later releases know counts as no role. */
   role: z.enum(ROLES).optional().catch(undefined),
   token_id: z.string().optional(),
   templates: z.array(z.string()).optional(),

@@ -1,6 +1,6 @@
 /**
- * Passes requests for a sandbox or volume of another node on to that node, whole and in both
- * directions while they last. The other node trusts this one, which has checked the caller.
+ * Forwards a request to the node of its route's target, streaming in both directions. The other
+ * node trusts this one, which has checked the caller.
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { isAppError } from "../../../domain/index.ts";
@@ -18,12 +18,12 @@ import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { routePolicy, targetParam } from "../kit/route-table.ts";
 import { forwardingContext } from "./forwarded-caller.ts";
 
-/** Finds a node that has the bytes, for a request that this node can't answer. */
+/** Finds a node that has the bytes, for a request that this node can't serve. */
 async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<string | undefined> {
   const id = c.req.query("artifact_id")?.trim();
   if (id === undefined) return undefined;
   try {
-    // Only bytes on the own disk have a size there.
+    // `disk_bytes` is set only if this node has the artifact.
     if (queries.artifact(id).disk_bytes !== undefined) return undefined;
     const { nodes } = await queries.whyArtifact(id);
     return nodes.find(({ holding, healthy }) => holding === "complete" && healthy)?.node_id;

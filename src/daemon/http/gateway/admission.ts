@@ -1,5 +1,5 @@
 /**
- * Identifies callers that ask for ports of sandboxes. The token has a header of its own: the usual
+ * Identifies callers that request ports of sandboxes. The token has a header of its own: the usual
  * ones may be meant for the program in the sandbox.
  */
 import type { IncomingMessage } from "node:http";

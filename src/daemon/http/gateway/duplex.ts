@@ -21,7 +21,7 @@ export class GuestDuplex extends Duplex {
 
   override _write(bytes: Buffer, _encoding: string, done: (error?: Error | null) => void): void {
     this.#connection.write(bytes).then((isTaken) => {
-      // The port's last answer may still be unread.
+      // The port's last response may still be unread.
       if (!isTaken) this.#connection.endInput();
       done();
     }, done);

@@ -1,6 +1,6 @@
 /**
- * Answers for sandboxes and ports that can't be reached. E2B's clients search the messages for "was
- * not found" and "port is not open".
+ * Error responses for sandboxes and ports that can't be reached. E2B's clients search the messages
+ * for "was not found" and "port is not open".
  */
 import type { ServerResponse } from "node:http";
 import { errorText, isAppError } from "../../../domain/index.ts";
@@ -11,7 +11,7 @@ interface Refusal {
   readonly message: string;
 }
 
-/** Refusals of the caller, whatever the sandbox. */
+/** Errors that concern the caller, not the sandbox. */
 const STATUS_OF_CALLER: Readonly<Record<string, number>> = {
   unauthorized: 401,
   forbidden: 403,

@@ -1,6 +1,6 @@
 /**
- * Leads requests to ports of sandboxes, through any node: HTTP and whatever it is upgraded to, such
- * as WebSockets. Both directions stream without a time limit, as fast as the slower side.
+ * Proxies requests to ports of sandboxes, through any node: HTTP and whatever it is upgraded to,
+ * such as WebSockets. Both directions stream without a time limit, as fast as the slower side.
  */
 import { ServerResponse, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
@@ -28,7 +28,7 @@ export interface Gateway {
   upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, door: Door): boolean;
 }
 
-/** Answers envd's protocol for this node's sandboxes, and checks the callers itself. */
+/** Serves envd's protocol for this node's sandboxes, and checks the callers itself. */
 export interface Envd {
   serve(
     request: IncomingMessage,
@@ -78,7 +78,7 @@ async function join(a: Duplex, b: Duplex): Promise<void> {
   b.destroy();
 }
 
-/** The head of an answer that changes the protocol. Only HTTP/1.1 has these. */
+/** The head of a response that switches the protocol. Only HTTP/1.1 has these. */
 const switchHead = ({ statusMessage = "", rawHeaders }: IncomingMessage): string => {
   const lines = rawHeaders.flatMap((name, at) =>
     at % 2 === 0 ? [`${name}: ${rawHeaders[at + 1] ?? ""}`] : [],
@@ -91,7 +91,7 @@ interface Way {
   readonly door: Door;
 }
 
-/** The way to a sandbox's port for an admitted caller. */
+/** A connection towards the port, or the sandbox whose envd protocol this node serves. */
 type Reached =
   | { readonly connection: Duplex; readonly headers: OutgoingHttpHeaders }
   | { readonly sandbox: SandboxInfo; readonly from: string };
@@ -221,7 +221,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
   };
 }
 
-/** An ordinary answer on a connection that has been taken out of the server's hands. */
+/** An ordinary response on a connection that the server has handed over for an upgrade. */
 function closing(request: IncomingMessage, client: Duplex): ServerResponse {
   const response = new ServerResponse(request);
   response.shouldKeepAlive = false;

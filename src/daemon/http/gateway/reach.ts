@@ -5,7 +5,7 @@ import { AppError, isAppError, type Clock, type SandboxInfo } from "../../../dom
 import type { AppDeps } from "../kit/ports.ts";
 import { GuestDuplex } from "./duplex.ts";
 
-/** A page of a sandbox sends many requests at once; each would ask the whole cluster. */
+/** A page of a sandbox sends many requests at once; each would query the whole cluster. */
 const KNOWN_MS = 5_000;
 const MAX_KNOWN = 1_000;
 
@@ -14,7 +14,7 @@ export type ReachDeps = Pick<AppDeps, "guests" | "queries" | "relay"> & { readon
 /** The sandbox on this node, or the other node that has it. */
 export type Place = { readonly sandbox: SandboxInfo } | { readonly nodeId: string };
 
-/** Connects through the host's port. Guests of older templates have no other way in. */
+/** Connects through the host's port. Guests of older templates have no agent. */
 function connectHostPort(sandbox: SandboxInfo, port: number): Promise<Duplex> {
   const forwarded = sandbox.ports[String(port)];
   const closed = (cause?: unknown) =>
@@ -44,7 +44,7 @@ export class SandboxPorts {
   }
 
   /**
-   * @param canRelay false for a request that another node has passed on
+   * @param canRelay false for a request that another node has forwarded
    * @throws AppError sandbox_not_found, peer_unreachable
    */
   async find(sandboxId: string, canRelay: boolean): Promise<Place> {
@@ -72,7 +72,7 @@ export class SandboxPorts {
     }
   }
 
-  /** Reports whether there is a way into the sandbox. Does not wake a paused one. */
+  /** Reports whether the sandbox has an agent. Does not resume a paused one. */
   async hasAgent({ sandbox_id, status }: SandboxInfo): Promise<boolean> {
     if (this.#deps.guests === undefined) return false;
     if (status !== "RUNNING") return true;

@@ -1,6 +1,6 @@
 /**
  * Requests with a signature for one file of a sandbox. Those that E2B's clients make for a plain
- * address name no sandbox: the signature tells whose they are.
+ * address name no sandbox: the signature identifies it.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
@@ -32,7 +32,7 @@ export const ANY_SITE = {
   "access-control-expose-headers": "*",
 } as const;
 
-/** Answers a browser that asks whether a page may send its request. */
+/** Responds to a browser's CORS preflight request. */
 export function answerPreflight({ headers }: IncomingMessage, response: ServerResponse): void {
   response.writeHead(204, {
     ...ANY_SITE,

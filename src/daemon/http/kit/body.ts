@@ -14,7 +14,7 @@ const tooLarge = (): AppError =>
 const JSON_TYPE = /^application\/(?:[a-z0-9.-]+\+)?json\s*(?:;|$)/i;
 
 /**
- * Refuses a body whose declared length exceeds the limit, without reading it.
+ * Rejects a body whose declared length exceeds the limit, without reading it.
  * @throws AppError payload_too_large
  */
 export function checkDeclaredLength(length: string | undefined): void {

@@ -5,8 +5,8 @@ import type { CallContext, Commands, Log } from "../../../domain/index.ts";
 export const BUNDLE_TYPE = "application/x-tar";
 
 /**
- * An error in the middle of a stream can no longer be answered, so the connection is closed
- * instead.
+ * An error in the middle of a stream can no longer get an error response, so the connection is
+ * closed instead.
  */
 export function bodyStream(
   body: AsyncIterableIterator<Uint8Array>,
@@ -56,10 +56,10 @@ export const archiveHeaders = (fileName: string) => ({
   "content-disposition": `attachment; filename="${fileName}"`,
 });
 
-/** Reads up to this much of a refused upload, so that the sender finishes and reads the error. */
+/** Reads up to this much of a rejected upload, so that the sender finishes and reads the error. */
 const DRAIN_BYTES = 64 * 1024 * 1024;
 
-/** Cancelling the stream instead would close the connection before the answer was read. */
+/** Cancelling the stream instead would close the connection before the response was read. */
 export async function* readOut(body: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
   const reader = body.getReader();
   let isEnded = false;

@@ -18,7 +18,7 @@ const WINDOW_MS = 60_000;
 
 export const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
 
-/** Deletes the oldest entries above `most`. A Map keeps its entries in order. */
+/** Deletes the oldest entries above the maximum. A Map keeps its entries in order. */
 export function bound(map: Map<string, unknown>, most: number): void {
   for (const oldest of map.keys()) {
     if (map.size <= most) return;
@@ -96,7 +96,10 @@ export function createGuessLimit(clock: Pick<Clock, "monotonic">): GuessLimit {
 export interface TokenCheck {
   /** @throws AppError unauthorized, too_many_requests while the address has to wait */
   identify(token: string, from: string): Caller;
-  /** Checks again a caller that was identified before. Undefined once its token has ended. */
+  /**
+   * Checks again a caller that was identified before. Undefined once its token has expired or was
+   * revoked.
+   */
   renewed(caller: Caller, sha256: string): Caller | undefined;
 }
 

@@ -23,7 +23,7 @@ import type {
   WebhookService,
 } from "../../../domain/index.ts";
 
-/** An answer as stored for its Idempotency-Key. */
+/** A response as stored for its Idempotency-Key. */
 export interface StoredAnswer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
@@ -54,14 +54,14 @@ export interface AuditRow {
   readonly details: {
     /** Remote address or `unix`. */
     readonly from: string;
-    /** HTTP status of the answer. */
+    /** HTTP status of the response. */
     readonly status: number;
-    /** Node that has passed the request on. */
+    /** Node that has forwarded the request. */
     readonly via?: string;
     readonly token_id?: string;
     /** The file, or the program that was run. */
     readonly object?: string;
-    /** Number of equal refusals that have no row of their own. */
+    /** Number of equal rejections that have no row of their own. */
     readonly repeated?: number;
   };
 }
@@ -87,7 +87,7 @@ export interface SandboxRelay {
   nodeOf(sandboxId: string): Promise<string | undefined>;
   /** Finds the sandbox of another node with whose token the request was signed. */
   signerOf(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;
-  /** The same for a volume. */
+  /** Undefined for a volume of this node, and for one that no node knows. */
   nodeOfVolume(name: string): Promise<string | undefined>;
   /** Opens a connection to the node's API. @throws AppError peer_unreachable */
   connect(nodeId: string): Promise<Duplex>;
@@ -101,9 +101,9 @@ export interface AuthToken {
 
 /** Tokens of the cluster, which come and go while the daemon runs. */
 export interface IssuedTokens {
-  /** True since the first one: requests over TCP need a token, also those that only read. */
+  /** True once a token was issued: requests over TCP need a token, also those that only read. */
   isRequired(): boolean;
-  /** Also finds tokens that have ended. */
+  /** Also finds expired and revoked tokens. */
   find(sha256: string): AccessToken | undefined;
   used(token: AccessToken): void;
 }
@@ -121,7 +121,7 @@ export interface AuthConfig {
 export interface ArtifactSums {
   /** Waits until the file was read. */
   sumOf(digest: string): Promise<string>;
-  /** Returns it if it is known, and finds it out otherwise. */
+  /** Returns the sum if it is cached, and starts computing it otherwise. */
   known(digest: string): string;
 }
 
@@ -137,9 +137,9 @@ export interface AppDeps {
   readonly idempotency: IdempotencyPort;
   readonly audit: AuditPort;
   readonly health: HealthPort;
-  /** The way to other nodes' sandboxes. Absent without other nodes. */
+  /** Finds and connects to the nodes of other sandboxes. Absent without other nodes. */
   readonly relay?: SandboxRelay;
-  /** The way into this node's sandboxes. */
+  /** Access to processes, files and ports of this node's sandboxes. */
   readonly guests?: SandboxGuests;
   /** Both are absent when tracing is off. */
   readonly tracer?: Tracer;
@@ -169,20 +169,20 @@ export interface AppDeps {
 
 /** Passed to handlers: the dependencies, and the streams that end with the server. */
 export interface RouteDeps extends AppDeps {
-  /** Returns the queries as a caller may see their answers. */
+  /** Returns the queries as a caller may see their results. */
   readonly queriesFor: (caller: { readonly trusted: boolean }) => Queries;
   readonly streams: EventStreams;
   /** The text of openapi.json. */
   readonly document: () => string;
 }
 
-/** The listener sets `door`, @hono/node-server sets `incoming` and `outgoing`. */
+/** The server sets `listener`, @hono/node-server sets `incoming` and `outgoing`. */
 export interface Bindings {
-  readonly door?: Door;
+  readonly listener?: Door;
   readonly incoming?: IncomingMessage;
   readonly outgoing?: ServerResponse;
-  /** Error with which the fast path has refused the caller. */
-  readonly refusal?: Error;
+  /** Error with which the fast path has rejected the caller. */
+  readonly authError?: Error;
 }
 
 export interface AppEnv {
@@ -202,11 +202,11 @@ export interface AppEnv {
     object: string;
     /** Id of what the request is about, for the audit row, if its path does not name it. */
     subject: string;
-    /** The request's id as its client has written it, for the answer. */
+    /** The request's id as its client has written it, for the response. */
     givenId: string;
-    /** Node that has passed the request on. */
+    /** Node that has forwarded the request. */
     via: string;
-    /** Another node answers the request, and has it in its audit trail. */
+    /** Another node serves the request, and has it in its audit trail. */
     passedOn: boolean;
     /** The request's span, if it is traced. */
     span: string | undefined;
@@ -216,7 +216,7 @@ export interface AppEnv {
 export type AppContext = Context<AppEnv>;
 export type AppMiddleware = MiddlewareHandler<AppEnv>;
 
-/** `member`: another member has checked the caller, and passes the request on. */
+/** `member`: another member has checked the caller, and forwards the request. */
 export type Door = "tcp" | "unix" | "member";
 
 /** Describes the caller whom the other member has checked. */
@@ -225,11 +225,11 @@ export const CALLER_HEADER = "x-templatecenter-caller";
 /** Path below which E2B's API is served. */
 export const E2B_BASE = "/e2b";
 
-/** Carries the client's Host header to the node that answers. */
+/** Carries the client's Host header to the node that serves the request. */
 export const CLIENT_HOST_HEADER = "x-templatecenter-client-host";
 
 /** `unix` if the request came through the unix socket. */
-export const doorOf = (c: AppContext): Door => c.env?.door ?? "tcp";
+export const doorOf = (c: AppContext): Door => c.env?.listener ?? "tcp";
 
 /** Address of the caller, or `unix` for the unix socket. */
 export const fromOf = (c: AppContext): string =>
@@ -254,7 +254,7 @@ export interface EventStreams {
   readonly closing: AbortSignal;
   size(): number;
   /**
-   * Answers with a stream. `start` sends the current state and subscribes; it returns a function
+   * Responds with a stream. `start` sends the current state and subscribes; it returns a function
    * that unsubscribes.
    * @throws AppError too_many_requests above LIMITS.eventStreams, daemon_draining
    */

@@ -79,7 +79,7 @@ const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text
 
 type Issue = ZodError["issues"][number];
 
-/** Lists the fields that an object may have at that place in a request. */
+/** Lists the fields that an object may have at that path in a request. */
 function fieldsAt(schema: ZodType | undefined, [next, ...rest]: readonly PropertyKey[]): string[] {
   if (schema instanceof z.ZodObject) {
     const shape = schema.shape as Record<string, ZodType>;

@@ -14,7 +14,7 @@ export interface AnswerSpec {
   /** Schema of the JSON body. Absent if there is no body, or if `contentType` is given. */
   readonly schema?: ZodType;
   readonly contentType?: string;
-  /** Other media types of the same answer. */
+  /** Other media types of the same response. */
   readonly orTypes?: readonly string[];
   /** Response headers with their descriptions. */
   readonly headers?: Readonly<Record<string, string>>;
@@ -39,7 +39,7 @@ export interface Route {
   register(app: Hono<AppEnv>, deps: RouteDeps): void;
 }
 
-/** Refuses all query parameters. */
+/** Rejects all query parameters. */
 export const noQuery = z.strictObject({});
 
 type Handle<Q extends ZodType, B extends ZodType> = (

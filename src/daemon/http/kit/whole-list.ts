@@ -1,6 +1,6 @@
 /**
- * Answers with a whole list, for clients that know no pages. It is read and sent page by page,
- * so that other requests get their turn and a large answer is never in memory at once.
+ * Responds with a whole list, for clients that know no pages. It is read and sent page by page, so
+ * that other requests get their turn and a large response is never in memory at once.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
@@ -14,7 +14,7 @@ import { json } from "./response.ts";
 
 const VIEWS_PER_TURN = 25;
 
-/** Reads each page when it is asked for. */
+/** Reads each page on demand. */
 export function* pagesOf<T>(
   read: (request: PageRequest) => Page<T>,
 ): Generator<readonly T[], void> {

@@ -1,7 +1,7 @@
 /**
- * Logs one line per request: changes at level info, reads at debug, and 5xx answers at the error's
- * own level with its causes. The query string is left out, because it may contain an artifact's
- * token.
+ * Logs one line per request: changes at level info, reads at debug, and 5xx responses at the
+ * error's own level with its causes. The query string is left out, because it may contain an
+ * artifact's token.
  */
 import type { Clock, Log } from "../../../domain/index.ts";
 import { failureText, toAppError } from "../kit/response.ts";
@@ -10,7 +10,7 @@ import { routeOf } from "./metrics.ts";
 
 const isRead = (method: string): boolean => ["GET", "HEAD", "OPTIONS"].includes(method);
 
-/** Logs the details that a 5xx answer hides. */
+/** Logs the details that a 5xx response hides. */
 export function logFailure(log: Log, error: unknown, fields: Record<string, unknown>): void {
   const known = toAppError(error);
   if (known.row.status < 500) return;

@@ -1,6 +1,7 @@
 /**
- * Writes an audit row for every requested change, for every look into a sandbox, and for every
- * refusal. Refusals that repeat within a minute share a row, so that nobody can fill the disk.
+ * Writes an audit row for every requested change, for every access to the inside of a sandbox, and
+ * for every rejected caller. Rejections that repeat within a minute share a row, so that nobody can
+ * fill the disk.
  */
 import { reaches, type Clock, type Log } from "../../../domain/index.ts";
 import { failureText, toAppError } from "../kit/response.ts";
@@ -15,10 +16,10 @@ import { isChange, routePolicy } from "../kit/route-table.ts";
 import { routeOf } from "./metrics.ts";
 
 const REPEATS_MS = 60_000;
-/** Kinds of refusals that have a row of their own each minute. All others share one. */
+/** Kinds of rejections that have a row of their own each minute. All others share one. */
 const COMPARED = 1_000;
 
-/** Id or name in the path. A refused request has no parameters, because no handler has seen it. */
+/** Id or name in the path. A rejected request has no parameters, because no handler has seen it. */
 function namedIn(c: AppContext): string | undefined {
   const at = routeOf(c)
     .split("/")
@@ -71,11 +72,11 @@ export function audit(port: AuditPort, log: Log, clock: Clock): AppMiddleware {
     try {
       await port.append(row);
     } catch (error) {
-      // The change has been made. Answering with an error would be worse than a missing row.
+      // The change has been made. An error response would be worse than a missing row.
       log.error("an audit row could not be written", { ...row, error: failureText(error) });
     }
   };
-  /** Refusals of the last minute, with the number of their repetitions. */
+  /** Rejections of the last minute, with the number of their repetitions. */
   const refused = new Map<string, number>();
   const isRepeated = (row: AuditRow): boolean => {
     const kind = JSON.stringify([row.actor, row.action, row.result, row.details.from]);

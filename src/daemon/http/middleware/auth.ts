@@ -1,6 +1,7 @@
 /**
  * Identifies the caller and decides whether its role is enough for the route. The unix socket is
- * protected by its file mode, and another member has checked the callers that it passes on.
+ * protected by its file mode, and another member has checked the callers whose requests it
+ * forwards.
  */
 import { timingSafeEqual } from "node:crypto";
 import { AppError, assertMayWorkIn, reaches, type Caller } from "../../../domain/index.ts";
@@ -53,7 +54,7 @@ export const authenticate =
   async (c, next) => {
     c.set("actor", "anonymous");
     c.set("from", fromOf(c));
-    if (c.env?.refusal !== undefined) throw c.env.refusal;
+    if (c.env?.authError !== undefined) throw c.env.authError;
     const passed = doorOf(c) === "member" ? passedCaller(c) : undefined;
     if (passed !== undefined) {
       c.set("from", passed.from);

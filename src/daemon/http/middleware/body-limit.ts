@@ -1,5 +1,5 @@
 /**
- * Refuses bodies over LIMITS.requestBodyBytes before any handler reads them. Uploads have no such
+ * Rejects bodies over LIMITS.requestBodyBytes before any handler reads them. Uploads have no such
  * limit.
  */
 import { boundBody } from "../kit/body.ts";

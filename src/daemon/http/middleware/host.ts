@@ -1,6 +1,6 @@
 /**
  * Prevents DNS rebinding. A web page under another name that resolves to this host sends that name
- * in the Host header, and is refused. IP literals, localhost and configured names are allowed.
+ * in the Host header, and is rejected. IP literals, localhost and configured names are allowed.
  * Browsers can't reach the unix socket.
  */
 import { isIP } from "node:net";

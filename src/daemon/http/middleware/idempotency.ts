@@ -1,7 +1,7 @@
 /**
  * Implements `Idempotency-Key` for changes. The same key with the same request returns the first
- * answer. With another request, or while the first one is still running, it is refused. A failed
- * request has changed nothing, so its key may be used again.
+ * response. With another request, or while the first one is still running, the key is rejected. A
+ * failed request has changed nothing, so its key may be used again.
  */
 import { createHash } from "node:crypto";
 import { AppError, sortKeys } from "../../../domain/index.ts";
@@ -41,7 +41,7 @@ const isAnswer = (value: unknown): value is StoredAnswer =>
   typeof value === "object" && value !== null && "status" in value && "body" in value;
 
 function replay(value: unknown): Response {
-  if (!isAnswer(value)) throw new AppError("catalog_corrupt", "a stored answer cannot be read");
+  if (!isAnswer(value)) throw new AppError("catalog_corrupt", "a stored response cannot be read");
   const headers = { ...value.headers, "idempotency-replayed": "true" };
   return new Response(value.status === 204 ? null : value.body, { status: value.status, headers });
 }

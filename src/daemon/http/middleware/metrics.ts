@@ -21,7 +21,7 @@ export function createHttpMetrics(registry: Registry, streams: () => number): Ht
     () =>
       new Counter({
         name: "templatecenter_http_requests_total",
-        help: "HTTP requests answered, by route pattern.",
+        help: "HTTP requests served, by route pattern.",
         labelNames: ["route", "method", "status"],
         registers,
       }),

@@ -1,5 +1,5 @@
 /**
- * Prevents cross-site requests: refuses changes that a browser reports as coming from another site.
+ * Prevents cross-site requests: rejects changes that a browser reports as coming from another site.
  * Other programs send neither header.
  */
 import { AppError } from "../../../domain/index.ts";

@@ -1,4 +1,4 @@
-/** Counts the requests that wait, and those that were refused because too many did. */
+/** Counts the requests that wait, and those that were rejected because too many were waiting. */
 import { Counter, Gauge, type Registry } from "prom-client";
 
 export interface OverloadMetrics {
@@ -19,7 +19,7 @@ export function createOverloadMetrics(registry: Registry): OverloadMetrics {
     labelNames: ["door", "kind"],
     registers: [registry],
   });
-  // A rate misses the first refusals of a series that did not exist before them.
+  // A rate misses the first rejections of a series that did not exist before them.
   for (const door of ["tcp", "unix", "member"]) {
     for (const kind of ["read", "change", "sandbox", "metrics"]) shed.inc({ door, kind }, 0);
   }

@@ -1,7 +1,7 @@
 /**
- * Implements `Prefer: wait=N` (RFC 7240) for requests that create a job: the answer waits until the
- * job has ended, at most N seconds. It runs outside of the Idempotency-Key middleware, so that a
- * second request with the same key waits too, instead of being refused.
+ * Implements `Prefer: wait=N` (RFC 7240) for requests that create a job: the response waits until
+ * the job has ended, at most N seconds. It runs outside of the Idempotency-Key middleware, so that
+ * a second request with the same key waits too, instead of being rejected.
  */
 import { isActiveJob, type Clock, type Queries } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
@@ -56,6 +56,6 @@ export const preferWait =
     const signals = [streams.closing, c.req.raw.signal];
     await jobEnded(queries, clock, jobId, { seconds, signals });
     const job = queries.job(jobId);
-    // Hono copies the other headers of the first answer to this one.
+    // Hono copies the other headers of the first response to this one.
     c.res = json(job, isActiveJob(job) ? 202 : 200, { "preference-applied": `wait=${seconds}` });
   };

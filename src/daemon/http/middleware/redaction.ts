@@ -1,6 +1,6 @@
 /**
- * Decides who sees the values of environment variables and annotations, and hides them from the
- * others in every answer, stream and page.
+ * Decides who sees the values of environment variables and annotations, and redacts them for all
+ * others in every response, stream and page.
  */
 import {
   AppError,
@@ -22,7 +22,7 @@ export const maySeeValues = (caller: Caller, auth: AuthConfig): boolean => mayCh
 
 export type QueriesFor = (caller: Caller) => Queries;
 
-/** Returns the queries as the caller may see their answers. */
+/** Returns the queries as the caller may see their results. */
 export function createQueriesFor(queries: Queries, auth: AuthConfig): QueriesFor {
   const hidden = withoutValues(queries);
   return (caller) => (maySeeValues(caller, auth) ? queries : hidden);
@@ -35,7 +35,7 @@ const hideOf =
   (value, templateId = "") =>
     hideValues(value, (id) => queries.givenValues(id), templateId);
 
-/** Wraps every query, so that a new one hides values as well. */
+/** Wraps every query, so that a new query redacts values as well. */
 function withoutValues(queries: Queries): Queries {
   const hide = hideOf(queries);
   const templateOfJob = (id: string): string => {
@@ -91,7 +91,7 @@ export function withoutValuesIn(queries: Queries, error: unknown, templateId = "
   return new AppError(error.code, message, { meta: hide(error.meta, templateId), cause: error });
 }
 
-/** Hides the template's values. What the caller has sent itself stays, so that it can be used. */
+/** Redacts the template's values. What the caller has sent itself stays, so that it can be used. */
 export const hideResolved = (
   queries: Queries,
   result: ResolveResult,

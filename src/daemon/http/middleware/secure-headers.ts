@@ -1,5 +1,5 @@
 /**
- * Adds the common headers to every answer. Headers that a handler has set, such as the page's
+ * Adds the common headers to every response. Headers that a handler has set, such as the page's
  * policy, stay.
  */
 import { API_HEADERS } from "../kit/response.ts";

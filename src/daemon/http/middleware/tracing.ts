@@ -20,7 +20,7 @@ export const traceRequests =
     await tracer.within(context, next);
     const route = routeOf(c);
     const outgoing = c.env?.outgoing;
-    // The answer of another node has gone past the router.
+    // A forwarded response has bypassed the router.
     const status = outgoing?.headersSent === true ? outgoing.statusCode : c.res.status;
     const failure = c.get("failure");
     const code = failure === undefined ? undefined : spanErrorOf(failure);
@@ -40,7 +40,7 @@ export const traceRequests =
     });
   };
 
-/** Reports answers of this node's sandboxes to requests for their processes and files. */
+/** Reports responses of this node's sandboxes to requests for their processes and files. */
 export const noteAnswers =
   (awaitAnswer: AwaitAnswer): AppMiddleware =>
   async (c, next) => {

@@ -9,7 +9,7 @@ interface LogSocketDeps {
   readonly socket: WebSocket;
 }
 
-/** Resolves when the log has ended, or its reader has left. */
+/** Resolves when the log has ended, or its reader has disconnected. */
 export async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<void> {
   const left = new AbortController();
   socket.once("close", () => left.abort());

@@ -26,7 +26,7 @@ export interface SandboxCall extends Visitor {
 }
 
 export interface SandboxApi {
-  /** @throws AppError peer_unreachable when the sandbox's node gives no answer */
+  /** @throws AppError peer_unreachable when the sandbox's node does not respond */
   send(idOrName: string, call: SandboxCall): Promise<Response>;
 }
 
@@ -59,7 +59,7 @@ export function createSandboxApi({ queries, relay, fetch }: SandboxApiDeps): San
         ...(body === undefined ? {} : { body, duplex: "half" }),
         ...(signal === undefined ? {} : { signal }),
       });
-      return fetch(asked, { door: "member" });
+      return fetch(asked, { listener: "member" });
     },
   };
 }
@@ -69,7 +69,7 @@ const toNodeBody = (body: SandboxCall["body"]) =>
     ? Readable.fromWeb(body as Parameters<typeof Readable.fromWeb>[0])
     : body;
 
-/** Statuses whose answers have no body. */
+/** Statuses whose responses have no body. */
 const BODILESS = new Set([204, 304]);
 
 function responseOf(answer: IncomingMessage): Response {

@@ -32,7 +32,7 @@ const TICKET_MS = 30_000;
 const PING_MS = 20_000;
 /** A pasted text comes as one message. */
 const MESSAGE_BYTES = 4 * 1024 * 1024;
-/** Tells the page to come again, and keeps its shells. */
+/** Tells the page to reconnect, and keeps its shells. */
 const SERVICE_RESTART = 1_012;
 
 /** Ends connections whose client has silently gone. */

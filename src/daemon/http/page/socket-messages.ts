@@ -10,7 +10,7 @@ export const sendMessage = (socket: WebSocket, message: object): void => {
   if (socket.readyState === socket.OPEN) socket.send(JSON.stringify(message));
 };
 
-/** The reason why the API has refused a request, for people. */
+/** Reads the code and the message of an error response of the API. */
 export async function refusalIn(answer: Response): Promise<{ code: string; detail: string }> {
   try {
     const { code, detail } = (await answer.json()) as { code?: unknown; detail?: unknown };

@@ -57,7 +57,7 @@ export class TerminalSocket {
   #input: WritableStreamDefaultWriter<Uint8Array> | undefined;
   #output: Reader | undefined;
   #end: { cancel(): void } | undefined;
-  /** The shell has ended, or another socket has it. */
+  /** The shell has exited, or another socket has it. */
   #isOver = false;
 
   constructor(deps: TerminalDeps) {
@@ -132,7 +132,7 @@ export class TerminalSocket {
       const sent = this.#send({ method: "POST", path, body: readable, contentType });
       sent.then((answer) => answer.body?.cancel()).catch(() => undefined);
     }
-    // A program that does not read stops its typist, and nobody else.
+    // A program that does not read blocks only its own user's input.
     socket.pause();
     await this.#input.write(bytes).catch(() => undefined);
     socket.resume();

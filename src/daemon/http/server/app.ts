@@ -1,6 +1,6 @@
 /**
  * Assembles the HTTP application: a fast path for resolve, the middleware, the routes, the status
- * page, and answers for unknown paths.
+ * page, and responses for unknown paths.
  */
 import { Hono, type Next } from "hono";
 import { AppError } from "../../../domain/index.ts";
@@ -51,7 +51,7 @@ export interface HttpApp {
   fetch(request: Request, bindings?: Bindings): Response | Promise<Response>;
   /** Open event streams. `listen` ends them when it closes. */
   readonly streams: EventStreams;
-  /** Decides when the listeners pass a request on. */
+  /** Decides when the listeners hand a request to the application. */
   readonly gate: Gate;
   readonly findPolicy: FindPolicy;
 }
@@ -109,11 +109,11 @@ export function createApp(given: AppDeps): HttpApp {
     findPolicy: createFindPolicy(app),
     fetch(request, bindings) {
       if (!isResolve(request)) return app.fetch(request, bindings);
-      const refusal = refusalOf(deps, identify, request, bindings);
-      // The middleware answers refusals, and writes them to log and audit trail.
-      return refusal === undefined
+      const authError = refusalOf(deps, identify, request, bindings);
+      // The middleware sends the error response, and writes it to log and audit trail.
+      return authError === undefined
         ? resolve(request, bindings)
-        : app.fetch(request, { ...bindings, refusal });
+        : app.fetch(request, { ...bindings, authError });
     },
   };
 }
@@ -130,7 +130,7 @@ function mountPage(app: Hono<AppEnv>, ui: AppDeps["ui"]): void {
   if (ui !== undefined) app.route("/ui", ui);
 }
 
-/** Answers 405 with Allow if the path exists for other methods, otherwise 404. */
+/** Responds with 405 with Allow if the path exists for other methods, otherwise 404. */
 function unmatched(app: Hono<AppEnv>) {
   let table: { pattern: RegExp; method: string }[] | undefined;
   const build = () =>

@@ -1,4 +1,4 @@
-/** Serves requests that other members pass on, each on a connection of its own. */
+/** Serves requests that other members forward, each on a connection of its own. */
 import type { Duplex } from "node:stream";
 import { createDoor, type ListenerDeps } from "./server.ts";
 

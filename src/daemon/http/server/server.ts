@@ -163,8 +163,8 @@ function withUpgrades(server: Server, { gateway, sockets }: ListenerDeps, door: 
 }
 
 function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): RequestListener {
-  const listener = getRequestListener(
-    (request, env) => app.fetch(request, Object.assign(env, { door }) as Bindings),
+  const handle = getRequestListener(
+    (request, env) => app.fetch(request, Object.assign(env, { listener: door }) as Bindings),
     {
       // Only malformed requests get here, with an invalid target or Host.
       errorHandler: (error) =>
@@ -189,7 +189,7 @@ function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): Req
       if (door !== "member" && request.method !== "GET" && request.method !== "HEAD") {
         boundBodyTime(request, response, policy, clock);
       }
-      return listener(request, response);
+      return handle(request, response);
     };
     app.gate.enter({ request, response, path, isForPort, policy }, door, serve);
   };
@@ -220,7 +220,7 @@ async function startSocket(server: Server, path: string, clock: Clock): Promise<
 
 /**
  * Removes the socket file of a dead daemon.
- * @throws AppError config_invalid when somebody answers on it, or when it is not a socket
+ * @throws AppError config_invalid when a process listens on it, or when it is not a socket
  */
 async function removeStale(path: string, clock: Clock): Promise<void> {
   const found = await lstat(path).catch(() => undefined);
@@ -235,7 +235,7 @@ async function removeStale(path: string, clock: Clock): Promise<void> {
 function answers(path: string, clock: Clock): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ path });
-    // Without an answer in time, the daemon is hanging, not gone.
+    // If the connection is neither accepted nor refused in time, the daemon is hanging, not gone.
     const timer = clock.after(PROBE_MS, () => settle(true));
     const settle = (alive: boolean): void => {
       timer.cancel();
@@ -257,7 +257,7 @@ async function closeAll(
   );
   app.streams.closeAll();
   let open = true;
-  // Connections become idle one by one as their last answers are sent.
+  // Connections become idle one by one as their last responses are sent.
   const closeIdle = (): void => {
     for (const server of servers) server.closeIdleConnections();
     if (open) clock.after(IDLE_LOOK_MS, closeIdle);

@@ -16,7 +16,7 @@ export interface TlsDoor {
   readonly server: Server;
   /** New connections use it. */
   renew(certificate: Certificate): void;
-  /** Closes HTTP/2 connections as soon as their requests are answered. */
+  /** Closes HTTP/2 connections as soon as their requests have been served. */
   closeSessions(): void;
   destroySessions(): void;
 }

@@ -100,8 +100,8 @@ function tokenOf(deps: RouteDeps, c: AppContext, id: string, query: string | und
 }
 
 /**
- * An error in the middle of a stream can no longer be answered, so the connection is closed
- * instead.
+ * An error in the middle of a stream can no longer get an error response, so the connection is
+ * closed instead.
  */
 function bodyStream(
   body: AsyncIterable<Uint8Array>,

@@ -7,7 +7,7 @@ import { AuditTrailPage, AuditTrailReport } from "./schemas.ts";
 
 const tag = "audit";
 const text = z.string().min(1).max(256).optional();
-const node = text.describe("only this node's rows; self: the node that answers");
+const node = text.describe("only this node's rows; self: the node that receives the request");
 const position = z.string().min(1).max(16_384).optional();
 const time = z.string().min(1).max(64).optional();
 
@@ -18,7 +18,8 @@ const search = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "Who did what, from where and at which node: all changes, refusals and sign-ins",
+    summary:
+      "Who did what, from where and at which node: all changes, rejected requests and sign-ins",
     tag,
     query: z.strictObject({
       since: time.describe("an age such as 2h or 7d, or a date"),
@@ -30,7 +31,7 @@ const search = route(
       node,
       limit: count(1, LIMITS.auditPage).optional(),
       next_token: position,
-      after: position.describe("read_to of an earlier answer: gives what has come since"),
+      after: position.describe("read_to of an earlier response: returns the rows written since"),
     }),
     answers: { 200: { description: "the rows", schema: AuditTrailPage } },
   },

@@ -63,7 +63,7 @@ const restore = route(
       202: {
         description: "records and files are restored, and the replicas are being made",
         schema: RestoredView,
-        headers: { Location: "/v1/restore, which tells the progress" },
+        headers: { Location: "/v1/restore, which reports the progress" },
       },
     },
   },

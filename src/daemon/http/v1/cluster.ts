@@ -15,7 +15,7 @@ import {
 import { callContext } from "./templates.ts";
 
 const tag = "cluster";
-/** Without this flag a request is refused if it would lose data that nobody can make again. */
+/** Without this flag a request is rejected if it would lose data that nobody can make again. */
 const acceptDataLoss = flag
   .optional()
   .describe(
@@ -118,7 +118,7 @@ const connect = route(
       "of the other members",
     tag,
     body: Connect,
-    answers: { 200: { description: "the member that answered", schema: ConnectedMember } },
+    answers: { 200: { description: "the member that responded", schema: ConnectedMember } },
   },
   async ({ commands }, c, { body }) => json(await commands.connectMember(body, callContext(c))),
 );

@@ -11,7 +11,7 @@ const tag = "operations";
 const verbose = z
   .union([flag, z.literal("")])
   .openapi({ type: "boolean" })
-  .describe("also lists the checks; a bare `?verbose` answers with text");
+  .describe("also lists the checks; a bare `?verbose` responds with text");
 const query = z.strictObject({ verbose: verbose.optional() });
 const checks = z.array(z.object({ name: z.string(), ok: z.boolean(), detail: z.string() }));
 const Health = z.object({ status: z.enum(["ok", "unavailable"]), checks: checks.optional() });

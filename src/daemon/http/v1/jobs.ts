@@ -130,7 +130,7 @@ const logPage = z.object({
     .describe("how far each node's lines were read; pass it as `after` to continue"),
   unanswered: z
     .array(z.object({ node_id: z.string(), reason: z.string() }))
-    .describe("nodes that may have more lines but did not answer"),
+    .describe("nodes that may have more lines but did not respond"),
 });
 
 const log = route(

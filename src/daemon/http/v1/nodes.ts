@@ -28,7 +28,7 @@ const self = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The node that answers",
+    summary: "The node that receives the request",
     tag,
     answers: { 200: { description: "this node", schema: Node } },
   },

@@ -30,8 +30,8 @@ function answerOf(spec: AnswerSpec) {
 function requestHeaders(spec: RouteSpec): z.ZodObject {
   const changes = spec.method !== "get" && spec.role !== "read";
   const common: Record<string, string> = {
-    "X-Request-Id": "returned in the answer, and written to logs and audit rows",
-    ...(changes ? { "Idempotency-Key": "the same key gets the same answer for 24 hours" } : {}),
+    "X-Request-Id": "returned in the response, and written to logs and audit rows",
+    ...(changes ? { "Idempotency-Key": "the same key gets the same response for 24 hours" } : {}),
   };
   const all = Object.entries({ ...common, ...spec.headers });
   return z.object(

@@ -112,7 +112,7 @@ const start = route(
     answers: streamed,
   },
   async (deps, c, { body }) => {
-    // Only the program: its words may be secrets.
+    // Only the program: its arguments may be secrets.
     c.set("object", body.command[0] ?? "");
     return lines(deps, await guestsOf(deps, c).start(param(c), body));
   },
@@ -196,7 +196,7 @@ const change = route(
 
 const path = z.string().startsWith("/", "must be an absolute path").max(4_096);
 
-/** After the head of the answer, an error can only be shown by closing the connection. */
+/** After the head of the response, an error can only be shown by closing the connection. */
 const stream = (c: AppContext, parts: AsyncGenerator<Uint8Array, void>) =>
   new ReadableStream<Uint8Array>(
     {
@@ -229,7 +229,9 @@ const read = route(
     tag,
     query: z.strictObject({
       path,
-      archive: flag.optional().describe("gives a tar archive, whose names begin with the last one"),
+      archive: flag
+        .optional()
+        .describe("gives a tar archive, whose names begin with the path's last part"),
     }),
     answers: {
       200: { description: "the bytes, or the archive", contentType: BYTES, orTypes: [TAR] },
@@ -364,11 +366,11 @@ const log = route(
   },
 );
 
-/** Parts that may wait for a reader. A slower one misses some. */
+/** Chunks that may wait for a reader. A slower reader misses some. */
 const MAX_WAITING = 1_000;
 const LOOK_MS = 1_000;
 
-/** Ends when the sandbox does, or when the reader leaves. */
+/** Ends when the sandbox does, or when the reader disconnects. */
 async function followLog(
   { clock, queries, streams }: RouteDeps,
   guests: NonNullable<RouteDeps["guests"]>,

@@ -1,5 +1,5 @@
 /**
- * Answers resolve requests, which precede every sandbox start, as fast as possible: it bypasses the
+ * Serves resolve requests, which precede every sandbox start, as fast as possible: it bypasses the
  * middleware chain, makes the same checks with plain calls, and writes the headers once.
  */
 import { AppError } from "../../../domain/index.ts";
@@ -41,7 +41,7 @@ const spec: Route["spec"] = {
 };
 
 /**
- * Only programs read this answer, so it needs no headers for browsers except those for caches and
+ * Only programs read this response, so it needs no headers for browsers except those for caches and
  * content sniffing.
  */
 const HEADERS: Readonly<Record<string, string>> = {
@@ -64,12 +64,12 @@ const headerOf = (request: Request, bindings: Bindings | undefined, name: string
   return typeof value === "string" ? value : undefined;
 };
 
-/** Number of cached answers. The other limit is the longest request whose answer is cached. */
+/** Number of cached responses. The other limit is the longest request whose response is cached. */
 const KEPT_ANSWERS = 1_024;
 const KEPT_REQUEST_CHARACTERS = 4_096;
 
 /**
- * Caches answers until a template, replica or node changes. The answer depends only on the
+ * Caches responses until a template, replica or node changes. The response depends only on the
  * request's text and the state, and a fleet sends the same requests over and over.
  */
 function createAnswers(deps: RouteDeps): (text: string, mayKnow: boolean) => string {
@@ -109,7 +109,7 @@ export function refusalOf(
   request: Request,
   bindings: Bindings | undefined,
 ): Error | undefined {
-  const door = bindings?.door ?? "tcp";
+  const door = bindings?.listener ?? "tcp";
   if (door !== "tcp" || auth.issued?.isRequired() !== true) return undefined;
   const from = bindings?.incoming?.socket.remoteAddress ?? "";
   try {
@@ -122,7 +122,7 @@ export function refusalOf(
   }
 }
 
-/** Answers requests that match `isResolve`, without the middleware chain. */
+/** Serves requests that match `isResolve`, without the middleware chain. */
 export function createResolve(
   deps: RouteDeps,
   parts: { checkHost: HostCheck; identify: Identify; metrics: HttpMetrics },
@@ -139,7 +139,7 @@ export function createResolve(
     const started = clock.monotonic();
     const header = (name: string) => headerOf(request, bindings, name);
     const requestId = requestIdOf(header("x-request-id"), random);
-    const door = bindings?.door ?? "tcp";
+    const door = bindings?.listener ?? "tcp";
     let answer: Response;
     try {
       parts.checkHost(door, header("host"));
@@ -169,8 +169,8 @@ export function isResolve(request: Request): boolean {
   return url.startsWith(RESOLVE_PATH, at) && (url.length === end || url[end] === "?");
 }
 
-/** Only refused requests get here, and the middleware answers them before. */
+/** Only rejected requests reach the router, and the middleware responds before this handler. */
 export const resolveRoute: Route = {
   spec,
-  register: (app) => addRoute(app, spec, (c) => problem(c.env.refusal, c.get("requestId"))),
+  register: (app) => addRoute(app, spec, (c) => problem(c.env.authError, c.get("requestId"))),
 };

@@ -16,7 +16,7 @@ const refList = pageOf(RuntimeRefView).extend({
   count: z.number().int().describe("number of all refs"),
   unanswered: z
     .array(z.object({ node_id: z.string(), reason: z.string() }))
-    .describe("nodes that did not answer; their refs count as in use"),
+    .describe("nodes that did not respond; their refs count as in use"),
 });
 
 const listOfSnapshot = route(
@@ -105,7 +105,8 @@ const observe = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Report the sandboxes that another runtime has on this node, or why it can't tell",
+    summary:
+      "Report the sandboxes that another runtime has on this node, or why it can't list them",
     tag,
     body: ObservedRefsBody,
     answers: {

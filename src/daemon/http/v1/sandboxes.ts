@@ -58,7 +58,9 @@ const unanswered = z.array(z.object({ node_id: z.string(), reason: z.string() })
 const word = z.string().min(1).max(256);
 const listQuery = z.strictObject({
   all: ended,
-  cluster: flag.optional().describe("those of all nodes; `unanswered` names nodes that are silent"),
+  cluster: flag
+    .optional()
+    .describe("those of all nodes; `unanswered` names nodes that did not respond"),
   status: z
     .string()
     .transform((text) => text.toUpperCase().split(","))

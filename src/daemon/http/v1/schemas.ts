@@ -193,7 +193,7 @@ export const pageOf = (item: z.ZodType) =>
 
 export const listOf = (item: z.ZodType) => z.object({ items: z.array(item) });
 
-/** A status to filter by, in any case. The query refuses others than these. */
+/** A status to filter by, in any case. The query rejects any other. */
 export const statusQuery = (known: readonly string[]) =>
   z
     .string()

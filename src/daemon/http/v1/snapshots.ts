@@ -17,7 +17,7 @@ import { callContext } from "./templates.ts";
 
 const tag = "snapshots";
 
-/** The request stops waiting when its caller leaves. The operation continues. */
+/** The request stops waiting when its caller disconnects. The operation continues. */
 const waiting = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
 
 const create = route(
@@ -28,7 +28,7 @@ const create = route(
     // The service finds the node of the sandbox.
     target: "local",
     ownership: "none",
-    summary: "Snapshot a running sandbox. Answers when the snapshot is READY",
+    summary: "Snapshot a running sandbox. Responds when the snapshot is READY",
     tag,
     body: CreateSnapshot,
     answers: {
@@ -129,7 +129,7 @@ const deliver = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Deliver a snapshot to other nodes. Answers when they can start a sandbox from it",
+    summary: "Deliver a snapshot to other nodes. Responds when they can start a sandbox from it",
     tag,
     body: DeliverSnapshot,
     answers: { 200: { description: "the nodes have the snapshot", schema: SnapshotOperationView } },
@@ -145,7 +145,7 @@ const remove = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Delete an unused snapshot. Answers when it is deleted",
+    summary: "Delete an unused snapshot. Responds when it is deleted",
     tag,
     query: z.strictObject({ request_id: z.string().trim().min(1).max(256).optional() }),
     answers: { 200: { description: "the snapshot was deleted", schema: SnapshotOperationView } },

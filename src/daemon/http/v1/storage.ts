@@ -11,12 +11,12 @@ const list = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The storage of every node. Nodes with an old or unknown state are asked first",
+    summary: "The storage of every node. Nodes with an old or unknown state are queried first",
     tag: "storage",
-    query: z.strictObject({ refresh: flag.optional().describe("ask all nodes") }),
+    query: z.strictObject({ refresh: flag.optional().describe("query all nodes") }),
     answers: {
       200: {
-        description: "one entry per node; `error` if the node could not be asked",
+        description: "one entry per node; `error` if the node did not respond",
         schema: StorageStates,
       },
     },

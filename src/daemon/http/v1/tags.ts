@@ -38,7 +38,7 @@ const info = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "A tag's template, and its former ones",
+    summary: "A tag's template, and its previous ones",
     tag,
     answers: one("the tag"),
   },

@@ -25,7 +25,7 @@ const tag = "templates";
 
 /**
  * Describes the caller to commands. Has no signal, because commands continue when the caller
- * leaves.
+ * disconnects.
  */
 export const callContext = (c: AppContext) => ({
   requestId: c.get("requestId"),
@@ -40,11 +40,11 @@ const fromImage = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Create a template from an OCI image. Answers with the job",
+    summary: "Create a template from an OCI image. Responds with the job",
     tag,
     body: CreateFromImage,
     headers: {
-      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+      Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
     answers: {
       202: {
@@ -68,11 +68,11 @@ const build = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Create a template from an image or template and steps. Answers with the job",
+    summary: "Create a template from an image or template and steps. Responds with the job",
     tag,
     body: BuildTemplate,
     headers: {
-      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+      Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
     answers: {
       202: {
@@ -108,7 +108,7 @@ const create = route(
     },
   },
   async ({ commands }, c, { body }) => {
-    // The request stops waiting when its caller leaves. The job continues.
+    // The request stops waiting when its caller disconnects. The job continues.
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const one = await commands.createTemplate(body, context);
     return json(one, 201, { location: `/v1/templates/${one.template_id}` });
@@ -122,11 +122,11 @@ const commit = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Create a template from a running sandbox. Answers with the job",
+    summary: "Create a template from a running sandbox. Responds with the job",
     tag,
     body: CommitTemplate,
     headers: {
-      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+      Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
     answers: {
       202: {
@@ -154,7 +154,7 @@ const redo = route(
     tag,
     body: RedoTemplate,
     headers: {
-      Prefer: "wait=N delays the answer until the job has ended, at most N (900) seconds",
+      Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
     answers: {
       202: {

@@ -59,7 +59,7 @@ const get = route(
   async (deps, c) => {
     const hash = hashIn(c);
     const uploads = uploadsOf(deps);
-    // Other members ask for what is on this node.
+    // Other members query only this node's uploads.
     const isOwn = doorOf(c) === "member";
     const isThere = isOwn ? (await uploads.own(hash)) !== undefined : await uploads.has(hash);
     if (!isThere) throw notFound(hash);

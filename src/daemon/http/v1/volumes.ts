@@ -29,7 +29,7 @@ const list = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The volumes of all nodes, by name; `unanswered` names nodes that are silent",
+    summary: "The volumes of all nodes, by name; `unanswered` names nodes that did not respond",
     tag,
     answers: { 200: { description: "the volumes", schema: VolumeListed } },
   },

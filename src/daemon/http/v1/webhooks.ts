@@ -1,4 +1,4 @@
-/** Routes for webhooks, which tell other programs about templates, snapshots and sandboxes. */
+/** Routes for webhooks, which notify other programs about templates, snapshots and sandboxes. */
 import {
   AppError,
   changeWebhookSchema,
@@ -141,7 +141,7 @@ const retry = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "End the pauses of the events that wait for another attempt",
+    summary: "Retry the waiting events now, without their backoff",
     tag,
     answers: { 204: { description: "they are tried now" } },
   },

@@ -1,6 +1,6 @@
 /**
- * Refuses a request in the error form of its API. It bypasses the application, because a refusal
- * has to cost much less than an answer.
+ * Rejects a request in the error form of its API. It bypasses the application, because rejecting a
+ * request has to cost much less than serving it.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { AppError, OVERLOADED } from "../../../../domain/index.ts";

@@ -1,6 +1,6 @@
 /**
- * Sorts arriving requests into queues by listener and kind, so that a flood of one kind refuses no
- * other, and the unix socket stays usable when the port is flooded.
+ * Sorts arriving requests into queues by listener and kind, so that a flood of one kind gets no
+ * other kind rejected, and the unix socket stays usable when the port is flooded.
  */
 import { waitSeconds } from "../../middleware/prefer-wait.ts";
 import { single } from "../../gateway/target.ts";
@@ -29,7 +29,10 @@ const staysOpen = ({ request, response, policy }: RoutedArrival): boolean =>
   waitSeconds(single(request.headers["prefer"])) !== undefined;
 
 export interface Gate {
-  /** Calls `serve` now or later, or answers 429. Its promise settles at the end of the answer. */
+  /**
+   * Calls `serve` now or later, or responds with 429. Its promise settles at the end of the
+   * response.
+   */
   enter(arrival: RoutedArrival, door: Door, serve: () => Promise<unknown> | undefined): void;
   /** Notes a new connection. */
   accepted(): void;

@@ -1,6 +1,6 @@
 /**
- * Sends only a few refusals in each turn of the event loop. A client that is refused sends its next
- * request, so hundreds at once would make this turn long, and the next one as well.
+ * Sends only a few rejections in each turn of the event loop. A client that is rejected sends its
+ * next request, so hundreds at once would make this turn long, and the next one as well.
  */
 import { QUEUE_LIMITS } from "./queue.ts";
 
@@ -14,7 +14,7 @@ export function createPaced(): (refuse: () => void) => void {
     for (const refuse of some) refuse();
   };
   return (refuse) => {
-    // Each waiting refusal holds its request in memory.
+    // Each waiting rejection holds its request in memory.
     if (due.length >= QUEUE_LIMITS.waitingMost) refuse();
     else if (due.push(refuse) === 1) setImmediate(turn);
   };

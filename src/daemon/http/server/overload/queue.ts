@@ -2,12 +2,12 @@
  * Holds the requests of one kind until they may start, and decides when they are too many. That
  * takes a long queue and a long wait together: a slow host alone makes only the wait long, and a
  * burst alone only the queue. The wait is also predicted from the cost of recent requests: until
- * the first refusal a flood opens a connection for each request, and probes queue behind those.
+ * the first rejection a flood opens a connection for each request, and probes queue behind those.
  */
 import type { Clock } from "../../../../domain/index.ts";
 
 export const QUEUE_LIMITS = {
-  /** Requests that may wait for any time without a refusal. */
+  /** Requests that may wait for any time without being rejected. */
   waiting: 256,
   /** Longest wait in a longer queue, and thus the time that a recovery takes. */
   waitMs: 1_000,
@@ -15,7 +15,7 @@ export const QUEUE_LIMITS = {
   waitingMost: 8_192,
   /** Requests in progress. Writes that share a flush end in one turn, which has to stay short. */
   running: 64,
-  /** A request that takes longer waits for something else than this process, and makes room. */
+  /** A request that takes longer waits for something else than this process, and frees its slot. */
   runningMs: 250,
   /** Such slow requests in progress. */
   slow: 256,
@@ -44,7 +44,7 @@ export class RequestQueue {
   #isOverloaded = false;
   #isWatched = false;
 
-  /** @param onRoom is called when a waiting request may be able to start */
+  /** @param onCapacity is called when a waiting request may be able to start */
   constructor(clock: Clock, onRoom: () => void) {
     this.#clock = clock;
     this.#onRoom = onRoom;
@@ -121,7 +121,7 @@ export class RequestQueue {
     return isLate === true ? oldest?.[0] : undefined;
   }
 
-  /** Refuses late requests while the overload lasts, a part at a time to keep turns short. */
+  /** Rejects late requests while the overload lasts, a part at a time to keep turns short. */
   #watch(): void {
     if (this.#isWatched) return;
     this.#isWatched = true;

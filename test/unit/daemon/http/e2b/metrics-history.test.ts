@@ -1,4 +1,4 @@
-/** Points of a sandbox's use, which clients ask for while they are being taken. */
+/** Points of a sandbox's use, which clients request while they are being taken. */
 import { expect, it } from "vitest";
 import { MetricsHistory } from "../../../../../src/daemon/http/e2b/metrics-history.ts";
 import { AppError, type SandboxStats } from "../../../../../src/domain/index.ts";
@@ -19,7 +19,7 @@ it("measures once for requests at the same moment", async () => {
   expect([first, second]).toEqual([[{ at: "1" }], [{ at: "1" }]]);
 });
 
-it("forgets a sandbox that is gone, however that is told", async () => {
+it("forgets a sandbox that is gone, however that is reported", async () => {
   const gone = (): never => {
     throw new AppError("sandbox_not_found", "it is gone");
   };

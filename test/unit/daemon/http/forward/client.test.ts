@@ -36,7 +36,7 @@ async function startMember(listener: RequestListener) {
   };
 }
 
-test("a request names its caller, whatever its headers say, and closes its connection", async () => {
+test("a request names its caller, despite its headers, and closes its connection", async () => {
   const { send, closed } = await startMember((request, response) => {
     const caller = readPassedCaller(String(request.headers[CALLER_HEADER]));
     const { url, headers } = request;

@@ -90,7 +90,7 @@ describe("a form with a file", () => {
     ],
     ["of another type", FORM, "application/x-www-form-urlencoded"],
     ["with a field that is too long", Buffer.from(part('name="a"', "x".repeat(70_000))), TYPE],
-  ])("%s is refused, and its stream is closed", async (_what, bytes, type) => {
+  ])("%s is rejected, and its stream is closed", async (_what, bytes, type) => {
     const { stream, seen } = source(bytes, 100);
     await stream.next();
     await expect(openUpload(stream, type)).rejects.toMatchObject({ code: "invalid_request" });

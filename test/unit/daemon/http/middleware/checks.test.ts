@@ -23,7 +23,7 @@ describe("the Host header", () => {
     ["", ""],
   ])("%s names %s", (header, name) => expect(hostName(header)).toBe(name));
 
-  it("is refused when missing or foreign over TCP, and ignored on the socket", () => {
+  it("is rejected when missing or foreign over TCP, and ignored on the socket", () => {
     const check = createHostCheck(["Cp1.example:7330"]);
     expect(() => check("tcp", "cp1.example")).not.toThrow();
     expect(() => check("tcp", undefined)).toThrow(AppError);

@@ -155,7 +155,7 @@ describe.each<[string, unknown?]>([
 ])("%s", (path, body) => {
   const found = (text: string) => SECRETS.filter((secret) => text.includes(secret));
 
-  it("hides values without a token, and keeps their names", async () => {
+  it("redacts values without a token, and keeps their names", async () => {
     const [hidden, whole] = [
       await read(app, path, undefined, body),
       await read(open, path, undefined, body),

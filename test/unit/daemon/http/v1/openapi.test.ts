@@ -55,7 +55,7 @@ describe("openapi.json", () => {
     }
   });
 
-  it("describes each path parameter, each answer, and problems", () => {
+  it("describes each path parameter, each response, and problems", () => {
     for (const { path, operation } of operations) {
       const named = [...path.matchAll(/\{(\w+)\}/g)].map((match) => match[1]);
       const given = (operation.parameters ?? []).filter((one) => one.in === "path");

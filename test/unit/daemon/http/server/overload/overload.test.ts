@@ -55,7 +55,7 @@ describe("a node", () => {
     expect(seen.refused).toBe(refused);
   });
 
-  it("refuses none of 256 clients, however slow it is", async () => {
+  it("rejects none of 256 clients, however slow it is", async () => {
     const { scheduler, seen, send } = host(10_000);
     for (; seen.served < 1_000 && seen.refused === 0; await nextTurn()) {
       send(256 - scheduler.waiting);
@@ -73,7 +73,7 @@ describe("a node", () => {
     await drain();
   });
 
-  it("refuses at once what would wait behind more than a second of work", async () => {
+  it("rejects at once what would wait behind more than a second of work", async () => {
     const { scheduler, send, drain } = host(2);
     send(QUEUE_LIMITS.waiting);
     await drain();
@@ -82,7 +82,7 @@ describe("a node", () => {
     await drain();
   });
 
-  it("spreads refusals over turns, unless they would take too much memory", async () => {
+  it("spreads rejections over turns, unless they would take too much memory", async () => {
     const paced = createPaced();
     let sent = 0;
     for (let left = QUEUE_LIMITS.waitingMost + 1; left > 0; left--) paced(() => sent++);
@@ -127,7 +127,7 @@ describe("a command", () => {
   const error = new AppError("too_many_requests", "busy", { meta: { reason: OVERLOADED } });
   const refusal = { error, retryAfter: "3", waitedMs: 0 };
 
-  it("pauses as long as Retry-After says, warns once, and gives up after 30 s", async () => {
+  it("waits as long as Retry-After says, warns once, and gives up after 30 s", async () => {
     const clock = fakeClock();
     const lines: string[] = [];
     const wait = createPatience({ clock, err: (line) => lines.push(line) });
@@ -138,7 +138,7 @@ describe("a command", () => {
     expect(lines).toHaveLength(1);
   });
 
-  it("does not repeat a request that may have had an effect", async () => {
+  it("does not retry a request that may have had an effect", async () => {
     const wait = createPatience({ clock: fakeClock(), err: () => undefined });
     const other = new AppError("no_quorum");
     await expect(wait({ ...refusal, error: other }, undefined)).rejects.toBe(other);
