@@ -21,6 +21,7 @@ export * from "./base/nearest.ts";
 export * from "./image/local-image.ts";
 export * from "./cluster/reach.ts";
 export * from "./image/packages.ts";
+export * from "./guest/capabilities.ts";
 export * from "./guest/prompt.ts";
 export * from "./records/provenance-text.ts";
 export * from "./template/replica.ts";

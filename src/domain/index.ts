@@ -47,6 +47,7 @@ export * from "./cluster/quorum.ts";
 export * from "./cluster/reach.ts";
 export * from "./cluster/session.ts";
 export * from "./cluster/swarm.ts";
+export * from "./guest/capabilities.ts";
 export * from "./guest/compat.ts";
 export * from "./guest/container.ts";
 export * from "./guest/end-reason.ts";

@@ -55,6 +55,7 @@ describe("a daemon with an exec driver", () => {
     const detail = "reference 1.0: processes of this host";
     expect(await daemon.get("/v1/nodes/self")).toMatchObject({
       driver: "exec",
+      driver_capabilities: expect.arrayContaining(["runs_guests", "snapshot", "rollback"]),
       driver_detail: detail,
       guest_image_version: "reference-1",
       versions_extra: { reference: "1.0" },
@@ -87,6 +88,23 @@ describe("a daemon with an exec driver", () => {
     await waitFor("its files to go", async () => !(await daemon.names("templates")).includes(id));
     expect(await daemon.names("sandboxes")).toEqual([]);
     expect(await processesBelow(daemon.dataDir)).toEqual([]);
+  });
+
+  it("refuses a build from steps and a commit before it creates a job", async () => {
+    await start(templateId, "sb-refused");
+    const jobs = await daemon.items("/v1/jobs");
+    const stages = [{ template: templateId, steps: [{ type: "run", words: ["true"] }] }];
+    expect(await daemon.ask("POST", "/v1/templates/build", { stages })).toMatchObject({
+      status: 501,
+      body: { detail: expect.stringContaining("can run build steps that change files") },
+    });
+    const commit = { sandbox_id: "sb-refused" };
+    expect(await daemon.ask("POST", "/v1/templates/commit", commit)).toMatchObject({
+      status: 501,
+      body: { detail: expect.stringMatching(/driver exec of node \S+ cannot commit sandboxes/) },
+    });
+    expect(await daemon.items("/v1/jobs")).toHaveLength(jobs.length);
+    await daemon.ask("DELETE", "/v1/sandboxes/sb-refused");
   });
 
   it("finds its sandboxes again after a kill, including one during a rollback", async () => {

@@ -5,14 +5,15 @@
 import { fakeVolumeCommands, fakeVolumeQueries } from "./fake-volumes.ts";
 import {
   AppError,
-  selectSandboxes,
   getCompatMatrix,
   isActiveJob,
+  nodeCapabilities,
   previewUpgrade,
-  renderRequest,
   redoModeOf,
   redoTargets,
+  renderRequest,
   resumePhaseOf,
+  selectSandboxes,
   type ArtifactInfo,
   type ArtifactWhy,
   type BundleManifest,
@@ -31,13 +32,13 @@ import {
   type Queries,
   type RedoPreview,
   type RedoRequest,
+  type RefusedMessage,
   type ReplicaStatus,
   type ResnapshotView,
   type RetentionReport,
   type RuntimeRef,
   type SandboxInfo,
   type StorageList,
-  type RefusedMessage,
   type SwarmView,
   type TagRecord,
   type TemplateInfo,
@@ -368,7 +369,7 @@ export interface FakeService {
 
 const anOpenNode = {
   isolateGuests: false,
-  driver: { name: "qemu", enforcesNetwork: () => true },
+  driver: { name: "qemu", capabilities: nodeCapabilities({ driver: "qemu" }) },
 } as const;
 const aStored = {
   instance_type: "cubebox",

@@ -23,9 +23,10 @@ import { SnapshotsWorker } from "../../src/daemon/control/snapshots/snapshot-wor
 import {
   AppError,
   KeyedLock,
-  STORAGE_THRESHOLDS,
-  storageFrom,
   CLUSTER,
+  STORAGE_THRESHOLDS,
+  nodeCapabilities,
+  storageFrom,
   type CallContext,
   type CommitTemplateRequest,
   type DriverSandbox,
@@ -117,6 +118,10 @@ export class FakeDriver {
     });
     const driver: Partial<RuntimeDriver> = {
       name: this.name,
+      capabilities: {
+        ...nodeCapabilities({ driver: "rootfs" }),
+        runsGuests: this.name !== "rootfs",
+      },
       versions: () => Promise.resolve({ ...versions, extra: {} }),
       list: async () => {
         const found = [...this.sandboxes.values()];

@@ -90,7 +90,7 @@ export interface QueryDeps extends SandboxQueryDeps {
   readonly random: Random;
   /** True if guests on this node never get a network, whatever their request says. */
   readonly isolateGuests: boolean;
-  readonly driver: Pick<RuntimeDriver, "name" | "enforcesNetwork">;
+  readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
   /** True if the configuration makes this a node that runs no sandboxes. */
   readonly rootfsOnly: boolean;
 }

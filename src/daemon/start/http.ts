@@ -25,13 +25,7 @@ import { createGateway } from "../http/gateway/gateway.ts";
 import { openForm } from "../http/page/upload-form.ts";
 import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberDoor } from "../http/server/member-listener.ts";
-import type {
-  AppDeps,
-  AuditPort,
-  DriverOffers,
-  IssuedTokens,
-  SandboxRelay,
-} from "../http/kit/ports.ts";
+import type { AppDeps, AuditPort, IssuedTokens, SandboxRelay } from "../http/kit/ports.ts";
 import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
 import { listen, type Listening } from "../http/server/server.ts";
@@ -48,11 +42,6 @@ import type { DaemonDeps } from "./deps.ts";
 
 /** Period in which expired answers to earlier requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
-
-const offersOf = (driver: RuntimeDriver): DriverOffers => ({
-  networkRules: () => driver.enforcesNetwork?.() === true,
-  pause: driver.pause !== undefined,
-});
 
 /** Files that other programs ask for. */
 const filesOf = ({ config, bulk }: DaemonDeps, store: Pick<ArtifactStore, "findDigest">) => ({
@@ -128,7 +117,6 @@ export async function openDoor(
     audit: core.audit,
     webhooks: core.webhooks,
     backups: core.backups,
-    offers: offersOf(core.driver),
     ...filesOf(deps, core.store),
     metrics: metrics.registry,
     ui,

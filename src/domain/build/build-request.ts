@@ -3,6 +3,8 @@ import { z } from "zod";
 import { buildTemplateSchema, type BuildStage, type BuildTemplateRequest } from "./build-steps.ts";
 import { httpProbeSchema } from "../guest/container.ts";
 import type { FieldProblem } from "../base/errors.ts";
+import { changesFiles } from "./step-context.ts";
+import type { DriverCapability } from "../guest/capabilities.ts";
 import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, assertNoProblems } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
@@ -134,6 +136,14 @@ export function neededStages({ stages }: Pick<BuildTemplateRequest, "stages">): 
   }
   return [...needed].sort((a, b) => a - b);
 }
+
+/** What a driver needs for the build. Steps that only change the configuration run in no guest. */
+export const requiredCapability = (
+  build: Pick<BuildTemplateRequest, "stages">,
+): DriverCapability =>
+  neededStages(build).some((index) => build.stages[index]?.steps.some(changesFiles))
+    ? "buildSteps"
+    : "runsGuests";
 
 /** The sizes of the build's guests and of the template's sandboxes. */
 export const resourcesOf = ({ cpu, memory }: Pick<BuildTemplateRequest, "cpu" | "memory">) => ({

@@ -164,16 +164,15 @@ export function assertNetwork(config: NetworkConfig, parent = ""): void {
  */
 export function networkWarning(
   config: NetworkConfig | undefined,
-  driver: Pick<RuntimeDriver, "name" | "enforcesNetwork">,
+  driver: Pick<RuntimeDriver, "name" | "capabilities">,
   isolate = false,
 ): string {
   if (config === undefined) return "";
-  // The rootfs driver does not isolate guests either.
-  const { isolated, network } = guestNetworkOf(config, isolate && driver.name !== "rootfs");
+  const { isolation, networkRules } = driver.capabilities;
+  const { isolated, network } = guestNetworkOf(config, isolate && isolation);
   const lost = networkProblems(config).filter(({ detail }) => detail !== WITHOUT_EFFECT);
-  const isEnforced = network === undefined || driver.enforcesNetwork?.() === true;
-  // Every executable of an exec driver can cut a guest off from everything.
-  const isCutOff = isolated === true && driver.name === "exec";
+  const isEnforced = network === undefined || networkRules;
+  const isCutOff = isolated === true && isolation;
   return [
     ...(lost.length === 0 ? [] : [`network rules are not applied: ${textOf(lost)}`]),
     ...(isEnforced || isCutOff

@@ -3,6 +3,7 @@
  * snapshot. The daemon's needs define it; the drivers in daemon/runtime implement it.
  */
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
+import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
 import type { GuestAccess, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
@@ -135,8 +136,11 @@ export interface SnapshotExport {
 
 export interface RuntimeDriver {
   readonly name: "qemu" | "rootfs" | "exec";
-  /** Absent in drivers that cannot give volumes to sandboxes. */
-  readonly hasVolumes?: true;
+  /**
+   * Constant for the driver's lifetime. Callers check it before they begin work. An operation whose
+   * capability is absent rejects with `driver_unsupported`, and changes nothing.
+   */
+  readonly capabilities: DriverCapabilities;
   probe(options?: { signal?: AbortSignal }): Promise<DriverProbe>;
   versions(): Promise<ComponentVersions>;
   /**
@@ -153,7 +157,7 @@ export interface RuntimeDriver {
    * Gives another template the same snapshot, in the new folder `dir`. Shares the files if
    * possible; each of the two can be removed without the other.
    */
-  copySnapshot?(
+  copySnapshot(
     input: { templateId: string; snapshot: DriverSnapshot; dir: string },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSnapshot>;
@@ -198,8 +202,7 @@ export interface RuntimeDriver {
    * has `pause_ms`, the length of the pause; `live_ms`, the copying before it; and `total_ms`. A
    * second call for the same sandbox, or a rollback, waits for the first.
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
-   *   `note`; snapshot_failed; driver_unsupported when the driver's executable lacks the operation,
-   *   which also applies to the next three methods
+   *   `note`; snapshot_failed
    */
   snapshotSandbox(
     input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean },
@@ -225,14 +228,14 @@ export interface RuntimeDriver {
    * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of
    * the host. After a failure or an abort the sandbox runs on.
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
-   *   `note`; snapshot_failed; driver_unsupported
+   *   `note`; snapshot_failed
    */
-  pause?(input: { sandboxId: string }, options?: { signal?: AbortSignal }): Promise<DriverSandbox>;
+  pause(input: { sandboxId: string }, options?: { signal?: AbortSignal }): Promise<DriverSandbox>;
   /**
    * Lets a paused sandbox continue where it stood still, with its host ports if they are free.
    * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
    */
-  resume?(
+  resume(
     input: { sandboxId: string; guest: GuestSpec },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSandbox>;
@@ -242,7 +245,7 @@ export interface RuntimeDriver {
    * @returns for each copy the sandbox, or why it did not start
    * @throws AppError as `snapshotSandbox`, when none could be started
    */
-  fork?(
+  fork(
     input: {
       sandboxId: string;
       copies: readonly { readonly sandboxId: string; readonly dir: string }[];
@@ -251,7 +254,7 @@ export interface RuntimeDriver {
     options?: { signal?: AbortSignal },
   ): Promise<readonly (DriverSandbox | Error)[]>;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
-  paused?(): Promise<readonly DriverSandbox[]>;
+  paused(): Promise<readonly DriverSandbox[]>;
   /**
    * Makes a sandbox's snapshot independent: writes the disk as its guest saw it to `to`, a new
    * sparse raw file with its journal replayed. This file becomes the snapshot's root filesystem;
@@ -295,19 +298,17 @@ export interface RuntimeDriver {
   ): Promise<DriverSnapshot>;
   /**
    * Changes what a running sandbox may reach to `network` and `isolated` of `guest`. Connections
-   * that are denied from now on end. Absent in drivers that do not enforce such rules.
+   * that are denied from now on end.
    * @throws AppError sandbox_not_found; sandbox_unavailable; driver_unsupported when the sandbox
    *   was started by a release without this
    */
-  setNetwork?(sandboxId: string, guest: GuestSpec): Promise<void>;
-  /** Whether guests reach only what their `network` allows. Absent means no. */
-  enforcesNetwork?(): boolean;
+  setNetwork(sandboxId: string, guest: GuestSpec): Promise<void>;
   /**
-   * Opens the way to a running sandbox's processes and files. Absent in drivers without it.
+   * Opens the way to a running sandbox's processes and files.
    * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not answer;
    *   driver_unsupported when its snapshot is from a release without this
    */
-  guest?(sandboxId: string): Promise<GuestAccess>;
+  guest(sandboxId: string): Promise<GuestAccess>;
   /**
    * Milliseconds by which a sandbox's clock was ahead of this host's at the last look, which was
    * followed by a correction. Undefined when that is unknown.
@@ -318,7 +319,7 @@ export interface RuntimeDriver {
    * that for each later part until the signal aborts.
    * @throws AppError sandbox_not_found, driver_unsupported
    */
-  commandLog?(
+  commandLog(
     sandboxId: string,
     options?: { onPart?: (part: LogPart) => void; signal?: AbortSignal },
   ): Promise<LogPart>;

@@ -1,4 +1,5 @@
 /** Problems that need an operator: each with its cause and the next step. */
+import { nodeCapabilities } from "../guest/capabilities.ts";
 import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
@@ -153,7 +154,7 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
     const why = `the ${driver} driver does not answer: ${driver_error}`;
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }
-  if (driver !== "rootfs" || rootfsOnly) return [];
+  if (nodeCapabilities(node).runsGuests || rootfsOnly) return [];
   const next = "install qemu-system-x86 and run `templatecenter guest install`, then restart";
   const why = `this host has no micro-VM driver: ${driver_detail}`;
   return [{ ...about, since: started_at, why, next }];

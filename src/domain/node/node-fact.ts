@@ -16,6 +16,11 @@ export const nodeFactSchema = z.looseObject({
   /** It has received its replicas since it joined. Until then it does not lower their status. */
   warm: z.boolean().optional(),
   driver: shortText.describe("qemu, rootfs or exec"),
+  driver_capabilities: z
+    .array(z.string().max(64))
+    .max(64)
+    .optional()
+    .describe("what the driver can do, such as pause or build_steps; absent on nodes of 0.1.0"),
   driver_detail: text,
   driver_error: text.optional().describe("why the driver does not respond; absent while it does"),
   guest_image_version: shortText,

@@ -3,6 +3,7 @@
  * receive it, and what prevents a node from receiving it, as far as that is known before copying.
  * Pure.
  */
+import { assertNodeCapability } from "../guest/capabilities.ts";
 import { z } from "zod";
 import { hasVersions } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
@@ -75,6 +76,7 @@ export function planDelivery(sight: DeliverySight, asked: readonly string[]): De
       { meta: { nodes: [...holding].sort() } },
     );
   }
+  assertNodeCapability(carrier, "transfer");
   const bound = boundOf(snapshot, carrier, replicas);
   const wanted = asked.length === 0 ? [...nodes] : namedNodes(nodes, asked);
   const refused = wanted.flatMap((node) => {
@@ -150,6 +152,7 @@ function obstacle(
     );
   }
   try {
+    assertNodeCapability(node, "transfer");
     assertWritable(id, storage);
   } catch (error) {
     if (error instanceof AppError) return error;

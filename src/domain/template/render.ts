@@ -36,7 +36,7 @@ export type RenderedRequest = z.infer<typeof renderedSchema>;
 export interface RenderingNode {
   /** Whether it cuts guests off from the network, whatever the request says. */
   readonly isolateGuests: boolean;
-  readonly driver: Pick<RuntimeDriver, "name" | "enforcesNetwork">;
+  readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
 }
 
 export function renderRequest(
@@ -48,7 +48,7 @@ export function renderRequest(
   const merged = { ...mergeRequest(request, template.request), template_id };
   const guest = guestSpecOf(merged, isolateGuests);
   const { isolated = false, network } = guest;
-  const isEnforced = network === undefined || driver.enforcesNetwork?.() === true;
+  const isEnforced = network === undefined || driver.capabilities.networkRules;
   const warning = networkWarning(merged.cube_network_config, driver, isolateGuests);
   return {
     template_id,

@@ -6,6 +6,7 @@ import {
   IMAGE_JOB_PHASES,
   LOCAL_IMAGE_FORMS,
   isActiveJob,
+  nodeCapabilities,
   outcomeText,
   phaseOrdinal,
   reachedPercent,
@@ -341,9 +342,9 @@ export const sentence = (message: string): string =>
 export function nodeSentence(node: NodeFact): string {
   if (!node.healthy) return `Unhealthy: ${failure(node.driver_detail)}.`;
   if (node.drained) return "Drained. It accepts no new work and keeps its data.";
-  return node.driver === "rootfs"
-    ? "Healthy. It builds and delivers templates, but boots no guests (driver rootfs)."
-    : `Healthy. It builds templates and runs sandboxes with the ${node.driver} driver.`;
+  return nodeCapabilities(node).runsGuests
+    ? `Healthy. It builds templates and runs sandboxes with the ${node.driver} driver.`
+    : `Healthy. It builds and delivers templates, but boots no guests (driver ${node.driver}).`;
 }
 
 /** Explains the storage mode; blank if everything is normal. */

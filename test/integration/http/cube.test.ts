@@ -515,21 +515,26 @@ describe("a snapshot", () => {
   });
 });
 
-it("a build that fails says why", async () => {
+it("a commit that the driver cannot finish is refused with the reason", async () => {
   await run("sb-2");
   const shown = await right("GET /cube/template?template_id=web&include_request=true");
   const { create_request } = shown;
   const body = { requestID: "commit-1", sandbox_id: "sb-2", create_request };
-  const made = await right("POST /cube/sandbox/commit", body);
-  const { build_id: id, template_id } = made;
-  expect(template_id).toMatch(/^tpl-[0-9a-f]{24}$/);
-  expect(await right("POST /cube/sandbox/commit", body)).toEqual(made);
-  // This driver has no disk to make a template of.
-  expect(await ended(id)).toMatchObject({ operation: "COMMIT", status: "FAILED", progress: 100 });
-  const status = await right(`GET /cube/template/build/${String(id)}/status`);
-  expect(status).toMatchObject({ template_id, status: "error", progress: 100 });
-  expect(status["message"]).toContain("sandboxes cannot be committed");
+  const refused = await ask("POST /cube/sandbox/commit", body);
+  expect(refused.message).toContain(`the driver exec of node ${node} cannot commit sandboxes`);
   await daemon.ask("DELETE", "/v1/sandboxes/sb-2");
+});
+
+it("a build that fails says why", async () => {
+  const source_image_ref = `oci:${join(dir, "image")}:missing`;
+  const body = { requestID: "make-failing", source_image_ref, writable_layer_size: "64Mi" };
+  const { job_id, template_id } = (await right("POST /cube/template/from-image", body))[
+    "job"
+  ] as Row;
+  expect(await ended(job_id)).toMatchObject({ status: "FAILED", progress: 100 });
+  const status = await right(`GET /cube/template/build/${String(job_id)}/status`);
+  expect(status).toMatchObject({ template_id, status: "error", progress: 100 });
+  expect(status["message"]).toContain("missing");
 });
 
 it("nodes are shown with their versions and templates", async () => {

@@ -28,7 +28,7 @@ async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) 
 }
 
 const tell = (sandboxId: string, script: string) => async () => {
-  const guest = await on.driver.guest!(sandboxId);
+  const guest = await on.driver.guest(sandboxId);
   const content = (async function* () {
     yield Buffer.from(script);
   })();
@@ -41,7 +41,7 @@ const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial
   [
     "being switched off from inside",
     (id) => async () => {
-      const guest = await on.driver.guest!(id);
+      const guest = await on.driver.guest(id);
       const words = ["/bin/busybox", "poweroff", "-f"];
       await guest.start({ words, env: [], user: "", workingDir: "/" }).catch(() => undefined);
     },
@@ -68,11 +68,11 @@ test("a sandbox can be stopped while somebody connects to it", async () => {
     const stopped = on.driver.stop(id).finally(() => (isStopped = true));
     const attempts: Promise<unknown>[] = [];
     while (!isStopped) {
-      attempts.push(on.driver.guest!(id).catch(() => undefined));
+      attempts.push(on.driver.guest(id).catch(() => undefined));
       await setImmediate();
     }
     await Promise.all([stopped, ...attempts]);
-    await expect(on.driver.guest!(id)).rejects.toMatchObject({ code: "sandbox_not_found" });
+    await expect(on.driver.guest(id)).rejects.toMatchObject({ code: "sandbox_not_found" });
     expect(await on.driver.list()).toEqual([]);
   }
 });

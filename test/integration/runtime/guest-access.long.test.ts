@@ -13,7 +13,7 @@ const on = bootGuests(webGuest({ memoryMib: 512 }));
 
 test("100 MB come back from a sandbox as they were", async () => {
   await on.restore("large");
-  const guest = await on.driver.guest!("large");
+  const guest = await on.driver.guest("large");
   const sent = createHash("sha256");
   async function* parts() {
     for (let part = 0; part < 100; part++) {

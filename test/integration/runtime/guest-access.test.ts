@@ -31,7 +31,7 @@ const run = async (guest: GuestAccess, script: string, more: Partial<GuestComman
 describe("a command in a sandbox", () => {
   test("sees the sandbox's own name, its processes and its folder", async () => {
     await on.restore("named");
-    const guest = await on.driver.guest!("named");
+    const guest = await on.driver.guest("named");
     const found = await run(guest, 'hostname; echo $$; pwd; echo "$A"; exit 3', {
       env: ["A=b c"],
       workingDir: "/srv",
@@ -50,7 +50,7 @@ describe("a command in a sandbox", () => {
 
   test("streams beside fifty others, and continues when the daemon is restarted", async () => {
     await on.restore("busy");
-    const guest = await on.driver.guest!("busy");
+    const guest = await on.driver.guest("busy");
     const all = Array.from({ length: 50 }, (_, n) =>
       run(guest, `head -c 200000 /dev/zero | tr '\\0' ${n % 10}`),
     );
@@ -60,7 +60,7 @@ describe("a command in a sandbox", () => {
     const slow = await guest.start(command("sleep 1000"));
     await on.driver.close({ keepSandboxes: true });
     await on.openAgain();
-    const [found, ...others] = await (await on.driver.guest!("busy")).processes();
+    const [found, ...others] = await (await on.driver.guest("busy")).processes();
     expect(others).toEqual([]);
     expect([found!.pid, found!.command]).toEqual([slow.pid, ["/bin/sh", "-c", "sleep 1000"]]);
     found!.signal(15);
@@ -69,20 +69,20 @@ describe("a command in a sandbox", () => {
 
   test("goes on while a snapshot is taken, also in a copy", async () => {
     await on.restore("counting");
-    const guest = await on.driver.guest!("counting");
+    const guest = await on.driver.guest("counting");
     const script = "i=0; while [ $i -lt 3000 ]; do i=$((i+1)); echo $i; done";
     const counting = run(guest, script);
     const snapshot = await on.take("counting", "snap-counting");
     const expected = Array.from({ length: 3_000 }, (_, n) => `${n + 1}\n`).join("");
     expect((await counting).text).toBe(expected);
     await on.restore("copy", snapshot);
-    expect((await run(await on.driver.guest!("copy"), "hostname")).text).toBe("copy\n");
+    expect((await run(await on.driver.guest("copy"), "hostname")).text).toBe("copy\n");
   });
 });
 
 test("a command's stream ends when the sandbox is rolled back, and others can be run", async () => {
   await on.restore("back");
-  const guest = await on.driver.guest!("back");
+  const guest = await on.driver.guest("back");
   const endless = await guest.start(command("while :; do echo more; done"));
   const output = endless.output();
   await output.next();
@@ -91,7 +91,7 @@ test("a command's stream ends when the sandbox is rolled back, and others can be
     while ((await output.next()).done !== true);
   };
   await expect(readAll()).rejects.toMatchObject({ code: "sandbox_unavailable" });
-  const after = await run(await on.driver.guest!("back"), "hostname");
+  const after = await run(await on.driver.guest("back"), "hostname");
   expect(after).toMatchObject({ text: "back\n", code: 0 });
 });
 
@@ -108,7 +108,7 @@ async function join(content: AsyncIterable<Uint8Array>): Promise<Buffer> {
 describe("files of a sandbox", () => {
   test("are written and read with the same bytes, also as an archive", async () => {
     await on.restore("files");
-    const guest = await on.driver.guest!("files");
+    const guest = await on.driver.guest("files");
     const bytes = randomBytes(5_000_000);
     await guest.write("/srv/new folder/data", parts(bytes), { user: "" });
     const content = await guest.read("/srv/new folder/data");
@@ -136,9 +136,9 @@ describe("files of a sandbox", () => {
 
 test("the log of the command is kept, also after the sandbox's end", async () => {
   await on.restore("logged");
-  const guest = await on.driver.guest!("logged");
+  const guest = await on.driver.guest("logged");
   await run(guest, "echo said > /proc/1/fd/1; echo > /srv/end");
   await expect.poll(() => on.processes()).toEqual([]);
-  const { bytes } = await on.driver.commandLog!("logged");
+  const { bytes } = await on.driver.commandLog("logged");
   expect(Buffer.from(bytes).toString()).toBe("said\nthe end\n");
 });

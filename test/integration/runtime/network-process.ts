@@ -84,7 +84,7 @@ const calls: Calls = {
     return started.timings["running_ms"] ?? 0;
   },
   async run(sandboxId, script) {
-    const guest = await driver.guest!(sandboxId);
+    const guest = await driver.guest(sandboxId);
     const words = ["/bin/busybox", "timeout", "20", "/bin/sh", "-c", script];
     const process = await guest.start({ words, env: [], user: "", workingDir: "/" });
     const output = process.output();
@@ -99,7 +99,7 @@ const calls: Calls = {
     const found = (await driver.list()).find((one) => one.sandboxId === sandboxId)!;
     return ask(found, "/note", { timeoutMs: 5_000 });
   },
-  change: (sandboxId, rules) => driver.setNetwork!(sandboxId, guestOf(rules)),
+  change: (sandboxId, rules) => driver.setNetwork(sandboxId, guestOf(rules)),
   async snapshot(sandboxId, snapshotId) {
     const dir = join(dataDir, "templates", snapshotId);
     snapshots.set(snapshotId, await driver.snapshotSandbox({ sandboxId, snapshotId, dir }));

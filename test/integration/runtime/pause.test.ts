@@ -20,7 +20,7 @@ const command = (...words: string[]): GuestCommand => ({
 
 /** Runs a command in the sandbox, and returns what it prints. */
 async function say(sandboxId: string, ...words: string[]): Promise<string> {
-  const output = (await (await on.driver.guest!(sandboxId)).start(command(...words))).output();
+  const output = (await (await on.driver.guest(sandboxId)).start(command(...words))).output();
   const parts: ProcessOutput[] = [];
   for (;;) {
     const next = await output.next();
@@ -29,7 +29,7 @@ async function say(sandboxId: string, ...words: string[]): Promise<string> {
   }
   return Buffer.concat(parts.map(({ bytes }) => bytes)).toString();
 }
-const resume = (sandboxId: string) => on.driver.resume!({ sandboxId, guest });
+const resume = (sandboxId: string) => on.driver.resume({ sandboxId, guest });
 const portOf = ({ ports }: DriverSandbox) => ports["80"]!.port;
 
 /** Writes to a file that it has opened, and counts in memory. */
@@ -39,10 +39,10 @@ describe("a paused sandbox", () => {
   test("goes on with its processes, files, ports and log, and its clock is right", async () => {
     const before = await restore("one");
     await askState(before, "mine");
-    const access = await on.driver.guest!("one");
+    const access = await on.driver.guest("one");
     const started = await access.start(command("/bin/sh", "-c", COUNTING));
     await expect.poll(() => say("one", "cat", "/srv/count")).toContain("2\n");
-    await on.driver.pause!({ sandboxId: "one" });
+    await on.driver.pause({ sandboxId: "one" });
     expect(await processes()).toEqual([]);
     expect(await on.driver.list()).toEqual([]);
     expect(await on.driver.ended()).toEqual([]);
@@ -52,14 +52,14 @@ describe("a paused sandbox", () => {
     // The next daemon, perhaps on a host that has booted again.
     await on.driver.close({ keepSandboxes: true });
     await on.openAgain();
-    expect(await on.driver.paused!()).toMatchObject([{ sandboxId: "one", templateId: "tpl" }]);
+    expect(await on.driver.paused()).toMatchObject([{ sandboxId: "one", templateId: "tpl" }]);
     expect(await on.driver.reap()).toEqual([]);
     const after = await resume("one");
     expect(after.ports).toEqual(before.ports);
     const { note, seconds } = await askState(after);
     expect(note).toBe("mine");
     expect(Math.abs(seconds - Date.now() / 1_000)).toBeLessThan(3);
-    const found = await (await on.driver.guest!("one")).processes();
+    const found = await (await on.driver.guest("one")).processes();
     expect(found.map(({ pid }) => pid)).toEqual([started.pid]);
     const lines = (await say("one", "cat", "/srv/count")).trim().split("\n").map(Number);
     expect(lines).toEqual(lines.map((_, index) => index + 1));
@@ -70,13 +70,13 @@ describe("a paused sandbox", () => {
 
   test("gets another port if somebody has taken its own, and can be paused again", async () => {
     const before = await restore("two");
-    await on.driver.pause!({ sandboxId: "two" });
+    await on.driver.pause({ sandboxId: "two" });
     const taken = createServer().listen(portOf(before), "127.0.0.1");
     await once(taken, "listening");
     const after = await resume("two").finally(() => taken.close());
     expect(portOf(after)).not.toBe(portOf(before));
     await askState(after, "second");
-    await on.driver.pause!({ sandboxId: "two" });
+    await on.driver.pause({ sandboxId: "two" });
     expect((await askState(await resume("two"))).note).toBe("second");
   });
 
@@ -85,17 +85,17 @@ describe("a paused sandbox", () => {
     await askState(sandbox, "kept");
     // A file in the place of the folder for its state.
     writeFileSync(join(sandboxDir("three"), "paused"), "");
-    const failing = on.driver.pause!({ sandboxId: "three" });
+    const failing = on.driver.pause({ sandboxId: "three" });
     await expect(failing).rejects.toMatchObject({ code: "snapshot_failed" });
     renameSync(join(sandboxDir("three"), "paused"), join(on.short, "removed"));
     expect((await askState(sandbox)).note).toBe("kept");
     const abort = new AbortController();
-    const aborted = on.driver.pause!({ sandboxId: "three" }, { signal: abort.signal });
+    const aborted = on.driver.pause({ sandboxId: "three" }, { signal: abort.signal });
     abort.abort(new Error("not now"));
     await expect(aborted).rejects.toThrow("not now");
     expect((await askState(sandbox)).note).toBe("kept");
 
-    await on.driver.pause!({ sandboxId: "three" });
+    await on.driver.pause({ sandboxId: "three" });
     const state = join(sandboxDir("three"), "paused/state");
     renameSync(state, `${state}.away`);
     await expect(resume("three")).rejects.toMatchObject({ code: "restore_failed" });
@@ -106,9 +106,9 @@ describe("a paused sandbox", () => {
 
   test("leaves nothing when it is ended", async () => {
     await restore("four");
-    await on.driver.pause!({ sandboxId: "four" });
+    await on.driver.pause({ sandboxId: "four" });
     await on.driver.stop("four");
-    expect(await on.driver.paused!()).toEqual([]);
+    expect(await on.driver.paused()).toEqual([]);
     expect(existsSync(sandboxDir("four"))).toBe(false);
   });
 });
@@ -121,7 +121,7 @@ describe("copies of a running sandbox", () => {
     const copies = ids.map((sandboxId) => ({ sandboxId, dir: sandboxDir(sandboxId) }));
     // One of them fails alone.
     copies.push({ sandboxId: "origin", dir: sandboxDir("origin") });
-    const made = await on.driver.fork!({ sandboxId: "origin", copies, guest });
+    const made = await on.driver.fork({ sandboxId: "origin", copies, guest });
     expect(made.at(-1)).toMatchObject({ code: "sandbox_already_exists" });
     const seen = [];
     for (const one of made.slice(0, 25)) {

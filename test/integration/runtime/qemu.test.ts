@@ -184,10 +184,10 @@ describe("the pool", () => {
   test("ends the processes of a snapshot that is replaced", async () => {
     const { template: snapshot } = on;
     const to = { snapshot, templateId: "tpl-copy", dir: `${snapshot.dir}-copy` };
-    const copy = await on.driver.copySnapshot!(to);
+    const copy = await on.driver.copySnapshot(to);
     await on.driver.warm(copy, guest, 1);
     expect(await processes()).toHaveLength(1);
-    await on.driver.copySnapshot!(to);
+    await on.driver.copySnapshot(to);
     expect(await processes()).toEqual([]);
     await on.driver.removeSnapshot(copy);
     await on.driver.warm(copy, guest, 0);

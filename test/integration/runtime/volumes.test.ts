@@ -35,7 +35,7 @@ const start = (sandboxId: string, ...volumes: readonly DriverVolume[]) =>
 /** Runs a line of shell in the sandbox, and returns what it prints. */
 async function sh(sandboxId: string, line: string, user = ""): Promise<string> {
   const words = ["/bin/busybox", "sh", "-c", `exec 2>&1; ${line}`];
-  const access = await on.driver.guest!(sandboxId);
+  const access = await on.driver.guest(sandboxId);
   const output = (await access.start({ words, env: [], user, workingDir: "/" })).output();
   const parts: ProcessOutput[] = [];
   for (;;) {
@@ -102,11 +102,11 @@ describe("a volume", () => {
     const data = await volume("paused");
     await start("sleeper", data);
     await sh("sleeper", "echo one > /data/note; (exec 3>>/data/open; sleep 2; echo two >&3) &");
-    await on.driver.pause!({ sandboxId: "sleeper" });
+    await on.driver.pause({ sandboxId: "sleeper" });
     await on.driver.close({ keepSandboxes: true });
     await on.openAgain();
-    expect(await on.driver.paused!()).toMatchObject([{ sandboxId: "sleeper", volumes: [data] }]);
-    await on.driver.resume!({ sandboxId: "sleeper", guest });
+    expect(await on.driver.paused()).toMatchObject([{ sandboxId: "sleeper", volumes: [data] }]);
+    await on.driver.resume({ sandboxId: "sleeper", guest });
     expect(await sh("sleeper", "cat /data/note")).toBe("one\n");
     await expect.poll(() => sh("sleeper", "cat /data/open")).toBe("two\n");
 
@@ -120,7 +120,7 @@ describe("a volume", () => {
     expect(await sh("next", "cat /data/note /data/open")).toBe("late\ntwo\n");
     // Everything that a paused sandbox wrote is there, even if it is never resumed.
     await sh("next", "echo last > /data/note");
-    await on.driver.pause!({ sandboxId: "next" });
+    await on.driver.pause({ sandboxId: "next" });
     await on.driver.stop("next");
     await start("after", data);
     expect(await sh("after", "cat /data/note")).toBe("last\n");
@@ -131,7 +131,7 @@ describe("a volume", () => {
     const refusal = { code: "sandbox_has_volumes", message: expect.stringContaining("(alone)") };
     await expect(on.take("one", "snap-1")).rejects.toMatchObject(refusal);
     const copies = [{ sandboxId: "copy", dir: on.sandboxDir("copy") }];
-    const forking = on.driver.fork!({ sandboxId: "one", copies, guest });
+    const forking = on.driver.fork({ sandboxId: "one", copies, guest });
     await expect(forking).rejects.toMatchObject(refusal);
     const back = on.driver.rollback({ sandboxId: "one", snapshot: on.template, guest });
     await expect(back).rejects.toMatchObject(refusal);

@@ -4,6 +4,8 @@
  */
 import {
   AppError,
+  toCapabilities,
+  unsupportedError,
   type DriverSandbox,
   type DriverSnapshot,
   type RuntimeDriver,
@@ -62,8 +64,13 @@ export function simDriver(machine: Machine): RuntimeDriver {
     return result;
   };
 
-  const driver: Partial<RuntimeDriver> = {
+  return {
     name: "rootfs",
+    capabilities: toCapabilities(["snapshot", "rollback", "pause", "fork", "commit", "transfer"]),
+    copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
+    setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
+    guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),
+    commandLog: () => Promise.reject(unsupportedError("rootfs", "commandLog")),
     versions: async () => versionsOf(machine.guest),
     probe: async () => ({ available: true, detail: "simulated" }),
     async makeSnapshot({ templateId, rootfsPath, dir }, options) {
@@ -119,7 +126,8 @@ export function simDriver(machine: Machine): RuntimeDriver {
       if (machine.isUnreadable) return "EIO: i/o error";
       return dirs.get(dir) === undefined ? `${dir} is not there` : undefined;
     },
-    async restore({ sandboxId, snapshot }, options) {
+    async restore({ sandboxId, snapshot, volumes = [] }, options) {
+      if (volumes.length > 0) throw unsupportedError("rootfs", "volumes");
       if (vms.has(sandboxId)) throw new AppError("sandbox_already_exists");
       const { templateId, snapshotId, dir } = snapshot;
       if (dirs.get(dir) === undefined) {
@@ -230,7 +238,6 @@ export function simDriver(machine: Machine): RuntimeDriver {
     warm: async () => undefined,
     close: async () => undefined,
   };
-  return driver as RuntimeDriver;
 }
 
 const made = (

@@ -10,6 +10,7 @@ import {
   driverAdvice,
   isActiveJob,
   isAppError,
+  nodeCapabilities,
   storageAdvice,
   storageState,
 } from "../../../domain/core.ts";
@@ -194,7 +195,8 @@ export function driverFinding(node: NodeFact): Finding {
   if (driver === "qemu") return qemuFinding({ ...found, result: "ok" }, versions_extra);
   // Nothing can be installed on a host of another architecture, which still builds and delivers.
   const isUnfit = driver_detail.includes("need an x86-64 host");
-  if (driver !== "rootfs" || isUnfit) return { ...found, result: isUnfit ? "warn" : "ok" };
+  if (nodeCapabilities(node).runsGuests || isUnfit)
+    return { ...found, result: isUnfit ? "warn" : "ok" };
   const fix =
     "to run sandboxes here, install qemu-system-x86, run `templatecenter guest install`, and start " +
     "the daemon with --driver auto";

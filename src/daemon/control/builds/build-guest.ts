@@ -1,7 +1,7 @@
 /** A guest in which steps of a build run. It continues from the result of earlier steps. */
 import { join } from "node:path";
 import {
-  AppError,
+  assertCapability,
   buildGuestId,
   type GuestAccess,
   type GuestSpec,
@@ -34,12 +34,6 @@ export interface GuestDeps {
 
 const MEBIBYTE = 1_048_576;
 
-export const withoutGuests = (name: string): AppError =>
-  new AppError(
-    "driver_unsupported",
-    `driver ${name} cannot run commands in guests, which build steps need`,
-  );
-
 export class BuildGuest {
   readonly #deps: GuestDeps;
   readonly #id: string;
@@ -59,7 +53,7 @@ export class BuildGuest {
   /** @throws AppError driver_unsupported, no_capacity, restore_failed, sandbox_unavailable */
   static async start(deps: GuestDeps, from: StepResult): Promise<BuildGuest> {
     const { driver, cache, memory, guest, signal, sandboxesDir } = deps;
-    if (driver.guest === undefined) throw withoutGuests(driver.name);
+    assertCapability(driver, "buildSteps");
     const id = buildGuestId(cache.place().id);
     const dir = join(sandboxesDir, id);
     const room = await memory.holdBuild(from.key, guest.memoryMib * MEBIBYTE);

@@ -5,6 +5,7 @@ import {
   LIMITS,
   SCRATCH,
   artifactIdOf,
+  assertCapability,
   baseOf,
   buildOf,
   builtConfig,
@@ -12,6 +13,7 @@ import {
   guestSpecOf,
   isAppError,
   neededStages,
+  requiredCapability,
   resourcesOf,
   type Archives,
   type ArtifactRecord,
@@ -33,7 +35,7 @@ import {
 } from "../artifacts/publish-file.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
-import { withoutGuests, type GuestMemory } from "./build-guest.ts";
+import type { GuestMemory } from "./build-guest.ts";
 import { Stage, type StageBase, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
@@ -330,7 +332,7 @@ export const createStepBuilds = (deps: StepBuildDeps): StepBuilds => ({
   async make(job, hooks) {
     const build = buildOf(job);
     if (build === undefined) throw new AppError("internal", `job ${job.job_id} has no steps`);
-    if (deps.driver.guest === undefined) throw withoutGuests(deps.driver.name);
+    assertCapability(deps.driver, requiredCapability(build));
     return new StepBuild(deps, build, hooks).run(job);
   },
 });

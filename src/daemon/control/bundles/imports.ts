@@ -7,6 +7,7 @@ import {
   AppError,
   CONCURRENT_IMPORTS,
   ROOTFS_FILE,
+  assertCapability,
   createFromImageSchema,
   isSameTemplate,
   newJobId,
@@ -62,9 +63,10 @@ interface Wanted {
   readonly isPresent: boolean;
 }
 
-/** @throws AppError driver_unavailable */
+/** @throws AppError driver_unavailable, driver_unsupported */
 export const assertRunnable = ({ snapshot }: BundleManifest, driver: RuntimeDriver): void => {
-  if (snapshot === undefined || snapshot.driver === driver.name) return;
+  if (snapshot === undefined) return;
+  if (snapshot.driver === driver.name) return assertCapability(driver, "transfer");
   throw new AppError(
     "driver_unavailable",
     `the snapshot was made by the ${snapshot.driver} driver; this node runs ${driver.name}`,

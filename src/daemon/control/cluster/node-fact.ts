@@ -3,9 +3,10 @@
  */
 import {
   RECORD_LEVEL,
-  sortKeys,
+  formatCapabilities,
   hideGuestVersions,
   timestampNow,
+  sortKeys,
   type AuditHead,
   type Clock,
   type Log,
@@ -90,6 +91,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       healthy: true,
       drained: false,
       driver: deps.driver.name,
+      driver_capabilities: formatCapabilities(deps.driver.capabilities),
       driver_detail: deps.driverDetail(),
       ...(driver_error === undefined ? {} : { driver_error }),
       ...versions,

@@ -27,7 +27,10 @@ export async function bootReplica(
   const guest = guestSpecOf(request, isolateGuests);
   const warning = networkWarning(request.cube_network_config, driver, isolateGuests);
   if (warning !== "") jobLog.append(job, "warn", warning);
-  const room = await space.hold(driver.name === "rootfs" ? 0 : snapshotBytes(guest), "snapshot");
+  const room = await space.hold(
+    driver.capabilities.runsGuests ? snapshotBytes(guest) : 0,
+    "snapshot",
+  );
   try {
     return await driver.makeSnapshot(
       { templateId, guest, ...where },

@@ -52,7 +52,7 @@ export async function copyKnownGuest(
     job_id: job = templateId,
   } = template;
   const isBuilt = records.get("artifact", artifact)?.build_key.startsWith(FROM_STEPS) === true;
-  if (!isBuilt || at.generation > 1 || driver.copySnapshot === undefined) return undefined;
+  if (!isBuilt || at.generation > 1 || !driver.capabilities.copySnapshot) return undefined;
   if (buildOf(records.get("job", job) ?? {})?.force === true) return undefined;
   const wanted = guestOf(template, isolateGuests);
   const current = await driver.versions();

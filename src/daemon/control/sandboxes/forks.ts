@@ -1,13 +1,13 @@
 /** Starts copies of a running sandbox. Each has its own id, names, randomness and clock. */
 import { join } from "node:path";
 import {
-  AppError,
+  assertCapability,
   errorCodeOf,
   errorText,
   guestSpecOf,
   type DriverSandbox,
-  type ForkedSandbox,
   type ForkSandboxRequest,
+  type ForkedSandbox,
   type RuntimeDriver,
   type SandboxInfo,
   type SandboxRequest,
@@ -70,9 +70,7 @@ export async function forkSandbox(
 ): Promise<ForkedSandbox[]> {
   const { driver, rows, starts, isolateGuests, undo } = deps;
   const { sandbox_id: sandboxId } = info;
-  if (driver.fork === undefined) {
-    throw new AppError("driver_unsupported", `the driver ${driver.name} cannot fork sandboxes`);
-  }
+  assertCapability(driver, "fork");
   const room = await deps.memory.hold(baseOf(info), request.count);
   const wanted = Array.from({ length: request.count ?? 1 }, () => copyOf(info, request, deps));
   for (const { sandbox_id } of wanted) starts.add(sandbox_id);

@@ -1,6 +1,7 @@
 /** Runs commands in this node's sandboxes, with the template's user, folder and environment. */
 import {
   AppError,
+  assertCapability,
   guestSpecOf,
   type GuestAccess,
   type GuestProcess,
@@ -49,13 +50,11 @@ export function createGuests({
   readonly driver: RuntimeDriver;
   readonly sandboxes: Sandboxes;
 }): SandboxGuests {
-  const unsupported = () =>
-    new AppError("driver_unsupported", `driver ${driver.name} cannot run commands in sandboxes`);
   const access = async (idOrName: string): Promise<GuestAccess> => {
     const sandboxId = sandboxes.idOf(idOrName);
     await sandboxes.wake(sandboxId);
     sandboxes.running(sandboxId);
-    if (driver.guest === undefined) throw unsupported();
+    assertCapability(driver, "guestAccess");
     return driver.guest(sandboxId);
   };
   const defaults = (sandboxId: string): CommandDefaults => {
@@ -95,7 +94,7 @@ export function createGuests({
         if (ended !== undefined) return sandboxes.endedLog(ended.sandbox_id);
         throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);
       }
-      if (driver.commandLog === undefined) throw unsupported();
+      assertCapability(driver, "commandLog");
       return driver.commandLog(sandboxId, options);
     },
   };

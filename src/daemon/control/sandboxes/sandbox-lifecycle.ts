@@ -1,6 +1,7 @@
 /** Pauses, resumes and ends sandboxes, on request or when their timeout expires. */
 import {
   AppError,
+  assertCapability,
   endAfter,
   errorText,
   guestSpecOf,
@@ -9,8 +10,8 @@ import {
   type Clock,
   type KeyedLock,
   type Log,
-  type ResumedSandbox,
   type ResumeSandboxRequest,
+  type ResumedSandbox,
   type RuntimeDriver,
   type SandboxEnd,
   type SandboxInfo,
@@ -151,12 +152,12 @@ export class SandboxLife {
     const { driver, space, rows, clock } = this.#deps;
     sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
     const { spec } = this.#deps.running(sandboxId);
-    if (driver.pause === undefined) throw unsupported(driver, "pause");
+    assertCapability(driver, "pause");
     const abort = new AbortController();
     this.#pausing.set(sandboxId, abort);
     const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
     try {
-      const bytes = driver.name === "rootfs" ? 0 : snapshotBytes(guestSpecOf(spec));
+      const bytes = driver.capabilities.runsGuests ? snapshotBytes(guestSpecOf(spec)) : 0;
       const room = await space.hold(bytes, "snapshot");
       try {
         await driver.pause({ sandboxId }, { signal });
@@ -176,7 +177,7 @@ export class SandboxLife {
     const { driver, rows, memory, isolateGuests } = this.#deps;
     const { sandbox_id: sandboxId } = info;
     sandboxMachine.next(`sandbox ${sandboxId}`, info.status, "resume");
-    if (driver.resume === undefined) throw unsupported(driver, "resume");
+    assertCapability(driver, "pause");
     const spec = rows.specs.get(sandboxId);
     if (spec === undefined) {
       const what = `sandbox ${sandboxId} cannot be resumed: the request that started it is lost`;
@@ -218,6 +219,3 @@ export class SandboxLife {
     }
   }
 }
-
-const unsupported = ({ name }: RuntimeDriver, operation: string): AppError =>
-  new AppError("driver_unsupported", `the driver ${name} does not offer ${operation}`);

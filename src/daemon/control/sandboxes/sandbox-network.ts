@@ -1,6 +1,6 @@
 /** The rules for what a sandbox may reach: part of the request that started it. */
 import {
-  AppError,
+  assertCapability,
   guestSpecOf,
   networkWarning,
   type NetworkConfig,
@@ -42,10 +42,7 @@ export async function changeNetwork(
   { driver, isolateGuests }: NetworkDeps,
 ): Promise<SandboxInfo> {
   const { sandboxId, spec, keep } = change;
-  if (driver.setNetwork === undefined || driver.enforcesNetwork?.() !== true) {
-    const what = `the ${driver.name} driver of this node does not enforce network rules`;
-    throw new AppError("driver_unsupported", what);
-  }
+  assertCapability(driver, "networkRules");
   const next = { ...spec, cube_network_config: change.network };
   const info = await keep(next);
   try {

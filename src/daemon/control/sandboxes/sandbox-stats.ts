@@ -82,7 +82,7 @@ export class SandboxMeter {
 
   async #inside({ sandbox_id: id, status }: SandboxInfo): Promise<GuestUse | undefined> {
     const { driver, clock } = this.#deps;
-    if (status !== "RUNNING" || driver.guest === undefined) return undefined;
+    if (status !== "RUNNING" || !driver.capabilities.guestAccess) return undefined;
     const enough = new AbortController();
     const late = clock.sleep(ANSWER_MS, { signal: enough.signal }).then(
       () => undefined,

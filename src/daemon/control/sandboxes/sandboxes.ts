@@ -130,8 +130,8 @@ class NodeSandboxes implements Sandboxes {
   async run(input: RunInput): Promise<SandboxInfo> {
     const { driver, clock, random, isolateGuests, dir, onStarted, nodeId, tracer } = this.#deps;
     const { request, effective, snapshot, signal } = input;
-    if (request.on_timeout === "pause" && driver.pause === undefined) {
-      const what = `the driver ${driver.name} does not offer pause, so on_timeout must be stop`;
+    if (request.on_timeout === "pause" && !driver.capabilities.pause) {
+      const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
       throw new AppError("driver_unsupported", what);
     }
     const sandboxId = request.sandbox_id ?? newSandboxId(random, nodeId);
@@ -408,7 +408,7 @@ class NodeSandboxes implements Sandboxes {
   }
 
   async #paused(): Promise<ReturnType<typeof byId>> {
-    return byId((await this.#deps.driver.paused?.()) ?? []);
+    return byId(await this.#deps.driver.paused());
   }
 
   /** Stores a state that was found. */

@@ -2,6 +2,7 @@
 import {
   AppError,
   VOLUME_BYTES,
+  assertCapability,
   errorText,
   type RuntimeDriver,
   type VolumeCommands,
@@ -19,7 +20,7 @@ export interface VolumeServiceDeps {
   readonly nodeId: string;
   readonly volumes: Volumes;
   readonly sandboxes: Pick<Sandboxes, "list">;
-  readonly driver: Pick<RuntimeDriver, "name" | "hasVolumes">;
+  readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly space: Pick<Space, "assertWritable">;
   /** Other members. */
   readonly others: () => readonly string[];
@@ -74,18 +75,13 @@ export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
     if (volumes.has(name)) return undefined;
     return (await listAll()).items.find((one) => one.name === name)?.node_id;
   };
-  const assertSupported = () => {
-    if (driver.hasVolumes === true) return;
-    const what = `the driver ${driver.name} cannot give volumes to sandboxes`;
-    throw new AppError("driver_unsupported", what);
-  };
   return {
     own,
     nodeOf,
     listVolumes: listAll,
     volume: find,
     async assertHere(mounts) {
-      if (mounts.length > 0) assertSupported();
+      if (mounts.length > 0) assertCapability(driver, "volumes");
       for (const { name } of mounts) {
         if (volumes.has(name)) continue;
         const { node_id } = await find(name);
@@ -94,7 +90,7 @@ export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
       }
     },
     async createVolume({ name, size_bytes = VOLUME_BYTES.usual }, { actor }) {
-      assertSupported();
+      assertCapability(driver, "volumes");
       // Nodes that do not reach each other may still give out a name twice.
       const other = await nodeOf(name);
       if (other !== undefined) {

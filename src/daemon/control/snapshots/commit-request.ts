@@ -7,6 +7,7 @@ import {
   AppError,
   assertCommit,
   assertNoOther,
+  assertNodeCapability,
   assertSameCommit,
   assertWritable,
   newTemplateId,
@@ -32,7 +33,8 @@ const commitJobId = (requestId: string): string =>
  * Writes the job, unless an equal request has done so. The sandbox's node carries it out.
  * @returns the job's id
  * @throws AppError sandbox_not_found, peer_unreachable, storage_not_writable, request_id_conflict,
- * snapshot_operation_in_progress, no_template_nodes, invalid_request, no_quorum
+ * snapshot_operation_in_progress, no_template_nodes, invalid_request, no_quorum,
+ * driver_unsupported
  */
 export async function submitCommit(
   deps: CommitDeps,
@@ -49,6 +51,7 @@ export async function submitCommit(
     return id;
   }
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
+  assertNodeCapability(nodes.get(node_id), "commit");
   assertWritable(node_id, nodes.get(node_id)?.storage);
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);

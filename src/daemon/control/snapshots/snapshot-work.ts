@@ -272,7 +272,7 @@ export class SnapshotsWorker {
     signal: AbortSignal,
   ): Promise<DriverSnapshot> {
     const { sandboxes, space, driver, templatesDir } = this.#deps;
-    const bytes = driver.name === "rootfs" ? 0 : snapshotBytes(guestSpecOf(spec));
+    const bytes = driver.capabilities.runsGuests ? snapshotBytes(guestSpecOf(spec)) : 0;
     const room = await space.hold(bytes, "snapshot");
     try {
       const dir = join(templatesDir, id);

@@ -10,6 +10,7 @@ import {
   LIMITS,
   assertMayRollback,
   assertNoOther,
+  assertNodeCapability,
   assertSameRequest,
   assertWritable,
   errorCodeOf,
@@ -60,7 +61,8 @@ export interface Snapshots {
   /**
    * Resolves when the snapshot is READY on the sandbox's node.
    * @throws AppError sandbox_not_found, storage_not_writable, request_id_conflict,
-   *   snapshot_operation_in_progress, snapshot_failed, job_deadline_exceeded, peer_unreachable
+   *   snapshot_operation_in_progress, snapshot_failed, job_deadline_exceeded, peer_unreachable,
+   *   driver_unsupported
    */
   create(
     sandboxId: string,
@@ -250,6 +252,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
         ...(request.display_name ? { display_name: request.display_name } : {}),
       });
       return submit(job, context, (nodeId) => {
+        assertNodeCapability(nodes.get(nodeId), "snapshot");
         assertWritable(nodeId, nodes.get(nodeId)?.storage);
       });
     },
@@ -260,6 +263,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
         sandbox_id: sandboxId,
       });
       return submit(job, context, (nodeId) => {
+        assertNodeCapability(nodes.get(nodeId), "rollback");
         const sandbox = { sandbox_id: sandboxId, node_id: nodeId };
         assertMayRollback(findSnapshot(records, id), sandbox, replicasOf(catalog, id));
         assertWritable(nodeId, nodes.get(nodeId)?.storage);

@@ -6,12 +6,14 @@ import {
   AppError,
   assertAllReadBuilds,
   assertBuild,
+  assertClusterCapability,
   baseOf,
   imageRequestOf,
   isActiveJob,
   newJobId,
   newTemplateId,
   normalizeFromImage,
+  requiredCapability,
   reservedOf,
   storedBuild,
   timestampNow,
@@ -54,13 +56,6 @@ function withIds(request: BuildTemplateRequest, { queries }: BuildRequestDeps) {
       : { ...stage, template: queries.template(stage.template).template_id },
   );
   return { ...request, stages };
-}
-
-function assertGuests({ nodes }: BuildRequestDeps): void {
-  const all = nodes.all();
-  if (all.length === 0 || all.some(({ driver }) => driver !== "rootfs")) return;
-  const what = "steps need a guest to run in, and every node only makes root filesystems";
-  throw new AppError("driver_unsupported", what);
 }
 
 /**
@@ -140,7 +135,7 @@ export async function submitBuild(
   for (const { image = "scratch" } of asked.stages) {
     if (image !== "scratch") deps.checkReference(image);
   }
-  assertGuests(deps);
+  assertClusterCapability(deps.nodes.all(), requiredCapability(asked));
   const job = reserved === undefined ? undefined : await deps.records.read("job", reserved);
   const request = withIds({ ...(job && reservedOf(job)), ...asked }, deps);
   const build = storedBuild(request);

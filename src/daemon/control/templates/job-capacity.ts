@@ -5,8 +5,11 @@
  */
 import {
   AppError,
+  buildOf,
   isActiveJob,
   isAppError,
+  nodeCapabilities,
+  requiredCapability,
   type JobRecord,
   type NodeFact,
 } from "../../../domain/index.ts";
@@ -16,14 +19,16 @@ const NO_ROOM = new Set(["disk_space_low", "storage_not_writable", "no_capacity"
 const BUILDING = new Set(["PULLING", "UNPACKING", "BUILDING_EXT4"]);
 
 /** Nodes that could build it, according to their facts. */
-const othersFor = (job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] =>
-  nodes.all().filter(({ node_id, healthy, drained, storage, driver }) => {
-    // Steps need a guest to run in.
-    const canBuild = job.build === undefined || driver !== "rootfs";
+function othersFor(job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] {
+  const build = buildOf(job);
+  return nodes.all().filter((node) => {
+    const { node_id, healthy, drained, storage } = node;
+    const canBuild = build === undefined || nodeCapabilities(node)[requiredCapability(build)];
     const isThere = healthy && !drained && node_id !== nodes.self && canBuild;
     const hasRoom = storage.mode !== "delete_only" && storage.free_bytes >= neededBytes;
     return isThere && hasRoom && job.no_room_on?.includes(node_id) !== true;
   });
+}
 
 /** Reports whether this node had too little capacity, and another may have enough. */
 export const isLeftToOthers = (job: JobRecord, nodes: Nodes): boolean =>

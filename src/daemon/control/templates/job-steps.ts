@@ -6,11 +6,12 @@ import {
   buildOf,
   imageInfo,
   splitLocalImage,
+  unsupportedError,
   type ArtifactRecord,
   type CreateFromImageRequest,
   type ImageSource,
-  type JobRecord,
   type JobPhase,
+  type JobRecord,
   type Platform,
   type RegistryCredentials,
   type ResolvedImage,
@@ -18,7 +19,6 @@ import {
   type StoredBuild,
 } from "../../../domain/index.ts";
 import type { Builder } from "../artifacts/builder.ts";
-import { withoutGuests } from "../builds/build-guest.ts";
 import type { Artifacts, BakePlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Records } from "../records/records.ts";
@@ -112,7 +112,7 @@ export async function makeFromSteps(
 ): Promise<{ readonly artifact: ArtifactRecord; readonly fresh: boolean }> {
   const { artifacts, jobLog, steps } = deps;
   if (job === undefined) throw new AppError("job_not_active", "the job is gone");
-  if (steps === undefined) throw withoutGuests("of this node");
+  if (steps === undefined) throw unsupportedError("of this node", "buildSteps");
   const { signal, builder, progress, enter } = input;
   const { job_id: jobId } = job;
   const say = (message: string, level: "info" | "warn" = "info") =>

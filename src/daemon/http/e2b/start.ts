@@ -5,6 +5,7 @@ import {
   AppError,
   isAppError,
   isErrorCode,
+  nodeCapabilities,
   type ErrorCode,
   type Queries,
   type RunSandboxRequest,
@@ -88,21 +89,24 @@ const holders = (queries: Queries, templateId: string): string[] =>
     .map(({ node_id }) => node_id);
 
 /** @throws AppError invalid_request if the node's driver does not enforce network rules */
-export function assertNetworkRules({ queries, offers }: E2bDeps, field: string): void {
-  if (offers?.networkRules() !== false) return;
-  const { driver } = queries.node("self");
+export function assertNetworkRules({ queries }: E2bDeps, field: string): void {
+  const node = queries.node("self");
+  if (nodeCapabilities(node).networkRules) return;
+  const { driver } = node;
   throw notOffered(field, `is not enforced by this node's driver (${driver})`);
 }
 
 /** @throws AppError driver_unsupported, invalid_request naming a field */
 function assertOffered(deps: E2bDeps, { on_timeout, network }: RunSandboxRequest): void {
-  const { driver, node_id } = deps.queries.node("self");
+  const node = deps.queries.node("self");
+  const { driver, node_id } = node;
+  const { pause, runsGuests } = nodeCapabilities(node);
   if (network !== undefined) assertNetworkRules(deps, "network");
-  if (on_timeout === "pause" && deps.offers?.pause === false) {
+  if (on_timeout === "pause" && !pause) {
     throw notOffered("autoPause", `is not offered by this node's driver (${driver})`);
   }
-  if (driver !== "rootfs") return;
-  const what = `node ${node_id} only makes root filesystems (driver rootfs): it runs no sandboxes`;
+  if (runsGuests) return;
+  const what = `node ${node_id} only makes root filesystems (driver ${driver}): it runs no sandboxes`;
   throw new AppError("driver_unsupported", what);
 }
 

@@ -125,12 +125,6 @@ export interface ArtifactSums {
   known(digest: string): string;
 }
 
-/** Abilities of this node's driver on which requests depend. */
-export interface DriverOffers {
-  readonly networkRules: () => boolean;
-  readonly pause: boolean;
-}
-
 export interface AppDeps {
   readonly queries: Queries;
   readonly commands: Commands;
@@ -144,7 +138,6 @@ export interface AppDeps {
   /** Both are absent when tracing is off. */
   readonly tracer?: Tracer;
   readonly awaitAnswer?: AwaitAnswer;
-  readonly offers?: DriverOffers;
   readonly webhooks?: WebhookService;
   readonly backups?: Backups;
   /** Archives for builds. Absent where no steps run. */

@@ -8,19 +8,24 @@ import { constants } from "node:fs";
 import { join } from "node:path";
 import {
   AppError,
+  assertCapability,
   errorText,
+  toCapabilities,
+  unsupportedError,
   type Clock,
   type ComponentVersions,
+  type DriverCapabilities,
+  type DriverCapability,
   type DriverProbe,
   type DriverSandbox,
   type DriverSnapshot,
-  type GuestSpec,
   type GuestAccess,
+  type GuestSpec,
   type Log,
   type Random,
+  type ReadManifest,
   type RuntimeDriver,
   type SnapshotExport,
-  type ReadManifest,
 } from "../../../domain/index.ts";
 import { assertExecutable, Executable } from "./call.ts";
 import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
@@ -60,6 +65,15 @@ const VERSIONS_KEPT_MS = 10_000;
 /** Key that the daemon adds to the numbers of an export's description. */
 const ROOTFS_BYTES = "rootfs_bytes";
 
+/** The driver's capabilities that follow from those of the executable. */
+const OPTIONAL_CAPABILITIES: Readonly<Record<Capability, readonly DriverCapability[]>> = {
+  live_snapshot: ["snapshot"],
+  rollback: ["rollback"],
+  transfer: ["transfer"],
+  remove_snapshot: [],
+  network_rules: ["networkRules"],
+};
+
 type MakeOptions = Parameters<RuntimeDriver["makeSnapshot"]>[1];
 type ImportInput = Parameters<RuntimeDriver["importSnapshot"]>[0];
 interface Waits {
@@ -68,6 +82,7 @@ interface Waits {
 
 export class ExecDriver implements RuntimeDriver {
   readonly name = "exec";
+  readonly capabilities: DriverCapabilities;
   readonly #deps: ExecDeps;
   readonly #executable: Executable;
   readonly #sandboxes: ExecSandboxes;
@@ -99,6 +114,8 @@ export class ExecDriver implements RuntimeDriver {
     this.#runtime = about.runtime;
     this.#detail = about.detail;
     this.#offers = about.offers;
+    const optional = [...about.offers].flatMap((offer) => OPTIONAL_CAPABILITIES[offer]);
+    this.capabilities = toCapabilities(["runsGuests", "isolation", "guestAccess", ...optional]);
     this.#versions = { at: deps.clock.monotonic(), found: about.versions };
     this.#sandboxes = new ExecSandboxes({
       ...deps,
@@ -168,11 +185,6 @@ export class ExecDriver implements RuntimeDriver {
     return AbortSignal.any([this.#closing.signal, ...(signal === undefined ? [] : [signal])]);
   }
 
-  #needs(capability: Capability, what: string): void {
-    if (this.#offers.has(capability)) return;
-    throw new AppError("driver_unsupported", `${this.#runtime} does not offer ${what}`);
-  }
-
   async #ask(): Promise<ComponentVersions> {
     this.#versions = { ...this.#versions, at: -Infinity };
     return this.versions();
@@ -225,6 +237,7 @@ export class ExecDriver implements RuntimeDriver {
     input: Parameters<RuntimeDriver["restore"]>[0],
     options: Waits = {},
   ): Promise<DriverSandbox> {
+    if ((input.volumes ?? []).length > 0) assertCapability(this, "volumes");
     const sandbox = await this.#sandboxes.restore(input, this.#until(options.signal));
     this.#pids.follow(sandbox);
     return sandbox;
@@ -238,7 +251,7 @@ export class ExecDriver implements RuntimeDriver {
     input: Parameters<RuntimeDriver["snapshotSandbox"]>[0],
     options: Waits = {},
   ): Promise<DriverSnapshot> {
-    this.#needs("live_snapshot", "snapshots of running sandboxes");
+    assertCapability(this, "snapshot");
     const signal = this.#until(options.signal);
     return this.#work.use(workFolder(input.dir), () => this.#sandboxes.snapshot(input, signal));
   }
@@ -247,21 +260,21 @@ export class ExecDriver implements RuntimeDriver {
     input: Parameters<RuntimeDriver["rollback"]>[0],
     options: Waits = {},
   ): Promise<DriverSandbox> {
-    this.#needs("rollback", "rollbacks");
+    assertCapability(this, "rollback");
     return this.#sandboxes.rollback(input, this.#until(options.signal));
   }
 
-  /**
-   * Not supported: only the executable knows where the disk is, and the contract has no verb for
-   * this.
-   */
-  async flattenSnapshot(): Promise<never> {
-    const what = `the exec driver ${this.#runtime} cannot write out disks, so sandboxes cannot be committed`;
-    throw new AppError("driver_unsupported", what);
-  }
+  // The contract has no verbs for these operations: only the executable knows where the disk is.
+  flattenSnapshot = () => Promise.reject(unsupportedError(this.name, "commit"));
+  copySnapshot = () => Promise.reject(unsupportedError(this.name, "copySnapshot"));
+  pause = () => Promise.reject(unsupportedError(this.name, "pause"));
+  resume = () => Promise.reject(unsupportedError(this.name, "pause"));
+  fork = () => Promise.reject(unsupportedError(this.name, "fork"));
+  commandLog = () => Promise.reject(unsupportedError(this.name, "commandLog"));
+  paused = () => Promise.resolve([]);
 
   async exportSnapshot({ dir }: DriverSnapshot, options: Waits = {}): Promise<SnapshotExport> {
-    this.#needs("transfer", "transfer of snapshots to other hosts");
+    assertCapability(this, "transfer");
     const record = await this.#record(dir);
     const snapshot = snapshotOf(dir, record);
     const signal = this.#until(options.signal);
@@ -280,7 +293,7 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   async importSnapshot(input: ImportInput, options: Waits = {}): Promise<DriverSnapshot> {
-    this.#needs("transfer", "transfer of snapshots from other hosts");
+    assertCapability(this, "transfer");
     const work = workFolder(input.dir);
     return this.#work.use(work, async () => {
       const signal = this.#until(options.signal);
@@ -362,10 +375,8 @@ export class ExecDriver implements RuntimeDriver {
     return Promise.resolve();
   }
 
-  enforcesNetwork = (): boolean => this.#offers.has("network_rules");
-
   async setNetwork(sandboxId: string, guest: GuestSpec): Promise<void> {
-    this.#needs("network_rules", "changes of a sandbox's network rules");
+    assertCapability(this, "networkRules");
     await this.#sandboxes.setNetwork(sandboxId, guest, this.#until(undefined));
   }
 

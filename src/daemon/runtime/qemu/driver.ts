@@ -6,6 +6,8 @@ import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
+  DRIVER_CAPABILITIES,
+  toCapabilities,
   type ComponentVersions,
   type DriverEnd,
   type DriverProbe,
@@ -64,7 +66,7 @@ const POOL_FOLDER = ".waiting";
 
 export class QemuDriver implements RuntimeDriver {
   readonly name = "qemu";
-  readonly hasVolumes = true;
+  readonly capabilities = toCapabilities(DRIVER_CAPABILITIES);
   readonly #deps: QemuDeps;
   readonly #pool: Pool;
   readonly #host: QemuHost;
@@ -380,16 +382,14 @@ export class QemuDriver implements RuntimeDriver {
     });
   }
 
-  enforcesNetwork = (): boolean => true;
-
-  pause: NonNullable<RuntimeDriver["pause"]> = ({ sandboxId }, { signal } = {}) =>
+  pause: RuntimeDriver["pause"] = ({ sandboxId }, { signal } = {}) =>
     this.#pauses.pause(sandboxId, this.#until(signal));
 
-  resume: NonNullable<RuntimeDriver["resume"]> = ({ sandboxId, guest }, { signal } = {}) =>
+  resume: RuntimeDriver["resume"] = ({ sandboxId, guest }, { signal } = {}) =>
     this.#pauses.resume(sandboxId, guest, this.#until(signal));
 
   fork(
-    input: Parameters<NonNullable<RuntimeDriver["fork"]>>[0],
+    input: Parameters<RuntimeDriver["fork"]>[0],
     options: { signal?: AbortSignal } = {},
   ): Promise<readonly (DriverSandbox | Error)[]> {
     const deps = { ...this.#deps, ownDirs: this.#ownDirs };
@@ -411,7 +411,7 @@ export class QemuDriver implements RuntimeDriver {
   exportSnapshot: RuntimeDriver["exportSnapshot"] = (snapshot, options = {}) =>
     exportFiles(snapshot, this.#deps.readManifest, options);
 
-  copySnapshot: NonNullable<RuntimeDriver["copySnapshot"]> = async (input, options) =>
+  copySnapshot: RuntimeDriver["copySnapshot"] = async (input, options) =>
     this.importSnapshot(await sameFiles(input), options);
 
   importSnapshot: RuntimeDriver["importSnapshot"] = (input, options = {}) =>

@@ -9,7 +9,7 @@ import type {
 } from "../../../domain/index.ts";
 import { readVmRecord } from "./sandbox-record.ts";
 
-type Fork = NonNullable<RuntimeDriver["fork"]>;
+type Fork = RuntimeDriver["fork"];
 
 /** Copies that start at once: more of them would only wait for each other. */
 const STARTS = 4;

@@ -88,7 +88,7 @@ type Import = Parameters<RuntimeDriver["importSnapshot"]>[0];
 export async function sameFiles({
   snapshot,
   ...to
-}: Parameters<NonNullable<RuntimeDriver["copySnapshot"]>>[0]): Promise<Import> {
+}: Parameters<RuntimeDriver["copySnapshot"]>[0]): Promise<Import> {
   const record = await readSnapshot(snapshot);
   const files = PARTS.map((name) => ({ name, path: join(snapshot.dir, name) }));
   const { versions } = snapshot;

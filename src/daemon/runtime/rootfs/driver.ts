@@ -7,6 +7,8 @@ import { dirname, join } from "node:path";
 import { z } from "zod";
 import {
   AppError,
+  toCapabilities,
+  unsupportedError,
   type Clock,
   type DriverSandbox,
   type DriverSnapshot,
@@ -145,6 +147,11 @@ export function createRootfsDriver(options: {
   };
   return {
     name: "rootfs",
+    capabilities: toCapabilities(["snapshot", "rollback", "pause", "fork", "commit", "transfer"]),
+    copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
+    setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
+    guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),
+    commandLog: () => Promise.reject(unsupportedError("rootfs", "commandLog")),
     probe: () => Promise.resolve({ available: true, detail: "no VM: root filesystems only" }),
     versions: () => Promise.resolve(VERSIONS),
     makeSnapshot,
@@ -155,7 +162,8 @@ export function createRootfsDriver(options: {
       const { rootfs_path: path, rootfs_bytes: bytes } = record;
       return lackAmong([{ name: "its root filesystem", path, bytes }], mayBlock);
     },
-    async restore({ sandboxId, snapshot, dir }) {
+    async restore({ sandboxId, snapshot, dir, volumes = [] }) {
+      if (volumes.length > 0) throw unsupportedError("rootfs", "volumes");
       const began = clock.monotonic();
       await mkdir(dir, { mode: 0o750 }).catch((cause: unknown) => {
         const there = (cause as NodeJS.ErrnoException).code === "EEXIST";

@@ -5,6 +5,8 @@ import {
   networkProblems,
   networkWarning,
   parseNetwork,
+  toCapabilities,
+  type DriverCapability,
 } from "../../../../src/domain/index.ts";
 
 describe("a network rule", () => {
@@ -56,11 +58,15 @@ describe("a guest's network", () => {
     expect(guestNetworkOf({ allow_out }, true)).toEqual({ isolated: true });
   });
   test("has a warning where its rules are not applied", () => {
-    const qemu = { name: "qemu", enforcesNetwork: () => true } as const;
+    const driver = (name: "qemu" | "rootfs" | "exec", ...enabled: DriverCapability[]) => ({
+      name,
+      capabilities: toCapabilities(enabled),
+    });
+    const qemu = driver("qemu", "isolation", "networkRules");
     const rules = { deny_out: ["10.0.0.1"] };
     expect(networkWarning(rules, qemu)).toBe("");
-    expect(networkWarning(rules, { name: "rootfs" })).toContain("not enforced");
-    expect(networkWarning({ allow_internet_access: false }, { name: "exec" })).toBe("");
+    expect(networkWarning(rules, driver("rootfs"))).toContain("not enforced");
+    expect(networkWarning({ allow_internet_access: false }, driver("exec", "isolation"))).toBe("");
     expect(networkWarning({ deny_out: ["quatsch"] }, qemu)).toContain("deny_out/0");
     expect(networkWarning({ allow_out: ["10.0.0.1"] }, qemu, true)).toContain("guest_network");
   });

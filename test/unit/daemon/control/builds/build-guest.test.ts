@@ -6,7 +6,12 @@ import {
   type GuestDeps,
 } from "../../../../../src/daemon/control/builds/build-guest.ts";
 import type { StepResult } from "../../../../../src/daemon/control/builds/step-cache.ts";
-import { LIMITS, type GuestAccess, type RuntimeDriver } from "../../../../../src/domain/index.ts";
+import {
+  LIMITS,
+  toCapabilities,
+  type GuestAccess,
+  type RuntimeDriver,
+} from "../../../../../src/domain/index.ts";
 
 const MEBIBYTE = 1_048_576;
 const NEED = LIMITS.buildMemoryBytes / MEBIBYTE;
@@ -21,6 +26,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     clock: { after: () => ({ cancel: () => undefined }) },
   });
   const driver: Partial<RuntimeDriver> = {
+    capabilities: toCapabilities(["buildSteps"]),
     name: "qemu",
     async restore({ sandboxId }) {
       host.running.push(sandboxId);
@@ -93,7 +99,7 @@ test("a guest that does not start gives its memory back", async () => {
   const { host, memory, free } = nodeWith(1_000);
   const failing = { restore: () => Promise.reject(new Error("no")), stop: async () => undefined };
   const deps = {
-    driver: { guest: () => undefined, ...failing },
+    driver: { capabilities: toCapabilities(["buildSteps"]), ...failing },
     memory,
     guest: { memoryMib: 512 },
     cache: { place: () => ({ id: "x", dir: "/x" }) },

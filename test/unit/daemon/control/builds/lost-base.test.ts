@@ -6,7 +6,7 @@ import {
   type StepBuildHooks,
   type StepBuildDeps,
 } from "../../../../../src/daemon/control/builds/step-builds.ts";
-import type { JobRecord } from "../../../../../src/domain/index.ts";
+import { toCapabilities, type JobRecord } from "../../../../../src/domain/index.ts";
 import { manualClock } from "../../../../support/storage.ts";
 
 test("a build stops fetching its base when the holder is lost, and makes it again", async () => {
@@ -14,7 +14,7 @@ test("a build stops fetching its base when the holder is lost, and makes it agai
   let isHeld = true;
   const deps = {
     clock,
-    driver: { guest: () => undefined },
+    driver: { capabilities: toCapabilities(["runsGuests"]) },
     records: { get: () => undefined },
     store: { find: () => undefined },
     swarm: {

@@ -1,5 +1,6 @@
 /** A stage that fails lets go of its results, which could otherwise never be evicted. */
 import { expect, test } from "vitest";
+import { toCapabilities } from "../../../../../src/domain/index.ts";
 import { Stage } from "../../../../../src/daemon/control/builds/stage.ts";
 
 test.each(["forget", "stop"])("a stage holds no result after %s has failed", async (failing) => {
@@ -18,6 +19,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
       place: () => ({ id: "x" }),
     },
     driver: {
+      capabilities: toCapabilities(["buildSteps"]),
       restore: onDisk("restore"),
       snapshotSandbox: onDisk("snapshot"),
       stop: onDisk("stop"),

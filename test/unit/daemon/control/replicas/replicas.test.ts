@@ -15,6 +15,7 @@ import {
 import {
   AppError,
   CLUSTER,
+  toCapabilities,
   type ArtifactRecord,
   type DriverSnapshot,
   type LocalWrite,
@@ -54,7 +55,7 @@ it("waits before it retries when the catalog refuses its facts", async () => {
         kind === "artifact" ? artifact : records.get(kind, id),
     },
     clock: { ...clock, after: (_ms: number, work: () => void) => void later.push(work) },
-    driver: { name: "rootfs" },
+    driver: { name: "rootfs", capabilities: toCapabilities([]) },
     jobLog: { append: () => undefined },
     log: recordedLog(),
     templatesDir: "/templates",
@@ -91,6 +92,7 @@ it("removes the files of a replica after an earlier attempt has failed", async (
   const removed: string[] = [];
   const driver = {
     name: "rootfs",
+    capabilities: toCapabilities([]),
     removeSnapshot: async ({ dir }: DriverSnapshot) => {
       if (isBroken) throw new Error("EIO: i/o error");
       removed.push(dir);

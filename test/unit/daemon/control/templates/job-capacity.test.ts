@@ -73,3 +73,15 @@ test("a build without memory is left to others, whatever their disks have free",
     message: "no node has capacity for the build; 500 MiB are needed",
   });
 });
+
+test("a build is left only to nodes whose driver can run its steps", () => {
+  const unsupported = new AppError("driver_unsupported");
+  const building = (step: object) => job({ build: { stages: [{ image: "a", steps: [step] }] } });
+  const run = building({ type: "run", words: ["true"] });
+  const env = building({ type: "env", values: [["A", "1"]] });
+  const other = (driver: string) => nodes({ b: 200 }, { b: { driver } });
+  expect(leftToOthers(run, unsupported, other("qemu"))).toMatchObject({ no_room_on: ["a"] });
+  expect(leftToOthers(run, unsupported, other("exec"))).toBeUndefined();
+  expect(leftToOthers(env, unsupported, other("exec"))).toMatchObject({ no_room_on: ["a"] });
+  expect(leftToOthers(env, unsupported, other("rootfs"))).toBeUndefined();
+});

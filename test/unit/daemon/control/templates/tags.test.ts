@@ -9,11 +9,12 @@ import {
   dropForgottenTags,
   type TagCommands,
 } from "../../../../../src/daemon/control/templates/tags.ts";
-import type {
-  JobRecord,
-  Queries,
-  TagRecord,
-  TemplateRecord,
+import {
+  toCapabilities,
+  type JobRecord,
+  type Queries,
+  type TagRecord,
+  type TemplateRecord,
 } from "../../../../../src/domain/index.ts";
 import { openCatalog } from "../../../../../src/storage/index.ts";
 import { memoryRecords } from "../../../../support/records.ts";
@@ -47,7 +48,7 @@ beforeEach(async () => {
     records,
     random,
     isolateGuests: true,
-    driver: { name: "qemu" },
+    driver: { name: "qemu", capabilities: toCapabilities(["isolation"]) },
     nodes: { self: "a", onChange: () => () => undefined },
   } as unknown as QueryDeps);
   tags = createTags({ records, queries, random, clock: manualClock() });

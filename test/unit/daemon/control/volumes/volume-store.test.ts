@@ -12,7 +12,12 @@ import { createVolumeService } from "../../../../../src/daemon/control/sandboxes
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
 import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
-import type { RuntimeDriver, SandboxInfo, VolumeInfo } from "../../../../../src/domain/index.ts";
+import {
+  toCapabilities,
+  type RuntimeDriver,
+  type SandboxInfo,
+  type VolumeInfo,
+} from "../../../../../src/domain/index.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
 
 let dir: string;
@@ -45,10 +50,13 @@ const sandbox = (sandbox_id: string, status: string, read_only?: boolean) =>
 const context = { requestId: "r", actor: "socket" };
 
 interface Other {
-  readonly driver?: Pick<RuntimeDriver, "name" | "hasVolumes">;
+  readonly driver?: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly ask?: () => Promise<readonly VolumeInfo[]>;
 }
-const serve = async ({ driver = { name: "qemu", hasVolumes: true }, ask }: Other = {}) =>
+const serve = async ({
+  driver = { name: "qemu", capabilities: toCapabilities(["volumes"]) },
+  ask,
+}: Other = {}) =>
   createVolumeService({
     nodeId: "a",
     volumes: await open(),
@@ -99,7 +107,7 @@ test("a sandbox that has ended by itself has its volume no more, a paused one ke
 
 describe("a request about a volume", () => {
   test("is refused by a driver that has none", async () => {
-    const service = await serve({ driver: { name: "exec" } });
+    const service = await serve({ driver: { name: "exec", capabilities: toCapabilities([]) } });
     const refusal = { code: "driver_unsupported", message: expect.stringContaining("driver exec") };
     const creating = service.createVolume({ name: "data" }, context);
     await expect(creating).rejects.toMatchObject(refusal);
