@@ -8,9 +8,9 @@ import { SOURCE_LIMITS } from "./limits.ts";
 import { openRegular, readRange, readSmallRange } from "./local-file.ts";
 import { refused } from "./manifest.ts";
 import { openScratch, writeAll } from "./prefetch.ts";
-import { indexTar } from "./tar-index.ts";
-import { memberName } from "./tar-index.ts";
-import type { TarMember } from "./tar-index.ts";
+import { indexTar } from "../tar/tar-index.ts";
+import { memberName } from "../tar/tar-index.ts";
+import type { TarMember } from "../tar/tar-index.ts";
 
 /** The members of an open archive. */
 export class ArchiveFiles implements FileSet {

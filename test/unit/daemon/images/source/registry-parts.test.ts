@@ -16,7 +16,7 @@ import {
   parseRetryAfter,
   TransientFailure,
 } from "../../../../../src/daemon/images/source/retry.ts";
-import { memberName } from "../../../../../src/daemon/images/source/tar-index.ts";
+import { memberName } from "../../../../../src/daemon/images/tar/tar-index.ts";
 import { AppError as Failure } from "../../../../../src/domain/index.ts";
 import { fakeClock, steadyRandom } from "../../../../support/source-ports.ts";
 

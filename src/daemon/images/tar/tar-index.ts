@@ -3,8 +3,8 @@
  * anything.
  */
 import type { FileHandle } from "node:fs/promises";
-import { SOURCE_LIMITS } from "./limits.ts";
-import { refused } from "./manifest.ts";
+import { SOURCE_LIMITS } from "../source/limits.ts";
+import { refused } from "../source/manifest.ts";
 
 export interface TarMember {
   readonly kind: "file" | "link";
