@@ -1,6 +1,7 @@
 /** Reads an image from a tar file, which may be compressed. */
 import type { FileHandle } from "node:fs/promises";
 import { AppError, errorText, isAppError } from "../../../domain/index.ts";
+import { indexTar, memberName, type TarMember } from "../tar/tar-index.ts";
 import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
 import { decompress } from "./decompress.ts";
 import type { FileSet, ImageFile } from "./file-set.ts";
@@ -8,9 +9,6 @@ import { SOURCE_LIMITS } from "./limits.ts";
 import { openRegular, readRange, readSmallRange } from "./local-file.ts";
 import { refused } from "./manifest.ts";
 import { openScratch, writeAll } from "./prefetch.ts";
-import { indexTar } from "../tar/tar-index.ts";
-import { memberName } from "../tar/tar-index.ts";
-import type { TarMember } from "../tar/tar-index.ts";
 
 /** The members of an open archive. */
 export class ArchiveFiles implements FileSet {

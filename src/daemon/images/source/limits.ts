@@ -18,10 +18,6 @@ export const SOURCE_LIMITS = {
   /** Number of layers to download in advance, and its upper limit. */
   prefetchDefault: 6,
   prefetchMax: 32,
-  /** Number of members in an image archive. Images need a few per layer. */
-  archiveMembers: 100_000,
-  /** Size of a long name or PAX header in an archive. */
-  archiveHeaderBytes: 1024 * 1024,
   /** Decompressed size of an archive, so that a decompression bomb can't fill the disk. */
   archiveInflatedBytes: 64 * 1024 ** 3,
   /** Size of reads from local blobs. */

@@ -3,8 +3,15 @@
  * anything.
  */
 import type { FileHandle } from "node:fs/promises";
-import { SOURCE_LIMITS } from "../source/limits.ts";
-import { refused } from "../source/manifest.ts";
+import { AppError, isAppError } from "../../../domain/core.ts";
+import { parsePaxHeader, parsePaxNumber } from "./pax-header.ts";
+import {
+  BLOCK_BYTES,
+  checksumHolds,
+  isZeroBlock,
+  parseTarHeader,
+  type TarHeader,
+} from "./tar-header.ts";
 
 export interface TarMember {
   readonly kind: "file" | "link";
@@ -14,10 +21,27 @@ export interface TarMember {
   readonly target?: string;
 }
 
-const BLOCK = 512;
+/** Images need a few members per layer. */
+const MAX_MEMBERS = 100_000;
+/** Size of a long name or PAX header. */
+const MAX_HEADER_BYTES = 1024 * 1024;
 
-const notTar = (detail: string): Error =>
-  refused("invalid_archive", `the image archive is not a valid tar file: ${detail}`);
+const notTar = (detail: string): AppError =>
+  new AppError("image_refused", `the image archive is not a valid tar file: ${detail}`, {
+    meta: { reason: "invalid_archive" },
+  });
+
+/** Runs a parser that is shared with layers, whose errors would name a layer. */
+function parseInArchive<T>(parse: () => T, detail: string): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw isAppError(error, "image_refused") ? notTar(detail) : error;
+  }
+}
+
+/** Headers hold byte strings, while the image's JSON files name members in UTF-8. */
+const decodeName = (name: string): string => Buffer.from(name, "latin1").toString("utf8");
 
 /**
  * Normalises a path inside the archive: `./a//b/../c` becomes `a/c`. Returns undefined if it leaves
@@ -49,43 +73,47 @@ export async function indexTar(
   let overrides: Overrides = {};
   let count = 0;
   for (let at = 0; ;) {
-    const header = await readExactly(handle, at, BLOCK);
+    const block = await readExactly(handle, at, BLOCK_BYTES);
     // Some writers omit the two zero blocks at the end.
-    if (header === undefined || header.every((byte) => byte === 0)) {
+    if (block === undefined || isZeroBlock(block, 0)) {
       if (at === 0) throw notTar("it is empty");
       return members;
     }
-    checkSum(header);
-    const type = String.fromCharCode(header[156] ?? 0);
+    if (!checksumHolds(block, 0)) throw notTar("a header's checksum is wrong");
+    const header = parseInArchive(() => parseTarHeader(block, 0), "a number is malformed");
+    const { type } = header;
     const isMeta = "xgLK".includes(type);
-    const size = (isMeta ? undefined : overrides.size) ?? numberAt(header, 124, 12);
-    const offset = at + BLOCK;
+    const size = (isMeta ? undefined : overrides.size) ?? header.size;
+    // A negative size would move the reader backwards.
+    if (size < 0) throw notTar("a number is out of range");
+    const offset = at + BLOCK_BYTES;
     const hasData = !"123456".includes(type);
     if (hasData && size > sizeBytes - offset) throw notTar("a member exceeds the file's size");
-    at = offset + (hasData ? Math.ceil(size / BLOCK) * BLOCK : 0);
+    at = offset + (hasData ? Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES : 0);
     count += 1;
-    if (count > SOURCE_LIMITS.archiveMembers) throw notTar("it has too many members");
+    if (count > MAX_MEMBERS) throw notTar("it has too many members");
     if (isMeta) {
       overrides = { ...overrides, ...(await readMeta(handle, type, offset, size)) };
       continue;
     }
-    addMember(members, header, { type, offset, sizeBytes: size, overrides });
+    addMember(members, header, { offset, sizeBytes: size, overrides });
     overrides = {};
   }
 }
 
 function addMember(
   members: Map<string, TarMember>,
-  header: Buffer,
-  found: { type: string; offset: number; sizeBytes: number; overrides: Overrides },
+  header: TarHeader,
+  found: { offset: number; sizeBytes: number; overrides: Overrides },
 ): void {
-  const { type, offset, sizeBytes, overrides } = found;
-  const name = memberName(overrides.path ?? headerName(header));
+  const { offset, sizeBytes, overrides } = found;
+  const { type } = header;
+  const name = memberName(decodeName(overrides.path ?? header.name));
   if (name === undefined || name === "") return;
   if (type === "0" || type === "\0" || type === "7") {
     members.set(name, { kind: "file", offset, sizeBytes });
   } else if (type === "1" || type === "2") {
-    const raw = overrides.linkpath ?? textAt(header, 157, 100);
+    const raw = decodeName(overrides.linkpath ?? header.linkName);
     const folder = name.slice(0, name.lastIndexOf("/") + 1);
     const target = memberName(type === "2" && !raw.startsWith("/") ? `${folder}${raw}` : raw);
     if (target === undefined) members.delete(name);
@@ -108,71 +136,28 @@ async function readExactly(
   throw notTar("it is truncated");
 }
 
-function checkSum(header: Buffer): void {
-  let sum = 8 * 0x20;
-  for (const [index, byte] of header.entries()) if (index < 148 || index >= 156) sum += byte;
-  if (numberAt(header, 148, 8) !== sum) throw notTar("a header's checksum is wrong");
-}
-
-const textAt = (header: Buffer, at: number, length: number): string => {
-  const end = header.subarray(at, at + length).indexOf(0);
-  return header.toString("utf8", at, at + (end === -1 ? length : end));
-};
-
-function headerName(header: Buffer): string {
-  const prefix = textAt(header, 257, 6) === "ustar" ? textAt(header, 345, 155) : "";
-  const name = textAt(header, 0, 100);
-  return prefix === "" ? name : `${prefix}/${name}`;
-}
-
-/** Parses octal text, or GNU's binary format. */
-function numberAt(header: Buffer, at: number, length: number): number {
-  const field = header.subarray(at, at + length);
-  if ((field[0] ?? 0) & 0x80) {
-    const isSmall = field[0] === 0x80 && field.subarray(1, length - 6).every((byte) => byte === 0);
-    if (!isSmall) throw notTar("a number is out of range");
-    return field.readUIntBE(length - 6, 6);
-  }
-  const text = field
-    .toString("latin1")
-    .replace(/[\0 ]+$/, "")
-    .trim();
-  if (!/^[0-7]*$/.test(text)) throw notTar("a number is malformed");
-  return Number.parseInt(text || "0", 8);
-}
-
 async function readMeta(
   handle: FileHandle,
   type: string,
   offset: number,
   size: number,
 ): Promise<Overrides> {
-  if (size > SOURCE_LIMITS.archiveHeaderBytes) throw notTar("a header is too large");
+  if (size > MAX_HEADER_BYTES) throw notTar("a header is too large");
   const data = size === 0 ? Buffer.alloc(0) : await readExactly(handle, offset, size);
   if (data === undefined) throw notTar("it is truncated");
-  if (type === "L") return { path: data.toString("utf8").replace(/\0.*$/s, "") };
-  if (type === "K") return { linkpath: data.toString("utf8").replace(/\0.*$/s, "") };
+  if (type === "L") return { path: data.toString("latin1").replace(/\0.*$/s, "") };
+  if (type === "K") return { linkpath: data.toString("latin1").replace(/\0.*$/s, "") };
   return type === "x" ? readPax(data) : {};
 }
 
 function readPax(data: Buffer): Overrides {
   const found: Overrides = {};
-  for (let at = 0; at < data.length;) {
-    const space = data.indexOf(0x20, at);
-    const length = Number(space === -1 ? Number.NaN : data.toString("latin1", at, space));
-    const end = at + length;
-    const isSound = Number.isInteger(length) && end <= data.length && end > space + 1;
-    if (!isSound || data[end - 1] !== 0x0a) throw notTar("a PAX record is malformed");
-    const record = data.toString("utf8", space + 1, end - 1);
-    const equals = record.indexOf("=");
-    const value = record.slice(equals + 1);
-    const key = record.slice(0, equals);
+  const { records } = parseInArchive(() => parsePaxHeader(data), "a PAX record is malformed");
+  for (const [key, value] of records) {
     if (key === "path" || key === "linkpath") found[key] = value;
-    if (key === "size") {
-      if (!/^\d{1,15}$/.test(value)) throw notTar("a PAX size is malformed");
-      found.size = Number(value);
-    }
-    at = end;
+    if (key !== "size") continue;
+    found.size = parsePaxNumber(value);
+    if (found.size === undefined) throw notTar("a PAX size is malformed");
   }
   return found;
 }

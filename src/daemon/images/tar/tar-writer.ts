@@ -1,7 +1,7 @@
 /** Writes the headers of a tar archive, in GNU's format. */
 import type { TarEntry, TarEntryKind } from "./tar-entry.ts";
+import { BLOCK_BYTES } from "./tar-header.ts";
 
-const BLOCK_BYTES = 512;
 const NAME_BYTES = 100;
 /** Archives end with two empty blocks. */
 export const ARCHIVE_END = Buffer.alloc(2 * BLOCK_BYTES);

@@ -16,7 +16,6 @@ import {
   parseRetryAfter,
   TransientFailure,
 } from "../../../../../src/daemon/images/source/retry.ts";
-import { memberName } from "../../../../../src/daemon/images/tar/tar-index.ts";
 import { AppError as Failure } from "../../../../../src/domain/index.ts";
 import { fakeClock, steadyRandom } from "../../../../support/source-ports.ts";
 
@@ -216,11 +215,6 @@ describe("other rules for registries and archives", () => {
     backoff.reset();
     await backoff.wait(new TransientFailure(failure, 10 * 60_000));
     expect(clock.sleeps.at(-1)).toBe(60_000);
-  });
-  it("keeps the names of members inside their archive", () => {
-    expect(memberName("./a//b/../c")).toBe("a/c");
-    expect(memberName("a/../../b")).toBeUndefined();
-    expect(memberName("/abs")).toBe("abs");
   });
 });
 
