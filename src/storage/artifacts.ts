@@ -20,6 +20,7 @@ import {
   errorText,
   isNoFile,
   isSafeId,
+  KeyedLock,
   type ArtifactRecord,
   type ArtifactSidecar,
   type ArtifactStore,
@@ -96,7 +97,7 @@ class FileArtifactStore implements ArtifactStore {
   readonly #names = new Map<string, string>();
   /** Bytes that failed `verify`: the next publish of the same digest replaces them. */
   readonly #suspect = new Set<string>();
-  #tail: Promise<unknown> = Promise.resolve();
+  readonly #lock = new KeyedLock();
   #counter = 0;
 
   constructor(
@@ -147,7 +148,7 @@ class FileArtifactStore implements ArtifactStore {
       if (flaw === undefined) continue;
       await this.#flaws.remakeManifest(this.#path(hex), hex, this.#stagingPath(), FILE_MODE);
     }
-    await this.#alone(async () => {
+    await this.#withLock(async () => {
       const still = unknown.filter((name) => !isKnown(name));
       for (const one of await readInventory(this.#folders, still, this.#log)) {
         this.#held.set(one.hex, one);
@@ -186,7 +187,7 @@ class FileArtifactStore implements ArtifactStore {
     }
     // Before taking the lock, because flushing gigabytes takes long.
     await syncFile(scratchPath, FILE_MODE);
-    return this.#alone(async () => {
+    return this.#withLock(async () => {
       const text = sidecarCodec.encode(sidecar);
       const name = `${sidecar.artifact.artifact_id}.json`;
       const files = { [CHUNKS]: chunks, [name]: text, [PACKAGES]: packages };
@@ -207,7 +208,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   keepPackages(digest: string, packages: Uint8Array): Promise<void> {
-    return this.#alone(() => this.#keepPackages(hexOf(digest), packages));
+    return this.#withLock(() => this.#keepPackages(hexOf(digest), packages));
   }
 
   async #keepPackages(hex: string, packages: Uint8Array): Promise<void> {
@@ -223,7 +224,7 @@ class FileArtifactStore implements ArtifactStore {
   addSidecar(digest: string, sidecar: ArtifactSidecar): Promise<StoredArtifact> {
     const hex = hexOf(digest);
     assertSafe(sidecar.artifact.artifact_id, "artifact id");
-    return this.#alone(async () => {
+    return this.#withLock(async () => {
       const bytes = this.findDigest(digest);
       if (bytes === undefined) throw missing(digest);
       const { digest: stated, ext4_size_bytes } = sidecar.artifact;
@@ -358,7 +359,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   async remove(artifactId: string): Promise<void> {
-    await this.#alone(async () => {
+    await this.#withLock(async () => {
       const hex = this.#names.get(artifactId);
       await this.#dropFormer(artifactId);
       if (hex === undefined) return;
@@ -379,10 +380,8 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   /** Serializes changes of the folders. */
-  #alone<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#tail.then(work);
-    this.#tail = result.catch(() => undefined);
-    return result;
+  #withLock<T>(work: () => Promise<T>): Promise<T> {
+    return this.#lock.run("folders", work);
   }
 
   /** Publishes the bytes of a new digest, complete, by one rename. */

@@ -8,6 +8,7 @@
 import {
   chooseEvictions,
   errorText,
+  KeyedLock,
   lacksRoom,
   type ArtifactRecord,
   type ArtifactStore,
@@ -46,8 +47,7 @@ export interface Evictions {
 
 export function createEvictions(deps: EvictionDeps): Evictions {
   const { records, store, cleanup, meter, log } = deps;
-  let tail: Promise<unknown> = Promise.resolve();
-  let waiting = 0;
+  const lock = new KeyedLock();
 
   const candidateOf = (
     artifact: ArtifactRecord,
@@ -124,12 +124,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     }
   };
   /** Serves requests for space one after the other, each with the space that is left then. */
-  const reclaim = (bytes: number): Promise<void> => {
-    waiting++;
-    const done = tail.then(() => run(bytes)).finally(() => waiting--);
-    tail = done.catch(() => undefined);
-    return done;
-  };
+  const reclaim = (bytes: number): Promise<void> => lock.run("reclaim", () => run(bytes));
 
   return {
     due: () =>
@@ -138,7 +133,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
         : chooseEvictions(candidates(), excess()).map(({ sinceMs: _since, ...one }) => one),
     reclaim,
     async relieve() {
-      if (excess() > 0 && waiting === 0) await reclaim(excess());
+      if (excess() > 0 && !lock.isBusy("reclaim")) await reclaim(excess());
     },
   };
 }

@@ -9,6 +9,7 @@ import {
   assertNothingLost,
   isActiveJob,
   isAppError,
+  KeyedLock,
   timestampNow,
   type Catalog,
   type Clock,
@@ -71,13 +72,9 @@ const withWayOut = (error: AppError): AppError =>
 
 export function createClusterService(deps: ClusterServiceDeps): ClusterCommands {
   const { records, cluster, dataDir, nodeId, log } = deps;
-  let entering: Promise<unknown> = Promise.resolve();
+  const lock = new KeyedLock();
   /** Serializes joining and leaving. */
-  const alone = <T>(work: () => Promise<T>): Promise<T> => {
-    const result = entering.then(work);
-    entering = result.catch(() => undefined);
-    return result;
-  };
+  const withLock = <T>(work: () => Promise<T>): Promise<T> => lock.run("membership", work);
 
   const found = async (): Promise<void> => {
     if (cluster.members.config() !== undefined) return;
@@ -235,7 +232,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
   return {
     connectMember: ({ address }) => connectMember(address),
     createJoinToken: (request) =>
-      alone(async () => {
+      withLock(async () => {
         await found();
         return cluster.admission.createToken({
           ttlSeconds: request.ttl_seconds ?? 3_600,
@@ -247,11 +244,11 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
       await cluster.admission.revokeToken(tokenId);
     },
     joinCluster: (request) =>
-      alone(async () => {
+      withLock(async () => {
         await join(request);
         return deps.view();
       }),
-    leaveCluster: (options, context) => alone(() => leave(options, context)),
+    leaveCluster: (options, context) => withLock(() => leave(options, context)),
     async removeNode(wanted, { accept_data_loss }) {
       assertClustered();
       if (wanted === nodeId) {

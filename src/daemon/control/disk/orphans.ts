@@ -7,7 +7,7 @@
 import { lstatSync, renameSync } from "node:fs";
 import { lstat, mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { errorText, type Clock, type Log, type Orphan } from "../../../domain/index.ts";
+import { errorText, KeyedLock, type Clock, type Log, type Orphan } from "../../../domain/index.ts";
 
 /** One folder of the data folder, and how to recognise its known content. */
 export interface Place {
@@ -85,7 +85,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
   const { clock, dataDir, log, places } = deps;
   let last: readonly Orphan[] = [];
   let counter = 0;
-  let tail: Promise<unknown> = Promise.resolve();
+  const lock = new KeyedLock();
 
   /** Milliseconds until the entry is removed; negative when it is due. */
   const leftMs = (place: Place, changedMs: number, urgent: boolean): number => {
@@ -170,16 +170,12 @@ export function createOrphans(deps: OrphanDeps): Orphans {
     if (orphan === undefined || place === undefined) return undefined;
     return remove(place, orphan, true);
   };
-  const alone = <T>(work: () => Promise<T>): Promise<T> => {
-    const result = tail.then(work);
-    tail = result.catch(() => undefined);
-    return result;
-  };
+  const withLock = <T>(work: () => Promise<T>): Promise<T> => lock.run("orphans", work);
 
   return {
     latest: () => last,
-    find: () => alone(async () => [...(last = await lookAll(false))]),
-    sweep: ({ urgent = false } = {}) => alone(() => sweep(urgent)),
-    drop: (path) => alone(() => drop(path)),
+    find: () => withLock(async () => [...(last = await lookAll(false))]),
+    sweep: ({ urgent = false } = {}) => withLock(() => sweep(urgent)),
+    drop: (path) => withLock(() => drop(path)),
   };
 }
