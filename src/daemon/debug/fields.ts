@@ -1,6 +1,6 @@
 /**
  * The allow-list for fields of records and log lines in a debug bundle. Numbers and booleans pass.
- * Any other field is hidden until it is listed here, so a new one cannot leak by default.
+ * Any other field is hidden until it is listed here, so a new field cannot leak by default.
  */
 import { HIDDEN } from "../../domain/index.ts";
 import type { CleanText } from "./texts.ts";
@@ -30,13 +30,16 @@ const TEXTS = words(`
   id name path dir folder host address url collector was state outcome action step webhook
 `);
 
-/** Objects whose own fields are judged in turn. Those with keys of users, as labels, are absent. */
+/**
+ * Objects whose fields are checked recursively. Objects with user-chosen keys, such as labels, are
+ * not listed.
+ */
 const NESTED = words(`
   quorum members leaders sessions divergence entries warnings messages tokens storage wire
   retention versions_extra phases replicas redo timings end checks retention_rule
 `);
 
-/** A line of a log file may be any JSON, also one that is too deep for the stack. */
+/** A line of a log file may be any JSON, even JSON that is nested too deeply for the stack. */
 const MAX_LEVELS = 16;
 
 function shownField(name: string, value: unknown, clean: CleanText, level: number): unknown {

@@ -1,4 +1,7 @@
-/** Collects the files of a debug bundle. One that fails or hangs is noted, and the rest goes on. */
+/**
+ * Collects the files of a debug bundle. A file that fails or hangs is noted, and the others are
+ * still collected.
+ */
 import { errorText, type Clock } from "../../domain/index.ts";
 import type { LoadedConfig } from "../host/config.ts";
 import { jsonText } from "./fields.ts";
@@ -6,7 +9,7 @@ import { folderFacts, hostFacts } from "./host-facts.ts";
 import { configText } from "./settings.ts";
 import type { CleanText } from "./texts.ts";
 
-/** A dead disk or member may never answer. */
+/** A dead disk or member may never respond. */
 const FILE_MS = 15_000;
 
 interface Host {
@@ -18,7 +21,7 @@ interface Host {
 
 export class DebugFiles {
   readonly files: Record<string, string> = {};
-  /** Says of each missing part why it is missing. */
+  /** The reason for each missing file. */
   readonly missing: string[] = [];
   readonly #clock: Pick<Clock, "after">;
   readonly #clean: CleanText;

@@ -10,7 +10,7 @@ const PAIR = / (\w+)=("(?:[^"\\]|\\.)*"?|\S*)/g;
 /** Time and sender as journalctl prints them, or time and level of the format `pretty`. */
 const HEAD =
   /^(?:(\d{4}-\S+|\w{3} +\d+ [\d:]+) \S+ \S+: )?(?:<\d>|([\d:.]{12}) (debug|info|warn|error) +)?/;
-/** Sentences of the daemon, of Node.js and of systemd. Anything else may be a quoted file. */
+/** Messages of the daemon, of Node.js and of systemd. Anything else may be a quoted file. */
 const SENTENCE = /^(\s+at )?[A-Za-z][\w.'-]*(:? |$)/;
 /**
  * Errors that may quote a request's values. A log outlives its templates and sandboxes, so these

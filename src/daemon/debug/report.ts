@@ -16,7 +16,7 @@ import { createCleanText, withoutShapes, type CleanText } from "./texts.ts";
 
 /** Keeps a bundle small enough for an attachment, whatever the size of the cluster. */
 const MAX_ITEMS = { records: 200, jobLogs: 20, jobLines: 500 } as const;
-/** Time after which gossip and other requests get their turn. */
+/** Time after which the work yields to gossip and other requests. */
 const TURN_MS = 5;
 
 export interface ReportDeps {
@@ -65,7 +65,7 @@ async function jobLogText(
   return [
     ...(await mapInTurns(clock, lines, textOf)),
     `(${lines.length} of ${items.length} lines)\n`,
-    ...unanswered.map(({ node_id }) => `(${node_id} has more lines, but did not answer)\n`),
+    ...unanswered.map(({ node_id }) => `(${node_id} has more lines, but did not respond)\n`),
   ].join("");
 }
 
@@ -105,7 +105,7 @@ export async function debugReport(deps: ReportDeps, keepsOutput: boolean) {
   for (const [name, read] of Object.entries(readers)) await bundle.add(name, read);
   const ofJobs = { clean: keepsOutput ? createCleanText(secrets, true) : clean, keepsOutput };
   const troubled = jobs.filter((job) => job.status === "FAILED" || isActiveJob(job));
-  // Reads them side by side, because each may wait for a member that is down.
+  // Reads the job logs in parallel, because each may wait for a member that is down.
   await Promise.all(
     troubled
       .slice(0, MAX_ITEMS.jobLogs)

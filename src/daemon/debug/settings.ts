@@ -6,7 +6,7 @@ import { withoutShapes } from "./texts.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Keys whose values are no secret. Others show only a default, a number or a boolean. */
+/** Keys whose values are not secret. Others show only a default, a number or a boolean. */
 const SHOWN_KEYS: ReadonlySet<string> = new Set([
   ...["data_dir", "node_id", "listen", "p2p_listen", "p2p_announce", "swarm_port", "allowed_hosts"],
   ...["driver", "exec_driver", "guest_dir", "guest_network", "guest_cpu", "kvm_trial_timeout"],

@@ -3,7 +3,7 @@ import { HIDDEN } from "../../domain/index.ts";
 
 export type CleanText = (text: string) => string;
 
-/** Shorter values are parts of too many words. */
+/** Shorter values would match inside too many ordinary words. */
 const LEAST_LENGTH = 6;
 /** Bounds the time that the patterns take. */
 const MAX_CHARACTERS = 2_000;
@@ -32,12 +32,12 @@ const QUOTE = new RegExp(
   `(${[
     ...["it said", "it ended [^:]*", "failed with exit code \\d+", "could not be mounted"],
     ...["was not unpacked", "was not read whole", "is not valid TOML", "Unexpected token"],
-    // An exec driver may quote the values of a sandbox that never came to exist.
+    // An exec driver may quote the values of a sandbox that was never created.
     " restore(?=: )",
   ].join("|")}).+`,
 );
 
-/** Hides what has the form of a secret. */
+/** Redacts text that matches the pattern of a secret. */
 export const withoutShapes: CleanText = (text) =>
   SHAPES.reduce((rest, [shape, instead]) => rest.replace(shape, instead), text);
 

@@ -24,7 +24,7 @@ export function toPem(bytes: Uint8Array, subject: string, code: ErrorCode): stri
 
 /**
  * Returns the certificates of a file as PEM, and drops the text around them.
- * @throws AppError with `code` if there is none, or an invalid one
+ * @throws AppError with `code` if there is no certificate, or an invalid one
  */
 export function certificatesOf(bytes: Uint8Array, subject: string, code: ErrorCode): string[] {
   const blocks = toPem(bytes, subject, code).match(BLOCK) ?? [];

@@ -34,7 +34,7 @@ const byName = (label: string, counts: Readonly<Record<string, number>>): Readin
 const COUNTERS: readonly Meter[] = [
   {
     name: "p2p_messages_total",
-    help: "Messages between members, by topic or protocol; a request and its answer count as two",
+    help: "Messages between members, by topic or protocol; a request and its response count as two",
     labels: ["channel", "direction"],
     read: ({ transport }) =>
       transport
@@ -50,13 +50,13 @@ const COUNTERS: readonly Meter[] = [
   },
   {
     name: "p2p_outcomes_total",
-    help: "Messages and requests by outcome; refusals by reason",
+    help: "Messages and requests by outcome; rejections by reason",
     labels: ["outcome"],
     read: ({ transport }) => byName("outcome", transport.counters()),
   },
   {
     name: "sync_entries_total",
-    help: "Entries from other members by outcome: merged, or the reason for the refusal",
+    help: "Entries from other members by outcome: merged, or the reason for the rejection",
     labels: ["outcome"],
     read: ({ replication }) => byName("outcome", replication.counts().entries),
   },

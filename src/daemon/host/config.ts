@@ -34,7 +34,9 @@ const list = z.union([
       .filter(Boolean),
   ),
 ]);
-/** Accepts a list whose items `read` can read. Its errors say what is wrong with one. */
+/**
+ * Accepts a list whose items `read` can parse. The errors of `read` say what is wrong with an item.
+ */
 const listOf = (read: (item: string) => unknown) =>
   list.superRefine((items, context) => {
     for (const item of items) {
@@ -169,7 +171,7 @@ export const configSchema = z.strictObject({
     .regex(/^[\w.-]+$/, "must be a model that `qemu-system-x86_64 -cpu help` lists")
     .default("max")
     .describe(
-      "CPU model of guests; with the same one on unlike hosts, snapshots can move between them; " +
+      "CPU model of guests; snapshots can move between different hosts with the same model; " +
         "a change makes existing templates stale",
     ),
   kvm_trial_timeout: duration("10s or 1m", 1)
@@ -337,7 +339,8 @@ function mistypedVariables(environment: Readonly<Record<string, string | undefin
 }
 
 /**
- * Returns `:LINE` of a top-level key if a text search finds it; the TOML parser tells no positions.
+ * Returns `:LINE` of a top-level key if a text search finds it; the TOML parser reports no
+ * positions.
  */
 function lineOf(key: string, text: string): string {
   const line = text

@@ -17,8 +17,8 @@ function isWritable(folder: string): boolean {
 }
 
 /**
- * Chooses the folder when none is configured: the system's one if it has guest assets or can get
- * them, otherwise one in the data folder, so that a daemon needs no root.
+ * Chooses the folder when none is configured: the system folder if it has guest assets or is
+ * writable, otherwise a subfolder of the data folder, so that a daemon needs no root.
  */
 export function defaultGuestDir(dataDir: string | undefined, system = SYSTEM_GUEST_DIR): string {
   const isShared = existsSync(join(system, "guest.json")) || isWritable(system);

@@ -9,7 +9,7 @@ const LARGE_ENTRIES = 20_000;
 const GROWTH_PERCENT = 10;
 const PRESSURE_BYTES = 70 * 1024 * 1024;
 
-/** Sets the limit as soon as the catalog is large, which a join makes it within seconds. */
+/** Sets the limit as soon as the catalog is large, which can happen within seconds of a join. */
 export function limitHeapGrowth(catalog: Pick<Catalog, "health" | "subscribe">): void {
   const look = (): void => {
     if (catalog.health().entries < LARGE_ENTRIES) return;
@@ -18,8 +18,8 @@ export function limitHeapGrowth(catalog: Pick<Catalog, "health" | "subscribe">):
     process
       .getBuiltinModule("node:v8")
       .setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-    // Until then the former limit holds. Memory outside the heap starts a collection in small
-    // steps, and takes no RAM while nobody writes to it.
+    // Until then the previous limit applies. Memory outside the heap starts an incremental
+    // collection, and takes no RAM while nobody writes to it.
     Buffer.allocUnsafeSlow(PRESSURE_BYTES);
   };
   const unsubscribe = catalog.subscribe(look);

@@ -13,7 +13,7 @@ import { backoffMs, errorText, type Clock } from "../../domain/index.ts";
  */
 const KEPT_BYTES = 256 * 1024;
 const BACKOFF = { firstMs: 10, maxMs: 1_000 };
-/** At the end of the process, in case the reader is only slow. */
+/** Retries when the process exits, in case the reader is only slow. */
 const LAST_RETRIES = 50;
 
 export interface LogOutput {
@@ -33,7 +33,9 @@ export interface LogOutputDeps {
   readonly onLost: (lines: number, reason: string) => void;
 }
 
-/** The reader is behind. All other failures outlast the end of the process. */
+/**
+ * Reports whether the reader is only behind. No other failure would clear before the process exits.
+ */
 const isSlow = (error: unknown): boolean =>
   error instanceof Error && "code" in error && error.code === "EAGAIN";
 

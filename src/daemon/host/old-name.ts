@@ -20,7 +20,7 @@ export interface CalledProgram {
 
 interface Place {
   readonly link: string;
-  /** Relative, so that it outlives upgrades, and can be moved with its folder. */
+  /** Relative, so that the link survives upgrades, and can be moved with its folder. */
   readonly target: string;
   readonly isOnPath: boolean;
 }
@@ -58,13 +58,13 @@ async function examine({ link, target }: Place, { called }: CalledProgram) {
 export interface OldNameLink {
   readonly link: string;
   readonly isNew: boolean;
-  /** Commands that make shells find it. */
+  /** Commands that make shells find the link. */
   readonly next: readonly string[];
 }
 
 /**
- * Never replaces what is there. @throws AppError config_invalid for another file of that name, or
- * when the folder cannot be written
+ * Never replaces an existing file. @throws AppError config_invalid for another file of that name,
+ * or when the folder cannot be written
  */
 export async function linkOldName(program: CalledProgram): Promise<OldNameLink> {
   const place = await placeFor(program);
@@ -83,7 +83,7 @@ export async function linkOldName(program: CalledProgram): Promise<OldNameLink> 
     }
   }
   const hint = `move it away and repeat this command, or link ${join(dirname(link), target)} elsewhere`;
-  throw new AppError("config_invalid", `${link} exists and is not of this program`, {
+  throw new AppError("config_invalid", `${link} exists and is not a link to this program`, {
     meta: { hint: `${hint} under the name ${OLD_NAME}` },
   });
 }

@@ -16,7 +16,7 @@ export async function readPublicKeys(setting: string, path: string): Promise<Key
     new AppError("config_invalid", `${setting}: ${path}${why}`, { cause });
   const text = await readTextFile(path, `${setting}:`, "config_invalid");
   const blocks = [...text.replaceAll(/\r\n?/g, "\n").matchAll(BLOCK)];
-  // Node.js would derive the public key, but a private one has no place on this host.
+  // Node.js would derive the public key, but a private key does not belong on this host.
   if (blocks.some(([, kind = ""]) => kind.endsWith("PRIVATE KEY"))) {
     throw invalid(" holds a private key: name the public one, such as cosign.pub");
   }

@@ -1,13 +1,13 @@
 /** Keeps the log's last lines in memory for debug bundles, wherever the log itself goes. */
 
-/** Characters that are kept of warnings and errors, and again of the other lines. */
+/** Limit in characters for each of the two queues: warnings and errors, and all other lines. */
 const MAX_CHARACTERS = 256 * 1024;
 const PROBLEM = /^\{"level":"(warn|error)"/;
 
 const emptyQueue = () => ({ lines: [] as { number: number; text: string }[], characters: 0 });
 
 export function createRecentLog() {
-  // Lines of requests would soon push the problems out of a single queue.
+  // In a single queue, request lines would soon push out the warnings and errors.
   const [problems, others] = [emptyQueue(), emptyQueue()];
   let count = 0;
   return {

@@ -46,7 +46,7 @@ export function createNotifier(
       let timer: { cancel(): void } | undefined;
       const beat = () => {
         // After a stall of the event loop the timer fires late. Do not report health then, but
-        // check again soon: one slow moment is no hang.
+        // check again soon: one slow moment is not a hang.
         const late = clock.monotonic() - due > watchdogMs / 3;
         const isFed = !late && alive();
         const pause = isFed ? watchdogMs / 3 : watchdogMs / 12;

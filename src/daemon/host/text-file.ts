@@ -4,7 +4,7 @@ import { AppError, decodeText, type ErrorCode } from "../../domain/core.ts";
 
 const REASONS: Readonly<Record<string, string>> = {
   ENOENT: "does not exist",
-  ENOTDIR: "does not exist: a part of its path is no folder",
+  ENOTDIR: "does not exist: a part of its path is not a folder",
   EISDIR: "is a folder, not a file",
   EACCES: "may not be read by this user",
   EPERM: "may not be read by this user",

@@ -1,4 +1,4 @@
-/** The certificate of the HTTP listener, taken up anew when its files change. */
+/** The certificate of the HTTP listener, reloaded when its files change. */
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { AppError, decodeText, type Clock, type Log } from "../../domain/index.ts";
@@ -41,7 +41,7 @@ export async function readCertificate(files: CertificateFiles): Promise<Certific
   const { tls_cert_file: certFile, tls_key_file: keyFile } = files;
   if (certFile === "" && keyFile === "") return undefined;
   if (certFile === "" || keyFile === "") {
-    throw new AppError(CODE, "tls_cert_file and tls_key_file need each other");
+    throw new AppError(CODE, "tls_cert_file and tls_key_file must be set together");
   }
   const chain = await readCertificates("tls_cert_file", certFile);
   const own = new X509Certificate(chain[0] ?? "");
@@ -82,7 +82,7 @@ export function watchCertificate(
   let last: string | undefined;
   const look = async (): Promise<void> => {
     const state = await stateOf(files);
-    // Both files are replaced one after the other: an unfitting pair may be complete soon.
+    // The two files are replaced one after the other, so a mismatched pair may match soon.
     if (last !== undefined && state !== last) {
       try {
         const found = await readCertificate(files);
@@ -93,7 +93,9 @@ export function watchCertificate(
           });
         }
       } catch (error) {
-        log.warn("the new certificate cannot be used; the former one stays", { err: error });
+        log.warn("the new certificate cannot be used; the previous one stays in use", {
+          err: error,
+        });
       }
     }
     last = state;

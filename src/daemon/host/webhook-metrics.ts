@@ -7,7 +7,7 @@ type Backlog = WebhookProgress & { readonly webhook: string; readonly scope: str
 export interface WebhookMetrics {
   attempted(webhook: string, result: string): void;
   dropped(webhook: string, reason: string): void;
-  /** Sets the source of the events that wait. */
+  /** Sets the source of the pending events. */
   watch(backlog: () => readonly Backlog[], clock: Pick<Clock, "now">): void;
 }
 

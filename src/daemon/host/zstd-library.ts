@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { ZSTDDecoder } from "zstddec/stream";
 
-/** Functions of zstd.h and of the C library. Pointers are places in `memory`. */
+/** Functions of zstd.h and of the C library. Pointers are offsets in `memory`. */
 export interface ZstdFunctions {
   readonly memory: { readonly buffer: ArrayBuffer };
   malloc(bytes: number): number;
@@ -15,7 +15,9 @@ export interface ZstdFunctions {
 
 let functions: ZstdFunctions | undefined;
 
-/** The package shows its instance only to the first decoder, so no other one may be created. */
+/**
+ * The package exposes its instance only to the first decoder, so no second decoder may be created.
+ */
 class Decoder extends ZSTDDecoder {
   override _init(result: { instance: { exports: unknown } }): void {
     super._init(result);

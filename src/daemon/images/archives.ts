@@ -1,4 +1,4 @@
-/** Lists tar archives, and changes names and owners of their entries while they pass by. */
+/** Lists tar archives, and changes names and owners of their entries while streaming them. */
 import { AppError, type ArchiveChange, type ArchiveEntry } from "../../domain/index.ts";
 import { decompress } from "./source/decompress.ts";
 import { Dropped } from "./tar/dropped.ts";
@@ -31,7 +31,7 @@ async function* passThrough<T>(
   }
 }
 
-/** @throws AppError invalid_request when it is no archive, or a damaged one */
+/** @throws AppError invalid_request when the source is not an archive, or is damaged */
 export async function listArchive(source: Source): Promise<readonly ArchiveEntry[]> {
   const found: ArchiveEntry[] = [];
   const note = ({ name, kind }: TarEntry) => {

@@ -10,8 +10,8 @@ export const THREAD_ENTRY = import.meta.url.endsWith(".js")
   : null;
 
 /**
- * Heap sizes. The tree of 500,000 entries takes about half of its thread's. A larger one fails the
- * build, not the daemon.
+ * Heap sizes. The tree of 500,000 entries takes about half of its thread's heap. A tree that does
+ * not fit fails the build, not the daemon.
  */
 const HEAPS = {
   tree: { maxOldGenerationSizeMb: 768, maxYoungGenerationSizeMb: 12 },
@@ -25,7 +25,7 @@ export function startThreadsEarly(): void {
   if (THREAD_ENTRY === null) return;
   for (const role of ["decoder", "tree"] as const) {
     const worker = takeThread(THREAD_ENTRY, role);
-    // The build then starts another one, and reports its error.
+    // The build then starts another thread, and reports its error.
     const forget = () => early.delete(role);
     worker.on("error", forget).on("exit", forget).unref();
     early.set(role, worker);

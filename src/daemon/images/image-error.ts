@@ -41,7 +41,7 @@ export interface RefusalPlace {
   readonly layer?: number;
   /** Name of the entry in the archive. Bytes that are not UTF-8 are replaced. */
   readonly path?: string;
-  /** Name of the entry before the place, where the archive itself is damaged. */
+  /** Name of the last intact entry, when the archive itself is damaged. */
   readonly after?: string;
 }
 
@@ -77,14 +77,14 @@ const metaOf = ({ layer, path, after }: RefusalPlace) => ({
 const isAboutImage = (error: unknown): error is AppError =>
   isAppError(error) && error.code.startsWith("image_");
 
-/** Adds the place to an image's refusal, unless it has one. Other errors stay as they are. */
+/** Adds the location to an image error that has none. Other errors stay as they are. */
 export function atPlace(error: unknown, place: RefusalPlace): unknown {
   if (!isAboutImage(error)) return error;
   const meta = { ...metaOf(place), ...error.meta };
   return new AppError(error.code, error.message, { meta, cause: error.cause });
 }
 
-/** Names in the message the entry, the layer and the image that an image's refusal is about. */
+/** Adds the entry, the layer and the image to the message of an image error. */
 export function naming(
   error: unknown,
   image: { readonly reference: string; readonly layers?: readonly unknown[] },

@@ -1,7 +1,7 @@
 /**
  * Carries layers from one thread to another through a ring of shared memory. Messages name the
- * pieces, and answers release their memory, so the ring limits how far the writer
- * gets ahead. Positions count from the pipe's first byte and never wrap.
+ * pieces, and acknowledgements release their memory, so the ring limits how far the writer gets
+ * ahead. Positions count from the pipe's first byte and never wrap.
  */
 import assert from "node:assert";
 import { MessageChannel } from "node:worker_threads";
@@ -48,11 +48,11 @@ export class PipeWriter {
     });
   }
 
-  /** Waits for room in the ring. A piece that begins there is sent without a copy. */
+  /** Waits for free space in the ring. A piece that begins there is sent without a copy. */
   readonly lend: Lend = async (bytes) => {
     const { memory } = this.#end;
     const size = memory.byteLength;
-    assert(bytes * 4 <= size, "a piece fits into the ring beside those without an answer");
+    assert(bytes * 4 <= size, "a piece fits into the ring beside the unacknowledged ones");
     const left = size - (this.#written % size);
     if (left < bytes) this.#written += left;
     while (!this.#isClosed && this.#written + bytes - this.#released > size) {
@@ -67,7 +67,7 @@ export class PipeWriter {
     if (bytes.buffer !== this.#end.memory) copyInto(await this.lend(length), 0, bytes);
     const start = this.#written;
     this.#written += length;
-    // Each answer wakes this thread, so it asks for four in a round of the ring.
+    // Each acknowledgement wakes this thread, so only four are requested per round of the ring.
     const isAnswered = this.#written - this.#asked >= this.#end.memory.byteLength / 4;
     if (isAnswered) this.#asked = this.#written;
     this.#post({ kind: "piece", layer, start, length, blobBytes, isAnswered });

@@ -1,7 +1,7 @@
 /**
- * Builds one filesystem file from one image: all layers in the manifest's order, then the baked-in
- * files, then the filesystem's own structures. Runs in the tree thread (tree-thread.ts), or on
- * the caller's thread in tests, where a thread can't load TypeScript.
+ * Builds one filesystem file from one image: all layers in the manifest's order, then the injected
+ * files, then the filesystem's own structures. Runs in the tree thread (tree-thread.ts), or on the
+ * caller's thread in tests, where a thread can't load TypeScript.
  */
 import { createHash } from "node:crypto";
 import type {

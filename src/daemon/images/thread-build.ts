@@ -18,7 +18,7 @@ import { errorOf, serializeError } from "./rootfs-messages.ts";
 import type { RunRequest, RunResult } from "./rootfs-run.ts";
 import { planThreads } from "./thread-plan.ts";
 
-/** Time for a decoder to end by itself. Terminating it would leave its `xz` behind as a zombie. */
+/** Time for a decoder to exit by itself. Terminating it would leave its `xz` behind as a zombie. */
 const DECODER_END_MS = 5_000;
 
 export interface ThreadBuildInput {
@@ -53,7 +53,7 @@ export class ThreadBuild {
       });
     } catch (error) {
       await this.#tree?.terminate();
-      // A thread that fails removes its file. One that is terminated or crashes can't.
+      // A thread that fails removes its file. A thread that is terminated or crashes can't.
       const isLeft = this.#tree !== undefined && !this.#treeFailed;
       if (isLeft) await rm(this.#input.request.outputPath, { force: true });
       throw error;
@@ -63,7 +63,7 @@ export class ThreadBuild {
     }
   }
 
-  /** Starts all threads, and returns the tree's. */
+  /** Starts all threads, and returns the tree thread. */
   #start(onCrash: (error: Error) => void): Worker {
     const { request, entry, cores } = this.#input;
     const spawn = (input: ThreadInput, ends: readonly PipeEnd[]) => {
@@ -104,7 +104,7 @@ export class ThreadBuild {
     for (const { blobs } of this.#decoders) void this.#feed(blobs);
   }
 
-  /** Sends a decoder the lowest layer that has none, until all have one. Never rejects. */
+  /** Sends a decoder the lowest unassigned layer, until all layers are assigned. Never rejects. */
   async #feed(end: PipeEnd): Promise<void> {
     const { image, meter } = this.#input;
     const { signal } = this.#stop;

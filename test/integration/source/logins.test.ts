@@ -172,7 +172,7 @@ describe("a credential helper", () => {
       ["missing", "is not in PATH"],
       ["failing", "failed with exit code 2: no connection to the vault"],
       ["chatty", "failed with exit code 1"],
-      ["odd", "gave an answer that is not valid"],
+      ["odd", "returned a response that is not valid"],
       ["../failing", "is not a name of a program"],
     ] as const) {
       const said = `; docker-credential-${name}, which ${file} names, ${reason}`;
@@ -185,7 +185,7 @@ describe("a credential helper", () => {
     await script("slow", "sleep 20 & sleep 20");
     const files = [await pulls.file("config.json", { credsStore: "slow" })];
     const late = pull({ files, helperTimeoutMs: 200 });
-    await expect(late).rejects.toThrow("gave no answer within 0.2 s");
+    await expect(late).rejects.toThrow("did not respond within 0.2 s");
   });
 
   it("may give an identity token", async () => {

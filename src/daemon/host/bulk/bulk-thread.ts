@@ -1,13 +1,13 @@
 /**
  * Worker thread that reads large files in full, so that gossip and HTTP on the main thread never
- * wait for it. Each order has its own port; closing the port cancels the order.
+ * wait for it. Each task has its own port; closing the port cancels the task.
  */
 import { parentPort, type MessagePort } from "node:worker_threads";
 import type { FileManifest } from "../../../domain/index.ts";
 import { readManifest } from "./file-manifest.ts";
 import { sumFile } from "./file-sum.ts";
 
-/** An order, as the main thread sends it. */
+/** A task, as the main thread sends it. */
 export interface Order {
   readonly path: string;
   /** The part whose manifest is wanted; absent for the sum of the whole file. */
@@ -15,7 +15,7 @@ export interface Order {
   readonly port: MessagePort;
 }
 
-/** The answer to an order, sent through its port. */
+/** The response to a task, sent through its port. */
 export type Answer = { readonly result: FileManifest | string } | { readonly error: Error };
 
 async function carryOut({ path, range, port }: Order): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Reads large files in full on a single worker thread (bulk-thread.ts). The thread starts with the
- * first order and ends after an idle period, so that an idle daemon has none.
+ * first task and exits after an idle period, so that an idle daemon has no such thread.
  */
 import { MessageChannel, Worker } from "node:worker_threads";
 import {
@@ -46,7 +46,7 @@ class BulkThread {
   readonly #clock: Clock;
   readonly #entry: URL;
   #worker: Worker | undefined;
-  /** Why the thread ended by itself, if it did. */
+  /** The error with which the thread crashed, if it did. */
   #crash: unknown;
   #underWay = 0;
   #idle: { cancel(): void } | undefined;
@@ -80,7 +80,7 @@ class BulkThread {
       });
     } finally {
       if (onAbort !== undefined) signal?.removeEventListener("abort", onAbort);
-      // Closing the port cancels an unfinished order.
+      // Closing the port cancels an unfinished task.
       port.close();
       this.#end();
     }
@@ -95,7 +95,7 @@ class BulkThread {
 
   #start(): Worker {
     const worker = new Worker(this.#entry, { name: "bulk", execArgv: [] });
-    // Only the ports of unfinished orders keep the process alive.
+    // Only the ports of unfinished tasks keep the process alive.
     worker.unref();
     worker.on("error", (error) => {
       this.#crash = error;

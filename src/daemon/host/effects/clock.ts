@@ -1,9 +1,9 @@
 import type { Clock } from "../../../domain/index.ts";
 
-/** Longest time that setTimeout takes (24 days); it would end longer ones at once. */
+/** Longest time that setTimeout takes (24 days); longer timers would fire at once. */
 const TIMER_MS = 2 ** 31 - 1;
 
-/** A timer for any time. */
+/** Starts a timer of any length. */
 function startTimer(ms: number, callback: () => void, keepsProcess: boolean): () => void {
   const end = performance.now() + ms;
   let timer: NodeJS.Timeout;

@@ -9,8 +9,8 @@ const numberIn = async (path: string): Promise<number> =>
   Number((await readFile(path, "utf8").catch(() => "")).trim() || NaN);
 
 /**
- * Bytes that a control group and those above it leave: containers and services may have less than
- * their host. Cached files do not count as used, because they make room.
+ * Bytes that are free within the limits of this cgroup and its ancestors: containers and services
+ * may have less than their host. Cached files do not count as used, because they can be reclaimed.
  */
 async function leftByGroups(): Promise<number> {
   const text = await readFile("/proc/self/cgroup", "utf8").catch(() => "");
@@ -30,7 +30,9 @@ async function leftByGroups(): Promise<number> {
   return left;
 }
 
-/** Bytes that new processes can use without swapping. Infinity when the system does not tell. */
+/**
+ * Bytes that new processes can use without swapping. Infinity when the system does not report it.
+ */
 export async function availableMemory(): Promise<number> {
   const meminfo = await readFile("/proc/meminfo", "utf8").catch(() => "");
   const available = /^MemAvailable:\s+(\d+) kB/m.exec(meminfo)?.[1];

@@ -19,9 +19,9 @@ import { within } from "../lifecycle.ts";
 import type { TraceTarget } from "./target.ts";
 
 const NAME = "templatecenter";
-/** A killed daemon loses the spans of this time. The SDK's default is five times as long. */
+/** A killed daemon loses the spans of this interval. The SDK's default is five times as long. */
 const BATCH_MS = 1_000;
-/** Longest time by which a collector can delay the daemon's end. */
+/** Longest time by which a collector can delay the daemon's exit. */
 const LAST_EXPORT_MS = 2_000;
 
 interface OtlpDeps {
@@ -32,7 +32,7 @@ interface OtlpDeps {
 }
 
 export interface OpenTracer extends Tracer {
-  /** Sends the remaining spans, or gives them up. Never rejects. */
+  /** Sends the remaining spans, or drops them. Never rejects. */
   close(): Promise<void>;
 }
 

@@ -41,7 +41,7 @@ export class Allocator {
     this.#afterLarge = false;
   }
 
-  /** Chooses the place for a file of `blocks` blocks whose path has this hash. */
+  /** Chooses the position for a file of `blocks` blocks whose path has this hash. */
   startFile(pathHash: number, blocks: number): void {
     if (blocks >= CHUNK_BLOCKS) {
       this.alignChunk();

@@ -12,7 +12,7 @@ import { AppError, CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES } from "../../../domain/co
 
 const SLAB_CHUNKS = 16;
 const SLAB_BYTES = SLAB_CHUNKS * CHUNK_SIZE_BYTES;
-/** Number of slabs being written. Above half of it, `pressure` asks callers to wait. */
+/** Number of slabs being written. Above half of it, `pressure` makes callers wait. */
 const MAX_PENDING = 8;
 /** Reads up to this size don't leave the thread. */
 const SMALL_BYTES = 16 * 1024;

@@ -16,7 +16,7 @@ interface Child {
   readonly block: number;
 }
 
-/** Place of a node of the tree: i_block of the inode, or a block. */
+/** Location of a node of the tree: i_block of the inode, or a block. */
 interface Target {
   readonly view: DataView;
   readonly start: number;

@@ -13,9 +13,9 @@ export class FileData implements FileWriter {
   readonly #sink: ChunkSink;
   readonly #onEnd: () => void;
   #position = 0;
-  /** First logical block without a place. */
+  /** First logical block that is not allocated yet. */
   #unplaced = 0;
-  /** Begin and end of the current run in the file, and its begin in the image. */
+  /** Start and end of the current run in the file, and its start in the image. */
   #runStart = 0;
   #runEnd = 0;
   #runOffset = 0;

@@ -78,7 +78,7 @@ class Placement {
     this.#writes.push({ block, bytes });
   }
 
-  /** Writes all blocks in the order of their places. */
+  /** Writes all blocks in the order of their positions. */
   async flush(sink: ChunkSink): Promise<void> {
     this.#writes.sort((a, b) => a.block - b.block);
     for (const { block, bytes } of this.#writes) {

@@ -58,7 +58,7 @@ export class InodeTable {
     this.view = new DataView(this.bytes.buffer, this.bytes.byteOffset, this.bytes.length);
   }
 
-  /** Returns the place of an inode's i_block. */
+  /** Returns the offset of an inode's i_block. */
   dataAt(number: number): number {
     return (number - 1) * INODE_BYTES + 40;
   }

@@ -1,4 +1,4 @@
-/** Sizes and places that don't depend on the image's content. */
+/** Sizes and offsets that don't depend on the image's content. */
 export const BLOCK_BYTES = 4_096;
 export const BLOCKS_PER_GROUP = 32_768;
 export const INODE_BYTES = 256;
@@ -39,8 +39,8 @@ export function hasSuperblock(group: number): boolean {
 }
 
 /**
- * Size of the image: what is used, including the file system's own data, and the free space that
- * was asked for, rounded up to a multiple of 16 MiB.
+ * Size of the image: what is used, including the file system's own data, and the requested free
+ * space, rounded up to a multiple of 16 MiB.
  */
 export function imageBytes(input: {
   usedBytes: number;

@@ -140,7 +140,8 @@ function writeEntries(
 }
 
 /**
- * Selects the attributes that fit into `room` bytes of an inode, in order. The others need a block.
+ * Selects the attributes that fit into the given free bytes of an inode, in order. The others need
+ * a block.
  */
 export function splitAttributes(
   attributes: readonly Attribute[],

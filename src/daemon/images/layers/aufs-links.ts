@@ -1,6 +1,6 @@
 /**
  * Keeps the files of aufs' folder for hard links. Layers that docker made on aufs have the content
- * there, and hard links to it where the files belong. The folder itself is no part of the image.
+ * there, and hard links to it where the files belong. The folder itself is not part of the image.
  */
 import type { FileWriter, NodeMetadata, TreeNode } from "../rootfs-tree.ts";
 import type { FileSink } from "../tar/tar-entry.ts";

@@ -29,7 +29,7 @@ const ANCHOR_DIRECTORIES = [
 ];
 const ANCHOR_NAME = "cube-egress-root.crt";
 
-/** A place in the tree: a directory, a name in it, and the existing entry. */
+/** A location in the tree: a directory, a name in it, and the existing entry. */
 interface Spot {
   readonly directory: DirectoryRef;
   readonly name: string;
@@ -38,7 +38,7 @@ interface Spot {
 
 /**
  * Writes nothing if it already ran on this tree. A CA that the image already contains everywhere
- * counts as baked.
+ * counts as injected.
  * @throws AppError ca_invalid before anything is written
  */
 export async function bake(

@@ -14,7 +14,7 @@ export class PackageNotes {
   readonly #content = new WeakMap<TreeNode, Buffer[]>();
   #bytes = 0;
 
-  /** Returns a writer that also keeps the bytes, if the file is such a note. */
+  /** Returns a writer that also keeps the bytes, if the file describes a package. */
   keep(name: string, writer: FileWriter): FileWriter {
     const { node } = writer;
     const isKept = NAME.test(name) && node.sizeBytes <= FILE_BYTES && this.#bytes < ALL_BYTES;

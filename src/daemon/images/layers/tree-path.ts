@@ -59,7 +59,7 @@ export interface LookupOptions {
    * returned.
    */
   readonly create: boolean;
-  /** Reports whether a new directory may take the place of an entry that is none. */
+  /** Reports whether a new directory may replace an entry that is not a directory. */
   readonly mayReplace?: (parent: TreeNode, name: string) => boolean;
   /** Called for each directory that is created. */
   readonly onImplied?: (directory: DirectoryRef) => void;

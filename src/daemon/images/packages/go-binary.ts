@@ -15,7 +15,7 @@ const MAX_BYTES = 4 * 1024 * 1024;
 /** Go frames the list with marks of this length, so that tools find it in a running program. */
 const FRAME = 16;
 
-/** Returns nothing for files that are no such program. */
+/** Returns nothing for files that are not Go programs. */
 export async function readGoModules(read: ReadPart): Promise<InstalledPackage[]> {
   const info = await readSection(read, ".go.buildinfo");
   if (info === undefined || !info.subarray(0, MAGIC.length).equals(MAGIC)) return [];
@@ -55,7 +55,7 @@ async function readSection(read: ReadPart, wanted: string): Promise<Buffer | und
   return undefined;
 }
 
-/** Reads bytes with their length as a varint before them, and where they end. */
+/** Reads bytes that are prefixed with their length as a varint, and returns their end too. */
 function text(bytes: Buffer, start: number): [Buffer, number] {
   let length = 0;
   let at = start;

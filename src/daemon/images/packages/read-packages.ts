@@ -73,7 +73,7 @@ export async function readPackages(
   };
 }
 
-/** Finds an entry by its path, behind links between directories. */
+/** Finds an entry by its path, following symlinks to directories. */
 function find(tree: RootfsTree, paths: TreePaths, path: string): TreeNode | undefined {
   const parts = path.split("/");
   const name = parts.pop() ?? "";
@@ -81,7 +81,7 @@ function find(tree: RootfsTree, paths: TreePaths, path: string): TreeNode | unde
     const directory = paths.directory(parts, { create: false });
     return directory && tree.child(directory.node, name);
   } catch {
-    // Links of the image form a circle.
+    // The image's symlinks form a loop.
     return undefined;
   }
 }
@@ -132,7 +132,7 @@ function systemSources(tree: RootfsTree, paths: TreePaths, read: Read, unread: s
   return [...nodes.values()];
 }
 
-/** Where packages of npm can be: in a folder of modules, or in one of them. */
+/** Where npm packages can be: in a modules folder, or in one of its packages. */
 type Inside = "nothing" | "modules" | "package";
 
 interface Place {

@@ -6,14 +6,14 @@ const MAGIC = "SQLite format 3\0";
 const LEAF = 13;
 const INTERIOR = 5;
 const SCHEMA_PAGE = 1;
-/** Databases of packages have two levels; a damaged one may point in circles. */
+/** Databases of packages have two levels; the pages of a damaged database may form a loop. */
 const MAX_PAGES = 1_000_000;
 
 export type Column = Buffer | number | null;
 
 /** @throws RangeError, Error for a damaged database */
 export function* readTable(file: Buffer, table: string): Generator<readonly Column[]> {
-  if (file.toString("latin1", 0, 16) !== MAGIC) throw new Error("it is no SQLite database");
+  if (file.toString("latin1", 0, 16) !== MAGIC) throw new Error("it is not an SQLite database");
   const size = file.readUInt16BE(16);
   const pages = new Pages(file, size === 1 ? 65_536 : size, file[20] ?? 0);
   for (const [type, name, , root] of pages.rows(SCHEMA_PAGE)) {
@@ -38,7 +38,7 @@ class Pages {
   }
 
   #page(number: number): Buffer {
-    if (++this.#read > MAX_PAGES) throw new Error("its pages form a circle");
+    if (++this.#read > MAX_PAGES) throw new Error("its pages form a loop");
     const start = (number - 1) * this.#size;
     const page = this.#file.subarray(start, start + this.#size);
     if (number < 1 || page.length < this.#size) throw new Error(`page ${number} is missing`);
@@ -52,7 +52,7 @@ class Pages {
     // The first page begins with the header of the file.
     const at = number === 1 ? 100 : 0;
     const type = page[at];
-    if (type !== LEAF && type !== INTERIOR) throw new Error(`page ${number} is of no table`);
+    if (type !== LEAF && type !== INTERIOR) throw new Error(`page ${number} is not a table page`);
     const cells = at + (type === LEAF ? 8 : 12);
     for (let index = 0; index < page.readUInt16BE(at + 3); index++) {
       const cell = page.readUInt16BE(cells + index * 2);

@@ -39,7 +39,7 @@ interface Asked {
 export interface AuthInput {
   readonly client: Pick<HttpClient, "get">;
   readonly clock: Clock;
-  /** Called once, when the registry asks for a login. */
+  /** Called once, when the registry requires a login. */
   readonly findLogin: () => Promise<LoginSearch>;
   readonly repository: string;
   readonly signal: AbortSignal;
@@ -70,7 +70,7 @@ export class Authorizer {
   }
 
   /**
-   * Answers a 401 of the registry.
+   * Handles a 401 of the registry.
    * @param used header of the refused request; if another request has renewed it meanwhile, the new
    * one is used
    * @throws AppError registry_unauthorized without a suitable login
@@ -79,7 +79,7 @@ export class Authorizer {
     if (this.#isFresh() && this.#token?.header !== used) return;
     const challenges = parseChallenges(answer.headers("www-authenticate"));
     const isBasic = challenges.some(({ scheme }) => scheme === "basic");
-    // Harbor asks for a password once a token has expired, also where everybody may pull.
+    // Harbor demands a password once a token has expired, also where everybody may pull.
     const bearer =
       challenges.find(
         ({ scheme, parameters }) => scheme === "bearer" && (parameters.has("realm") || !isBasic),
@@ -113,7 +113,8 @@ export class Authorizer {
 
   /**
    * Requests only the needed scope, so that a registry can't obtain a more powerful token. A
-   * registry that refuses that token may know the repository by another name, which it then tells.
+   * registry that refuses that token may know the repository by another name, which it then
+   * reports.
    */
   #scopeAfter(used: string | undefined, challenge: Challenge): string {
     const own = `repository:${this.#input.repository}:pull`;
@@ -155,7 +156,7 @@ export class Authorizer {
     if (status !== 200) {
       await answer.discard();
       const isRefused = status === 401 || status === 403;
-      // OAuth2 answers 400 to a refresh token that has expired.
+      // OAuth2 responds with 400 to a refresh token that has expired.
       if (isRefused || (status === 400 && refreshToken !== undefined)) {
         throw await this.refusal({ url: registry, status });
       }
@@ -167,7 +168,7 @@ export class Authorizer {
     if (parsed.refresh_token !== "") this.#refreshToken = parsed.refresh_token;
     const header = tokenHeader(parsed.token || parsed.access_token);
     if (header === undefined)
-      throw unavailable(url.host, "the token server's answer contains no token");
+      throw unavailable(url.host, "the token server's response contains no token");
     const lifetimeMs = parsed.expires_in * 1000 || SOURCE_LIMITS.tokenLifetimeMs;
     // The margin is at most half of the lifetime. Otherwise a short-lived token would never be
     // valid.
@@ -185,7 +186,7 @@ export class Authorizer {
         throw networkFailure(error, host, this.#input.signal);
       }
       // Without the cause, because the parser's message may quote the token.
-      throw unavailable(host, "the token server's answer is not valid");
+      throw unavailable(host, "the token server's response is not valid");
     }
   }
 }
@@ -221,6 +222,6 @@ const basicHeader = (login: Login | undefined): string | undefined =>
     ? undefined
     : `Basic ${Buffer.from(`${login.username}:${login.password}`, "utf8").toString("base64")}`;
 
-/** Undefined for text that is no token, which a header could not hold. */
+/** Undefined for text that is not a token, which a header could not hold. */
 const tokenHeader = (token: string | undefined): string | undefined =>
   token !== undefined && /^[\x21-\x7e]+$/.test(token) ? `Bearer ${token}` : undefined;

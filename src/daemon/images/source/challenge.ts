@@ -14,9 +14,7 @@ const SPACE = /[ \t]*/y;
 const QUOTED = /"((?:[^"\\]|\\.)*)"/y;
 const BARE = /[^\s,"]*/y;
 
-/**
- * Ignores invalid parts instead of throwing. Without a challenge, the caller reports the refusal.
- */
+/** Ignores invalid parts instead of throwing. Without a challenge, the caller reports the 401. */
 export function parseChallenges(headers: readonly string[]): readonly Challenge[] {
   return headers.flatMap((header) => parseHeader(header));
 }

@@ -2,7 +2,7 @@ import type { LayerDescriptor } from "../../../domain/index.ts";
 
 /** Number of bytes that identify a compression. */
 export const MAGIC_BYTES = 10;
-/** Number of bytes that tell all of them from an archive, except for bzip2. */
+/** Number of bytes that tell every compression from a plain archive, except for bzip2. */
 const SHORT_MAGIC_BYTES = 4;
 
 /** A level follows, and then the first block, or the end of a stream without one. */

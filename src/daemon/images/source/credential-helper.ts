@@ -1,6 +1,6 @@
 /**
- * Asks the programs that keep logins for docker and podman, such as `docker-credential-ecr-login`.
- * They run as the user of this process, with its environment.
+ * Calls the programs that store logins for docker and podman, such as
+ * `docker-credential-ecr-login`. They run as the user of this process, with its environment.
  */
 import { execa } from "execa";
 import { loginOf, type Login } from "./login.ts";
@@ -13,7 +13,7 @@ export interface HelperOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** Reason why a helper gave no answer. Its message has no secret. */
+/** Reason why a helper returned no result. Its message has no secret. */
 export class HelperFailure extends Error {
   override readonly name = "HelperFailure";
 }
@@ -36,7 +36,7 @@ export async function askHelper(
   signal.throwIfAborted();
   const limit = AbortSignal.timeout(timeoutMs);
   const ending = AbortSignal.any([signal, limit]);
-  // A group of its own, because a process that the helper has started may outlive it.
+  // A process group of its own, because a process that the helper has started may outlive it.
   const child = execa(program, ["get"], {
     input: server,
     reject: false,
@@ -53,7 +53,7 @@ export async function askHelper(
   const ended = await Promise.race([child, aborted]);
   signal.throwIfAborted();
   if (ended === undefined || limit.aborted) {
-    throw failure(`gave no answer within ${timeoutMs / 1_000} s`);
+    throw failure(`did not respond within ${timeoutMs / 1_000} s`);
   }
   if (ended.code === "ENOENT") throw failure("is not in PATH");
   if (ended.exitCode === undefined) throw failure(`could not run (${ended.code ?? ended.signal})`);
@@ -63,7 +63,7 @@ export async function askHelper(
     throw failure(`failed with exit code ${ended.exitCode}${quoted(said)}`);
   }
   const answer = parseAnswer(ended.stdout);
-  if (answer === undefined) throw failure("gave an answer that is not valid");
+  if (answer === undefined) throw failure("returned a response that is not valid");
   return loginOf({ ...answer, origin: `from ${program}, which ${file} names` });
 }
 
@@ -71,11 +71,11 @@ function endGroup(pid: number | undefined): void {
   try {
     if (pid !== undefined) process.kill(-pid, "SIGKILL");
   } catch {
-    // It has ended by itself.
+    // The process group has already exited.
   }
 }
 
-/** The first line of a helper's message, unless it may be an answer with a password. */
+/** The first line of a helper's message, unless it may be a response with a password. */
 function quoted(said: string): string {
   const line = said.split("\n")[0] ?? "";
   return line === "" || /secret|password/i.test(line) ? "" : `: ${line.slice(0, 200)}`;

@@ -15,7 +15,7 @@ type Table = Readonly<Record<string, unknown>>;
 export interface LoginPlaces {
   /** Searched in this order. Files that do not exist are skipped. */
   readonly files: readonly string[];
-  /** File that the operator has named: if it is missing, that is worth a word. */
+  /** File that the operator has named: its absence is reported. */
   readonly required?: string | undefined;
   readonly helperTimeoutMs?: number | undefined;
 }
@@ -78,7 +78,7 @@ async function readTable(file: string): Promise<Table> {
   const refuse = (what: string) => new AppError("invalid_request", `${file} ${what}`);
   if (found.isDirectory()) throw refuse("is a folder");
   if (found.size > SOURCE_LIMITS.authFileBytes) throw refuse("is too large for a file with logins");
-  // Some set REGISTRY_AUTH_FILE to /dev/null. Other devices might not end.
+  // Some users set REGISTRY_AUTH_FILE to /dev/null. Other devices might not end.
   const text = found.isCharacterDevice() ? "" : decodeText(await readFile(file), file).trim();
   const value = text === "" ? {} : (JSON.parse(text) as unknown);
   if (!isTable(value)) throw new SyntaxError("not a table");

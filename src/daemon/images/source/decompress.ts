@@ -148,7 +148,7 @@ async function* onePieceATurn(stream: Transform): AsyncGenerator<Buffer> {
 export const trailingData = (): Error =>
   refusal("compressed_trailing_data", "other bytes follow the gzip data");
 
-/** Converts an error of zlib to a refusal. Other errors stay as they are. */
+/** Converts an error of zlib to `image_refused`. Other errors stay as they are. */
 export function gunzipError(error: unknown): unknown {
   const code = error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
   if (code?.startsWith("Z_") !== true) return error;

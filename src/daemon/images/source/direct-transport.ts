@@ -56,7 +56,7 @@ async function answerTo(request: ClientRequest, timeouts: HttpTimeouts): Promise
       // Without a listener, an error of an unread body would end the process.
       request.on("response", (answer) => resolve(answer.on("error", () => undefined)));
       request.on("error", reject);
-      request.on("close", () => reject(new Error("the connection ended without an answer")));
+      request.on("close", () => reject(new Error("the connection ended without a response")));
     });
   } finally {
     clearTimeout(timer);

@@ -1,6 +1,6 @@
 /**
  * Decompresses xz and bzip2 with the programs of the host. Node.js has neither format, and the
- * packages that have them are slow, need the whole file in memory, or are no longer looked after.
+ * packages that have them are slow, need the whole file in memory, or are no longer maintained.
  */
 import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import { pipeline } from "node:stream/promises";
@@ -13,7 +13,7 @@ const PACKAGES = { xz: "xz-utils (Debian, Ubuntu) or xz", bzip2: "bzip2" } as co
 const BAD = { xz: "bad_xz", bzip2: "bad_bzip2" } as const;
 const TRUNCATED = { xz: "truncated_xz", bzip2: "truncated_bzip2" } as const;
 
-/** The highest level of xz needs 65 MiB. A header may ask for 4 GiB. */
+/** The highest level of xz needs 65 MiB. A header may demand 4 GiB. */
 const MEMORY_LIMIT = "--memlimit-decompress=512MiB";
 /** Length of a program's message. */
 const MESSAGE_CHARACTERS = 500;
@@ -51,7 +51,7 @@ export async function* decodeOnHost(
 const isClosedPipe = ({ code = "" }: NodeJS.ErrnoException): boolean =>
   ["EPIPE", "ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"].includes(code);
 
-/** Resolves at the program's end, with what it said or the error of its start if it failed. */
+/** Resolves when the program exits: after a failure, with its error output or the spawn error. */
 function endOf(program: ChildProcessWithoutNullStreams): Promise<string | Error | undefined> {
   let said = "";
   program.stderr.setEncoding("utf8").on("data", (text: string) => {

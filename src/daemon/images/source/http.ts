@@ -36,13 +36,13 @@ export interface HttpAnswer {
   readonly body: AsyncIterable<Uint8Array>;
   header(name: string): string | undefined;
   headers(name: string): readonly string[];
-  /** Closes an answer whose body is not needed. */
+  /** Closes a response whose body is not needed. */
   discard(): Promise<void>;
 }
 
 const REDIRECTS = new Set([301, 302, 303, 307, 308]);
 export const CERTIFICATE_ERRORS = /^(?:CERT_|ERR_TLS_|DEPTH_ZERO_|SELF_SIGNED_|UNABLE_TO_)/;
-/** Errors when a server answers a TLS handshake in plain text. */
+/** Errors when a server responds to a TLS handshake in plain text. */
 export const NO_TLS_ERRORS = /^(?:EPROTO|ERR_SSL_(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG))$/;
 const DISCARD_BYTES = 64 * 1024;
 
@@ -88,7 +88,7 @@ export class HttpClient {
   }
 
   /**
-   * Returns the answer after redirects, with any status.
+   * Returns the response after redirects, with any status.
    * @throws TransientFailure for network errors; AppError registry_unavailable for an invalid
    * certificate or a refused redirect; the signal's reason
    */

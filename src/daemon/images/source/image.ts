@@ -19,7 +19,7 @@ export interface Documents {
 
 export interface ImageContent {
   readonly digest: string;
-  /** Digests of the documents that led to it: the first is what the reference names. */
+  /** Digests of the documents that led to the image: the first is what the reference names. */
   readonly documents?: readonly string[];
   readonly config: ImageConfig;
   readonly layers: readonly LayerDescriptor[];

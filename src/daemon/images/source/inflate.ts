@@ -7,7 +7,9 @@ import zlib from "node:zlib";
 import { gunzipError, trailingData } from "./decompress.ts";
 import { CONTENT_PIECE_BYTES, type Lend } from "./pieces.ts";
 
-/** Raise it when test/unit/build passes with a newer version. A wrong call ends the process. */
+/**
+ * Raise it when test/unit/daemon/images passes with a newer version. A wrong call ends the process.
+ */
 const NEWEST_TESTED_NODE = 26;
 
 export const canInflateInPlace = (): boolean =>

@@ -5,11 +5,11 @@ export const SOURCE_LIMITS = {
    * limit.
    */
   documentBytes: 4 * 1024 * 1024,
-  /** Size of a token server's answer. */
+  /** Size of a token server's response. */
   tokenBytes: 256 * 1024,
   /** Size of a credentials file. */
   authFileBytes: 1024 * 1024,
-  /** Time in which a credential helper must answer. Some ask a cloud's login service. */
+  /** Time in which a credential helper must respond. Some call a cloud's login service. */
   helperTimeoutMs: 30_000,
   /** Depth of nested indexes. One level is usual, and two exist. */
   indexDepth: 4,
@@ -26,7 +26,7 @@ export const SOURCE_LIMITS = {
   archiveLinks: 8,
   redirects: 5,
   connectTimeoutMs: 10_000,
-  /** Time from a request to the headers of the answer. */
+  /** Time from a request to the headers of the response. */
   headersTimeoutMs: 30_000,
   /** Time between two pieces of a body. */
   idleTimeoutMs: 30_000,
@@ -38,7 +38,7 @@ export const SOURCE_LIMITS = {
   backoffCapMs: 15_000,
   /** Longest accepted `Retry-After` of a server. */
   retryAfterCapMs: 60_000,
-  /** Requests for one thing: without a login, with one, and twice with a new token. */
+  /** Requests for one resource: without a login, with one, and twice with a new token. */
   authRounds: 4,
   /** Lifetime of a token if the server does not state one (docker token specification). */
   tokenLifetimeMs: 60_000,

@@ -21,7 +21,7 @@ export interface LoginSearch {
 /** Username with which `docker login` and credential helpers mark an identity token. */
 const TOKEN_USER = "<token>";
 
-/** Returns undefined if nothing in it could be sent. */
+/** Returns undefined if the fields contain no usable credentials. */
 export function loginOf(
   saved: Omit<Login, "username" | "password"> & { username: string; password: string },
 ): Login | undefined {

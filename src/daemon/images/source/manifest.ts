@@ -1,6 +1,6 @@
 /**
- * Validates manifests, indexes and image configs in the OCI and Docker schema 2 formats. Refusals
- * are AppErrors `image_refused` with `meta.reason`.
+ * Validates manifests, indexes and image configs in the OCI and Docker schema 2 formats. Errors are
+ * AppErrors `image_refused` with `meta.reason`.
  */
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
@@ -177,7 +177,7 @@ function layerCompression(mediaType: string): LayerDescriptor["compression"] {
   return COMPRESSIONS.find(([type]) => type.test(mediaType))?.[1] ?? "none";
 }
 
-/** Such layers may be left out of an image, and be fetched from their maker. */
+/** Such layers may be left out of an image, and be fetched from their publisher. */
 export const isForeign = (mediaType: string): boolean =>
   /nondistributable|\.foreign\./.test(mediaType);
 

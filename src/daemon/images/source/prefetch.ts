@@ -174,7 +174,8 @@ export class LayerPrefetch {
       this.#started.add(index);
       this.#running += 1;
       const slot = this.#startSlot(index);
-      // The reader gets the error. Until there is one, it must not count as an unhandled rejection.
+      // The reader gets the error. Until there is a reader, the error must not count as an
+      // unhandled rejection.
       slot.catch(() => undefined);
       this.#slots.set(index, slot);
     }

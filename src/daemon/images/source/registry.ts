@@ -73,7 +73,7 @@ export class RegistrySession {
     return (await unlessMissing(this.#manifest(version)))?.bytes;
   }
 
-  /** Reads the index of what refers to a digest, or undefined if the registry keeps none. */
+  /** Reads the index of what refers to a digest, or undefined if the registry has none. */
   async findReferrers(digest: string): Promise<Uint8Array | undefined> {
     return await unlessMissing(this.#document(`referrers/${digest}`, { accept: INDEX_TYPE }));
   }
@@ -162,8 +162,8 @@ export class RegistrySession {
   }
 
   /**
-   * Returns the answer that says how to log in. Some registries hide what needs a login behind 403
-   * or 404, and say it only at `/v2/`, where docker asks first.
+   * Returns the response that says how to log in. Some registries hide what needs a login behind
+   * 403 or 404, and say it only at `/v2/`, which docker requests first.
    */
   async #demand(
     answer: HttpAnswer,

@@ -1,4 +1,4 @@
-/** Places in which docker, podman and the system keep logins and certificates for registries. */
+/** Paths in which docker, podman and the system store logins and certificates for registries. */
 import { homedir } from "node:os";
 import { join } from "node:path";
 import type { LoginPlaces } from "./credentials.ts";
@@ -28,7 +28,7 @@ export function loginPlaces(environment: Environment, required: string): LoginPl
     environment["REGISTRY_AUTH_FILE"],
     join(docker, "config.json"),
     runtime ? join(runtime, "containers/auth.json") : undefined,
-    // Podman's place for users without a session, such as those of services.
+    // Podman's path for users without a session, such as those of services.
     `/run/containers/${process.getuid?.() ?? 0}/auth.json`,
     join(configOf(environment), "containers/auth.json"),
     join(homeOf(environment), ".dockercfg"),

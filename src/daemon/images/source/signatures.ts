@@ -121,7 +121,9 @@ async function* claimsOf(documents: Documents, manifest: Uint8Array): AsyncGener
   }
 }
 
-/** A signature whose payload is missing or damaged is none; errors of the registry end the pull. */
+/**
+ * A signature whose payload is missing or damaged is ignored; errors of the registry end the pull.
+ */
 async function blobOf(documents: Documents, layer: Descriptor): Promise<Uint8Array | undefined> {
   try {
     return await documents.readBlob(layer);

@@ -38,13 +38,13 @@ import type { TrustPlaces } from "./trust.ts";
 export interface SourceOptions {
   /** Number of layers to download in advance, as configured, possibly as text. Default 6. */
   readonly prefetchLayers?: number | string | undefined;
-  /** Places of certificates, besides those of Node.js. */
+  /** Search paths for certificates, besides those of Node.js. */
   readonly trust?: TrustPlaces | undefined;
   /**
    * `host[:port]` of registries whose certificates are not checked, and which may use plain HTTP.
    */
   readonly insecureRegistries?: readonly string[] | undefined;
-  /** Places of saved logins. */
+  /** Search paths for saved logins. */
   readonly logins?: LoginPlaces | undefined;
   readonly timeouts?: Partial<HttpTimeouts> | undefined;
   readonly proxies?: Proxies | undefined;
@@ -89,7 +89,7 @@ export function createImageSource(input: SourceInput): ImageSource {
   };
 }
 
-/** Checks the path behind all links, so that none leads out of a folder that is allowed. */
+/** Checks the path with all symlinks resolved, so that no link leads out of an allowed folder. */
 async function allowedLocal(
   { options }: SourceInput,
   reference: LocalReference,
@@ -205,7 +205,8 @@ async function resolveLocal(
     return await layoutImage(new FolderFiles(path), shown, select, platform);
   }
   const archive = await openArchive(path, scratchDir, signal);
-  // Docker and podman write both kinds, and docker 25 one that is both.
+  // Docker and podman write both kinds of archive, and docker 25 writes archives that are both at
+  // once.
   const isDocker =
     kind === "docker-archive"
       ? archive.has("manifest.json") || !archive.has("index.json")

@@ -6,7 +6,7 @@ import { documentTooLarge } from "./image.ts";
 import { parseRetryAfter, TransientFailure } from "./retry.ts";
 
 /**
- * Converts an unsuccessful answer to an error. Quotes nothing of the body, because a server may
+ * Converts an unsuccessful response to an error. Quotes nothing of the body, because a server may
  * repeat what was sent to it.
  */
 export function statusFailure(answer: HttpAnswer, clock: Clock): AppError | TransientFailure {
@@ -34,7 +34,7 @@ export async function readLimited(answer: HttpAnswer, limitBytes: number): Promi
   let size = 0;
   for await (const bytes of answer.body) {
     size += bytes.length;
-    if (size > limitBytes) throw documentTooLarge(`an answer of ${answer.url.host}`);
+    if (size > limitBytes) throw documentTooLarge(`a response of ${answer.url.host}`);
     parts.push(bytes);
   }
   return Buffer.concat(parts);

@@ -31,7 +31,7 @@ export class TrustStore {
   readonly #log: Log;
   /** Certificates of the system's files, which rarely change and are long, by path and time. */
   readonly #system = new Map<string, { stamp: string; found: readonly string[] }>();
-  /** The latest context: it takes 50 ms to make one. */
+  /** The latest context: creating a context takes 50 ms. */
   #made: { key: string; context: SecureContext } | undefined;
 
   constructor(places: TrustPlaces, log: Log) {

@@ -1,7 +1,7 @@
 /**
  * Parses PAX extended headers (POSIX.1-2001 pax, "extended header file format"). They consist of
- * records `LENGTH KEY=VALUE
- * `, with the length of the whole record. Keys and values are byte strings here.
+ * records `LENGTH KEY=VALUE` and a newline, with the length of the whole record. Keys and values
+ * are byte strings here.
  */
 import { refusal } from "../image-error.ts";
 

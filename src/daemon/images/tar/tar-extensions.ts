@@ -1,7 +1,7 @@
 /**
  * Collects extended headers for the next entry: GNU long name and link (L, K), PAX (x, and X of
- * Solaris) and global PAX (g). Of several headers the one counts that counts for Go's archive/tar,
- * so this reader sees the same entries as docker, skopeo and umoci.
+ * Solaris) and global PAX (g). Several headers have the same precedence as in Go's archive/tar, so
+ * this reader sees the same entries as docker, skopeo and umoci.
  */
 import type { TarEntry, TarEntryKind } from "./tar-entry.ts";
 import type { Dropped } from "./dropped.ts";
@@ -94,7 +94,7 @@ export class TarExtensions {
     }
   }
 
-  /** Combines a header with the waiting extended headers, and clears them. */
+  /** Combines a header with the pending extended headers, and clears them. */
   resolve(header: TarHeader): ResolvedEntry {
     const pax = this.#paxFields(header.name);
     const name = pax.sparseName ?? this.#longName ?? pax.path ?? header.name;

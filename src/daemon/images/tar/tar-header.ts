@@ -75,7 +75,7 @@ function prefixBytes(buffer: Buffer, offset: number): number {
 
 /**
  * Go before 1.8, and so docker before 17.03, wrote a prefix into GNU headers, where access and
- * change time belong. Text that is no time tells them apart.
+ * change time belong. A prefix is recognised by not being a valid time.
  */
 function isOldGoPrefix(buffer: Buffer, offset: number): boolean {
   const first = buffer[offset + 345] as number;

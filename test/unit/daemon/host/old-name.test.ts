@@ -79,7 +79,7 @@ describe("another file of that name", () => {
     const program = { called: join(bin, "templatecenter"), path: bin };
     await expect(linkOldName(program)).rejects.toMatchObject({
       code: "config_invalid",
-      message: `${link} exists and is not of this program`,
+      message: `${link} exists and is not a link to this program`,
       meta: { hint: expect.stringContaining("move it away") as string },
     });
     expect(await unlinkOldName(program)).toBeUndefined();
