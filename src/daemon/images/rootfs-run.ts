@@ -4,13 +4,7 @@
  * caller's thread in tests, where a thread can't load TypeScript.
  */
 import { createHash } from "node:crypto";
-import type {
-  BakeInputs,
-  BakeResult,
-  ChunkManifest,
-  PackageList,
-  RootfsBuildProgress,
-} from "../../domain/index.ts";
+import type { BakeInputs, RootfsBuildProgress, RootfsBuildResult } from "../../domain/index.ts";
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { LayerLimits } from "./tar/limits.ts";
@@ -35,16 +29,7 @@ export interface RunRequest {
   readonly limits: LayerLimits;
 }
 
-export interface RunResult {
-  readonly digest: string;
-  readonly manifest: ChunkManifest;
-  readonly sizeBytes: number;
-  readonly dataBytes: number;
-  readonly entries: number;
-  readonly bake: BakeResult;
-  readonly notes: readonly string[];
-  readonly packages: PackageList;
-}
+export type RunResult = Required<Omit<RootfsBuildResult, "timings">>;
 
 export type RunProgress = Pick<
   RootfsBuildProgress,

@@ -39,11 +39,7 @@ export function lackingByHash(partial: PartialArtifact): Map<string, number[]> {
   return lacking;
 }
 
-/**
- * Copies the chunks that are found, after verifying each; `lacking` shrinks accordingly. Unreadable
- * chunks are left for the network. Only the hashes of this one artifact are kept in memory.
- */
-export async function reuseChunks(options: {
+interface ReuseOptions {
   readonly store: SwarmStore;
   readonly partial: PartialArtifact;
   readonly lacking: Map<string, number[]>;
@@ -52,7 +48,13 @@ export async function reuseChunks(options: {
   readonly sink: ChunkSink | undefined;
   readonly signal: AbortSignal;
   readonly log: Log;
-}): Promise<void> {
+}
+
+/**
+ * Copies the chunks that are found, after verifying each; `lacking` shrinks accordingly. Unreadable
+ * chunks are left for the network. Only the hashes of this one artifact are kept in memory.
+ */
+export async function reuseChunks(options: ReuseOptions): Promise<void> {
   const { store, partial, lacking, signal, log } = options;
   const digests = store
     .inventory()
@@ -66,7 +68,7 @@ export async function reuseChunks(options: {
     if (store.findDigest(digest) === undefined) continue;
     signal.throwIfAborted();
     try {
-      await copyFrom({ ...options, digest, other: await store.manifest(digest) });
+      await copyFrom(options, digest, await store.manifest(digest));
     } catch (error) {
       signal.throwIfAborted();
       log.debug("an artifact cannot be used for its chunks", { digest, reason: errorText(error) });
@@ -74,17 +76,12 @@ export async function reuseChunks(options: {
   }
 }
 
-async function copyFrom(options: {
-  readonly store: SwarmStore;
-  readonly partial: PartialArtifact;
-  readonly lacking: Map<string, number[]>;
-  readonly put: (index: number, chunk: Chunk) => Promise<void>;
-  readonly sink: ChunkSink | undefined;
-  readonly signal: AbortSignal;
-  readonly digest: string;
-  readonly other: ChunkManifest;
-}): Promise<void> {
-  const { store, partial, lacking, put, sink, signal, digest, other } = options;
+async function copyFrom(
+  options: ReuseOptions,
+  digest: string,
+  other: ChunkManifest,
+): Promise<void> {
+  const { store, partial, lacking, put, sink, signal } = options;
   if (other.chunkSizeBytes !== partial.manifest.chunkSizeBytes) return;
   const found: { from: number; to: number[] }[] = [];
   const seen = new Set<string>();

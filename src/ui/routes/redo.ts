@@ -2,12 +2,19 @@
 import type { Hono } from "hono";
 import { act, ask, withNotice } from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
-import type { Ui, UiEnv } from "./context.ts";
+import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { join } from "../frame/html.ts";
 import { credentialFields, redoFields, redoPage } from "../pages/redo.ts";
 import { nodeChoices, readRedo, redoEffects, redoRequest, tryPreview } from "../models/redo.ts";
 import { createSubmissions } from "./submissions.ts";
 import { templateName } from "../models/templates.ts";
+
+const readQuery = (c: UiContext) =>
+  readRedo({
+    mode: c.req.query("redo_mode"),
+    nodes: c.req.queries("node") ?? [],
+    memoryOnly: c.req.query("memory_only") === "on",
+  });
 
 /** Registers the pages and the form. */
 export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
@@ -16,11 +23,7 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/templates/:id/redo", (c) => {
     const template = queries.template(c.req.param("id"));
     const id = template.template_id;
-    const form = readRedo({
-      mode: c.req.query("redo_mode"),
-      nodes: c.req.queries("node") ?? [],
-      memoryOnly: c.req.query("memory_only") === "on",
-    });
+    const form = readQuery(c);
     return ui.show(c, {
       title: `Redo ${templateName(template)}`,
       tone: "idle",
@@ -38,11 +41,7 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/templates/:id/redo/confirm", (c) => {
     const template = queries.template(c.req.param("id"));
     const id = template.template_id;
-    const form = readRedo({
-      mode: c.req.query("redo_mode"),
-      nodes: c.req.queries("node") ?? [],
-      memoryOnly: c.req.query("memory_only") === "on",
-    });
+    const form = readQuery(c);
     const preview = tryPreview(() => queries.redoPreview(id, redoRequest(form)));
     const isBlocked = typeof preview === "string";
     return ask(ui, c, "templates", {

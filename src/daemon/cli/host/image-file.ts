@@ -12,7 +12,6 @@ import {
 } from "../../../domain/core.ts";
 import type {
   ChunkManifest,
-  Log,
   ResolvedImage,
   RootfsBuildProgress,
   RootfsBuildResult,
@@ -25,17 +24,10 @@ import { hostPlatform } from "../../images/source/platform.ts";
 import { createImageSource } from "../../images/source/source.ts";
 import { readBakePlan } from "../../start/injected-files.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
+import { SILENT_LOG } from "../kit/silent-log.ts";
 import { givenLogin, registryOptions, type LoginFlags } from "./image-source.ts";
 import type { CliIo } from "../kit/io.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
-
-const SILENT: Log = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};
 
 export interface BuildOptions extends LoginFlags {
   readonly output: string;
@@ -76,7 +68,7 @@ export async function buildImage(
   const source = createImageSource({
     clock,
     random,
-    log: SILENT,
+    log: SILENT_LOG,
     options: await registryOptions(command, io),
   });
   const login = await givenLogin(options, io);

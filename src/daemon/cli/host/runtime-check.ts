@@ -1,12 +1,13 @@
 /** Runs the contract checks on an exec driver's executable and prints the results. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { AppError, type Log } from "../../../domain/index.ts";
+import { AppError } from "../../../domain/index.ts";
 import { assertExecutable, Executable } from "../../runtime/exec/call.ts";
 import { DEFAULT_GUEST } from "../../runtime/exec/check/default-guest.ts";
 import { checkGuest, writeGuestRootfs } from "../../runtime/exec/check/guest-rootfs.ts";
 import { CHECKS, runChecks, type CheckResult } from "../../runtime/exec/check/run.ts";
 import type { CliIo } from "../kit/io.ts";
+import { SILENT_LOG } from "../kit/silent-log.ts";
 import { json, plain } from "../kit/table.ts";
 
 export interface CheckOptions {
@@ -19,14 +20,6 @@ export interface CheckOptions {
   readonly only?: readonly string[];
   readonly json?: boolean;
 }
-
-const SILENT: Log = {
-  debug: () => undefined,
-  info: () => undefined,
-  warn: () => undefined,
-  error: () => undefined,
-  child: () => SILENT,
-};
 
 /** Prints the result of each check. @throws AppError when the executable breaks a rule */
 export async function checkExecutable(
@@ -46,7 +39,7 @@ export async function checkExecutable(
     if (options.rootfs === undefined) await writeGuestRootfs(rootfsPath);
     const results = await runChecks(
       {
-        executable: new Executable(path, io.clock, SILENT),
+        executable: new Executable(path, io.clock, SILENT_LOG),
         clock: io.clock,
         dir,
         rootfsPath: options.rootfs === undefined ? rootfsPath : resolve(options.rootfs),
