@@ -3,7 +3,7 @@
  * socket. Run by scripts/bench/lists.mjs; prints one line of JSON with medians in milliseconds.
  */
 import { CLUSTER, type Entry } from "../../src/domain/index.ts";
-import { artifactRecord, catalogQueries, jobRecord } from "../support/catalog-queries.ts";
+import { artifactRecord, catalogServices, jobRecord } from "../support/catalog-services.ts";
 import { replicaEntry, templateValue } from "../support/storage.ts";
 
 const sizes = process.argv.slice(2).map(Number);
@@ -34,7 +34,7 @@ function entriesOf(index: number): Entry[] {
 
 const apps = await Promise.all(
   sizes.map(async (size) => {
-    const { catalog, api } = await catalogQueries();
+    const { catalog, api } = await catalogServices();
     for (let at = 0; at < size; at += 500) {
       const some = Array.from({ length: Math.min(500, size - at) }, (_, index) => at + index);
       await catalog.merge(some.flatMap(entriesOf));

@@ -4,7 +4,7 @@ import {
   previewUpgrade,
   type CompatInput,
   type NodeFact,
-  type Queries,
+  type CompatService,
   type ReplicaStatus,
   type ResnapshotView,
   type TemplateRecord,
@@ -107,20 +107,20 @@ const stopped = (template_id: string): ResnapshotView => ({
   failed: 1,
 });
 
-type CompatQueries = Pick<Queries, "compat" | "compatPreview" | "resnapshot">;
+type CompatReads = Pick<CompatService, "matrix" | "preview" | "resnapshot">;
 
 /** @param ids of five templates; without them, there are eight templates on ten nodes */
-export function compatQueries(ids?: readonly string[]): CompatQueries {
+export function compatReads(ids?: readonly string[]): CompatReads {
   const input = ids === undefined ? manyReplicas(8, 10) : few(ids);
   return {
-    compat: (page = {}) => {
+    matrix: (page = {}) => {
       const { hasMore, ...matrix } = getCompatMatrix(input, {
         ...page,
         after: page.next_token,
       });
       return hasMore ? { ...matrix, next_token: matrix.templates.at(-1)?.template_id } : matrix;
     },
-    compatPreview: async (upgrade) => previewUpgrade(input, upgrade),
+    preview: async (upgrade) => previewUpgrade(input, upgrade),
     resnapshot: () =>
       ids === undefined ? { state: "off", pending: 0, done: 0, failed: 0 } : stopped(ids[0] ?? ""),
   };

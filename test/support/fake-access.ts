@@ -1,11 +1,11 @@
 /** Access tokens and the audit trail in the fake service of the route tests. */
 import {
   AppError,
+  type AccessTokenService,
   type AccessTokenView,
   type AuditEntry,
+  type AuditService,
   type CallContext,
-  type Commands,
-  type Queries,
 } from "../../src/domain/index.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -35,18 +35,8 @@ export const anAuditEntry = (over: Partial<AuditEntry> = {}): AuditEntry => ({
   ...over,
 });
 
-type AccessQueries = Pick<Queries, "accessTokens" | "audit" | "verifyAudit">;
-type AccessCommands = Pick<
-  Commands,
-  "createAccessToken" | "revokeAccessToken" | "resetAccessTokens"
->;
-
-export const fakeAccessQueries = (): AccessQueries => ({
-  accessTokens: () => ({
-    items: [anAccessToken(), anAccessToken({ token_id: "00", name: "old", state: "revoked" })],
-    required: true,
-  }),
-  async audit({ node }) {
+export const fakeAudit: AuditService = {
+  async search({ node }) {
     if (node === "none") throw new AppError("node_not_found", "node none is not a member");
     return {
       items: [anAuditEntry(), anAuditEntry({ sequence: 6, result: "forbidden" })],
@@ -55,7 +45,7 @@ export const fakeAccessQueries = (): AccessQueries => ({
       unanswered: [{ node_id: "node-b", reason: "node-b cannot be reached" }],
     };
   },
-  verifyAudit: async () => ({
+  verify: async () => ({
     intact: false,
     nodes: [
       { node_id: "node-a", intact: true, rows: 7, head: "ab", witnessed: 2 },
@@ -69,20 +59,24 @@ export const fakeAccessQueries = (): AccessQueries => ({
     ],
     unanswered: [],
   }),
-});
+};
 
-export const fakeAccessCommands = (
+export const fakeAccessTokens = (
   enter: (name: string, argument: unknown, context?: CallContext) => void,
-): AccessCommands => ({
-  async createAccessToken(request, context) {
+): AccessTokenService => ({
+  list: () => ({
+    items: [anAccessToken(), anAccessToken({ token_id: "00", name: "old", state: "revoked" })],
+    required: true,
+  }),
+  async create(request, context) {
     enter("createAccessToken", request, context);
     const { role, name = "token-1", templates } = request;
     return { ...anAccessToken({ role, name, templates }), token: "tct_secret", note: "first" };
   },
-  async revokeAccessToken(id, context) {
+  async revoke(id, context) {
     enter("revokeAccessToken", id, context);
   },
-  async resetAccessTokens(context) {
+  async reset(context) {
     enter("resetAccessTokens", undefined, context);
   },
 });

@@ -1,8 +1,8 @@
 /**
- * Queries and Commands over plain arrays, with a real event ring, for tests of the HTTP side. They
+ * The services over plain arrays, with a real event ring, for tests of the HTTP side. They
  * show what a route does with an answer or an error, without the work behind it.
  */
-import { fakeVolumeCommands, fakeVolumeQueries } from "./fake-volumes.ts";
+import { fakeVolumes } from "./fake-volumes.ts";
 import {
   AppError,
   getCompatMatrix,
@@ -20,8 +20,8 @@ import {
   type CallContext,
   type ChangeEvent,
   type ClusterView,
-  type Commands,
   type CompatInput,
+  type CompatService,
   type CreateFromImageRequest,
   type GcReport,
   type JobInfo,
@@ -29,7 +29,6 @@ import {
   type MemberView,
   type NodeFact,
   type OnlyCopy,
-  type Queries,
   type RedoPreview,
   type RedoRequest,
   type RefusedMessage,
@@ -38,6 +37,7 @@ import {
   type RetentionReport,
   type RuntimeRef,
   type SandboxInfo,
+  type Services,
   type StorageList,
   type SwarmView,
   type TagRecord,
@@ -45,8 +45,8 @@ import {
   type TemplateRecord,
   type TemplateWhy,
 } from "../../src/domain/index.ts";
-import { fakeSnapshotCommands, fakeSnapshotQueries } from "./fake-snapshots.ts";
-import { fakeAccessCommands, fakeAccessQueries } from "./fake-access.ts";
+import { fakeSnapshotOperations, fakeSnapshotReads } from "./fake-snapshots.ts";
+import { fakeAccessTokens, fakeAudit } from "./fake-access.ts";
 import { fakeTags } from "./fake-tags.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -326,7 +326,7 @@ const compatInput = (templates: readonly TemplateInfo[]): CompatInput => ({
   ),
 });
 
-function aMatrix(templates: readonly TemplateInfo[], page: Parameters<Queries["compat"]>[0] = {}) {
+function aMatrix(templates: readonly TemplateInfo[], page: Parameters<CompatService["matrix"]>[0] = {}) {
   const { hasMore, ...matrix } = getCompatMatrix(compatInput(templates), {
     ...page,
     after: page.next_token,
@@ -337,8 +337,7 @@ function aMatrix(templates: readonly TemplateInfo[], page: Parameters<Queries["c
 
 export interface FakeService {
   cluster: ClusterView;
-  readonly queries: Queries;
-  readonly commands: Commands;
+  readonly services: Services;
   readonly templates: TemplateInfo[];
   readonly jobs: JobInfo[];
   readonly logs: Map<string, JobLogLine[]>;
@@ -396,11 +395,22 @@ interface State {
   readonly listeners: Set<(event: ChangeEvent) => void>;
 }
 
-function queriesOf(
-  service: Omit<FakeService, "queries" | "commands">,
-  state: State,
-  tags: ReturnType<typeof fakeTags>,
-): Queries {
+function createServices(service: Omit<FakeService, "services">, state: State): Services {
+  const enter = (name: string, argument: unknown, context?: CallContext): void => {
+    service.calls.push({ name, argument, context });
+    if (service.failWith !== undefined) {
+      const error = service.failWith;
+      service.failWith = undefined;
+      throw error as Error;
+    }
+  };
+  const slice = async function* (range?: { start: number; end: number }) {
+    const { start, end } = range ?? { start: 0, end: service.bytes.length - 1 };
+    for (let at = start; at <= end; at += 100) {
+      yield service.bytes.subarray(at, Math.min(at + 100, end + 1));
+    }
+  };
+const tags = fakeTags(service.templates, service.tags, enter);
   const template = (id: string) =>
     byId(
       service.templates,
@@ -421,18 +431,10 @@ function queriesOf(
     );
   // Changes at each call, so that no cached answer survives between the steps of a test.
   let revision = 0;
-  return {
-    ...fakeVolumeQueries,
-    nodeId: "node-a",
-    overview: () => ({
-      node: aNode(),
-      templates: {},
-      jobs: {},
-      sandboxes: service.sandboxes.length,
-      active_jobs: service.jobs.filter(isActiveJob),
-      attention: [],
-    }),
-    listTemplates(filter = {}) {
+const services: Services = {
+nodeId: "node-a",
+templates: {
+list(filter = {}) {
       const { status, limit = 100, next_token = "0" } = filter;
       const all = service.templates.filter((one) => status === undefined || one.status === status);
       const start = Number(next_token);
@@ -440,9 +442,9 @@ function queriesOf(
       const items = all.slice(start, end);
       return end < all.length ? { items, next_token: String(end) } : { items };
     },
-    template,
-    templateRequest: (id) => ({ request_id: "fresh", template_id: template(id).template_id }),
-    renderRequest: (id, request) => {
+get: template,
+storedRequest: (id) => ({ request_id: "fresh", template_id: template(id).template_id }),
+renderRequest: (id, request) => {
       const { template_id } = template(id);
       return renderRequest(
         request,
@@ -450,15 +452,69 @@ function queriesOf(
         anOpenNode,
       );
     },
-    replicas: (id) => template(id).replicas,
-    redoPreview: (id, request) => aRedoPreview(template(id), request),
-    listJobs: (filter = {}) => ({
+replicas: (id) => template(id).replicas,
+previewRedo: (id, request) => aRedoPreview(template(id), request),
+givenValues: () => [],
+explain: async (id) => aTemplateWhy(template(id)),
+resolveRevision: () => ++revision,
+async build(request, context) {
+      enter("buildTemplate", request, context);
+      const one = aJob({ job_id: "job-build", operation: "BUILD", status: "READY" });
+      service.jobs.push(one);
+      return { ...one, status: "PENDING" };
+    },
+reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
+async create(request, context) {
+      enter("createTemplate", request, context);
+      const one = aTemplate({ template_id: request.template_id ?? "tpl-new" });
+      service.templates.push(one);
+      return one;
+    },
+async createFromImage(request: CreateFromImageRequest, context) {
+      enter("createFromImage", request, context);
+      const job_id = `job-${service.jobs.length + 1}`;
+      const job = aJob({ job_id, status: "PENDING", phase: "PULLING", progress: 0 });
+      service.jobs.push(job);
+      return job;
+    },
+async redo(id, request, context) {
+      enter("redoTemplate", { id, ...request }, context);
+      const { template_id } = services.templates.get(id);
+      const job_id = `job-${service.jobs.length + 1}`;
+      const job = aJob({ job_id, template_id, operation: "REDO", status: "PENDING", progress: 0 });
+      service.jobs.push(job);
+      return job;
+    },
+async delete(id, options, context) {
+      enter("deleteTemplate", { id, ...options }, context);
+      const { template_id } = services.templates.get(id);
+      service.templates.splice(
+        service.templates.findIndex((one) => one.template_id === id),
+        1,
+      );
+      return { template_id };
+    },
+resolve(request) {
+      enter("resolve", request);
+      const template = services.templates.get(request.template_id ?? "");
+      return {
+        template_id: template.template_id,
+        kind: template.kind,
+        node_id: "node-a",
+        replica: template.replicas[0] ?? aReplica(),
+        request,
+      };
+    },
+...tags.edits},
+tags: tags.service,
+jobs: {
+list: (filter = {}) => ({
       items: service.jobs.filter(
         (one) => filter.status === undefined || one.status === filter.status,
       ),
     }),
-    job,
-    jobLog: async (id, options = {}) => {
+get: job,
+log: async (id, options = {}) => {
       const after = Number(/\d+$/.exec(options.after ?? "")?.[0] ?? 0);
       const items = (service.logs.get(job(id).job_id) ?? [])
         .filter((line) => line.sequence > after)
@@ -469,284 +525,230 @@ function queriesOf(
         unanswered: service.silentNodes.map((node_id) => ({ node_id, reason: "it is down" })),
       };
     },
-    artifact,
-    provenanceStatus: async (id) => (artifact(id).provenance === undefined ? "unknown" : "member"),
-    packages: async (id) => ({
+async cancel(id, context) {
+      enter("cancelJob", id, context);
+      const job = services.jobs.get(id);
+      if (!isActiveJob(job)) throw new AppError("job_not_active", `job ${id} has already ended`);
+      return { ...job, cancel_requested: true };
+    }},
+artifacts: {
+get: artifact,
+provenanceStatus: async (id) => (artifact(id).provenance === undefined ? "unknown" : "member"),
+packages: async (id) => ({
       distribution: "debian-12",
       packages: [
         { kind: "deb", name: artifact(id).artifact_id, version: "1", architecture: "all" },
       ],
       unread: [],
     }),
-    listArtifacts: () => ({ items: service.artifacts }),
-    givenValues: () => [],
-    onlyCopies: () => service.onlyCopies,
-    nodes: () => [aNode()],
-    node: (id) =>
-      byId(
-        [aNode()],
-        (one) => id === "self" || one.node_id === id,
-        () => new AppError("node_not_found", `node ${id} not found`),
-      ),
-    storage: () => aStorageList(),
-    refreshStorage: async () => aStorageList(),
-    sandboxes: () => service.sandboxes,
-    sandboxStats: async (id) => ({
-      sandbox_id: id,
-      at: "2026-01-02T03:04:05.000Z",
-      cpu_count: 1,
-      memory_total_bytes: 2 ** 27,
-    }),
-    listSandboxes: async (filter = {}) => selectSandboxes(service.sandboxes, filter),
-    sandbox: (id) =>
-      byId(
-        service.sandboxes,
-        (one) => one.sandbox_id === id,
-        () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
-      ),
-    compat: (page) => aMatrix(service.templates, page),
-    compatPreview: async (upgrade) => previewUpgrade(compatInput(service.templates), upgrade),
-    resnapshot: () => aResnapshot(),
-    whyArtifact: async (id) => aWhy(artifact(id)),
-    whyTemplate: async (id) => aTemplateWhy(template(id)),
-    async runtimeRefs(id) {
-      const items = service.refs.filter((ref) => ref.snapshot_id === id);
-      return { items, count: items.length, unanswered: [] };
+list: () => ({ items: service.artifacts }),
+explain: async (id) => aWhy(artifact(id)),
+swarms: (id) => aSwarms().filter((one) => id === undefined || one.artifact_id === id),
+async collectGarbage({ dryRun }, context) {
+      enter("collectGarbage", { dryRun }, context);
+      return aGcReport({ dry_run: dryRun });
     },
-    runtimeRefOf: async (id) =>
-      byId(
-        service.refs,
-        (one) => one.sandbox_id === id,
-        () => new AppError("runtime_ref_not_found", `sandbox ${id} has none`),
-      ),
-    subscribe(listener) {
-      state.listeners.add(listener);
-      return () => state.listeners.delete(listener);
+async undelete(id, context) {
+      enter("undeleteArtifact", id, context);
+      return services.artifacts.get(id);
     },
-    eventsSince(id) {
-      const [boot, sequence] = id.split(".").map(Number);
-      if (boot !== state.boot || sequence === undefined) return undefined;
-      return state.ring.filter((event) => Number(event.id.split(".")[1]) > sequence);
+async open(id, token, range) {
+      enter("openArtifact", { id, token, range });
+      return { info: services.artifacts.get(id), body: slice(range) };
     },
-    lastEventId: () => `${state.boot}.${state.sequence}`,
-    resolveRevision: () => ++revision,
-    ...fakeSnapshotQueries(),
-    ...tags.queries,
-    cluster: () => service.cluster,
-    refusedMessages: () => [aRefusedMessage()],
-    swarms: (id) => aSwarms().filter((one) => id === undefined || one.artifact_id === id),
-    ...fakeAccessQueries(),
-  };
-}
-
-function commandsOf(
-  service: Omit<FakeService, "commands">,
-  tags: ReturnType<typeof fakeTags>,
-): Commands {
-  const enter = (name: string, argument: unknown, context?: CallContext): void => {
-    service.calls.push({ name, argument, context });
-    if (service.failWith !== undefined) {
-      const error = service.failWith;
-      service.failWith = undefined;
-      throw error as Error;
-    }
-  };
-  const slice = async function* (range?: { start: number; end: number }) {
-    const { start, end } = range ?? { start: 0, end: service.bytes.length - 1 };
-    for (let at = start; at <= end; at += 100) {
-      yield service.bytes.subarray(at, Math.min(at + 100, end + 1));
-    }
-  };
-  return {
-    ...fakeSnapshotCommands(enter),
-    ...tags.commands(enter),
-    ...fakeAccessCommands(enter),
-    ...fakeVolumeCommands(enter),
-    async buildTemplate(request, context) {
-      enter("buildTemplate", request, context);
-      const one = aJob({ job_id: "job-build", operation: "BUILD", status: "READY" });
-      service.jobs.push(one);
-      return { ...one, status: "PENDING" };
-    },
-    reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
-    async createTemplate(request, context) {
-      enter("createTemplate", request, context);
-      const one = aTemplate({ template_id: request.template_id ?? "tpl-new" });
-      service.templates.push(one);
-      return one;
-    },
-    async createFromImage(request: CreateFromImageRequest, context) {
-      enter("createFromImage", request, context);
-      const job_id = `job-${service.jobs.length + 1}`;
-      const job = aJob({ job_id, status: "PENDING", phase: "PULLING", progress: 0 });
-      service.jobs.push(job);
-      return job;
-    },
-    async redoTemplate(id, request, context) {
-      enter("redoTemplate", { id, ...request }, context);
-      const { template_id } = service.queries.template(id);
-      const job_id = `job-${service.jobs.length + 1}`;
-      const job = aJob({ job_id, template_id, operation: "REDO", status: "PENDING", progress: 0 });
-      service.jobs.push(job);
-      return job;
-    },
-    async commitSandbox(request, context) {
-      enter("commitSandbox", request, context);
-      const job_id = `job-${service.jobs.length + 1}`;
-      const { sandbox_id } = request;
-      const job = aJob({ job_id, operation: "COMMIT", sandbox_id, status: "PENDING", progress: 0 });
-      service.jobs.push(job);
-      return job;
-    },
-    async cancelJob(id, context) {
-      enter("cancelJob", id, context);
-      const job = service.queries.job(id);
-      if (!isActiveJob(job)) throw new AppError("job_not_active", `job ${id} has already ended`);
-      return { ...job, cancel_requested: true };
-    },
-    async deleteTemplate(id, options, context) {
-      enter("deleteTemplate", { id, ...options }, context);
-      const { template_id } = service.queries.template(id);
-      service.templates.splice(
-        service.templates.findIndex((one) => one.template_id === id),
-        1,
-      );
-      return { template_id };
-    },
-    resolve(request) {
-      enter("resolve", request);
-      const template = service.queries.template(request.template_id ?? "");
-      return {
-        template_id: template.template_id,
-        kind: template.kind,
-        node_id: "node-a",
-        replica: template.replicas[0] ?? aReplica(),
-        request,
-      };
-    },
-    async exportBundle(id, context) {
+downloadToken: () => "the-token"},
+bundles: {
+async export(id, context) {
       enter("exportBundle", id, context);
-      const { template_id } = service.queries.template(id);
+      const { template_id } = services.templates.get(id);
       const manifest = { template: { template_id } } as BundleManifest;
       return { manifest, body: slice() };
     },
-    async importBundle(source, request, context) {
+async import(source, request, context) {
       const parts: Uint8Array[] = [];
       for await (const part of source) parts.push(part);
       enter("importBundle", { ...request, bytes: Buffer.concat(parts).length }, context);
       const signed_by = { node_id: "n", cluster_id: "", key: "k" };
       const made = { template_id: "tpl-1", kind: "template", artifact_id: "rfs-1" } as const;
       return { ...made, outcome: "accepted", job_id: "job-1", signed_by };
-    },
-    async runSandbox(request, context) {
+    }},
+snapshots: {
+...fakeSnapshotReads(),
+...fakeSnapshotOperations(enter),
+async commit(request, context) {
+      enter("commitSandbox", request, context);
+      const job_id = `job-${service.jobs.length + 1}`;
+      const { sandbox_id } = request;
+      const job = aJob({ job_id, operation: "COMMIT", sandbox_id, status: "PENDING", progress: 0 });
+      service.jobs.push(job);
+      return job;
+    }},
+sandboxes: {
+listLocal: () => service.sandboxes,
+stats: async (id) => ({
+      sandbox_id: id,
+      at: "2026-01-02T03:04:05.000Z",
+      cpu_count: 1,
+      memory_total_bytes: 2 ** 27,
+    }),
+list: async (filter = {}) => selectSandboxes(service.sandboxes, filter),
+get: (id) =>
+      byId(
+        service.sandboxes,
+        (one) => one.sandbox_id === id,
+        () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
+      ),
+async run(request, context) {
       enter("runSandbox", request, context);
       const sandbox = aSandbox({ sandbox_id: request.sandbox_id ?? "sb-new" });
       service.sandboxes.push(sandbox);
       return sandbox;
     },
-    async deleteSandbox(id, context) {
+async delete(id, context) {
       enter("deleteSandbox", id, context);
-      const at = service.sandboxes.indexOf(service.queries.sandbox(id));
+      const at = service.sandboxes.indexOf(services.sandboxes.get(id));
       service.sandboxes.splice(at, 1);
     },
-    async setSandboxNetwork(id, network, context) {
+async setNetwork(id, network, context) {
       enter("setSandboxNetwork", { id, network }, context);
-      return { ...service.queries.sandbox(id), network };
+      return { ...services.sandboxes.get(id), network };
     },
-    async pauseSandbox(id, context) {
+async pause(id, context) {
       enter("pauseSandbox", id, context);
-      return { ...service.queries.sandbox(id), status: "PAUSED" };
+      return { ...services.sandboxes.get(id), status: "PAUSED" };
     },
-    async resumeSandbox(id, request, context) {
+async resume(id, request, context) {
       enter("resumeSandbox", { id, ...request }, context);
-      return { sandbox: service.queries.sandbox(id), resumed: true };
+      return { sandbox: services.sandboxes.get(id), resumed: true };
     },
-    async forkSandbox(id, request, context) {
+async fork(id, request, context) {
       enter("forkSandbox", { id, ...request }, context);
-      return [{ sandbox: { ...service.queries.sandbox(id), sandbox_id: "sb-copy" } }];
+      return [{ sandbox: { ...services.sandboxes.get(id), sandbox_id: "sb-copy" } }];
     },
-    async setSandboxTimeout(id, request) {
+async setTimeout(id, request) {
       enter("setSandboxTimeout", { id, ...request });
-      return service.queries.sandbox(id);
+      return services.sandboxes.get(id);
+    }},
+volumes: fakeVolumes(enter),
+refs: {
+async list(id) {
+      const items = service.refs.filter((ref) => ref.snapshot_id === id);
+      return { items, count: items.length, unanswered: [] };
     },
-    async applyRetention({ dryRun, policy }, context) {
-      enter("applyRetention", { dryRun, policy }, context);
-      return aRetentionReport({
-        dry_run: dryRun,
-        policy: { keep_last: 2, unused_ttl_ms: 0, ...policy },
-      });
-    },
-    async collectGarbage({ dryRun }, context) {
-      enter("collectGarbage", { dryRun }, context);
-      return aGcReport({ dry_run: dryRun });
-    },
-    async rescanCompat(request, context) {
-      enter("rescanCompat", request, context);
-      const counts = { scanned: 3, changed: 1, stale: 1, unknown: 0 };
-      return { nodes: [{ node_id: "node-a", healthy: true, ...counts }] };
-    },
-    async adoptCompatBaseline(id, context) {
-      enter("adoptCompatBaseline", id, context);
-      const { template_id } = service.queries.template(id);
-      return { template_id, updated: 1, nodes: ["node-a"] };
-    },
-    async resumeResnapshot(context) {
-      enter("resumeResnapshot", undefined, context);
-      return { state: "idle", pending: 0, done: 2, failed: 1 };
-    },
-    async undeleteArtifact(id, context) {
-      enter("undeleteArtifact", id, context);
-      return service.queries.artifact(id);
-    },
-    async acquireRuntimeRef(request, context) {
+findBySandbox: async (id) =>
+      byId(
+        service.refs,
+        (one) => one.sandbox_id === id,
+        () => new AppError("runtime_ref_not_found", `sandbox ${id} has none`),
+      ),
+async acquire(request, context) {
       enter("acquireRuntimeRef", request, context);
       const { snapshot_id, sandbox_id } = request;
       const ref = aRef({ id: service.refs.length + 1, snapshot_id, sandbox_id });
       service.refs.push(ref);
       return ref;
     },
-    async releaseRuntimeRefs(id, reason, context) {
+async release(id, reason, context) {
       enter("releaseRuntimeRefs", { id, reason }, context);
       const kept = service.refs.filter((ref) => ref.sandbox_id !== id);
       const released = service.refs.length - kept.length;
       service.refs.splice(0, service.refs.length, ...kept);
       return released;
     },
-    async observeRuntimeRefs(observed, context) {
+async observe(observed, context) {
       enter("observeRuntimeRefs", observed, context);
+    }},
+compat: {
+matrix: (page) => aMatrix(service.templates, page),
+preview: async (upgrade) => previewUpgrade(compatInput(service.templates), upgrade),
+resnapshot: () => aResnapshot(),
+async rescan(request, context) {
+      enter("rescanCompat", request, context);
+      const counts = { scanned: 3, changed: 1, stale: 1, unknown: 0 };
+      return { nodes: [{ node_id: "node-a", healthy: true, ...counts }] };
     },
-    async openArtifact(id, token, range) {
-      enter("openArtifact", { id, token, range });
-      return { info: service.queries.artifact(id), body: slice(range) };
+async adoptBaseline(id, context) {
+      enter("adoptCompatBaseline", id, context);
+      const { template_id } = services.templates.get(id);
+      return { template_id, updated: 1, nodes: ["node-a"] };
     },
-    artifactToken: () => "the-token",
-    async createJoinToken(request, context) {
+async resumeResnapshot(context) {
+      enter("resumeResnapshot", undefined, context);
+      return { state: "idle", pending: 0, done: 2, failed: 1 };
+    }},
+retention: {
+async apply({ dryRun, policy }, context) {
+      enter("applyRetention", { dryRun, policy }, context);
+      return aRetentionReport({
+        dry_run: dryRun,
+        policy: { keep_last: 2, unused_ttl_ms: 0, ...policy },
+      });
+    }},
+storage: {
+list: () => aStorageList(),
+refresh: async () => aStorageList()},
+nodes: {
+list: () => [aNode()],
+get: (id) =>
+      byId(
+        [aNode()],
+        (one) => id === "self" || one.node_id === id,
+        () => new AppError("node_not_found", `node ${id} not found`),
+      )},
+cluster: {
+onlyCopies: () => service.onlyCopies,
+view: () => service.cluster,
+refusedMessages: () => [aRefusedMessage()],
+async createJoinToken(request, context) {
       enter("createJoinToken", request, context);
       return { token_id: "tok-1", token: "tcj1.secret", expires_at: AT, uses_left: 1 };
     },
-    async revokeJoinToken(id, context) {
+async revokeJoinToken(id, context) {
       enter("revokeJoinToken", id, context);
     },
-    async joinCluster(request, context) {
+async join(request, context) {
       enter("joinCluster", request, context);
       return aCluster();
     },
-    async connectMember(request, context) {
+async connectMember(request, context) {
       enter("connectMember", request, context);
       return { node_id: "node-2" };
     },
-    async leaveCluster(options, context) {
+async leave(options, context) {
       enter("leaveCluster", options, context);
     },
-    async removeNode(id, options, context) {
+async removeNode(id, options, context) {
       enter("removeNode", { id, ...options }, context);
-      service.queries.node(id);
+      services.nodes.get(id);
     },
-    async drainNode(id, drained, context) {
+async drainNode(id, drained, context) {
       enter("drainNode", { id, drained }, context);
-      service.queries.node(id);
+      services.nodes.get(id);
+    }},
+accessTokens: fakeAccessTokens(enter),
+audit: fakeAudit,
+events: {
+subscribe(listener) {
+      state.listeners.add(listener);
+      return () => state.listeners.delete(listener);
     },
-  };
+since(id) {
+      const [boot, sequence] = id.split(".").map(Number);
+      if (boot !== state.boot || sequence === undefined) return undefined;
+      return state.ring.filter((event) => Number(event.id.split(".")[1]) > sequence);
+    },
+lastId: () => `${state.boot}.${state.sequence}`},
+status: {
+overview: () => ({
+      node: aNode(),
+      templates: {},
+      jobs: {},
+      sandboxes: service.sandboxes.length,
+      active_jobs: service.jobs.filter(isActiveJob),
+      attention: [],
+    })},
+};
+return services;
 }
 
 export const aLoneNode = (): ClusterView => ({
@@ -895,7 +897,7 @@ const aRefusedMessage = (): RefusedMessage => ({
 /** Starts with one template, job, artifact and sandbox. */
 export function createFakeService(): FakeService {
   const state: State = { boot: 1, sequence: 0, ring: [], listeners: new Set() };
-  const base: Omit<FakeService, "queries" | "commands"> = {
+  const base: Omit<FakeService, "services"> = {
     cluster: aLoneNode(),
     templates: [aTemplate()],
     jobs: [aJob()],
@@ -933,7 +935,14 @@ export function createFakeService(): FakeService {
       state.ring = [];
     },
   };
-  const tags = fakeTags(base.templates, base.tags);
-  const withQueries = Object.assign(base, { queries: queriesOf(base, state, tags) });
-  return Object.assign(withQueries, { commands: commandsOf(withQueries, tags) });
+  return Object.assign(base, { services: createServices(base, state) });
+}
+
+export type Methods = { [Noun in Exclude<keyof Services, "nodeId">]?: Partial<Services[Noun]> };
+
+/** Returns a copy of the services in which some methods are replaced. */
+export function withMethods(services: Services, methods: Methods): Services {
+  const nouns = Object.keys(methods) as (keyof Methods)[];
+  const changed = nouns.map((noun) => [noun, { ...services[noun], ...methods[noun] }] as const);
+  return { ...services, ...Object.fromEntries(changed) };
 }

@@ -8,9 +8,8 @@ import {
   snapshotInfo,
   snapshotOperation,
   type CallContext,
-  type Commands,
   type JobRecord,
-  type Queries,
+  type SnapshotService,
   type TemplateRecord,
 } from "../../src/domain/index.ts";
 import { BY_AGE, keyOfToken, pageOf, pageSize } from "../../src/daemon/control/records/pages.ts";
@@ -73,16 +72,13 @@ const done = (job: JobRecord) => {
   return operation;
 };
 
-type SnapshotQueries = Pick<
-  Queries,
-  "listSnapshots" | "snapshot" | "snapshotNodes" | "snapshotOperation" | "lineage"
->;
+type SnapshotReads = Pick<SnapshotService, "list" | "get" | "readyNodes" | "operation" | "lineage">;
 
 /** @param more records of the templates that the snapshots came from */
-export function fakeSnapshotQueries(
+export function fakeSnapshotReads(
   snapshots: readonly TemplateRecord[] = SNAPSHOTS,
   more: readonly TemplateRecord[] = [],
-): SnapshotQueries {
+): SnapshotReads {
   const find = (id: string) => {
     const found = snapshots.find((one) => one.template_id === id);
     if (found === undefined) throw new AppError("snapshot_not_found", `snapshot ${id} not found`);
@@ -90,7 +86,7 @@ export function fakeSnapshotQueries(
   };
   const refs = { count: 1, sandboxes: ["sb-1"] };
   return {
-    listSnapshots({ limit, next_token, ...filter } = {}) {
+    list({ limit, next_token, ...filter } = {}) {
       const after = keyOfToken(next_token, BY_AGE) ?? "";
       const rows = snapshots
         .filter(snapshotFilter(filter))
@@ -99,34 +95,34 @@ export function fakeSnapshotQueries(
         .sort((a, b) => (a.key < b.key ? -1 : 1));
       return pageOf(rows, pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
     },
-    snapshot: (id, options) => snapshotInfo(find(id), [], refs, options),
-    snapshotNodes: (id) => [find(id).origin_node_id ?? ""],
+    get: (id, options) => snapshotInfo(find(id), [], refs, options),
+    readyNodes: (id) => [find(id).origin_node_id ?? ""],
     lineage: (id) => lineage([...more, ...snapshots], id),
-    snapshotOperation(id) {
+    operation(id) {
       if (id === "op-1") return done(aSnapshotJob());
       throw new AppError("snapshot_operation_not_found", `snapshot operation ${id} not found`);
     },
   };
 }
 
-export function fakeSnapshotCommands(
+export function fakeSnapshotOperations(
   enter: (name: string, argument: unknown, context?: CallContext) => void,
-): Pick<Commands, "createSnapshot" | "rollbackSandbox" | "deliverSnapshot" | "deleteSnapshot"> {
+): Pick<SnapshotService, "create" | "rollback" | "deliver" | "delete"> {
   return {
-    async createSnapshot(sandboxId, request, context) {
+    async create(sandboxId, request, context) {
       enter("createSnapshot", { sandboxId, ...request }, context);
       return done(aSnapshotJob({ sandbox_id: sandboxId }));
     },
-    async rollbackSandbox(sandboxId, request, context) {
+    async rollback(sandboxId, request, context) {
       enter("rollbackSandbox", { sandboxId, ...request }, context);
       return done(aSnapshotJob({ sandbox_id: sandboxId, operation: "SNAPSHOT_ROLLBACK" }));
     },
-    async deliverSnapshot(id, request, context) {
+    async deliver(id, request, context) {
       enter("deliverSnapshot", { id, ...request }, context);
       const about = { sandbox_id: "", resource_id: id, target_nodes: askedNodes(request) };
       return done(aSnapshotJob({ ...about, operation: "SNAPSHOT_DELIVER" }));
     },
-    async deleteSnapshot(id, request, context) {
+    async delete(id, request, context) {
       enter("deleteSnapshot", { id, ...request }, context);
       return done(aSnapshotJob({ resource_id: id, operation: "SNAPSHOT_DELETE" }));
     },

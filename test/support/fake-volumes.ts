@@ -1,9 +1,8 @@
 /** Volumes of the service that tests of the HTTP layer use. */
 import type {
   CallContext,
-  VolumeCommands,
   VolumeInfo,
-  VolumeQueries,
+  VolumeService,
 } from "../../src/domain/index.ts";
 
 const volume: VolumeInfo = {
@@ -15,19 +14,16 @@ const volume: VolumeInfo = {
   used_by: [],
 };
 
-export const fakeVolumeQueries: VolumeQueries = {
-  listVolumes: () => Promise.resolve({ items: [volume] }),
-  volume: (name) => Promise.resolve({ ...volume, name }),
-};
-
-export const fakeVolumeCommands = (
+export const fakeVolumes = (
   enter: (name: string, input: unknown, context: CallContext) => void,
-): VolumeCommands => ({
-  async createVolume(request, context) {
+): VolumeService => ({
+  list: () => Promise.resolve({ items: [volume] }),
+  get: (name) => Promise.resolve({ ...volume, name }),
+  async create(request, context) {
     enter("createVolume", request, context);
     return { ...volume, name: request.name };
   },
-  async deleteVolume(name, context) {
+  async delete(name, context) {
     enter("deleteVolume", name, context);
   },
 });

@@ -83,8 +83,7 @@ export function httpFixture(over: Partial<AppDeps> = {}): HttpFixture {
   const idempotency = memoryIdempotency();
   const ok = () => ({ ok: true, checks: [{ name: "catalog", ok: true, detail: "" }] });
   const deps: AppDeps = {
-    queries: service.queries,
-    commands: service.commands,
+    services: service.services,
     idempotency,
     audit: {
       append: async (row) => {

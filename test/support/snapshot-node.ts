@@ -15,7 +15,7 @@ import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
 import { MemoryRoom } from "../../src/daemon/control/sandboxes/memory-admission.ts";
 import { createSandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
-import { createSnapshotQueries } from "../../src/daemon/control/snapshots/snapshot-queries.ts";
+import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
 import { OwnSnapshots } from "../../src/daemon/control/snapshots/own-snapshots.ts";
 import { ReplicasWorker } from "../../src/daemon/control/replicas/replicas.ts";
@@ -440,7 +440,7 @@ export async function startNode(
     clock,
     random,
   });
-  const queries = createSnapshotQueries({ catalog, records, nodes });
+  const reads = createSnapshotReads({ catalog, records, nodes });
   await sandboxes.recover();
   await replicas.start();
   worker.start();
@@ -454,7 +454,7 @@ export async function startNode(
     replicas,
     worker,
     snapshots,
-    queries,
+    reads,
     store,
     jobLog,
   };

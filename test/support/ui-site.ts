@@ -14,7 +14,7 @@ import type {
   Log,
   NodeFact,
   Overview,
-  Queries,
+  Services,
   SwarmView,
   TagRecord,
 } from "../../src/domain/index.ts";
@@ -32,7 +32,7 @@ import {
   anArtifact,
   createFakeService,
   SHA,
-  type FakeService,
+  type FakeService, withMethods,
 } from "./fake-http-service.ts";
 import { createSandboxApi } from "../../src/daemon/http/page/sandbox-api.ts";
 import {
@@ -41,13 +41,13 @@ import {
 } from "../../src/daemon/http/page/sandbox-sockets.ts";
 import { fakeGuests } from "./fake-guests.ts";
 import { httpFixture } from "./http-app.ts";
-import { compatQueries } from "./compat-input.ts";
-import { aSnapshot, fakeSnapshotQueries } from "./fake-snapshots.ts";
+import { compatReads } from "./compat-input.ts";
+import { aSnapshot, fakeSnapshotReads } from "./fake-snapshots.ts";
 
 /** The way to a sandbox's API, over a fake service. */
-export function sandboxDeps({ queries, commands }: Pick<FakeService, "queries" | "commands">) {
-  const { app } = httpFixture({ queries, commands, guests: fakeGuests() });
-  const sandboxApi = createSandboxApi({ queries, fetch: (...call) => app.fetch(...call) });
+export function sandboxDeps({ services, }: Pick<FakeService, "services">) {
+  const { app } = httpFixture({ services, guests: fakeGuests() });
+  const sandboxApi = createSandboxApi({ services, fetch: (...call) => app.fetch(...call) });
   const timed = { clock: realClock, random: realRandom, log: silentLog };
   return { sandboxApi, sandboxSockets: createSandboxSockets({ api: sandboxApi, ...timed }) };
 }
@@ -403,7 +403,7 @@ const OTHERS = [
 
 export type SiteKind = "full" | "empty" | "two";
 
-function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[]): Queries {
+function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[]): Services {
   const node = uiNode({ retention: { keep_last: 2, unused_ttl_ms: 30 * 86_400_000 } });
   const cluster = () => (kind === "full" ? uiCluster() : kind === "two" ? aPair() : aLoneNode());
   const tally = (states: readonly string[]) => {
@@ -412,19 +412,20 @@ function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[])
     return counts;
   };
   const ids = ["a", "b", "c", "d", "f"].map(tplId);
-  const compat = kind === "full" ? compatQueries(ids) : kind === "two" ? compatQueries() : {};
-  const queries = { ...service.queries, ...compat };
-  return {
-    ...queries,
-    ...fakeSnapshotQueries(kind === "full" ? SNAPSHOTS : [], ORIGINS),
-    nodes: () => (kind === "full" ? [node, ...OTHERS] : [node]),
-    cluster,
-    swarms: () => swarms,
-    node: (id) =>
-      id === "self" || id === node.node_id
-        ? node
-        : (OTHERS.find((one) => kind === "full" && one.node_id === id) ?? service.queries.node(id)),
-    overview: (): Overview => ({
+  const compat = kind === "full" ? compatReads(ids) : kind === "two" ? compatReads() : {};
+  const services: Services = withMethods(service.services, {
+    compat,
+    snapshots: fakeSnapshotReads(kind === "full" ? SNAPSHOTS : [], ORIGINS),
+    cluster: { view: cluster },
+    artifacts: { swarms: () => swarms },
+    nodes: {
+      list: () => (kind === "full" ? [node, ...OTHERS] : [node]),
+      get: (id) =>
+        id === "self" || id === node.node_id
+          ? node
+          : (OTHERS.find((one) => kind === "full" && one.node_id === id) ?? service.services.nodes.get(id)),
+    },
+    status: { overview: (): Overview => ({
       node,
       templates: tally(service.templates.map((template) => template.status)),
       jobs: tally(service.jobs.map((job) => job.status)),
@@ -432,7 +433,7 @@ function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[])
       active_jobs: service.jobs.filter(isActiveJob),
       attention: [
         ...clusterAttention(cluster()),
-        ...compatAttention(queries.compat({ limit: 1 }).summary, { state: "off" }),
+        ...compatAttention(services.compat.matrix({ limit: 1 }).summary, { state: "off" }),
         ...service.templates
           .filter((template) => template.status === "FAILED")
           .map((template) => ({
@@ -443,8 +444,9 @@ function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[])
             next: "Correct the login, which needs no restart, then redo the template.",
           })),
       ],
-    }),
-  };
+    }) },
+  });
+  return services;
 }
 
 export interface UiSite {
@@ -478,8 +480,7 @@ export function createUiApp(
   const deps = sandboxDeps(service);
   const ui = createUi({
     ...deps,
-    queries: withOverview(service, kind, swarms),
-    commands: service.commands,
+    services: withOverview(service, kind, swarms),
     signIns: createPageSessions({ auth, clock: realClock, random: realRandom }),
     version: "0.1.0",
     clock: realClock,

@@ -5,7 +5,7 @@ import {
   type Clock,
   type JobInfo,
   type JobLogLine,
-  type Queries,
+  type Services,
 } from "../../domain/index.ts";
 import type { LoadedConfig } from "../host/config.ts";
 import { shownFields } from "./fields.ts";
@@ -20,7 +20,7 @@ const MAX_ITEMS = { records: 200, jobLogs: 20, jobLines: 500 } as const;
 const TURN_MS = 5;
 
 export interface ReportDeps {
-  readonly queries: Queries;
+  readonly services: Services;
   readonly loaded: LoadedConfig;
   readonly environment: NodeJS.ProcessEnv;
   readonly version: string;
@@ -46,20 +46,20 @@ async function mapInTurns<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) =>
 }
 
 /** Lists the newest jobs, and older ones that have failed or still run. */
-function jobsOf(queries: Queries): JobInfo[] {
+function jobsOf(services: Services): JobInfo[] {
   const filters = ["RUNNING", "FAILED"].map((status) => ({ status, limit: MAX_ITEMS.jobLogs }));
   const jobs = [{ limit: MAX_ITEMS.records }, ...filters].flatMap(
-    (one) => queries.listJobs(one).items,
+    (one) => services.jobs.list(one).items,
   );
   return [...new Map(jobs.map((job) => [job.job_id, job])).values()];
 }
 
 async function jobLogText(
-  { queries, clock }: ReportDeps,
+  { services, clock }: ReportDeps,
   jobId: string,
   { clean, keepsOutput }: { readonly clean: CleanText; readonly keepsOutput: boolean },
 ): Promise<string> {
-  const { items, unanswered } = await queries.jobLog(jobId);
+  const { items, unanswered } = await services.jobs.log(jobId);
   const lines = items.filter((line) => keepsOutput || isOwnLine(line)).slice(-MAX_ITEMS.jobLines);
   const textOf = ({ at, level, message }: JobLogLine) => `${at} ${level} ${clean(message)}\n`;
   return [
@@ -71,26 +71,26 @@ async function jobLogText(
 
 /** @param keepsOutput also includes what guests have printed in jobs */
 export async function debugReport(deps: ReportDeps, keepsOutput: boolean) {
-  const { queries, loaded, environment, clock } = deps;
+  const { services, loaded, environment, clock } = deps;
   const limit = MAX_ITEMS.records;
-  const jobs = jobsOf(queries);
-  const templates = queries.listTemplates({ limit }).items;
-  const snapshots = queries.listSnapshots({ limit }).items;
-  const sandboxes = (await queries.listSandboxes({ limit, all: true })).items;
+  const jobs = jobsOf(services);
+  const templates = services.templates.list({ limit }).items;
+  const snapshots = services.snapshots.list({ limit }).items;
+  const sandboxes = (await services.sandboxes.list({ limit, all: true })).items;
   const ids = new Set([...jobs, ...templates, ...sandboxes].map((one) => one.template_id));
   for (const { snapshot_id } of snapshots) ids.add(snapshot_id);
   const secrets = [
     ...secretsOf(loaded, environment),
-    ...(await mapInTurns(clock, ids, (id) => queries.givenValues(id))).flat(),
+    ...(await mapInTurns(clock, ids, (id) => services.templates.givenValues(id))).flat(),
     ...sandboxes.flatMap(({ sandbox_id }) => deps.valuesOfSandbox(sandbox_id)),
   ];
   const clean = createCleanText(secrets);
   const listed = (all: readonly object[]) => mapInTurns(clock, all, (it) => shownFields(it, clean));
   const readers = {
     "readiness.json": () => shownFields(deps.readiness(), clean),
-    "cluster.json": () => shownFields(queries.cluster(), clean),
-    "nodes.json": () => listed(queries.nodes()),
-    "refused-messages.json": () => listed(queries.refusedMessages()),
+    "cluster.json": () => shownFields(services.cluster.view(), clean),
+    "nodes.json": () => listed(services.nodes.list()),
+    "refused-messages.json": () => listed(services.cluster.refusedMessages()),
     "jobs.json": () => listed(jobs),
     "templates.json": () => listed(templates),
     "snapshots.json": () => listed(snapshots),

@@ -10,7 +10,7 @@ import {
   type Catalog,
   type Clock,
   type JobRecord,
-  type Queries,
+  type Services,
 } from "../../domain/index.ts";
 import { watchCluster, type ClusterMeters } from "./cluster-metrics.ts";
 import { countWebhooks, type WebhookMetrics } from "./webhook-metrics.ts";
@@ -49,7 +49,7 @@ export interface Metrics {
 
 export interface WatchedState {
   readonly catalog: Catalog;
-  readonly queries: Queries;
+  readonly services: Services;
   readonly cluster: ClusterMeters;
   readonly clock: Pick<Clock, "now">;
 }
@@ -229,7 +229,7 @@ async function countBy<L extends string>(
   for (const { a, b, count } of counts) gauge.set({ [first]: a, [second]: b }, count);
 }
 
-function watchState(registry: Registry, { catalog, queries }: WatchedState) {
+function watchState(registry: Registry, { catalog, services }: WatchedState) {
   const gauge = (
     name: string,
     help: string,
@@ -272,14 +272,14 @@ function watchState(registry: Registry, { catalog, queries }: WatchedState) {
     }
     it.set(bytes);
   });
-  gauge("sandboxes", "Sandboxes on this host", [], (it) => it.set(queries.sandboxes().length));
+  gauge("sandboxes", "Sandboxes on this host", [], (it) => it.set(services.sandboxes.listLocal().length));
   gauge("catalog_entries", "Replicated entries in memory", [], (it) =>
     it.set(catalog.health().entries),
   );
   gauge("catalog_degraded", "1 while the catalog cannot be written", [], (it) =>
     it.set(catalog.health().writable ? 0 : 1),
   );
-  const storage = () => queries.node("self").storage;
+  const storage = () => services.nodes.get("self").storage;
   gauge("state_free_bytes", "Free space of the data directory's filesystem", [], (it) =>
     it.set(storage().free_bytes),
   );

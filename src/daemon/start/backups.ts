@@ -8,7 +8,7 @@ import {
   type BackupFiles,
   type BackupHeader,
   type Backups,
-  type Commands,
+  type Services,
 } from "../../domain/index.ts";
 import { Revival } from "../control/backups/rebuild.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
@@ -55,13 +55,13 @@ function headerOf(deps: DaemonDeps, state: State, files: BackupFiles): BackupHea
   };
 }
 
-type Services = Pick<Runtime, "driver" | "replicas"> &
-  Pick<Work, "files" | "artifacts"> & { readonly commands: Commands };
+type BackupDeps = Pick<Runtime, "driver" | "replicas"> &
+  Pick<Work, "files" | "artifacts"> & { readonly services: Pick<Services, "templates" | "bundles"> };
 
 export function openBackups(
   deps: DaemonDeps,
   state: State,
-  { commands, driver, replicas, files, artifacts }: Services,
+  { services, driver, replicas, files, artifacts }: BackupDeps,
   opened: Closers,
 ): Backups {
   const { config, clock, random } = deps;
@@ -70,7 +70,7 @@ export function openBackups(
     ...shared,
     async redo(id) {
       const context = { requestId: random.uuid(), actor: "restore" };
-      return (await commands.redoTemplate(id, {}, context)).job_id;
+      return (await services.templates.redo(id, {}, context)).job_id;
     },
   });
   revival.resume();
@@ -89,7 +89,7 @@ export function openBackups(
         records: recordsOf(state.catalog),
         async open(id) {
           await clock.sleep(0);
-          return commands.exportBundle(id, context);
+          return services.bundles.export(id, context);
         },
       });
     },

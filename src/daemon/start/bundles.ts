@@ -1,22 +1,21 @@
 /** The part of the composition root that exports and imports templates as bundles. */
-import type { Queries } from "../../domain/index.ts";
+import type { BundleService, TemplateService } from "../../domain/index.ts";
 import { createExports } from "../control/bundles/exports.ts";
 import { createImports } from "../control/bundles/imports.ts";
 import { createRelay } from "../control/bundles/relay.ts";
-import type { BundleCommands } from "../control/commands.ts";
 import { withoutRecord } from "../control/jobs/find-jobs.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
 
-export function createBundles(
+export function createBundleService(
   deps: DaemonDeps,
   state: State,
   { driver, replicas }: Pick<Runtime, "driver" | "replicas">,
   { files }: Pick<Work, "files">,
-  queries: Pick<Queries, "template">,
-): BundleCommands {
+  { templates, refuseWhenDraining }: { readonly templates: Pick<TemplateService, "get">; readonly refuseWhenDraining: () => void },
+): BundleService {
   const { config, log, clock, random, version } = deps;
   const { catalog, records, facts, jobLog, store, space, nodes, membership } = state;
   const { members, transport } = state.cluster;
@@ -47,8 +46,11 @@ export function createBundles(
     },
   });
   return {
-    exportBundle: (idOrName, context) =>
-      relay.open(queries.template(idOrName).template_id, context.signal),
-    importBundle: (source, request, context) => imports.take(source, request, context),
+    export: (idOrName, context) =>
+      relay.open(templates.get(idOrName).template_id, context.signal),
+    async import(source, request, context) {
+ refuseWhenDraining();
+ return imports.take(source, request, context);
+},
   };
 }

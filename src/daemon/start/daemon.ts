@@ -4,7 +4,7 @@
  */
 import { cpus, totalmem } from "node:os";
 import { join } from "node:path";
-import type { AppError, Catalog, Commands, Queries } from "../../domain/index.ts";
+import type { AppError, Catalog, Services } from "../../domain/index.ts";
 import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
@@ -26,8 +26,7 @@ import { openWebhooks } from "./webhooks.ts";
 
 export interface Daemon {
   readonly catalog: Catalog;
-  readonly queries: Queries;
-  readonly commands: Commands;
+  readonly services: Services;
   readonly listening: Listening;
   /** One line for `systemctl status`. */
   status(): string;
@@ -77,7 +76,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     cpuCount: Math.max(1, cpus().length),
     memoryBytes: totalmem(),
   });
-  const { queries, commands } = core;
+  const { services, } = core;
   if (membership.file !== undefined) {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
@@ -88,18 +87,18 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await work.stepCache?.load();
   health.opened(catalog, () => state.meter.latest());
   const hasQuorum = () => quorumView({ cluster }).available;
-  metrics.watch({ catalog, queries, cluster: { ...cluster, hasQuorum }, clock });
+  metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   await core.work(opened);
   const guests = createGuests(runtime);
   const way = { ...runtime, nodes: state.nodes, ...cluster };
   const { accessTokens, auditTrail, store } = state;
   const access = { accessTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const traced = traceSandboxes(deps.tracer, commands, runtime.sandboxes);
-  const backups = openBackups(deps, state, { ...runtime, ...work, commands }, opened);
-  const services = { catalog, queries, ...traced, guests, webhooks, backups, ...uploads };
-  const debugReport = createDebugReport(deps, queries, runtime.sandboxes);
-  const listening = await openDoor(deps, { ...way, ...access, ...services, debugReport }, opened);
+  const { service: sandboxes, awaitAnswer } = traceSandboxes(deps.tracer, services.sandboxes, runtime.sandboxes);
+  const backups = openBackups(deps, state, { ...runtime, ...work, services }, opened);
+  const served = { catalog, services: { ...services, sandboxes }, awaitAnswer, guests, webhooks, backups, ...uploads };
+  const debugReport = createDebugReport(deps, services, runtime.sandboxes);
+  const listening = await openDoor(deps, { ...way, ...access, ...served, debugReport }, opened);
   door.listening = listening;
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
@@ -126,8 +125,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   };
   return {
     catalog,
-    queries,
-    commands,
+    services,
     listening,
     status,
     restartWanted,

@@ -1,18 +1,18 @@
 /** Joins the daemon's parts to the report for debug bundles, whose code loads at its first use. */
-import { isAppError, valuesIn, type Queries } from "../../domain/index.ts";
+import { isAppError, valuesIn, type Services } from "../../domain/index.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import type { AppDeps } from "../http/kit/ports.ts";
 import type { DaemonDeps } from "./deps.ts";
 
 export function createDebugReport(
   { debug, version, clock, metrics, health }: DaemonDeps,
-  queries: Queries,
+  services: Services,
   sandboxes: Pick<Sandboxes, "running">,
 ): AppDeps["debugReport"] {
   if (debug === undefined) return undefined;
   const deps = {
     ...debug,
-    queries,
+    services,
     version,
     clock,
     metrics: () => metrics.registry.metrics(),

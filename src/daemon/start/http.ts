@@ -6,8 +6,7 @@ import {
   type Backups,
   type Catalog,
   type Clock,
-  type Commands,
-  type Queries,
+  type Services,
   type RuntimeDriver,
   type WebhookService,
 } from "../../domain/index.ts";
@@ -33,7 +32,7 @@ import { createPageSessions } from "../http/page/page-sessions.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
 import { every } from "./core.ts";
-import { createQueriesFor } from "../http/middleware/redaction.ts";
+import { createServicesFor } from "../http/middleware/redaction.ts";
 import { readTokens } from "./secrets.ts";
 import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
@@ -52,8 +51,7 @@ const filesOf = ({ config, bulk }: DaemonDeps, store: Pick<ArtifactStore, "findD
 type ListenerDeps = RelayDeps & {
   catalog: Catalog;
   store: Pick<ArtifactStore, "findDigest">;
-  queries: Queries;
-  commands: Commands;
+  services: Services;
   guests: SandboxGuests;
   awaitAnswer?: AwaitAnswer;
   backups: Backups;
@@ -72,13 +70,13 @@ export async function openDoor(
   opened: Closers,
 ): Promise<Listening> {
   const { config, log, clock, random, health, metrics, version } = deps;
-  const { catalog, queries, commands, guests, awaitAnswer } = core;
+  const { catalog, services, guests, awaitAnswer } = core;
   const closing = new AbortController();
   const auth = { tokens: await readTokens(config), issued: core.accessTokens };
   const relay = createRelay(core);
   shareUploads({ ...core, clock }, relay);
   const sandboxApi = createSandboxApi({
-    queries,
+    services,
     relay,
     fetch: (request, bindings) => app.fetch(request, bindings),
   });
@@ -92,9 +90,8 @@ export async function openDoor(
   const ui = createUi({
     sandboxApi,
     sandboxSockets: sockets,
-    queries,
-    queriesFor: createQueriesFor(queries, auth),
-    commands,
+    services,
+    servicesFor: createServicesFor(services, auth),
     signIns: createPageSessions({ auth, clock, random }),
     version,
     clock,
@@ -107,8 +104,7 @@ export async function openDoor(
   const stopSweep = every(deps, SWEEP_MS, () => idempotency.sweep());
   opened.push(async () => stopSweep());
   const app = createApp({
-    queries,
-    commands,
+    services,
     idempotency,
     health,
     guests,
@@ -134,7 +130,7 @@ export async function openDoor(
   const gateway = createGateway({
     envd: createEnvd({
       guests,
-      queries,
+      services,
       clock,
       random,
       guesses,
@@ -142,8 +138,8 @@ export async function openDoor(
       closing: closing.signal,
     }),
     guesses,
-    admit: createAdmit(auth, clock, queries.nodeId),
-    queries,
+    admit: createAdmit(auth, clock, services.nodeId),
+    services,
     guests,
     relay,
     clock,
@@ -166,14 +162,14 @@ export async function openDoor(
 function shareUploads(
   deps: Pick<RelayDeps, "members"> & {
     readonly uploads?: Uploads;
-    readonly queries: Queries;
+    readonly services: Services;
     readonly clock: Clock;
   },
   relay: SandboxRelay,
 ): void {
-  const { uploads, members, clock, queries } = deps;
+  const { uploads, members, clock, services } = deps;
   if (uploads === undefined) return;
-  uploads.others = createOtherUploads({ relay, members, clock, nodeId: queries.nodeId });
+  uploads.others = createOtherUploads({ relay, members, clock, nodeId: services.nodeId });
 }
 
 /** Listens on the configured address, with the configured certificate. */

@@ -2,13 +2,13 @@
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
 import { placeOfSandbox } from "../control/snapshots/snapshots.ts";
-import type { VolumeService } from "../control/sandboxes/volume-service.ts";
+import type { NodeVolumes } from "../control/volumes/volume-service.ts";
 import type { SandboxRelay } from "../http/kit/ports.ts";
 
 export type RelayDeps = Parameters<typeof placeOfSandbox>[0] & {
   readonly transport: Transport;
   readonly members: Members;
-  readonly volumeService: Pick<VolumeService, "nodeOf">;
+  readonly volumeService: Pick<NodeVolumes, "nodeOf">;
 };
 
 export function createRelay(deps: RelayDeps): SandboxRelay {

@@ -19,7 +19,7 @@ import { MemoryRoom } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
 import { createSandboxes, type Sandboxes } from "../control/sandboxes/sandboxes.ts";
-import { createVolumeService, type VolumeService } from "../control/sandboxes/volume-service.ts";
+import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
 import { isolatesGuests } from "./secrets.ts";
 import type { Closers, State } from "./state.ts";
 import type { Work } from "./builds.ts";
@@ -48,7 +48,7 @@ export interface OpenedRuntime extends DriverDeps {
   readonly refs: RuntimeRefs;
   /** Questions about other nodes' sandboxes. */
   readonly sandboxRpc: SandboxRpc;
-  readonly volumeService: VolumeService;
+  readonly volumeService: NodeVolumes;
   /** The same of all members. */
   readonly clusterRefs: ClusterRefs;
   readonly compatScan: CompatScanWorker;

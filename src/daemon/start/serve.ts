@@ -164,14 +164,14 @@ async function joinAtFirstStart(daemon: Daemon, token: string, log: Log): Promis
   const settings = daemon.catalog.table("setting");
   const mark = createHash("sha256").update(token).digest("hex");
   const isUsed = (await settings.get(JOINED_WITH)) === mark;
-  if (!daemon.queries.cluster().clustered) {
+  if (!daemon.services.cluster.view().clustered) {
     if (isUsed) {
       log.info("this node was a member with the configured join token before: it stays alone now");
       return;
     }
     log.info("joining the cluster of the token");
     try {
-      await daemon.commands.joinCluster({ token }, { requestId: "start", actor: "start" });
+      await daemon.services.cluster.join({ token }, { requestId: "start", actor: "start" });
     } catch (error) {
       throw asConfiguration(error);
     }

@@ -9,7 +9,7 @@ import {
   type Catalog,
   type Clock,
   type Folders,
-  type Waste,
+  type Waste, type StorageService,
 } from "../../domain/index.ts";
 import {
   createCluster,
@@ -32,7 +32,7 @@ import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
 import { Volumes } from "../control/volumes/volume-store.ts";
 import { createVolumeImages } from "../images/volume-image.ts";
-import { createStorageView, type StorageView } from "../control/disk/view.ts";
+import { createStorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
 import { createEventHub, publishEntries, type EventHub } from "../control/records/events.ts";
 import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
@@ -127,7 +127,7 @@ export interface ClusterState {
   /** Requests to any member about its disk. */
   readonly diskRpc: DiskRpc;
   /** The disks of all members. */
-  readonly storage: StorageView;
+  readonly storage: StorageService;
   readonly accessTokens: AccessTokens;
   /** Audit trails of all members. */
   readonly auditTrail: AuditTrail;

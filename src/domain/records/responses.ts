@@ -1,4 +1,4 @@
-/** Responses to the daemon's queries that combine several records or nodes. */
+/** Results of the daemon's services that combine several records or nodes. */
 import type { JobLogLine } from "../base/event.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { RuntimeRef } from "./runtime-ref.ts";

@@ -1,51 +1,43 @@
-/** The queries and commands about sandboxes. */
+/** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
 import type { CallContext } from "../access/call-context.ts";
-import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
-import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
-import type {
-  ForkedSandbox,
-  ForkSandboxRequest,
-  ResumedSandbox,
-  ResumeSandboxRequest,
-  RunSandboxRequest,
-} from "../sandbox/sandbox-requests.ts";
+import type { NetworkConfig } from "../guest/network-rules.ts";
 import type { SandboxStats } from "../guest/sandbox-stats.ts";
+import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
+import type { ForkedSandbox, ForkSandboxRequest, ResumedSandbox, ResumeSandboxRequest, RunSandboxRequest } from "../sandbox/sandbox-requests.ts";
+import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
-export interface SandboxQueries {
+export interface SandboxService {
   /** Those of this node, without deleted ones. */
-  sandboxes(): readonly SandboxInfo[];
+  listLocal(): readonly SandboxInfo[];
+  /** Newest first. @throws AppError invalid_request */
+  list(filter?: SandboxFilter): Promise<SandboxPage>;
   /**
    * A sandbox of this node by its id or name.
    * @param options.all also one that was deleted within the last day
    * @throws AppError sandbox_not_found
    */
-  sandbox(idOrName: string, options?: { all?: boolean }): SandboxInfo;
+  get(idOrName: string, options?: { all?: boolean }): SandboxInfo;
   /** Measures what the sandbox uses now. @throws AppError sandbox_not_found */
-  sandboxStats(idOrName: string): Promise<SandboxStats>;
-  /** Newest first. @throws AppError invalid_request */
-  listSandboxes(filter?: SandboxFilter): Promise<SandboxPage>;
-}
-
-export interface SandboxCommands {
+  stats(idOrName: string): Promise<SandboxStats>;
   /**
    * @throws AppError template_not_found, template_has_no_ready_replica, sandbox_already_exists,
    *   no_capacity, restore_failed
    */
-  runSandbox(request: RunSandboxRequest, context: CallContext): Promise<SandboxInfo>;
+  run(request: RunSandboxRequest, context: CallContext): Promise<SandboxInfo>;
   /** @throws AppError sandbox_not_found */
-  deleteSandbox(id: string, context: CallContext): Promise<void>;
+  delete(id: string, context: CallContext): Promise<void>;
   /**
    * Saves a sandbox with its memory, and ends its process.
    * @throws AppError sandbox_not_found; wrong_status, also when it is paused already;
    *   disk_space_low, snapshot_failed, driver_unsupported
    */
-  pauseSandbox(id: string, context: CallContext): Promise<SandboxInfo>;
+  pause(id: string, context: CallContext): Promise<SandboxInfo>;
   /**
    * Lets a paused sandbox continue. Of a running one it only changes the end, to a later time.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, restore_failed,
    *   driver_unsupported
    */
-  resumeSandbox(
+  resume(
     id: string,
     request: ResumeSandboxRequest,
     context: CallContext,
@@ -55,11 +47,17 @@ export interface SandboxCommands {
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,
    *   driver_unsupported
    */
-  forkSandbox(
+  fork(
     id: string,
     request: ForkSandboxRequest,
     context: CallContext,
   ): Promise<readonly ForkedSandbox[]>;
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
-  setSandboxTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
+  setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
+  /**
+   * Replaces the rules for what a running sandbox may reach.
+   * @throws AppError invalid_request, sandbox_not_found, wrong_status, sandbox_unavailable,
+   *   driver_unsupported
+   */
+  setNetwork(id: string, network: NetworkConfig, context: CallContext): Promise<SandboxInfo>;
 }

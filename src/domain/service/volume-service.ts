@@ -1,23 +1,20 @@
-/** The queries and commands about volumes. */
+/** Volumes, which outlive their sandboxes. */
 import type { CallContext } from "../access/call-context.ts";
 import type { CreateVolumeRequest, VolumeInfo, VolumeList } from "../guest/volume.ts";
 
-export interface VolumeQueries {
+export interface VolumeService {
   /** Those of all nodes, ordered by name. */
-  listVolumes(): Promise<VolumeList>;
+  list(): Promise<VolumeList>;
   /** A volume of any node. @throws AppError volume_not_found */
-  volume(name: string): Promise<VolumeInfo>;
-}
-
-export interface VolumeCommands {
+  get(name: string): Promise<VolumeInfo>;
   /**
    * Creates an empty volume on this node.
    * @throws AppError volume_already_exists, storage_not_writable, driver_unsupported
    */
-  createVolume(request: CreateVolumeRequest, context: CallContext): Promise<VolumeInfo>;
+  create(request: CreateVolumeRequest, context: CallContext): Promise<VolumeInfo>;
   /**
    * Deletes a volume of this node with everything in it.
    * @throws AppError volume_not_found, volume_in_use
    */
-  deleteVolume(name: string, context: CallContext): Promise<void>;
+  delete(name: string, context: CallContext): Promise<void>;
 }

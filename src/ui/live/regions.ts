@@ -3,7 +3,7 @@
  * and their streams use the same regions, so they always agree.
  */
 import { LIMITS, isAppError } from "../../domain/index.ts";
-import type { ChangeEvent, JobInfo, Queries, TagRecord, TemplateInfo } from "../../domain/index.ts";
+import type { ChangeEvent, JobInfo, Services, TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { count } from "../frame/format.ts";
 import type { Html } from "../frame/html.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
@@ -35,10 +35,10 @@ import { templateFacts, templateHead } from "../fragments/template-head.ts";
 import { jobSentence, templateSentence } from "../models/templates.ts";
 
 /** Returns the job, or undefined if it does not exist. */
-export function findJob(queries: Queries, id: string): JobInfo | undefined {
+export function findJob(services: Services, id: string): JobInfo | undefined {
   if (id === "") return undefined;
   try {
-    return queries.job(id);
+    return services.jobs.get(id);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
@@ -46,9 +46,9 @@ export function findJob(queries: Queries, id: string): JobInfo | undefined {
 }
 
 /** Returns the template, or undefined if it does not exist. */
-export function findTemplate(queries: Queries, id: string): TemplateInfo | undefined {
+export function findTemplate(services: Services, id: string): TemplateInfo | undefined {
   try {
-    return queries.template(id);
+    return services.templates.get(id);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
@@ -57,20 +57,20 @@ export function findTemplate(queries: Queries, id: string): TemplateInfo | undef
 
 /** Returns the name of a template or snapshot, blank if it has none or is gone. */
 export const nameOfTemplate =
-  (queries: Queries) =>
+  (services: Services) =>
   (id: string): string =>
-    findTemplate(queries, id)?.display_name ?? "";
+    findTemplate(services, id)?.display_name ?? "";
 
 /** Returns the current name of the job's template or snapshot, blank if it has none. */
 export const nameOfJob =
-  (queries: Queries) =>
+  (services: Services) =>
   (job: JobInfo): string =>
-    nameOfTemplate(queries)(job.resource_id) || (job.display_name ?? "");
+    nameOfTemplate(services)(job.resource_id) || (job.display_name ?? "");
 
 /** Returns the tag, or undefined if it does not exist. */
-export function findTag(queries: Queries, name: string): TagRecord | undefined {
+export function findTag(services: Services, name: string): TagRecord | undefined {
   try {
-    return queries.tag(name);
+    return services.tags.get(name);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
@@ -78,12 +78,12 @@ export function findTag(queries: Queries, name: string): TagRecord | undefined {
 }
 
 /** Returns every tag, including names of templates. */
-export function allTags(queries: Queries): TagRecord[] {
+export function allTags(services: Services): TagRecord[] {
   const all: TagRecord[] = [];
-  let page = queries.listTags({ limit: LIMITS.pageMax });
+  let page = services.tags.list({ limit: LIMITS.pageMax });
   all.push(...page.items);
   while (page.next_token !== undefined) {
-    page = queries.listTags({ limit: LIMITS.pageMax, next_token: page.next_token });
+    page = services.tags.list({ limit: LIMITS.pageMax, next_token: page.next_token });
     all.push(...page.items);
   }
   return all;
@@ -92,21 +92,21 @@ export function allTags(queries: Queries): TagRecord[] {
 const isJobEvent = (event: ChangeEvent): boolean =>
   event.type === "job" || event.type === "job-progress";
 
-function overviewTopic(queries: Queries): Topic {
+function overviewTopic(services: Services): Topic {
   const all: Record<string, Region> = {
-    tiles: { id: "tiles", render: () => tiles(queries.overview()) },
-    attention: { id: "attention", render: (now) => attentionList(queries.overview(), now) },
-    health: { id: "cluster-health", render: (now) => healthStrip(queries.cluster(), now) },
+    tiles: { id: "tiles", render: () => tiles(services.status.overview()) },
+    attention: { id: "attention", render: (now) => attentionList(services.status.overview(), now) },
+    health: { id: "cluster-health", render: (now) => healthStrip(services.cluster.view(), now) },
     active: {
       id: "active-jobs",
-      render: (now) => activeJobs(queries.overview().active_jobs, nameOfJob(queries), now),
+      render: (now) => activeJobs(services.status.overview().active_jobs, nameOfJob(services), now),
     },
     recent: {
       id: "recent-templates",
       render: (now) =>
         recentTemplates(
-          queries.listTemplates({ limit: 8, kind: "template" }).items,
-          (template) => findJob(queries, template.job_id),
+          services.templates.list({ limit: 8, kind: "template" }).items,
+          (template) => findJob(services, template.job_id),
           now,
         ),
     },
@@ -123,7 +123,7 @@ function overviewTopic(queries: Queries): Topic {
     refetch: () => undefined,
     logJob: undefined,
     sentence: () => {
-      const waiting = queries.overview().attention.length;
+      const waiting = services.status.overview().attention.length;
       return waiting === 0
         ? "Nothing needs your attention."
         : `${count(waiting, "thing needs", "things need")} your attention.`;
@@ -131,19 +131,19 @@ function overviewTopic(queries: Queries): Topic {
   };
 }
 
-function templatesTopic(queries: Queries): Topic {
+function templatesTopic(services: Services): Topic {
   const row = (id: string): Region => ({
     id: `template-row-${id}`,
     render: (now) => {
-      const template = findTemplate(queries, id);
+      const template = findTemplate(services, id);
       if (template === undefined) return undefined;
-      return templateRow(template, findJob(queries, template.job_id), now);
+      return templateRow(template, findJob(services, template.job_id), now);
     },
   });
   return {
     touched: (event) => {
       if (isJobEvent(event)) {
-        const template = findJob(queries, event.subject)?.template_id;
+        const template = findJob(services, event.subject)?.template_id;
         return template === undefined ? [] : [row(template)];
       }
       return event.type === "template" || event.type === "replica" ? [row(event.subject)] : [];
@@ -155,7 +155,7 @@ function templatesTopic(queries: Queries): Topic {
   };
 }
 
-function jobsTopic(queries: Queries): Topic {
+function jobsTopic(services: Services): Topic {
   return {
     touched: (event) =>
       isJobEvent(event)
@@ -163,8 +163,8 @@ function jobsTopic(queries: Queries): Topic {
             {
               id: `job-row-${event.subject}`,
               render: (now) => {
-                const job = findJob(queries, event.subject);
-                return job && jobRow(job, nameOfJob(queries)(job), now);
+                const job = findJob(services, event.subject);
+                return job && jobRow(job, nameOfJob(services)(job), now);
               },
             },
           ]
@@ -175,9 +175,9 @@ function jobsTopic(queries: Queries): Topic {
   };
 }
 
-function templateTopic(queries: Queries, id: string): Topic {
-  const current = () => findTemplate(queries, id);
-  const jobOf = () => findJob(queries, current()?.job_id ?? "");
+function templateTopic(services: Services, id: string): Topic {
+  const current = () => findTemplate(services, id);
+  const jobOf = () => findJob(services, current()?.job_id ?? "");
   const of = (name: string, render: (template: TemplateInfo, now: number) => Html | undefined) => ({
     id: `${name}-${id}`,
     render: (now: number) => {
@@ -187,12 +187,12 @@ function templateTopic(queries: Queries, id: string): Topic {
   });
   const head = of("template-head", (template, now) => templateHead(template, jobOf(), now));
   const factList = of("template-facts", (template, now) =>
-    templateFacts(template, leaderOf(queries.cluster(), template), now),
+    templateFacts(template, leaderOf(services.cluster.view(), template), now),
   );
-  const swarm = of("swarm", (template) => templateSwarm(template, jobOf(), queries.swarms()));
+  const swarm = of("swarm", (template) => templateSwarm(template, jobOf(), services.artifacts.swarms()));
   const replicas = of("replicas", (template) => replicaTable(template, jobOf()));
   const tags = of("tags", (template, now) =>
-    templateTags(template, allTags(queries), (other) => findTemplate(queries, other), now),
+    templateTags(template, allTags(services), (other) => findTemplate(services, other), now),
   );
   const progress = (): Region[] => {
     const job = jobOf();
@@ -201,7 +201,7 @@ function templateTopic(queries: Queries, id: string): Topic {
   };
   return {
     touched: (event) => {
-      const mine = event.subject === id || findJob(queries, event.subject)?.template_id === id;
+      const mine = event.subject === id || findJob(services, event.subject)?.template_id === id;
       if (event.type === "job-progress") return mine ? [head, ...progress()] : [];
       if (event.type === "job") return mine ? [head, factList, replicas, swarm, ...progress()] : [];
       if (event.type === "tag") return [tags];
@@ -229,12 +229,12 @@ const tagsTopic = (): Topic => ({
   sentence: () => "",
 });
 
-function tagTopic(queries: Queries, name: string): Topic {
+function tagTopic(services: Services, name: string): Topic {
   const region: Region = {
     id: `tag-${name}`,
     render: (now) => {
-      const tag = findTag(queries, name);
-      return tag === undefined ? undefined : tagBody(tag, (id) => findTemplate(queries, id), now);
+      const tag = findTag(services, name);
+      return tag === undefined ? undefined : tagBody(tag, (id) => findTemplate(services, id), now);
     },
   };
   return {
@@ -242,17 +242,17 @@ function tagTopic(queries: Queries, name: string): Topic {
     refetch: () => undefined,
     logJob: undefined,
     sentence: () => {
-      const tag = findTag(queries, name);
+      const tag = findTag(services, name);
       return tag === undefined ? "" : `Tag ${name} points to ${tag.template_id}.`;
     },
   };
 }
 
-function jobTopic(queries: Queries, id: string): Topic {
+function jobTopic(services: Services, id: string): Topic {
   const of = (name: string, render: (job: JobInfo, now: number) => Html): Region => ({
     id: `${name}-${id}`,
     render: (now) => {
-      const job = findJob(queries, id);
+      const job = findJob(services, id);
       return job === undefined ? undefined : render(job, now);
     },
   });
@@ -267,20 +267,20 @@ function jobTopic(queries: Queries, id: string): Topic {
     refetch: () => undefined,
     logJob: id,
     sentence: (now) => {
-      const job = findJob(queries, id);
+      const job = findJob(services, id);
       return job === undefined ? "" : jobSentence(job, now);
     },
   };
 }
 
-function nodeTopic(queries: Queries, id: string): Topic {
+function nodeTopic(services: Services, id: string): Topic {
   const facts: Region = {
     id: `node-facts-${id}`,
-    render: (now) => nodeFacts(queries.node(id), now),
+    render: (now) => nodeFacts(services.nodes.get(id), now),
   };
   const boxes: Region = {
     id: "sandboxes",
-    render: (now) => sandboxTable(ofNode(queries, id), nameOfTemplate(queries), now),
+    render: (now) => sandboxTable(ofNode(services, id), nameOfTemplate(services), now),
   };
   return {
     touched: (event) => {
@@ -294,17 +294,17 @@ function nodeTopic(queries: Queries, id: string): Topic {
 }
 
 /** Sandboxes of one node. */
-export const ofNode = (queries: Queries, id: string) =>
-  queries.sandboxes().filter((box) => box.node_id === id);
+export const ofNode = (services: Services, id: string) =>
+  services.sandboxes.listLocal().filter((box) => box.node_id === id);
 
-function nodesTopic(queries: Queries): Topic {
+function nodesTopic(services: Services): Topic {
   return {
     touched: (event) =>
       event.type === "node"
         ? [
             {
               id: `node-card-${event.subject}`,
-              render: (now) => nodeCard(queries.node(event.subject), now),
+              render: (now) => nodeCard(services.nodes.get(event.subject), now),
             },
           ]
         : [],
@@ -314,16 +314,16 @@ function nodesTopic(queries: Queries): Topic {
   };
 }
 
-function clusterTopic(queries: Queries): Topic {
+function clusterTopic(services: Services): Topic {
   const parts: readonly Region[] = [
-    { id: "quorum", render: () => quorumCard(queries.cluster()) },
-    { id: "members", render: (now) => memberTable(queries.cluster(), now) },
-    { id: "leaders", render: (now) => leaderTable(queries.cluster(), now) },
-    { id: "divergence", render: (now) => divergenceList(queries.cluster(), now) },
-    { id: "tokens", render: (now) => tokenTable(queries.cluster(), now) },
-    { id: "sessions", render: () => sessionTable(queries.cluster()) },
+    { id: "quorum", render: () => quorumCard(services.cluster.view()) },
+    { id: "members", render: (now) => memberTable(services.cluster.view(), now) },
+    { id: "leaders", render: (now) => leaderTable(services.cluster.view(), now) },
+    { id: "divergence", render: (now) => divergenceList(services.cluster.view(), now) },
+    { id: "tokens", render: (now) => tokenTable(services.cluster.view(), now) },
+    { id: "sessions", render: () => sessionTable(services.cluster.view()) },
   ];
-  const swarms: Region = { id: "swarms", render: () => swarmList(queries.swarms()) };
+  const swarms: Region = { id: "swarms", render: () => swarmList(services.artifacts.swarms()) };
   return {
     touched: (event) => {
       if (event.type === "swarm") return [swarms];
@@ -331,19 +331,19 @@ function clusterTopic(queries: Queries): Topic {
     },
     refetch: () => undefined,
     logJob: undefined,
-    sentence: () => clusterSentence(queries.cluster()),
+    sentence: () => clusterSentence(services.cluster.view()),
   };
 }
 
 /** The page loads this part again, because a single event does not show which cells change. */
 const COMPAT_EVENTS = new Set(["template", "replica", "node", "cluster", "resnapshot"]);
 
-function compatTopic(queries: Queries): Topic {
+function compatTopic(services: Services): Topic {
   return {
     touched: () => [],
     refetch: ({ type }) => (COMPAT_EVENTS.has(type) ? "compat-changed" : undefined),
     logJob: undefined,
-    sentence: () => compatSentence(queries.compat({ limit: 1 }).summary),
+    sentence: () => compatSentence(services.compat.matrix({ limit: 1 }).summary),
   };
 }
 
@@ -357,39 +357,39 @@ const refetchTopic = (type: ChangeEvent["type"], name: string, id?: string): Top
 });
 
 /** Returns the topic of that name, such as `jobs` or `template:tpl-…`, or undefined. */
-export function topicOf(queries: Queries, name: string): Topic | undefined {
+export function topicOf(services: Services, name: string): Topic | undefined {
   const [kind = "", id = ""] = name.split(":", 2);
   switch (kind) {
     case "overview":
-      return overviewTopic(queries);
+      return overviewTopic(services);
     case "templates":
-      return templatesTopic(queries);
+      return templatesTopic(services);
     case "template":
-      return templateTopic(queries, id);
+      return templateTopic(services, id);
     case "tags":
       return tagsTopic();
     case "tag":
-      return tagTopic(queries, id);
+      return tagTopic(services, id);
     case "snapshots":
       return snapshotsTopic();
     case "snapshot":
-      return snapshotTopic(queries, id);
+      return snapshotTopic(services, id);
     case "sandboxes":
       return refetchTopic("sandbox", "sandboxes-changed");
     case "sandbox":
       return refetchTopic("sandbox", "sandbox-changed", id);
     case "jobs":
-      return jobsTopic(queries);
+      return jobsTopic(services);
     case "job":
-      return jobTopic(queries, id);
+      return jobTopic(services, id);
     case "cluster":
-      return clusterTopic(queries);
+      return clusterTopic(services);
     case "compat":
-      return compatTopic(queries);
+      return compatTopic(services);
     case "nodes":
-      return nodesTopic(queries);
+      return nodesTopic(services);
     case "node":
-      return nodeTopic(queries, id);
+      return nodeTopic(services, id);
     default:
       return undefined;
   }

@@ -1,6 +1,6 @@
 /** Defines the live regions of pages about snapshots. */
 import { isAppError } from "../../domain/index.ts";
-import type { Queries, SnapshotInfo } from "../../domain/index.ts";
+import type { Services, SnapshotInfo } from "../../domain/index.ts";
 import type { Html } from "../frame/html.ts";
 import { snapshotHead, snapshotReplicas } from "../pages/snapshots.ts";
 import type { Region, Topic } from "./topic.ts";
@@ -13,10 +13,10 @@ export const snapshotsTopic = (): Topic => ({
   sentence: () => "",
 });
 
-export function snapshotTopic(queries: Queries, id: string): Topic {
+export function snapshotTopic(services: Services, id: string): Topic {
   const find = (): SnapshotInfo | undefined => {
     try {
-      return queries.snapshot(id);
+      return services.snapshots.get(id);
     } catch (error) {
       if (isAppError(error)) return undefined;
       throw error;

@@ -5,7 +5,7 @@
  * the log.
  */
 import { LIMITS } from "../../domain/index.ts";
-import type { ChangeEvent, Clock, Log, Queries } from "../../domain/index.ts";
+import type { ChangeEvent, Clock, Log, Services } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { logLines } from "../fragments/log-view.ts";
 import { topicOf } from "./regions.ts";
@@ -71,8 +71,8 @@ export function parsePosition(text: string): { event: string; log: string } {
   return { event, log };
 }
 
-export function createStreamHub(deps: { queries: Queries; clock: Clock; log: Log }): StreamHub {
-  const { queries, clock, log } = deps;
+export function createStreamHub(deps: { services: Services; clock: Clock; log: Log }): StreamHub {
+  const { services, clock, log } = deps;
   const readers = new Set<Reader>();
   let flushing = false;
   let timer: { cancel(): void } | undefined;
@@ -95,7 +95,7 @@ export function createStreamHub(deps: { queries: Queries; clock: Clock; log: Log
   const flush = async (): Promise<void> => {
     if (flushing) return schedule();
     flushing = true;
-    await queries.caughtUp?.();
+    await services.status.caughtUp?.();
     const rendered = new Map<string, Promise<string>>();
     for (const reader of [...readers].filter(isDirty)) {
       try {
@@ -108,14 +108,14 @@ export function createStreamHub(deps: { queries: Queries; clock: Clock; log: Log
     flushing = false;
     if ([...readers].some(isDirty)) schedule();
   };
-  const unsubscribe = queries.subscribe((event) => {
+  const unsubscribe = services.events.subscribe((event) => {
     for (const reader of readers) mark(reader, event);
     if ([...readers].some(isDirty)) schedule();
   });
   const resume = (reader: Reader, since: string): void => {
-    const missed = queries.eventsSince(parsePosition(since).event);
+    const missed = services.events.since(parsePosition(since).event);
     if (missed === undefined) {
-      reader.send(message(`${queries.lastEventId()}~${reader.logReadTo}`, "", "reload-needed"));
+      reader.send(message(`${services.events.lastId()}~${reader.logReadTo}`, "", "reload-needed"));
     } else for (const event of missed) mark(reader, event);
     reader.logDirty = reader.topic.logJob !== undefined;
     if (isDirty(reader)) schedule();
@@ -125,12 +125,12 @@ export function createStreamHub(deps: { queries: Queries; clock: Clock; log: Log
       return readers.size;
     },
     open(request) {
-      const topic = topicOf(queries, request.topic);
+      const topic = topicOf(services, request.topic);
       if (topic === undefined) return "unknown";
       if (readers.size >= LIMITS.eventStreams) return "full";
       const mine = [...readers].filter((reader) => reader.session === request.session);
       for (const oldest of mine.slice(0, Math.max(0, mine.length - PER_SESSION + 1))) {
-        oldest.send(message(queries.lastEventId(), "", "stream-full"));
+        oldest.send(message(services.events.lastId(), "", "stream-full"));
         oldest.end();
       }
       return openReader(clock, readers, topic, request, (reader) => resume(reader, request.since));
@@ -205,12 +205,12 @@ function openReader(
 
 /** Sends up to about 64 kB of a reader's pending updates. The rest waits for the next round. */
 async function flushReader(
-  deps: { queries: Queries; clock: Clock; log: Log },
+  deps: { services: Services; clock: Clock; log: Log },
   reader: Reader,
   rendered: Map<string, Promise<string>>,
 ): Promise<void> {
-  const { queries, clock } = deps;
-  const lastEvent = queries.lastEventId();
+  const { services, clock } = deps;
+  const lastEvent = services.events.lastId();
   let body = "";
   for (const [id, region] of reader.dirty) {
     if (body.length > FLUSH_BYTES) break;
@@ -249,8 +249,8 @@ async function renderRegion(region: Region, now: number): Promise<string> {
 }
 
 /** Sends new log lines, which are appended to the existing ones. */
-async function sendLog(deps: { queries: Queries; log: Log }, reader: Reader): Promise<void> {
-  const { queries, log } = deps;
+async function sendLog(deps: { services: Services; log: Log }, reader: Reader): Promise<void> {
+  const { services, log } = deps;
   const job = reader.topic.logJob;
   reader.logDirty = false;
   if (job === undefined) return;
@@ -258,10 +258,10 @@ async function sendLog(deps: { queries: Queries; log: Log }, reader: Reader): Pr
   try {
     for (let isMore = true; isMore;) {
       const range = { after: reader.logReadTo, limit: LOG_LINES };
-      const { items, read_to } = await queries.jobLog(job, range);
+      const { items, read_to } = await services.jobs.log(job, range);
       if (items.length === 0) return;
       reader.logReadTo = read_to;
-      const id = `${queries.lastEventId()}~${reader.logReadTo}`;
+      const id = `${services.events.lastId()}~${reader.logReadTo}`;
       reader.send(message(id, await partial("log", "beforeend", logLines(items))));
       isMore = items.length === LOG_LINES;
     }

@@ -22,7 +22,7 @@ const TOKENS_KEPT = 8;
 const ROWS = 100;
 
 export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   app.get("/tokens", (c) => {
     return (
       twin(c, "/v1/tokens") ??
@@ -33,7 +33,7 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
         path: "/ui/tokens",
         jsonUrl: "/v1/tokens",
         command: accessLines.list(),
-        body: accessTokensPage(queries.accessTokens(), clock.now()),
+        body: accessTokensPage(services.accessTokens.list(), clock.now()),
       })
     );
   });
@@ -88,7 +88,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui): void {
     const key = submissionKey(c, form);
     let token: CreatedAccessToken;
     try {
-      token = await made.once(key, () => ui.commands.createAccessToken(data, contextOf(c)));
+      token = await made.once(key, () => ui.services.accessTokens.create(data, contextOf(c)));
     } catch (error) {
       if (!isAppError(error) || !["no_quorum", "access_token_name_taken"].includes(error.code)) {
         throw error;
@@ -111,7 +111,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   app.get("/tokens/:id/revoke", (c) => {
     const id = c.req.param("id");
-    const token = ui.queries.accessTokens().items.find((one) => one.token_id === id);
+    const token = ui.services.accessTokens.list().items.find((one) => one.token_id === id);
     return ask(ui, c, "cluster", {
       title: `Revoke the token ${token?.name ?? id}?`,
       effects: [
@@ -128,14 +128,14 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.post("/tokens/:id/revoke", (c) =>
     act(c, submissions, async (_form, context) => {
-      await ui.commands.revokeAccessToken(c.req.param("id"), context);
+      await ui.services.accessTokens.revoke(c.req.param("id"), context);
       return withNotice("/ui/tokens", "token-revoked");
     }),
   );
 }
 
 function registerAudit(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   const given = (c: UiContext): AuditRequest => {
     const names = ["since", "actor", "action", "subject", "node", "next_token"] as const;
     return Object.fromEntries(
@@ -148,7 +148,7 @@ function registerAudit(app: Hono<UiEnv>, ui: Ui): void {
   const found = async (request: AuditRequest): Promise<AuditPage> => {
     const { since, ...rest } = request;
     const from = since === undefined ? {} : { since: auditTime(since, clock.now(), "since") };
-    return queries.audit({ ...rest, ...from, limit: ROWS });
+    return services.audit.search({ ...rest, ...from, limit: ROWS });
   };
   app.get("/audit", async (c) => {
     const json = twin(c, `/v1/audit${new URL(c.req.url).search}`);

@@ -129,7 +129,7 @@ export function registerActions(app: Hono<UiEnv>, ui: Ui): void {
   registerGcActions(app, ui, submissions);
   app.post("/settings", async (c) => {
     const form = await readForm(c);
-    keepSettings(c, ui.queries.nodeId, readSettings(form));
+    keepSettings(c, ui.services.nodeId, readSettings(form));
     return c.redirect(withNotice("/ui/help", "settings-saved"), 303);
   });
 }
@@ -155,7 +155,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     if ("problems" in parsed) return show(c, values, parsed.problems);
     try {
       return await act(c, submissions, async (_form, context) => {
-        const job = await ui.commands.createFromImage(parsed.request, context);
+        const job = await ui.services.templates.createFromImage(parsed.request, context);
         return withNotice(`/ui/jobs/${job.job_id}`, "template-submitted");
       });
     } catch (error) {
@@ -175,10 +175,10 @@ export const guardOf = (id: string, guard: string) => ({
 });
 
 function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   app.get("/templates/:id/delete", (c) => {
-    const template = queries.template(c.req.param("id"));
-    const plan = deletePlan(template, queries.sandboxes());
+    const template = services.templates.get(c.req.param("id"));
+    const plan = deletePlan(template, services.sandboxes.listLocal());
     const users = plan.users.map((box) => box.sandbox_id).join(", ");
     const guard = guardText(template);
     return ask(ui, c, "templates", {
@@ -197,12 +197,12 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
   });
   app.post("/templates/:id/delete", (c) =>
     act(c, submissions, async (_form, context) => {
-      await commands.deleteTemplate(c.req.param("id"), {}, context);
+      await services.templates.delete(c.req.param("id"), {}, context);
       return withNotice("/ui/templates", "template-deleted");
     }),
   );
   app.get("/templates/:id/run", (c) => {
-    const template = queries.template(c.req.param("id"));
+    const template = services.templates.get(c.req.param("id"));
     const path = `/ui/templates/${template.template_id}`;
     return ask(ui, c, "templates", {
       title: `Run a sandbox from ${templateName(template)}?`,
@@ -216,7 +216,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
   });
   app.post("/templates/:id/run", (c) =>
     act(c, submissions, async (_form, context) => {
-      const box = await commands.runSandbox({ template_id: c.req.param("id") }, context);
+      const box = await services.sandboxes.run({ template_id: c.req.param("id") }, context);
       return withNotice(`/ui/sandboxes/${box.sandbox_id}`, "sandbox-started");
     }),
   );
@@ -224,7 +224,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
 
 function registerJobActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   app.get("/jobs/:id/cancel", (c) => {
-    const job = ui.queries.job(c.req.param("id"));
+    const job = ui.services.jobs.get(c.req.param("id"));
     const phase = phaseWord(job.phase).toLowerCase();
     return ask(ui, c, "jobs", {
       title: `Cancel job ${job.job_id.slice(0, 8)}?`,
@@ -242,16 +242,16 @@ function registerJobActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
   });
   app.post("/jobs/:id/cancel", (c) =>
     act(c, submissions, async (_form, context) => {
-      const job = await ui.commands.cancelJob(c.req.param("id"), context);
+      const job = await ui.services.jobs.cancel(c.req.param("id"), context);
       return withNotice(`/ui/jobs/${job.job_id}`, "job-cancelled");
     }),
   );
 }
 
 function registerGcActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { commands, clock } = ui;
+  const { services, clock } = ui;
   app.get("/storage/collect", async (c) => {
-    const plan = await commands.collectGarbage({ dryRun: true }, contextOf(c));
+    const plan = await services.artifacts.collectGarbage({ dryRun: true }, contextOf(c));
     return ask(ui, c, "storage", {
       title: "Run garbage collection now?",
       effects: collectionEffects(plan, clock.now()),
@@ -265,7 +265,7 @@ function registerGcActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<st
   });
   app.post("/storage/collect", (c) =>
     act(c, submissions, async (_form, context) => {
-      await commands.collectGarbage({ dryRun: false }, context);
+      await services.artifacts.collectGarbage({ dryRun: false }, context);
       return withNotice("/ui/storage", "garbage-collected");
     }),
   );

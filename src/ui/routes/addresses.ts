@@ -17,4 +17,4 @@ export const pathOf = (c: UiContext): string => {
 
 /** Address of the event stream for a page that is being rendered now. */
 export const streamUrl = (ui: Ui, topic: string, log = ""): string =>
-  `/ui/stream?${new URLSearchParams({ topic, since: `${ui.queries.lastEventId()}~${log}` }).toString()}`;
+  `/ui/stream?${new URLSearchParams({ topic, since: `${ui.services.events.lastId()}~${log}` }).toString()}`;

@@ -7,7 +7,7 @@ import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
 import { AppError, errorText, isAppError, isActiveJob } from "../../domain/index.ts";
-import type { JobLogPage, Queries } from "../../domain/index.ts";
+import type { JobLogPage, Services } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
 import { registerActions } from "./actions.ts";
 import { pathOf, streamUrl, twin } from "./addresses.ts";
@@ -52,7 +52,7 @@ import { nodeStatus, status } from "../frame/status.ts";
 import { registerStorage } from "./storage.ts";
 import { registerTags } from "./tags.ts";
 import { noticeText } from "../models/templates.ts";
-import { createVisitorQueries } from "./visitor-queries.ts";
+import { createVisitorServices } from "./visitor-services.ts";
 import { registerWhy } from "./why.ts";
 
 const POLICY = {
@@ -82,10 +82,10 @@ const urlsOf = (assets: Assets): PageContext["assetUrls"] => ({
 export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: readonly string[] } {
   const assets = loadAssets();
   const assetUrls = urlsOf(assets);
-  const visitors = createVisitorQueries(deps);
+  const visitors = createVisitorServices(deps);
   deps.signal?.addEventListener("abort", () => visitors.close());
   const pageOf = (c: UiContext): PageContext => ({
-    nodeId: deps.queries.nodeId,
+    nodeId: deps.services.nodeId,
     version: deps.version,
     now: deps.clock.now(),
     token: c.get("session").token,
@@ -99,7 +99,7 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
   const uploadPaths: string[] = [];
   const ui: Ui = {
     ...deps,
-    queries: visitors.queries,
+    services: visitors.services,
     visitors,
     pageOf,
     uploadPath(path) {
@@ -132,8 +132,8 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
   app.use(csrf());
   app.use(async (c, next) => {
     if (typeof c.get("requestId") !== "string") c.set("requestId", deps.random.uuid());
-    c.set("session", openSession(c, deps.queries.nodeId, deps.random));
-    const access = findAccess(c, deps.queries.nodeId, deps.signIns);
+    c.set("session", openSession(c, deps.services.nodeId, deps.random));
+    const access = findAccess(c, deps.services.nodeId, deps.signIns);
     c.set("access", access);
     if (access.name !== undefined) c.set("actor", `token:${access.name}`);
     if (access.caller !== undefined) c.set("caller", access.caller);
@@ -180,11 +180,11 @@ const HEADERS = {
 } as const;
 
 async function overview(ui: Ui, c: UiContext): Promise<Response> {
-  const { queries } = ui;
-  await queries.caughtUp?.();
+  const { services } = ui;
+  await services.status.caughtUp?.();
   const stream = streamUrl(ui, "overview");
-  const state = queries.overview();
-  const recent = queries.listTemplates({ limit: 8, kind: "template" }).items;
+  const state = services.status.overview();
+  const recent = services.templates.list({ limit: 8, kind: "template" }).items;
   const waiting = state.attention.length;
   return ui.show(c, {
     title: waiting === 0 ? "Overview" : `(${waiting}) Overview`,
@@ -197,10 +197,10 @@ async function overview(ui: Ui, c: UiContext): Promise<Response> {
     refresh: state.active_jobs.length > 0,
     body: overviewPage(
       state,
-      queries.cluster(),
+      services.cluster.view(),
       recent,
-      (template) => findJob(queries, template.job_id),
-      nameOfJob(queries),
+      (template) => findJob(services, template.job_id),
+      nameOfJob(services),
       ui.clock.now(),
     ),
   });
@@ -223,7 +223,7 @@ function filterOf(c: UiContext): ListFilter & { request: Record<string, string |
 }
 
 function registerPages(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   app.get("/", (c) => overview(ui, c));
   app.get("/templates", async (c) => {
     const filter = filterOf(c);
@@ -241,8 +241,8 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
         command: commandLines.templates(),
         streamUrl: stream,
         body: templatesPage(
-          queries.listTemplates({ ...filter.request, kind: "template" }),
-          (template) => findJob(queries, template.job_id),
+          services.templates.list({ ...filter.request, kind: "template" }),
+          (template) => findJob(services, template.job_id),
           filter,
           clock.now(),
         ),
@@ -261,7 +261,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/jobs",
         command: commandLines.jobs(),
         streamUrl: streamUrl(ui, "jobs"),
-        body: jobsPage(queries.listJobs(filter.request), nameOfJob(queries), filter, clock.now()),
+        body: jobsPage(services.jobs.list(filter.request), nameOfJob(services), filter, clock.now()),
       })
     );
   });
@@ -276,13 +276,13 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/nodes",
         command: commandLines.nodes(),
         streamUrl: streamUrl(ui, "nodes"),
-        body: nodesPage(queries.nodes(), clock.now()),
+        body: nodesPage(services.nodes.list(), clock.now()),
       })
     );
   });
   app.get("/cluster", async (c) => {
-    await queries.caughtUp?.();
-    const view = queries.cluster();
+    await services.status.caughtUp?.();
+    const view = services.cluster.view();
     const isWell = view.quorum.available && view.divergence.length === 0;
     return (
       twin(c, "/v1/cluster") ??
@@ -294,7 +294,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/cluster",
         command: commandLines.cluster(),
         streamUrl: streamUrl(ui, "cluster"),
-        body: clusterPage(view, queries.swarms(), clock.now()),
+        body: clusterPage(view, services.artifacts.swarms(), clock.now()),
       })
     );
   });
@@ -310,24 +310,24 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 /** Returns the latest lines of a job's log, or nothing if the job was deleted. */
-async function tailOf(queries: Queries, jobId: string, limit: number): Promise<JobLogPage> {
-  if (findJob(queries, jobId) === undefined) return { items: [], read_to: "", unanswered: [] };
-  const log = await queries.jobLog(jobId, { limit: 100_000 });
+async function tailOf(services: Services, jobId: string, limit: number): Promise<JobLogPage> {
+  if (findJob(services, jobId) === undefined) return { items: [], read_to: "", unanswered: [] };
+  const log = await services.jobs.log(jobId, { limit: 100_000 });
   return { ...log, items: log.items.slice(-limit) };
 }
 
 function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   app.get("/templates/:id", async (c) => {
-    const template = queries.template(c.req.param("id"));
+    const template = services.templates.get(c.req.param("id"));
     if (template.kind === "snapshot") {
       return c.redirect(`/ui/snapshots/${template.template_id}${new URL(c.req.url).search}`, 303);
     }
     const url = `/v1/templates/${template.template_id}`;
     const json = twin(c, url);
     if (json !== undefined) return json;
-    const job = findJob(queries, template.job_id);
-    const log = await tailOf(queries, template.job_id, LOG_SHOWN);
+    const job = findJob(services, template.job_id);
+    const log = await tailOf(services, template.job_id, LOG_SHOWN);
     const name = templateTitle(template);
     return ui.show(c, {
       title: name,
@@ -342,23 +342,23 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         template,
         job,
         log,
-        request: requestText(queries, template.template_id),
-        leader: leaderOf(queries.cluster(), template),
-        lineage: lineageOf(queries, template.template_id),
-        tags: allTags(queries),
-        find: (id) => findTemplate(queries, id),
-        swarms: queries.swarms(),
-        isAlone: !queries.cluster().clustered,
+        request: requestText(services, template.template_id),
+        leader: leaderOf(services.cluster.view(), template),
+        lineage: lineageOf(services, template.template_id),
+        tags: allTags(services),
+        find: (id) => findTemplate(services, id),
+        swarms: services.artifacts.swarms(),
+        isAlone: !services.cluster.view().clustered,
         now: clock.now(),
       }),
     });
   });
   app.get("/jobs/:id", async (c) => {
-    const job = queries.job(c.req.param("id"));
+    const job = services.jobs.get(c.req.param("id"));
     const json = twin(c, `/v1/jobs/${job.job_id}`);
     if (json !== undefined) return json;
     const limit = c.req.query("log") === "all" ? 100_000 : LOG_SHOWN;
-    const log = await tailOf(queries, job.job_id, limit);
+    const log = await tailOf(services, job.job_id, limit);
     const more = log.items.length === LOG_SHOWN ? `/ui/jobs/${job.job_id}?log=all` : undefined;
     return ui.show(c, {
       title: jobTitle(job),
@@ -373,8 +373,8 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
     });
   });
   app.get("/nodes/:id", async (c) => {
-    const node = queries.node(c.req.param("id"));
-    const name = node.node_id === queries.nodeId ? "self" : node.node_id;
+    const node = services.nodes.get(c.req.param("id"));
+    const name = node.node_id === services.nodeId ? "self" : node.node_id;
     return (
       twin(c, `/v1/nodes/${name}`) ??
       ui.show(c, {
@@ -385,16 +385,16 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/nodes/${name}`,
         command: commandLines.sandboxes(),
         streamUrl: streamUrl(ui, `node:${node.node_id}`),
-        body: nodePage(node, ofNode(queries, node.node_id), nameOfTemplate(queries), clock.now()),
+        body: nodePage(node, ofNode(services, node.node_id), nameOfTemplate(services), clock.now()),
       })
     );
   });
 }
 
 /** Returns the create request as text. Blank if the template has none yet. */
-function requestText(queries: Queries, id: string): string {
+function requestText(services: Services, id: string): string {
   try {
-    return JSON.stringify(queries.templateRequest(id), undefined, 2);
+    return JSON.stringify(services.templates.storedRequest(id), undefined, 2);
   } catch (error) {
     if (isAppError(error)) return "";
     throw error;
@@ -433,9 +433,9 @@ async function answerProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Respo
   if (error.code === "internal") ui.log.error("page: request failed", fields);
   else ui.log.debug("page: request refused", fields);
   if (c.get("session") === undefined) {
-    c.set("session", openSession(c, ui.queries.nodeId, ui.random));
+    c.set("session", openSession(c, ui.services.nodeId, ui.random));
   }
-  c.set("access", c.get("access") ?? findAccess(c, ui.queries.nodeId, ui.signIns));
+  c.set("access", c.get("access") ?? findAccess(c, ui.services.nodeId, ui.signIns));
   c.set("failure", thrown);
   if (c.get("requestId") === undefined) c.set("requestId", ui.random.uuid());
   const body = problemPage({

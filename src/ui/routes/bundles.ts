@@ -37,11 +37,11 @@ function known<T>(look: () => T): T | undefined {
 const SHOWN = 3;
 
 function registerExport(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, bundleFiles } = ui;
+  const { services, bundleFiles } = ui;
   const links = (holders: readonly string[], path: string): Html =>
     join(
       holders.slice(0, SHOWN).map((id) => {
-        const node = known<NodeFact>(() => queries.node(id));
+        const node = known<NodeFact>(() => services.nodes.get(id));
         const { href, isItsOwn } = holderOf(id, node, path);
         return html`<a class="btn" href="${href}">${isItsOwn ? "Export on" : "See"} ${id}</a>`;
       }),
@@ -49,15 +49,15 @@ function registerExport(app: Hono<UiEnv>, ui: Ui): void {
   for (const section of ["templates", "snapshots"] as const) {
     const find = (c: UiContext): Exported => {
       const asked = c.req.param("id") ?? "";
-      if (section === "snapshots") return exportedSnapshot(queries.snapshot(asked));
-      const template = queries.template(asked);
-      const artifact = known<ArtifactInfo>(() => queries.artifact(template.artifact_id));
+      if (section === "snapshots") return exportedSnapshot(services.snapshots.get(asked));
+      const template = services.templates.get(asked);
+      const artifact = known<ArtifactInfo>(() => services.artifacts.get(template.artifact_id));
       return exportedTemplate(template, artifact);
     };
     app.get(`/${section}/:id/export`, (c) => {
       const what = find(c);
       const base = `/ui/${section}/${what.id}`;
-      const { effects, blocked } = exportPlan(what, queries.nodeId);
+      const { effects, blocked } = exportPlan(what, services.nodeId);
       return ask(ui, c, section, {
         title: `Export ${what.name}`,
         effects,
@@ -130,7 +130,7 @@ function takeIn(
     const request = importRequestOf(fields);
     if (request.template_id !== undefined) parseTemplateId(request.template_id);
     const context = { ...contextOf(c), signal: c.req.raw.signal };
-    const done = await ui.commands.importBundle(file, request, context);
+    const done = await ui.services.bundles.import(file, request, context);
     if (done.outcome === "accepted")
       return withNotice(`/ui/jobs/${done.job_id}`, "bundle-accepted");
     const code = done.outcome === "present" ? "bundle-present" : "bundle-imported";

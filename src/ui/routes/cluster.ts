@@ -34,7 +34,7 @@ function registerTokenForm(app: Hono<UiEnv>, ui: Ui): void {
         tone: problem === "" ? "idle" : "bad",
         section: "cluster",
         path: "/ui/cluster/tokens/new",
-        body: newTokenPage(ui.pageOf(c), ui.queries.cluster(), values, problem),
+        body: newTokenPage(ui.pageOf(c), ui.services.cluster.view(), values, problem),
       },
       problem === "" ? 200 : 422,
     );
@@ -52,7 +52,7 @@ function registerTokenForm(app: Hono<UiEnv>, ui: Ui): void {
     const key = submissionKey(c, form);
     let token: CreatedToken;
     try {
-      token = await made.once(key, () => ui.commands.createJoinToken(asked.data, contextOf(c)));
+      token = await made.once(key, () => ui.services.cluster.createJoinToken(asked.data, contextOf(c)));
     } catch (error) {
       if (!isAppError(error) || error.code !== "no_quorum") throw error;
       return show(c, values, `The token could not be created: ${error.message}.`);
@@ -62,7 +62,7 @@ function registerTokenForm(app: Hono<UiEnv>, ui: Ui): void {
       tone: "ok",
       section: "cluster",
       path: "/ui/cluster",
-      body: tokenMadePage(ui.queries.cluster(), token, ui.clock.now()),
+      body: tokenMadePage(ui.services.cluster.view(), token, ui.clock.now()),
     });
   });
 }
@@ -76,7 +76,7 @@ export const submissionKey = (c: UiContext, form: Readonly<Record<string, string
 function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   app.get("/cluster/tokens/:id/revoke", (c) => {
     const id = c.req.param("id");
-    const token = ui.queries.cluster().tokens.find((one) => one.token_id === id);
+    const token = ui.services.cluster.view().tokens.find((one) => one.token_id === id);
     const state = token === undefined ? undefined : tokenState(token, ui.clock.now());
     return ask(ui, c, "cluster", {
       title: `Revoke join token ${id.slice(0, 8)}?`,
@@ -96,18 +96,18 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
   });
   app.post("/cluster/tokens/:id/revoke", (c) =>
     act(c, submissions, async (_form, context) => {
-      await ui.commands.revokeJoinToken(c.req.param("id"), context);
+      await ui.services.cluster.revokeJoinToken(c.req.param("id"), context);
       return withNotice("/ui/cluster", "token-revoked");
     }),
   );
 }
 
 /** Returns the templates that are ready only at a node. Views of all would take much memory. */
-async function readyOnlyAt({ queries, clock }: Ui, nodeId: string): Promise<TemplateInfo[]> {
+async function readyOnlyAt({ services, clock }: Ui, nodeId: string): Promise<TemplateInfo[]> {
   const all: TemplateInfo[] = [];
   let next: string | undefined;
   do {
-    const page = queries.listTemplates({
+    const page = services.templates.list({
       limit: LISTED,
       kind: "template",
       ...(next === undefined ? {} : { next_token: next }),
@@ -120,11 +120,11 @@ async function readyOnlyAt({ queries, clock }: Ui, nodeId: string): Promise<Temp
 }
 
 function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   const show = async (c: UiContext, id: string, problem?: string) => {
-    const view = queries.cluster();
-    const cost = removalCost(id, view, await readyOnlyAt(ui, id), queries.swarms());
-    const copies = queries.onlyCopies(id);
+    const view = services.cluster.view();
+    const cost = removalCost(id, view, await readyOnlyAt(ui, id), services.artifacts.swarms());
+    const copies = services.cluster.onlyCopies(id);
     const what: Confirmation = {
       title: `Remove ${id} from the cluster?`,
       effects: removalEffects(id, view, cost),
@@ -146,7 +146,7 @@ function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       submissions,
       async (form, context) => {
         const accept_data_loss = form["accept_data_loss"] === "on";
-        await commands.removeNode(c.req.param("id"), { accept_data_loss }, context);
+        await services.cluster.removeNode(c.req.param("id"), { accept_data_loss }, context);
         return withNotice("/ui/cluster", "node-removed");
       },
       (error) =>
@@ -161,7 +161,7 @@ function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string
   for (const drained of [true, false]) {
     const verb = drained ? "drain" : "undrain";
     app.get(`/nodes/:id/${verb}`, (c) => {
-      const node = ui.queries.node(c.req.param("id"));
+      const node = ui.services.nodes.get(c.req.param("id"));
       return ask(ui, c, "cluster", {
         title: drained ? `Drain ${node.node_id}?` : `End the drain of ${node.node_id}?`,
         effects: drained
@@ -179,7 +179,7 @@ function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string
     });
     app.post(`/nodes/:id/${verb}`, (c) =>
       act(c, submissions, async (_form, context) => {
-        await ui.commands.drainNode(c.req.param("id"), drained, context);
+        await ui.services.cluster.drainNode(c.req.param("id"), drained, context);
         return withNotice("/ui/cluster", drained ? "node-drained" : "node-undrained");
       }),
     );

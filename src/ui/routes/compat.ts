@@ -7,7 +7,7 @@ import {
   upgradeOf,
   upgradeQuerySchema,
 } from "../../domain/index.ts";
-import type { Queries, TemplateCompatRow } from "../../domain/index.ts";
+import type { Services, TemplateCompatRow } from "../../domain/index.ts";
 import { act, ask, withNotice } from "./actions.ts";
 import { pathOf, streamUrl, twin } from "./addresses.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -41,7 +41,7 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
   registerClusterForms(app, ui, submissions);
   registerTemplateForms(app, ui, submissions);
   app.get("/compat/:id", (c) => {
-    const row = rowOf(ui.queries, c.req.param("id"));
+    const row = rowOf(ui.services, c.req.param("id"));
     const json = `/v1/compat?template_id=${encodeURIComponent(row.template_id)}`;
     return (
       twin(c, json) ??
@@ -52,31 +52,31 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
         path: compatHref(row.template_id),
         jsonUrl: json,
         command: commandLines.compatOf(row.template_id),
-        body: compatRowPage(row, drainedOf(ui.queries)),
+        body: compatRowPage(row, drainedOf(ui.services)),
       })
     );
   });
 }
 
-const drainedOf = (queries: Queries): ReadonlySet<string> =>
-  new Set(queries.nodes().flatMap((node) => (node.drained ? [node.node_id] : [])));
+const drainedOf = (services: Services): ReadonlySet<string> =>
+  new Set(services.nodes.list().flatMap((node) => (node.drained ? [node.node_id] : [])));
 
 /** @throws AppError template_not_found */
-function rowOf(queries: Queries, idOrName: string): TemplateCompatRow {
-  const [row] = queries.compat({ template_id: idOrName }).templates;
+function rowOf(services: Services, idOrName: string): TemplateCompatRow {
+  const [row] = services.compat.matrix({ template_id: idOrName }).templates;
   if (row !== undefined) return row;
-  const { template_id, status, last_error } = queries.template(idOrName);
-  const [named] = queries.compat({ template_id }).templates;
+  const { template_id, status, last_error } = services.templates.get(idOrName);
+  const [named] = services.compat.matrix({ template_id }).templates;
   if (named !== undefined) return named;
   const why = status === "FAILED" ? `was not created: ${last_error}` : "is still being created";
   throw new AppError("template_not_found", `template ${template_id} ${why}`);
 }
 
 function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   app.get("/compat", async (c) => {
-    await queries.caughtUp?.();
-    const nodes = queries.nodes();
+    await services.status.caughtUp?.();
+    const nodes = services.nodes.list();
     const rows = Math.floor(CELLS / Math.max(nodes.length, 1));
     const status = knownStatus(c.req.query("status"), COMPAT_STATUSES);
     const next_token = c.req.query("next_token");
@@ -84,14 +84,14 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
     const answer = twin(c, json);
     if (answer !== undefined) return answer;
     const stream = streamUrl(ui, "compat");
-    const matrix = queries.compat({
+    const matrix = services.compat.matrix({
       status,
       limit: Math.min(MAX_ROWS, Math.max(MIN_ROWS, rows)),
       ...(next_token === undefined ? {} : { next_token }),
     });
     const { stale_templates, stale_snapshots = 0 } = matrix.summary;
     const stale = stale_templates + stale_snapshots;
-    const resnapshot = queries.resnapshot();
+    const resnapshot = services.compat.resnapshot();
     return ui.show(c, {
       title: stale === 0 ? "Compat" : `(${stale} stale) Compat`,
       tone: resnapshot.state === "stopped" ? "bad" : stale > 0 ? "warn" : "idle",
@@ -105,7 +105,7 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
         resnapshot,
         nodes,
         status,
-        upgrade: { form: readUpgrade(c), now: currentVersions(queries) },
+        upgrade: { form: readUpgrade(c), now: currentVersions(services) },
         path: pathOf(c),
         now: clock.now(),
       }),
@@ -123,8 +123,8 @@ const readUpgrade = (c: UiContext): UpgradeForm => {
   };
 };
 
-function currentVersions(queries: Queries): UpgradeForm {
-  const node = queries.node("self");
+function currentVersions(services: Services): UpgradeForm {
+  const node = services.nodes.get("self");
   const extra = Object.entries(node.versions_extra ?? {}).map(
     ([name, value]) => `${name}=${value}`,
   );
@@ -137,7 +137,7 @@ function currentVersions(queries: Queries): UpgradeForm {
 }
 
 function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries } = ui;
+  const { services } = ui;
   app.get("/compat/preview", async (c) => {
     const form = readUpgrade(c);
     const given = Object.fromEntries(Object.entries(form).filter(([, value]) => value !== ""));
@@ -147,9 +147,9 @@ function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
     const asked = upgradeQuerySchema.safeParse(given);
     const view: UpgradeView = {
       form,
-      now: currentVersions(queries),
+      now: currentVersions(services),
       ...(asked.success
-        ? { preview: await queries.compatPreview(upgradeOf(asked.data)) }
+        ? { preview: await services.compat.preview(upgradeOf(asked.data)) }
         : { problem: problemOf(asked.error.issues[0]) }),
     };
     return ui.show(
@@ -175,9 +175,9 @@ function problemOf(issue: { path: PropertyKey[]; message: string } | undefined):
 }
 
 function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   app.get("/compat/rescan", (c) => {
-    const healthy = queries.nodes().filter((node) => node.healthy);
+    const healthy = services.nodes.list().filter((node) => node.healthy);
     return ask(ui, c, "compat", {
       title: "Scan all nodes?",
       effects: [
@@ -194,12 +194,12 @@ function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions
   });
   app.post("/compat/rescan", (c) =>
     act(c, submissions, async (_form, context) => {
-      await commands.rescanCompat({ node_ids: [], all_nodes: true }, context);
+      await services.compat.rescan({ node_ids: [], all_nodes: true }, context);
       return withNotice("/ui/compat", "compat-scanned");
     }),
   );
   app.get("/compat/resnapshot/resume", (c) => {
-    const { failure, pending } = queries.resnapshot();
+    const { failure, pending } = services.compat.resnapshot();
     return ask(ui, c, "compat", {
       title: "Continue to make stale replicas again?",
       effects: [
@@ -216,16 +216,16 @@ function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions
   });
   app.post("/compat/resnapshot/resume", (c) =>
     act(c, submissions, async (_form, context) => {
-      await commands.resumeResnapshot(context);
+      await services.compat.resumeResnapshot(context);
       return withNotice("/ui/compat", "resnapshot-resumed");
     }),
   );
 }
 
 function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   app.get("/compat/:id/adopt", (c) => {
-    const row = rowOf(queries, c.req.param("id"));
+    const row = rowOf(services, c.req.param("id"));
     const { effects, blocked } = adoptPlan(row);
     const href = compatHref(row.template_id);
     return ask(ui, c, "compat", {
@@ -241,14 +241,14 @@ function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submission
   });
   app.post("/compat/:id/adopt", (c) =>
     act(c, submissions, async (_form, context) => {
-      const { template_id } = await commands.adoptCompatBaseline(c.req.param("id"), context);
+      const { template_id } = await services.compat.adoptBaseline(c.req.param("id"), context);
       return withNotice(compatHref(template_id), "baseline-adopted");
     }),
   );
   app.get("/compat/:id/resnapshot", async (c) => {
-    await queries.caughtUp?.();
-    const row = rowOf(queries, c.req.param("id"));
-    const { nodes, effects, blocked } = resnapshotPlan(row, drainedOf(queries));
+    await services.status.caughtUp?.();
+    const row = rowOf(services, c.req.param("id"));
+    const { nodes, effects, blocked } = resnapshotPlan(row, drainedOf(services));
     const href = compatHref(row.template_id);
     return ask(ui, c, "compat", {
       title: `Make stale replicas of ${templateName(row)} again?`,
@@ -263,10 +263,10 @@ function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submission
   });
   app.post("/compat/:id/resnapshot", (c) =>
     act(c, submissions, async (_form, context) => {
-      const row = rowOf(queries, c.req.param("id"));
-      const { nodes, blocked } = resnapshotPlan(row, drainedOf(queries));
+      const row = rowOf(services, c.req.param("id"));
+      const { nodes, blocked } = resnapshotPlan(row, drainedOf(services));
       if (blocked !== undefined) throw new AppError("invalid_request", blocked);
-      const job = await commands.redoTemplate(
+      const job = await services.templates.redo(
         row.template_id,
         { redo_mode: "NODES", distribution_scope: [...nodes], memory_only: true },
         context,

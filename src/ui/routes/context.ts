@@ -5,16 +5,15 @@ import type {
   CallContext,
   Caller,
   Clock,
-  Commands,
   Log,
-  Queries,
+  Services,
   Random,
   SignIns,
 } from "../../domain/index.ts";
 import type { PageContext, PageView } from "../frame/layout.ts";
 import type { Session } from "../frame/session.ts";
 import type { Access } from "../frame/access.ts";
-import type { VisitorQueries } from "./visitor-queries.ts";
+import type { VisitorServices } from "./visitor-services.ts";
 
 export interface UploadForm {
   /** The fields before the first file. */
@@ -30,7 +29,7 @@ export interface UploadForm {
 /** Streams bundles to the browser and uploaded files from it, like the API. */
 export interface BundleFiles {
   send(
-    deps: { readonly commands: Commands; readonly log: Log },
+    deps: { readonly services: Services; readonly log: Log },
     id: string,
     context: CallContext,
     headers: Readonly<Record<string, string>>,
@@ -72,10 +71,9 @@ export interface SandboxSockets {
 }
 
 export interface UiDependencies {
-  readonly queries: Queries;
-  /** Returns the queries with results redacted for a visitor. If absent, nothing is redacted. */
-  readonly queriesFor?: (visitor: { readonly trusted: boolean }) => Queries;
-  readonly commands: Commands;
+  readonly services: Services;
+  /** Returns the services with results redacted for a visitor. If absent, nothing is redacted. */
+  readonly servicesFor?: (visitor: { readonly trusted: boolean }) => Services;
   readonly signIns: SignIns;
   readonly bundleFiles: BundleFiles;
   readonly sandboxApi: SandboxApi;
@@ -108,7 +106,7 @@ export type UiContext = Context<UiEnv>;
 
 /** Shared by all routes. */
 export interface Ui extends UiDependencies {
-  readonly visitors: VisitorQueries;
+  readonly visitors: VisitorServices;
   pageOf(c: UiContext): PageContext;
   /** Declares that a form posts files to the path, so that the server does not limit its size. */
   uploadPath<Path extends string>(path: Path): Path;

@@ -21,9 +21,9 @@ const pathOfTemplate = ({ kind, template_id: id }: TemplateInfo): string => `/ui
 const sectionOf = ({ kind }: TemplateInfo) => `${kind}s` as const;
 
 function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   const show = (c: UiContext, problem?: string, sent?: FormBody) => {
-    const template = queries.template(c.req.param("id") ?? "");
+    const template = services.templates.get(c.req.param("id") ?? "");
     const id = template.template_id;
     const isTemplate = template.kind === "template";
     const what = {
@@ -63,7 +63,7 @@ function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       submissions,
       async (form, context) => {
         const name = (form["display_name"] ?? "").trim();
-        const template = await commands.renameTemplate(c.req.param("id"), name, context);
+        const template = await services.templates.rename(c.req.param("id"), name, context);
         return withNotice(pathOfTemplate(template), "template-renamed");
       },
       (error, form) =>
@@ -75,9 +75,9 @@ function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 }
 
 function registerLabels(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   const show = (c: UiContext, problem?: string, sent?: FormBody) => {
-    const template = queries.template(c.req.param("id") ?? "");
+    const template = services.templates.get(c.req.param("id") ?? "");
     const id = template.template_id;
     const lines = labelLines(template.labels);
     const what = {
@@ -109,19 +109,19 @@ ${sent?.["labels"] ?? lines}</textarea>
     return act(c, submissions, async (_form, context) => {
       const template =
         Object.keys(labels).length === 0
-          ? queries.template(c.req.param("id"))
-          : await commands.labelTemplate(c.req.param("id"), { labels }, context);
+          ? services.templates.get(c.req.param("id"))
+          : await services.templates.label(c.req.param("id"), { labels }, context);
       return withNotice(pathOfTemplate(template), "labels-saved");
     });
   });
 }
 
 function registerProtection(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   for (const isProtected of [true, false]) {
     const verb = isProtected ? "protect" : "unprotect";
     app.get(`/templates/:id/${verb}`, (c) => {
-      const template = queries.template(c.req.param("id"));
+      const template = services.templates.get(c.req.param("id"));
       const id = template.template_id;
       return ask(ui, c, sectionOf(template), {
         title: `${isProtected ? "Protect" : "Unprotect"} ${templateName(template)}?`,
@@ -141,7 +141,7 @@ function registerProtection(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
     app.post(`/templates/:id/${verb}`, (c) =>
       act(c, submissions, async (_form, context) => {
         const id = c.req.param("id");
-        const template = await commands.protectTemplate(id, isProtected, context);
+        const template = await services.templates.protect(id, isProtected, context);
         const code = isProtected ? "template-protected" : "template-unprotected";
         return withNotice(pathOfTemplate(template), code);
       }),

@@ -18,10 +18,10 @@ const readQuery = (c: UiContext) =>
 
 /** Registers the pages and the form. */
 export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   const submissions = createSubmissions<string>();
   app.get("/templates/:id/redo", (c) => {
-    const template = queries.template(c.req.param("id"));
+    const template = services.templates.get(c.req.param("id"));
     const id = template.template_id;
     const form = readQuery(c);
     return ui.show(c, {
@@ -32,17 +32,17 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
       body: redoPage({
         template,
         form,
-        nodes: nodeChoices(queries.nodes(), form.nodes),
-        all: tryPreview(() => queries.redoPreview(id, { redo_mode: "ALL" })),
-        failed: tryPreview(() => queries.redoPreview(id, { redo_mode: "FAILED_ONLY" })),
+        nodes: nodeChoices(services.nodes.list(), form.nodes),
+        all: tryPreview(() => services.templates.previewRedo(id, { redo_mode: "ALL" })),
+        failed: tryPreview(() => services.templates.previewRedo(id, { redo_mode: "FAILED_ONLY" })),
       }),
     });
   });
   app.get("/templates/:id/redo/confirm", (c) => {
-    const template = queries.template(c.req.param("id"));
+    const template = services.templates.get(c.req.param("id"));
     const id = template.template_id;
     const form = readQuery(c);
-    const preview = tryPreview(() => queries.redoPreview(id, redoRequest(form)));
+    const preview = tryPreview(() => services.templates.previewRedo(id, redoRequest(form)));
     const isBlocked = typeof preview === "string";
     return ask(ui, c, "templates", {
       title: `Make replicas of ${templateName(template)} again?`,
@@ -70,7 +70,7 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
         ...(user === "" ? {} : { registry_username: user }),
         ...(password === "" ? {} : { registry_password: password }),
       };
-      const job = await commands.redoTemplate(c.req.param("id"), request, context);
+      const job = await services.templates.redo(c.req.param("id"), request, context);
       return withNotice(`/ui/jobs/${job.job_id}`, "redo-submitted");
     }),
   );

@@ -16,14 +16,14 @@ import {
 import { createSubmissions } from "./submissions.ts";
 
 export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, commands, clock } = ui;
+  const { services, clock } = ui;
   const submissions = createSubmissions<string>();
   const formOf = (c: UiContext): RetentionForm => ({
     keepLast: (c.req.query("keep_last") ?? "").slice(0, 10),
     unusedDays: (c.req.query("unused_days") ?? "").slice(0, 10),
   });
   const preview = (c: UiContext, form: RetentionForm): Promise<RetentionReport> =>
-    commands.applyRetention({ dryRun: true, policy: readRetention(form) }, contextOf(c));
+    services.retention.apply({ dryRun: true, policy: readRetention(form) }, contextOf(c));
   app.get("/storage/retention", async (c) => {
     const form = formOf(c);
     const report = await preview(c, form);
@@ -34,8 +34,8 @@ export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
       path: "/ui/storage/retention",
       command: commandLines.retentionPreview(),
       body: retentionPage({
-        nodes: queries.nodes(),
-        inForce: policyInForce(queries.nodes()),
+        nodes: services.nodes.list(),
+        inForce: policyInForce(services.nodes.list()),
         report,
         form,
         isTried: Object.keys(readRetention(form)).length > 0,
@@ -68,7 +68,7 @@ export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
         keepLast: form["keep_last"] ?? "",
         unusedDays: form["unused_days"] ?? "",
       });
-      const { items } = await commands.applyRetention({ dryRun: false, policy }, context);
+      const { items } = await services.retention.apply({ dryRun: false, policy }, context);
       const isWhole = items.every(({ deleted, kept_by }) => deleted || kept_by !== "");
       const code = isWhole ? "retention-applied" : "retention-partly-applied";
       return withNotice("/ui/storage/retention", code);

@@ -16,18 +16,18 @@ import { boxOf, callApi, refusalOf, visitorOf } from "./sandbox-calls.ts";
 const visitOf = (ui: Ui, c: UiContext): Visit => ({
   url: c.req.url,
   needsToken: c.get("access").required,
-  nodeId: ui.queries.nodeId,
+  nodeId: ui.services.nodeId,
 });
 
 /** Measures sandboxes of this node. A sandbox that does not respond is left out. */
 async function measure(
-  { queries }: Ui,
+  { services }: Ui,
   boxes: readonly SandboxInfo[],
 ): Promise<Map<string, SandboxStats>> {
   const found = await Promise.all(
     boxes.map(async ({ sandbox_id: id }) => {
       try {
-        return [[id, await queries.sandboxStats(id)] as const];
+        return [[id, await services.sandboxes.stats(id)] as const];
       } catch {
         return [];
       }
@@ -37,10 +37,10 @@ async function measure(
 }
 
 function registerList(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   const idOf = (template: string): string => {
     try {
-      return queries.template(template).template_id;
+      return services.templates.get(template).template_id;
     } catch (error) {
       if (isAppError(error)) return template;
       throw error;
@@ -56,9 +56,9 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
     const json = twin(c, jsonUrl);
     if (json !== undefined) return json;
     const stream = streamUrl(ui, "sandboxes");
-    const page = await queries.listSandboxes(query.filter);
+    const page = await services.sandboxes.list(query.filter);
     const own = page.items.filter(
-      (box) => box.node_id === queries.nodeId && box.status === "RUNNING",
+      (box) => box.node_id === services.nodeId && box.status === "RUNNING",
     );
     url.searchParams.set("use", "yes");
     return ui.show(c, {
@@ -74,12 +74,12 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
         query,
         path,
         rows: {
-          nameOf: nameOfTemplate(queries),
+          nameOf: nameOfTemplate(services),
           use: isMeasured ? await measure(ui, own) : new Map(),
           visit: visitOf(ui, c),
           now: clock.now(),
         },
-        hasOthers: queries.cluster().clustered,
+        hasOthers: services.cluster.view().clustered,
         ...(isMeasured || own.length === 0 ? {} : { measured: url.pathname + url.search }),
       }),
     });
@@ -87,7 +87,7 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   registerList(app, ui);
   app.get("/sandboxes/:id", async (c) => {
     const stream = streamUrl(ui, "sandbox:");
@@ -108,7 +108,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
         body: sandboxPage({
           box,
           refusal,
-          templateName: nameOfTemplate(queries)(box.template_id) || box.template_id,
+          templateName: nameOfTemplate(services)(box.template_id) || box.template_id,
           visit: visitOf(ui, c),
           now: clock.now(),
         }),

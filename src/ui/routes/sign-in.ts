@@ -82,7 +82,7 @@ export function turnAway(c: UiContext, access: Access): Response | undefined {
 }
 
 export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
-  const { signIns, queries } = ui;
+  const { signIns, services } = ui;
   const show = (c: UiContext, next: string, error?: AppError) =>
     ui.show(
       c,
@@ -101,7 +101,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
     const next = readNext(form["next"]);
     try {
       const { secret, name } = signIns.signIn(form["api_token"] ?? "", c.get("from") ?? "");
-      setCookie(c, nameOf(queries.nodeId), secret, {
+      setCookie(c, nameOf(services.nodeId), secret, {
         ...ATTRIBUTES,
         secure: isSecure(c),
         maxAge: LIMITS.pageSessionMs / 1_000,
@@ -119,8 +119,8 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.post("/sign-out", async (c) => {
     await readForm(c);
-    signIns.signOut(secretOf(c, queries.nodeId));
-    deleteCookie(c, nameOf(queries.nodeId), { path: "/ui", secure: isSecure(c) });
+    signIns.signOut(secretOf(c, services.nodeId));
+    deleteCookie(c, nameOf(services.nodeId), { path: "/ui", secure: isSecure(c) });
     return c.redirect(withNotice("/ui/", "signed-out"), 303);
   });
 }

@@ -65,7 +65,7 @@ const listOf = (sandbox: string): string =>
   `/ui/snapshots?${new URLSearchParams({ sandbox_id: sandbox, notice: "snapshot-goes-on" }).toString()}`;
 
 function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { commands } = ui;
+  const { services } = ui;
   app.get("/sandboxes/:id/snapshot", async (c) => {
     const box = await boxOf(ui, c);
     return ask(ui, c, "snapshots", {
@@ -90,7 +90,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       const request = name === "" ? {} : { display_name: name };
       return soon(
         ui,
-        commands.createSnapshot(id, request, context),
+        services.snapshots.create(id, request, context),
         (done) => withNotice(`/ui/snapshots/${done.snapshot_id}`, "snapshot-taken"),
         listOf(id),
       );
@@ -99,19 +99,19 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 }
 
 function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   const findBox = (id: string): SandboxInfo | undefined => {
     try {
-      return queries.sandbox(id);
+      return services.sandboxes.get(id);
     } catch (error) {
       if (isAppError(error)) return undefined;
       throw error;
     }
   };
   app.get("/snapshots/:id/rollback", (c) => {
-    const snapshot = queries.snapshot(c.req.param("id"));
+    const snapshot = services.snapshots.get(c.req.param("id"));
     const { snapshot_id: id, origin_sandbox_id: sandbox } = snapshot;
-    const { effects, blocked } = rollbackPlan(snapshot, findBox(sandbox), queries.nodeId);
+    const { effects, blocked } = rollbackPlan(snapshot, findBox(sandbox), services.nodeId);
     return ask(ui, c, "snapshots", {
       title: `Roll ${sandbox} back?`,
       effects,
@@ -125,10 +125,10 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
   });
   app.post("/snapshots/:id/rollback", (c) =>
     act(c, submissions, (_form, context) => {
-      const { snapshot_id: id, origin_sandbox_id: sandbox } = queries.snapshot(c.req.param("id"));
+      const { snapshot_id: id, origin_sandbox_id: sandbox } = services.snapshots.get(c.req.param("id"));
       return soon(
         ui,
-        commands.rollbackSandbox(sandbox, { snapshot_id: id }, context),
+        services.snapshots.rollback(sandbox, { snapshot_id: id }, context),
         () => withNotice(`/ui/snapshots/${id}`, "sandbox-rolled-back"),
         listOf(sandbox),
       );
@@ -137,11 +137,11 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
 }
 
 function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   app.get("/snapshots/:id/deliver", (c) => {
-    const snapshot = queries.snapshot(c.req.param("id"));
+    const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
-    const { effects, blocked, choices } = deliveryPlan(snapshot, queries.nodes());
+    const { effects, blocked, choices } = deliveryPlan(snapshot, services.nodes.list());
     return ask(ui, c, "snapshots", {
       title: `Deliver ${snapshotName(snapshot)} to other nodes?`,
       effects,
@@ -163,7 +163,7 @@ function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<stri
       }
       return soon(
         ui,
-        commands.deliverSnapshot(id, { nodes }, context),
+        services.snapshots.deliver(id, { nodes }, context),
         () => withNotice(`/ui/snapshots/${id}`, "snapshot-delivered"),
         withNotice(`/ui/snapshots/${id}`, "snapshot-delivering"),
       );
@@ -172,13 +172,13 @@ function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<stri
 }
 
 function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   app.get("/snapshots/:id/delete", async (c) => {
-    const snapshot = queries.snapshot(c.req.param("id"));
+    const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
-    const children = lineageOf(queries, id).filter((entry) => entry.parent_id === id);
+    const children = lineageOf(services, id).filter((entry) => entry.parent_id === id);
     const guard = guardText(snapshot);
-    const { effects, blocked } = deletionPlan(snapshot, await queries.runtimeRefs(id), children);
+    const { effects, blocked } = deletionPlan(snapshot, await services.refs.list(id), children);
     return ask(ui, c, "snapshots", {
       title: `Delete snapshot ${snapshotName(snapshot)}?`,
       effects,
@@ -195,7 +195,7 @@ function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     act(c, submissions, (_form, context) =>
       soon(
         ui,
-        commands.deleteSnapshot(c.req.param("id"), {}, context),
+        services.snapshots.delete(c.req.param("id"), {}, context),
         () => withNotice("/ui/snapshots", "snapshot-deleted"),
         withNotice("/ui/snapshots", "snapshot-goes-on"),
       ),

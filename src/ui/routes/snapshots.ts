@@ -1,7 +1,7 @@
 /** Pages about snapshots of running sandboxes. */
 import type { Hono } from "hono";
 import { isAppError } from "../../domain/index.ts";
-import type { LineageEntry, Queries } from "../../domain/index.ts";
+import type { LineageEntry, Services } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { snapshotPage, snapshotsPage, snapshotTitle } from "../pages/snapshots.ts";
@@ -16,9 +16,9 @@ interface PageTools {
 }
 
 /** Returns the ancestry. Empty if nothing is recorded. */
-export function lineageOf(queries: Queries, id: string): readonly LineageEntry[] {
+export function lineageOf(services: Services, id: string): readonly LineageEntry[] {
   try {
-    return queries.lineage(id);
+    return services.snapshots.lineage(id);
   } catch (error) {
     if (isAppError(error)) return [];
     throw error;
@@ -26,7 +26,7 @@ export function lineageOf(queries: Queries, id: string): readonly LineageEntry[]
 }
 
 export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   app.get("/snapshots", (c) => {
     const search = new URL(tools.pathOf(c), "http://page").search;
     const jsonUrl = `/v1/snapshots${search}`;
@@ -42,7 +42,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
         command: commandLines.snapshots(),
         streamUrl: tools.streamUrl("snapshots"),
         body: snapshotsPage(
-          queries.listSnapshots(query.filter),
+          services.snapshots.list(query.filter),
           query,
           tools.pathOf(c),
           clock.now(),
@@ -51,7 +51,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
     );
   });
   app.get("/snapshots/:id", (c) => {
-    const snapshot = queries.snapshot(c.req.param("id"));
+    const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
     const jsonUrl = `/v1/snapshots/${id}`;
     return (
@@ -64,7 +64,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
         jsonUrl,
         command: commandLines.snapshot(id),
         streamUrl: tools.streamUrl(`snapshot:${id}`),
-        body: snapshotPage({ snapshot, lineage: lineageOf(queries, id), now: clock.now() }),
+        body: snapshotPage({ snapshot, lineage: lineageOf(services, id), now: clock.now() }),
       })
     );
   });

@@ -5,11 +5,11 @@ import type { Ui, UiEnv } from "./context.ts";
 import { storagePage } from "../pages/storage.ts";
 
 export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, commands, clock } = ui;
+  const { services, clock } = ui;
   app.get("/storage", async (c) => {
     const context = { requestId: c.get("requestId"), actor: "page" };
-    const plan = await commands.collectGarbage({ dryRun: true }, context);
-    const list = queries.storage();
+    const plan = await services.artifacts.collectGarbage({ dryRun: true }, context);
+    const list = services.storage.list();
     const isFull = list.items.some(({ writable }) => !writable);
     return ui.show(c, {
       title: isFull ? "Nearly full: storage" : "Storage",

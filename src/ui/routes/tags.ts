@@ -25,12 +25,12 @@ const ROWS = 100;
 const KNOWN = 200;
 
 export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   const submissions = createSubmissions<string>();
-  const find: FindTemplate = (id) => findTemplate(queries, id);
+  const find: FindTemplate = (id) => findTemplate(services, id);
   app.get("/tags", (c) => {
     const token = c.req.query("next_token");
-    const page = queries.listTags({
+    const page = services.tags.list({
       limit: ROWS,
       ...(token === undefined ? {} : { next_token: token }),
     });
@@ -49,7 +49,7 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
     );
   });
   app.get("/tags/:name", (c) => {
-    const tag = queries.tag(c.req.param("name"));
+    const tag = services.tags.get(c.req.param("name"));
     const jsonUrl = `/v1/tags/${tag.name}`;
     return (
       twin(c, jsonUrl) ??
@@ -76,7 +76,7 @@ function registerPromote(
   submissions: Submissions<string>,
   find: FindTemplate,
 ): void {
-  const { queries, commands, clock } = ui;
+  const { services, clock } = ui;
   const choose = (c: UiContext, form: PromoteForm, problem: string) =>
     ui.show(
       c,
@@ -87,7 +87,7 @@ function registerPromote(
         path: "/ui/promote",
         body: promotePage(
           form,
-          queries.listTags({ limit: KNOWN }).items.map(({ name }) => name),
+          services.tags.list({ limit: KNOWN }).items.map(({ name }) => name),
           problem,
         ),
       },
@@ -108,7 +108,7 @@ function registerPromote(
     const problem = problemOf(form);
     const template = find(form.template);
     if (problem !== "" || template === undefined) return choose(c, form, problem);
-    const tag = findTag(queries, form.tag);
+    const tag = findTag(services, form.tag);
     const { effects, blocked } = promotePlan(form.tag, tag, template, find);
     const id = template.template_id;
     return ask(ui, c, "templates", {
@@ -140,7 +140,7 @@ function registerPromote(
         kind: "primary",
         command: commandLines.tag(name),
         back: "/ui/tags",
-        blocked: movedText(name, findTag(queries, name), find, clock.now()),
+        blocked: movedText(name, findTag(services, name), find, clock.now()),
         wayOut: html`<a
           class="btn primary"
           href="/ui/promote?${new URLSearchParams({ tag: name, template }).toString()}"
@@ -160,7 +160,7 @@ function registerPromote(
           template_id: form["template"] ?? "",
           expected_template_id: expected === "" ? null : expected,
         };
-        const tag = await commands.promoteTag(name, request, context);
+        const tag = await services.tags.promote(name, request, context);
         return withNotice(tagPath(tag.name), "tag-moved");
       },
       (error, form) => {
@@ -178,7 +178,7 @@ function registerRollback(
   submissions: Submissions<string>,
   find: FindTemplate,
 ): void {
-  const { queries, commands, clock } = ui;
+  const { services, clock } = ui;
   const show = (c: UiContext, tag: TagRecord, refusal?: string) => {
     const { effects, blocked } = rollbackTagPlan(tag, find);
     const why = refusal ?? blocked;
@@ -204,7 +204,7 @@ function registerRollback(
       refusal === undefined ? 200 : 409,
     );
   };
-  app.get("/tags/:name/rollback", (c) => show(c, queries.tag(c.req.param("name"))));
+  app.get("/tags/:name/rollback", (c) => show(c, services.tags.get(c.req.param("name"))));
   app.post("/tags/:name/rollback", (c) =>
     actOrAgain(
       c,
@@ -212,11 +212,11 @@ function registerRollback(
       async (form, context) => {
         const expected = form["expected"] ?? "";
         const request = expected === "" ? {} : { expected_template_id: expected };
-        const tag = await commands.rollbackTag(c.req.param("name"), request, context);
+        const tag = await services.tags.rollback(c.req.param("name"), request, context);
         return withNotice(tagPath(tag.name), "tag-rolled-back");
       },
       (error) => {
-        const tag = findTag(queries, c.req.param("name"));
+        const tag = findTag(services, c.req.param("name"));
         if (tag === undefined) return undefined;
         const moved = error.code === "tag_moved";
         const words = moved ? movedText(tag.name, tag, find, clock.now()) : sentence(error.message);
@@ -232,9 +232,9 @@ function registerDelete(
   submissions: Submissions<string>,
   find: FindTemplate,
 ): void {
-  const { queries, commands } = ui;
+  const { services, } = ui;
   app.get("/tags/:name/delete", (c) => {
-    const tag = queries.tag(c.req.param("name"));
+    const tag = services.tags.get(c.req.param("name"));
     const isName = find(tag.template_id)?.display_name === tag.name;
     return ask(ui, c, "templates", {
       title: `Delete tag ${tag.name}?`,
@@ -252,7 +252,7 @@ function registerDelete(
   });
   app.post("/tags/:name/delete", (c) =>
     act(c, submissions, async (_form, context) => {
-      await commands.deleteTag(c.req.param("name"), context);
+      await services.tags.delete(c.req.param("name"), context);
       return withNotice("/ui/tags", "tag-deleted");
     }),
   );

@@ -1,5 +1,5 @@
 /**
- * Reports why something is kept or not ready, and who uses it, with the same queries as the API.
+ * Reports why something is kept or not ready, and who uses it, with the same services as the API.
  */
 import type { Hono } from "hono";
 import { AppError, isAppError } from "../../domain/index.ts";
@@ -46,11 +46,11 @@ async function showAnswer(ui: Ui, c: UiContext, what: Answered, ask: () => Promi
 }
 
 export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   app.get("/artifacts/:id", async (c) => {
-    const found = queries.artifact(c.req.param("id"));
+    const found = services.artifacts.get(c.req.param("id"));
     const id = found.artifact_id;
-    const artifact = { ...found, provenance_status: await queries.provenanceStatus(id) };
+    const artifact = { ...found, provenance_status: await services.artifacts.provenanceStatus(id) };
     return ui.show(c, {
       title: `${status(artifact.status).word}: root filesystem ${id}`,
       tone: status(artifact.status).tone,
@@ -62,7 +62,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
     });
   });
   app.get("/artifacts/:id/why", (c) => {
-    const { artifact_id: id } = queries.artifact(c.req.param("id"));
+    const { artifact_id: id } = services.artifacts.get(c.req.param("id"));
     const path = `/ui/artifacts/${id}/why`;
     const what: Answered = {
       id: `why-${id}`,
@@ -74,7 +74,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.whyArtifact(id),
     };
     return showAnswer(ui, c, what, async () =>
-      artifactWhy(await queries.whyArtifact(id), path, clock.now()),
+      artifactWhy(await services.artifacts.explain(id), path, clock.now()),
     );
   });
   registerOfTemplates(app, ui);
@@ -82,11 +82,11 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
 
 /** Registers the routes for templates and for snapshots, which are stored as templates. */
 function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
-  const { queries, clock } = ui;
+  const { services, clock } = ui;
   for (const section of ["templates", "snapshots"] as const) {
     const find = (c: UiContext, name: string) => {
       const asked = c.req.param("id") ?? "";
-      const found = section === "snapshots" ? queries.snapshot(asked) : queries.template(asked);
+      const found = section === "snapshots" ? services.snapshots.get(asked) : services.templates.get(asked);
       const id = "snapshot_id" in found ? found.snapshot_id : found.template_id;
       const href = `/ui/${section}/${id}`;
       const shown = found.display_name === "" ? id : found.display_name;
@@ -105,7 +105,7 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/templates/${id}/why`,
         command: commandLines.whyTemplate(id),
       };
-      return showAnswer(ui, c, what, async () => templateWhy(await queries.whyTemplate(id), path));
+      return showAnswer(ui, c, what, async () => templateWhy(await services.templates.explain(id), path));
     });
     app.get(`/${section}/:id/refs`, (c) => {
       const { id, path, back } = find(c, "refs");
@@ -119,7 +119,7 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         command: commandLines.whyTemplate(id),
       };
       return showAnswer(ui, c, what, async () =>
-        refTable(id, await queries.runtimeRefs(id), path, clock.now()),
+        refTable(id, await services.refs.list(id), path, clock.now()),
       );
     });
   }
@@ -132,10 +132,10 @@ async function showNode(
   of: { id: string; node: string; section: "templates" | "snapshots"; href: string },
 ): Promise<Response> {
   const { id, node, section, href } = of;
-  const why = (await ui.queries.whyTemplate(id)).nodes.find((one) => one.node_id === node);
+  const why = (await ui.services.templates.explain(id)).nodes.find((one) => one.node_id === node);
   if (why === undefined) throw new AppError("node_not_found", `there is no node ${node}`);
   const title = why.ready ? `It is ready on ${node}` : `Why is it not ready on ${node}?`;
-  const job = findJob(ui.queries, ui.queries.template(id).job_id);
+  const job = findJob(ui.services, ui.services.templates.get(id).job_id);
   const redo = why.ready || section === "snapshots" ? nothing : redoOnNode(id, node, job);
   return ui.show(c, {
     title,

@@ -51,12 +51,12 @@ beforeEach(async () => {
   };
   const auth = { tokens: [{ name: "api", sha256: tokenHash(FILE_TOKEN) }], issued: tokens };
   service = createFakeService();
-  const { queries, commands } = service;
+  const { services, } = service;
   const { log } = httpFixture().deps;
   const signIns = createPageSessions({ auth, clock: realClock, random: realRandom });
-  const common = { queries, commands, version: "1", clock: realClock, random: realRandom, log };
+  const common = { services, version: "1", clock: realClock, random: realRandom, log };
   const ui = createUi({ ...common, ...sandboxDeps(service), signIns, bundleFiles });
-  fixture = httpFixture({ queries, commands, auth, ui });
+  fixture = httpFixture({ services, auth, ui });
   dir = await mkdtemp(join(tmpdir(), "tc-access-"));
   const socketPath = join(dir, "s");
   const door = { app: fixture.app, host: "127.0.0.1", port: 0, socketPath };

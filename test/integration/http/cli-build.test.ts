@@ -177,7 +177,7 @@ describe("tpl build", () => {
     const { service } = shell.fixture;
     const error_message = "Dockerfile:2: the command ended with code 7:\nno such file";
     const failed: Partial<JobInfo> = { status: "FAILED", error_message };
-    service.commands.buildTemplate = async () => {
+    service.services.templates.build = async () => {
       service.jobs.push(aJob({ ...failed, job_id: "job-bad", error_code: "build_step_failed" }));
       return aJob({ job_id: "job-bad", status: "PENDING" });
     };

@@ -2,7 +2,7 @@
 import { Hono } from "hono";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
-import { createQueriesFor } from "../../../src/daemon/http/middleware/redaction.ts";
+import { createServicesFor } from "../../../src/daemon/http/middleware/redaction.ts";
 import { createPageSessions } from "../../../src/daemon/http/page/page-sessions.ts";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
@@ -31,25 +31,24 @@ let site: Hono;
 
 beforeEach(async () => {
   service = createFakeService();
-  const { queries, commands } = service;
+  const { services, } = service;
   const signIns = createPageSessions({ auth, clock: realClock, random: realRandom });
   const { log } = httpFixture().deps;
-  Object.assign(queries, {
-    templateRequest: () => ({ containers: [{ envs: [{ key: "DB_PASSWORD", value: SECRET }] }] }),
+  Object.assign(services.templates, {
+    storedRequest: () => ({ containers: [{ envs: [{ key: "DB_PASSWORD", value: SECRET }] }] }),
     givenValues: () => [SECRET],
   });
-  const queriesFor = createQueriesFor(queries, auth);
+  const servicesFor = createServicesFor(services, auth);
   const common = {
-    queries,
-    queriesFor,
-    commands,
+    services,
+    servicesFor,
     version: "1",
     clock: realClock,
     random: realRandom,
     log,
   };
   ui = createUi({ ...common, ...sandboxDeps(service), signIns, bundleFiles });
-  fixture = httpFixture({ queries, commands, auth, ui });
+  fixture = httpFixture({ services, auth, ui });
   server = await listen({ app: fixture.app, host: "127.0.0.1", port: 0, log, clock: realClock });
   site = new Hono();
   site.all("*", async ({ req }) => {

@@ -121,7 +121,7 @@ describe("a job's events", () => {
     const { url } = await serve();
     const client = new Client(url);
     fixture.service.addLog("job-1", "seen");
-    const seen = fixture.service.queries.lastEventId();
+    const seen = fixture.service.services.events.lastId();
     fixture.service.addLog("job-1", "missed 1");
     fixture.service.addLog("job-1", "missed 2");
     const headers = { "last-event-id": seen };

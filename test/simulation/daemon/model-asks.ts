@@ -67,8 +67,8 @@ export async function madeBy(
 
 export const create = (cluster: Cluster, node: string, image: number) =>
   cluster
-    .commandsOf(node)
-    .createFromImage(
+    .servicesAt(node)
+    .templates.createFromImage(
       { source_image_ref: pick(IMAGES, image), writable_layer_size: "1Gi" },
       cluster.context("model"),
     );
@@ -80,12 +80,12 @@ export function createPrepared(cluster: Cluster, node: string, like: string) {
     template_id: _id,
     request_id: _request,
     ...request
-  } = daemon?.core.queries.templateRequest(like) ?? {};
+  } = daemon?.core.services.templates.storedRequest(like) ?? {};
   const annotations = { ...request.annotations };
   delete annotations["cube.master.appsnapshot.template.id"];
   return cluster
-    .commandsOf(node)
-    .createTemplate({ ...request, annotations }, cluster.context("model"));
+    .servicesAt(node)
+    .templates.create({ ...request, annotations }, cluster.context("model"));
 }
 
 export async function removal(
@@ -95,28 +95,28 @@ export async function removal(
   id: string,
   options: { readonly force?: boolean } = {},
 ): Promise<void> {
-  const commands = cluster.commandsOf(node);
+  const services = cluster.servicesAt(node);
   const context = cluster.context("model");
-  if (id in state.snapshots) await commands.deleteSnapshot(id, {}, context);
-  else await commands.deleteTemplate(id, options, context);
+  if (id in state.snapshots) await services.snapshots.delete(id, {}, context);
+  else await services.templates.delete(id, options, context);
 }
 
 export const redo = (cluster: Cluster, node: string, id: string, request: RedoRequest = {}) =>
-  cluster.commandsOf(node).redoTemplate(id, request, cluster.context("model"));
+  cluster.servicesAt(node).templates.redo(id, request, cluster.context("model"));
 export const commit = (cluster: Cluster, node: string, sandbox: string) =>
-  cluster.commandsOf(node).commitSandbox({ sandbox_id: sandbox }, cluster.context("model"));
+  cluster.servicesAt(node).snapshots.commit({ sandbox_id: sandbox }, cluster.context("model"));
 export const snapshot = (cluster: Cluster, node: string, sandbox: string) =>
-  cluster.commandsOf(node).createSnapshot(sandbox, {}, cluster.context("model"));
+  cluster.servicesAt(node).snapshots.create(sandbox, {}, cluster.context("model"));
 export const rollback = (cluster: Cluster, node: string, sandbox: string, to: string) =>
-  cluster.commandsOf(node).rollbackSandbox(sandbox, { snapshot_id: to }, cluster.context("model"));
+  cluster.servicesAt(node).snapshots.rollback(sandbox, { snapshot_id: to }, cluster.context("model"));
 export const acquire = (
   cluster: Cluster,
   by: string,
   ref: { readonly at: string; readonly sandbox: string; readonly on: string },
 ) =>
   cluster
-    .commandsOf(by)
-    .acquireRuntimeRef(
+    .servicesAt(by)
+    .refs.acquire(
       { snapshot_id: ref.on, sandbox_id: ref.sandbox, node_id: ref.at },
       cluster.context("model"),
     );

@@ -102,7 +102,7 @@ export const redoOne: Act = async ({ state, cluster, node, choice: { first, seco
 export const run: Act = async ({ state, cluster, node, choice: { first } }) => {
   const on = pick(idsOf(state), first);
   const isHere = isHeldBy(cluster, node, on);
-  const call = cluster.commandsOf(node).runSandbox({ template_id: on }, cluster.context("model"));
+  const call = cluster.servicesAt(node).sandboxes.run({ template_id: on }, cluster.context("model"));
   const outcome = await cluster.answer(call);
   expectCode(`running ${on}`, outcome, isHere ? "ok" : "template_has_no_ready_replica");
   if (!("value" in outcome)) return [state];
@@ -113,7 +113,7 @@ export const run: Act = async ({ state, cluster, node, choice: { first } }) => {
 export const end: Act = async ({ state, cluster, choice: { first } }) => {
   const id = pick(state.sandboxes, first);
   const { node = "" } = state.sandboxes[id] ?? {};
-  const call = cluster.commandsOf(node).deleteSandbox(id, cluster.context("model"));
+  const call = cluster.servicesAt(node).sandboxes.delete(id, cluster.context("model"));
   expectCode(`ending ${id}`, await cluster.answer(call), "ok");
   return [{ ...state, sandboxes: without(state.sandboxes, id) }];
 };
@@ -161,14 +161,14 @@ export const acquireOne: Act = async ({ state, cluster, node, choice: { first, s
 export const release: Act = async ({ state, cluster, node, choice: { first } }) => {
   const sandbox = pick(state.refs, first);
   const call = cluster
-    .commandsOf(node)
-    .releaseRuntimeRefs(sandbox, "ended", cluster.context("model"));
+    .servicesAt(node)
+    .refs.release(sandbox, "ended", cluster.context("model"));
   expectCode(`releasing ${sandbox}`, await cluster.answer(call), "ok");
   return [{ ...state, refs: without(state.refs, sandbox) }];
 };
 
 export const collect: Act = async ({ state, cluster, node }) => {
-  const call = cluster.commandsOf(node).collectGarbage({ dryRun: false }, cluster.context("model"));
+  const call = cluster.servicesAt(node).artifacts.collectGarbage({ dryRun: false }, cluster.context("model"));
   expectCode("collecting", await cluster.answer(call), "ok");
   return [state];
 };

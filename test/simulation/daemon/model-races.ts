@@ -90,7 +90,7 @@ export const forceAgainstCreate: Act = async ({ state, cluster, node, choice }) 
   const by = pick(state.members, choice.second);
   const knows = () => {
     const { daemon } = cluster.node(by);
-    return daemon?.core.queries.listTemplates().items.some((one) => one.template_id === id);
+    return daemon?.core.services.templates.list().items.some((one) => one.template_id === id);
   };
   await cluster.until(`${by} has heard of ${id}`, knows);
   const force = choice.second % 4 !== 0;

@@ -17,7 +17,7 @@ export const promote: Act = async ({ state, cluster, node, choice: { first, seco
     template_id: id,
     ...(expected === undefined ? {} : { expected_template_id: expected }),
   };
-  const call = cluster.commandsOf(node).promoteTag(name, request, cluster.context("model"));
+  const call = cluster.servicesAt(node).tags.promote(name, request, cluster.context("model"));
   const isMoved = expected !== undefined && expected !== (now ?? null);
   const what = `tag ${name} to ${id} from ${String(expected)}`;
   if (!expectCode(what, await cluster.answer(call), isMoved ? "tag_moved" : "ok")) return [state];
@@ -33,7 +33,7 @@ export const rollbackTag: Act = async ({ state, cluster, node, choice: { second 
   const name = pick(TAGS, second);
   const history = state.tags[name];
   const before = history?.at(-2);
-  const call = cluster.commandsOf(node).rollbackTag(name, {}, cluster.context("model"));
+  const call = cluster.servicesAt(node).tags.rollback(name, {}, cluster.context("model"));
   const expected =
     history === undefined
       ? "tag_not_found"
@@ -48,7 +48,7 @@ export const rollbackTag: Act = async ({ state, cluster, node, choice: { second 
 
 export const deleteTag: Act = async ({ state, cluster, node, choice: { second } }) => {
   const name = pick(TAGS, second);
-  const call = cluster.commandsOf(node).deleteTag(name, cluster.context("model"));
+  const call = cluster.servicesAt(node).tags.delete(name, cluster.context("model"));
   const expected = name in state.tags ? "ok" : "tag_not_found";
   const isGone = expectCode(`deleting tag ${name}`, await cluster.answer(call), expected);
   return [isGone ? { ...state, tags: without(state.tags, name) } : state];
@@ -67,8 +67,8 @@ export const label: Act = async ({ state, cluster, node, choice: { first, second
   const value = second % 3 === 0 ? null : `v${second}`;
   const replace = second % 4 === 0;
   const call = cluster
-    .commandsOf(node)
-    .labelTemplate(id, { labels: { [key]: value }, replace }, cluster.context("model"));
+    .servicesAt(node)
+    .templates.label(id, { labels: { [key]: value }, replace }, cluster.context("model"));
   expectCode(`labels of ${id}`, await cluster.answer(call), "ok");
   const kept = replace ? {} : without(labels, key);
   return [said(state, id, { labels: value === null ? kept : { ...kept, [key]: value } })];
@@ -77,7 +77,7 @@ export const label: Act = async ({ state, cluster, node, choice: { first, second
 export const protect: Act = async ({ state, cluster, node, choice: { first } }) => {
   const id = pick(state.templates, first);
   const isProtected = state.templates[id]?.isProtected !== true;
-  const call = cluster.commandsOf(node).protectTemplate(id, isProtected, cluster.context("model"));
+  const call = cluster.servicesAt(node).templates.protect(id, isProtected, cluster.context("model"));
   expectCode(`protecting ${id}`, await cluster.answer(call), "ok");
   return [said(state, id, { isProtected })];
 };
@@ -97,8 +97,8 @@ export const retain: Act = async ({ state, cluster, node }) => {
     .filter((id) => !needed.has(id) && !isUsed(state, id))
     .filter((id) => state.templates[id]?.isProtected !== true);
   const call = cluster
-    .commandsOf(node)
-    .applyRetention({ dryRun: false, policy: { keep_last: 1 } }, cluster.context("model"));
+    .servicesAt(node)
+    .retention.apply({ dryRun: false, policy: { keep_last: 1 } }, cluster.context("model"));
   const report = valueOf("retention", await cluster.answer(call));
   const gone = report.items.flatMap((one) => (one.deleted ? [one.template_id] : []));
   // Retention waits after other nodes have returned.
@@ -111,7 +111,7 @@ export const retain: Act = async ({ state, cluster, node }) => {
 
 const scan = async (cluster: Cluster, node: string) => {
   const request = { node_ids: [], all_nodes: true };
-  const call = cluster.commandsOf(node).rescanCompat(request, cluster.context("model"));
+  const call = cluster.servicesAt(node).compat.rescan(request, cluster.context("model"));
   return valueOf("a scan", await cluster.answer(call)).nodes;
 };
 
@@ -122,8 +122,8 @@ export const scanAndAdopt: Act = async ({ state, cluster, node, choice: { first 
   }
   if (!has(state.templates)) return [state];
   const call = cluster
-    .commandsOf(node)
-    .adoptCompatBaseline(pick(state.templates, first), cluster.context("model"));
+    .servicesAt(node)
+    .compat.adoptBaseline(pick(state.templates, first), cluster.context("model"));
   const { updated } = valueOf("adopting", await cluster.answer(call));
   if (updated !== 0) throw new Error(`${updated} replicas of known versions were adopted`);
   return [state];
@@ -144,7 +144,7 @@ export const upgrade: Act = async ({ state, cluster, node, choice: { first } }) 
     const own = (await scan(cluster, node)).find((one) => one.node_id === node);
     if (own?.stale !== stale) throw new Error(`${node} has ${String(own?.stale)} stale replicas`);
     if (guest === before) break;
-    const call = cluster.commandsOf(node).runSandbox({ template_id: on }, cluster.context("model"));
+    const call = cluster.servicesAt(node).sandboxes.run({ template_id: on }, cluster.context("model"));
     const refused = ["template_stale_needs_redo", "template_has_no_ready_replica"] as const;
     expectCode(`running ${on}, which is stale`, await cluster.answer(call), ...refused);
   }

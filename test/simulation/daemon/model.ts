@@ -7,7 +7,7 @@ import {
   isActiveJob,
   isAppError,
   sortKeys,
-  type Commands,
+  type Services,
   type ErrorCode,
   type JobRecord,
   type TemplateRecord,
@@ -127,7 +127,7 @@ export class Cluster {
   /** Reports whether each node's facts have reached the others. */
   #isKnown(): boolean {
     return this.nodes.every(
-      ({ daemon }) => daemon?.core.queries.nodes().length === this.nodes.length,
+      ({ daemon }) => daemon?.core.services.nodes.list().length === this.nodes.length,
     );
   }
 
@@ -138,7 +138,7 @@ export class Cluster {
     node.crash();
     this.#nodes = this.nodes.filter((one) => one !== node);
     const gone = await this.answer(
-      this.commandsOf(by).removeNode(name, { accept_data_loss: true }, this.context("model")),
+      this.servicesAt(by).cluster.removeNode(name, { accept_data_loss: true }, this.context("model")),
     );
     if ("code" in gone) throw new Error(`${name} could not be taken out: ${gone.code}`);
     await this.until(`${name} is forgotten`, () => this.#isKnown());
@@ -148,10 +148,10 @@ export class Cluster {
     return this.nodes.find((node) => node.name === name) as DaemonNode;
   }
 
-  commandsOf(name: string): Commands {
+  servicesAt(name: string): Services {
     const { daemon } = this.node(name);
     if (daemon === undefined) throw new Error(`${name} is down`);
-    return daemon.core.commands;
+    return daemon.core.services;
   }
 
   context(actor: string) {

@@ -5,7 +5,7 @@
 import {
   isAppError,
   type CallContext,
-  type Commands,
+  type Services,
   type SandboxInfo,
   type TemplateRecord,
 } from "../../../src/domain/index.ts";
@@ -118,7 +118,7 @@ interface Asking {
   readonly sim: Simulation;
   readonly drawn: Drawn;
   readonly node: DaemonNode;
-  readonly commands: Commands;
+  readonly services: Services;
   readonly context: CallContext;
 }
 
@@ -140,16 +140,16 @@ function anyTemplate(
 
 type Ask = (asking: Asking) => Promise<unknown>;
 
-const create: Ask = async ({ sim, drawn, commands, context }) => {
+const create: Ask = async ({ sim, drawn, services, context }) => {
   const { truth } = drawn;
   const known = new Set([...truth.templates(), ...truth.activeJobs()].map((it) => it.template_id));
   if (known.size >= MAX_TEMPLATES) return;
   const source_image_ref = sim.world.chance.pick(IMAGES);
-  await commands.createFromImage({ source_image_ref, writable_layer_size: "1Gi" }, context);
+  await services.templates.createFromImage({ source_image_ref, writable_layer_size: "1Gi" }, context);
 };
 
 const redo: Ask = async (asking) => {
-  const { sim, commands, context, node } = asking;
+  const { sim, services, context, node } = asking;
   const template = anyTemplate(asking, ({ kind }) => kind === "template");
   if (template === undefined) return;
   const request = sim.world.chance.pick([
@@ -159,24 +159,24 @@ const redo: Ask = async (asking) => {
     { memory_only: true },
     { distribution_scope: [node.name] },
   ]);
-  await commands.redoTemplate(template.template_id, request, context);
+  await services.templates.redo(template.template_id, request, context);
 };
 
 const remove: Ask = async (asking) => {
-  const { sim, drawn, commands, context } = asking;
+  const { sim, drawn, services, context } = asking;
   const template = anyTemplate(asking);
   if (template === undefined) return;
   const { template_id: id, kind } = template;
   drawn.promised.delete(id);
   const force = sim.world.chance.happens(0.2);
-  if (kind === "snapshot") await commands.deleteSnapshot(id, {}, context);
-  else await commands.deleteTemplate(id, { force }, context);
+  if (kind === "snapshot") await services.snapshots.delete(id, {}, context);
+  else await services.templates.delete(id, { force }, context);
   drawn.promised.set(id, "deleted");
   sim.world.count("deletions answered");
 };
 
 const run: Ask = async (asking) => {
-  const { sim, commands, context, node } = asking;
+  const { sim, services, context, node } = asking;
   if (sandboxesOf(node).length >= MAX_SANDBOXES) return;
   const template = anyTemplate(asking);
   if (template === undefined) return;
@@ -186,46 +186,46 @@ const run: Ask = async (asking) => {
     { timeout_s: 5 },
     { timeout_s: 5, on_timeout: "pause", auto_resume: true } as const,
   ]);
-  await commands.runSandbox({ template_id: template.template_id, ...life }, context);
+  await services.sandboxes.run({ template_id: template.template_id, ...life }, context);
   sim.world.count("sandboxes started");
 };
 
 /** Any node may get requests for its own sandboxes. */
-const pause: Ask = async ({ sim, commands, context, node }) => {
+const pause: Ask = async ({ sim, services, context, node }) => {
   const running = sandboxesOf(node).filter(({ status }) => status === "RUNNING");
   if (running.length === 0) return;
-  await commands.pauseSandbox(sim.world.chance.pick(running).sandbox_id, context);
+  await services.sandboxes.pause(sim.world.chance.pick(running).sandbox_id, context);
   sim.world.count("sandboxes paused");
 };
 
-const resume: Ask = async ({ sim, commands, context, node }) => {
+const resume: Ask = async ({ sim, services, context, node }) => {
   const paused = sandboxesOf(node).filter(({ status }) => status === "PAUSED");
   if (paused.length === 0) return;
   const { sandbox_id: id } = sim.world.chance.pick(paused);
   // Two requests at once wake it once.
-  const both = await Promise.all([1, 2].map(() => commands.resumeSandbox(id, {}, context)));
+  const both = await Promise.all([1, 2].map(() => services.sandboxes.resume(id, {}, context)));
   const woken = both.filter(({ resumed }) => resumed).length;
   if (woken > 1) sim.fail(`${id} was resumed ${woken} times at once`);
   sim.world.count("sandboxes resumed");
 };
 
-const fork: Ask = async ({ sim, commands, context, node }) => {
+const fork: Ask = async ({ sim, services, context, node }) => {
   const own = sandboxesOf(node);
   if (own.length === 0 || own.length > MAX_SANDBOXES) return;
   const { sandbox_id: id } = sim.world.chance.pick(own);
-  const made = await commands.forkSandbox(id, { count: 2, timeout_s: 20 }, context);
+  const made = await services.sandboxes.fork(id, { count: 2, timeout_s: 20 }, context);
   for (const { sandbox } of made) if (sandbox !== undefined) sim.world.count("copies started");
 };
 
-const end: Ask = async ({ sim, commands, context, node }) => {
+const end: Ask = async ({ sim, services, context, node }) => {
   const own = sandboxesOf(node);
   if (own.length === 0) return;
-  await commands.deleteSandbox(sim.world.chance.pick(own).sandbox_id, context);
+  await services.sandboxes.delete(sim.world.chance.pick(own).sandbox_id, context);
   sim.world.count("sandboxes ended");
 };
 
 const snapshot: Ask = async (asking) => {
-  const { sim, drawn, commands, context } = asking;
+  const { sim, drawn, services, context } = asking;
   const [again] = drawn.requests;
   const repeats = again !== undefined && sim.world.chance.happens(0.2);
   const sandboxId = repeats ? again.sandboxId : anySandbox(asking)?.sandbox_id;
@@ -234,7 +234,7 @@ const snapshot: Ask = async (asking) => {
   const request = { sandboxId, id, snapshot: repeats ? again.snapshot : "" };
   // Recorded before the response, because two nodes may get the same request at once.
   if (!repeats) drawn.requests.unshift(request);
-  const done = await commands.createSnapshot(sandboxId, { request_id: id }, context);
+  const done = await services.snapshots.create(sandboxId, { request_id: id }, context);
   // After a deletion its operations are forgotten, and the same id may be used again.
   const isKept = request.snapshot !== "" && !drawn.truth.gone.has(request.snapshot);
   if (isKept && request.snapshot !== done.snapshot_id) {
@@ -245,39 +245,39 @@ const snapshot: Ask = async (asking) => {
 };
 
 const rollback: Ask = async (asking) => {
-  const { sim, commands, context } = asking;
+  const { sim, services, context } = asking;
   const target = anyTemplate(asking, ({ kind }) => kind === "snapshot");
   if (target === undefined) return;
   const other = anySandbox(asking)?.sandbox_id ?? "";
   const sandboxId = sim.world.chance.happens(0.9) ? (target.origin_sandbox_id ?? "") : other;
-  await commands.rollbackSandbox(sandboxId, { snapshot_id: target.template_id }, context);
+  await services.snapshots.rollback(sandboxId, { snapshot_id: target.template_id }, context);
   sim.world.count("rollbacks");
 };
 
 const acquire: Ask = async (asking) => {
-  const { sim, drawn, commands, context } = asking;
+  const { sim, drawn, services, context } = asking;
   const template = anyTemplate(asking);
   if (template === undefined) return;
   const sandbox_id = `ext-${sim.world.chance.below(4)}`;
   const node_id = sim.world.chance.pick(drawn.nodes).name;
   const request = { snapshot_id: template.template_id, sandbox_id, node_id };
-  await commands.acquireRuntimeRef(request, context);
+  await services.refs.acquire(request, context);
   sim.world.count("refs acquired");
 };
 
-const release: Ask = async ({ sim, commands, context }) => {
+const release: Ask = async ({ sim, services, context }) => {
   const sandboxId = `ext-${sim.world.chance.below(4)}`;
-  const released = await commands.releaseRuntimeRefs(sandboxId, "ended", context);
+  const released = await services.refs.release(sandboxId, "ended", context);
   if (released > 0) sim.world.count("refs released");
 };
 
-const cancelJob: Ask = async ({ sim, drawn, commands, context }) => {
+const cancelJob: Ask = async ({ sim, drawn, services, context }) => {
   const active = drawn.truth.activeJobs();
   if (active.length === 0) return;
-  await commands.cancelJob(sim.world.chance.pick(active).job_id, context);
+  await services.jobs.cancel(sim.world.chance.pick(active).job_id, context);
 };
 
-const collect: Ask = ({ commands, context }) => commands.collectGarbage({ dryRun: false }, context);
+const collect: Ask = ({ services, context }) => services.artifacts.collectGarbage({ dryRun: false }, context);
 
 const ASKED: readonly (readonly [weight: number, ask: Ask])[] = [
   [3, create],
@@ -331,14 +331,14 @@ export const operations: Scenario = {
       const ask = sim.world.chance.pick(WEIGHTS);
       const requestId = `r${++drawn.calls}`;
       const context = { requestId, actor: node.name };
-      const { commands } = daemon.core;
+      const { services } = daemon.core;
       // Callers stop waiting after a while, but the operation continues.
       const patience = new Promise<void>((resolve) => {
         node.host.later(sim.world.chance.between(1_000, 20_000), resolve);
       });
       const what = `${node.name} ${requestId} ${NAMES_OF.get(ask) ?? ""}`;
       sim.world.note(`${what} is asked`);
-      const asked = ask({ sim, drawn, node, commands, context }).then(
+      const asked = ask({ sim, drawn, node, services, context }).then(
         () => sim.world.note(`${what} is done`),
         (error: unknown) => {
           sim.world.note(`${what}: ${String(error)}`);

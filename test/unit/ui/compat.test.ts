@@ -12,12 +12,12 @@ import {
 } from "../../../src/ui/models/compat.ts";
 import { heatMap } from "../../../src/ui/fragments/heat-map.ts";
 import { COMPAT_STATUSES, getCompatMatrix } from "../../../src/domain/index.ts";
-import { compatQueries, manyReplicas } from "../../support/compat-input.ts";
+import { compatReads, manyReplicas } from "../../support/compat-input.ts";
 import { createUiApp, tplId } from "../../support/ui-site.ts";
 
 const IDS = ["web", "fine", "legacy", "partial", "box"];
-const queries = compatQueries(IDS);
-const row = (id: string) => queries.compat({ template_id: id }).templates[0];
+const compat = compatReads(IDS);
+const row = (id: string) => compat.matrix({ template_id: id }).templates[0];
 const cellOf = (id: string, node: string) => row(id)!.nodes.find((one) => one.node_id === node)!;
 const NOBODY: ReadonlySet<string> = new Set();
 const HTML = { headers: { accept: "text/html" } };
@@ -32,7 +32,7 @@ describe("the texts", () => {
   });
 
   test("summarise the whole matrix", () => {
-    expect(compatSentence(queries.compat().summary)).toBe(
+    expect(compatSentence(compat.matrix().summary)).toBe(
       "2 templates and 1 snapshot have stale replicas: 3 on 2 nodes. No sandbox can start from them.",
     );
     const calm = { stale_templates: 0, stale_replicas: 0, affected_nodes: 0 };
@@ -43,15 +43,15 @@ describe("the texts", () => {
   });
 
   test("say what an upgrade would change", async () => {
-    const breaking = await queries.compatPreview({ guestImage: "2.0.0" });
+    const breaking = await compat.preview({ guestImage: "2.0.0" });
     expect(previewSentence(breaking)).toBe(
       "3 templates would have stale replicas: 8 on 4 nodes. 3 could start nowhere until they are made again.",
     );
     expect(previewNotes(breaking)).toEqual(["Already stale: 3 replicas.", "Unknown: 2 replicas."]);
-    const kernel = await queries.compatPreview({ kernel: "7.0" });
+    const kernel = await compat.preview({ kernel: "7.0" });
     expect(previewSentence(kernel)).toBe("Nothing would become stale.");
     expect(previewNotes(kernel).at(-1)).toMatch(/^A new kernel alone breaks nothing: .*\.$/);
-    expect(previewNotes(await queries.compatPreview({ guestImage: "0.9.0" }))).toContain(
+    expect(previewNotes(await compat.preview({ guestImage: "0.9.0" }))).toContain(
       "Would match again: 3 stale replicas.",
     );
   });

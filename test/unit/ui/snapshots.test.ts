@@ -6,8 +6,8 @@ import { createUi } from "../../../src/ui/index.ts";
 import { deletionPlan, readSnapshotQuery, treesOf } from "../../../src/ui/models/snapshots.ts";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { aRef } from "../../support/fake-http-service.ts";
-import { aSnapshot, fakeSnapshotQueries } from "../../support/fake-snapshots.ts";
+import { aRef, withMethods } from "../../support/fake-http-service.ts";
+import { aSnapshot, fakeSnapshotReads } from "../../support/fake-snapshots.ts";
 import { openForm } from "../../support/ui-form.ts";
 import {
   createUiApp,
@@ -46,8 +46,7 @@ describe("the list", () => {
     const many = Array.from({ length: 25 }, (_, at) => aSnapshot(`snap-${at}`));
     const ui = createUi({
       ...sandboxDeps(service),
-      queries: { ...service.queries, ...fakeSnapshotQueries(many) },
-      commands: service.commands,
+      services: withMethods(service.services, { snapshots: fakeSnapshotReads(many) }),
       signIns: openToAll,
       bundleFiles,
       version: "1",
@@ -163,9 +162,9 @@ describe("the forms", () => {
     expect(await pageOf(`/ui/snapshots/${FAILED_SNAP}/rollback`)).toContain("failed, not ready");
   });
   test("name nodes that did not answer", () => {
-    const { queries } = createUiApp().service;
+    const { services } = createUiApp().service;
     const refs = { items: [], count: 0, unanswered: [{ node_id: "n9", reason: "away" }] };
-    expect(deletionPlan(queries.snapshot("snap-1"), refs, []).effects.at(-1)).toMatch(
+    expect(deletionPlan(services.snapshots.get("snap-1"), refs, []).effects.at(-1)).toMatch(
       /^No response from n9/,
     );
   });
@@ -175,11 +174,9 @@ describe("the forms", () => {
     const warn = vi.fn();
     const ui = createUi({
       ...sandboxDeps(service),
-      queries: service.queries,
-      commands: {
-        ...service.commands,
-        createSnapshot: () => new Promise((_resolve, reject) => (fail = reject)),
-      },
+      services: withMethods(service.services, {
+snapshots: { create: () => new Promise((_resolve, reject) => (fail = reject)) },
+}),
       signIns: openToAll,
       bundleFiles,
       version: "1",

@@ -2,7 +2,7 @@
 import { afterEach, expect, test } from "vitest";
 import type { JobLogLine, JobLogPage } from "../../../src/domain/index.ts";
 import { createStreamHub, type StreamHub } from "../../../src/ui/live/stream.ts";
-import { createFakeService, type FakeService } from "../../support/fake-http-service.ts";
+import { createFakeService, type FakeService, withMethods } from "../../support/fake-http-service.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 let hub: StreamHub | undefined;
@@ -10,13 +10,13 @@ afterEach(() => hub?.close());
 
 /** Reads the page's event stream of job-1 into `seen.text`. */
 function follow(service: FakeService, jobLog?: () => Promise<JobLogPage>): { text: string } {
-  const queries = jobLog === undefined ? service.queries : { ...service.queries, jobLog };
+  const services = withMethods(service.services, jobLog === undefined ? {} : { jobs: { log: jobLog } });
   const log = { warn: () => undefined, debug: () => undefined } as never;
-  hub = createStreamHub({ queries, clock: realClock, log });
+  hub = createStreamHub({ services, clock: realClock, log });
   const body = hub.open({
     topic: "job:job-1",
     session: "s",
-    since: `${service.queries.lastEventId()}~0`,
+    since: `${service.services.events.lastId()}~0`,
     signal: new AbortController().signal,
   });
   if (typeof body === "string") throw new Error(body);

@@ -103,7 +103,7 @@ describe("promote", () => {
   test("changes nothing when another user has moved the tag, and says where to", async () => {
     const { app, service } = createUiApp();
     const form = await openForm(app, path);
-    await service.commands.promoteTag(
+    await service.services.tags.promote(
       "stable",
       { template_id: tplId("d") },
       { requestId: "r", actor: "me" },

@@ -7,7 +7,7 @@ import { createUi } from "../../../src/ui/index.ts";
 import { nodeWhy, notReady } from "../../../src/ui/models/templates.ts";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { aTemplate, aTemplateWhy, aWhy } from "../../support/fake-http-service.ts";
+import { aTemplate, aTemplateWhy, aWhy, withMethods } from "../../support/fake-http-service.ts";
 import {
   createUiApp,
   bundleFiles,
@@ -37,7 +37,7 @@ test("an artifact names its references and the nodes that have it", async () => 
 });
 
 test("an artifact with hundreds of users names the first ones and counts the rest", async () => {
-  const why = aWhy(createUiApp().service.queries.artifact("rfs-1"));
+  const why = aWhy(createUiApp().service.services.artifacts.get("rfs-1"));
   const ids = Array.from({ length: 300 }, (_, at) => `tpl-${at}`);
   const references = ids.map((id) => ({ ...why.references[0]!, id }));
   const nodes = [{ ...why.nodes[0]!, replicas: ids }];
@@ -71,21 +71,19 @@ test("the users of a template are listed with node, status and generation", asyn
 test("nodes that do not answer are named, and a refusal replaces the answer", async () => {
   const { service } = createUiApp();
   const refs = service.refs.slice(0, 1);
-  const queries = {
-    ...service.queries,
-    runtimeRefs: async () => ({
+  const services = withMethods(service.services, {
+ refs: { list: async () => ({
       items: refs,
       count: 6_000,
       unanswered: [{ node_id: "node-x", reason: "no answer within 5 s" }],
-    }),
-    whyTemplate: async () => {
+    }) },
+    templates: { explain: async () => {
       throw new AppError("template_not_found", "template x is still being created by its job");
-    },
-  };
+    } },
+  });
   const app = createUi({
     ...sandboxDeps(service),
-    queries,
-    commands: service.commands,
+    services,
     signIns: openToAll,
     bundleFiles,
     version: "1",

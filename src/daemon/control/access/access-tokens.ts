@@ -16,10 +16,9 @@ import {
   isAccessTokenKey,
   timestampNow,
   type AccessToken,
-  type AccessTokenList,
+  type AccessTokenService,
   type Catalog,
   type Clock,
-  type Commands,
   type Log,
   type Random,
 } from "../../../domain/index.ts";
@@ -36,15 +35,9 @@ const FIRST_NOTE =
   "this is the first token: from now on requests over TCP need one at every node, also those that " +
   "only read. The unix socket needs none. `templatecenter token reset` deletes all tokens and ends this";
 
-export type AccessTokenCommands = Pick<
-  Commands,
-  "createAccessToken" | "revokeAccessToken" | "resetAccessTokens"
->;
-
-export interface AccessTokens extends AccessTokenCommands {
+export interface AccessTokens extends AccessTokenService {
   /** Reads whether tokens are required, before the first request. */
   load(): Promise<void>;
-  list(): AccessTokenList;
   /** True since the first token, also when all have expired. */
   isRequired(): boolean;
   /** @param sha256 of the secret, in hex; also finds tokens that are no longer valid */
@@ -150,7 +143,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
         .map((token) => accessTokenView(token, clock.now())),
       required: isRequired,
     }),
-    async createAccessToken(request, context) {
+    async create(request, context) {
       const token_id = hex(random.bytes(6));
       const { role, ttl_seconds: ttl, name = `token-${token_id}` } = request;
       assertFree(name);
@@ -174,7 +167,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       const view = accessTokenView(token, clock.now());
       return { ...view, token: secret, ...(isFirst ? { note: FIRST_NOTE } : {}) };
     },
-    async revokeAccessToken(idOrName, context) {
+    async revoke(idOrName, context) {
       const { token_id } = findNamed(idOrName);
       const revoked = { revoked_at: now(), revoked_by: context.actor.slice(0, 256) };
       await records.update("cluster", accessTokenKey(token_id), (record) => {
@@ -184,7 +177,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
           : accessTokenRecord({ ...token, ...revoked });
       });
     },
-    async resetAccessTokens() {
+    async reset() {
       for (const id of keys()) {
         await records.update("cluster", id, (record) => (record ? null : undefined));
       }

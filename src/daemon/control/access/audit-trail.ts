@@ -15,6 +15,7 @@ import {
   type AuditPage,
   type AuditReport,
   type AuditRequest,
+  type AuditService,
   type Clock,
 } from "../../../domain/index.ts";
 import type { Transport } from "../../../gossip/index.ts";
@@ -78,10 +79,8 @@ export const auditProtocol = defineProtocol({
   },
 });
 
-export interface AuditTrail {
+export interface AuditTrail extends AuditService {
   readonly log: Audit;
-  search(request: AuditRequest): Promise<AuditPage>;
-  verify(nodeId?: string): Promise<AuditReport>;
   /** The end of this node's trail, which changes at most once a minute. */
   toldHead(): Promise<AuditHead | undefined>;
   stop(): void;

@@ -13,6 +13,7 @@ import {
   timestampNow,
   type Catalog,
   type Clock,
+  type ClusterService,
   type ClusterView,
   type Connected,
   type JoinRequest,
@@ -30,7 +31,7 @@ import {
   type Transport,
 } from "../../../gossip/index.ts";
 import { readClusterFile, removeClusterFile, writeClusterFile } from "./cluster-file.ts";
-import type { ClusterCommands } from "../commands.ts";
+import { refusedMessages } from "./cluster-view.ts";
 import type { Records } from "../records/records.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
 
@@ -70,7 +71,7 @@ const withWayOut = (error: AppError): AppError =>
     { cause: error, meta: error.meta },
   );
 
-export function createClusterService(deps: ClusterServiceDeps): ClusterCommands {
+export function createClusterService(deps: ClusterServiceDeps): ClusterService {
   const { records, cluster, dataDir, nodeId, log } = deps;
   const lock = new KeyedLock();
   /** Serializes joining and leaving. */
@@ -174,7 +175,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
     return (await Promise.all(asked)).includes(true);
   };
 
-  const leave: ClusterCommands["leaveCluster"] = async ({ force, accept_data_loss }) => {
+  const leave: ClusterService["leave"] = async ({ force, accept_data_loss }) => {
     const file = await readClusterFile(dataDir);
     if (file === undefined) throw new AppError("not_clustered", `${nodeId} is in no cluster`);
     const hasOthers = cluster.members.others().length > 0;
@@ -230,6 +231,9 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
   };
 
   return {
+    view: deps.view,
+    onlyCopies: deps.onlyCopies,
+    refusedMessages: () => refusedMessages(cluster),
     connectMember: ({ address }) => connectMember(address),
     createJoinToken: (request) =>
       withLock(async () => {
@@ -243,12 +247,12 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterCommands 
       assertClustered();
       await cluster.admission.revokeToken(tokenId);
     },
-    joinCluster: (request) =>
+    join: (request) =>
       withLock(async () => {
         await join(request);
         return deps.view();
       }),
-    leaveCluster: (options, context) => withLock(() => leave(options, context)),
+    leave: (options, context) => withLock(() => leave(options, context)),
     async removeNode(wanted, { accept_data_loss }) {
       assertClustered();
       if (wanted === nodeId) {

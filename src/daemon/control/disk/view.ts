@@ -10,25 +10,16 @@ import {
   type Clock,
   type NodeStorage,
   type StorageList,
+  type StorageService,
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { DiskRpc } from "./disk-rpc.ts";
-
-export interface StorageView {
-  /** Current knowledge, by node id. */
-  list(): StorageList;
-  /**
-   * Queries this node and those whose state is old or unknown, or all of them if forced, and
-   * returns the result.
-   */
-  refresh(options: { force: boolean }): Promise<StorageList>;
-}
 
 export function createStorageView(deps: {
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly diskRpc: Pick<DiskRpc, "measure">;
   readonly clock: Pick<Clock, "now">;
-}): StorageView {
+}): StorageService {
   const { nodes, diskRpc, clock } = deps;
   const heard = new Map<string, NodeStorage>();
   const asking = new Map<string, Promise<string | undefined>>();

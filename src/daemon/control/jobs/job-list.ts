@@ -1,6 +1,7 @@
-/** Keeps the order of jobs in lists: newest first. */
-import { CLUSTER, type Catalog, type JobRecord } from "../../../domain/index.ts";
+/** Keeps the order of jobs in lists, newest first, and limits their number. */
+import { CLUSTER, LIMITS, isActiveJob, type Catalog, type JobRecord } from "../../../domain/index.ts";
 import type { Row } from "../records/pages.ts";
+import type { Records } from "../records/records.ts";
 import { Places } from "../records/sort-order.ts";
 
 export interface JobList {
@@ -26,4 +27,19 @@ export function createJobList(catalog: Catalog): JobList {
       }
     },
   };
+}
+
+/** Deletes the oldest finished jobs above the number to keep. @returns how many */
+export async function trimJobs(records: Records): Promise<number> {
+  const ended = [...records.list("job")]
+    .filter((job) => !isActiveJob(job))
+    .sort((a, b) => (a.updated_at < b.updated_at ? 1 : -1));
+  // A redo that has not begun would take the absence of its failed job for a deletion.
+  const old = ended
+    .slice(LIMITS.endedJobsKept)
+    .filter(({ retried_by = "" }) => records.get("job", retried_by)?.status !== "PENDING");
+  for (const job of old) {
+    await records.update("job", job.job_id, (current) => (current ? null : undefined));
+  }
+  return old.length;
 }

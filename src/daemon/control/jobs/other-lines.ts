@@ -3,7 +3,7 @@
  * announce new lines, so they are polled when the job makes progress. The ids of events contain how
  * far each node's lines were read, so that a reader who reconnects misses nothing.
  */
-import type { JobLogLine, Queries } from "../../../domain/index.ts";
+import type { JobLogLine, Services } from "../../../domain/index.ts";
 import { parseReadTo, readToText } from "./job-log.ts";
 import { keepersOf } from "./job-record.ts";
 
@@ -26,18 +26,18 @@ export function parseEventId(text: string): { event: string; readTo: Map<string,
 
 /** @param readTo position of a reader who reconnects; new readers get the lines from now on */
 export function followOthers(
-  queries: Queries,
+  services: Services,
   jobId: string,
   readTo: Map<string, number>,
   send: (line: JobLogLine) => void,
 ): OtherLines {
   const keepers = () =>
-    keepersOf(queries.job(jobId), queries.nodeId).filter((node) => node !== queries.nodeId);
+    keepersOf(services.jobs.get(jobId), services.nodeId).filter((node) => node !== services.nodeId);
   // Nodes that take up the job later have no lines yet.
   const hasOlder = new Set(keepers().filter((node) => !readTo.has(node)));
   const readOf = async (node: string): Promise<void> => {
     const after = readTo.get(node) ?? 0;
-    const { items, unanswered } = await queries.jobLog(jobId, { node, after: String(after) });
+    const { items, unanswered } = await services.jobs.log(jobId, { node, after: String(after) });
     if (unanswered.length > 0) return;
     readTo.set(node, items.at(-1)?.sequence ?? after);
     if (!hasOlder.delete(node)) items.forEach(send);

@@ -4,13 +4,10 @@
  * reader loads the whole state again.
  */
 import { LIMITS, timestampNow } from "../../../domain/index.ts";
-import type { Catalog, ChangeEvent, Clock, Entry, Random } from "../../../domain/index.ts";
+import type { Catalog, ChangeEvent, Clock, EventService, Entry, Random } from "../../../domain/index.ts";
 
-export interface EventHub {
+export interface EventHub extends EventService {
   publish(type: ChangeEvent["type"], subject: string, data: Record<string, unknown>): void;
-  subscribe(listener: (event: ChangeEvent) => void): () => void;
-  since(id: string): readonly ChangeEvent[] | undefined;
-  lastId(): string;
 }
 
 export function createEventHub(clock: Clock, random: Random): EventHub {

@@ -75,3 +75,7 @@ export function pageOfAll<T>(
     .sort((a, b) => (a.key < b.key ? -sign : sign));
   return pageOf(rows, pageSize(page.limit));
 }
+
+export function* matching<T>(rows: Iterable<Row<T>>, isWanted: (item: T) => boolean): Iterable<Row<T>> {
+  for (const row of rows) if (isWanted(row.item)) yield row;
+}

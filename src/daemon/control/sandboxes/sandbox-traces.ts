@@ -1,5 +1,5 @@
 /** Traces each sandbox of this node from the command that starts it to its first response. */
-import { inSpan, type Commands, type SandboxInfo, type Tracer } from "../../../domain/index.ts";
+import { inSpan, type SandboxInfo, type SandboxService, type Tracer } from "../../../domain/index.ts";
 import type { Sandboxes } from "./sandboxes-port.ts";
 
 /**
@@ -13,34 +13,34 @@ const MAX_UNANSWERED = 10_000;
 
 export function traceSandboxes(
   tracer: Tracer | undefined,
-  commands: Commands,
+  service: SandboxService,
   sandboxes: Pick<Sandboxes, "idOf">,
-): { readonly commands: Commands; readonly awaitAnswer?: AwaitAnswer } {
-  if (tracer === undefined) return { commands };
+): { readonly service: SandboxService; readonly awaitAnswer?: AwaitAnswer } {
+  if (tracer === undefined) return { service };
   const unanswered = new Map<string, { parent: string | undefined; startMs: number }>();
   const remember = ({ sandbox_id }: SandboxInfo, startMs: number): void => {
     const [oldest = ""] = unanswered.keys();
     if (unanswered.size >= MAX_UNANSWERED) unanswered.delete(oldest);
     unanswered.set(sandbox_id, { parent: tracer.current(), startMs });
   };
-  const run: Commands["runSandbox"] = async (...input) => {
+  const run: SandboxService["run"] = async (...input) => {
     const startMs = tracer.now();
-    const sandbox = await commands.runSandbox(...input);
+    const sandbox = await service.run(...input);
     remember(sandbox, startMs);
     return sandbox;
   };
-  const fork: Commands["forkSandbox"] = async (...input) => {
+  const fork: SandboxService["fork"] = async (...input) => {
     const startMs = tracer.now();
-    const copies = await commands.forkSandbox(...input);
+    const copies = await service.fork(...input);
     for (const { sandbox } of copies) if (sandbox !== undefined) remember(sandbox, startMs);
     return copies;
   };
   const idsOf = ({ sandbox_id, template_id }: SandboxInfo) => ({ sandbox_id, template_id });
   return {
-    commands: {
-      ...commands,
-      runSandbox: (...input) => inSpan(tracer, "sandbox start", () => run(...input), idsOf),
-      forkSandbox: (...input) => inSpan(tracer, "sandbox fork", () => fork(...input)),
+    service: {
+      ...service,
+      run: (...input) => inSpan(tracer, "sandbox start", () => run(...input), idsOf),
+      fork: (...input) => inSpan(tracer, "sandbox fork", () => fork(...input)),
     },
     awaitAnswer(idOrName, port) {
       const sandbox_id = sandboxes.idOf(idOrName);

@@ -42,7 +42,7 @@ import { replicasOf, type Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { SandboxRpc, SandboxPlace } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { findSnapshot } from "./snapshot-queries.ts";
+import { findSnapshot } from "./snapshot-reads.ts";
 
 export interface SnapshotDeps {
   readonly catalog: Catalog;

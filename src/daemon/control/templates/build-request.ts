@@ -22,9 +22,9 @@ import {
   type CallContext,
   type Clock,
   type JobRecord,
-  type Queries,
   type Random,
   type RegistryCredentials,
+  type TemplateService,
 } from "../../../domain/index.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
@@ -35,7 +35,7 @@ import { sourceOf } from "../builds/step-builds.ts";
 export interface BuildRequestDeps {
   readonly records: Records;
   readonly nodes: Pick<Nodes, "all" | "self">;
-  readonly queries: Pick<Queries, "template">;
+  readonly templates: Pick<TemplateService, "get">;
   readonly builds: {
     reconcile(): void;
     keepCredentials(jobId: string, credentials: RegistryCredentials): void;
@@ -49,11 +49,11 @@ export interface BuildRequestDeps {
 }
 
 /** Names templates by their id, so that a build does not change with a tag. */
-function withIds(request: BuildTemplateRequest, { queries }: BuildRequestDeps) {
+function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps) {
   const stages = request.stages.map((stage) =>
     stage.template === undefined
       ? stage
-      : { ...stage, template: queries.template(stage.template).template_id },
+      : { ...stage, template: templates.get(stage.template).template_id },
   );
   return { ...request, stages };
 }

@@ -15,9 +15,9 @@ import {
   type JobRecord,
   type PortableTemplate,
   type PreparedRequest,
-  type Queries,
   type Random,
   type TemplateInfo,
+  type TemplateService,
 } from "../../../domain/index.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { pendingJob } from "../jobs/job-record.ts";
@@ -27,7 +27,7 @@ import type { Records } from "../records/records.ts";
 export interface CreateDeps {
   readonly catalog: Catalog;
   readonly records: Records;
-  readonly queries: Pick<Queries, "template">;
+  readonly templates: Pick<TemplateService, "get">;
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly builds: { reconcile(): void };
   readonly jobLog: { append(jobId: string, level: "info", message: string): void };
@@ -45,7 +45,7 @@ export async function createTemplate(
   asked: CreateTemplateRequest,
   context: CallContext,
 ): Promise<TemplateInfo> {
-  const { records, nodes, queries, random } = deps;
+  const { records, nodes, templates, random } = deps;
   const prepared = prepareRequest(asked, random);
   const { template_id: id } = prepared;
   const isUsed =
@@ -62,7 +62,7 @@ export async function createTemplate(
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   deps.builds.reconcile();
   const ended = await jobEnd(deps, job, deps.jobDeadlineMs, context.signal);
-  if (ended.status === "READY") return queries.template(id);
+  if (ended.status === "READY") return templates.get(id);
   const code = ended.error_code ?? "";
   throw new AppError(
     isErrorCode(code) ? code : "internal",

@@ -23,9 +23,9 @@ import {
   type DeletionClaim,
   type JobRecord,
   type Log,
-  type Queries,
   type Random,
   type TemplateRecord,
+  type TemplateService,
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
@@ -42,7 +42,7 @@ export interface DeletionDeps {
   readonly nodes: Pick<Nodes, "self" | "isMember">;
   /** Reports whether the node is believed to be up. */
   readonly isUp: (nodeId: string) => boolean;
-  readonly queries: Pick<Queries, "template">;
+  readonly templates: Pick<TemplateService, "get">;
   readonly clusterRefs: Pick<ClusterRefs, "find" | "fence" | "unfence">;
   readonly replicas: { settled(templateId: string): Promise<void> };
   readonly artifacts: Pick<Artifacts, "release">;
@@ -92,7 +92,7 @@ class ClusterDeletions implements Deletions {
 
   async remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }> {
     if (await this.#dropUnreadable(idOrName)) return { template_id: idOrName };
-    const { template_id } = this.#deps.queries.template(idOrName);
+    const { template_id } = this.#deps.templates.get(idOrName);
     await this.#perTemplate.run(template_id, () => this.#remove(template_id, options));
     return { template_id };
   }
@@ -139,7 +139,7 @@ class ClusterDeletions implements Deletions {
   }
 
   async #remove(templateId: string, options: RemoveOptions): Promise<void> {
-    const info = this.#deps.queries.template(templateId);
+    const info = this.#deps.templates.get(templateId);
     // Protection also holds for forced deletions, and is checked before anything is changed.
     assertUnprotected(await this.#deps.records.read("template", templateId));
     if (info.status !== "FAILED") await this.#assertUnused(info);

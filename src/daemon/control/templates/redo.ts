@@ -11,13 +11,13 @@ import {
   type Catalog,
   type Clock,
   type JobRecord,
-  type Queries,
   type Random,
   type RedoMode,
   type RedoPreview,
   type RedoRequest,
   type ReplicaStatus,
   type TemplateRecord,
+  type TemplateService,
 } from "../../../domain/index.ts";
 import { jobsOf } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
@@ -28,7 +28,7 @@ export interface RedoDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Nodes;
-  readonly queries: Pick<Queries, "template">;
+  readonly templates: Pick<TemplateService, "get">;
   readonly clock: Clock;
   readonly random: Random;
   readonly jobDeadlineMs: number;
@@ -77,14 +77,14 @@ const inProgress = (templateId: string, jobId: string): AppError =>
 
 /** @throws AppError the reasons against a redo, like `submitRedo` */
 function findRedo(
-  deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "queries">,
+  deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "templates">,
   idOrName: string,
   request: RedoRequest,
 ) {
-  const { records, catalog, nodes, queries } = deps;
+  const { records, catalog, nodes, templates } = deps;
   const mode = redoModeOf(request);
   const scope = request.distribution_scope ?? [];
-  const { template_id: id } = queries.template(idOrName);
+  const { template_id: id } = templates.get(idOrName);
   const template = records.get("template", id);
   if (template?.kind === "snapshot") {
     const what = `${id} is a sandbox's snapshot, whose memory cannot be made again`;
@@ -114,7 +114,7 @@ function findRedo(
  * no_quorum
  */
 export function previewRedo(
-  deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "queries">,
+  deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "templates">,
   idOrName: string,
   request: RedoRequest,
 ): RedoPreview {

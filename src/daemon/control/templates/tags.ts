@@ -1,6 +1,7 @@
 /** Changes tags, names, labels and protection of templates, without creating anything again. */
 import {
   AppError,
+  CLUSTER,
   buildOf,
   claimName,
   isForgotten,
@@ -11,49 +12,50 @@ import {
   rollbackTag,
   timestampNow,
   type CallContext,
+  type Catalog,
   type Clock,
-  type Commands,
   type JobRecord,
-  type Queries,
   type Random,
   type TagChange,
   type TagRecord,
+  type TagService,
   type TemplateInfo,
   type TemplateRecord,
+  type TemplateService,
 } from "../../../domain/index.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
+import { pageSize } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";
+import { tagOf } from "./template-names.ts";
 
 export interface TagDeps {
+  readonly catalog: Catalog;
   readonly records: Records;
-  readonly queries: Pick<Queries, "template" | "tag">;
+  readonly templates: Pick<TemplateService, "get">;
   readonly clock: Clock;
   readonly random: Random;
 }
 
-export type TagCommands = Pick<
-  Commands,
-  | "promoteTag"
-  | "rollbackTag"
-  | "deleteTag"
-  | "renameTemplate"
-  | "labelTemplate"
-  | "protectTemplate"
->;
-
 /** A user who puts a tag back after a move that got no response relies on it staying there. */
 const FINAL = { everywhere: true } as const;
 
-export function createTags(deps: TagDeps): TagCommands {
-  const { records, queries, clock, random } = deps;
-  const now = () => timestampNow(clock);
-  const changeOf = (name: string, { actor }: CallContext, expected?: string | null): TagChange => ({
-    name,
-    id: random.uuid(),
-    actor,
-    at: now(),
-    expected: typeof expected === "string" ? idOf(queries, expected) : expected,
-  });
+const now = ({ clock }: TagDeps): string => timestampNow(clock);
+
+const newChange = (deps: TagDeps, name: string, { actor }: CallContext, expected?: string | null): TagChange => ({
+  name,
+  id: deps.random.uuid(),
+  actor,
+  at: now(deps),
+  expected: typeof expected === "string" ? idOf(deps.templates, expected) : expected,
+});
+
+export function createTagService(deps: TagDeps): TagService {
+  const { catalog, records, templates } = deps;
+  const get = (name: string): TagRecord => {
+    const tag = tagOf(catalog, name);
+    if (tag !== undefined) return tag;
+    throw new AppError("tag_not_found", `tag ${JSON.stringify(name)} not found`);
+  };
   const write = async (
     name: string,
     change: (tag: TagRecord | undefined) => TagRecord | undefined,
@@ -63,56 +65,76 @@ export function createTags(deps: TagDeps): TagCommands {
     throw new AppError("tag_not_found", `tag ${name} is gone`);
   };
   return {
-    async promoteTag(name, request, context) {
+    get,
+    list({ limit, next_token: after } = {}) {
+      const size = pageSize(limit);
+      const items: TagRecord[] = [];
+      // The catalog is sorted by id, which is a tag's name.
+      const start = after === undefined ? {} : { after };
+      for (const { value } of catalog.list("tag", { owner: CLUSTER, ...start })) {
+        const last = items.at(-1);
+        if (items.length === size && last !== undefined) return { items, next_token: last.name };
+        if (value !== undefined) items.push(value);
+      }
+      return { items };
+    },
+    async promote(name, request, context) {
       assertName(name, "/name");
       const id = await assertServes(deps, request.template_id);
-      const change = changeOf(name, context, request.expected_template_id);
+      const change = newChange(deps, name, context, request.expected_template_id);
       return write(name, (current) => promoteTag(current, id, change));
     },
-    async rollbackTag(name, request, context) {
-      const change = changeOf(name, context, request.expected_template_id);
+    async rollback(name, request, context) {
+      const change = newChange(deps, name, context, request.expected_template_id);
       return write(name, (current) => {
         const next = rollbackTag(current, change);
-        if (next !== undefined) queries.template(next.template_id);
+        if (next !== undefined) templates.get(next.template_id);
         return next;
       });
     },
-    async deleteTag(name) {
-      queries.tag(name);
-      await releaseName(records, name, now());
+    async delete(name) {
+      get(name);
+      await releaseName(records, name, now(deps));
     },
-    async renameTemplate(idOrName, name, context) {
-      const { template_id: id } = queries.template(idOrName);
+  };
+}
+
+/** Returns the part of the template service that changes a record without a job. */
+export function createTemplateEdits(deps: TagDeps): Pick<TemplateService, "rename" | "label" | "protect"> {
+  const { records, templates } = deps;
+  return {
+    async rename(idOrName, name, context) {
+      const { template_id: id } = templates.get(idOrName);
       const { kind, display_name: before = "" } =
         records.get("template", id) ?? absent(records, id);
       // Several snapshots may have the same name.
       if (kind === "snapshot") return edit(deps, id, () => ({ display_name: name }));
-      if (name !== "") await takeName(records, id, changeOf(name, context));
+      if (name !== "") await takeName(records, id, newChange(deps, name, context));
       const edited = await edit(deps, id, () => ({ display_name: name }));
       if (before !== "" && before !== name && isNameOf(records.get("tag", before), id)) {
-        await releaseName(records, before, now());
+        await releaseName(records, before, now(deps));
       }
       return edited;
     },
-    labelTemplate: (idOrName, request) =>
+    label: (idOrName, request) =>
       edit(deps, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
-    protectTemplate: (idOrName, isProtected) =>
+    protect: (idOrName, isProtected) =>
       edit(deps, idOrName, () => ({ protected: isProtected })),
   };
 }
 
 /** A deleted template is only known by its id. */
-function idOf(queries: TagDeps["queries"], idOrName: string): string {
+function idOf(templates: TagDeps["templates"], idOrName: string): string {
   try {
-    return queries.template(idOrName).template_id;
+    return templates.get(idOrName).template_id;
   } catch {
     return idOrName;
   }
 }
 
 /** Returns the template's id. @throws AppError template_not_found, template_has_no_ready_replica */
-async function assertServes({ records, queries }: TagDeps, idOrName: string): Promise<string> {
-  const { template_id: id, status: known } = queries.template(idOrName);
+async function assertServes({ records, templates }: TagDeps, idOrName: string): Promise<string> {
+  const { template_id: id, status: known } = templates.get(idOrName);
   // Reads from a quorum, because the template may be about to be deleted.
   const { status = known } = (await records.read("template", id)) ?? {};
   if (status === "READY" || status === "PARTIALLY_READY") return id;
@@ -125,11 +147,11 @@ async function assertServes({ records, queries }: TagDeps, idOrName: string): Pr
 
 /** @throws AppError template_not_found, template_attempt_in_progress while it is being deleted */
 async function edit(
-  { records, queries, clock }: TagDeps,
+  { records, templates, clock }: TagDeps,
   idOrName: string,
   change: (template: TemplateRecord) => Partial<TemplateRecord>,
 ): Promise<TemplateInfo> {
-  const { template_id: id } = queries.template(idOrName);
+  const { template_id: id } = templates.get(idOrName);
   const at = timestampNow(clock);
   const written = await records.update("template", id, (current) => {
     if (current?.status === "DELETING") {
@@ -137,7 +159,7 @@ async function edit(
     }
     return current && { ...current, ...change(current), updated_at: at };
   });
-  return queries.template(written?.template_id ?? absent(records, id));
+  return templates.get(written?.template_id ?? absent(records, id));
 }
 
 /** @throws AppError template_not_found */

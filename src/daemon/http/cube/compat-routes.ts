@@ -26,16 +26,16 @@ const matrix: CubeRoute = {
   target: "local",
   ownership: "none",
   retCodes: AS_UNKNOWN,
-  async handle({ queries }, c) {
-    await queries.caughtUp?.();
+  async handle({ services }, c) {
+    await services.status.caughtUp?.();
     const {
       stale_templates,
       stale_snapshots = 0,
       ...counts
-    } = queries.compat({ limit: 1 }).summary;
+    } = services.compat.matrix({ limit: 1 }).summary;
     // Snapshots count as templates.
     const summary = { stale_templates: stale_templates + stale_snapshots, ...counts };
-    return wholeList(matrixPages(queries), rowView, (templates) =>
+    return wholeList(matrixPages(services), rowView, (templates) =>
       envelope(c, { data: { summary, templates } }),
     );
   },
@@ -68,7 +68,7 @@ const change: CubeRoute = {
     if (action === "adopt_baseline") {
       const id = required(template_id, "template_id");
       c.set("subject", id);
-      const { updated } = await deps.commands.adoptCompatBaseline(id, callContext(c));
+      const { updated } = await deps.services.compat.adoptBaseline(id, callContext(c));
       return answer(c, { updated });
     }
     if (action !== "rescan") {
@@ -77,7 +77,7 @@ const change: CubeRoute = {
     if (node_ids.length === 0 && !all_nodes) {
       throw new AppError("invalid_request", "node_ids or all_nodes is required");
     }
-    await deps.commands.rescanCompat({ node_ids, all_nodes }, callContext(c));
+    await deps.services.compat.rescan({ node_ids, all_nodes }, callContext(c));
     return answer(c);
   },
 };

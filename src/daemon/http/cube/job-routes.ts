@@ -27,7 +27,7 @@ const fromImage: CubeRoute = {
     const body = await bodyOf(deps, c, fromImageFields, createFromImageSchema);
     required(body.request_id, "requestID");
     const context = { ...callContext(c), joins: true };
-    const job = await deps.commands.createFromImage(body, context);
+    const job = await deps.services.templates.createFromImage(body, context);
     c.set("subject", job.job_id);
     return answer(c, { job: jobView(deps, job) });
   },
@@ -41,7 +41,7 @@ const showJob: CubeRoute = {
   ownership: "none",
   handle(deps, c) {
     const id = required(queryOf(c, "job_id"), "job_id");
-    return answer(c, { job: jobView(deps, deps.queries.job(id)) });
+    return answer(c, { job: jobView(deps, deps.services.jobs.get(id)) });
   },
 };
 
@@ -68,7 +68,7 @@ const redo: CubeRoute = {
     required(request.request_id, "requestID");
     const id = required(template_id, "template_id");
     c.set("subject", id);
-    const job = await deps.commands.redoTemplate(id, request, callContext(c));
+    const job = await deps.services.templates.redo(id, request, callContext(c));
     return answer(c, { job: jobView(deps, job) });
   },
 };
@@ -91,7 +91,7 @@ const buildStatus: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ queries }, c) => answer(c, buildView(queries.job(param(c)))),
+  handle: ({ services }, c) => answer(c, buildView(services.jobs.get(param(c)))),
 };
 
 const commitFields = fields({
@@ -117,7 +117,7 @@ const commit: CubeRoute = {
     const body = await bodyOf(deps, c, commitFields, schema);
     required(body.request_id, "requestID");
     required(body.sandbox_id, "sandbox_id");
-    const { template_id, job_id } = await deps.commands.commitSandbox(body, callContext(c));
+    const { template_id, job_id } = await deps.services.snapshots.commit(body, callContext(c));
     c.set("subject", job_id);
     return answer(c, { template_id, build_id: job_id });
   },
@@ -129,14 +129,14 @@ const artifact: CubeRoute = {
   role: "read",
   target: "artifact",
   ownership: "none",
-  async handle({ queries, artifactSums }, c) {
-    const found = queries.artifact(required(queryOf(c, "artifact_id"), "artifact_id"));
+  async handle({ services, artifactSums }, c) {
+    const found = services.artifacts.get(required(queryOf(c, "artifact_id"), "artifact_id"));
     const { artifact_id, status, digest } = found;
     const sum = (await artifactSums?.sumOf(digest)) ?? "";
     const job = {
       artifact_id,
       artifact_status: status,
-      artifact: artifactView(queries, found, sum),
+      artifact: artifactView(services, found, sum),
     };
     return answer(c, { job });
   },

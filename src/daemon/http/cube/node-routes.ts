@@ -1,5 +1,5 @@
 /** Shows the nodes of the cluster, which register and report by themselves. */
-import type { NodeFact, Queries } from "../../../domain/index.ts";
+import type { NodeFact, Services } from "../../../domain/index.ts";
 import { param } from "../kit/route.ts";
 import { collect, matrixPages } from "../kit/whole-list.ts";
 import { answer } from "./envelope.ts";
@@ -34,8 +34,8 @@ function nodeView(node: NodeFact) {
   };
 }
 
-async function templatesOf(queries: Queries, nodeId: string) {
-  const found = await collect(matrixPages(queries), ({ template_id, nodes }) =>
+async function templatesOf(services: Services, nodeId: string) {
+  const found = await collect(matrixPages(services), ({ template_id, nodes }) =>
     nodes.some((cell) => cell.node_id === nodeId && cell.compat_status !== "MISSING")
       ? [{ template_id }]
       : [],
@@ -49,7 +49,7 @@ const list: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ queries }, c) => answer(c, { data: queries.nodes().map(nodeView) }),
+  handle: ({ services }, c) => answer(c, { data: services.nodes.list().map(nodeView) }),
 };
 
 const info: CubeRoute = {
@@ -58,9 +58,9 @@ const info: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  async handle({ queries }, c) {
-    const node = queries.node(param(c));
-    const local_templates = await templatesOf(queries, node.node_id);
+  async handle({ services }, c) {
+    const node = services.nodes.get(param(c));
+    const local_templates = await templatesOf(services, node.node_id);
     return answer(c, { data: { ...nodeView(node), local_templates } });
   },
 };

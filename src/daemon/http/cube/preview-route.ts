@@ -17,7 +17,7 @@ export const previewRoute: CubeRoute = {
     const request = await bodyOf(deps, c, sandboxRequestFields, SandboxRequestBody);
     const named = request.annotations?.[ANNOTATIONS.templateId];
     const id = required(named || request.template_id, "template_id");
-    const rendered = deps.queries.renderRequest(id, request);
+    const rendered = deps.services.templates.renderRequest(id, request);
     return answer(c, {
       api_request: requestView(rendered.api_request),
       merged_request: requestView(rendered.merged_request),

@@ -13,7 +13,7 @@ export type CubeRoute = RouteDefinition &
 export function register(app: Hono<AppEnv>, route: CubeRoute, deps: RouteDeps): void {
   addRoute(app, route, (c) => {
     keepRequestId(deps, c, c.req.query("request_id") ?? c.req.query("requestID"));
-    const queries = deps.queriesFor({ trusted: c.get("trusted") });
-    return route.handle({ ...deps, queries }, c);
+    const services = deps.servicesFor({ trusted: c.get("trusted") });
+    return route.handle({ ...deps, services }, c);
   });
 }

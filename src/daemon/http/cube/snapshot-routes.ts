@@ -6,7 +6,7 @@ import {
   rollbackSchema,
   TEMPLATE_STATUSES,
   type NodeFact,
-  type Queries,
+  type Services,
   type SnapshotInfo,
   type SnapshotOperation,
 } from "../../../domain/index.ts";
@@ -77,8 +77,8 @@ const create: CubeRoute = {
     required(request.request_id, "request_id");
     const id = required(sandbox_id, "sandbox_id");
     c.set("subject", id);
-    const operation = await deps.commands.createSnapshot(id, request, waiting(c));
-    const snapshot = snapshotView(deps.queries.snapshot(operation.snapshot_id));
+    const operation = await deps.services.snapshots.create(id, request, waiting(c));
+    const snapshot = snapshotView(deps.services.snapshots.get(operation.snapshot_id));
     return answer(c, { snapshot, operation: operationView(operation) });
   },
 };
@@ -98,13 +98,13 @@ const list: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
+  handle({ services }, c) {
     const given = FILTERS.map((name) => [name, queryOf(c, name)] as const);
     const filter = Object.fromEntries(given.filter(([, value]) => value !== undefined));
     const status = filter["status"]?.toUpperCase();
     // No snapshot has a status that only other releases know.
     const isKnown = status === undefined || TEMPLATE_STATUSES.some((one) => one === status);
-    const page = isKnown ? queries.listSnapshots({ ...filter, ...limitOf(c) }) : { items: [] };
+    const page = isKnown ? services.snapshots.list({ ...filter, ...limitOf(c) }) : { items: [] };
     return answer(c, { data: page.items.map(snapshotView), next_token: page.next_token ?? "" });
   },
 };
@@ -115,8 +115,8 @@ const storage: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  async handle({ queries }, c) {
-    const { items, error } = await queries.refreshStorage({ force: isOn(c, "refresh") });
+  async handle({ services }, c) {
+    const { items, error } = await services.storage.refresh({ force: isOn(c, "refresh") });
     const data = items.map(
       ({ node_id, node_ip, usage_pct, mode, last_error, last_updated_at }) => ({
         node_id,
@@ -137,17 +137,17 @@ const info: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
+  handle({ services }, c) {
     const includeRequest = isOn(c, "include_request");
-    return answer(c, { snapshot: snapshotView(queries.snapshot(param(c), { includeRequest })) });
+    return answer(c, { snapshot: snapshotView(services.snapshots.get(param(c), { includeRequest })) });
   },
 };
 
 /** Reports whether a node can run the snapshot: the node has a replica, or the same versions. */
-function fitOf(queries: Queries, { snapshot_id, replicas }: SnapshotInfo) {
+function fitOf(services: Services, { snapshot_id, replicas }: SnapshotInfo) {
   const ready = replicas.find(({ status }) => status === "READY");
-  const driver = ready === undefined ? "" : queries.node(ready.node_id).driver;
-  const holders = new Set(ready === undefined ? [] : queries.snapshotNodes(snapshot_id));
+  const driver = ready === undefined ? "" : services.nodes.get(ready.node_id).driver;
+  const holders = new Set(ready === undefined ? [] : services.snapshots.readyNodes(snapshot_id));
   return (node: NodeFact): boolean => {
     if (holders.has(node.node_id)) return true;
     const isAlike = ready !== undefined && node.healthy && node.driver === driver;
@@ -161,11 +161,11 @@ const compatibleNodes: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
-    const snapshot = queries.snapshot(param(c));
-    const fits = fitOf(queries, snapshot);
+  handle({ services }, c) {
+    const snapshot = services.snapshots.get(param(c));
+    const fits = fitOf(services, snapshot);
     const held = new Set(snapshot.replicas.map(({ node_id }) => node_id));
-    const nodes = queries.nodes().map((node) => ({
+    const nodes = services.nodes.list().map((node) => ({
       node_id: node.node_id,
       node_ip: node.node_ip,
       healthy: node.healthy,
@@ -190,7 +190,7 @@ const remove: CubeRoute = {
     const body = await bodyOf(deps, c, removeFields, schema);
     const request_id = body.request_id ?? queryOf(c, "request_id");
     const request = request_id === undefined ? {} : { request_id };
-    const operation = await deps.commands.deleteSnapshot(param(c), request, callContext(c));
+    const operation = await deps.services.snapshots.delete(param(c), request, callContext(c));
     return answer(c, { operation: operationView(operation) });
   },
 };
@@ -222,7 +222,7 @@ const rollback = (path: string): CubeRoute => ({
       request_id: required(body.request_id, "request_id"),
       snapshot_id: required(body.snapshot_id, "snapshot_id"),
     });
-    const operation = await deps.commands.rollbackSandbox(id, request, waiting(c));
+    const operation = await deps.services.snapshots.rollback(id, request, waiting(c));
     return answer(c, { operation: operationView(operation) });
   },
 });
@@ -233,8 +233,8 @@ const operation: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ queries }, c) =>
-    answer(c, { operation: operationView(queries.snapshotOperation(param(c))) }),
+  handle: ({ services }, c) =>
+    answer(c, { operation: operationView(services.snapshots.operation(param(c))) }),
 };
 
 export const snapshotRoutes: readonly CubeRoute[] = [

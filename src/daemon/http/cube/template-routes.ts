@@ -1,6 +1,6 @@
 /** Routes for templates: lists, requests for sandboxes that become templates, names, deletion. */
 import { z } from "zod";
-import { LIMITS, createTemplateSchema, slices, type Queries } from "../../../domain/index.ts";
+import { LIMITS, createTemplateSchema, slices, type Services } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
@@ -26,15 +26,15 @@ const create: CubeRoute = {
     required(body.request_id, "requestID");
     // The request stops waiting when its caller disconnects. The job continues.
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const template = await deps.commands.createTemplate(body, context);
+    const template = await deps.services.templates.create(body, context);
     c.set("subject", template.template_id);
     return answer(c, templateView(template));
   },
 };
 
 /** Lists all templates, snapshots and running builds; the last changed ones first. */
-async function listAll(queries: Queries, c: AppContext): Promise<Response> {
-  const pages = pagesOf((request) => queries.listTemplates(request));
+async function listAll(services: Services, c: AppContext): Promise<Response> {
+  const pages = pagesOf((request) => services.templates.list(request));
   const all = await collect(pages, (one) => ({ at: one.updated_at, shown: summaryView(one) }));
   all.sort((a, b) => (a.at < b.at ? 1 : -1));
   return wholeList(
@@ -50,13 +50,13 @@ const show: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
+  handle({ services }, c) {
     const id = queryOf(c, "template_id");
-    if (id === undefined) return listAll(queries, c);
-    const template = queries.template(id);
+    if (id === undefined) return listAll(services, c);
+    const template = services.templates.get(id);
     const shown = templateView(template);
     if (!isOn(c, "include_request")) return answer(c, shown);
-    const create_request = requestView(queries.templateRequest(template.template_id));
+    const create_request = requestView(services.templates.storedRequest(template.template_id));
     return answer(c, { ...shown, create_request });
   },
 };
@@ -84,7 +84,7 @@ const remove: CubeRoute = {
     const { template_id, force } = await bodyOf(deps, c, deletionFields, deletion);
     const id = required(template_id ?? queryOf(c, "template_id"), "template_id");
     c.set("subject", id);
-    return answer(c, await deps.commands.deleteTemplate(id, { force }, callContext(c)));
+    return answer(c, await deps.services.templates.delete(id, { force }, callContext(c)));
   },
 };
 
@@ -100,7 +100,7 @@ const rename: CubeRoute = {
     const { alias = "" } = await bodyOf(
       ...([deps, c, aliasFields, z.object({ alias: z.string().max(64).optional() })] as const),
     );
-    await deps.commands.renameTemplate(param(c), alias, callContext(c));
+    await deps.services.templates.rename(param(c), alias, callContext(c));
     return answer(c);
   },
 };

@@ -2,7 +2,7 @@
 import type {
   ArtifactInfo,
   JobInfo,
-  Queries,
+  Services,
   ReplicaStatus,
   TemplateInfo,
 } from "../../../domain/index.ts";
@@ -74,7 +74,7 @@ function found<T>(look: () => T): T | undefined {
 }
 
 /** @param sum SHA-256 of its bytes; blank if it is not known here */
-export function artifactView(queries: Queries, artifact: ArtifactInfo, sum: string) {
+export function artifactView(services: Services, artifact: ArtifactInfo, sum: string) {
   const { artifact_id, template_spec_fingerprint, source_image_ref, source_image_digest } =
     artifact;
   const { ext4_size_bytes, writable_layer_size, status, last_error } = artifact;
@@ -86,7 +86,7 @@ export function artifactView(queries: Queries, artifact: ArtifactInfo, sum: stri
     source_image_digest,
     master_node_id: holder,
     /** The address for downloads. */
-    master_node_ip: found(() => queries.node(holder).address) ?? "",
+    master_node_ip: found(() => services.nodes.get(holder).address) ?? "",
     // Each node has a path of its own.
     ext4_path: "",
     ext4_sha256: sum,
@@ -109,11 +109,11 @@ const whole = (number: number): number => Math.round(number);
 const isBuilt = ({ status, resource_type }: JobInfo): boolean =>
   status === "READY" && resource_type === "template";
 
-export function jobView({ queries, artifactSums }: RouteDeps, job: JobInfo) {
+export function jobView({ services, artifactSums }: RouteDeps, job: JobInfo) {
   const { artifact_id = "", template_id } = job;
-  const artifact = artifact_id === "" ? undefined : found(() => queries.artifact(artifact_id));
+  const artifact = artifact_id === "" ? undefined : found(() => services.artifacts.get(artifact_id));
   const sum = artifact?.digest ? (artifactSums?.known(artifact.digest) ?? "") : "";
-  const template = isBuilt(job) ? found(() => queries.template(template_id)) : undefined;
+  const template = isBuilt(job) ? found(() => services.templates.get(template_id)) : undefined;
   const ended = job.status === "FAILED" ? "the job has failed" : "";
   return {
     job_id: job.job_id,
@@ -144,7 +144,7 @@ export function jobView({ queries, artifactSums }: RouteDeps, job: JobInfo) {
     pull_total_layers: whole(job.pull_total_layers),
     pull_completed_layers: whole(job.pull_completed_layers),
     pull_speed_bps: whole(job.pull_speed_bps),
-    ...(artifact === undefined ? {} : { artifact: artifactView(queries, artifact, sum) }),
+    ...(artifact === undefined ? {} : { artifact: artifactView(services, artifact, sum) }),
     ...(template === undefined ? {} : { template: templateView(template) }),
   };
 }

@@ -1,5 +1,5 @@
 /** Reads logs of builds by the number of lines that a client has read already. */
-import { LIMITS, type JobLogLine, type Queries } from "../../../domain/index.ts";
+import { LIMITS, type JobLogLine, type Services } from "../../../domain/index.ts";
 import { bound } from "../kit/callers.ts";
 
 const MAX_KNOWN = 1_000;
@@ -9,7 +9,7 @@ export class BuildLogs {
   readonly #places = new Map<string, string>();
 
   async read(
-    queries: Pick<Queries, "jobLog">,
+    services: Pick<Services, "jobs">,
     jobId: string,
     { offset, limit }: { readonly offset: number; readonly limit: number },
   ): Promise<readonly JobLogLine[]> {
@@ -17,7 +17,7 @@ export class BuildLogs {
     const isFirst = offset === 0 || known !== undefined;
     const from = known === undefined ? {} : { after: known };
     const most = isFirst ? limit : LIMITS.jobLogLines;
-    const page = await queries.jobLog(jobId, { ...from, limit: most });
+    const page = await services.jobs.log(jobId, { ...from, limit: most });
     const items = isFirst ? page.items : page.items.slice(offset, offset + limit);
     const isWhole = isFirst || offset + limit >= page.items.length;
     if (isWhole && items.length > 0) {

@@ -1,6 +1,6 @@
 /** Routes with which E2B's clients build templates. */
 import { z } from "zod";
-import { guestSpecOf, type JobInfo, type JobLogLine, type Queries } from "../../../domain/index.ts";
+import { guestSpecOf, type JobInfo, type JobLogLine, type Services } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
@@ -30,9 +30,9 @@ const reserveSchema = z.object({
   teamID: z.string().optional(),
 });
 
-const isKnown = (queries: Queries, name: string): boolean => {
+const isKnown = (services: Services, name: string): boolean => {
   try {
-    queries.template(name);
+    services.templates.get(name);
     return true;
   } catch {
     return false;
@@ -47,7 +47,7 @@ const reserve: E2bRoute = {
   ownership: "none",
   async handle(deps, c) {
     if (await isCubeCreate(c)) return createFromCube(deps, c);
-    const { commands, queries } = deps;
+    const { services } = deps;
     const body = await bodyOf(c, reserveSchema);
     const given = body.name ?? body.alias ?? "";
     const { name, tag } = parseName(given);
@@ -56,10 +56,10 @@ const reserve: E2bRoute = {
     const all = tags.length === 0 ? [DEFAULT_TAG] : tags;
     const own = ownNameOf(name, DEFAULT_TAG);
     // Something has to be found by the bare name.
-    const isNamed = own !== "" && (all.includes(DEFAULT_TAG) || !isKnown(queries, own));
+    const isNamed = own !== "" && (all.includes(DEFAULT_TAG) || !isKnown(services, own));
     const others = all.filter((one) => one !== DEFAULT_TAG).map((one) => ownNameOf(name, one));
     const { cpuCount, memoryMB, minFreeDiskMb } = body;
-    const job = await commands.reserveBuild(callContext(c), {
+    const job = await services.templates.reserveBuild(callContext(c), {
       ...(isNamed ? { display_name: own } : {}),
       ...(others.length === 0 ? {} : { tags: others }),
       ...(cpuCount === undefined ? {} : { cpu: String(cpuCount) }),
@@ -92,7 +92,7 @@ const files: E2bRoute = {
   async handle(deps, c) {
     const upload = uploadNameOf(param(c, "hash"));
     const present = await uploadsOf(deps).has(upload);
-    const node = encodeURIComponent(deps.queries.nodeId);
+    const node = encodeURIComponent(deps.services.nodeId);
     const url = `${originOf(c)}/e2b/uploads/${node}?permit=${deps.permits.give(upload)}`;
     return json({ present, url }, 201);
   },
@@ -122,18 +122,18 @@ const start: E2bRoute = {
   async handle(deps, c) {
     const again = await redoOfBuild(deps, c);
     if (again !== undefined) return again;
-    const { commands, queries } = deps;
+    const { services } = deps;
     const body = await bodyOf(c, startBuildSchema);
-    const request = buildRequestOf(body, placeOf(queries, body.fromTemplate));
-    await commands.buildTemplate(request, callContext(c), param(c, "build"));
+    const request = buildRequestOf(body, placeOf(services, body.fromTemplate));
+    await services.templates.build(request, callContext(c), param(c, "build"));
     return json({}, 202);
   },
 };
 
-function placeOf(queries: Queries, template: string | undefined) {
+function placeOf(services: Services, template: string | undefined) {
   if (template === undefined) return undefined;
-  const { template_id } = findTemplate(queries, template);
-  const { user = "root", workingDir } = guestSpecOf(queries.templateRequest(template_id));
+  const { template_id } = findTemplate(services, template);
+  const { user = "root", workingDir } = guestSpecOf(services.templates.storedRequest(template_id));
   return { user, folder: workingDir === "/" ? undefined : workingDir };
 }
 
@@ -161,11 +161,11 @@ const status: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  async handle({ queries, buildLogs }, c) {
-    const job = queries.job(param(c, "build"));
+  async handle({ services, buildLogs }, c) {
+    const job = services.jobs.get(param(c, "build"));
     const limit = Math.min(readCount(c, "limit") ?? MAX_ENTRIES, MAX_ENTRIES);
     const offset = readCount(c, "logsOffset") ?? 0;
-    const lines = await buildLogs.read(queries, job.job_id, { offset, limit });
+    const lines = await buildLogs.read(services, job.job_id, { offset, limit });
     const logEntries = lines.map(entryOf);
     // E2B's clients ask for the log with the status, and know the status `waiting`.
     const isE2b = c.req.query("logsOffset") !== undefined;
@@ -190,14 +190,14 @@ const assign: E2bRoute = {
   role: "write",
   target: "local",
   ownership: "none",
-  async handle({ commands, queries }, c) {
+  async handle({ services }, c) {
     const { target, tags } = await bodyOf(c, z.object({ target: z.string(), tags: tagsSchema }));
-    const template = findTemplate(queries, target);
+    const template = findTemplate(services, target);
     const { name } = parseName(target);
     const base = name === template.template_id ? template.display_name || name : name;
     for (const tag of tags) {
       const request = { template_id: template.template_id };
-      await commands.promoteTag(ownNameOf(base, tag), request, callContext(c));
+      await services.tags.promote(ownNameOf(base, tag), request, callContext(c));
     }
     return json({ buildID: template.job_id, tags }, 201);
   },
@@ -209,10 +209,10 @@ const unassign: E2bRoute = {
   role: "write",
   target: "local",
   ownership: "none",
-  async handle({ commands }, c) {
+  async handle({ services }, c) {
     const { name, tags } = await bodyOf(c, z.object({ name: z.string(), tags: tagsSchema }));
     for (const tag of tags) {
-      await commands.deleteTag(ownNameOf(parseName(name).name, tag), callContext(c));
+      await services.tags.delete(ownNameOf(parseName(name).name, tag), callContext(c));
     }
     return new Response(null, { status: 204 });
   },
@@ -224,8 +224,8 @@ const listTags: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
-    const template = findTemplate(queries, param(c));
+  handle({ services }, c) {
+    const template = findTemplate(services, param(c));
     const { name } = parseName(param(c));
     const base = ownNameOf(
       name === template.template_id ? template.display_name : name,
@@ -234,11 +234,11 @@ const listTags: E2bRoute = {
     const found = [];
     let next: string | undefined;
     do {
-      const page = queries.listTags(next === undefined ? {} : { next_token: next });
+      const page = services.tags.list(next === undefined ? {} : { next_token: next });
       for (const tag of page.items) {
         const isOwn = tag.name === base || tag.name.startsWith(`${base}-`);
-        if (!isOwn || base === "" || !isKnown(queries, tag.template_id)) continue;
-        const { job_id: buildID } = queries.template(tag.template_id);
+        if (!isOwn || base === "" || !isKnown(services, tag.template_id)) continue;
+        const { job_id: buildID } = services.templates.get(tag.template_id);
         const shown = tag.name === base ? DEFAULT_TAG : tag.name.slice(base.length + 1);
         found.push({ tag: shown, buildID, createdAt: tag.updated_at });
       }

@@ -3,7 +3,7 @@
  * address of E2B's API.
  */
 import { z } from "zod";
-import { AppError, isAppError, type JobInfo, type Queries } from "../../../domain/index.ts";
+import { AppError, isAppError, type JobInfo, type Services } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { textOf } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
@@ -23,9 +23,9 @@ const compat: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  async handle({ queries }) {
-    await queries.caughtUp?.();
-    return cubeCompat(queries);
+  async handle({ services }) {
+    await services.status.caughtUp?.();
+    return cubeCompat(services);
   },
 };
 
@@ -35,9 +35,9 @@ const adopt: E2bRoute = {
   role: "write",
   target: "local",
   ownership: "none",
-  async handle({ commands, queries }, c) {
-    const { template_id } = findTemplate(queries, param(c));
-    const { updated } = await commands.adoptCompatBaseline(template_id, callContext(c));
+  async handle({ services }, c) {
+    const { template_id } = findTemplate(services, param(c));
+    const { updated } = await services.compat.adoptBaseline(template_id, callContext(c));
     return json({ updated });
   },
 };
@@ -55,7 +55,7 @@ const redoSchema = z.looseObject({
  * Makes the template's replicas again. @throws AppError as `redoTemplate`; invalid_request for a
  * Dockerfile, which E2B's first CLI sent here
  */
-async function redo({ commands, queries }: E2bDeps, c: AppContext): Promise<Response> {
+async function redo({ services }: E2bDeps, c: AppContext): Promise<Response> {
   const text = await textOf(c);
   const body = redoSchema.safeParse(text.trim() === "" ? {} : parsed(text));
   if (!body.success) throw notOffered("nodes", "must be a list of node ids or addresses");
@@ -66,8 +66,8 @@ async function redo({ commands, queries }: E2bDeps, c: AppContext): Promise<Resp
     ...(scope.length === 0 ? {} : { distribution_scope: scope }),
     ...((failed_only ?? failedOnly) === true ? { failed_only: true } : {}),
   };
-  const { template_id } = findTemplate(queries, param(c));
-  return json(cubeJob(await commands.redoTemplate(template_id, request, callContext(c))), 202);
+  const { template_id } = findTemplate(services, param(c));
+  return json(cubeJob(await services.templates.redo(template_id, request, callContext(c))), 202);
 }
 
 function parsed(text: string): unknown {
@@ -106,9 +106,9 @@ const change: E2bRoute = {
 };
 
 /** Reports whether the job is a build of E2B's clients that has not got its steps yet. */
-function isReserved(queries: Queries, jobId: string): boolean {
+function isReserved(services: Services, jobId: string): boolean {
   try {
-    const { operation, status, source_image_ref: source } = queries.job(jobId);
+    const { operation, status, source_image_ref: source } = services.jobs.get(jobId);
     return operation === "BUILD" && status === "PENDING" && source === undefined;
   } catch (error) {
     if (isAppError(error, "job_not_found")) return false;
@@ -124,7 +124,7 @@ function isReserved(queries: Queries, jobId: string): boolean {
 export async function redoOfBuild(deps: E2bDeps, c: AppContext): Promise<Response | undefined> {
   const text = (await textOf(c)).trim();
   if (text !== "" && text !== "{}" && text !== "null") return undefined;
-  return isReserved(deps.queries, param(c, "build")) ? undefined : redo(deps, c);
+  return isReserved(deps.services, param(c, "build")) ? undefined : redo(deps, c);
 }
 
 const STATUS: Readonly<Record<string, string>> = { READY: "ready", FAILED: "error" };
@@ -144,11 +144,11 @@ const logs: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  async handle({ queries, buildLogs }, c) {
-    const job = queries.job(param(c, "build"));
+  async handle({ services, buildLogs }, c) {
+    const job = services.jobs.get(param(c, "build"));
     const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
     const offset = readCount(c, "offset") ?? readCount(c, "nextToken") ?? 0;
-    const lines = await buildLogs.read(queries, job.job_id, { offset, limit });
+    const lines = await buildLogs.read(services, job.job_id, { offset, limit });
     const status = cubeBuildStatus(job);
     const { progress, message } = cubeBuild(job);
     return json({
@@ -172,15 +172,15 @@ const rollback: E2bRoute = {
   role: "write",
   target: "sandbox",
   ownership: "none",
-  async handle({ commands, queries }, c) {
+  async handle({ services }, c) {
     const schema = z.object({ snapshotID: z.string().trim().min(1, "must not be blank").max(256) });
     const { snapshotID } = await bodyOf(c, schema);
     const id = param(c);
     // Other sandboxes may have snapshots with the same name.
-    const named = snapshotsNamed(queries, snapshotID);
+    const named = snapshotsNamed(services, snapshotID);
     const own = named.find((one) => one.origin_sandbox_id === id) ?? named[0];
     const request = { snapshot_id: own?.snapshot_id ?? snapshotID };
-    const done = await commands.rollbackSandbox(id, request, callContext(c));
+    const done = await services.snapshots.rollback(id, request, callContext(c));
     const { sandbox_id, snapshot_id, operation_id, status } = done;
     return json(
       { sandboxID: sandbox_id, snapshotID: snapshot_id, operationID: operation_id, status },

@@ -1,7 +1,7 @@
 /** Templates, jobs and compat as clients of CubeSandbox see them. */
 import {
   type JobInfo,
-  type Queries,
+  type Services,
   type SandboxRequest,
   type SnapshotInfo,
   type TemplateCompatMatrix,
@@ -37,11 +37,11 @@ export const cubeTemplate = (template: TemplateInfo) => ({
 });
 
 /** CubeSandbox's fields of a single template, with its replicas and its sandbox request. */
-export function cubeDetail(queries: Queries, template: TemplateInfo) {
+export function cubeDetail(services: Services, template: TemplateInfo) {
   const shown = { ...cubeTemplate(template), replicas: template.replicas };
   let request: SandboxRequest;
   try {
-    request = queries.templateRequest(template.template_id);
+    request = services.templates.storedRequest(template.template_id);
   } catch {
     // Its first build is still running.
     return shown;
@@ -87,9 +87,9 @@ const rowOf = (row: TemplateCompatMatrix["templates"][number]) => ({
 });
 
 /** Responds with the whole matrix. */
-export function cubeCompat(queries: Pick<Queries, "compat">): Response {
-  const { summary } = queries.compat({ limit: 1 });
-  return wholeList(matrixPages(queries), rowOf, (templates) => ({
+export function cubeCompat(services: Pick<Services, "compat">): Response {
+  const { summary } = services.compat.matrix({ limit: 1 });
+  return wholeList(matrixPages(services), rowOf, (templates) => ({
     summary: {
       // Snapshots have rows as well.
       staleTemplates: summary.stale_templates + (summary.stale_snapshots ?? 0),

@@ -61,13 +61,13 @@ export function refuseUnknown(c: AppContext, log: Log): Response {
 }
 
 export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
-  const { guests, queries, clock, streams } = deps;
+  const { guests, services, clock, streams } = deps;
   if (guests === undefined) return;
   const metricsHistory = new MetricsHistory({
     clock,
-    measure: (id) => queries.sandboxStats(id),
+    measure: (id) => services.sandboxes.stats(id),
     isRunning: (id) =>
-      queries.sandboxes().some((one) => one.sandbox_id === id && one.status === "RUNNING"),
+      services.sandboxes.listLocal().some((one) => one.sandbox_id === id && one.status === "RUNNING"),
     closing: streams.closing,
   });
   const logLines = new LogLines({ guests, clock });

@@ -23,8 +23,8 @@ export type E2bRoute = RouteDefinition & {
 
 export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): void {
   const handle = (c: AppContext) => {
-    const queries = deps.queriesFor({ trusted: c.get("trusted") });
-    return route.handle({ ...deps, queries }, c);
+    const services = deps.servicesFor({ trusted: c.get("trusted") });
+    return route.handle({ ...deps, services }, c);
   };
   addRoute(app, route, handle, [E2B_BASE, `${E2B_BASE}/:version{v[0-9]}`]);
 }

@@ -38,9 +38,9 @@ const empty = () => new Response(null, { status: 204 });
  * gone for E2B's clients, although it keeps its disk.
  * @throws AppError sandbox_not_found, forbidden
  */
-export function sandboxFor({ queries }: E2bDeps, c: AppContext): SandboxInfo {
+export function sandboxFor({ services }: E2bDeps, c: AppContext): SandboxInfo {
   const id = param(c);
-  const sandbox = queries.sandbox(id);
+  const sandbox = services.sandboxes.get(id);
   assertMayWorkIn(c.get("caller"), sandbox);
   if (sandbox.status !== "STOPPED") return sandbox;
   throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} has ended`);
@@ -55,7 +55,7 @@ const create: E2bRoute = {
   async handle(deps, c) {
     const body = await bodyOf(c, createSchema);
     const version = versionOf(c);
-    const template = findTemplate(deps.queries, body.templateID);
+    const template = findTemplate(deps.services, body.templateID);
     const timeout = body.timeout ?? (version > 1 ? DEFAULT_TIMEOUT_S : FORMER_TIMEOUT_S);
     const name = doorOf(c) === "member" ? c.req.query("name") : nameOfKey(c, body);
     const wanted = {
@@ -89,7 +89,7 @@ function labelsIn(metadata: string | undefined): string[] {
 const STATUS_OF = { running: "RUNNING", paused: "PAUSED" } as const;
 
 /** @throws AppError invalid_request */
-function filterOf({ queries }: E2bDeps, c: AppContext): SandboxFilter | undefined {
+function filterOf({ services }: E2bDeps, c: AppContext): SandboxFilter | undefined {
   const states = c.req.queries("state")?.flatMap((text) => text.split(",")) ?? [];
   const known = states.filter((state): state is keyof typeof STATUS_OF => state in STATUS_OF);
   if (known.length < states.length) throw notOffered("state", "must be running or paused");
@@ -100,7 +100,7 @@ function filterOf({ queries }: E2bDeps, c: AppContext): SandboxFilter | undefine
   const named = c.req.query("template");
   let template: string | undefined;
   try {
-    if (named) template = findTemplate(queries, named).template_id;
+    if (named) template = findTemplate(services, named).template_id;
   } catch (error) {
     if (isAppError(error, "template_not_found")) return undefined;
     throw error;
@@ -132,11 +132,11 @@ const list: E2bRoute = {
     // A page may have none of the caller's own sandboxes.
     do {
       const from = next === undefined ? {} : { next_token: next };
-      const page = await deps.queries.listSandboxes({ ...filter, ...from });
+      const page = await deps.services.sandboxes.list({ ...filter, ...from });
       found.push(...page.items.filter((one) => mayWorkIn(caller, one)));
       next = page.next_token;
     } while (found.length === 0 && next !== undefined);
-    const items = found.map((sandbox) => infoView(deps.queries, sandbox));
+    const items = found.map((sandbox) => infoView(deps.services, sandbox));
     return json(items, 200, pageHeaders(next));
   },
 };
@@ -147,7 +147,7 @@ const info: E2bRoute = {
   role: "read",
   target: "sandbox",
   ownership: "sandbox",
-  handle: (deps, c) => json(infoView(deps.queries, sandboxFor(deps, c))),
+  handle: (deps, c) => json(infoView(deps.services, sandboxFor(deps, c))),
 };
 
 const kill: E2bRoute = {
@@ -156,8 +156,8 @@ const kill: E2bRoute = {
   role: "use",
   target: "sandbox",
   ownership: "sandbox",
-  async handle({ commands }, c) {
-    await commands.deleteSandbox(param(c), callContext(c));
+  async handle({ services }, c) {
+    await services.sandboxes.delete(param(c), callContext(c));
     return empty();
   },
 };
@@ -171,7 +171,7 @@ const setTimeout: E2bRoute = {
   async handle(deps, c) {
     const { timeout } = await bodyOf(c, z.object({ timeout: sandboxTimeoutS }));
     const { sandbox_id } = sandboxFor(deps, c);
-    await deps.commands.setSandboxTimeout(sandbox_id, { timeout_s: timeout });
+    await deps.services.sandboxes.setTimeout(sandbox_id, { timeout_s: timeout });
     return empty();
   },
 };
@@ -186,7 +186,7 @@ const refresh: E2bRoute = {
     const schema = z.object({ duration: sandboxTimeoutS.default(FORMER_TIMEOUT_S) });
     const { duration } = await bodyOf(c, schema);
     const { sandbox_id } = sandboxFor(deps, c);
-    await deps.commands.setSandboxTimeout(sandbox_id, { timeout_s: duration, extend_only: true });
+    await deps.services.sandboxes.setTimeout(sandbox_id, { timeout_s: duration, extend_only: true });
     return empty();
   },
 };
@@ -212,7 +212,7 @@ const connect = (path: string): E2bRoute => ({
     assertWithMemory(body);
     const { sandbox_id } = sandboxFor(deps, c);
     const request = { timeout_s: body.timeout };
-    const done = await deps.commands.resumeSandbox(sandbox_id, request, callContext(c));
+    const done = await deps.services.sandboxes.resume(sandbox_id, request, callContext(c));
     deps.metricsHistory.follow(sandbox_id);
     void deps.logLines.follow(done.sandbox).catch(() => undefined);
     return json(await sandboxView(c, done.sandbox, deps), done.resumed ? 201 : 200);
@@ -228,7 +228,7 @@ const pause: E2bRoute = {
   async handle(deps, c) {
     assertWithMemory(await bodyOf(c, z.object({ memory })));
     const { sandbox_id } = sandboxFor(deps, c);
-    await deps.commands.pauseSandbox(sandbox_id, callContext(c));
+    await deps.services.sandboxes.pause(sandbox_id, callContext(c));
     return empty();
   },
 };
@@ -247,7 +247,7 @@ const fork: E2bRoute = {
     const { count, timeout } = await bodyOf(c, schema);
     const { sandbox_id } = sandboxFor(deps, c);
     const request = { count, timeout_s: timeout };
-    const forks = await deps.commands.forkSandbox(sandbox_id, request, callContext(c));
+    const forks = await deps.services.sandboxes.fork(sandbox_id, request, callContext(c));
     const shown = forks.map(async ({ sandbox, error }) => {
       if (sandbox !== undefined) {
         deps.metricsHistory.follow(sandbox.sandbox_id);
@@ -271,7 +271,7 @@ const network: E2bRoute = {
     const rules = networkOf(body, body.allow_internet_access) ?? {};
     const { sandbox_id } = sandboxFor(deps, c);
     assertNetworkRules(deps, "network");
-    await deps.commands.setSandboxNetwork(sandbox_id, rules, callContext(c));
+    await deps.services.sandboxes.setNetwork(sandbox_id, rules, callContext(c));
     return empty();
   },
 };

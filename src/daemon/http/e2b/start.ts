@@ -7,7 +7,7 @@ import {
   isErrorCode,
   nodeCapabilities,
   type ErrorCode,
-  type Queries,
+  type Services,
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
@@ -47,13 +47,13 @@ function refusalIn(body: string): AppError | undefined {
  *   errors after which another node may still succeed
  */
 async function askNode(
-  { relay, queries }: Pick<RouteDeps, "relay" | "queries">,
+  { relay, services }: Pick<RouteDeps, "relay" | "services">,
   c: AppContext,
   nodeId: string,
   { path, body }: { readonly path: string; readonly body: unknown },
 ): Promise<Answered> {
   if (relay === undefined) throw new AppError("peer_unreachable", `no way to node ${nodeId}`);
-  const { onBehalfOf, headers } = forwardingContext(c, queries.nodeId);
+  const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
   // Not peer_unreachable: the sandbox may have been started, so no other node must be tried.
   const lostResponseCode = "wire_invalid";
   const response = await requestMember(relay, nodeId, {
@@ -82,15 +82,15 @@ const answerOf = ({ status, body }: Answered, asStatus = status): Response =>
   json(JSON.parse(body), asStatus, asStatus >= 500 ? { "should-retry": "false" } : {});
 
 /** Nodes on which the template can be started, in any order. */
-const holders = (queries: Queries, templateId: string): string[] =>
-  queries
-    .replicas(templateId)
-    .filter(({ status, node_id }) => status === "READY" && queries.node(node_id).healthy)
+const holders = (services: Services, templateId: string): string[] =>
+  services
+    .templates.replicas(templateId)
+    .filter(({ status, node_id }) => status === "READY" && services.nodes.get(node_id).healthy)
     .map(({ node_id }) => node_id);
 
 /** @throws AppError invalid_request if the node's driver does not enforce network rules */
-export function assertNetworkRules({ queries }: E2bDeps, field: string): void {
-  const node = queries.node("self");
+export function assertNetworkRules({ services }: E2bDeps, field: string): void {
+  const node = services.nodes.get("self");
   if (nodeCapabilities(node).networkRules) return;
   const { driver } = node;
   throw notOffered(field, `is not enforced by this node's driver (${driver})`);
@@ -98,7 +98,7 @@ export function assertNetworkRules({ queries }: E2bDeps, field: string): void {
 
 /** @throws AppError driver_unsupported, invalid_request naming a field */
 function assertOffered(deps: E2bDeps, { on_timeout, network }: RunSandboxRequest): void {
-  const node = deps.queries.node("self");
+  const node = deps.services.nodes.get("self");
   const { driver, node_id } = node;
   const { pause, runsGuests } = nodeCapabilities(node);
   if (network !== undefined) assertNetworkRules(deps, "network");
@@ -113,7 +113,7 @@ function assertOffered(deps: E2bDeps, { on_timeout, network }: RunSandboxRequest
 async function startHere(deps: E2bDeps, c: AppContext, wanted: RunSandboxRequest) {
   assertOffered(deps, wanted);
   const context = { ...callContext(c), signal: c.req.raw.signal };
-  const sandbox = await deps.commands.runSandbox(wanted, context);
+  const sandbox = await deps.services.sandboxes.run(wanted, context);
   deps.metricsHistory.follow(sandbox.sandbox_id);
   void deps.logLines.follow(sandbox).catch(() => undefined);
   const headers = { location: `/e2b/sandboxes/${sandbox.sandbox_id}` };
@@ -132,10 +132,10 @@ export async function startSandbox(
   c: AppContext,
   { wanted, path, body }: { wanted: RunSandboxRequest; path: string; body: unknown },
 ): Promise<Response> {
-  const { queries } = deps;
+  const { services } = deps;
   if (doorOf(c) === "member") return startHere(deps, c, wanted);
-  const others = holders(queries, wanted.template_id);
-  const isHere = others.includes(queries.nodeId) || others.length === 0;
+  const others = holders(services, wanted.template_id);
+  const isHere = others.includes(services.nodeId) || others.length === 0;
   let refused: unknown;
   if (isHere) {
     try {
@@ -152,7 +152,7 @@ export async function startSandbox(
   ];
   const named = isAppError(refused) ? refused.meta["node_id"] : undefined;
   const order = new Set([...(typeof named === "string" ? [named] : []), ...turned]);
-  order.delete(queries.nodeId);
+  order.delete(services.nodeId);
   for (const nodeId of order) {
     try {
       return answerOf(await askNode(deps, c, nodeId, { path, body }));
@@ -181,12 +181,12 @@ export async function answerWithNamed(
   c: AppContext,
   name: string,
 ): Promise<Response> {
-  const { items } = await deps.queries.listSandboxes({ cluster: true, name });
+  const { items } = await deps.services.sandboxes.list({ cluster: true, name });
   const [sandbox] = items;
   if (sandbox === undefined || sandbox.status === "STARTING") {
     throw new AppError("idempotency_in_progress");
   }
-  if (sandbox.node_id === deps.queries.nodeId) {
+  if (sandbox.node_id === deps.services.nodeId) {
     return json(await sandboxView(c, sandbox, deps), 201);
   }
   const path = `/e2b/sandboxes/${sandbox.sandbox_id}/connect`;

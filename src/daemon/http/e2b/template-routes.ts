@@ -28,7 +28,7 @@ const createSnapshot: E2bRoute = {
   // The service finds the node of the sandbox.
   target: "local",
   ownership: "none",
-  async handle({ commands, queries }, c) {
+  async handle({ services }, c) {
     const schema = z.object({
       name: z.string().max(256).optional(),
       memory: z.boolean().optional(),
@@ -41,8 +41,8 @@ const createSnapshot: E2bRoute = {
     }
     const request = display_name === "" ? {} : { display_name };
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const { snapshot_id } = await commands.createSnapshot(param(c), request, context);
-    return json(snapshotView(queries.snapshot(snapshot_id), isE2bClient(c)), 201);
+    const { snapshot_id } = await services.snapshots.create(param(c), request, context);
+    return json(snapshotView(services.snapshots.get(snapshot_id), isE2bClient(c)), 201);
   },
 };
 
@@ -52,17 +52,17 @@ const listSnapshots: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
+  handle({ services }, c) {
     const show = (one: SnapshotInfo) => snapshotView(one, isE2bClient(c));
     const sandbox = c.req.query("sandboxID");
     const ofSandbox = sandbox ? { sandbox_id: sandbox } : {};
     const name = c.req.query("name");
     if (name) {
-      const named = snapshotsNamed(queries, name);
+      const named = snapshotsNamed(services, name);
       const fits = named.filter((one) => !sandbox || one.origin_sandbox_id === sandbox);
       return json(fits.map(show));
     }
-    const page = queries.listSnapshots({ ...ofSandbox, ...readPage(c, MAX_SNAPSHOTS) });
+    const page = services.snapshots.list({ ...ofSandbox, ...readPage(c, MAX_SNAPSHOTS) });
     return json(page.items.map(show), 200, pageHeaders(page.next_token));
   },
 };
@@ -73,13 +73,13 @@ const listTemplates: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
-    const show = (one: TemplateInfo) => templateView(queries, one, ENVD_VERSION);
+  handle({ services }, c) {
+    const show = (one: TemplateInfo) => templateView(services, one, ENVD_VERSION);
     if (versionOf(c) > 1) {
-      const page = queries.listTemplates({ kind: "template", ...readPage(c) });
+      const page = services.templates.list({ kind: "template", ...readPage(c) });
       return json(page.items.map(show), 200, pageHeaders(page.next_token));
     }
-    const pages = pagesOf((request) => queries.listTemplates({ kind: "template", ...request }));
+    const pages = pagesOf((request) => services.templates.list({ kind: "template", ...request }));
     return wholeList(pages, show);
   },
 };
@@ -90,13 +90,13 @@ const template: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
-    const found = findTemplate(queries, param(c));
-    const shown = templateView(queries, found, ENVD_VERSION);
+  handle({ services }, c) {
+    const found = findTemplate(services, param(c));
+    const shown = templateView(services, found, ENVD_VERSION);
     const { buildID, cpuCount, memoryMB, diskSizeMB, createdAt, updatedAt, buildStatus } = shown;
     const sizes = { cpuCount, memoryMB, diskSizeMB, envdVersion: ENVD_VERSION };
     const build = { buildID, ...sizes, createdAt, updatedAt, status: buildStatus };
-    return json({ ...shown, ...cubeDetail(queries, found), builds: [build] });
+    return json({ ...shown, ...cubeDetail(services, found), builds: [build] });
   },
 };
 
@@ -106,8 +106,8 @@ const alias: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle({ queries }, c) {
-    const { template_id } = findTemplate(queries, param(c, "name"));
+  handle({ services }, c) {
+    const { template_id } = findTemplate(services, param(c, "name"));
     return json({ templateID: template_id, public: false });
   },
 };
@@ -121,16 +121,16 @@ const remove: E2bRoute = {
   role: "write",
   target: "local",
   ownership: "none",
-  async handle({ commands, queries }, c) {
+  async handle({ services }, c) {
     const id = param(c);
     const context = callContext(c);
-    const snapshots = snapshotsNamed(queries, id);
+    const snapshots = snapshotsNamed(services, id);
     if (snapshots.length === 0) {
-      await commands.deleteTemplate(findTemplate(queries, id).template_id, {}, context);
+      await services.templates.delete(findTemplate(services, id).template_id, {}, context);
     }
     const operations: string[] = [];
     for (const { snapshot_id } of [...snapshots].reverse()) {
-      const { operation_id } = await commands.deleteSnapshot(
+      const { operation_id } = await services.snapshots.delete(
         snapshot_id,
         { request_id: `${context.requestId}-${snapshot_id}` },
         context,
@@ -150,8 +150,8 @@ const teams: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ queries }) => {
-    const { cluster_id } = queries.cluster();
+  handle: ({ services }) => {
+    const { cluster_id } = services.cluster.view();
     return json([
       { teamID: cluster_id || "default", name: "default", apiKey: "", isDefault: true },
     ]);

@@ -3,7 +3,7 @@ import {
   AppError,
   guestSpecOf,
   isAppError,
-  type Queries,
+  type Services,
   type SnapshotInfo,
   type TemplateInfo,
 } from "../../../domain/index.ts";
@@ -38,14 +38,14 @@ export function displayNameOf(text: string): string {
 const qualified = (displayName: string): string =>
   displayName.includes(":") ? displayName : `${displayName}:${DEFAULT_TAG}`;
 
-type SnapshotLists = Pick<Queries, "listSnapshots">;
+type SnapshotLists = Pick<Services, "snapshots">;
 
 /** All snapshots with the name or id, newest first. */
-export function snapshotsNamed(queries: SnapshotLists, text: string): readonly SnapshotInfo[] {
+export function snapshotsNamed(services: SnapshotLists, text: string): readonly SnapshotInfo[] {
   const name = displayNameOf(text);
   if (name === "") return [];
-  const byId = queries.listSnapshots({ snapshot_id: parseName(text).name }).items;
-  return byId.length > 0 ? byId : queries.listSnapshots({ name, limit: 100 }).items;
+  const byId = services.snapshots.list({ snapshot_id: parseName(text).name }).items;
+  return byId.length > 0 ? byId : services.snapshots.list({ name, limit: 100 }).items;
 }
 
 /**
@@ -68,28 +68,28 @@ export function snapshotView(one: SnapshotInfo, isForE2b: boolean) {
  * `name-tag`, because its own tags have no colon.
  * @throws AppError template_not_found
  */
-export function findTemplate(queries: Queries, text: string): TemplateInfo {
+export function findTemplate(services: Services, text: string): TemplateInfo {
   const { name, tag } = parseName(text);
   const names = [text, ...(tag === DEFAULT_TAG ? [name] : []), ownNameOf(name, tag)];
   if (tag === "latest") names.push(name);
   for (const one of names) {
     if (one === "") continue;
     try {
-      return queries.template(one);
+      return services.templates.get(one);
     } catch (error) {
       if (!isAppError(error, "template_not_found")) throw error;
     }
   }
-  const named = snapshotsNamed(queries, text);
+  const named = snapshotsNamed(services, text);
   const snapshot = named.find(({ status }) => status === "READY") ?? named[0];
-  if (snapshot !== undefined) return queries.template(snapshot.snapshot_id);
+  if (snapshot !== undefined) return services.templates.get(snapshot.snapshot_id);
   throw new AppError("template_not_found", `template ${JSON.stringify(text)} not found`);
 }
 
 /** Sizes of the template's guests; zeros while its first build runs. */
-function sizesOf(queries: Queries, templateId: string) {
+function sizesOf(services: Services, templateId: string) {
   try {
-    const { cpuMillis, memoryMib } = guestSpecOf(queries.templateRequest(templateId));
+    const { cpuMillis, memoryMib } = guestSpecOf(services.templates.storedRequest(templateId));
     return { cpuCount: Math.max(1, Math.round(cpuMillis / 1_000)), memoryMB: memoryMib };
   } catch {
     return { cpuCount: 0, memoryMB: 0 };
@@ -105,7 +105,7 @@ const BUILD_STATUS: Readonly<Record<string, string>> = {
   FAILED: "error",
 };
 
-export function templateView(queries: Queries, template: TemplateInfo, envdVersion: string) {
+export function templateView(services: Services, template: TemplateInfo, envdVersion: string) {
   const { template_id, display_name, created_at, updated_at, status, job_id } = template;
   const names = display_name === "" ? [] : [display_name];
   return {
@@ -114,7 +114,7 @@ export function templateView(queries: Queries, template: TemplateInfo, envdVersi
     names,
     aliases: names,
     public: false,
-    ...sizesOf(queries, template_id),
+    ...sizesOf(services, template_id),
     diskSizeMB: diskMbOf(template),
     createdAt: created_at,
     updatedAt: updated_at,

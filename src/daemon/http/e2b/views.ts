@@ -1,5 +1,5 @@
 /** Sandboxes as E2B's clients see them. */
-import type { Queries, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
+import type { Services, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { domainOf } from "./host.ts";
 import type { E2bDeps } from "./route.ts";
@@ -11,9 +11,9 @@ export const ENVD_VERSION = "0.6.4";
 /** Clients need an end time also for a sandbox without a timeout. */
 const NO_END = "2999-01-01T00:00:00.000Z";
 
-const templateOf = (queries: Queries, templateId: string): TemplateInfo | undefined => {
+const templateOf = (services: Services, templateId: string): TemplateInfo | undefined => {
   try {
-    return queries.template(templateId);
+    return services.templates.get(templateId);
   } catch {
     // It may have been deleted with force.
     return undefined;
@@ -33,7 +33,7 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
   return {
     sandboxID: sandbox_id,
     templateID: template_id,
-    ...aliasOf(templateOf(deps.queries, template_id)),
+    ...aliasOf(templateOf(deps.services, template_id)),
     clientID: node_id,
     envdVersion: ENVD_VERSION,
     envdAccessToken: envd,
@@ -42,9 +42,9 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
   };
 }
 
-export function infoView(queries: Queries, sandbox: SandboxInfo) {
+export function infoView(services: Services, sandbox: SandboxInfo) {
   const { sandbox_id, template_id, node_id, status, network = {} } = sandbox;
-  const template = templateOf(queries, template_id);
+  const template = templateOf(services, template_id);
   return {
     sandboxID: sandbox_id,
     templateID: template_id,

@@ -7,7 +7,7 @@ import {
   isAppError,
   type Clock,
   type Log,
-  type Queries,
+  type Services,
   type Random,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
@@ -26,7 +26,7 @@ import { processCalls, processStreams } from "./processes.ts";
 
 export interface EnvdDeps {
   readonly guests: SandboxGuests;
-  readonly queries: Pick<Queries, "sandboxes" | "sandboxStats">;
+  readonly services: Pick<Services, "sandboxes">;
   readonly clock: Clock;
   readonly random: Random;
   readonly guesses: GuessLimit;
@@ -45,8 +45,8 @@ async function answerHealth({ guests }: EnvdDeps, call: EnvdCall): Promise<void>
   call.response.end();
 }
 
-async function answerMetrics({ queries, clock }: EnvdDeps, call: EnvdCall): Promise<void> {
-  const stats = await queries.sandboxStats(call.sandbox.sandbox_id);
+async function answerMetrics({ services, clock }: EnvdDeps, call: EnvdCall): Promise<void> {
+  const stats = await services.sandboxes.stats(call.sandbox.sandbox_id);
   answerJson(call.response, 200, {
     ts: Math.floor(clock.now() / 1_000),
     cpu_count: stats.cpu_count,

@@ -3,7 +3,7 @@ import {
   AppError,
   isAppError,
   type Clock,
-  type Queries,
+  type Services,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 
@@ -12,7 +12,7 @@ const LOOKS = 30;
 const LOOK_MS = 100;
 
 export interface GoneDeps {
-  readonly queries: Pick<Queries, "sandboxes">;
+  readonly services: Pick<Services, "sandboxes">;
   readonly clock: Clock;
 }
 
@@ -21,13 +21,13 @@ export interface GoneDeps {
  * running any more.
  */
 export async function orGone(
-  { queries, clock }: GoneDeps,
+  { services, clock }: GoneDeps,
   { sandbox_id: id }: SandboxInfo,
   error: unknown,
 ): Promise<unknown> {
   if (!isAppError(error, "sandbox_unavailable")) return error;
   for (let look = 1; look <= LOOKS; look++) {
-    const found = queries.sandboxes().find(({ sandbox_id }) => sandbox_id === id);
+    const found = services.sandboxes.listLocal().find(({ sandbox_id }) => sandbox_id === id);
     // Clients search for these words.
     const what = `the sandbox ${id} was not found: it is not running`;
     if (found?.status !== "RUNNING") return new AppError("sandbox_not_found", what);

@@ -19,13 +19,13 @@ import { routePolicy, targetParam } from "../kit/route-table.ts";
 import { forwardingContext } from "./forwarded-caller.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't serve. */
-async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<string | undefined> {
+async function holderOf(services: AppDeps["services"], c: AppContext): Promise<string | undefined> {
   const id = c.req.query("artifact_id")?.trim();
   if (id === undefined) return undefined;
   try {
     // `disk_bytes` is set only if this node has the artifact.
-    if (queries.artifact(id).disk_bytes !== undefined) return undefined;
-    const { nodes } = await queries.whyArtifact(id);
+    if (services.artifacts.get(id).disk_bytes !== undefined) return undefined;
+    const { nodes } = await services.artifacts.explain(id);
     return nodes.find(({ holding, healthy }) => holding === "complete" && healthy)?.node_id;
   } catch (error) {
     if (isAppError(error, "artifact_not_found")) return undefined;
@@ -35,7 +35,7 @@ async function holderOf(queries: AppDeps["queries"], c: AppContext): Promise<str
 
 /** Returns the node of the route's target, or undefined if this node serves the request. */
 async function findTargetNode(
-  { queries, auth }: Pick<AppDeps, "queries" | "auth">,
+  { services, auth }: Pick<AppDeps, "services" | "auth">,
   relay: SandboxRelay,
   c: AppContext,
 ): Promise<string | undefined> {
@@ -44,23 +44,23 @@ async function findTargetNode(
     case "local":
       return undefined;
     case "sandbox":
-      if (findLocalSandbox(queries, targetParam(c)) !== undefined) return undefined;
+      if (findLocalSandbox(services, targetParam(c)) !== undefined) return undefined;
       // The other node trusts this one, and would show everything.
       if (inside !== undefined) assertMayLookInside(c, auth);
       return relay.nodeOf(targetParam(c));
     case "volume":
       return relay.nodeOfVolume(targetParam(c));
     case "node":
-      return targetParam(c) === queries.nodeId ? undefined : targetParam(c);
+      return targetParam(c) === services.nodeId ? undefined : targetParam(c);
     case "artifact":
-      return holderOf(queries, c);
+      return holderOf(services, c);
   }
 }
 
 export const relayToNode =
-  (deps: Pick<AppDeps, "relay" | "queries" | "auth">): AppMiddleware =>
+  (deps: Pick<AppDeps, "relay" | "services" | "auth">): AppMiddleware =>
   async (c, next) => {
-    const { relay, queries } = deps;
+    const { relay, services } = deps;
     const { incoming, outgoing } = c.env ?? {};
     const canRelay = relay !== undefined && incoming !== undefined && outgoing !== undefined;
     if (!canRelay || doorOf(c) === "member") return next();
@@ -69,7 +69,7 @@ export const relayToNode =
     c.set("passedOn", true);
     const clientGone = new AbortController();
     outgoing.once("close", () => clientGone.abort());
-    const { onBehalfOf, headers } = forwardingContext(c, queries.nodeId);
+    const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
     // The other node must not see the secret.
     const { authorization: _token, "x-api-key": _key, ...rest } = endToEndHeaders(incoming.headers);
     const response = await requestMember(relay, node, {

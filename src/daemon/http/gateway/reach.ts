@@ -9,7 +9,7 @@ import { GuestDuplex } from "./duplex.ts";
 const KNOWN_MS = 5_000;
 const MAX_KNOWN = 1_000;
 
-export type ReachDeps = Pick<AppDeps, "guests" | "queries" | "relay"> & { readonly clock: Clock };
+export type ReachDeps = Pick<AppDeps, "guests" | "services" | "relay"> & { readonly clock: Clock };
 
 /** The sandbox on this node, or the other node that has it. */
 export type Place = { readonly sandbox: SandboxInfo } | { readonly nodeId: string };
@@ -48,7 +48,7 @@ export class SandboxPorts {
    * @throws AppError sandbox_not_found, peer_unreachable
    */
   async find(sandboxId: string, canRelay: boolean): Promise<Place> {
-    const here = this.#deps.queries.sandboxes();
+    const here = this.#deps.services.sandboxes.listLocal();
     const own = here.find(
       ({ sandbox_id: id, name, status }) =>
         (id === sandboxId || name === sandboxId) && status !== "STOPPED",

@@ -1,6 +1,6 @@
 /** Streams bundles over HTTP, for the API and the status page. */
 import type { ServerResponse } from "node:http";
-import type { CallContext, Commands, Log } from "../../../domain/index.ts";
+import type { CallContext, Services, Log } from "../../../domain/index.ts";
 
 export const BUNDLE_TYPE = "application/x-tar";
 
@@ -31,13 +31,13 @@ export function bodyStream(
 
 /** @param outgoing closed when the bundle can't be completed; undefined without a socket */
 export async function sendBundle(
-  { commands, log }: { readonly commands: Pick<Commands, "exportBundle">; readonly log: Log },
+  { services, log }: { readonly services: Pick<Services, "bundles">; readonly log: Log },
   id: string,
   context: CallContext,
   headers: Readonly<Record<string, string>>,
   outgoing: ServerResponse | undefined,
 ): Promise<Response> {
-  const { manifest, body } = await commands.exportBundle(id, context);
+  const { manifest, body } = await services.bundles.export(id, context);
   const name = manifest.template.template_id;
   const stream = bodyStream(body, (error) => {
     log.error("a bundle download was aborted", {

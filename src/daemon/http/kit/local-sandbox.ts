@@ -4,10 +4,10 @@ import type { AppDeps } from "./ports.ts";
 
 /** An id takes precedence over a name, as in the services that act on the sandbox. */
 export function findLocalSandbox(
-  queries: Pick<AppDeps["queries"], "sandboxes">,
+  services: Pick<AppDeps["services"], "sandboxes">,
   idOrName: string,
 ): SandboxInfo | undefined {
-  const sandboxes = queries.sandboxes();
+  const sandboxes = services.sandboxes.listLocal();
   return (
     sandboxes.find(({ sandbox_id }) => sandbox_id === idOrName) ??
     sandboxes.find(({ name }) => name === idOrName)

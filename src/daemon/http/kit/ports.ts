@@ -15,9 +15,8 @@ import type {
   Backups,
   Caller,
   Clock,
-  Commands,
   Log,
-  Queries,
+  Services,
   Random,
   Tracer,
   WebhookService,
@@ -126,8 +125,7 @@ export interface ArtifactSums {
 }
 
 export interface AppDeps {
-  readonly queries: Queries;
-  readonly commands: Commands;
+  readonly services: Services;
   readonly idempotency: IdempotencyPort;
   readonly audit: AuditPort;
   readonly health: HealthPort;
@@ -162,8 +160,8 @@ export interface AppDeps {
 
 /** Passed to handlers: the dependencies, and the streams that end with the server. */
 export interface RouteDeps extends AppDeps {
-  /** Returns the queries as a caller may see their results. */
-  readonly queriesFor: (caller: { readonly trusted: boolean }) => Queries;
+  /** Returns the services as a caller may see their results. */
+  readonly servicesFor: (caller: { readonly trusted: boolean }) => Services;
   readonly streams: EventStreams;
   /** The text of openapi.json. */
   readonly document: () => string;

@@ -59,8 +59,8 @@ export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.
     spec: { ...spec, query },
     register(app, deps) {
       addRoute(app, spec, async (c) => {
-        const queries = deps.queriesFor({ trusted: c.get("trusted") });
-        return handle({ ...deps, queries }, c, {
+        const services = deps.servicesFor({ trusted: c.get("trusted") });
+        return handle({ ...deps, services }, c, {
           query: readQuery(c, query) as output<Q>,
           body: (body === undefined
             ? undefined

@@ -8,7 +8,7 @@ import {
   slices,
   type Page,
   type PageRequest,
-  type Queries,
+  type Services,
 } from "../../../domain/index.ts";
 import { json } from "./response.ts";
 
@@ -83,8 +83,8 @@ export function wholeList<T>(
 }
 
 /** Reads the rows of the compat matrix. */
-export const matrixPages = (queries: Pick<Queries, "compat">) =>
+export const matrixPages = (services: Pick<Services, "compat">) =>
   pagesOf((request) => {
-    const { templates, next_token } = queries.compat(request);
+    const { templates, next_token } = services.compat.matrix(request);
     return { items: templates, ...(next_token === undefined ? {} : { next_token }) };
   });

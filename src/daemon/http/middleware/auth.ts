@@ -50,7 +50,7 @@ function assertRole(c: AppContext, caller: Caller): void {
  * @throws AppError unauthorized, forbidden, too_many_requests
  */
 export const authenticate =
-  (identify: Identify, queries: Pick<AppDeps["queries"], "sandboxes">): AppMiddleware =>
+  (identify: Identify, services: Pick<AppDeps["services"], "sandboxes">): AppMiddleware =>
   async (c, next) => {
     c.set("actor", "anonymous");
     c.set("from", fromOf(c));
@@ -67,7 +67,7 @@ export const authenticate =
     assertRole(c, caller);
     if (caller.role === "use" && routePolicy(c).ownership === "sandbox") {
       // A sandbox of another node is checked there.
-      const sandbox = findLocalSandbox(queries, targetParam(c));
+      const sandbox = findLocalSandbox(services, targetParam(c));
       if (sandbox !== undefined) assertMayWorkIn(caller, sandbox);
     }
     await next();

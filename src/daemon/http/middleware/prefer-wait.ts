@@ -3,7 +3,7 @@
  * the job has ended, at most N seconds. It runs outside of the Idempotency-Key middleware, so that
  * a second request with the same key waits too, instead of being rejected.
  */
-import { isActiveJob, type Clock, type Queries } from "../../../domain/index.ts";
+import { isActiveJob, type Clock, type Services } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppMiddleware, EventStreams } from "../kit/ports.ts";
 import { routePolicy } from "../kit/route-table.ts";
@@ -18,7 +18,7 @@ export function waitSeconds(prefer: string | undefined): number | undefined {
 
 /** Resolves when the job has ended, the time is up, or the caller gives up. */
 function jobEnded(
-  queries: Queries,
+  services: Services,
   clock: Clock,
   jobId: string,
   options: { seconds: number; signals: readonly AbortSignal[] },
@@ -32,10 +32,10 @@ function jobEnded(
       resolve();
     };
     const look = (): void => {
-      if (!isActiveJob(queries.job(jobId))) done();
+      if (!isActiveJob(services.jobs.get(jobId))) done();
     };
     const timer = clock.after(options.seconds * 1_000, done);
-    const leave = queries.subscribe((event) => {
+    const leave = services.events.subscribe((event) => {
       if (event.type === "job" && event.subject === jobId) look();
     });
     signal.addEventListener("abort", done);
@@ -45,7 +45,7 @@ function jobEnded(
 }
 
 export const preferWait =
-  (queries: Queries, clock: Clock, streams: EventStreams): AppMiddleware =>
+  (services: Services, clock: Clock, streams: EventStreams): AppMiddleware =>
   async (c, next) => {
     await next();
     if (routePolicy(c).upload !== undefined) return;
@@ -54,8 +54,8 @@ export const preferWait =
     const jobId = /^\/v1\/jobs\/([^/]+)$/.exec(location)?.[1];
     if (seconds === undefined || jobId === undefined || c.res.status !== 202) return;
     const signals = [streams.closing, c.req.raw.signal];
-    await jobEnded(queries, clock, jobId, { seconds, signals });
-    const job = queries.job(jobId);
+    await jobEnded(services, clock, jobId, { seconds, signals });
+    const job = services.jobs.get(jobId);
     // Hono copies the other headers of the first response to this one.
     c.res = json(job, isActiveJob(job) ? 202 : 200, { "preference-applied": `wait=${seconds}` });
   };

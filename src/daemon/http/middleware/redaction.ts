@@ -6,8 +6,9 @@ import {
   AppError,
   hideValues,
   isAppError,
+  mapServices,
   type ChangeEvent,
-  type Queries,
+  type Services,
   type RenderedRequest,
   type ResolveResult,
   type SandboxRequest,
@@ -20,27 +21,27 @@ type Caller = Parameters<typeof mayChange>[0];
 /** Reports whether the caller may see values. This is the only place that decides it. */
 export const maySeeValues = (caller: Caller, auth: AuthConfig): boolean => mayChange(caller, auth);
 
-export type QueriesFor = (caller: Caller) => Queries;
+export type ServicesFor = (caller: Caller) => Services;
 
-/** Returns the queries as the caller may see their results. */
-export function createQueriesFor(queries: Queries, auth: AuthConfig): QueriesFor {
-  const hidden = withoutValues(queries);
-  return (caller) => (maySeeValues(caller, auth) ? queries : hidden);
+/** Returns the services as the caller may see their results. */
+export function createServicesFor(services: Services, auth: AuthConfig): ServicesFor {
+  const hidden = withoutValues(services);
+  return (caller) => (maySeeValues(caller, auth) ? services : hidden);
 }
 
-type AnyQuery = (...input: readonly unknown[]) => unknown;
+type AnyMethod = (...input: readonly unknown[]) => unknown;
 
 const hideOf =
-  (queries: Queries): Hide =>
+  (services: Services): Hide =>
   (value, templateId = "") =>
-    hideValues(value, (id) => queries.givenValues(id), templateId);
+    hideValues(value, (id) => services.templates.givenValues(id), templateId);
 
-/** Wraps every query, so that a new query redacts values as well. */
-function withoutValues(queries: Queries): Queries {
-  const hide = hideOf(queries);
+/** Wraps every method, so that a new query redacts values as well. */
+function withoutValues(services: Services): Services {
+  const hide = hideOf(services);
   const templateOfJob = (id: string): string => {
     try {
-      return queries.job(id).template_id;
+      return services.jobs.get(id).template_id;
     } catch {
       return "";
     }
@@ -49,55 +50,68 @@ function withoutValues(queries: Queries): Queries {
     const isOfJob = one.type.startsWith("job");
     return { ...one, data: hide(one.data, isOfJob ? templateOfJob(one.subject) : one.subject) };
   };
-  const special: Partial<Queries> = {
-    subscribe: (listener) => queries.subscribe((one) => listener(event(one))),
-    eventsSince: (id) => queries.eventsSince(id)?.map(event),
-    jobLog: async (id, options) => hide(await queries.jobLog(id, options), templateOfJob(id)),
-    renderRequest: (id, request) => hideRendered(hide, queries.renderRequest(id, request)),
-    // Another node's message may contain a whole template.
-    refusedMessages: () => queries.refusedMessages().map((one) => ({ ...one, content: "" })),
-    givenValues: () => [],
-  };
-  return new Proxy(queries, {
-    get(target, name): unknown {
-      if (Object.hasOwn(special, name)) return Reflect.get(special, name);
-      const member: unknown = Reflect.get(target, name);
-      if (typeof member !== "function") return member;
-      return (...input: readonly unknown[]) => {
-        const about = typeof input[0] === "string" ? input[0] : "";
-        const refuse = (error: unknown): never => {
-          throw withoutValuesIn(queries, error, about);
-        };
-        try {
-          const answer = (member as AnyQuery)(...input);
-          return answer instanceof Promise
-            ? answer.then((value: unknown) => hide(value, about), refuse)
-            : hide(answer, about);
-        } catch (error) {
-          return refuse(error);
-        }
-      };
+  const { templates, jobs, artifacts, bundles, cluster, events } = services;
+  const special: { [Noun in keyof Services]?: Partial<Services[Noun]> } = {
+    templates: {
+      renderRequest: (id, request) => hideRendered(hide, templates.renderRequest(id, request)),
+      givenValues: () => [],
+      // Its route calls `hideResolved`, which needs the values that the caller has sent.
+      resolve: (request) => templates.resolve(request),
     },
+    jobs: { log: async (id, options) => hide(await jobs.log(id, options), templateOfJob(id)) },
+    // Streams of files cannot be redacted. Their routes check the caller.
+    artifacts: { open: (...input) => artifacts.open(...input) },
+    bundles: { export: (...input) => bundles.export(...input) },
+    cluster: {
+      // Another node's message may contain a whole template.
+      refusedMessages: () => cluster.refusedMessages().map((one) => ({ ...one, content: "" })),
+    },
+    events: {
+      subscribe: (listener) => events.subscribe((one) => listener(event(one))),
+      since: (id) => events.since(id)?.map(event),
+    },
+  };
+  const redacting =
+    (service: object, method: AnyMethod): AnyMethod =>
+    (...input) => {
+      const about = typeof input[0] === "string" ? input[0] : "";
+      const refuse = (error: unknown): never => {
+        throw withoutValuesIn(services, error, about);
+      };
+      try {
+        const result = method.apply(service, [...input]);
+        return result instanceof Promise
+          ? result.then((value: unknown) => hide(value, about), refuse)
+          : hide(result, about);
+      } catch (error) {
+        return refuse(error);
+      }
+    };
+  return mapServices(services, (noun, name) => {
+    const own: object = special[noun] ?? {};
+    if (Object.hasOwn(own, name)) return Reflect.get(own, name);
+    const member: unknown = Reflect.get(services[noun], name);
+    return typeof member === "function" ? redacting(services[noun], member as AnyMethod) : member;
   });
 }
 
 type Hide = <T>(value: T, templateId?: string) => T;
 
 /** Returns the error without a template's values in its texts. */
-export function withoutValuesIn(queries: Queries, error: unknown, templateId = ""): unknown {
+export function withoutValuesIn(services: Services, error: unknown, templateId = ""): unknown {
   if (!isAppError(error)) return error;
-  const hide = hideOf(queries);
+  const hide = hideOf(services);
   const message = hide(error.message, templateId);
   return new AppError(error.code, message, { meta: hide(error.meta, templateId), cause: error });
 }
 
 /** Redacts the template's values. What the caller has sent itself stays, so that it can be used. */
 export const hideResolved = (
-  queries: Queries,
+  services: Services,
   result: ResolveResult,
   sent: SandboxRequest,
 ): ResolveResult => {
-  const hide = hideOf(queries);
+  const hide = hideOf(services);
   return { ...hide(result), request: hideMerged(hide, result.request, sent) };
 };
 

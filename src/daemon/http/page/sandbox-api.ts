@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
-import type { Caller, Queries } from "../../../domain/index.ts";
+import type { Caller, Services } from "../../../domain/index.ts";
 import { memberHeaders, requestMember } from "../forward/client.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import type { Bindings, SandboxRelay } from "../kit/ports.ts";
@@ -31,7 +31,7 @@ export interface SandboxApi {
 }
 
 export interface SandboxApiDeps {
-  readonly queries: Pick<Queries, "sandboxes" | "nodeId">;
+  readonly services: Pick<Services, "sandboxes" | "nodeId">;
   readonly relay?: SandboxRelay;
   /** This node's own API. */
   readonly fetch: (request: Request, bindings: Bindings) => Response | Promise<Response>;
@@ -39,15 +39,15 @@ export interface SandboxApiDeps {
 
 const JSON_TYPE = "application/json";
 
-export function createSandboxApi({ queries, relay, fetch }: SandboxApiDeps): SandboxApi {
+export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): SandboxApi {
   return {
     async send(id, call) {
       const path = `/v1/sandboxes/${encodeURIComponent(id)}${call.path ?? ""}`;
       const { caller, from, body, method = "GET", signal } = call;
-      const onBehalfOf = { caller, from, via: queries.nodeId };
+      const onBehalfOf = { caller, from, via: services.nodeId };
       const headers: Record<string, string> =
         body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
-      const isHere = findLocalSandbox(queries, id) !== undefined;
+      const isHere = findLocalSandbox(services, id) !== undefined;
       const node = isHere ? undefined : await relay?.nodeOf(id);
       if (node !== undefined && relay !== undefined) {
         const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };

@@ -44,7 +44,7 @@ import {
 } from "../kit/route-table.ts";
 import { ROUTES } from "../v1/all.ts";
 import { createResolve, isResolve, refusalOf } from "../v1/resolve.ts";
-import { createQueriesFor } from "../middleware/redaction.ts";
+import { createServicesFor } from "../middleware/redaction.ts";
 import { createEventStreams } from "../kit/streams.ts";
 
 export interface HttpApp {
@@ -59,10 +59,10 @@ export interface HttpApp {
 /** Creates the application without listening. */
 export function createApp(given: AppDeps): HttpApp {
   const streams = createEventStreams({ clock: given.clock });
-  const queriesFor = createQueriesFor(given.queries, given.auth);
+  const servicesFor = createServicesFor(given.services, given.auth);
   let text: string | undefined;
   const document = () => (text ??= JSON.stringify(openApiDocument(given.version)));
-  const deps: RouteDeps = { ...given, streams, queriesFor, document };
+  const deps: RouteDeps = { ...given, streams, servicesFor, document };
   const { clock, log } = deps;
   const metrics = createHttpMetrics(deps.metrics, () => streams.size());
   const checkHost = createHostCheck(deps.allowedHosts);
@@ -87,11 +87,11 @@ export function createApp(given: AppDeps): HttpApp {
     audit(deps.audit, log, clock),
     hostMiddleware(checkHost),
     sameOrigin,
-    authenticate(identify, deps.queries),
+    authenticate(identify, deps.services),
     relayToNode(deps),
     bodyLimit,
   );
-  app.use("/v1/*", preferWait(deps.queries, clock, streams), idempotency(deps.idempotency));
+  app.use("/v1/*", preferWait(deps.services, clock, streams), idempotency(deps.idempotency));
   for (const route of ROUTES) route.register(app, deps);
   app.use(`${E2B_BASE}/*`, idempotency(deps.idempotency));
   registerE2b(app, deps);

@@ -29,7 +29,7 @@ const list = route(
     query: z.strictObject(pageQuery),
     answers: { 200: { description: "the artifacts", schema: pageOf(Artifact) } },
   },
-  ({ queries }, _c, { query }) => json(queries.listArtifacts(query)),
+  ({ services }, _c, { query }) => json(services.artifacts.list(query)),
 );
 
 const info = route(
@@ -50,9 +50,9 @@ const info = route(
       },
     },
   },
-  async ({ queries, commands, auth }, c, { query }) => {
-    const found = queries.artifact(param(c));
-    const provenance_status = await queries.provenanceStatus(found.artifact_id);
+  async ({ services, auth }, c, { query }) => {
+    const found = services.artifacts.get(param(c));
+    const provenance_status = await services.artifacts.provenanceStatus(found.artifact_id);
     const artifact = { ...found, provenance_status };
     if (query.include_token !== true) return json(artifact);
     if (!mayChange({ trusted: c.get("trusted") }, auth)) {
@@ -61,7 +61,7 @@ const info = route(
     if (!reaches(c.get("caller").role, "write")) {
       throw new AppError("forbidden", "the download token is only shown with the role write");
     }
-    const download_token = commands.artifactToken(artifact.artifact_id);
+    const download_token = services.artifacts.downloadToken(artifact.artifact_id);
     return json({ ...artifact, download_token });
   },
 );
@@ -77,9 +77,9 @@ const packages = route(
     tag,
     answers: { 200: { description: "the document", schema: Packages } },
   },
-  async ({ queries }, c) => {
-    const artifact = queries.artifact(param(c));
-    return json(spdxDocument(await queries.packages(artifact.artifact_id), artifact));
+  async ({ services }, c) => {
+    const artifact = services.artifacts.get(param(c));
+    return json(spdxDocument(await services.artifacts.packages(artifact.artifact_id), artifact));
   },
 );
 
@@ -89,7 +89,7 @@ const packages = route(
  * @throws AppError artifact_token_invalid
  */
 function tokenOf(deps: RouteDeps, c: AppContext, id: string, query: string | undefined): string {
-  const expected = deps.commands.artifactToken(id);
+  const expected = deps.services.artifacts.downloadToken(id);
   const given = query ?? c.req.header("x-cube-artifact-token");
   const isAllowed = c.get("trusted") && reaches(c.get("caller").role, "write");
   if (given === undefined && isAllowed) return expected;
@@ -148,7 +148,7 @@ export async function sendArtifact(
   c: AppContext,
   { id: wanted, token }: { readonly id: string; readonly token: string | undefined },
 ): Promise<Response> {
-  const artifact = deps.queries.artifact(wanted);
+  const artifact = deps.services.artifacts.get(wanted);
   const id = artifact.artifact_id;
   const secret = tokenOf(deps, c, id, token);
   if (artifact.status !== "READY" && artifact.status !== "CLEANUP_PENDING") {
@@ -169,7 +169,7 @@ export async function sendArtifact(
   if (range !== undefined) headers["content-range"] = `bytes ${range.start}-${range.end}/${size}`;
   const status = range === undefined ? 200 : 206;
   if (c.req.method === "HEAD") return new Response(null, { status, headers });
-  const { body } = await deps.commands.openArtifact(id, secret, range);
+  const { body } = await deps.services.artifacts.open(id, secret, range);
   const fields: LogFields = { request_id: c.get("requestId"), artifact_id: id };
   const stream = bodyStream(body, length, (error) => {
     deps.log.error("an artifact download was aborted", { ...fields, error: errorText(error) });

@@ -35,14 +35,14 @@ const search = route(
     }),
     answers: { 200: { description: "the rows", schema: AuditTrailPage } },
   },
-  async ({ queries, clock }, _c, { query }) => {
+  async ({ services, clock }, _c, { query }) => {
     const { since, until, ...rest } = query;
     const now = clock.now();
     const times = {
       ...(since === undefined ? {} : { since: auditTime(since, now, "since") }),
       ...(until === undefined ? {} : { until: auditTime(until, now, "until") }),
     };
-    return json(await queries.audit({ ...rest, ...times }));
+    return json(await services.audit.search({ ...rest, ...times }));
   },
 );
 
@@ -58,7 +58,7 @@ const verify = route(
     query: z.strictObject({ node }),
     answers: { 200: { description: "the result for each node", schema: AuditTrailReport } },
   },
-  async ({ queries }, _c, { query }) => json(await queries.verifyAudit(query.node)),
+  async ({ services }, _c, { query }) => json(await services.audit.verify(query.node)),
 );
 
 export const auditRoutes: readonly Route[] = [search, verify];

@@ -17,9 +17,9 @@ async function send(deps: RouteDeps, c: AppContext, kind: string): Promise<Respo
       "a bundle contains the whole template, so it needs a bearer token",
     );
   }
-  const id = kind === "snapshot" ? deps.queries.snapshot(param(c)).snapshot_id : param(c);
+  const id = kind === "snapshot" ? deps.services.snapshots.get(param(c)).snapshot_id : param(c);
   if (c.req.method === "HEAD") {
-    deps.queries.template(id);
+    deps.services.templates.get(id);
     return new Response(null, { headers: { ...API_HEADERS, "content-type": BUNDLE_TYPE } });
   }
   const context = { ...callContext(c), signal: c.req.raw.signal };
@@ -101,7 +101,7 @@ const importBundle = route(
       200: { description: "it existed already", schema: ImportedView },
     },
   },
-  async ({ commands }, c, { query }) => {
+  async ({ services }, c, { query }) => {
     const { template_id, new_id, ...rest } = query;
     const request: ImportRequest = {
       ...(template_id === undefined ? {} : { template_id: parseTemplateId(template_id) }),
@@ -109,7 +109,7 @@ const importBundle = route(
       ...Object.fromEntries(Object.entries(rest).filter(([, value]) => value !== undefined)),
     };
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const done = await commands.importBundle(uploadOf(c), request, context);
+    const done = await services.bundles.import(uploadOf(c), request, context);
     if (done.outcome === "present") return json(done);
     const location =
       done.outcome === "accepted"

@@ -34,9 +34,9 @@ const state = route(
     tag,
     answers: { 200: { description: "the cluster", schema: ClusterState } },
   },
-  async ({ queries }) => {
-    await queries.caughtUp?.();
-    return json(queries.cluster());
+  async ({ services }) => {
+    await services.status.caughtUp?.();
+    return json(services.cluster.view());
   },
 );
 
@@ -51,7 +51,7 @@ const refused = route(
     tag,
     answers: { 200: { description: "the messages", schema: listOf(RefusedMessageView) } },
   },
-  ({ queries }) => json({ items: queries.refusedMessages() }),
+  ({ services }) => json({ items: services.cluster.refusedMessages() }),
 );
 
 const createToken = route(
@@ -67,8 +67,8 @@ const createToken = route(
     body: CreateJoinToken,
     answers: { 201: { description: "the token, shown once", schema: CreatedJoinToken } },
   },
-  async ({ commands }, c, { body }) => {
-    const created = await commands.createJoinToken(body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const created = await services.cluster.createJoinToken(body, callContext(c));
     return json(created, 201, { location: `/v1/cluster/join-tokens/${created.token_id}` });
   },
 );
@@ -84,8 +84,8 @@ const revokeToken = route(
     tag,
     answers: { 204: { description: "the token is revoked" } },
   },
-  async ({ commands }, c) => {
-    await commands.revokeJoinToken(param(c), callContext(c));
+  async ({ services }, c) => {
+    await services.cluster.revokeJoinToken(param(c), callContext(c));
     return gone();
   },
 );
@@ -103,7 +103,7 @@ const join = route(
     body: Join,
     answers: { 202: { description: "admitted; the node restarts", schema: ClusterState } },
   },
-  async ({ commands }, c, { body }) => json(await commands.joinCluster(body, callContext(c)), 202),
+  async ({ services }, c, { body }) => json(await services.cluster.join(body, callContext(c)), 202),
 );
 
 const connect = route(
@@ -120,7 +120,7 @@ const connect = route(
     body: Connect,
     answers: { 200: { description: "the member that responded", schema: ConnectedMember } },
   },
-  async ({ commands }, c, { body }) => json(await commands.connectMember(body, callContext(c))),
+  async ({ services }, c, { body }) => json(await services.cluster.connectMember(body, callContext(c))),
 );
 
 const leave = route(
@@ -138,8 +138,8 @@ const leave = route(
     query: z.strictObject({ force: flag.optional(), accept_data_loss: acceptDataLoss }),
     answers: { 202: { description: "the node has left" } },
   },
-  async ({ commands }, c, { query }) => {
-    await commands.leaveCluster(query, callContext(c));
+  async ({ services }, c, { query }) => {
+    await services.cluster.leave(query, callContext(c));
     return new Response(null, { status: 202 });
   },
 );
@@ -156,8 +156,8 @@ const remove = route(
     query: z.strictObject({ accept_data_loss: acceptDataLoss }),
     answers: { 204: { description: "the node is no longer a member" } },
   },
-  async ({ commands }, c, { query }) => {
-    await commands.removeNode(param(c), query, callContext(c));
+  async ({ services }, c, { query }) => {
+    await services.cluster.removeNode(param(c), query, callContext(c));
     return gone();
   },
 );
@@ -174,8 +174,8 @@ const drain = route(
     body: z.strictObject({ drained: z.boolean().default(true) }),
     answers: { 204: { description: "the node's new state is in effect" } },
   },
-  async ({ commands }, c, { body }) => {
-    await commands.drainNode(param(c), body.drained, callContext(c));
+  async ({ services }, c, { body }) => {
+    await services.cluster.drainNode(param(c), body.drained, callContext(c));
     return gone();
   },
 );
@@ -191,7 +191,7 @@ const swarms = route(
     tag,
     answers: { 200: { description: "the distributions", schema: listOf(Swarm) } },
   },
-  ({ queries }) => json({ items: queries.swarms() }),
+  ({ services }) => json({ items: services.artifacts.swarms() }),
 );
 
 const swarmOf = route(
@@ -205,7 +205,7 @@ const swarmOf = route(
     tag,
     answers: { 200: { description: "its distributions", schema: listOf(Swarm) } },
   },
-  ({ queries }, c) => json({ items: queries.swarms(param(c)) }),
+  ({ services }, c) => json({ items: services.artifacts.swarms(param(c)) }),
 );
 
 export const clusterRoutes: readonly Route[] = [

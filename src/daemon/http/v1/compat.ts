@@ -40,9 +40,9 @@ const matrix = route(
       200: { description: "one page of templates, and totals over all", schema: CompatMatrix },
     },
   },
-  async ({ queries }, _c, { query }) => {
-    await queries.caughtUp?.();
-    return json(queries.compat(query));
+  async ({ services }, _c, { query }) => {
+    await services.status.caughtUp?.();
+    return json(services.compat.matrix(query));
   },
 );
 
@@ -58,7 +58,7 @@ const preview = route(
     query: upgradeQuerySchema,
     answers: { 200: { description: "the changes", schema: CompatPreviewView } },
   },
-  async ({ queries }, _c, { query }) => json(await queries.compatPreview(upgradeOf(query))),
+  async ({ services }, _c, { query }) => json(await services.compat.preview(upgradeOf(query))),
 );
 
 const rescan = route(
@@ -73,7 +73,7 @@ const rescan = route(
     body: RescanCompat,
     answers: { 200: { description: "the result of each scan", schema: CompatScanView } },
   },
-  async ({ commands }, c, { body }) => json(await commands.rescanCompat(body, callContext(c))),
+  async ({ services }, c, { body }) => json(await services.compat.rescan(body, callContext(c))),
 );
 
 const adopt = route(
@@ -90,7 +90,7 @@ const adopt = route(
       200: { description: "the replicas that have adopted them", schema: AdoptedCompatView },
     },
   },
-  async ({ commands }, c) => json(await commands.adoptCompatBaseline(param(c), callContext(c))),
+  async ({ services }, c) => json(await services.compat.adoptBaseline(param(c), callContext(c))),
 );
 
 const resnapshot = route(
@@ -104,9 +104,9 @@ const resnapshot = route(
     tag,
     answers: { 200: { description: "the current progress", schema: ResnapshotState } },
   },
-  async ({ queries }) => {
-    await queries.caughtUp?.();
-    return json(queries.resnapshot());
+  async ({ services }) => {
+    await services.status.caughtUp?.();
+    return json(services.compat.resnapshot());
   },
 );
 
@@ -121,7 +121,7 @@ const resume = route(
     tag,
     answers: { 200: { description: "the current progress", schema: ResnapshotState } },
   },
-  async ({ commands }, c) => json(await commands.resumeResnapshot(callContext(c))),
+  async ({ services }, c) => json(await services.compat.resumeResnapshot(callContext(c))),
 );
 
 export const compatRoutes: readonly Route[] = [matrix, preview, rescan, adopt, resnapshot, resume];

@@ -1,6 +1,6 @@
 /** Route for the stream of all changes, for pages and scripts. */
 import { z } from "@hono/zod-openapi";
-import { eventSchema, type ChangeEvent, type Queries } from "../../../domain/index.ts";
+import { eventSchema, type ChangeEvent, type Services } from "../../../domain/index.ts";
 import { invalidField } from "../kit/response.ts";
 import { route, type Route } from "../kit/route.ts";
 import type { EventSink } from "../kit/ports.ts";
@@ -18,20 +18,20 @@ function typesOf(text: string | undefined): ReadonlySet<string> {
   return new Set(types);
 }
 
-function relay(queries: Queries, types: ReadonlySet<string>, after: string | undefined) {
+function relay(services: Services, types: ReadonlySet<string>, after: string | undefined) {
   return (sink: EventSink): (() => void) => {
     const send = (event: ChangeEvent): void => {
       if (types.has(event.type)) sink.send({ event: event.type, id: event.id, data: event });
     };
-    const missed = after === undefined ? undefined : queries.eventsSince(after);
+    const missed = after === undefined ? undefined : services.events.since(after);
     if (missed === undefined) {
-      const id = queries.lastEventId();
+      const id = services.events.lastId();
       // `resync` tells the caller that its state is too old and must be loaded again.
       sink.send({ event: after === undefined ? "hello" : "resync", id, data: { last_id: id } });
     } else {
       missed.forEach(send);
     }
-    return queries.subscribe(send);
+    return services.events.subscribe(send);
   };
 }
 
@@ -53,7 +53,7 @@ const events = route(
   },
   (deps, c, { query }) => {
     const after = c.req.header("last-event-id") ?? query.since;
-    return deps.streams.open(c, relay(deps.queries, typesOf(query.types), after));
+    return deps.streams.open(c, relay(deps.services, typesOf(query.types), after));
   },
 );
 

@@ -31,10 +31,10 @@ const collect = route(
       200: { description: "the removed files, with reason and node", schema: GcReportView },
     },
   },
-  async ({ commands }, c, { query: { dry_run, remove } }) => {
+  async ({ services }, c, { query: { dry_run, remove } }) => {
     const named = remove === undefined ? {} : { remove };
     const options = { dryRun: dry_run === true, ...named };
-    return json(await commands.collectGarbage(options, callContext(c)));
+    return json(await services.artifacts.collectGarbage(options, callContext(c)));
   },
 );
 
@@ -49,7 +49,7 @@ const whyArtifact = route(
     tag,
     answers: { 200: { description: "its references", schema: ArtifactWhyView } },
   },
-  async ({ queries }, c) => json(await queries.whyArtifact(param(c))),
+  async ({ services }, c) => json(await services.artifacts.explain(param(c))),
 );
 
 const whyTemplate = route(
@@ -63,7 +63,7 @@ const whyTemplate = route(
     tag,
     answers: { 200: { description: "its users and its nodes", schema: TemplateWhyView } },
   },
-  async ({ queries }, c) => json(await queries.whyTemplate(param(c))),
+  async ({ services }, c) => json(await services.templates.explain(param(c))),
 );
 
 const undelete = route(
@@ -77,7 +77,7 @@ const undelete = route(
     tag,
     answers: { 200: { description: "the artifact", schema: Artifact } },
   },
-  async ({ commands }, c) => json(await commands.undeleteArtifact(param(c), callContext(c))),
+  async ({ services }, c) => json(await services.artifacts.undelete(param(c), callContext(c))),
 );
 
 export const gcRoutes: readonly Route[] = [collect, whyArtifact, whyTemplate, undelete];

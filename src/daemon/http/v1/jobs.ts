@@ -31,7 +31,7 @@ const list = route(
     }),
     answers: { 200: { description: "one page of jobs", schema: pageOf(Job) } },
   },
-  ({ queries }, _c, { query }) => json(queries.listJobs(query)),
+  ({ services }, _c, { query }) => json(services.jobs.list(query)),
 );
 
 const info = route(
@@ -45,7 +45,7 @@ const info = route(
     tag,
     answers: { 200: { description: "the job", schema: Job } },
   },
-  ({ queries }, c) => json(queries.job(param(c))),
+  ({ services }, c) => json(services.jobs.get(param(c))),
 );
 
 const FRAME_OF: Partial<Record<ChangeEvent["type"], string>> = {
@@ -60,18 +60,18 @@ const FRAME_OF: Partial<Record<ChangeEvent["type"], string>> = {
  * worked on the job. `end` follows the job's end.
  */
 function follow(deps: RouteDeps, jobId: string, last: string | undefined, sink: EventSink) {
-  const { queries } = deps;
+  const { services } = deps;
   let ended = false;
   const current = (): JobInfo | undefined => {
     try {
-      return queries.job(jobId);
+      return services.jobs.get(jobId);
     } catch {
       return undefined;
     }
   };
   const after = parseEventId(last ?? "");
-  const others = followOthers(queries, jobId, after.readTo, (line) =>
-    send("log", queries.lastEventId(), line),
+  const others = followOthers(services, jobId, after.readTo, (line) =>
+    send("log", services.events.lastId(), line),
   );
   const send = (event: string, id: string, data: unknown): void =>
     sink.send({ event, id: others.idAt(id), data });
@@ -89,19 +89,19 @@ function follow(deps: RouteDeps, jobId: string, last: string | undefined, sink: 
     if (job !== undefined) send(name, event.id, job);
     void (job === undefined || !isActiveJob(job) ? finish(job, event.id) : others.look());
   };
-  const missed = last === undefined ? undefined : queries.eventsSince(after.event);
+  const missed = last === undefined ? undefined : services.events.since(after.event);
   // The ring has the lines since the caller's last event. Everything else is in the current state.
   if (missed === undefined) {
-    send("snapshot", queries.lastEventId(), current());
+    send("snapshot", services.events.lastId(), current());
   } else {
     for (const event of missed) if (event.type === "job-log") relay(event);
-    send("job", queries.lastEventId(), current());
+    send("job", services.events.lastId(), current());
   }
   const now = current();
   void (now === undefined || !isActiveJob(now)
-    ? finish(now, queries.lastEventId())
+    ? finish(now, services.events.lastId())
     : others.look());
-  return queries.subscribe(relay);
+  return services.events.subscribe(relay);
 }
 
 const events = route(
@@ -117,7 +117,7 @@ const events = route(
     answers: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
   },
   (deps, c) => {
-    const job = deps.queries.job(param(c));
+    const job = deps.services.jobs.get(param(c));
     const after = c.req.header("last-event-id");
     return deps.streams.open(c, (sink) => follow(deps, job.job_id, after, sink));
   },
@@ -162,7 +162,7 @@ const log = route(
     }),
     answers: { 200: { description: "the lines", schema: logPage } },
   },
-  async ({ queries }, c, { query }) => json(await queries.jobLog(param(c), query)),
+  async ({ services }, c, { query }) => json(await services.jobs.log(param(c), query)),
 );
 
 const cancel = route(
@@ -176,7 +176,7 @@ const cancel = route(
     tag,
     answers: { 202: { description: "the job, which is being cancelled", schema: Job } },
   },
-  async ({ commands }, c) => json(await commands.cancelJob(param(c), callContext(c)), 202),
+  async ({ services }, c) => json(await services.jobs.cancel(param(c), callContext(c)), 202),
 );
 
 export const jobRoutes: readonly Route[] = [list, info, events, log, cancel];

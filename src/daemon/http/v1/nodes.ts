@@ -18,7 +18,7 @@ const list = route(
     query: z.strictObject(pageQuery),
     answers: { 200: { description: "the nodes", schema: pageOf(Node) } },
   },
-  ({ queries }, _c, { query }) => json(pageOfAll(queries.nodes(), query, ({ node_id }) => node_id)),
+  ({ services }, _c, { query }) => json(pageOfAll(services.nodes.list(), query, ({ node_id }) => node_id)),
 );
 
 const self = route(
@@ -32,7 +32,7 @@ const self = route(
     tag,
     answers: { 200: { description: "this node", schema: Node } },
   },
-  ({ queries }) => json(queries.node("self")),
+  ({ services }) => json(services.nodes.get("self")),
 );
 
 const info = route(
@@ -46,7 +46,7 @@ const info = route(
     tag,
     answers: { 200: { description: "the node", schema: Node } },
   },
-  ({ queries }, c) => json(queries.node(param(c))),
+  ({ services }, c) => json(services.nodes.get(param(c))),
 );
 
 export const nodeRoutes: readonly Route[] = [list, self, info];

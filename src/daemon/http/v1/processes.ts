@@ -372,7 +372,7 @@ const LOOK_MS = 1_000;
 
 /** Ends when the sandbox does, or when the reader disconnects. */
 async function followLog(
-  { clock, queries, streams }: RouteDeps,
+  { clock, services, streams }: RouteDeps,
   guests: NonNullable<RouteDeps["guests"]>,
   sandboxId: string,
 ): Promise<ReadableStream<Uint8Array>> {
@@ -384,7 +384,7 @@ async function followLog(
   const known = first.position + first.bytes.length;
   let isOpen = true;
   const isRunning = () =>
-    queries.sandboxes().some((one) => one.sandbox_id === sandboxId && one.status === "RUNNING");
+    services.sandboxes.listLocal().some((one) => one.sandbox_id === sandboxId && one.status === "RUNNING");
   return new ReadableStream<Uint8Array>({
     start(controller) {
       onPart = ({ position, bytes }) => {

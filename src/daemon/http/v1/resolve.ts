@@ -73,22 +73,22 @@ const KEPT_REQUEST_CHARACTERS = 4_096;
  * request's text and the state, and a fleet sends the same requests over and over.
  */
 function createAnswers(deps: RouteDeps): (text: string, mayKnow: boolean) => string {
-  const { commands, queries } = deps;
+  const { services } = deps;
   const kept = new Map<string, string>();
   const answerTo = (text: string, mayKnow: boolean): string => {
     const request = parseBody(text, SandboxRequestBody);
     try {
-      const answer = commands.resolve(request);
-      return JSON.stringify(mayKnow ? answer : hideResolved(queries, answer, request));
+      const answer = services.templates.resolve(request);
+      return JSON.stringify(mayKnow ? answer : hideResolved(services, answer, request));
     } catch (error) {
-      throw mayKnow ? error : withoutValuesIn(queries, error, request.template_id);
+      throw mayKnow ? error : withoutValuesIn(services, error, request.template_id);
     }
   };
   let revision = -1;
   return (text, mayKnow) => {
-    if (queries.resolveRevision() !== revision) {
+    if (services.templates.resolveRevision() !== revision) {
       kept.clear();
-      revision = queries.resolveRevision();
+      revision = services.templates.resolveRevision();
     }
     const key = mayKnow ? text : `hidden ${text}`;
     const known = kept.get(key);

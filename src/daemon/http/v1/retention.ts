@@ -30,13 +30,13 @@ const apply = route(
       },
     },
   },
-  async ({ commands }, c, { query }) => {
+  async ({ services }, c, { query }) => {
     const { dry_run: dryRun = false, keep_last, unused_ttl: unused_ttl_ms } = query;
     const policy = {
       ...(keep_last === undefined ? {} : { keep_last }),
       ...(unused_ttl_ms === undefined ? {} : { unused_ttl_ms }),
     };
-    return json(await commands.applyRetention({ dryRun, policy }, callContext(c)));
+    return json(await services.retention.apply({ dryRun, policy }, callContext(c)));
   },
 );
 

@@ -31,8 +31,8 @@ const listOfSnapshot = route(
     query: z.strictObject(pageQuery),
     answers: { 200: { description: "the active refs", schema: refList } },
   },
-  async ({ queries }, c, { query }) => {
-    const { items, ...rest } = await queries.runtimeRefs(param(c));
+  async ({ services }, c, { query }) => {
+    const { items, ...rest } = await services.refs.list(param(c));
     const keyOf = ({ node_id, id }: RuntimeRef) => `${node_id}/${String(id).padStart(16, "0")}`;
     return json({ ...pageOfAll(items, query, keyOf), ...rest });
   },
@@ -50,7 +50,7 @@ const ofOne = route(
     query: z.strictObject(ofSandbox),
     answers: { 200: { description: "the ref", schema: RuntimeRefView } },
   },
-  async ({ queries }, _c, { query }) => json(await queries.runtimeRefOf(query.sandbox_id)),
+  async ({ services }, _c, { query }) => json(await services.refs.findBySandbox(query.sandbox_id)),
 );
 
 const acquire = route(
@@ -70,8 +70,8 @@ const acquire = route(
       },
     },
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.acquireRuntimeRef(body, callContext(c)), 201),
+  async ({ services }, c, { body }) =>
+    json(await services.refs.acquire(body, callContext(c)), 201),
 );
 
 const release = route(
@@ -91,9 +91,9 @@ const release = route(
       200: { description: "number of released refs", schema: z.object({ released: z.number() }) },
     },
   },
-  async ({ commands }, c, { query }) => {
+  async ({ services }, c, { query }) => {
     const reason = query.reason ?? "released by request";
-    const released = await commands.releaseRuntimeRefs(query.sandbox_id, reason, callContext(c));
+    const released = await services.refs.release(query.sandbox_id, reason, callContext(c));
     return json({ released });
   },
 );
@@ -113,8 +113,8 @@ const observe = route(
       204: { description: "the refs match the report; after an error they stay unchanged" },
     },
   },
-  async ({ commands }, c, { body }) => {
-    await commands.observeRuntimeRefs(body, callContext(c));
+  async ({ services }, c, { body }) => {
+    await services.refs.observe(body, callContext(c));
     return new Response(null, { status: 204 });
   },
 );

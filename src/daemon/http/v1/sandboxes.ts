@@ -44,9 +44,9 @@ const run = route(
     body: RunSandbox,
     answers: { 201: isRunning("the sandbox is running") },
   },
-  async ({ commands }, c, { body }) => {
+  async ({ services }, c, { body }) => {
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const sandbox = await commands.runSandbox(body, context);
+    const sandbox = await services.sandboxes.run(body, context);
     return json(sandbox, 201, { location: `/v1/sandboxes/${sandbox.sandbox_id}` });
   },
 );
@@ -101,7 +101,7 @@ const list = route(
       200: { description: "the sandboxes", schema: pageOf(Sandbox).extend({ unanswered }) },
     },
   },
-  async ({ queries }, c, { query }) => json(await queries.listSandboxes(filterOf(c, query))),
+  async ({ services }, c, { query }) => json(await services.sandboxes.list(filterOf(c, query))),
 );
 
 /** The sandbox's own tokens, for callers who may work in it. */
@@ -126,7 +126,7 @@ const info = route(
     answers: { 200: { description: "the sandbox", schema: Sandbox } },
   },
   async (deps, c, { query }) => {
-    const sandbox = deps.queries.sandbox(param(c), { all: query.all === true });
+    const sandbox = deps.services.sandboxes.get(param(c), { all: query.all === true });
     return json({ ...sandbox, ...(await tokensFor(deps, c, sandbox)) });
   },
 );
@@ -142,7 +142,7 @@ const stats = route(
     tag,
     answers: { 200: { description: "as of now", schema: Stats } },
   },
-  async ({ queries }, c) => json(await queries.sandboxStats(param(c))),
+  async ({ services }, c) => json(await services.sandboxes.stats(param(c))),
 );
 
 const pause = route(
@@ -156,7 +156,7 @@ const pause = route(
     tag,
     answers: { 200: { description: "the sandbox is PAUSED", schema: Sandbox } },
   },
-  async ({ commands }, c) => json(await commands.pauseSandbox(param(c), callContext(c))),
+  async ({ services }, c) => json(await services.sandboxes.pause(param(c), callContext(c))),
 );
 
 const resume = route(
@@ -175,8 +175,8 @@ const resume = route(
       201: { description: "the sandbox runs again", schema: Sandbox },
     },
   },
-  async ({ commands }, c, { body }) => {
-    const { sandbox, resumed } = await commands.resumeSandbox(param(c), body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const { sandbox, resumed } = await services.sandboxes.resume(param(c), body, callContext(c));
     return json(sandbox, resumed ? 201 : 200);
   },
 );
@@ -196,8 +196,8 @@ const fork = route(
       201: { description: "a sandbox or an error for each copy", schema: listOf(Forked) },
     },
   },
-  async ({ commands }, c, { body }) =>
-    json({ items: await commands.forkSandbox(param(c), body, callContext(c)) }, 201),
+  async ({ services }, c, { body }) =>
+    json({ items: await services.sandboxes.fork(param(c), body, callContext(c)) }, 201),
 );
 
 const setTimeout = route(
@@ -212,7 +212,7 @@ const setTimeout = route(
     body: SandboxTimeout,
     answers: { 200: { description: "the sandbox with its new end", schema: Sandbox } },
   },
-  async ({ commands }, c, { body }) => json(await commands.setSandboxTimeout(param(c), body)),
+  async ({ services }, c, { body }) => json(await services.sandboxes.setTimeout(param(c), body)),
 );
 
 const remove = route(
@@ -226,8 +226,8 @@ const remove = route(
     tag,
     answers: { 204: { description: "the sandbox was deleted" } },
   },
-  async ({ commands }, c) => {
-    await commands.deleteSandbox(param(c), callContext(c));
+  async ({ services }, c) => {
+    await services.sandboxes.delete(param(c), callContext(c));
     return new Response(null, { status: 204 });
   },
 );
@@ -244,8 +244,8 @@ const network = route(
     body: named("NetworkConfig", networkConfigSchema),
     answers: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.setSandboxNetwork(param(c), body, callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.setNetwork(param(c), body, callContext(c))),
 );
 
 export const sandboxRoutes: readonly Route[] = [

@@ -39,8 +39,8 @@ const create = route(
       },
     },
   },
-  async ({ commands }, c, { body }) => {
-    const done = await commands.createSnapshot(param(c), body, waiting(c));
+  async ({ services }, c, { body }) => {
+    const done = await services.snapshots.create(param(c), body, waiting(c));
     return json(done, 201, { location: `/v1/snapshots/${done.snapshot_id}` });
   },
 );
@@ -60,8 +60,8 @@ const rollback = route(
       200: { description: "the sandbox runs on the snapshot", schema: SnapshotOperationView },
     },
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.rollbackSandbox(param(c), body, waiting(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.snapshots.rollback(param(c), body, waiting(c))),
 );
 
 const list = route(
@@ -89,7 +89,7 @@ const list = route(
     }),
     answers: { 200: { description: "one page of snapshots", schema: pageOf(SnapshotView) } },
   },
-  ({ queries }, _c, { query }) => json(queries.listSnapshots(query)),
+  ({ services }, _c, { query }) => json(services.snapshots.list(query)),
 );
 
 const info = route(
@@ -104,8 +104,8 @@ const info = route(
     query: z.strictObject({ include_request: flag.optional() }),
     answers: { 200: { description: "the snapshot", schema: SnapshotView } },
   },
-  ({ queries }, c, { query }) =>
-    json(queries.snapshot(param(c), { includeRequest: query.include_request === true })),
+  ({ services }, c, { query }) =>
+    json(services.snapshots.get(param(c), { includeRequest: query.include_request === true })),
 );
 
 const nodes = route(
@@ -119,7 +119,7 @@ const nodes = route(
     tag,
     answers: { 200: { description: "ids of the nodes", schema: listOf(z.string()) } },
   },
-  ({ queries }, c) => json({ items: queries.snapshotNodes(param(c)) }),
+  ({ services }, c) => json({ items: services.snapshots.readyNodes(param(c)) }),
 );
 
 const deliver = route(
@@ -134,8 +134,8 @@ const deliver = route(
     body: DeliverSnapshot,
     answers: { 200: { description: "the nodes have the snapshot", schema: SnapshotOperationView } },
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.deliverSnapshot(param(c), body, waiting(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.snapshots.deliver(param(c), body, waiting(c))),
 );
 
 const remove = route(
@@ -150,8 +150,8 @@ const remove = route(
     query: z.strictObject({ request_id: z.string().trim().min(1).max(256).optional() }),
     answers: { 200: { description: "the snapshot was deleted", schema: SnapshotOperationView } },
   },
-  async ({ commands }, c, { query }) =>
-    json(await commands.deleteSnapshot(param(c), query, callContext(c))),
+  async ({ services }, c, { query }) =>
+    json(await services.snapshots.delete(param(c), query, callContext(c))),
 );
 
 const operation = route(
@@ -165,7 +165,7 @@ const operation = route(
     tag,
     answers: { 200: { description: "the operation", schema: SnapshotOperationView } },
   },
-  ({ queries }, c) => json(queries.snapshotOperation(param(c))),
+  ({ services }, c) => json(services.snapshots.operation(param(c))),
 );
 
 const tree = route(
@@ -188,7 +188,7 @@ const tree = route(
       200: { description: "parents before their children", schema: listOf(Lineage) },
     },
   },
-  ({ queries }, _c, { query }) => json({ items: queries.lineage(query.id) }),
+  ({ services }, _c, { query }) => json({ items: services.snapshots.lineage(query.id) }),
 );
 
 export const snapshotRoutes: readonly Route[] = [

@@ -21,8 +21,8 @@ const list = route(
       },
     },
   },
-  async ({ queries }, _c, { query }) =>
-    json(await queries.refreshStorage({ force: query.refresh === true })),
+  async ({ services }, _c, { query }) =>
+    json(await services.storage.refresh({ force: query.refresh === true })),
 );
 
 export const storageRoutes: readonly Route[] = [list];

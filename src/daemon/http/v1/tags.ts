@@ -28,7 +28,7 @@ const list = route(
     query: z.strictObject(pageQuery),
     answers: { 200: { description: "one page of tags", schema: pageOf(Tag) } },
   },
-  ({ queries }, _c, { query }) => json(queries.listTags(query)),
+  ({ services }, _c, { query }) => json(services.tags.list(query)),
 );
 
 const info = route(
@@ -42,7 +42,7 @@ const info = route(
     tag,
     answers: one("the tag"),
   },
-  ({ queries }, c) => json(queries.tag(param(c, "name"))),
+  ({ services }, c) => json(services.tags.get(param(c, "name"))),
 );
 
 const promote = route(
@@ -58,8 +58,8 @@ const promote = route(
     body: PromoteTag,
     answers: one("the tag's new state"),
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.promoteTag(param(c, "name"), body, callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.tags.promote(param(c, "name"), body, callContext(c))),
 );
 
 const rollback = route(
@@ -74,8 +74,8 @@ const rollback = route(
     body: RollbackTag,
     answers: one("the tag's new state"),
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.rollbackTag(param(c, "name"), body, callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.tags.rollback(param(c, "name"), body, callContext(c))),
 );
 
 const remove = route(
@@ -89,8 +89,8 @@ const remove = route(
     tag,
     answers: { 204: { description: "the tag was deleted" } },
   },
-  async ({ commands }, c) => {
-    await commands.deleteTag(param(c, "name"), callContext(c));
+  async ({ services }, c) => {
+    await services.tags.delete(param(c, "name"), callContext(c));
     return c.body(null, 204);
   },
 );
@@ -109,8 +109,8 @@ const rename = route(
     body: z.strictObject({ alias: z.string().max(64).nullable().optional() }),
     answers: template,
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.renameTemplate(param(c), body.alias ?? "", callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.templates.rename(param(c), body.alias ?? "", callContext(c))),
 );
 
 const label = route(
@@ -125,8 +125,8 @@ const label = route(
     body: LabelTemplate,
     answers: template,
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.labelTemplate(param(c), body, callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.templates.label(param(c), body, callContext(c))),
 );
 
 const protection = z.strictObject({ protected: z.boolean() });
@@ -143,8 +143,8 @@ const protect = route(
     body: protection,
     answers: template,
   },
-  async ({ commands }, c, { body }) =>
-    json(await commands.protectTemplate(param(c), body.protected, callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.templates.protect(param(c), body.protected, callContext(c))),
 );
 
 const protectSnapshot = route(
@@ -159,10 +159,10 @@ const protectSnapshot = route(
     body: protection,
     answers: { 200: { description: "the snapshot", schema: SnapshotView } },
   },
-  async ({ commands, queries }, c, { body }) => {
-    const { snapshot_id: id } = queries.snapshot(param(c));
-    await commands.protectTemplate(id, body.protected, callContext(c));
-    return json(queries.snapshot(id));
+  async ({ services }, c, { body }) => {
+    const { snapshot_id: id } = services.snapshots.get(param(c));
+    await services.templates.protect(id, body.protected, callContext(c));
+    return json(services.snapshots.get(id));
   },
 );
 

@@ -55,8 +55,8 @@ const fromImage = route(
       200: { description: "with Prefer: wait, the job has ended", schema: Job },
     },
   },
-  async ({ commands }, c, { body }) => {
-    const job = await commands.createFromImage(body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const job = await services.templates.createFromImage(body, callContext(c));
     return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
   },
 );
@@ -83,8 +83,8 @@ const build = route(
       200: { description: "with Prefer: wait, the job has ended", schema: Job },
     },
   },
-  async ({ commands }, c, { body }) => {
-    const job = await commands.buildTemplate(body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const job = await services.templates.build(body, callContext(c));
     return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
   },
 );
@@ -107,10 +107,10 @@ const create = route(
       },
     },
   },
-  async ({ commands }, c, { body }) => {
+  async ({ services }, c, { body }) => {
     // The request stops waiting when its caller disconnects. The job continues.
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const one = await commands.createTemplate(body, context);
+    const one = await services.templates.create(body, context);
     return json(one, 201, { location: `/v1/templates/${one.template_id}` });
   },
 );
@@ -137,8 +137,8 @@ const commit = route(
       200: { description: "with Prefer: wait, the job has ended", schema: Job },
     },
   },
-  async ({ commands }, c, { body }) => {
-    const job = await commands.commitSandbox(body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const job = await services.snapshots.commit(body, callContext(c));
     return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
   },
 );
@@ -165,8 +165,8 @@ const redo = route(
       200: { description: "with Prefer: wait, the job has ended", schema: Job },
     },
   },
-  async ({ commands }, c, { body }) => {
-    const job = await commands.redoTemplate(param(c), body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const job = await services.templates.redo(param(c), body, callContext(c));
     return json(job, 202, { location: `/v1/jobs/${job.job_id}` });
   },
 );
@@ -189,8 +189,8 @@ const list = route(
     }),
     answers: { 200: { description: "one page of templates", schema: pageOf(Template) } },
   },
-  async ({ queries }, _c, { query }) => {
-    const read = (page: PageRequest) => queries.listTemplates({ ...query, ...page });
+  async ({ services }, _c, { query }) => {
+    const read = (page: PageRequest) => services.templates.list({ ...query, ...page });
     return json(await pageInTurns(read, query));
   },
 );
@@ -212,10 +212,10 @@ const info = route(
       },
     },
   },
-  ({ queries }, c, { query }) => {
-    const template = queries.template(param(c));
+  ({ services }, c, { query }) => {
+    const template = services.templates.get(param(c));
     if (query.include_request !== true) return json(template);
-    const create_request = queries.templateRequest(template.template_id);
+    const create_request = services.templates.storedRequest(template.template_id);
     return json({ ...template, create_request });
   },
 );
@@ -231,7 +231,7 @@ const request = route(
     tag,
     answers: { 200: { description: "the request", schema: SandboxRequestBody } },
   },
-  ({ queries }, c) => json(queries.templateRequest(queries.template(param(c)).template_id)),
+  ({ services }, c) => json(services.templates.storedRequest(services.templates.get(param(c)).template_id)),
 );
 
 const render = route(
@@ -248,7 +248,7 @@ const render = route(
       200: { description: "the merged request, and the resulting guest", schema: Rendered },
     },
   },
-  ({ queries }, c, { body }) => json(queries.renderRequest(param(c), body)),
+  ({ services }, c, { body }) => json(services.templates.renderRequest(param(c), body)),
 );
 
 const replicas = route(
@@ -262,7 +262,7 @@ const replicas = route(
     tag,
     answers: { 200: { description: "the replicas", schema: listOf(Replica) } },
   },
-  ({ queries }, c) => json({ items: queries.replicas(queries.template(param(c)).template_id) }),
+  ({ services }, c) => json({ items: services.templates.replicas(services.templates.get(param(c)).template_id) }),
 );
 
 const kind = route(
@@ -281,8 +281,8 @@ const kind = route(
       },
     },
   },
-  ({ queries }, c) => {
-    const template = queries.template(param(c));
+  ({ services }, c) => {
+    const template = services.templates.get(param(c));
     return json({ template_id: template.template_id, kind: template.kind });
   },
 );
@@ -304,8 +304,8 @@ const remove = route(
       },
     },
   },
-  async ({ commands }, c, { query }) =>
-    json(await commands.deleteTemplate(param(c), { force: query.force }, callContext(c))),
+  async ({ services }, c, { query }) =>
+    json(await services.templates.delete(param(c), { force: query.force }, callContext(c))),
 );
 
 export const templateRoutes: readonly Route[] = [

@@ -18,7 +18,7 @@ const list = route(
     tag,
     answers: { 200: { description: "the tokens", schema: AccessTokens } },
   },
-  ({ queries }) => json(queries.accessTokens()),
+  ({ services }) => json(services.accessTokens.list()),
 );
 
 const create = route(
@@ -35,8 +35,8 @@ const create = route(
     body: CreateAccessToken,
     answers: { 201: { description: "the token, shown once", schema: CreatedAccessToken } },
   },
-  async ({ commands }, c, { body }) => {
-    const made = await commands.createAccessToken(body, callContext(c));
+  async ({ services }, c, { body }) => {
+    const made = await services.accessTokens.create(body, callContext(c));
     return json(made, 201, { location: `/v1/tokens/${made.token_id}` });
   },
 );
@@ -52,8 +52,8 @@ const revoke = route(
     tag,
     answers: { 204: { description: "the token is revoked" } },
   },
-  async ({ commands }, c) => {
-    await commands.revokeAccessToken(param(c), callContext(c));
+  async ({ services }, c) => {
+    await services.accessTokens.revoke(param(c), callContext(c));
     return gone();
   },
 );
@@ -70,8 +70,8 @@ const reset = route(
     tag,
     answers: { 204: { description: "there are no access tokens" } },
   },
-  async ({ commands }, c) => {
-    await commands.resetAccessTokens(callContext(c));
+  async ({ services }, c) => {
+    await services.accessTokens.reset(callContext(c));
     return gone();
   },
 );

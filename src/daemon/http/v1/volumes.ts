@@ -19,7 +19,7 @@ const create = route(
     body: CreateVolume,
     answers: { 201: { description: "the volume", schema: Volume } },
   },
-  async ({ commands }, c, { body }) => json(await commands.createVolume(body, callContext(c)), 201),
+  async ({ services }, c, { body }) => json(await services.volumes.create(body, callContext(c)), 201),
 );
 
 const list = route(
@@ -33,7 +33,7 @@ const list = route(
     tag,
     answers: { 200: { description: "the volumes", schema: VolumeListed } },
   },
-  async ({ queries }) => json(await queries.listVolumes()),
+  async ({ services }) => json(await services.volumes.list()),
 );
 
 const info = route(
@@ -47,7 +47,7 @@ const info = route(
     tag,
     answers: { 200: { description: "the volume", schema: Volume } },
   },
-  async ({ queries }, c) => json(await queries.volume(param(c, "name"))),
+  async ({ services }, c) => json(await services.volumes.get(param(c, "name"))),
 );
 
 const remove = route(
@@ -62,8 +62,8 @@ const remove = route(
     tag,
     answers: { 204: { description: "the volume was deleted" } },
   },
-  async ({ commands }, c) => {
-    await commands.deleteVolume(param(c, "name"), callContext(c));
+  async ({ services }, c) => {
+    await services.volumes.delete(param(c, "name"), callContext(c));
     return new Response(null, { status: 204 });
   },
 );

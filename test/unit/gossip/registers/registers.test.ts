@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { createRecords } from "../../../../src/daemon/control/records/records.ts";
-import { createTags } from "../../../../src/daemon/control/templates/tags.ts";
+import { createTagService } from "../../../../src/daemon/control/templates/tags.ts";
 import { CONFIG_ID, type ClusterConfig } from "../../../../src/domain/index.ts";
 import { MemberNet, type Member } from "../../../support/members.ts";
 import { realRandom } from "../../../support/http-app.ts";
@@ -34,14 +34,15 @@ test("a tag that is put back stays, although one voter had accepted a failed mov
   await net.until("three voters", () => net.members.every(isVoting));
   const promote = ({ catalog, cluster, clock }: Member, template_id: string) => {
     const records = createRecords(catalog, cluster.registers);
-    const tags = createTags({
+    const tags = createTagService({
+ catalog,
       // Lets a node that is cut off get as far as the tag.
       records: { ...records, read: async () => undefined },
-      queries: { template: () => ({ template_id, status: "READY" }) } as never,
+      templates: { get: () => ({ template_id, status: "READY" }) } as never,
       clock,
       random: realRandom,
     });
-    return net.run(tags.promoteTag("prod", { template_id }, { actor: "me", requestId: "r" }));
+    return net.run(tags.promote("prod", { template_id }, { actor: "me", requestId: "r" }));
   };
   await promote(a, "tpl-old");
   net.down.add("pa");

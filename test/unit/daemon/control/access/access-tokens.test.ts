@@ -35,7 +35,7 @@ beforeEach(async () => {
 
 describe("an access token", () => {
   it("is found by its hash, and stored without its secret", async () => {
-    const made = await tokens.createAccessToken({ role: "write", name: "ci" }, me);
+    const made = await tokens.create({ role: "write", name: "ci" }, me);
     expect(made.token).toMatch(/^tct_[0-9a-f]{40}$/);
     expect(tokens.find(sha256(made.token))).toMatchObject({ name: "ci", role: "write" });
     expect(JSON.stringify([...catalog.list("cluster")])).not.toContain(made.token);
@@ -43,30 +43,30 @@ describe("an access token", () => {
   });
 
   it("has E2B's form on request", async () => {
-    const made = await tokens.createAccessToken({ role: "use", e2b: true }, me);
+    const made = await tokens.create({ role: "use", e2b: true }, me);
     expect(made.token).toMatch(/^e2b_[0-9a-f]+$/);
     expect(made.templates).toEqual(["*"]);
   });
 
   it("is listed as expired or revoked, and its name is free then", async () => {
-    await tokens.createAccessToken({ role: "read", name: "a", ttl_seconds: 60 }, me);
+    await tokens.create({ role: "read", name: "a", ttl_seconds: 60 }, me);
     const again = { role: "read", name: "a" } as const;
-    await expect(tokens.createAccessToken(again, me)).rejects.toMatchObject({
+    await expect(tokens.create(again, me)).rejects.toMatchObject({
       code: "access_token_name_taken",
     });
-    await expect(tokens.createAccessToken({ ...again, name: "api" }, me)).rejects.toThrow(
+    await expect(tokens.create({ ...again, name: "api" }, me)).rejects.toThrow(
       "api is the name of the token of api_token_file",
     );
     clock.time += 60_000;
     expect(tokens.list().items[0]?.state).toBe("expired");
-    await tokens.createAccessToken(again, me);
-    await tokens.revokeAccessToken("a", me);
+    await tokens.create(again, me);
+    await tokens.revoke("a", me);
     expect(tokens.list().items.map(({ state }) => state)).toEqual(["revoked", "expired"]);
-    await expect(tokens.revokeAccessToken("b", me)).rejects.toThrow('"b" not found');
+    await expect(tokens.revoke("b", me)).rejects.toThrow('"b" not found');
   });
 
   it("has the time of its last use, which is written once an hour", async () => {
-    const { token } = await tokens.createAccessToken({ role: "read" }, me);
+    const { token } = await tokens.create({ role: "read" }, me);
     const use = async () => {
       tokens.used(tokens.find(sha256(token))!);
       await new Promise((resolve) => setImmediate(resolve));
@@ -87,26 +87,26 @@ describe("an access token", () => {
 describe("tokens are required", () => {
   it("from the first one until a reset, also when all have ended or are forgotten", async () => {
     expect(tokens.isRequired()).toBe(false);
-    const first = await tokens.createAccessToken({ role: "read", name: "a" }, me);
+    const first = await tokens.create({ role: "read", name: "a" }, me);
     expect(first.note).toContain("this is the first token");
-    expect((await tokens.createAccessToken({ role: "read" }, me)).note).toBeUndefined();
-    await tokens.revokeAccessToken("a", me);
+    expect((await tokens.create({ role: "read" }, me)).note).toBeUndefined();
+    await tokens.revoke("a", me);
     expect(tokens.isRequired()).toBe(true);
     // A node that leaves its cluster loses the records.
     const ids = [...catalog.list("cluster")].map(({ id }) => id);
     await catalog.purge(ids.map((id) => ({ owner: CLUSTER, kind: "cluster" as const, id })));
     const after = await open();
     expect([after.isRequired(), after.list().items]).toEqual([true, []]);
-    await after.resetAccessTokens(me);
+    await after.reset(me);
     expect([after.isRequired(), (await open()).isRequired()]).toEqual([false, false]);
   });
 
   it("and long ended ones are dropped only after another was made", async () => {
-    await tokens.createAccessToken({ role: "read", name: "old", ttl_seconds: 1 }, me);
+    await tokens.create({ role: "read", name: "old", ttl_seconds: 1 }, me);
     clock.time += LIMITS.deadAccessTokenKeptMs + 2_000;
     const seen: boolean[] = [];
     catalog.subscribe(() => seen.push(tokens.isRequired()));
-    await tokens.createAccessToken({ role: "read", name: "new" }, me);
+    await tokens.create({ role: "read", name: "new" }, me);
     expect(tokens.list().items.map(({ name }) => name)).toEqual(["new"]);
     expect(seen).not.toContain(false);
   });

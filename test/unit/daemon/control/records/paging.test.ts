@@ -2,16 +2,16 @@
 import { beforeEach, describe, expect, it } from "vitest";
 import { selectSandboxes, type Page, type RecordKind } from "../../../../../src/domain/index.ts";
 import { aNode, aRef, aSandbox } from "../../../../support/fake-http-service.ts";
-import { artifactRecord, catalogQueries, jobRecord } from "../../../../support/catalog-queries.ts";
+import { artifactRecord, catalogServices, jobRecord } from "../../../../support/catalog-services.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
 const IDS = ["a", "b", "c", "d", "e", "f", "g"];
 const at = (index: number): string => `2026-01-02T00:00:0${index}.000Z`;
 const TOUCHED = "2027-01-01T00:00:00.000Z";
 
-let node: Awaited<ReturnType<typeof catalogQueries>>;
+let node: Awaited<ReturnType<typeof catalogServices>>;
 beforeEach(async () => {
-  node = await catalogQueries(IDS.map((id) => aNode({ node_id: id, node_ip: `10.0.0.${id}` })));
+  node = await catalogServices(IDS.map((id) => aNode({ node_id: id, node_ip: `10.0.0.${id}` })));
   api = node.api().app;
 });
 
@@ -130,7 +130,7 @@ const small: [string, string, object][] = [
 ];
 
 it.each(small)("%s has pages for those who ask, and is whole otherwise", async (path, id, over) => {
-  api = node.api({ queries: { ...node.queries, ...over } }).app;
+  api = node.api({ services: { ...node.services, ...over } }).app;
   const answer = await get(path);
   const whole = (await answer.json()) as Page<Record<string, unknown>>;
   expect(whole.items).toHaveLength(IDS.length);

@@ -5,7 +5,7 @@ import { createLeases } from "../../../../../src/daemon/control/records/leases.t
 import { createNodes } from "../../../../../src/daemon/control/records/nodes.ts";
 import { createRecords, type Records } from "../../../../../src/daemon/control/records/records.ts";
 import type { TemplateRecord } from "../../../../../src/domain/index.ts";
-import { artifactRecord } from "../../../../support/catalog-queries.ts";
+import { artifactRecord } from "../../../../support/catalog-services.ts";
 import { MemberNet, type Member } from "../../../../support/members.ts";
 import { replicaEntry, templateValue } from "../../../../support/storage.ts";
 

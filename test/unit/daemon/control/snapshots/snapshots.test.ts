@@ -44,7 +44,7 @@ describe("a snapshot of a running sandbox", () => {
   it("is READY with everything that a new sandbox needs, and the sandbox continues", async () => {
     const done = await create("r1", { display_name: "first" });
     expect(done).toMatchObject({ operation: "CREATE", status: "READY", progress: 100 });
-    expect(node.queries.snapshot(done.snapshot_id, { includeRequest: true })).toMatchObject({
+    expect(node.reads.get(done.snapshot_id, { includeRequest: true })).toMatchObject({
       status: "READY",
       display_name: "first",
       origin_sandbox_id: "sb-1",
@@ -55,7 +55,7 @@ describe("a snapshot of a running sandbox", () => {
       create_request: { template_id: done.snapshot_id, labels: { is: "spec" } },
     });
     expect(record(done.snapshot_id)?.artifact_id).toBe("rfs-1");
-    expect(node.queries.snapshotNodes(done.snapshot_id)).toEqual([NODE]);
+    expect(node.reads.readyNodes(done.snapshot_id)).toEqual([NODE]);
     expect(node.sandboxes.running("sb-1").info.snapshot_id).toBeUndefined();
   });
 
@@ -141,7 +141,7 @@ describe("a snapshot of a running sandbox", () => {
 
   it("is shown as a snapshot operation, while a template's job is not", async () => {
     const { operation_id: id } = await create();
-    expect(node.queries.snapshotOperation(id)).toMatchObject({ operation: "CREATE" });
+    expect(node.reads.operation(id)).toMatchObject({ operation: "CREATE" });
     const job = setup.catalog.get(CLUSTER, "job", id)!.value!;
     const other = {
       ...job,
@@ -151,7 +151,7 @@ describe("a snapshot of a running sandbox", () => {
     } as const;
     await node.records.update("job", "j-1", () => other);
     for (const none of ["j-1", "j-none"]) {
-      expect(() => node.queries.snapshotOperation(none)).toThrow(
+      expect(() => node.reads.operation(none)).toThrow(
         expect.objectContaining({ code: "snapshot_operation_not_found" }) as Error,
       );
     }
@@ -410,7 +410,7 @@ describe("after a crash", () => {
     setup.fake.name = "rootfs";
     await crash();
     await waitFor(() => record(id)?.status === "READY");
-    expect(node.queries.snapshotNodes(id)).toEqual([NODE]);
+    expect(node.reads.readyNodes(id)).toEqual([NODE]);
     expect(setup.fake.files.has(dir)).toBe(true);
     expect((await rollback(id)).status).toBe("READY");
   });
@@ -422,7 +422,7 @@ describe("after a crash", () => {
     await crash();
     await waitFor(() => node.facts.get("replica", id)?.status === "FAILED");
     expect(node.facts.get("replica", id)).toMatchObject({ cleanup_required: true });
-    expect(() => node.queries.snapshotNodes(id)).toThrow("no ready replica");
+    expect(() => node.reads.readyNodes(id)).toThrow("no ready replica");
   });
 });
 

@@ -97,8 +97,8 @@ const deps = (change: Partial<DeletionDeps> = {}): DeletionDeps => ({
   records,
   nodes: { self: "a", isMember: () => true },
   isUp: (node) => up.has(node),
-  queries: {
-    template(id) {
+  templates: {
+    get(id) {
       const found = records.get("template", id);
       const [made] = [...records.list("job")].filter((one) => one.template_id === id);
       if (found === undefined && made === undefined) throw new AppError("template_not_found");

@@ -12,7 +12,7 @@ import {
   type JobRecord,
   type TemplateRecord,
 } from "../../../../../src/domain/index.ts";
-import { artifactRecord } from "../../../../support/catalog-queries.ts";
+import { artifactRecord } from "../../../../support/catalog-services.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
 it("stops waiting when the job's record is gone but the template is still there", async () => {

@@ -40,7 +40,7 @@ async function redo(before: Before, hasRecord = true) {
     jobDeadlineMs: 1_000,
     onJob: () => undefined,
     nodes: { self: "a", all: () => [node] },
-    queries: { template: () => ({ template_id: "tpl-1" }) },
+    templates: { get: () => ({ template_id: "tpl-1" }) },
     random: { uuid: randomUUID, bytes: (length: number) => new Uint8Array(length) },
   } as unknown as RedoDeps;
   return { records, submitted: submitRedo(deps, "tpl-1", {}, { requestId: "r1" }) };

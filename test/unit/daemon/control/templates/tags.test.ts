@@ -1,18 +1,18 @@
-/** Tests tags, names and labels over a catalog in memory, through the commands and queries. */
+/** Tests tags, names and labels over a catalog in memory, through their services. */
 import { randomUUID } from "node:crypto";
 import { beforeEach, describe, expect, it } from "vitest";
-import { createQueries, type QueryDeps } from "../../../../../src/daemon/control/queries.ts";
+import { createTemplateReads, type TemplateReadDeps, type TemplateReads } from "../../../../../src/daemon/control/templates/template-reads.ts";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
 import {
   claimTemplateName,
-  createTags,
+  createTagService,
+  createTemplateEdits,
   dropForgottenTags,
-  type TagCommands,
 } from "../../../../../src/daemon/control/templates/tags.ts";
 import {
   toCapabilities,
   type JobRecord,
-  type Queries,
+  type TagService,
   type TagRecord,
   type TemplateRecord,
 } from "../../../../../src/domain/index.ts";
@@ -28,8 +28,9 @@ import {
 
 const me = { requestId: "r1", actor: "me" };
 let records: Records;
-let queries: Queries;
-let tags: TagCommands;
+let templates: TemplateReads;
+let tags: TagService;
+let edits: ReturnType<typeof createTemplateEdits>;
 /** Called before each change of a record, so that a test can do something in between. */
 let between: (kind: string) => Promise<void> | void;
 
@@ -43,15 +44,17 @@ beforeEach(async () => {
   });
   records = memoryRecords(catalog, (kind) => between(kind));
   const random = { uuid: randomUUID, bytes: (length: number) => new Uint8Array(length) };
-  queries = createQueries({
+  templates = createTemplateReads({
     catalog,
     records,
     random,
     isolateGuests: true,
     driver: { name: "qemu", capabilities: toCapabilities(["isolation"]) },
     nodes: { self: "a", onChange: () => () => undefined },
-  } as unknown as QueryDeps);
-  tags = createTags({ records, queries, random, clock: manualClock() });
+  } as unknown as TemplateReadDeps);
+  const deps = { catalog, records, templates, random, clock: manualClock() };
+ tags = createTagService(deps);
+ edits = createTemplateEdits(deps);
   for (const id of ["tpl-1", "tpl-2", "tpl-3"]) await put(id);
 });
 
@@ -62,23 +65,23 @@ const remove = async (id: string) => {
   await dropForgottenTags(records);
 };
 const promote = (template_id: string, expected?: string | null) =>
-  tags.promoteTag(
+  tags.promote(
     "web",
     { template_id, ...(expected === undefined ? {} : { expected_template_id: expected }) },
     me,
   );
-const named = (id: string) => queries.template(id).display_name;
+const named = (id: string) => templates.get(id).display_name;
 
 describe("a tag", () => {
   it("can be used wherever a template id can", async () => {
     await promote("tpl-1");
-    expect(queries.template("web").template_id).toBe("tpl-1");
-    expect(queries.templateRequest("web")).toMatchObject({ template_id: "tpl-1" });
-    const before = queries.resolveRevision();
+    expect(templates.get("web").template_id).toBe("tpl-1");
+    expect(templates.storedRequest("web")).toMatchObject({ template_id: "tpl-1" });
+    const before = templates.resolveRevision();
     await promote("tpl-2");
-    expect(queries.template("web").template_id).toBe("tpl-2");
+    expect(templates.get("web").template_id).toBe("tpl-2");
     // Cached results of an earlier lookup are outdated now.
-    expect(queries.resolveRevision()).toBeGreaterThan(before);
+    expect(templates.resolveRevision()).toBeGreaterThan(before);
   });
 
   it("accepts only one of two concurrent promotes that expect the same template", async () => {
@@ -89,15 +92,15 @@ describe("a tag", () => {
     expect(both.find((one) => one.status === "rejected")).toMatchObject({
       reason: { code: "tag_moved" },
     });
-    expect(queries.tag("web").template_id).toBe(won[0]?.template_id);
+    expect(tags.get("web").template_id).toBe(won[0]?.template_id);
   });
 
   it("can be given in place of a template id, also as the expected one", async () => {
     await promote("tpl-1");
-    await tags.promoteTag("prod", { template_id: "web" }, me);
-    expect(queries.tag("prod").template_id).toBe("tpl-1");
+    await tags.promote("prod", { template_id: "web" }, me);
+    expect(tags.get("prod").template_id).toBe("tpl-1");
     await promote("tpl-2", "prod");
-    expect(queries.tag("web").template_id).toBe("tpl-2");
+    expect(tags.get("web").template_id).toBe("tpl-2");
   });
 
   it("cannot be moved to a template that is not ready", async () => {
@@ -110,33 +113,33 @@ describe("a tag", () => {
       await put("tpl-3", { status: "DELETING" });
     };
     await expect(promote("tpl-3")).rejects.toMatchObject({ code: "template_has_no_ready_replica" });
-    await expect(tags.promoteTag("Not Good", { template_id: "tpl-1" }, me)).rejects.toMatchObject({
+    await expect(tags.promote("Not Good", { template_id: "tpl-1" }, me)).rejects.toMatchObject({
       code: "invalid_request",
     });
-    expect(queries.listTags().items).toEqual([]);
+    expect(tags.list().items).toEqual([]);
   });
 
   it("rolls back by one step, but not to a deleted template", async () => {
     await promote("tpl-1");
     await promote("tpl-2");
-    expect((await tags.rollbackTag("web", {}, me)).template_id).toBe("tpl-1");
+    expect((await tags.rollback("web", {}, me)).template_id).toBe("tpl-1");
     await promote("tpl-3");
     await remove("tpl-1");
-    await expect(tags.rollbackTag("web", {}, me)).rejects.toMatchObject({
+    await expect(tags.rollback("web", {}, me)).rejects.toMatchObject({
       code: "template_not_found",
     });
-    expect(queries.tag("web").template_id).toBe("tpl-3");
+    expect(tags.get("web").template_id).toBe("tpl-3");
   });
 
   it("reports a deleted template, can be rolled back, and goes with its last one", async () => {
     await promote("tpl-1");
     await promote("tpl-2");
     await remove("tpl-2");
-    expect(() => queries.template("web")).toThrow("tag web points to tpl-2, which is gone");
-    await tags.rollbackTag("web", {}, me);
-    expect(queries.template("web").template_id).toBe("tpl-1");
+    expect(() => templates.get("web")).toThrow("tag web points to tpl-2, which is gone");
+    await tags.rollback("web", {}, me);
+    expect(templates.get("web").template_id).toBe("tpl-1");
     await remove("tpl-1");
-    expect(() => queries.tag("web")).toThrow(expect.objectContaining({ code: "tag_not_found" }));
+    expect(() => tags.get("web")).toThrow(expect.objectContaining({ code: "tag_not_found" }));
   });
 
   it("is removed with the last template of its history, wherever it points", async () => {
@@ -144,7 +147,7 @@ describe("a tag", () => {
     await promote("tpl-2");
     await remove("tpl-2");
     await remove("tpl-1");
-    expect(() => queries.tag("web")).toThrow(expect.objectContaining({ code: "tag_not_found" }));
+    expect(() => tags.get("web")).toThrow(expect.objectContaining({ code: "tag_not_found" }));
   });
 
   it("is kept while a quorum has one of its templates that is not known here yet", async () => {
@@ -158,24 +161,24 @@ describe("a tag", () => {
       get: (kind, id) => (id === "tpl-2" ? undefined : records.get(kind, id)),
     };
     await dropForgottenTags(behind);
-    expect(queries.tag("web").template_id).toBe("tpl-2");
+    expect(tags.get("web").template_id).toBe("tpl-2");
   });
 
   it("can be deleted without its template", async () => {
     await promote("tpl-1");
-    await tags.deleteTag("web", me);
-    expect(queries.template("tpl-1").status).toBe("READY");
-    expect(() => queries.template("web")).toThrow(
+    await tags.delete("web", me);
+    expect(templates.get("tpl-1").status).toBe("READY");
+    expect(() => templates.get("web")).toThrow(
       expect.objectContaining({ code: "template_not_found" }),
     );
-    await expect(tags.deleteTag("web", me)).rejects.toMatchObject({ code: "tag_not_found" });
+    await expect(tags.delete("web", me)).rejects.toMatchObject({ code: "tag_not_found" });
   });
 
   it("is listed by name, in pages", async () => {
-    for (const name of ["c", "a", "b"]) await tags.promoteTag(name, { template_id: "tpl-1" }, me);
-    const first = queries.listTags({ limit: 2 });
+    for (const name of ["c", "a", "b"]) await tags.promote(name, { template_id: "tpl-1" }, me);
+    const first = tags.list({ limit: 2 });
     expect(first.items.map(({ name }) => name)).toEqual(["a", "b"]);
-    const rest = queries.listTags({ limit: 2, next_token: first.next_token ?? "" });
+    const rest = tags.list({ limit: 2, next_token: first.next_token ?? "" });
     expect(rest).toMatchObject({ items: [{ name: "c" }] });
     expect(rest.next_token).toBeUndefined();
   });
@@ -195,39 +198,39 @@ describe("a display name", () => {
     expect(await built("tpl-1", "2026-01-01T00:01:00Z")).toBe("");
     expect(await built("tpl-3", "2026-01-01T00:03:00Z")).toBe("");
     expect(await built("tpl-2", "2026-01-01T00:02:00Z")).toBe("the name web stays with tpl-3");
-    expect(queries.template("web").template_id).toBe("tpl-3");
+    expect(templates.get("web").template_id).toBe("tpl-3");
     expect([named("tpl-1"), named("tpl-2"), named("tpl-3")]).toEqual(["", "", "web"]);
-    await tags.rollbackTag("web", {}, me);
+    await tags.rollback("web", {}, me);
     expect([named("tpl-1"), named("tpl-3")]).toEqual(["web", ""]);
     // A redo of either template does not move the name.
     await built("tpl-3", "2027-01-01T00:00:00Z", "REDO");
-    expect(queries.template("web").template_id).toBe("tpl-1");
+    expect(templates.get("web").template_id).toBe("tpl-1");
   });
 
   it("is free again when its template is deleted", async () => {
     await built("tpl-1", "2026-01-01T00:01:00Z");
     await remove("tpl-1");
-    expect((await tags.renameTemplate("tpl-2", "web", me)).display_name).toBe("web");
+    expect((await edits.rename("tpl-2", "web", me)).display_name).toBe("web");
   });
 
   it("is refused when another template has it", async () => {
     await built("tpl-1", "2026-01-01T00:01:00Z");
-    await expect(tags.renameTemplate("tpl-2", "web", me)).rejects.toMatchObject({
+    await expect(edits.rename("tpl-2", "web", me)).rejects.toMatchObject({
       code: "name_taken",
       meta: { template_id: "tpl-1" },
     });
     // This template comes from a catalog that is older than name records.
     await put("tpl-3", { display_name: "old" });
-    expect(queries.template("old").template_id).toBe("tpl-3");
-    await expect(tags.renameTemplate("tpl-2", "old", me)).rejects.toMatchObject({
+    expect(templates.get("old").template_id).toBe("tpl-3");
+    await expect(edits.rename("tpl-2", "old", me)).rejects.toMatchObject({
       code: "name_taken",
     });
   });
 
   it("goes to one of two concurrent renames", async () => {
     const both = await Promise.allSettled([
-      tags.renameTemplate("tpl-1", "web", me),
-      tags.renameTemplate("tpl-2", "web", me),
+      edits.rename("tpl-1", "web", me),
+      edits.rename("tpl-2", "web", me),
     ]);
     expect(both.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
     expect([named("tpl-1"), named("tpl-2")].sort()).toEqual(["", "web"]);
@@ -236,13 +239,13 @@ describe("a display name", () => {
   it("can be changed and removed, and does not return to an older build", async () => {
     await built("tpl-1", "2026-01-01T00:01:00Z");
     await built("tpl-2", "2026-01-01T00:02:00Z");
-    await tags.renameTemplate("web", "www", me);
-    expect(queries.template("www").template_id).toBe("tpl-2");
-    expect(() => queries.template("web")).toThrow("not found");
+    await edits.rename("web", "www", me);
+    expect(templates.get("www").template_id).toBe("tpl-2");
+    expect(() => templates.get("web")).toThrow("not found");
     expect(named("tpl-1")).toBe("");
-    expect((await tags.renameTemplate("www", "", me)).display_name).toBe("");
-    expect(queries.listTags().items).toEqual<TagRecord[]>([]);
-    await expect(tags.renameTemplate("tpl-1", "No", me)).rejects.toMatchObject({
+    expect((await edits.rename("www", "", me)).display_name).toBe("");
+    expect(tags.list().items).toEqual<TagRecord[]>([]);
+    await expect(edits.rename("tpl-1", "No", me)).rejects.toMatchObject({
       code: "invalid_request",
     });
   });
@@ -251,7 +254,7 @@ describe("a display name", () => {
     await put("snap-1", { kind: "snapshot", display_name: "web" });
     await put("snap-2", { kind: "snapshot", display_name: "web" });
     expect([named("snap-1"), named("snap-2")]).toEqual(["web", "web"]);
-    expect(() => queries.template("web")).toThrow("not found");
+    expect(() => templates.get("web")).toThrow("not found");
     await built("tpl-1", "2026-01-01T00:01:00Z");
     expect(named("snap-1")).toBe("web");
   });
@@ -260,11 +263,11 @@ describe("a display name", () => {
 it("templates and snapshots can be protected, but not while they are being deleted", async () => {
   await put("snap-1", { kind: "snapshot" });
   for (const id of ["tpl-1", "snap-1"]) {
-    expect((await tags.protectTemplate(id, true, me)).protected).toBe(true);
-    expect((await tags.protectTemplate(id, false, me)).protected).toBe(false);
+    expect((await edits.protect(id, true, me)).protected).toBe(true);
+    expect((await edits.protect(id, false, me)).protected).toBe(false);
   }
   await put("tpl-1", { status: "DELETING" });
-  await expect(tags.protectTemplate("tpl-1", true, me)).rejects.toMatchObject({
+  await expect(edits.protect("tpl-1", true, me)).rejects.toMatchObject({
     code: "template_attempt_in_progress",
   });
 });
@@ -280,7 +283,7 @@ it("a rendered request combines the input, the template and the guest settings",
     },
   });
   const labels = { mine: "b" };
-  const rendered = queries.renderRequest("tpl-1", { labels });
+  const rendered = templates.renderRequest("tpl-1", { labels });
   const { api_request, merged_request, host_request } = rendered;
   expect(api_request).toEqual({ labels, request_id: merged_request.request_id });
   expect(merged_request).toMatchObject({
@@ -299,31 +302,31 @@ it("a rendered request combines the input, the template and the guest settings",
     // The node's setting decides, whatever the request says.
     isolated: true,
   });
-  expect(() => queries.renderRequest("none", {})).toThrow("not found");
+  expect(() => templates.renderRequest("none", {})).toThrow("not found");
 });
 
 it("renaming a snapshot does not take the name from a tag", async () => {
   await put("snap-1", { kind: "snapshot" });
   await promote("tpl-1");
-  expect((await tags.renameTemplate("snap-1", "web", me)).display_name).toBe("web");
-  expect(queries.template("web").template_id).toBe("tpl-1");
+  expect((await edits.rename("snap-1", "web", me)).display_name).toBe("web");
+  expect(templates.get("web").template_id).toBe("tpl-1");
 });
 
 it("labels can be set, replaced and removed, but not while the template is deleted", async () => {
   await put("tpl-1", { labels: { team: "a", old: "x" } });
   const set = { labels: { query: "a=1&b=2", old: null } };
-  expect((await tags.labelTemplate("tpl-1", set, me)).labels).toEqual({
+  expect((await edits.label("tpl-1", set, me)).labels).toEqual({
     team: "a",
     query: "a=1&b=2",
   });
   const ids = (label: string) =>
-    queries.listTemplates({ label }).items.map(({ template_id }) => template_id);
+    templates.list({ label }).items.map(({ template_id }) => template_id);
   expect(ids("query=a=1&b=2")).toEqual(["tpl-1"]);
   expect(ids("query=a")).toEqual([]);
   const only = { labels: { team: "b" }, replace: true };
-  expect((await tags.labelTemplate("tpl-1", only, me)).labels).toEqual({ team: "b" });
+  expect((await edits.label("tpl-1", only, me)).labels).toEqual({ team: "b" });
   await put("tpl-1", { status: "DELETING" });
-  await expect(tags.labelTemplate("tpl-1", only, me)).rejects.toMatchObject({
+  await expect(edits.label("tpl-1", only, me)).rejects.toMatchObject({
     code: "template_attempt_in_progress",
   });
 });

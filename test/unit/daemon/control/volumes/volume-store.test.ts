@@ -8,7 +8,7 @@ import {
   Volumes,
   type VolumeImages,
 } from "../../../../../src/daemon/control/volumes/volume-store.ts";
-import { createVolumeService } from "../../../../../src/daemon/control/sandboxes/volume-service.ts";
+import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
 import { realClock } from "../../../../../src/daemon/host/effects/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
@@ -109,7 +109,7 @@ describe("a request about a volume", () => {
   test("is refused by a driver that has none", async () => {
     const service = await serve({ driver: { name: "exec", capabilities: toCapabilities([]) } });
     const refusal = { code: "driver_unsupported", message: expect.stringContaining("driver exec") };
-    const creating = service.createVolume({ name: "data" }, context);
+    const creating = service.create({ name: "data" }, context);
     await expect(creating).rejects.toMatchObject(refusal);
     const starting = service.assertHere([{ name: "data", path: "/data" }]);
     await expect(starting).rejects.toMatchObject(refusal);
@@ -118,9 +118,9 @@ describe("a request about a volume", () => {
 
   test("names the nodes that did not answer", async () => {
     const service = await serve({ ask: () => Promise.reject(new Error("it is down")) });
-    await service.createVolume({ name: "data" }, context);
+    await service.create({ name: "data" }, context);
     const unanswered = [{ node_id: "b", reason: "it is down" }];
-    expect(await service.listVolumes()).toMatchObject({ items: [{ name: "data" }], unanswered });
+    expect(await service.list()).toMatchObject({ items: [{ name: "data" }], unanswered });
     const starting = service.assertHere([{ name: "other", path: "/data" }]);
     await expect(starting).rejects.toThrow("it may be on b, which did not respond");
   });

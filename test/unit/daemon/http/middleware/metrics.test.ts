@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { createHttpMetrics } from "../../../../../src/daemon/http/middleware/metrics.ts";
 import type { ClusterMeters } from "../../../../../src/daemon/host/cluster-metrics.ts";
 import { createMetrics, metricsPage } from "../../../../../src/daemon/host/metrics.ts";
-import type { Catalog, JobRecord, Queries } from "../../../../../src/domain/index.ts";
+import type { Catalog, JobRecord, Services } from "../../../../../src/domain/index.ts";
 
 const root = join(import.meta.dirname, "../../../../..");
 
@@ -29,10 +29,10 @@ const state = {
     list: (kind: string) => (rows[kind] ?? []).map((value) => ({ value })),
     health: () => ({ writable: false, reason: "full", entries: 7 }),
   } as unknown as Catalog,
-  queries: {
-    sandboxes: () => [{}, {}],
-    node: () => ({ storage: { free_bytes: 4_096 } }),
-  } as unknown as Queries,
+  services: {
+    sandboxes: { listLocal: () => [{}, {}] },
+    nodes: { get: () => ({ storage: { free_bytes: 4_096 } }) },
+  } as unknown as Services,
   clock: { now: () => 100_000 },
   cluster: countedCluster(),
 };

@@ -1,17 +1,17 @@
 /** Callers without a token see that there are values, but not the values themselves. */
 import { beforeAll, describe, expect, it } from "vitest";
 import type { HttpApp } from "../../../../../src/daemon/http/server/app.ts";
-import { createQueriesFor } from "../../../../../src/daemon/http/middleware/redaction.ts";
+import { createServicesFor } from "../../../../../src/daemon/http/middleware/redaction.ts";
 import {
   HIDDEN,
   hideValues,
   mergeRequest,
   type Entry,
-  type Queries,
+  type Services,
   type SandboxRequest,
 } from "../../../../../src/domain/index.ts";
-import { artifactRecord, catalogQueries, jobRecord } from "../../../../support/catalog-queries.ts";
-import { aReplica } from "../../../../support/fake-http-service.ts";
+import { artifactRecord, catalogServices, jobRecord } from "../../../../support/catalog-services.ts";
+import { aReplica, withMethods } from "../../../../support/fake-http-service.ts";
 import { tokenHash } from "../../../../support/http-app.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
@@ -40,12 +40,12 @@ const said = "the guest wrote: connecting with env-hunter2";
 
 let app: HttpApp;
 let open: HttpApp;
-/** The queries for callers without a token. */
-let shown: () => Queries;
+/** The services for callers without a token. */
+let shown: () => Services;
 let publish: () => Promise<unknown>;
 
 beforeAll(async () => {
-  const { catalog, records, queries, api } = await catalogQueries();
+  const { catalog, records, services, api } = await catalogServices();
   const template = { ...templateValue("tpl-1"), last_error: said, request };
   await records.update("template", "tpl-1", () => template);
   const frozen = { ...template, template_id: "snap-1", kind: "snapshot" as const };
@@ -72,13 +72,15 @@ beforeAll(async () => {
   const fact = { owner: "node-a", kind: "replica", id: "tpl-1", version: 1, value: replica };
   await catalog.merge([fact as Entry]);
   const listeners = new Set<(event: never) => void>();
-  const events: Partial<Queries> = {
+  const events: Partial<Services["events"]> = {
     subscribe(listener) {
       listeners.add(listener);
       return () => listeners.delete(listener);
     },
-    lastEventId: () => "1.1",
-    jobLog: async () => ({
+    lastId: () => "1.1",
+  };
+  const jobs: Partial<Services["jobs"]> = {
+    log: async () => ({
       items: [{ sequence: 1, at: "", level: "info" as const, message: said }],
       read_to: "",
       unanswered: [],
@@ -92,10 +94,7 @@ beforeAll(async () => {
     for (const listener of listeners) listener(line as never);
     for (const listener of listeners) listener(event as never);
   };
-  const deps = { queries: { ...queries, ...events } };
-  const { service } = api();
-  const commands = {
-    ...service.commands,
+  const templates = {
     resolve: (asked: SandboxRequest) => ({
       template_id: "tpl-1",
       kind: "template" as const,
@@ -104,10 +103,11 @@ beforeAll(async () => {
       request: mergeRequest(asked, request),
     }),
   };
+  const changed = withMethods(services, { events, jobs, templates });
   const auth = { tokens: [{ name: "ci", sha256: tokenHash("right") }] };
-  shown = () => createQueriesFor(queries, auth)({ trusted: false });
-  app = api({ ...deps, commands, auth }).app;
-  open = api({ ...deps, commands }).app;
+  shown = () => createServicesFor(services, auth)({ trusted: false });
+  app = api({ services: changed, auth }).app;
+  open = api({ services: changed }).app;
 });
 
 async function read(from: HttpApp, path: string, token?: string, body?: unknown): Promise<string> {
@@ -181,7 +181,7 @@ const own = {
 
 it.each<[string, () => Promise<string>]>([
   ["the resolved request", () => read(app, "/v1/resolve", undefined, own)],
-  ["the rendered request", async () => JSON.stringify(shown().renderRequest("tpl-1", own))],
+  ["the rendered request", async () => JSON.stringify(shown().templates.renderRequest("tpl-1", own))],
 ])("%s has the values that its caller has sent", async (_what, ask) => {
   const text = await ask();
   expect(text).toContain("my-annotation");
@@ -190,7 +190,7 @@ it.each<[string, () => Promise<string>]>([
 });
 
 it("the guest in a rendered request has no values of the template", () => {
-  const { host_request } = shown().renderRequest("tpl-1", asked);
+  const { host_request } = shown().templates.renderRequest("tpl-1", asked);
   expect(host_request.env).toEqual([`DB_PASSWORD=${HIDDEN}`, `EMPTY=${HIDDEN}`]);
 });
 

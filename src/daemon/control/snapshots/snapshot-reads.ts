@@ -1,4 +1,4 @@
-/** Handles queries about snapshots of sandboxes and their operations, from this node's catalog. */
+/** Reads snapshots of sandboxes and their operations, from this node's catalog. */
 import {
   AppError,
   CLUSTER,
@@ -9,8 +9,8 @@ import {
   snapshotInfo,
   snapshotOperation,
   type Catalog,
-  type Queries,
   type SnapshotInfo,
+  type SnapshotService,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { BY_AGE, keyOfToken, pageOf, pageSize, type Row } from "../records/pages.ts";
@@ -18,10 +18,7 @@ import { Places } from "../records/sort-order.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { replicasOf, type Records } from "../records/records.ts";
 
-export type SnapshotQueries = Pick<
-  Queries,
-  "listSnapshots" | "snapshot" | "snapshotNodes" | "snapshotOperation" | "lineage"
->;
+type SnapshotReads = Pick<SnapshotService, "list" | "get" | "readyNodes" | "operation" | "lineage">;
 
 /** @throws AppError snapshot_not_found, also for a template's id */
 export function findSnapshot(records: Pick<Records, "get">, id: string): TemplateRecord {
@@ -56,7 +53,7 @@ function createSnapshotList(catalog: Catalog) {
   };
 }
 
-export function createSnapshotQueries({
+export function createSnapshotReads({
   catalog,
   records,
   nodes,
@@ -64,7 +61,7 @@ export function createSnapshotQueries({
   readonly catalog: Catalog;
   readonly records: Records;
   readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
-}): SnapshotQueries {
+}): SnapshotReads {
   const view = (record: TemplateRecord, options?: { includeRequest?: boolean }): SnapshotInfo => {
     const refs = { count: 0, sandboxes: [] as string[] };
     for (const { owner, value } of catalog.list("refs", { id: record.template_id })) {
@@ -76,7 +73,7 @@ export function createSnapshotQueries({
   };
   const newest = createSnapshotList(catalog);
   return {
-    listSnapshots({ limit, next_token, ...filter } = {}) {
+    list({ limit, next_token, ...filter } = {}) {
       const tagged = catalog.get(CLUSTER, "tag", filter.snapshot_id ?? "")?.value?.template_id;
       const isWanted = snapshotFilter(
         tagged === undefined ? filter : { ...filter, snapshot_id: tagged },
@@ -85,8 +82,8 @@ export function createSnapshotQueries({
       const page = pageOf(newest(after, isWanted), pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
       return { ...page, items: page.items.map((record) => view(record)) };
     },
-    snapshot: (id, options) => view(findSnapshot(records, id), options),
-    snapshotNodes: (id) =>
+    get: (id, options) => view(findSnapshot(records, id), options),
+    readyNodes: (id) =>
       readyNodes({
         template: findSnapshot(records, id),
         replicas: replicasOf(catalog, id),
@@ -99,7 +96,7 @@ export function createSnapshotQueries({
       }
       return lineage(records.list("template"), id);
     },
-    snapshotOperation(id) {
+    operation(id) {
       const job = records.get("job", id);
       const found = job === undefined ? undefined : snapshotOperation(job);
       if (found !== undefined) return found;

@@ -1,39 +1,33 @@
-/** Handles requests that start, change and end sandboxes of this node. */
-import {
-  AppError,
-  assertMayRun,
-  assertMayWorkIn,
-  assertNetwork,
-  assertNoProblems,
-  isAppError,
-  labelProblems,
-  withEnvironment,
-  type Queries,
-  type ResolveResult,
-  type SandboxCommands,
-  type SandboxRequest,
-} from "../../../domain/index.ts";
+/** Checks requests that start, change and delete this node's sandboxes, and lists sandboxes. */
+import { AppError, assertMayRun, assertMayWorkIn, assertNetwork, assertNoProblems, isAppError, labelProblems, selectSandboxes, withEnvironment, type SandboxInfo, type SandboxService, type TemplateService } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";
-import type { VolumeService } from "./volume-service.ts";
+import type { NodeVolumes } from "../volumes/volume-service.ts";
 
-export interface SandboxCommandDeps {
-  readonly queries: Pick<Queries, "nodeId" | "sandbox">;
+export interface SandboxServiceDeps {
+  readonly nodeId: string;
   /** The id, name and tags of a template. */
   readonly namesOf: (templateId: string) => readonly string[];
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
-  readonly volumeService: Pick<VolumeService, "assertHere">;
-  readonly sandboxRpc: Pick<SandboxRpc, "find" | "room">;
-  /** Chooses a replica. @throws AppError template_not_found, template_has_no_ready_replica */
-  readonly resolve: (request: SandboxRequest) => ResolveResult;
+  readonly sandboxRpc: Pick<SandboxRpc, "find" | "room" | "list">;
+  readonly templates: Pick<TemplateService, "resolve">;
+  readonly volumeService: Pick<NodeVolumes, "assertHere">;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
 
-export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands {
-  const { queries, replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
+const findIn = (all: readonly SandboxInfo[], id: string): SandboxInfo | undefined =>
+  all.find(({ sandbox_id }) => sandbox_id === id) ?? all.find(({ name }) => name === id);
+
+export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
+  const { replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
+  const get: SandboxService["get"] = (id, { all = false } = {}) => {
+    const found = findIn(sandboxes.list(), id) ?? (all ? findIn(sandboxes.ended(), id) : undefined);
+    if (found !== undefined) return found;
+    throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
+  };
   /**
    * Two nodes that get a request at the same moment may still give out a name twice, and so may
    * nodes that do not reach each other.
@@ -57,15 +51,23 @@ export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands
     throw new AppError("no_capacity", `${error.message}; node ${node} has capacity`, { meta });
   };
   return {
-    async runSandbox(request, context) {
+    get,
+    listLocal: () => sandboxes.list(),
+    async list(filter = {}) {
+      if (filter.cluster === true) return sandboxRpc.list(filter);
+      const ended = filter.all === true ? sandboxes.ended() : [];
+      return selectSandboxes([...sandboxes.list(), ...ended], filter);
+    },
+    stats: (idOrName) => sandboxes.measure(idOrName),
+    async run(request, context) {
       refuseWhenDraining();
       assertNoProblems(labelProblems(request.labels));
       const { network } = request;
       if (network !== undefined) assertNetwork(network, "/network");
       await deps.volumeService.assertHere(request.volumes ?? []);
-      const chosen = deps.resolve({
+      const chosen = deps.templates.resolve({
         template_id: request.template_id,
-        preferred_node_id: queries.nodeId,
+        preferred_node_id: deps.nodeId,
       });
       assertMayRun(context.caller, () => deps.namesOf(chosen.template_id));
       const made = replicas.made(chosen.template_id);
@@ -89,19 +91,23 @@ export function createSandboxCommands(deps: SandboxCommandDeps): SandboxCommands
       });
       return started.catch((error: unknown) => nameOther(chosen.template_id, error));
     },
-    async deleteSandbox(id, { actor, caller }) {
-      if (caller !== undefined) assertMayWorkIn(caller, queries.sandbox(id));
+    async delete(id, { actor, caller }) {
+      if (caller !== undefined) assertMayWorkIn(caller, get(id));
       await sandboxes.remove(sandboxes.idOf(id), actor);
     },
-    pauseSandbox: (id) => sandboxes.pause(sandboxes.idOf(id)),
-    async resumeSandbox(id, request) {
+    pause: (id) => sandboxes.pause(sandboxes.idOf(id)),
+    async resume(id, request) {
       refuseWhenDraining();
       return sandboxes.resume(sandboxes.idOf(id), request);
     },
-    async forkSandbox(id, request) {
+    async fork(id, request) {
       refuseWhenDraining();
       return sandboxes.fork(sandboxes.idOf(id), request);
     },
-    setSandboxTimeout: (id, request) => sandboxes.setTimeout(sandboxes.idOf(id), request),
+    setTimeout: (id, request) => sandboxes.setTimeout(sandboxes.idOf(id), request),
+    async setNetwork(id, network) {
+      assertNetwork(network);
+      return sandboxes.setNetwork(sandboxes.idOf(id), network);
+    },
   };
 }

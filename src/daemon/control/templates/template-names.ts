@@ -4,13 +4,9 @@ import {
   CLUSTER,
   isNameOf,
   type Catalog,
-  type Queries,
   type TagRecord,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { pageSize } from "../records/pages.ts";
-
-export type TagQueries = Pick<Queries, "tag" | "listTags">;
 
 export const tagOf = (catalog: Catalog, name: string): TagRecord | undefined =>
   catalog.get(CLUSTER, "tag", name)?.value;
@@ -47,26 +43,4 @@ export function namesOf(catalog: Catalog, templateId: string): string[] {
     value?.template_id === templateId ? [value.name] : [],
   );
   return [...new Set([templateId, ...(name === "" ? [] : [name]), ...tags])];
-}
-
-export function createTagQueries(catalog: Catalog): TagQueries {
-  return {
-    tag(name) {
-      const tag = tagOf(catalog, name);
-      if (tag !== undefined) return tag;
-      throw new AppError("tag_not_found", `tag ${JSON.stringify(name)} not found`);
-    },
-    listTags({ limit, next_token: after } = {}) {
-      const size = pageSize(limit);
-      const items: TagRecord[] = [];
-      // The catalog is sorted by id, which is a tag's name.
-      const start = after === undefined ? {} : { after };
-      for (const { value } of catalog.list("tag", { owner: CLUSTER, ...start })) {
-        const last = items.at(-1);
-        if (items.length === size && last !== undefined) return { items, next_token: last.name };
-        if (value !== undefined) items.push(value);
-      }
-      return { items };
-    },
-  };
 }

@@ -15,11 +15,11 @@ import {
   type JobRecord,
   type NodeFact,
   type Overview,
-  type Queries,
-} from "../../domain/index.ts";
+  type Services,
+} from "../../../domain/index.ts";
 
 export interface OverviewDeps {
-  readonly queries: Queries;
+  readonly services: Services;
   /** Templates and snapshots, in any order. */
   readonly builds: readonly Build[];
   readonly jobs: readonly JobRecord[];
@@ -35,19 +35,19 @@ const countBy = <T>(items: readonly T[], of: (item: T) => string): Record<string
 };
 
 export function createOverview(deps: OverviewDeps): Overview {
-  const { queries, builds, jobs, jobOf, rootfsOnly } = deps;
-  const node = queries.node("self");
+  const { services, builds, jobs, jobOf, rootfsOnly } = deps;
+  const node = services.nodes.get("self");
   const failed = failedBuilds(builds, jobOf);
   const templates = builds.filter(({ kind }) => kind === "template");
   return {
     node,
     templates: countBy(templates, ({ status }) => status),
     jobs: countBy(jobs, ({ status }) => status),
-    sandboxes: queries.sandboxes().length,
-    active_jobs: activeJobs(queries, jobs),
+    sandboxes: services.sandboxes.listLocal().length,
+    active_jobs: activeJobs(services, jobs),
     attention: [
-      ...clusterProblems(queries, builds),
-      ...nodeProblems(queries, node, rootfsOnly),
+      ...clusterProblems(services, builds),
+      ...nodeProblems(services, node, rootfsOnly),
       ...failed.attention,
     ],
     settled: failed.settled,
@@ -55,38 +55,38 @@ export function createOverview(deps: OverviewDeps): Overview {
 }
 
 /** Newest first. */
-const activeJobs = (queries: Queries, jobs: readonly JobRecord[]): JobInfo[] =>
+const activeJobs = (services: Services, jobs: readonly JobRecord[]): JobInfo[] =>
   jobs
     .filter(isActiveJob)
     .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
     .flatMap(({ job_id }) => {
       try {
-        return [queries.job(job_id)];
+        return [services.jobs.get(job_id)];
       } catch (error) {
         if (isAppError(error, "job_not_found")) return [];
         throw error;
       }
     });
 
-function clusterProblems(queries: Queries, builds: readonly Build[]): Attention[] {
-  const cluster = queries.cluster();
-  const resnapshot = queries.resnapshot();
+function clusterProblems(services: Services, builds: readonly Build[]): Attention[] {
+  const cluster = services.cluster.view();
+  const resnapshot = services.compat.resnapshot();
   const id = resnapshot.failure?.template_id;
   const name = builds.find(({ template_id }) => template_id === id)?.display_name;
   return [
     ...clusterAttention(cluster),
     ...warningAttention(cluster),
     ...resnapshotAttention(resnapshot, name),
-    ...compatAttention(queries.compat({ limit: 1 }).summary, resnapshot),
+    ...compatAttention(services.compat.matrix({ limit: 1 }).summary, resnapshot),
   ];
 }
 
 /** Problems of this node, and those that other members that are up report of themselves. */
-function nodeProblems(queries: Queries, self: NodeFact, rootfsOnly: boolean): Attention[] {
-  const { members } = queries.cluster();
+function nodeProblems(services: Services, self: NodeFact, rootfsOnly: boolean): Attention[] {
+  const { members } = services.cluster.view();
   const isUp = (id: string) =>
     members.some(({ node_id, liveness }) => node_id === id && liveness !== "dead");
-  const others = queries.nodes().filter(({ node_id: id }) => id !== self.node_id && isUp(id));
+  const others = services.nodes.list().filter(({ node_id: id }) => id !== self.node_id && isUp(id));
   return [
     ...storageAttention(self),
     ...driverAttention(self, rootfsOnly),

@@ -5,21 +5,20 @@ import {
   assertCapability,
   errorText,
   type RuntimeDriver,
-  type VolumeCommands,
+  type SandboxInfo,
   type VolumeInfo,
   type VolumeList,
   type VolumeMount,
-  type VolumeQueries,
+  type VolumeService,
 } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
-import type { Volumes } from "../volumes/volume-store.ts";
-import type { Sandboxes } from "./sandboxes.ts";
-import { volumeUsers } from "../volumes/volume-use.ts";
+import type { Volumes } from "./volume-store.ts";
+import { volumeUsers } from "./volume-use.ts";
 
 export interface VolumeServiceDeps {
   readonly nodeId: string;
   readonly volumes: Volumes;
-  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly sandboxes: { list(): readonly SandboxInfo[] };
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly space: Pick<Space, "assertWritable">;
   /** Other members. */
@@ -28,7 +27,7 @@ export interface VolumeServiceDeps {
   readonly ask: (nodeId: string) => Promise<readonly VolumeInfo[]>;
 }
 
-export interface VolumeService extends VolumeQueries, VolumeCommands {
+export interface NodeVolumes extends VolumeService {
   /** Those of this node. */
   own(): Promise<readonly VolumeInfo[]>;
   /** The other node that has the volume, if this one does not. */
@@ -37,7 +36,7 @@ export interface VolumeService extends VolumeQueries, VolumeCommands {
   assertHere(mounts: readonly VolumeMount[]): Promise<void>;
 }
 
-export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
+export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const { nodeId, volumes, sandboxes, driver } = deps;
   const own = (): Promise<VolumeInfo[]> =>
     Promise.all(
@@ -78,8 +77,8 @@ export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
   return {
     own,
     nodeOf,
-    listVolumes: listAll,
-    volume: find,
+    list: listAll,
+    get: find,
     async assertHere(mounts) {
       if (mounts.length > 0) assertCapability(driver, "volumes");
       for (const { name } of mounts) {
@@ -89,7 +88,7 @@ export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async createVolume({ name, size_bytes = VOLUME_BYTES.usual }, { actor }) {
+    async create({ name, size_bytes = VOLUME_BYTES.usual }, { actor }) {
       assertCapability(driver, "volumes");
       // Nodes that do not reach each other may still give out a name twice.
       const other = await nodeOf(name);
@@ -100,7 +99,7 @@ export function createVolumeService(deps: VolumeServiceDeps): VolumeService {
       await volumes.create(name, size_bytes, actor);
       return find(name);
     },
-    async deleteVolume(name) {
+    async delete(name) {
       const [user] = volumeUsers(sandboxes.list(), name);
       if (user !== undefined) {
         const what = `sandbox ${user.sandbox_id} has the volume ${name}: delete that first`;

@@ -1,0 +1,85 @@
+/** Reads jobs from the catalog in memory, and their logs from the nodes that worked on them. */
+import { AppError, CLUSTER, JOB_STATUSES, isActiveJob, knownStatus, readyNodeCount, type ArtifactRecord, type Catalog, type JobInfo, type JobRecord, type JobService, type NodeService } from "../../../domain/index.ts";
+import type { CancelJob } from "./job-cancel.ts";
+import { createJobList } from "./job-list.ts";
+import { readClusterLog, type JobLog } from "./job-log.ts";
+import type { JobRpc } from "./job-rpc.ts";
+import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
+import { keyOfToken, matching, pageOf, pageSize } from "../records/pages.ts";
+
+export interface JobServiceDeps extends WarningDeps {
+  readonly catalog: Catalog;
+  readonly nodeId: string;
+  readonly jobLog: JobLog;
+  readonly jobRpc: Pick<JobRpc, "jobLog">;
+  readonly cancelJob: CancelJob;
+  readonly nodeService: Pick<NodeService, "get">;
+  /** Finds the id that a template's id, tag or name means. */
+  readonly filterId: (idOrName: string) => string;
+}
+
+export function createJobService(deps: JobServiceDeps): JobService {
+  const { catalog, jobLog, jobRpc, nodeService, filterId } = deps;
+  const jobs = createJobList(catalog);
+  const jobInfo = (job: JobRecord): JobInfo =>
+    jobView(
+      { ...job, warning: nodeWarning(deps, job.warning, job.request?.cube_network_config) },
+      catalog,
+      catalog.get(CLUSTER, "artifact", job.artifact_id ?? "")?.value,
+    );
+  const get = (id: string): JobInfo => {
+    const job = catalog.get(CLUSTER, "job", id)?.value;
+    if (job !== undefined) return jobInfo(job);
+    throw new AppError("job_not_found", `job ${JSON.stringify(id)} not found`);
+  };
+  return {
+    get,
+    list({ limit, next_token, ...filter } = {}) {
+      const status = knownStatus(filter.status, JOB_STATUSES);
+      const id = filter.template_id === undefined ? undefined : filterId(filter.template_id);
+      const rows = matching(
+        jobs.from(keyOfToken(next_token)),
+        (job) =>
+          (status === undefined || job.status === status) &&
+          (id === undefined || job.template_id === id),
+      );
+      const page = pageOf(rows, pageSize(limit));
+      return { ...page, items: page.items.map(jobInfo) };
+    },
+    async log(id, options = {}) {
+      const job = get(id);
+      const node = options.node === undefined ? {} : { node: nodeService.get(options.node).node_id };
+      const sources = { self: deps.nodeId, jobLog, ask: jobRpc.jobLog.bind(jobRpc) };
+      return readClusterLog(sources, job, { ...options, ...node });
+    },
+    async cancel(id, context) {
+      await deps.cancelJob(id, context.actor);
+      return get(id);
+    },
+  };
+}
+
+function jobView(
+  { request, definition, build, trace, ...job }: JobRecord,
+  catalog: Catalog,
+  artifact: ArtifactRecord | undefined,
+): JobInfo {
+  let progress;
+  for (const { owner, value } of catalog.list("job-progress", { id: job.job_id })) {
+    if (progress === undefined || owner === job.worked_by) progress = value;
+  }
+  return {
+    ...job,
+    ready_node_count: readyNodeCount(job),
+    pull_total_bytes: progress?.pull_total_bytes ?? 0,
+    pull_downloaded_bytes: progress?.pull_downloaded_bytes ?? 0,
+    pull_total_layers: progress?.pull_total_layers ?? 0,
+    pull_completed_layers: progress?.pull_completed_layers ?? 0,
+    pull_speed_bps: isActiveJob(job) ? (progress?.pull_speed_bps ?? 0) : 0,
+    written_bytes: progress?.written_bytes ?? 0,
+    entries: progress?.entries ?? 0,
+    phase_ratio: isActiveJob(job) ? (progress?.phase_ratio ?? 0) : 1,
+    note: isActiveJob(job) ? (progress?.note ?? "") : "",
+    artifact_digest: artifact?.digest ?? "",
+  };
+}

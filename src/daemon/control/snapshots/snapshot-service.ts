@@ -1,0 +1,49 @@
+/** Takes requests about snapshots and commits, which may name a sandbox of any node. */
+import type { Catalog, JobService, SnapshotService } from "../../../domain/index.ts";
+import type { JobLog } from "../jobs/job-log.ts";
+import { submitCommit, type CommitDeps } from "./commit-request.ts";
+import { deliverSnapshot } from "./delivery-request.ts";
+import { createSnapshotReads } from "./snapshot-reads.ts";
+import { createSnapshots, idOfSandbox } from "./snapshots.ts";
+import type { Deletions } from "../templates/deletions.ts";
+
+export interface SnapshotServiceDeps extends CommitDeps {
+  readonly catalog: Catalog;
+  readonly deletions: Pick<Deletions, "remove">;
+  readonly jobs: Pick<JobService, "get">;
+  readonly jobLog: Pick<JobLog, "append">;
+  /** Finds the id that a template's id, tag or name means. */
+  readonly filterId: (idOrName: string) => string;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
+}
+
+export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotService {
+  const { jobs, filterId, refuseWhenDraining } = deps;
+  const reads = createSnapshotReads(deps);
+  const operations = createSnapshots(deps);
+  return {
+    ...reads,
+    lineage: (id) => reads.lineage(id === undefined ? undefined : filterId(id)),
+    async create(sandboxId, request, context) {
+      refuseWhenDraining();
+      return operations.create(await idOfSandbox(deps, sandboxId), request, context);
+    },
+    async rollback(sandboxId, request, context) {
+      refuseWhenDraining();
+      return operations.rollback(await idOfSandbox(deps, sandboxId), request, context);
+    },
+    async deliver(id, request, context) {
+      refuseWhenDraining();
+      return deliverSnapshot(deps, id, request, context);
+    },
+    delete: (id, request, context) => operations.remove(id, request, context),
+    async commit(request, context) {
+      refuseWhenDraining();
+      const sandbox_id = await idOfSandbox(deps, request.sandbox_id);
+      const jobId = await submitCommit(deps, { ...request, sandbox_id }, context);
+      deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
+      return jobs.get(jobId);
+    },
+  };
+}

@@ -1,0 +1,183 @@
+/** Reads templates from the catalog in memory. Other services look templates up through this. */
+import { AppError, CLUSTER, imageInfo, pendingReplicas, renderRequest, shownNotice, valuesIn, valuesOfBuild, type ArtifactRecord, type ArtifactStore, type Catalog, type JobRecord, type Random, type ReplicaStatus, type TemplateInfo, type TemplateRecord, type TemplateService } from "../../../domain/index.ts";
+import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
+import type { Nodes } from "../records/nodes.ts";
+import { BY_AGE, keyOfToken, matching, pageOf, pageSize } from "../records/pages.ts";
+import { replicasOf } from "../records/records.ts";
+import { displayName, tagOf, taggedId } from "./template-names.ts";
+import { createTemplateList, templateFilter, type ListedTemplate, type TemplateList } from "./template-list.ts";
+
+export interface TemplateReadDeps extends WarningDeps {
+  readonly catalog: Catalog;
+  readonly nodes: Pick<Nodes, "get" | "onChange">;
+  readonly store: Pick<ArtifactStore, "diskBytes">;
+  readonly random: Random;
+}
+
+export interface TemplateReads extends Pick<TemplateService, "list" | "get" | "storedRequest" | "givenValues" | "renderRequest" | "replicas" | "resolveRevision"> {
+  /** Finds the id that a filter means. Records may outlive their template, so it need not exist. */
+  readonly filterId: (idOrName: string) => string;
+  /** Templates and snapshots, also those whose build has made no record yet, in any order. */
+  readonly builds: TemplateList["builds"];
+}
+
+export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
+  const { catalog } = deps;
+  const record = {
+    template: (id: string) => catalog.get(CLUSTER, "template", id)?.value,
+    artifact: (id: string) => catalog.get(CLUSTER, "artifact", id)?.value,
+  };
+  const onDisk = (digest = ""): number | undefined =>
+    digest === "" ? undefined : deps.store.diskBytes(digest);
+  const templateInfo = (template: TemplateRecord): TemplateInfo => {
+    const artifact = record.artifact(template.artifact_id ?? "");
+    const artifact_disk_bytes = onDisk(artifact?.digest);
+    const view = templateView(
+      {
+        ...template,
+        display_name: displayName(catalog, template),
+        warning: nodeWarning(deps, template.warning, template.request.cube_network_config),
+      },
+      replicasOf(catalog, template.template_id),
+      artifact,
+    );
+    return artifact_disk_bytes === undefined ? view : { ...view, artifact_disk_bytes };
+  };
+  const templates = createTemplateList({
+    catalog,
+    nameOf: (template) => displayName(catalog, template),
+    viewOf: templateInfo,
+    pseudoOf: pseudoTemplate,
+  });
+  /** Looks for builds and names that no tag knows. */
+  const findListed = (id: string): ListedTemplate | undefined => {
+    let named: ListedTemplate | undefined;
+    for (const { item } of id === "" ? [] : templates.from()) {
+      if (item.template_id === id) return item;
+      if (item.kind !== "template" || item.display_name !== id) continue;
+      if (named === undefined || (named.status !== "READY" && item.status === "READY"))
+        named = item;
+    }
+    return named;
+  };
+  const findTemplate = (idOrName: string): TemplateInfo => {
+    const id = idOrName.trim();
+    const found = record.template(id) ?? record.template(taggedId(catalog, id) ?? "");
+    if (found !== undefined) return templateInfo(found);
+    const info = findListed(id);
+    if (info !== undefined) return info.view();
+    throw new AppError("template_not_found", `template ${JSON.stringify(id)} not found`);
+  };
+  const filterId = (idOrName: string): string => {
+    const id = idOrName.trim();
+    if (record.template(id) !== undefined) return id;
+    return tagOf(catalog, id)?.template_id ?? findListed(id)?.template_id ?? id;
+  };
+
+  const stored = (id: string): TemplateRecord => {
+    const template = record.template(findTemplate(id).template_id);
+    if (template !== undefined) return template;
+    throw new AppError("template_not_found", `template ${id} has no stored request yet`);
+  };
+  let revision = 0;
+  catalog.subscribe(({ kind }) => {
+    if (["template", "replica", "node", "tag"].includes(kind)) revision++;
+  });
+  deps.nodes.onChange(() => revision++);
+  return {
+    list({ limit, next_token, ...filter } = {}) {
+      const rows = matching(templates.from(keyOfToken(next_token, BY_AGE)), templateFilter(filter));
+      const page = pageOf(rows, pageSize(limit), BY_AGE);
+      return { ...page, items: page.items.map((one) => one.view()) };
+    },
+    get: findTemplate,
+    storedRequest: (id) => ({
+      ...structuredClone(stored(id).request),
+      request_id: deps.random.uuid(),
+    }),
+    givenValues(idOrTag) {
+      const id = tagOf(catalog, idOrTag)?.template_id ?? idOrTag;
+      const asked = templates
+        .jobsOf(id)
+        .map(({ request, commit, definition }) => ({ request, commit, definition }));
+      const ofSteps = templates.jobsOf(id).flatMap(valuesOfBuild);
+      return [...valuesIn([record.template(id)?.request, asked]), ...ofSteps];
+    },
+    renderRequest: (id, request) =>
+      renderRequest({ request_id: deps.random.uuid(), ...request }, stored(id), deps),
+    replicas(id) {
+      const template = record.template(findTemplate(id).template_id);
+      if (template === undefined) return [];
+      const begun = replicasOf(catalog, template.template_id);
+      return [...begun, ...pendingReplicas(template, begun, (node) => deps.nodes.get(node))];
+    },
+    resolveRevision: () => revision,
+    filterId,
+    builds: () => templates.builds(),
+  };
+}
+
+function templateView(
+  template: TemplateRecord,
+  replicas: readonly ReplicaStatus[],
+  artifact: ArtifactRecord | undefined,
+): TemplateInfo {
+  return {
+    template_id: template.template_id,
+    instance_type: template.instance_type,
+    version: template.version,
+    status: template.status,
+    kind: template.kind,
+    display_name: template.display_name ?? "",
+    labels: template.labels ?? {},
+    protected: template.protected ?? false,
+    last_error: template.last_error,
+    warning: template.warning ?? "",
+    ...shownNotice(template.retention_notice),
+    origin_sandbox_id: template.origin_sandbox_id ?? "",
+    parent_id: template.parent_id ?? "",
+    created_at: template.created_at,
+    updated_at: template.updated_at,
+    image_info: template.image_info ?? "",
+    job_id: template.job_id ?? "",
+    artifact_id: template.artifact_id ?? "",
+    artifact_digest: artifact?.digest ?? "",
+    artifact_size_bytes: artifact?.ext4_size_bytes ?? 0,
+    replicas: [...replicas],
+    desired_nodes: template.desired_nodes,
+    cube_egress_ca_baked: artifact?.cube_egress_ca_baked ?? false,
+    cube_egress_ca_fingerprint: artifact?.cube_egress_ca_fingerprint ?? "",
+    cube_egress_ca_targets_written: artifact?.cube_egress_ca_targets_written ?? 0,
+  };
+}
+
+/** Describes a build whose template has no record yet. The status comes from the job. */
+function pseudoTemplate(job: JobRecord): TemplateInfo {
+  return {
+    template_id: job.template_id,
+    instance_type: job.instance_type,
+    version: "v2",
+    status: job.template_status || job.status || "PENDING",
+    kind: "template",
+    display_name: job.request?.display_name ?? job.display_name ?? "",
+    labels: job.request?.labels ?? {},
+    protected: false,
+    last_error: job.error_message,
+    warning: job.warning ?? "",
+    origin_sandbox_id: job.sandbox_id ?? "",
+    parent_id: "",
+    created_at: job.created_at,
+    updated_at: job.updated_at,
+    image_info: imageInfo(job.source_image_ref ?? "", job.source_image_digest ?? ""),
+    job_id: job.job_id,
+    artifact_id: job.artifact_id ?? "",
+    artifact_digest: "",
+    artifact_size_bytes: 0,
+    replicas: [],
+    desired_nodes: [],
+    cube_egress_ca_baked: false,
+    cube_egress_ca_fingerprint: "",
+    cube_egress_ca_targets_written: 0,
+  };
+}
+

@@ -1,0 +1,110 @@
+/** Checks requests about templates against the state, and writes their jobs. */
+import { newJobId, newTemplateId, normalizeFromImage, withCommonProbe, type CreateFromImageRequest, type JobRecord, type JobService, type TemplateService } from "../../../domain/index.ts";
+import type { Collection } from "../artifacts/collection.ts";
+import { withoutRecord } from "../jobs/find-jobs.ts";
+import { pendingJob } from "../jobs/job-record.ts";
+import { jobIdOf } from "../jobs/repeated.ts";
+import { targetNodes, type Nodes } from "../records/nodes.ts";
+import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
+import { createTemplate, type CreateDeps } from "./create.ts";
+import type { Deletions } from "./deletions.ts";
+import { previewRedo, submitRedo } from "./redo.ts";
+import { resolveTemplate, type ResolveDeps } from "./resolve.ts";
+import { createTemplateEdits } from "./tags.ts";
+import type { TemplateReads } from "./template-reads.ts";
+
+export interface TemplateServiceDeps extends ResolveDeps, CreateDeps, BuildRequestDeps {
+  readonly nodes: Nodes;
+  readonly templates: TemplateReads;
+  readonly jobs: Pick<JobService, "get">;
+  readonly builds: BuildRequestDeps["builds"];
+  readonly deletions: Pick<Deletions, "remove">;
+  readonly collection: Pick<Collection, "whyTemplate">;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
+}
+
+export function createTemplateService(deps: TemplateServiceDeps): TemplateService {
+  const { records, templates, jobs, builds, clock, refuseWhenDraining } = deps;
+  const newJob = (stored: CreateFromImageRequest, requestId: string): JobRecord =>
+    pendingJob(
+      { node: deps.nodes.self, nowMs: clock.now(), limitMs: deps.jobDeadlineMs },
+      {
+        job_id: newJobId(deps.random),
+        template_id: newTemplateId(deps.random),
+        request_id: requestId,
+        resource_type: "template",
+        resource_id: "",
+        operation: "CREATE",
+        source_image_ref: stored.source_image_ref,
+        writable_layer_size: stored.writable_layer_size,
+        instance_type: stored.instance_type ?? "cubebox",
+        network_type: stored.network_type ?? "tap",
+        phase: "PULLING",
+        request: stored,
+      },
+    );
+
+  return {
+    ...templates,
+    ...createTemplateEdits(deps),
+    resolve: (request) => resolveTemplate(deps, request),
+    previewRedo: (id, request) => previewRedo(deps, id, request),
+    async explain(idOrName) {
+      const { template_id: id } = templates.get(idOrName);
+      const template = records.get("template", id);
+      if (template !== undefined) return deps.collection.whyTemplate(template);
+      throw withoutRecord(records, id);
+    },
+    async create(request, context) {
+      refuseWhenDraining();
+      return createTemplate(deps, request, context);
+    },
+    async createFromImage(request, context) {
+      refuseWhenDraining();
+      deps.checkReference(request.source_image_ref);
+      const stored = normalizeFromImage(withCommonProbe(request, deps.nodes.all()));
+      targetNodes(deps.nodes.all(), stored.distribution_scope ?? []);
+      const requestId = request.request_id ?? context.requestId;
+      const isShared = context.joins === true;
+      const job = {
+        ...newJob(stored, requestId),
+        ...(isShared ? { job_id: jobIdOf(records, stored, requestId) } : {}),
+      };
+      if (request.registry_password !== undefined) {
+        builds.keepCredentials(job.job_id, {
+          username: request.registry_username ?? "",
+          password: request.registry_password,
+        });
+      }
+      const record = { ...job, resource_id: job.template_id };
+      const write = (current: JobRecord | undefined) =>
+        current === undefined ? record : undefined;
+      await records.update("job", job.job_id, write, { isNew: !isShared });
+      deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
+      builds.reconcile();
+      return jobs.get(job.job_id);
+    },
+    async build(request, context, job) {
+      refuseWhenDraining();
+      return jobs.get(await submitBuild(deps, request, context, job));
+    },
+    async reserveBuild(context, about) {
+      refuseWhenDraining();
+      return jobs.get(await reserveBuild(deps, context, about));
+    },
+    async redo(id, request, context) {
+      refuseWhenDraining();
+      const { registry_password: password } = request;
+      const keep = (job: JobRecord) => {
+        const username = job.request?.registry_username ?? "";
+        if (password !== undefined) builds.keepCredentials(job.job_id, { username, password });
+      };
+      const jobId = await submitRedo({ ...deps, onJob: keep }, id, request, context);
+      deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
+      builds.reconcile();
+      return jobs.get(jobId);
+    },
+    delete: (id, { force = false }, { actor }) => deps.deletions.remove(id, { force, actor }),
+  };
+}

@@ -1,0 +1,228 @@
+/** The part of the composition root that creates the service of each noun. */
+import { AppError, imagePolicy, type ClusterConfig, type Services, type TemplateService } from "../../domain/index.ts";
+import { createArtifactService } from "../control/artifacts/artifact-service.ts";
+import { createCollection } from "../control/artifacts/collection.ts";
+import { createClusterService, type ClusterServiceDeps } from "../control/cluster/cluster-service.ts";
+import { clusterView } from "../control/cluster/cluster-view.ts";
+import { createNodeService } from "../control/cluster/node-service.ts";
+import { createCancelJob } from "../control/jobs/job-cancel.ts";
+import { createJobService } from "../control/jobs/job-service.ts";
+import { createOverview } from "../control/cluster/overview.ts";
+import { clockWarning, whyOutOfTouch } from "../control/records/agreement.ts";
+import { createRefService } from "../control/refs/ref-service.ts";
+import { createCompatService } from "../control/replicas/compat-service.ts";
+import { createCompat } from "../control/replicas/compat.ts";
+import { onlyCopies } from "../control/replicas/only-copies.ts";
+import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
+import { allCaughtUp } from "../control/replicas/template-results.ts";
+import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
+import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
+import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
+import { createRetention, type Retention } from "../control/templates/retention.ts";
+import { namesOf } from "../control/templates/template-names.ts";
+import { createTagService } from "../control/templates/tags.ts";
+import { createTemplateReads } from "../control/templates/template-reads.ts";
+import { createTemplateService } from "../control/templates/template-service.ts";
+import { checkReference } from "../images/source/source.ts";
+import type { Work } from "./builds.ts";
+import { createBundleService } from "./bundles.ts";
+import type { DaemonDeps } from "./deps.ts";
+import type { Runtime } from "./runtime.ts";
+import { isolatesGuests } from "./secrets.ts";
+import type { State } from "./state.ts";
+import type { Transport } from "../../gossip/index.ts";
+
+/** The services, and the workers that they share with the timers. */
+export interface Control {
+  readonly services: Services;
+  /** Connects to the cluster of that key. */
+  readonly connect: (presharedKey: string) => Promise<Transport>;
+  readonly deletions: Deletions;
+  readonly resnapshot: ResnapshotWorker;
+  readonly retention: Retention;
+}
+
+/** Actions on the daemon as a whole that services may trigger. */
+interface Lifecycle {
+  readonly isDraining: () => boolean;
+  readonly restart: (reason: string) => void;
+  readonly publishNode: () => Promise<unknown>;
+}
+
+/** Renews outdated snapshots. Each one is a redo such as an operator would request. */
+const createResnapshot = (
+  { clock, log }: DaemonDeps,
+  { catalog, records, nodes }: Pick<State, "catalog" | "records" | "nodes">,
+  templates: () => TemplateService,
+) =>
+  new ResnapshotWorker({
+    catalog,
+    records,
+    nodes,
+    clock,
+    log: log.child({ module: "resnapshot" }),
+    redo: (templateId, nodeId, request_id) =>
+      templates().redo(
+        templateId,
+        { request_id, redo_mode: "NODES", distribution_scope: [nodeId], memory_only: true },
+        { requestId: request_id, actor: "resnapshot" },
+      ),
+  });
+
+const createCluster = (
+  { config, clock, random, log }: DaemonDeps,
+  { catalog, records, nodes, cluster, membership }: State,
+  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view">,
+) =>
+  createClusterService({
+    catalog,
+    records,
+    cluster,
+    clock,
+    random,
+    ...actions,
+    log: log.child({ module: "cluster" }),
+    dataDir: config.data_dir,
+    nodeId: config.node_id,
+    catalogId: membership.catalogId,
+    renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
+    onlyCopies: (nodeId) => onlyCopies({ catalog, records, nodes }, nodeId),
+  });
+
+export function createControl(
+  deps: DaemonDeps,
+  state: State,
+  runtime: Runtime,
+  { artifacts, builds, cleanup, files }: Work,
+  { isDraining, restart, publishNode }: Lifecycle,
+): Control {
+  const { config, log, clock, random, metrics } = deps;
+  const { catalog, records, hub, jobLog, store, mounts, storage } = state;
+  const { provenances, packageLists } = state;
+  const { cluster, membership, nodes, leases, jobRpc, diskRpc, accessTokens, auditTrail } = state;
+  const { sandboxes, sandboxRpc, replicas, refs, clusterRefs, snapshotWork } = runtime;
+  const { members, transport } = cluster;
+  const policy = imagePolicy(config);
+  const outOfTouch = () => whyOutOfTouch({ cluster, mounts });
+  const view = () => clusterView({ catalog, cluster, nodes, clock, coverage: state.coverage.read });
+  const mayKnock = () => admitsStrangers(members.config());
+  const connect = (key: string) => membership.connect(key, mayKnock);
+  const collection = createCollection({
+    catalog,
+    records,
+    nodes,
+    cleanup,
+    clock,
+    clusterRefs,
+    diskRpc,
+    whyOutOfTouch: outOfTouch,
+  });
+  const compat = createCompat({
+    catalog,
+    records,
+    nodes,
+    transport,
+    members,
+    clock,
+    scanner: runtime.compatScan,
+    publishNode,
+  });
+  const resnapshot = createResnapshot(deps, state, () => services.templates);
+  const { driver, volumeService } = runtime;
+  const nodeId = nodes.self;
+  const isolateGuests = isolatesGuests(config);
+  const refuseWhenDraining = (): void => {
+    if (isDraining()) {
+      throw new AppError("daemon_draining", "the daemon is stopping and takes no new work");
+    }
+  };
+  const templates = createTemplateReads({ catalog, nodes, store, random, driver, isolateGuests });
+  const { filterId } = templates;
+  const settled = (id: string) =>
+    Promise.all([builds.settled(id), snapshotWork.settled(id)]).then(() => undefined);
+  const cancelJob = createCancelJob({ catalog, records, clock, settled });
+  const deletions = createDeletions({
+    catalog,
+    records,
+    nodes,
+    leases,
+    clusterRefs,
+    replicas,
+    templates,
+    artifacts,
+    cancelJob,
+    isUp: (nodeId) => cluster.liveness.isUp(nodeId),
+    clock,
+    random,
+    log: log.child({ module: "deletions" }),
+  });
+  const retention = createRetention({
+    catalog,
+    records,
+    nodes,
+    deletions,
+    whyOutOfTouch: outOfTouch,
+    clockWarning: () => clockWarning({ cluster }),
+    clock,
+    log: log.child({ module: "retention" }),
+  });
+  const nodeService = createNodeService(nodes);
+  const jobs = createJobService({ catalog, nodeId, jobLog, jobRpc, cancelJob, nodeService, filterId, driver, isolateGuests });
+  /** What the services that write jobs need. */
+  const jobDeps = { catalog, records, nodes, jobs, jobLog, deletions, clock, random, jobDeadlineMs: config.job_deadline_ms, refuseWhenDraining };
+  const templateService = createTemplateService({
+    ...jobDeps,
+    templates,
+    builds,
+    collection,
+    cancelJob,
+    checkReference: (reference) => checkReference(reference, policy),
+    onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
+  });
+  const services: Services = {
+    nodeId,
+    templates: templateService,
+    tags: createTagService({ catalog, records, templates, clock, random }),
+    jobs,
+    artifacts: createArtifactService({ catalog, store, provenances, packageLists, collection, cleanup, swarms: () => cluster.swarm.views() }),
+    bundles: createBundleService(deps, state, runtime, { files }, { templates, refuseWhenDraining }),
+    snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, clusterRefs, filterId }),
+    sandboxes: createSandboxService({ nodeId, sandboxes, sandboxRpc, replicas, volumeService, templates: templateService, namesOf: (id) => namesOf(catalog, id), refuseWhenDraining }),
+    volumes: {
+      ...volumeService,
+      async create(request, context) {
+        refuseWhenDraining();
+        return volumeService.create(request, context);
+      },
+    },
+    refs: createRefService({ refs, clusterRefs, templates }),
+    compat: createCompatService({ compat, resnapshot, templates }),
+    retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
+    storage,
+    nodes: nodeService,
+    cluster: createCluster(deps, state, { connect, restart, view }),
+    accessTokens,
+    audit: auditTrail,
+    events: hub,
+    status: {
+      overview: () =>
+        createOverview({
+          services,
+          builds: templates.builds(),
+          jobs: [...records.list("job")],
+          jobOf: (id) => records.get("job", id),
+          rootfsOnly: config.driver === "rootfs",
+        }),
+      caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
+    },
+  };
+  return { services, connect, deletions, resnapshot, retention };
+}
+
+/**
+ * Accepts connections from non-members while there are tokens, expired ones included. This tells a
+ * node that joins with an expired token why it was refused.
+ */
+const admitsStrangers = (config: ClusterConfig | undefined): boolean =>
+  Object.keys(config?.tokens ?? {}).length > 0;
+

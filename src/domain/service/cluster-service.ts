@@ -1,0 +1,56 @@
+/** The cluster's membership. */
+import type { CallContext } from "../access/call-context.ts";
+import type { ClusterView, CreatedToken, CreateTokenRequest, ConnectRequest, Connected, JoinRequest, RefusedMessage } from "../cluster/cluster.ts";
+import type { OnlyCopy } from "../template/removal.ts";
+
+export interface ClusterService {
+  /** Members, quorum, leaders and the state of gossip, as this node sees them. */
+  view(): ClusterView;
+  /**
+   * Data that only that node has and that cannot be rebuilt: the cluster loses it with the node.
+   */
+  onlyCopies(nodeId: string): readonly OnlyCopy[];
+  /** The last malformed messages that this node refused, newest first. */
+  refusedMessages(): readonly RefusedMessage[];
+  /** Turns a lone node into a cluster of one first. @throws AppError no_quorum */
+  createJoinToken(request: CreateTokenRequest, context: CallContext): Promise<CreatedToken>;
+  /** @throws AppError join_token_not_found, no_quorum, not_clustered */
+  revokeJoinToken(tokenId: string, context: CallContext): Promise<void>;
+  /**
+   * Joins this node to the cluster that issued the token.
+   * @throws AppError already_clustered, node_has_templates, data_would_be_lost, join_token_invalid,
+   *   join_token_expired, join_token_used, cluster_mismatch, node_name_taken, clock_skew,
+   *   peer_unreachable, no_quorum
+   */
+  join(request: JoinRequest, context: CallContext): Promise<ClusterView>;
+  /**
+   * Connects to a member at an address that this node does not know yet. If all members have moved,
+   * one such connection from each is enough for them to find each other.
+   * @throws AppError not_clustered, invalid_request, peer_unreachable, cluster_mismatch,
+   *   not_a_member, node_removed
+   */
+  connectMember(request: ConnectRequest, context: CallContext): Promise<Connected>;
+  /**
+   * Hands over this node's duties and leaves. Afterwards it is a lone node that keeps only its
+   * snapshots of sandboxes. The last member keeps the records and everything it holds.
+   * @param options.force also without a quorum, if the others are gone for good; keeps all data
+   * @param options.accept_data_loss the others may lose data that only this node has
+   * @throws AppError not_clustered, no_quorum, data_would_be_lost
+   */
+  leave(
+    options: { force?: boolean; accept_data_loss?: boolean },
+    context: CallContext,
+  ): Promise<void>;
+  /**
+   * Removes a member, whether it is running or not.
+   * @param options.accept_data_loss also if only that node has some data
+   * @throws AppError node_not_found, no_quorum, data_would_be_lost
+   */
+  removeNode(
+    nodeId: string,
+    options: { accept_data_loss?: boolean },
+    context: CallContext,
+  ): Promise<void>;
+  /** @throws AppError node_not_found, no_quorum */
+  drainNode(nodeId: string, drained: boolean, context: CallContext): Promise<void>;
+}

@@ -1,0 +1,12 @@
+/** The summary of the node and its cluster. */
+import type { Overview } from "../records/responses.ts";
+
+export interface StatusService {
+  overview(): Overview;
+  /**
+   * Resolves when the overview, the cluster's view and the totals of compat include all changes.
+   * With thousands of templates, their totals follow a change of a node over many turns. The wait
+   * is limited to a few seconds.
+   */
+  readonly caughtUp?: () => Promise<unknown>;
+}

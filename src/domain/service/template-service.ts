@@ -1,0 +1,119 @@
+/** Creates, changes and deletes templates, and chooses their replicas. */
+import type { CallContext } from "../access/call-context.ts";
+import type { LabelTemplateRequest } from "../base/labels.ts";
+import type { ReservedBuild } from "../build/build-request.ts";
+import type { BuildTemplateRequest } from "../build/build-steps.ts";
+import type { TemplateWhy } from "../maintenance/collection.ts";
+import type { JobInfo } from "../records/job-schema.ts";
+import type { CreateFromImageRequest, SandboxRequest } from "../records/request-schema.ts";
+import type { Page, PageRequest } from "../records/responses.ts";
+import type { ReplicaStatus, ResolveResult, TemplateInfo } from "../records/template-schema.ts";
+import type { CreateTemplateRequest } from "../template/prepared.ts";
+import type { RedoPreview, RedoRequest } from "../template/redo.ts";
+import type { RenderedRequest } from "../template/render.ts";
+
+export interface TemplateService {
+  /**
+   * Newest first. A running build appears as an entry before its template exists.
+   * @throws AppError invalid_request for an unknown status or token, like all lists
+   */
+  list(
+    filter?: PageRequest & {
+      status?: string;
+      text?: string;
+      label?: string;
+      /** Snapshots of sandboxes are stored as templates. Without a kind, the list has both. */
+      kind?: TemplateInfo["kind"];
+    },
+  ): Page<TemplateInfo>;
+  /** Looks for an id, then a tag, then a display name. @throws AppError template_not_found */
+  get(idOrName: string): TemplateInfo;
+  /** The stored create request with a fresh request id. @throws AppError template_not_found */
+  storedRequest(id: string): SandboxRequest;
+  /**
+   * Values of environment variables and annotations that were given for the template, also if its
+   * build failed. They are removed from what callers see who may not know them.
+   */
+  givenValues(id: string): readonly string[];
+  /**
+   * Shows the request that a sandbox would be started with, without starting it.
+   * @throws AppError template_not_found
+   */
+  renderRequest(id: string, request: SandboxRequest): RenderedRequest;
+  /** Replicas by node, including PENDING ones that a node should make but has not started on. */
+  replicas(id: string): readonly ReplicaStatus[];
+  /** Effects of a redo, without starting it. @throws AppError as `redo` */
+  previewRedo(id: string, request: RedoRequest): RedoPreview;
+  /**
+   * Lists users of the template and nodes where it is not ready. @throws AppError
+   * template_not_found
+   */
+  explain(id: string): Promise<TemplateWhy>;
+  /**
+   * Rises with each change of a template, replica or node, on which the result of `resolve`
+   * depends.
+   */
+  resolveRevision(): number;
+  /** Chooses the replica for a sandbox. Answered from memory, because every start waits for it. */
+  resolve(request: SandboxRequest): ResolveResult;
+  /**
+   * Creates a template from a prepared request and an existing root filesystem. Resolves when its
+   * job has ended; the job continues if the caller disconnects.
+   * @throws AppError invalid_request, template_already_exists, artifact_not_found,
+   *   artifact_not_ready, no_template_nodes, daemon_draining, no_quorum; the error of its job
+   */
+  create(request: CreateTemplateRequest, context: CallContext): Promise<TemplateInfo>;
+  /**
+   * @throws AppError invalid_request, invalid_image_reference, no_template_nodes, daemon_draining
+   */
+  createFromImage(request: CreateFromImageRequest, context: CallContext): Promise<JobInfo>;
+  /**
+   * Makes a template from an image or template and steps. A newer build of the same name cancels
+   * the one before.
+   * @param job a job of `reserveBuild`, which then gets its steps
+   * @throws AppError invalid_request, invalid_image_reference, template_not_found,
+   *   driver_unsupported, no_template_nodes, daemon_draining, job_not_found, job_not_active
+   */
+  build(
+    request: BuildTemplateRequest,
+    context: CallContext,
+    job?: string,
+  ): Promise<JobInfo>;
+  /** Creates the job of a build whose request is still to come. @throws AppError no_quorum */
+  reserveBuild(context: CallContext, about?: ReservedBuild): Promise<JobInfo>;
+  /**
+   * Rebuilds replicas. The existing ones serve until the new ones are READY.
+   * @throws AppError template_not_found, template_attempt_in_progress, redo_not_allowed,
+   *   no_failed_template_replicas, no_template_nodes, invalid_request, daemon_draining, no_quorum
+   */
+  redo(id: string, request: RedoRequest, context: CallContext): Promise<JobInfo>;
+  /**
+   * Deletes a template, or the snapshot with that id under the rules for snapshots.
+   * @param options.force also cancels jobs that are still building it; never overrides running
+   * sandboxes
+   * @throws AppError template_not_found, template_in_use, snapshot_in_use, template_protected,
+   *   template_attempt_in_progress, peer_unreachable, no_quorum
+   */
+  delete(
+    id: string,
+    options: { force?: boolean },
+    context: CallContext,
+  ): Promise<{ template_id: string }>;
+  /**
+   * Changes the display name; a blank one removes it.
+   * @throws AppError invalid_request, template_not_found, name_taken,
+   *   template_attempt_in_progress, no_quorum
+   */
+  rename(id: string, name: string, context: CallContext): Promise<TemplateInfo>;
+  /** @throws AppError template_not_found, template_attempt_in_progress, no_quorum */
+  label(
+    id: string,
+    request: LabelTemplateRequest,
+    context: CallContext,
+  ): Promise<TemplateInfo>;
+  /**
+   * Protects a template or snapshot from deletion, or ends the protection.
+   * @throws AppError template_not_found, template_attempt_in_progress, no_quorum
+   */
+  protect(id: string, isProtected: boolean, context: CallContext): Promise<TemplateInfo>;
+}
