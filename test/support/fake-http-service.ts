@@ -326,7 +326,10 @@ const compatInput = (templates: readonly TemplateInfo[]): CompatInput => ({
   ),
 });
 
-function aMatrix(templates: readonly TemplateInfo[], page: Parameters<CompatService["matrix"]>[0] = {}) {
+function aMatrix(
+  templates: readonly TemplateInfo[],
+  page: Parameters<CompatService["matrix"]>[0] = {},
+) {
   const { hasMore, ...matrix } = getCompatMatrix(compatInput(templates), {
     ...page,
     after: page.next_token,
@@ -410,7 +413,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       yield service.bytes.subarray(at, Math.min(at + 100, end + 1));
     }
   };
-const tags = fakeTags(service.templates, service.tags, enter);
+  const tags = fakeTags(service.templates, service.tags, enter);
   const template = (id: string) =>
     byId(
       service.templates,
@@ -431,324 +434,353 @@ const tags = fakeTags(service.templates, service.tags, enter);
     );
   // Changes at each call, so that no cached answer survives between the steps of a test.
   let revision = 0;
-const services: Services = {
-nodeId: "node-a",
-templates: {
-list(filter = {}) {
-      const { status, limit = 100, next_token = "0" } = filter;
-      const all = service.templates.filter((one) => status === undefined || one.status === status);
-      const start = Number(next_token);
-      const end = start + limit;
-      const items = all.slice(start, end);
-      return end < all.length ? { items, next_token: String(end) } : { items };
+  const services: Services = {
+    nodeId: "node-a",
+    templates: {
+      list(filter = {}) {
+        const { status, limit = 100, next_token = "0" } = filter;
+        const all = service.templates.filter(
+          (one) => status === undefined || one.status === status,
+        );
+        const start = Number(next_token);
+        const end = start + limit;
+        const items = all.slice(start, end);
+        return end < all.length ? { items, next_token: String(end) } : { items };
+      },
+      get: template,
+      storedRequest: (id) => ({ request_id: "fresh", template_id: template(id).template_id }),
+      renderRequest: (id, request) => {
+        const { template_id } = template(id);
+        return renderRequest(
+          request,
+          { ...aStored, template_id, request: { template_id } },
+          anOpenNode,
+        );
+      },
+      replicas: (id) => template(id).replicas,
+      previewRedo: (id, request) => aRedoPreview(template(id), request),
+      givenValues: () => [],
+      explain: async (id) => aTemplateWhy(template(id)),
+      resolveRevision: () => ++revision,
+      async build(request, context) {
+        enter("buildTemplate", request, context);
+        const one = aJob({ job_id: "job-build", operation: "BUILD", status: "READY" });
+        service.jobs.push(one);
+        return { ...one, status: "PENDING" };
+      },
+      reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
+      async create(request, context) {
+        enter("createTemplate", request, context);
+        const one = aTemplate({ template_id: request.template_id ?? "tpl-new" });
+        service.templates.push(one);
+        return one;
+      },
+      async createFromImage(request: CreateFromImageRequest, context) {
+        enter("createFromImage", request, context);
+        const job_id = `job-${service.jobs.length + 1}`;
+        const job = aJob({ job_id, status: "PENDING", phase: "PULLING", progress: 0 });
+        service.jobs.push(job);
+        return job;
+      },
+      async redo(id, request, context) {
+        enter("redoTemplate", { id, ...request }, context);
+        const { template_id } = services.templates.get(id);
+        const job_id = `job-${service.jobs.length + 1}`;
+        const job = aJob({
+          job_id,
+          template_id,
+          operation: "REDO",
+          status: "PENDING",
+          progress: 0,
+        });
+        service.jobs.push(job);
+        return job;
+      },
+      async delete(id, options, context) {
+        enter("deleteTemplate", { id, ...options }, context);
+        const { template_id } = services.templates.get(id);
+        service.templates.splice(
+          service.templates.findIndex((one) => one.template_id === id),
+          1,
+        );
+        return { template_id };
+      },
+      resolve(request) {
+        enter("resolve", request);
+        const template = services.templates.get(request.template_id ?? "");
+        return {
+          template_id: template.template_id,
+          kind: template.kind,
+          node_id: "node-a",
+          replica: template.replicas[0] ?? aReplica(),
+          request,
+        };
+      },
+      ...tags.edits,
     },
-get: template,
-storedRequest: (id) => ({ request_id: "fresh", template_id: template(id).template_id }),
-renderRequest: (id, request) => {
-      const { template_id } = template(id);
-      return renderRequest(
-        request,
-        { ...aStored, template_id, request: { template_id } },
-        anOpenNode,
-      );
+    tags: tags.service,
+    jobs: {
+      list: (filter = {}) => ({
+        items: service.jobs.filter(
+          (one) => filter.status === undefined || one.status === filter.status,
+        ),
+      }),
+      get: job,
+      log: async (id, options = {}) => {
+        const after = Number(/\d+$/.exec(options.after ?? "")?.[0] ?? 0);
+        const items = (service.logs.get(job(id).job_id) ?? [])
+          .filter((line) => line.sequence > after)
+          .slice(0, options.limit ?? 1_000);
+        return {
+          items,
+          read_to: `node-a=${items.at(-1)?.sequence ?? after}`,
+          unanswered: service.silentNodes.map((node_id) => ({ node_id, reason: "it is down" })),
+        };
+      },
+      async cancel(id, context) {
+        enter("cancelJob", id, context);
+        const job = services.jobs.get(id);
+        if (!isActiveJob(job)) throw new AppError("job_not_active", `job ${id} has already ended`);
+        return { ...job, cancel_requested: true };
+      },
     },
-replicas: (id) => template(id).replicas,
-previewRedo: (id, request) => aRedoPreview(template(id), request),
-givenValues: () => [],
-explain: async (id) => aTemplateWhy(template(id)),
-resolveRevision: () => ++revision,
-async build(request, context) {
-      enter("buildTemplate", request, context);
-      const one = aJob({ job_id: "job-build", operation: "BUILD", status: "READY" });
-      service.jobs.push(one);
-      return { ...one, status: "PENDING" };
+    artifacts: {
+      get: artifact,
+      provenanceStatus: async (id) =>
+        artifact(id).provenance === undefined ? "unknown" : "member",
+      packages: async (id) => ({
+        distribution: "debian-12",
+        packages: [
+          { kind: "deb", name: artifact(id).artifact_id, version: "1", architecture: "all" },
+        ],
+        unread: [],
+      }),
+      list: () => ({ items: service.artifacts }),
+      explain: async (id) => aWhy(artifact(id)),
+      swarms: (id) => aSwarms().filter((one) => id === undefined || one.artifact_id === id),
+      async collectGarbage({ dryRun }, context) {
+        enter("collectGarbage", { dryRun }, context);
+        return aGcReport({ dry_run: dryRun });
+      },
+      async undelete(id, context) {
+        enter("undeleteArtifact", id, context);
+        return services.artifacts.get(id);
+      },
+      async open(id, token, range) {
+        enter("openArtifact", { id, token, range });
+        return { info: services.artifacts.get(id), body: slice(range) };
+      },
+      downloadToken: () => "the-token",
     },
-reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
-async create(request, context) {
-      enter("createTemplate", request, context);
-      const one = aTemplate({ template_id: request.template_id ?? "tpl-new" });
-      service.templates.push(one);
-      return one;
+    bundles: {
+      async export(id, context) {
+        enter("exportBundle", id, context);
+        const { template_id } = services.templates.get(id);
+        const manifest = { template: { template_id } } as BundleManifest;
+        return { manifest, body: slice() };
+      },
+      async import(source, request, context) {
+        const parts: Uint8Array[] = [];
+        for await (const part of source) parts.push(part);
+        enter("importBundle", { ...request, bytes: Buffer.concat(parts).length }, context);
+        const signed_by = { node_id: "n", cluster_id: "", key: "k" };
+        const made = { template_id: "tpl-1", kind: "template", artifact_id: "rfs-1" } as const;
+        return { ...made, outcome: "accepted", job_id: "job-1", signed_by };
+      },
     },
-async createFromImage(request: CreateFromImageRequest, context) {
-      enter("createFromImage", request, context);
-      const job_id = `job-${service.jobs.length + 1}`;
-      const job = aJob({ job_id, status: "PENDING", phase: "PULLING", progress: 0 });
-      service.jobs.push(job);
-      return job;
+    snapshots: {
+      ...fakeSnapshotReads(),
+      ...fakeSnapshotOperations(enter),
+      async commit(request, context) {
+        enter("commitSandbox", request, context);
+        const job_id = `job-${service.jobs.length + 1}`;
+        const { sandbox_id } = request;
+        const job = aJob({
+          job_id,
+          operation: "COMMIT",
+          sandbox_id,
+          status: "PENDING",
+          progress: 0,
+        });
+        service.jobs.push(job);
+        return job;
+      },
     },
-async redo(id, request, context) {
-      enter("redoTemplate", { id, ...request }, context);
-      const { template_id } = services.templates.get(id);
-      const job_id = `job-${service.jobs.length + 1}`;
-      const job = aJob({ job_id, template_id, operation: "REDO", status: "PENDING", progress: 0 });
-      service.jobs.push(job);
-      return job;
+    sandboxes: {
+      listLocal: () => service.sandboxes,
+      stats: async (id) => ({
+        sandbox_id: id,
+        at: "2026-01-02T03:04:05.000Z",
+        cpu_count: 1,
+        memory_total_bytes: 2 ** 27,
+      }),
+      list: async (filter = {}) => selectSandboxes(service.sandboxes, filter),
+      get: (id) =>
+        byId(
+          service.sandboxes,
+          (one) => one.sandbox_id === id,
+          () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
+        ),
+      async run(request, context) {
+        enter("runSandbox", request, context);
+        const sandbox = aSandbox({ sandbox_id: request.sandbox_id ?? "sb-new" });
+        service.sandboxes.push(sandbox);
+        return sandbox;
+      },
+      async delete(id, context) {
+        enter("deleteSandbox", id, context);
+        const at = service.sandboxes.indexOf(services.sandboxes.get(id));
+        service.sandboxes.splice(at, 1);
+      },
+      async setNetwork(id, network, context) {
+        enter("setSandboxNetwork", { id, network }, context);
+        return { ...services.sandboxes.get(id), network };
+      },
+      async pause(id, context) {
+        enter("pauseSandbox", id, context);
+        return { ...services.sandboxes.get(id), status: "PAUSED" };
+      },
+      async resume(id, request, context) {
+        enter("resumeSandbox", { id, ...request }, context);
+        return { sandbox: services.sandboxes.get(id), resumed: true };
+      },
+      async fork(id, request, context) {
+        enter("forkSandbox", { id, ...request }, context);
+        return [{ sandbox: { ...services.sandboxes.get(id), sandbox_id: "sb-copy" } }];
+      },
+      async setTimeout(id, request) {
+        enter("setSandboxTimeout", { id, ...request });
+        return services.sandboxes.get(id);
+      },
     },
-async delete(id, options, context) {
-      enter("deleteTemplate", { id, ...options }, context);
-      const { template_id } = services.templates.get(id);
-      service.templates.splice(
-        service.templates.findIndex((one) => one.template_id === id),
-        1,
-      );
-      return { template_id };
+    volumes: fakeVolumes(enter),
+    refs: {
+      async list(id) {
+        const items = service.refs.filter((ref) => ref.snapshot_id === id);
+        return { items, count: items.length, unanswered: [] };
+      },
+      findBySandbox: async (id) =>
+        byId(
+          service.refs,
+          (one) => one.sandbox_id === id,
+          () => new AppError("runtime_ref_not_found", `sandbox ${id} has none`),
+        ),
+      async acquire(request, context) {
+        enter("acquireRuntimeRef", request, context);
+        const { snapshot_id, sandbox_id } = request;
+        const ref = aRef({ id: service.refs.length + 1, snapshot_id, sandbox_id });
+        service.refs.push(ref);
+        return ref;
+      },
+      async release(id, reason, context) {
+        enter("releaseRuntimeRefs", { id, reason }, context);
+        const kept = service.refs.filter((ref) => ref.sandbox_id !== id);
+        const released = service.refs.length - kept.length;
+        service.refs.splice(0, service.refs.length, ...kept);
+        return released;
+      },
+      async observe(observed, context) {
+        enter("observeRuntimeRefs", observed, context);
+      },
     },
-resolve(request) {
-      enter("resolve", request);
-      const template = services.templates.get(request.template_id ?? "");
-      return {
-        template_id: template.template_id,
-        kind: template.kind,
-        node_id: "node-a",
-        replica: template.replicas[0] ?? aReplica(),
-        request,
-      };
+    compat: {
+      matrix: (page) => aMatrix(service.templates, page),
+      preview: async (upgrade) => previewUpgrade(compatInput(service.templates), upgrade),
+      resnapshot: () => aResnapshot(),
+      async rescan(request, context) {
+        enter("rescanCompat", request, context);
+        const counts = { scanned: 3, changed: 1, stale: 1, unknown: 0 };
+        return { nodes: [{ node_id: "node-a", healthy: true, ...counts }] };
+      },
+      async adoptBaseline(id, context) {
+        enter("adoptCompatBaseline", id, context);
+        const { template_id } = services.templates.get(id);
+        return { template_id, updated: 1, nodes: ["node-a"] };
+      },
+      async resumeResnapshot(context) {
+        enter("resumeResnapshot", undefined, context);
+        return { state: "idle", pending: 0, done: 2, failed: 1 };
+      },
     },
-...tags.edits},
-tags: tags.service,
-jobs: {
-list: (filter = {}) => ({
-      items: service.jobs.filter(
-        (one) => filter.status === undefined || one.status === filter.status,
-      ),
-    }),
-get: job,
-log: async (id, options = {}) => {
-      const after = Number(/\d+$/.exec(options.after ?? "")?.[0] ?? 0);
-      const items = (service.logs.get(job(id).job_id) ?? [])
-        .filter((line) => line.sequence > after)
-        .slice(0, options.limit ?? 1_000);
-      return {
-        items,
-        read_to: `node-a=${items.at(-1)?.sequence ?? after}`,
-        unanswered: service.silentNodes.map((node_id) => ({ node_id, reason: "it is down" })),
-      };
+    retention: {
+      async apply({ dryRun, policy }, context) {
+        enter("applyRetention", { dryRun, policy }, context);
+        return aRetentionReport({
+          dry_run: dryRun,
+          policy: { keep_last: 2, unused_ttl_ms: 0, ...policy },
+        });
+      },
     },
-async cancel(id, context) {
-      enter("cancelJob", id, context);
-      const job = services.jobs.get(id);
-      if (!isActiveJob(job)) throw new AppError("job_not_active", `job ${id} has already ended`);
-      return { ...job, cancel_requested: true };
-    }},
-artifacts: {
-get: artifact,
-provenanceStatus: async (id) => (artifact(id).provenance === undefined ? "unknown" : "member"),
-packages: async (id) => ({
-      distribution: "debian-12",
-      packages: [
-        { kind: "deb", name: artifact(id).artifact_id, version: "1", architecture: "all" },
-      ],
-      unread: [],
-    }),
-list: () => ({ items: service.artifacts }),
-explain: async (id) => aWhy(artifact(id)),
-swarms: (id) => aSwarms().filter((one) => id === undefined || one.artifact_id === id),
-async collectGarbage({ dryRun }, context) {
-      enter("collectGarbage", { dryRun }, context);
-      return aGcReport({ dry_run: dryRun });
+    storage: {
+      list: () => aStorageList(),
+      refresh: async () => aStorageList(),
     },
-async undelete(id, context) {
-      enter("undeleteArtifact", id, context);
-      return services.artifacts.get(id);
+    nodes: {
+      list: () => [aNode()],
+      get: (id) =>
+        byId(
+          [aNode()],
+          (one) => id === "self" || one.node_id === id,
+          () => new AppError("node_not_found", `node ${id} not found`),
+        ),
     },
-async open(id, token, range) {
-      enter("openArtifact", { id, token, range });
-      return { info: services.artifacts.get(id), body: slice(range) };
+    cluster: {
+      onlyCopies: () => service.onlyCopies,
+      view: () => service.cluster,
+      refusedMessages: () => [aRefusedMessage()],
+      async createJoinToken(request, context) {
+        enter("createJoinToken", request, context);
+        return { token_id: "tok-1", token: "tcj1.secret", expires_at: AT, uses_left: 1 };
+      },
+      async revokeJoinToken(id, context) {
+        enter("revokeJoinToken", id, context);
+      },
+      async join(request, context) {
+        enter("joinCluster", request, context);
+        return aCluster();
+      },
+      async connectMember(request, context) {
+        enter("connectMember", request, context);
+        return { node_id: "node-2" };
+      },
+      async leave(options, context) {
+        enter("leaveCluster", options, context);
+      },
+      async removeNode(id, options, context) {
+        enter("removeNode", { id, ...options }, context);
+        services.nodes.get(id);
+      },
+      async drainNode(id, drained, context) {
+        enter("drainNode", { id, drained }, context);
+        services.nodes.get(id);
+      },
     },
-downloadToken: () => "the-token"},
-bundles: {
-async export(id, context) {
-      enter("exportBundle", id, context);
-      const { template_id } = services.templates.get(id);
-      const manifest = { template: { template_id } } as BundleManifest;
-      return { manifest, body: slice() };
+    accessTokens: fakeAccessTokens(enter),
+    audit: fakeAudit,
+    events: {
+      subscribe(listener) {
+        state.listeners.add(listener);
+        return () => state.listeners.delete(listener);
+      },
+      since(id) {
+        const [boot, sequence] = id.split(".").map(Number);
+        if (boot !== state.boot || sequence === undefined) return undefined;
+        return state.ring.filter((event) => Number(event.id.split(".")[1]) > sequence);
+      },
+      lastId: () => `${state.boot}.${state.sequence}`,
     },
-async import(source, request, context) {
-      const parts: Uint8Array[] = [];
-      for await (const part of source) parts.push(part);
-      enter("importBundle", { ...request, bytes: Buffer.concat(parts).length }, context);
-      const signed_by = { node_id: "n", cluster_id: "", key: "k" };
-      const made = { template_id: "tpl-1", kind: "template", artifact_id: "rfs-1" } as const;
-      return { ...made, outcome: "accepted", job_id: "job-1", signed_by };
-    }},
-snapshots: {
-...fakeSnapshotReads(),
-...fakeSnapshotOperations(enter),
-async commit(request, context) {
-      enter("commitSandbox", request, context);
-      const job_id = `job-${service.jobs.length + 1}`;
-      const { sandbox_id } = request;
-      const job = aJob({ job_id, operation: "COMMIT", sandbox_id, status: "PENDING", progress: 0 });
-      service.jobs.push(job);
-      return job;
-    }},
-sandboxes: {
-listLocal: () => service.sandboxes,
-stats: async (id) => ({
-      sandbox_id: id,
-      at: "2026-01-02T03:04:05.000Z",
-      cpu_count: 1,
-      memory_total_bytes: 2 ** 27,
-    }),
-list: async (filter = {}) => selectSandboxes(service.sandboxes, filter),
-get: (id) =>
-      byId(
-        service.sandboxes,
-        (one) => one.sandbox_id === id,
-        () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
-      ),
-async run(request, context) {
-      enter("runSandbox", request, context);
-      const sandbox = aSandbox({ sandbox_id: request.sandbox_id ?? "sb-new" });
-      service.sandboxes.push(sandbox);
-      return sandbox;
+    status: {
+      overview: () => ({
+        node: aNode(),
+        templates: {},
+        jobs: {},
+        sandboxes: service.sandboxes.length,
+        active_jobs: service.jobs.filter(isActiveJob),
+        attention: [],
+      }),
     },
-async delete(id, context) {
-      enter("deleteSandbox", id, context);
-      const at = service.sandboxes.indexOf(services.sandboxes.get(id));
-      service.sandboxes.splice(at, 1);
-    },
-async setNetwork(id, network, context) {
-      enter("setSandboxNetwork", { id, network }, context);
-      return { ...services.sandboxes.get(id), network };
-    },
-async pause(id, context) {
-      enter("pauseSandbox", id, context);
-      return { ...services.sandboxes.get(id), status: "PAUSED" };
-    },
-async resume(id, request, context) {
-      enter("resumeSandbox", { id, ...request }, context);
-      return { sandbox: services.sandboxes.get(id), resumed: true };
-    },
-async fork(id, request, context) {
-      enter("forkSandbox", { id, ...request }, context);
-      return [{ sandbox: { ...services.sandboxes.get(id), sandbox_id: "sb-copy" } }];
-    },
-async setTimeout(id, request) {
-      enter("setSandboxTimeout", { id, ...request });
-      return services.sandboxes.get(id);
-    }},
-volumes: fakeVolumes(enter),
-refs: {
-async list(id) {
-      const items = service.refs.filter((ref) => ref.snapshot_id === id);
-      return { items, count: items.length, unanswered: [] };
-    },
-findBySandbox: async (id) =>
-      byId(
-        service.refs,
-        (one) => one.sandbox_id === id,
-        () => new AppError("runtime_ref_not_found", `sandbox ${id} has none`),
-      ),
-async acquire(request, context) {
-      enter("acquireRuntimeRef", request, context);
-      const { snapshot_id, sandbox_id } = request;
-      const ref = aRef({ id: service.refs.length + 1, snapshot_id, sandbox_id });
-      service.refs.push(ref);
-      return ref;
-    },
-async release(id, reason, context) {
-      enter("releaseRuntimeRefs", { id, reason }, context);
-      const kept = service.refs.filter((ref) => ref.sandbox_id !== id);
-      const released = service.refs.length - kept.length;
-      service.refs.splice(0, service.refs.length, ...kept);
-      return released;
-    },
-async observe(observed, context) {
-      enter("observeRuntimeRefs", observed, context);
-    }},
-compat: {
-matrix: (page) => aMatrix(service.templates, page),
-preview: async (upgrade) => previewUpgrade(compatInput(service.templates), upgrade),
-resnapshot: () => aResnapshot(),
-async rescan(request, context) {
-      enter("rescanCompat", request, context);
-      const counts = { scanned: 3, changed: 1, stale: 1, unknown: 0 };
-      return { nodes: [{ node_id: "node-a", healthy: true, ...counts }] };
-    },
-async adoptBaseline(id, context) {
-      enter("adoptCompatBaseline", id, context);
-      const { template_id } = services.templates.get(id);
-      return { template_id, updated: 1, nodes: ["node-a"] };
-    },
-async resumeResnapshot(context) {
-      enter("resumeResnapshot", undefined, context);
-      return { state: "idle", pending: 0, done: 2, failed: 1 };
-    }},
-retention: {
-async apply({ dryRun, policy }, context) {
-      enter("applyRetention", { dryRun, policy }, context);
-      return aRetentionReport({
-        dry_run: dryRun,
-        policy: { keep_last: 2, unused_ttl_ms: 0, ...policy },
-      });
-    }},
-storage: {
-list: () => aStorageList(),
-refresh: async () => aStorageList()},
-nodes: {
-list: () => [aNode()],
-get: (id) =>
-      byId(
-        [aNode()],
-        (one) => id === "self" || one.node_id === id,
-        () => new AppError("node_not_found", `node ${id} not found`),
-      )},
-cluster: {
-onlyCopies: () => service.onlyCopies,
-view: () => service.cluster,
-refusedMessages: () => [aRefusedMessage()],
-async createJoinToken(request, context) {
-      enter("createJoinToken", request, context);
-      return { token_id: "tok-1", token: "tcj1.secret", expires_at: AT, uses_left: 1 };
-    },
-async revokeJoinToken(id, context) {
-      enter("revokeJoinToken", id, context);
-    },
-async join(request, context) {
-      enter("joinCluster", request, context);
-      return aCluster();
-    },
-async connectMember(request, context) {
-      enter("connectMember", request, context);
-      return { node_id: "node-2" };
-    },
-async leave(options, context) {
-      enter("leaveCluster", options, context);
-    },
-async removeNode(id, options, context) {
-      enter("removeNode", { id, ...options }, context);
-      services.nodes.get(id);
-    },
-async drainNode(id, drained, context) {
-      enter("drainNode", { id, drained }, context);
-      services.nodes.get(id);
-    }},
-accessTokens: fakeAccessTokens(enter),
-audit: fakeAudit,
-events: {
-subscribe(listener) {
-      state.listeners.add(listener);
-      return () => state.listeners.delete(listener);
-    },
-since(id) {
-      const [boot, sequence] = id.split(".").map(Number);
-      if (boot !== state.boot || sequence === undefined) return undefined;
-      return state.ring.filter((event) => Number(event.id.split(".")[1]) > sequence);
-    },
-lastId: () => `${state.boot}.${state.sequence}`},
-status: {
-overview: () => ({
-      node: aNode(),
-      templates: {},
-      jobs: {},
-      sandboxes: service.sandboxes.length,
-      active_jobs: service.jobs.filter(isActiveJob),
-      attention: [],
-    })},
-};
-return services;
+  };
+  return services;
 }
 
 export const aLoneNode = (): ClusterView => ({

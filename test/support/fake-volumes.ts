@@ -1,9 +1,5 @@
 /** Volumes of the service that tests of the HTTP layer use. */
-import type {
-  CallContext,
-  VolumeInfo,
-  VolumeService,
-} from "../../src/domain/index.ts";
+import type { CallContext, VolumeInfo, VolumeService } from "../../src/domain/index.ts";
 
 const volume: VolumeInfo = {
   name: "data",

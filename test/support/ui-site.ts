@@ -32,7 +32,8 @@ import {
   anArtifact,
   createFakeService,
   SHA,
-  type FakeService, withMethods,
+  type FakeService,
+  withMethods,
 } from "./fake-http-service.ts";
 import { createSandboxApi } from "../../src/daemon/http/page/sandbox-api.ts";
 import {
@@ -45,7 +46,7 @@ import { compatReads } from "./compat-input.ts";
 import { aSnapshot, fakeSnapshotReads } from "./fake-snapshots.ts";
 
 /** The way to a sandbox's API, over a fake service. */
-export function sandboxDeps({ services, }: Pick<FakeService, "services">) {
+export function sandboxDeps({ services }: Pick<FakeService, "services">) {
   const { app } = httpFixture({ services, guests: fakeGuests() });
   const sandboxApi = createSandboxApi({ services, fetch: (...call) => app.fetch(...call) });
   const timed = { clock: realClock, random: realRandom, log: silentLog };
@@ -423,28 +424,31 @@ function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[])
       get: (id) =>
         id === "self" || id === node.node_id
           ? node
-          : (OTHERS.find((one) => kind === "full" && one.node_id === id) ?? service.services.nodes.get(id)),
+          : (OTHERS.find((one) => kind === "full" && one.node_id === id) ??
+            service.services.nodes.get(id)),
     },
-    status: { overview: (): Overview => ({
-      node,
-      templates: tally(service.templates.map((template) => template.status)),
-      jobs: tally(service.jobs.map((job) => job.status)),
-      sandboxes: service.sandboxes.length,
-      active_jobs: service.jobs.filter(isActiveJob),
-      attention: [
-        ...clusterAttention(cluster()),
-        ...compatAttention(services.compat.matrix({ limit: 1 }).summary, { state: "off" }),
-        ...service.templates
-          .filter((template) => template.status === "FAILED")
-          .map((template) => ({
-            subject: template.template_id,
-            kind: "template" as const,
-            since: template.updated_at,
-            why: template.last_error,
-            next: "Correct the login, which needs no restart, then redo the template.",
-          })),
-      ],
-    }) },
+    status: {
+      overview: (): Overview => ({
+        node,
+        templates: tally(service.templates.map((template) => template.status)),
+        jobs: tally(service.jobs.map((job) => job.status)),
+        sandboxes: service.sandboxes.length,
+        active_jobs: service.jobs.filter(isActiveJob),
+        attention: [
+          ...clusterAttention(cluster()),
+          ...compatAttention(services.compat.matrix({ limit: 1 }).summary, { state: "off" }),
+          ...service.templates
+            .filter((template) => template.status === "FAILED")
+            .map((template) => ({
+              subject: template.template_id,
+              kind: "template" as const,
+              since: template.updated_at,
+              why: template.last_error,
+              next: "Correct the login, which needs no restart, then redo the template.",
+            })),
+        ],
+      }),
+    },
   });
   return services;
 }

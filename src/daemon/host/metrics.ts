@@ -272,7 +272,9 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
     }
     it.set(bytes);
   });
-  gauge("sandboxes", "Sandboxes on this host", [], (it) => it.set(services.sandboxes.listLocal().length));
+  gauge("sandboxes", "Sandboxes on this host", [], (it) =>
+    it.set(services.sandboxes.listLocal().length),
+  );
   gauge("catalog_entries", "Replicated entries in memory", [], (it) =>
     it.set(catalog.health().entries),
   );

@@ -56,7 +56,9 @@ function headerOf(deps: DaemonDeps, state: State, files: BackupFiles): BackupHea
 }
 
 type BackupDeps = Pick<Runtime, "driver" | "replicas"> &
-  Pick<Work, "files" | "artifacts"> & { readonly services: Pick<Services, "templates" | "bundles"> };
+  Pick<Work, "files" | "artifacts"> & {
+    readonly services: Pick<Services, "templates" | "bundles">;
+  };
 
 export function openBackups(
   deps: DaemonDeps,

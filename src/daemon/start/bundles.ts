@@ -14,7 +14,10 @@ export function createBundleService(
   state: State,
   { driver, replicas }: Pick<Runtime, "driver" | "replicas">,
   { files }: Pick<Work, "files">,
-  { templates, refuseWhenDraining }: { readonly templates: Pick<TemplateService, "get">; readonly refuseWhenDraining: () => void },
+  {
+    templates,
+    refuseWhenDraining,
+  }: { readonly templates: Pick<TemplateService, "get">; readonly refuseWhenDraining: () => void },
 ): BundleService {
   const { config, log, clock, random, version } = deps;
   const { catalog, records, facts, jobLog, store, space, nodes, membership } = state;
@@ -46,11 +49,10 @@ export function createBundleService(
     },
   });
   return {
-    export: (idOrName, context) =>
-      relay.open(templates.get(idOrName).template_id, context.signal),
+    export: (idOrName, context) => relay.open(templates.get(idOrName).template_id, context.signal),
     async import(source, request, context) {
- refuseWhenDraining();
- return imports.take(source, request, context);
-},
+      refuseWhenDraining();
+      return imports.take(source, request, context);
+    },
   };
 }

@@ -76,7 +76,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     cpuCount: Math.max(1, cpus().length),
     memoryBytes: totalmem(),
   });
-  const { services, } = core;
+  const { services } = core;
   if (membership.file !== undefined) {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
@@ -94,9 +94,21 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const { accessTokens, auditTrail, store } = state;
   const access = { accessTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const { service: sandboxes, awaitAnswer } = traceSandboxes(deps.tracer, services.sandboxes, runtime.sandboxes);
+  const { service: sandboxes, awaitAnswer } = traceSandboxes(
+    deps.tracer,
+    services.sandboxes,
+    runtime.sandboxes,
+  );
   const backups = openBackups(deps, state, { ...runtime, ...work, services }, opened);
-  const served = { catalog, services: { ...services, sandboxes }, awaitAnswer, guests, webhooks, backups, ...uploads };
+  const served = {
+    catalog,
+    services: { ...services, sandboxes },
+    awaitAnswer,
+    guests,
+    webhooks,
+    backups,
+    ...uploads,
+  };
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
   const listening = await openDoor(deps, { ...way, ...access, ...served, debugReport }, opened);
   door.listening = listening;

@@ -1,8 +1,17 @@
 /** The part of the composition root that creates the service of each noun. */
-import { AppError, imagePolicy, type ClusterConfig, type Services, type TemplateService } from "../../domain/index.ts";
+import {
+  AppError,
+  imagePolicy,
+  type ClusterConfig,
+  type Services,
+  type TemplateService,
+} from "../../domain/index.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
-import { createClusterService, type ClusterServiceDeps } from "../control/cluster/cluster-service.ts";
+import {
+  createClusterService,
+  type ClusterServiceDeps,
+} from "../control/cluster/cluster-service.ts";
 import { clusterView } from "../control/cluster/cluster-view.ts";
 import { createNodeService } from "../control/cluster/node-service.ts";
 import { createCancelJob } from "../control/jobs/job-cancel.ts";
@@ -167,9 +176,30 @@ export function createControl(
     log: log.child({ module: "retention" }),
   });
   const nodeService = createNodeService(nodes);
-  const jobs = createJobService({ catalog, nodeId, jobLog, jobRpc, cancelJob, nodeService, filterId, driver, isolateGuests });
+  const jobs = createJobService({
+    catalog,
+    nodeId,
+    jobLog,
+    jobRpc,
+    cancelJob,
+    nodeService,
+    filterId,
+    driver,
+    isolateGuests,
+  });
   /** What the services that write jobs need. */
-  const jobDeps = { catalog, records, nodes, jobs, jobLog, deletions, clock, random, jobDeadlineMs: config.job_deadline_ms, refuseWhenDraining };
+  const jobDeps = {
+    catalog,
+    records,
+    nodes,
+    jobs,
+    jobLog,
+    deletions,
+    clock,
+    random,
+    jobDeadlineMs: config.job_deadline_ms,
+    refuseWhenDraining,
+  };
   const templateService = createTemplateService({
     ...jobDeps,
     templates,
@@ -184,10 +214,33 @@ export function createControl(
     templates: templateService,
     tags: createTagService({ catalog, records, templates, clock, random }),
     jobs,
-    artifacts: createArtifactService({ catalog, store, provenances, packageLists, collection, cleanup, swarms: () => cluster.swarm.views() }),
-    bundles: createBundleService(deps, state, runtime, { files }, { templates, refuseWhenDraining }),
+    artifacts: createArtifactService({
+      catalog,
+      store,
+      provenances,
+      packageLists,
+      collection,
+      cleanup,
+      swarms: () => cluster.swarm.views(),
+    }),
+    bundles: createBundleService(
+      deps,
+      state,
+      runtime,
+      { files },
+      { templates, refuseWhenDraining },
+    ),
     snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, clusterRefs, filterId }),
-    sandboxes: createSandboxService({ nodeId, sandboxes, sandboxRpc, replicas, volumeService, templates: templateService, namesOf: (id) => namesOf(catalog, id), refuseWhenDraining }),
+    sandboxes: createSandboxService({
+      nodeId,
+      sandboxes,
+      sandboxRpc,
+      replicas,
+      volumeService,
+      templates: templateService,
+      namesOf: (id) => namesOf(catalog, id),
+      refuseWhenDraining,
+    }),
     volumes: {
       ...volumeService,
       async create(request, context) {
@@ -225,4 +278,3 @@ export function createControl(
  */
 const admitsStrangers = (config: ClusterConfig | undefined): boolean =>
   Object.keys(config?.tokens ?? {}).length > 0;
-

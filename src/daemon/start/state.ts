@@ -9,7 +9,8 @@ import {
   type Catalog,
   type Clock,
   type Folders,
-  type Waste, type StorageService,
+  type Waste,
+  type StorageService,
 } from "../../domain/index.ts";
 import {
   createCluster,

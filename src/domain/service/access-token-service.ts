@@ -1,5 +1,9 @@
 /** Access tokens of the API. */
-import type { AccessTokenList, CreateAccessTokenRequest, CreatedAccessToken } from "../access/access-token.ts";
+import type {
+  AccessTokenList,
+  CreateAccessTokenRequest,
+  CreatedAccessToken,
+} from "../access/access-token.ts";
 import type { CallContext } from "../access/call-context.ts";
 
 export interface AccessTokenService {
@@ -9,10 +13,7 @@ export interface AccessTokenService {
    * Creates an access token, whose secret is only in the answer.
    * @throws AppError access_token_name_taken, no_quorum
    */
-  create(
-    request: CreateAccessTokenRequest,
-    context: CallContext,
-  ): Promise<CreatedAccessToken>;
+  create(request: CreateAccessTokenRequest, context: CallContext): Promise<CreatedAccessToken>;
   /** @throws AppError access_token_not_found, no_quorum */
   revoke(idOrName: string, context: CallContext): Promise<void>;
   /**

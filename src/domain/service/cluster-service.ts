@@ -1,6 +1,14 @@
 /** The cluster's membership. */
 import type { CallContext } from "../access/call-context.ts";
-import type { ClusterView, CreatedToken, CreateTokenRequest, ConnectRequest, Connected, JoinRequest, RefusedMessage } from "../cluster/cluster.ts";
+import type {
+  ClusterView,
+  CreatedToken,
+  CreateTokenRequest,
+  ConnectRequest,
+  Connected,
+  JoinRequest,
+  RefusedMessage,
+} from "../cluster/cluster.ts";
 import type { OnlyCopy } from "../template/removal.ts";
 
 export interface ClusterService {

@@ -3,7 +3,13 @@ import type { CallContext } from "../access/call-context.ts";
 import type { NetworkConfig } from "../guest/network-rules.ts";
 import type { SandboxStats } from "../guest/sandbox-stats.ts";
 import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
-import type { ForkedSandbox, ForkSandboxRequest, ResumedSandbox, ResumeSandboxRequest, RunSandboxRequest } from "../sandbox/sandbox-requests.ts";
+import type {
+  ForkedSandbox,
+  ForkSandboxRequest,
+  ResumedSandbox,
+  ResumeSandboxRequest,
+  RunSandboxRequest,
+} from "../sandbox/sandbox-requests.ts";
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
 export interface SandboxService {
@@ -37,11 +43,7 @@ export interface SandboxService {
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, restore_failed,
    *   driver_unsupported
    */
-  resume(
-    id: string,
-    request: ResumeSandboxRequest,
-    context: CallContext,
-  ): Promise<ResumedSandbox>;
+  resume(id: string, request: ResumeSandboxRequest, context: CallContext): Promise<ResumedSandbox>;
   /**
    * Starts copies of a running sandbox on its node. One may fail alone.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,

@@ -4,7 +4,14 @@ import type { JobInfo } from "../records/job-schema.ts";
 import type { Page } from "../records/responses.ts";
 import type { CommitTemplateRequest } from "../sandbox/commit.ts";
 import type { DeliverSnapshotRequest } from "../sandbox/delivery.ts";
-import type { CreateSnapshotRequest, LineageEntry, RollbackRequest, SnapshotFilter, SnapshotInfo, SnapshotOperation } from "../sandbox/snapshot.ts";
+import type {
+  CreateSnapshotRequest,
+  LineageEntry,
+  RollbackRequest,
+  SnapshotFilter,
+  SnapshotInfo,
+  SnapshotOperation,
+} from "../sandbox/snapshot.ts";
 
 export interface SnapshotService {
   /**

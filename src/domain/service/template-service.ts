@@ -74,11 +74,7 @@ export interface TemplateService {
    * @throws AppError invalid_request, invalid_image_reference, template_not_found,
    *   driver_unsupported, no_template_nodes, daemon_draining, job_not_found, job_not_active
    */
-  build(
-    request: BuildTemplateRequest,
-    context: CallContext,
-    job?: string,
-  ): Promise<JobInfo>;
+  build(request: BuildTemplateRequest, context: CallContext, job?: string): Promise<JobInfo>;
   /** Creates the job of a build whose request is still to come. @throws AppError no_quorum */
   reserveBuild(context: CallContext, about?: ReservedBuild): Promise<JobInfo>;
   /**
@@ -106,11 +102,7 @@ export interface TemplateService {
    */
   rename(id: string, name: string, context: CallContext): Promise<TemplateInfo>;
   /** @throws AppError template_not_found, template_attempt_in_progress, no_quorum */
-  label(
-    id: string,
-    request: LabelTemplateRequest,
-    context: CallContext,
-  ): Promise<TemplateInfo>;
+  label(id: string, request: LabelTemplateRequest, context: CallContext): Promise<TemplateInfo>;
   /**
    * Protects a template or snapshot from deletion, or ends the protection.
    * @throws AppError template_not_found, template_attempt_in_progress, no_quorum

@@ -3,7 +3,13 @@
  * and their streams use the same regions, so they always agree.
  */
 import { LIMITS, isAppError } from "../../domain/index.ts";
-import type { ChangeEvent, JobInfo, Services, TagRecord, TemplateInfo } from "../../domain/index.ts";
+import type {
+  ChangeEvent,
+  JobInfo,
+  Services,
+  TagRecord,
+  TemplateInfo,
+} from "../../domain/index.ts";
 import { count } from "../frame/format.ts";
 import type { Html } from "../frame/html.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
@@ -189,7 +195,9 @@ function templateTopic(services: Services, id: string): Topic {
   const factList = of("template-facts", (template, now) =>
     templateFacts(template, leaderOf(services.cluster.view(), template), now),
   );
-  const swarm = of("swarm", (template) => templateSwarm(template, jobOf(), services.artifacts.swarms()));
+  const swarm = of("swarm", (template) =>
+    templateSwarm(template, jobOf(), services.artifacts.swarms()),
+  );
   const replicas = of("replicas", (template) => replicaTable(template, jobOf()));
   const tags = of("tags", (template, now) =>
     templateTags(template, allTags(services), (other) => findTemplate(services, other), now),

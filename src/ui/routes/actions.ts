@@ -175,7 +175,7 @@ export const guardOf = (id: string, guard: string) => ({
 });
 
 function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   app.get("/templates/:id/delete", (c) => {
     const template = services.templates.get(c.req.param("id"));
     const plan = deletePlan(template, services.sandboxes.listLocal());

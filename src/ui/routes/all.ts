@@ -261,7 +261,12 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/jobs",
         command: commandLines.jobs(),
         streamUrl: streamUrl(ui, "jobs"),
-        body: jobsPage(services.jobs.list(filter.request), nameOfJob(services), filter, clock.now()),
+        body: jobsPage(
+          services.jobs.list(filter.request),
+          nameOfJob(services),
+          filter,
+          clock.now(),
+        ),
       })
     );
   });

@@ -52,7 +52,9 @@ function registerTokenForm(app: Hono<UiEnv>, ui: Ui): void {
     const key = submissionKey(c, form);
     let token: CreatedToken;
     try {
-      token = await made.once(key, () => ui.services.cluster.createJoinToken(asked.data, contextOf(c)));
+      token = await made.once(key, () =>
+        ui.services.cluster.createJoinToken(asked.data, contextOf(c)),
+      );
     } catch (error) {
       if (!isAppError(error) || error.code !== "no_quorum") throw error;
       return show(c, values, `The token could not be created: ${error.message}.`);
@@ -120,7 +122,7 @@ async function readyOnlyAt({ services, clock }: Ui, nodeId: string): Promise<Tem
 }
 
 function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   const show = async (c: UiContext, id: string, problem?: string) => {
     const view = services.cluster.view();
     const cost = removalCost(id, view, await readyOnlyAt(ui, id), services.artifacts.swarms());

@@ -175,7 +175,7 @@ function problemOf(issue: { path: PropertyKey[]; message: string } | undefined):
 }
 
 function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   app.get("/compat/rescan", (c) => {
     const healthy = services.nodes.list().filter((node) => node.healthy);
     return ask(ui, c, "compat", {
@@ -223,7 +223,7 @@ function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions
 }
 
 function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   app.get("/compat/:id/adopt", (c) => {
     const row = rowOf(services, c.req.param("id"));
     const { effects, blocked } = adoptPlan(row);

@@ -21,7 +21,7 @@ const pathOfTemplate = ({ kind, template_id: id }: TemplateInfo): string => `/ui
 const sectionOf = ({ kind }: TemplateInfo) => `${kind}s` as const;
 
 function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   const show = (c: UiContext, problem?: string, sent?: FormBody) => {
     const template = services.templates.get(c.req.param("id") ?? "");
     const id = template.template_id;
@@ -75,7 +75,7 @@ function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 }
 
 function registerLabels(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   const show = (c: UiContext, problem?: string, sent?: FormBody) => {
     const template = services.templates.get(c.req.param("id") ?? "");
     const id = template.template_id;
@@ -117,7 +117,7 @@ ${sent?.["labels"] ?? lines}</textarea>
 }
 
 function registerProtection(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   for (const isProtected of [true, false]) {
     const verb = isProtected ? "protect" : "unprotect";
     app.get(`/templates/:id/${verb}`, (c) => {

@@ -18,7 +18,7 @@ const readQuery = (c: UiContext) =>
 
 /** Registers the pages and the form. */
 export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, } = ui;
+  const { services } = ui;
   const submissions = createSubmissions<string>();
   app.get("/templates/:id/redo", (c) => {
     const template = services.templates.get(c.req.param("id"));

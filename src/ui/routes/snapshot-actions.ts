@@ -99,7 +99,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 }
 
 function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   const findBox = (id: string): SandboxInfo | undefined => {
     try {
       return services.sandboxes.get(id);
@@ -125,7 +125,9 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
   });
   app.post("/snapshots/:id/rollback", (c) =>
     act(c, submissions, (_form, context) => {
-      const { snapshot_id: id, origin_sandbox_id: sandbox } = services.snapshots.get(c.req.param("id"));
+      const { snapshot_id: id, origin_sandbox_id: sandbox } = services.snapshots.get(
+        c.req.param("id"),
+      );
       return soon(
         ui,
         services.snapshots.rollback(sandbox, { snapshot_id: id }, context),
@@ -137,7 +139,7 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
 }
 
 function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   app.get("/snapshots/:id/deliver", (c) => {
     const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
@@ -172,7 +174,7 @@ function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<stri
 }
 
 function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, } = ui;
+  const { services } = ui;
   app.get("/snapshots/:id/delete", async (c) => {
     const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;

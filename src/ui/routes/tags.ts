@@ -232,7 +232,7 @@ function registerDelete(
   submissions: Submissions<string>,
   find: FindTemplate,
 ): void {
-  const { services, } = ui;
+  const { services } = ui;
   app.get("/tags/:name/delete", (c) => {
     const tag = services.tags.get(c.req.param("name"));
     const isName = find(tag.template_id)?.display_name === tag.name;

@@ -24,7 +24,8 @@ export function createVisitorServices(deps: Dependencies): VisitorServices {
     deps.servicesFor?.({ trusted: mayChange }) ?? deps.services;
   return {
     services: mapServices(deps.services, (noun, name) =>
-Reflect.get((visitor.getStore() ?? deps.services)[noun], name)),
+      Reflect.get((visitor.getStore() ?? deps.services)[noun], name),
+    ),
     serve: (access, work) => visitor.run(servicesFor(access), work),
     hubFor(access) {
       const services = servicesFor(access);

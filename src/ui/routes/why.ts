@@ -86,7 +86,8 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
   for (const section of ["templates", "snapshots"] as const) {
     const find = (c: UiContext, name: string) => {
       const asked = c.req.param("id") ?? "";
-      const found = section === "snapshots" ? services.snapshots.get(asked) : services.templates.get(asked);
+      const found =
+        section === "snapshots" ? services.snapshots.get(asked) : services.templates.get(asked);
       const id = "snapshot_id" in found ? found.snapshot_id : found.template_id;
       const href = `/ui/${section}/${id}`;
       const shown = found.display_name === "" ? id : found.display_name;
@@ -105,7 +106,9 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/templates/${id}/why`,
         command: commandLines.whyTemplate(id),
       };
-      return showAnswer(ui, c, what, async () => templateWhy(await services.templates.explain(id), path));
+      return showAnswer(ui, c, what, async () =>
+        templateWhy(await services.templates.explain(id), path),
+      );
     });
     app.get(`/${section}/:id/refs`, (c) => {
       const { id, path, back } = find(c, "refs");

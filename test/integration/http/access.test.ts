@@ -51,7 +51,7 @@ beforeEach(async () => {
   };
   const auth = { tokens: [{ name: "api", sha256: tokenHash(FILE_TOKEN) }], issued: tokens };
   service = createFakeService();
-  const { services, } = service;
+  const { services } = service;
   const { log } = httpFixture().deps;
   const signIns = createPageSessions({ auth, clock: realClock, random: realRandom });
   const common = { services, version: "1", clock: realClock, random: realRandom, log };

@@ -31,7 +31,7 @@ let site: Hono;
 
 beforeEach(async () => {
   service = createFakeService();
-  const { services, } = service;
+  const { services } = service;
   const signIns = createPageSessions({ auth, clock: realClock, random: realRandom });
   const { log } = httpFixture().deps;
   Object.assign(services.templates, {

@@ -108,7 +108,9 @@ export const commit = (cluster: Cluster, node: string, sandbox: string) =>
 export const snapshot = (cluster: Cluster, node: string, sandbox: string) =>
   cluster.servicesAt(node).snapshots.create(sandbox, {}, cluster.context("model"));
 export const rollback = (cluster: Cluster, node: string, sandbox: string, to: string) =>
-  cluster.servicesAt(node).snapshots.rollback(sandbox, { snapshot_id: to }, cluster.context("model"));
+  cluster
+    .servicesAt(node)
+    .snapshots.rollback(sandbox, { snapshot_id: to }, cluster.context("model"));
 export const acquire = (
   cluster: Cluster,
   by: string,

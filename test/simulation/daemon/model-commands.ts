@@ -102,7 +102,9 @@ export const redoOne: Act = async ({ state, cluster, node, choice: { first, seco
 export const run: Act = async ({ state, cluster, node, choice: { first } }) => {
   const on = pick(idsOf(state), first);
   const isHere = isHeldBy(cluster, node, on);
-  const call = cluster.servicesAt(node).sandboxes.run({ template_id: on }, cluster.context("model"));
+  const call = cluster
+    .servicesAt(node)
+    .sandboxes.run({ template_id: on }, cluster.context("model"));
   const outcome = await cluster.answer(call);
   expectCode(`running ${on}`, outcome, isHere ? "ok" : "template_has_no_ready_replica");
   if (!("value" in outcome)) return [state];
@@ -160,15 +162,15 @@ export const acquireOne: Act = async ({ state, cluster, node, choice: { first, s
 
 export const release: Act = async ({ state, cluster, node, choice: { first } }) => {
   const sandbox = pick(state.refs, first);
-  const call = cluster
-    .servicesAt(node)
-    .refs.release(sandbox, "ended", cluster.context("model"));
+  const call = cluster.servicesAt(node).refs.release(sandbox, "ended", cluster.context("model"));
   expectCode(`releasing ${sandbox}`, await cluster.answer(call), "ok");
   return [{ ...state, refs: without(state.refs, sandbox) }];
 };
 
 export const collect: Act = async ({ state, cluster, node }) => {
-  const call = cluster.servicesAt(node).artifacts.collectGarbage({ dryRun: false }, cluster.context("model"));
+  const call = cluster
+    .servicesAt(node)
+    .artifacts.collectGarbage({ dryRun: false }, cluster.context("model"));
   expectCode("collecting", await cluster.answer(call), "ok");
   return [state];
 };

@@ -77,7 +77,9 @@ export const label: Act = async ({ state, cluster, node, choice: { first, second
 export const protect: Act = async ({ state, cluster, node, choice: { first } }) => {
   const id = pick(state.templates, first);
   const isProtected = state.templates[id]?.isProtected !== true;
-  const call = cluster.servicesAt(node).templates.protect(id, isProtected, cluster.context("model"));
+  const call = cluster
+    .servicesAt(node)
+    .templates.protect(id, isProtected, cluster.context("model"));
   expectCode(`protecting ${id}`, await cluster.answer(call), "ok");
   return [said(state, id, { isProtected })];
 };
@@ -144,7 +146,9 @@ export const upgrade: Act = async ({ state, cluster, node, choice: { first } }) 
     const own = (await scan(cluster, node)).find((one) => one.node_id === node);
     if (own?.stale !== stale) throw new Error(`${node} has ${String(own?.stale)} stale replicas`);
     if (guest === before) break;
-    const call = cluster.servicesAt(node).sandboxes.run({ template_id: on }, cluster.context("model"));
+    const call = cluster
+      .servicesAt(node)
+      .sandboxes.run({ template_id: on }, cluster.context("model"));
     const refused = ["template_stale_needs_redo", "template_has_no_ready_replica"] as const;
     expectCode(`running ${on}, which is stale`, await cluster.answer(call), ...refused);
   }

@@ -138,7 +138,11 @@ export class Cluster {
     node.crash();
     this.#nodes = this.nodes.filter((one) => one !== node);
     const gone = await this.answer(
-      this.servicesAt(by).cluster.removeNode(name, { accept_data_loss: true }, this.context("model")),
+      this.servicesAt(by).cluster.removeNode(
+        name,
+        { accept_data_loss: true },
+        this.context("model"),
+      ),
     );
     if ("code" in gone) throw new Error(`${name} could not be taken out: ${gone.code}`);
     await this.until(`${name} is forgotten`, () => this.#isKnown());

@@ -145,7 +145,10 @@ const create: Ask = async ({ sim, drawn, services, context }) => {
   const known = new Set([...truth.templates(), ...truth.activeJobs()].map((it) => it.template_id));
   if (known.size >= MAX_TEMPLATES) return;
   const source_image_ref = sim.world.chance.pick(IMAGES);
-  await services.templates.createFromImage({ source_image_ref, writable_layer_size: "1Gi" }, context);
+  await services.templates.createFromImage(
+    { source_image_ref, writable_layer_size: "1Gi" },
+    context,
+  );
 };
 
 const redo: Ask = async (asking) => {
@@ -277,7 +280,8 @@ const cancelJob: Ask = async ({ sim, drawn, services, context }) => {
   await services.jobs.cancel(sim.world.chance.pick(active).job_id, context);
 };
 
-const collect: Ask = ({ services, context }) => services.artifacts.collectGarbage({ dryRun: false }, context);
+const collect: Ask = ({ services, context }) =>
+  services.artifacts.collectGarbage({ dryRun: false }, context);
 
 const ASKED: readonly (readonly [weight: number, ask: Ask])[] = [
   [3, create],

@@ -175,8 +175,8 @@ describe("the forms", () => {
     const ui = createUi({
       ...sandboxDeps(service),
       services: withMethods(service.services, {
-snapshots: { create: () => new Promise((_resolve, reject) => (fail = reject)) },
-}),
+        snapshots: { create: () => new Promise((_resolve, reject) => (fail = reject)) },
+      }),
       signIns: openToAll,
       bundleFiles,
       version: "1",

@@ -2,7 +2,11 @@
 import { afterEach, expect, test } from "vitest";
 import type { JobLogLine, JobLogPage } from "../../../src/domain/index.ts";
 import { createStreamHub, type StreamHub } from "../../../src/ui/live/stream.ts";
-import { createFakeService, type FakeService, withMethods } from "../../support/fake-http-service.ts";
+import {
+  createFakeService,
+  type FakeService,
+  withMethods,
+} from "../../support/fake-http-service.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 let hub: StreamHub | undefined;
@@ -10,7 +14,10 @@ afterEach(() => hub?.close());
 
 /** Reads the page's event stream of job-1 into `seen.text`. */
 function follow(service: FakeService, jobLog?: () => Promise<JobLogPage>): { text: string } {
-  const services = withMethods(service.services, jobLog === undefined ? {} : { jobs: { log: jobLog } });
+  const services = withMethods(
+    service.services,
+    jobLog === undefined ? {} : { jobs: { log: jobLog } },
+  );
   const log = { warn: () => undefined, debug: () => undefined } as never;
   hub = createStreamHub({ services, clock: realClock, log });
   const body = hub.open({

@@ -72,14 +72,18 @@ test("nodes that do not answer are named, and a refusal replaces the answer", as
   const { service } = createUiApp();
   const refs = service.refs.slice(0, 1);
   const services = withMethods(service.services, {
- refs: { list: async () => ({
-      items: refs,
-      count: 6_000,
-      unanswered: [{ node_id: "node-x", reason: "no answer within 5 s" }],
-    }) },
-    templates: { explain: async () => {
-      throw new AppError("template_not_found", "template x is still being created by its job");
-    } },
+    refs: {
+      list: async () => ({
+        items: refs,
+        count: 6_000,
+        unanswered: [{ node_id: "node-x", reason: "no answer within 5 s" }],
+      }),
+    },
+    templates: {
+      explain: async () => {
+        throw new AppError("template_not_found", "template x is still being created by its job");
+      },
+    },
   });
   const app = createUi({
     ...sandboxDeps(service),

@@ -1,6 +1,15 @@
 /** Reads artifacts and their files, and removes the unused ones on request. */
 import { createHash, timingSafeEqual } from "node:crypto";
-import { AppError, CLUSTER, type ArtifactInfo, type ArtifactRecord, type ArtifactService, type ArtifactStore, type Catalog, type SwarmView } from "../../../domain/index.ts";
+import {
+  AppError,
+  CLUSTER,
+  type ArtifactInfo,
+  type ArtifactRecord,
+  type ArtifactService,
+  type ArtifactStore,
+  type Catalog,
+  type SwarmView,
+} from "../../../domain/index.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { Collection } from "./collection.ts";
 import type { PackageLists } from "./package-lists.ts";
@@ -78,4 +87,3 @@ function* artifactsFrom(catalog: Catalog, after?: string): Iterable<Row<Artifact
     if (value !== undefined) yield { key: id, item: value };
   }
 }
-

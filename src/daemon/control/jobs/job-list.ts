@@ -1,5 +1,11 @@
 /** Keeps the order of jobs in lists, newest first, and limits their number. */
-import { CLUSTER, LIMITS, isActiveJob, type Catalog, type JobRecord } from "../../../domain/index.ts";
+import {
+  CLUSTER,
+  LIMITS,
+  isActiveJob,
+  type Catalog,
+  type JobRecord,
+} from "../../../domain/index.ts";
 import type { Row } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";
 import { Places } from "../records/sort-order.ts";

@@ -1,5 +1,18 @@
 /** Reads jobs from the catalog in memory, and their logs from the nodes that worked on them. */
-import { AppError, CLUSTER, JOB_STATUSES, isActiveJob, knownStatus, readyNodeCount, type ArtifactRecord, type Catalog, type JobInfo, type JobRecord, type JobService, type NodeService } from "../../../domain/index.ts";
+import {
+  AppError,
+  CLUSTER,
+  JOB_STATUSES,
+  isActiveJob,
+  knownStatus,
+  readyNodeCount,
+  type ArtifactRecord,
+  type Catalog,
+  type JobInfo,
+  type JobRecord,
+  type JobService,
+  type NodeService,
+} from "../../../domain/index.ts";
 import type { CancelJob } from "./job-cancel.ts";
 import { createJobList } from "./job-list.ts";
 import { readClusterLog, type JobLog } from "./job-log.ts";
@@ -48,7 +61,8 @@ export function createJobService(deps: JobServiceDeps): JobService {
     },
     async log(id, options = {}) {
       const job = get(id);
-      const node = options.node === undefined ? {} : { node: nodeService.get(options.node).node_id };
+      const node =
+        options.node === undefined ? {} : { node: nodeService.get(options.node).node_id };
       const sources = { self: deps.nodeId, jobLog, ask: jobRpc.jobLog.bind(jobRpc) };
       return readClusterLog(sources, job, { ...options, ...node });
     },

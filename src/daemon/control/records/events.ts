@@ -4,7 +4,14 @@
  * reader loads the whole state again.
  */
 import { LIMITS, timestampNow } from "../../../domain/index.ts";
-import type { Catalog, ChangeEvent, Clock, EventService, Entry, Random } from "../../../domain/index.ts";
+import type {
+  Catalog,
+  ChangeEvent,
+  Clock,
+  EventService,
+  Entry,
+  Random,
+} from "../../../domain/index.ts";
 
 export interface EventHub extends EventService {
   publish(type: ChangeEvent["type"], subject: string, data: Record<string, unknown>): void;

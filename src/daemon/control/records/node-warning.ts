@@ -12,4 +12,6 @@ export const nodeWarning = (
   stored = "",
   network?: NetworkConfig,
 ): string | undefined =>
-  [stored, networkWarning(network, driver, isolateGuests)].filter((part) => part !== "").join("; ") || undefined;
+  [stored, networkWarning(network, driver, isolateGuests)]
+    .filter((part) => part !== "")
+    .join("; ") || undefined;

@@ -76,6 +76,9 @@ export function pageOfAll<T>(
   return pageOf(rows, pageSize(page.limit));
 }
 
-export function* matching<T>(rows: Iterable<Row<T>>, isWanted: (item: T) => boolean): Iterable<Row<T>> {
+export function* matching<T>(
+  rows: Iterable<Row<T>>,
+  isWanted: (item: T) => boolean,
+): Iterable<Row<T>> {
   for (const row of rows) if (isWanted(row.item)) yield row;
 }

@@ -9,10 +9,16 @@ export interface CompatServiceDeps {
   readonly templates: Pick<TemplateService, "get"> & { filterId(idOrName: string): string };
 }
 
-export const createCompatService = ({ compat, resnapshot, templates }: CompatServiceDeps): CompatService => ({
+export const createCompatService = ({
+  compat,
+  resnapshot,
+  templates,
+}: CompatServiceDeps): CompatService => ({
   ...compat,
   matrix: ({ template_id, ...page } = {}) =>
-    compat.matrix(template_id === undefined ? page : { ...page, template_id: templates.filterId(template_id) }),
+    compat.matrix(
+      template_id === undefined ? page : { ...page, template_id: templates.filterId(template_id) },
+    ),
   adoptBaseline: (id) => compat.adopt(templates.get(id).template_id),
   resnapshot: () => resnapshot.view(),
   resumeResnapshot: () => resnapshot.resume(),

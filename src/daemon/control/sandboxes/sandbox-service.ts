@@ -1,5 +1,18 @@
 /** Checks requests that start, change and delete this node's sandboxes, and lists sandboxes. */
-import { AppError, assertMayRun, assertMayWorkIn, assertNetwork, assertNoProblems, isAppError, labelProblems, selectSandboxes, withEnvironment, type SandboxInfo, type SandboxService, type TemplateService } from "../../../domain/index.ts";
+import {
+  AppError,
+  assertMayRun,
+  assertMayWorkIn,
+  assertNetwork,
+  assertNoProblems,
+  isAppError,
+  labelProblems,
+  selectSandboxes,
+  withEnvironment,
+  type SandboxInfo,
+  type SandboxService,
+  type TemplateService,
+} from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
 import type { Sandboxes } from "./sandboxes.ts";

@@ -1,5 +1,10 @@
 /** Traces each sandbox of this node from the command that starts it to its first response. */
-import { inSpan, type SandboxInfo, type SandboxService, type Tracer } from "../../../domain/index.ts";
+import {
+  inSpan,
+  type SandboxInfo,
+  type SandboxService,
+  type Tracer,
+} from "../../../domain/index.ts";
 import type { Sandboxes } from "./sandboxes-port.ts";
 
 /**

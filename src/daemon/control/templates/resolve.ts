@@ -1,5 +1,15 @@
 /** Chooses the replica for a sandbox, from memory. */
-import { AppError, CLUSTER, chooseReplica, mergeRequest, type Catalog, type Clock, type ResolveResult, type SandboxRequest, type TemplateService } from "../../../domain/index.ts";
+import {
+  AppError,
+  CLUSTER,
+  chooseReplica,
+  mergeRequest,
+  type Catalog,
+  type Clock,
+  type ResolveResult,
+  type SandboxRequest,
+  type TemplateService,
+} from "../../../domain/index.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
@@ -15,52 +25,52 @@ export interface ResolveDeps {
 
 export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): ResolveResult {
   const { catalog, templates, clock } = deps;
-    const began = clock.monotonic();
-    const wanted = (
-      request.template_id ??
-      request.annotations?.["cube.master.appsnapshot.template.id"] ??
-      ""
-    ).trim();
-    if (wanted === "") {
-      throw new AppError("template_id_required", "template id is required", {
-        meta: { errors: [{ pointer: "/template_id", detail: "must not be blank" }] },
-      });
-    }
-    const known = catalog.get(CLUSTER, "template", wanted)?.value;
-    const id = known?.template_id ?? templates.get(wanted).template_id;
-    const template = known ?? catalog.get(CLUSTER, "template", id)?.value;
-    if (template === undefined) {
-      throw withoutRecord(deps.records, id, "template_has_no_ready_replica");
-    }
-    const located = clock.monotonic();
-    deps.onResolveStage("request", located - began);
-    const nodes = new Map<string, NonNullable<ReturnType<Nodes["get"]>>>();
-    const all = [];
-    for (const { value } of catalog.list("replica", { id: template.template_id })) {
-      if (value === undefined) continue;
-      all.push(value);
-      const node = deps.nodes.get(value.node_id);
-      if (node !== undefined) nodes.set(node.node_id, node);
-    }
-    const replica = chooseReplica({
-      template,
-      replicas: all,
-      nodes,
-      selfId: deps.nodes.self,
-      ...(request.preferred_node_id === undefined
-        ? {}
-        : { preferredNodeId: request.preferred_node_id }),
-      ...(request.distribution_scope === undefined ? {} : { scope: request.distribution_scope }),
+  const began = clock.monotonic();
+  const wanted = (
+    request.template_id ??
+    request.annotations?.["cube.master.appsnapshot.template.id"] ??
+    ""
+  ).trim();
+  if (wanted === "") {
+    throw new AppError("template_id_required", "template id is required", {
+      meta: { errors: [{ pointer: "/template_id", detail: "must not be blank" }] },
     });
-    const chosen = clock.monotonic();
-    deps.onResolveStage("locality", chosen - located);
-    const result: ResolveResult = {
-      template_id: template.template_id,
-      kind: template.kind,
-      node_id: replica.node_id,
-      replica,
-      request: { ...mergeRequest(request, template.request), template_id: template.template_id },
-    };
-    deps.onResolveStage("bind", clock.monotonic() - chosen);
-    return result;
+  }
+  const known = catalog.get(CLUSTER, "template", wanted)?.value;
+  const id = known?.template_id ?? templates.get(wanted).template_id;
+  const template = known ?? catalog.get(CLUSTER, "template", id)?.value;
+  if (template === undefined) {
+    throw withoutRecord(deps.records, id, "template_has_no_ready_replica");
+  }
+  const located = clock.monotonic();
+  deps.onResolveStage("request", located - began);
+  const nodes = new Map<string, NonNullable<ReturnType<Nodes["get"]>>>();
+  const all = [];
+  for (const { value } of catalog.list("replica", { id: template.template_id })) {
+    if (value === undefined) continue;
+    all.push(value);
+    const node = deps.nodes.get(value.node_id);
+    if (node !== undefined) nodes.set(node.node_id, node);
+  }
+  const replica = chooseReplica({
+    template,
+    replicas: all,
+    nodes,
+    selfId: deps.nodes.self,
+    ...(request.preferred_node_id === undefined
+      ? {}
+      : { preferredNodeId: request.preferred_node_id }),
+    ...(request.distribution_scope === undefined ? {} : { scope: request.distribution_scope }),
+  });
+  const chosen = clock.monotonic();
+  deps.onResolveStage("locality", chosen - located);
+  const result: ResolveResult = {
+    template_id: template.template_id,
+    kind: template.kind,
+    node_id: replica.node_id,
+    replica,
+    request: { ...mergeRequest(request, template.request), template_id: template.template_id },
+  };
+  deps.onResolveStage("bind", clock.monotonic() - chosen);
+  return result;
 }

@@ -41,7 +41,12 @@ const FINAL = { everywhere: true } as const;
 
 const now = ({ clock }: TagDeps): string => timestampNow(clock);
 
-const newChange = (deps: TagDeps, name: string, { actor }: CallContext, expected?: string | null): TagChange => ({
+const newChange = (
+  deps: TagDeps,
+  name: string,
+  { actor }: CallContext,
+  expected?: string | null,
+): TagChange => ({
   name,
   id: deps.random.uuid(),
   actor,
@@ -100,7 +105,9 @@ export function createTagService(deps: TagDeps): TagService {
 }
 
 /** Returns the part of the template service that changes a record without a job. */
-export function createTemplateEdits(deps: TagDeps): Pick<TemplateService, "rename" | "label" | "protect"> {
+export function createTemplateEdits(
+  deps: TagDeps,
+): Pick<TemplateService, "rename" | "label" | "protect"> {
   const { records, templates } = deps;
   return {
     async rename(idOrName, name, context) {
@@ -118,8 +125,7 @@ export function createTemplateEdits(deps: TagDeps): Pick<TemplateService, "renam
     },
     label: (idOrName, request) =>
       edit(deps, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
-    protect: (idOrName, isProtected) =>
-      edit(deps, idOrName, () => ({ protected: isProtected })),
+    protect: (idOrName, isProtected) => edit(deps, idOrName, () => ({ protected: isProtected })),
   };
 }
 

@@ -1,11 +1,34 @@
 /** Reads templates from the catalog in memory. Other services look templates up through this. */
-import { AppError, CLUSTER, imageInfo, pendingReplicas, renderRequest, shownNotice, valuesIn, valuesOfBuild, type ArtifactRecord, type ArtifactStore, type Catalog, type JobRecord, type Random, type ReplicaStatus, type TemplateInfo, type TemplateRecord, type TemplateService } from "../../../domain/index.ts";
+import {
+  AppError,
+  CLUSTER,
+  imageInfo,
+  pendingReplicas,
+  renderRequest,
+  shownNotice,
+  valuesIn,
+  valuesOfBuild,
+  type ArtifactRecord,
+  type ArtifactStore,
+  type Catalog,
+  type JobRecord,
+  type Random,
+  type ReplicaStatus,
+  type TemplateInfo,
+  type TemplateRecord,
+  type TemplateService,
+} from "../../../domain/index.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { BY_AGE, keyOfToken, matching, pageOf, pageSize } from "../records/pages.ts";
 import { replicasOf } from "../records/records.ts";
 import { displayName, tagOf, taggedId } from "./template-names.ts";
-import { createTemplateList, templateFilter, type ListedTemplate, type TemplateList } from "./template-list.ts";
+import {
+  createTemplateList,
+  templateFilter,
+  type ListedTemplate,
+  type TemplateList,
+} from "./template-list.ts";
 
 export interface TemplateReadDeps extends WarningDeps {
   readonly catalog: Catalog;
@@ -14,7 +37,16 @@ export interface TemplateReadDeps extends WarningDeps {
   readonly random: Random;
 }
 
-export interface TemplateReads extends Pick<TemplateService, "list" | "get" | "storedRequest" | "givenValues" | "renderRequest" | "replicas" | "resolveRevision"> {
+export interface TemplateReads extends Pick<
+  TemplateService,
+  | "list"
+  | "get"
+  | "storedRequest"
+  | "givenValues"
+  | "renderRequest"
+  | "replicas"
+  | "resolveRevision"
+> {
   /** Finds the id that a filter means. Records may outlive their template, so it need not exist. */
   readonly filterId: (idOrName: string) => string;
   /** Templates and snapshots, also those whose build has made no record yet, in any order. */
@@ -180,4 +212,3 @@ function pseudoTemplate(job: JobRecord): TemplateInfo {
     cube_egress_ca_targets_written: 0,
   };
 }
-

@@ -1,5 +1,14 @@
 /** Checks requests about templates against the state, and writes their jobs. */
-import { newJobId, newTemplateId, normalizeFromImage, withCommonProbe, type CreateFromImageRequest, type JobRecord, type JobService, type TemplateService } from "../../../domain/index.ts";
+import {
+  newJobId,
+  newTemplateId,
+  normalizeFromImage,
+  withCommonProbe,
+  type CreateFromImageRequest,
+  type JobRecord,
+  type JobService,
+  type TemplateService,
+} from "../../../domain/index.ts";
 import type { Collection } from "../artifacts/collection.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";

@@ -139,7 +139,9 @@ const info: CubeRoute = {
   ownership: "none",
   handle({ services }, c) {
     const includeRequest = isOn(c, "include_request");
-    return answer(c, { snapshot: snapshotView(services.snapshots.get(param(c), { includeRequest })) });
+    return answer(c, {
+      snapshot: snapshotView(services.snapshots.get(param(c), { includeRequest })),
+    });
   },
 };
 

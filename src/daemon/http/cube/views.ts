@@ -111,7 +111,8 @@ const isBuilt = ({ status, resource_type }: JobInfo): boolean =>
 
 export function jobView({ services, artifactSums }: RouteDeps, job: JobInfo) {
   const { artifact_id = "", template_id } = job;
-  const artifact = artifact_id === "" ? undefined : found(() => services.artifacts.get(artifact_id));
+  const artifact =
+    artifact_id === "" ? undefined : found(() => services.artifacts.get(artifact_id));
   const sum = artifact?.digest ? (artifactSums?.known(artifact.digest) ?? "") : "";
   const template = isBuilt(job) ? found(() => services.templates.get(template_id)) : undefined;
   const ended = job.status === "FAILED" ? "the job has failed" : "";

@@ -1,6 +1,11 @@
 /** Routes with which E2B's clients build templates. */
 import { z } from "zod";
-import { guestSpecOf, type JobInfo, type JobLogLine, type Services } from "../../../domain/index.ts";
+import {
+  guestSpecOf,
+  type JobInfo,
+  type JobLogLine,
+  type Services,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";

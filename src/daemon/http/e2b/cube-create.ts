@@ -169,7 +169,10 @@ export async function createFromCube(deps: E2bDeps, c: AppContext): Promise<Resp
   try {
     const wanted = createFromImageSchema.safeParse(requestOf(body));
     if (!wanted.success) throw invalidFields(wanted.error, "the request body");
-    return json(cubeJob(await deps.services.templates.createFromImage(wanted.data, callContext(c))), 202);
+    return json(
+      cubeJob(await deps.services.templates.createFromImage(wanted.data, callContext(c))),
+      202,
+    );
   } catch (error) {
     throw toClient(error);
   }

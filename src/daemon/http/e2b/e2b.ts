@@ -67,7 +67,9 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
     clock,
     measure: (id) => services.sandboxes.stats(id),
     isRunning: (id) =>
-      services.sandboxes.listLocal().some((one) => one.sandbox_id === id && one.status === "RUNNING"),
+      services.sandboxes
+        .listLocal()
+        .some((one) => one.sandbox_id === id && one.status === "RUNNING"),
     closing: streams.closing,
   });
   const logLines = new LogLines({ guests, clock });

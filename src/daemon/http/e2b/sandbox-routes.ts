@@ -186,7 +186,10 @@ const refresh: E2bRoute = {
     const schema = z.object({ duration: sandboxTimeoutS.default(FORMER_TIMEOUT_S) });
     const { duration } = await bodyOf(c, schema);
     const { sandbox_id } = sandboxFor(deps, c);
-    await deps.services.sandboxes.setTimeout(sandbox_id, { timeout_s: duration, extend_only: true });
+    await deps.services.sandboxes.setTimeout(sandbox_id, {
+      timeout_s: duration,
+      extend_only: true,
+    });
     return empty();
   },
 };

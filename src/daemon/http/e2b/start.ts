@@ -83,8 +83,8 @@ const answerOf = ({ status, body }: Answered, asStatus = status): Response =>
 
 /** Nodes on which the template can be started, in any order. */
 const holders = (services: Services, templateId: string): string[] =>
-  services
-    .templates.replicas(templateId)
+  services.templates
+    .replicas(templateId)
     .filter(({ status, node_id }) => status === "READY" && services.nodes.get(node_id).healthy)
     .map(({ node_id }) => node_id);
 

@@ -120,7 +120,8 @@ const connect = route(
     body: Connect,
     answers: { 200: { description: "the member that responded", schema: ConnectedMember } },
   },
-  async ({ services }, c, { body }) => json(await services.cluster.connectMember(body, callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.cluster.connectMember(body, callContext(c))),
 );
 
 const leave = route(

@@ -18,7 +18,8 @@ const list = route(
     query: z.strictObject(pageQuery),
     answers: { 200: { description: "the nodes", schema: pageOf(Node) } },
   },
-  ({ services }, _c, { query }) => json(pageOfAll(services.nodes.list(), query, ({ node_id }) => node_id)),
+  ({ services }, _c, { query }) =>
+    json(pageOfAll(services.nodes.list(), query, ({ node_id }) => node_id)),
 );
 
 const self = route(

@@ -384,7 +384,9 @@ async function followLog(
   const known = first.position + first.bytes.length;
   let isOpen = true;
   const isRunning = () =>
-    services.sandboxes.listLocal().some((one) => one.sandbox_id === sandboxId && one.status === "RUNNING");
+    services.sandboxes
+      .listLocal()
+      .some((one) => one.sandbox_id === sandboxId && one.status === "RUNNING");
   return new ReadableStream<Uint8Array>({
     start(controller) {
       onPart = ({ position, bytes }) => {

@@ -70,8 +70,7 @@ const acquire = route(
       },
     },
   },
-  async ({ services }, c, { body }) =>
-    json(await services.refs.acquire(body, callContext(c)), 201),
+  async ({ services }, c, { body }) => json(await services.refs.acquire(body, callContext(c)), 201),
 );
 
 const release = route(

@@ -231,7 +231,8 @@ const request = route(
     tag,
     answers: { 200: { description: "the request", schema: SandboxRequestBody } },
   },
-  ({ services }, c) => json(services.templates.storedRequest(services.templates.get(param(c)).template_id)),
+  ({ services }, c) =>
+    json(services.templates.storedRequest(services.templates.get(param(c)).template_id)),
 );
 
 const render = route(
@@ -262,7 +263,8 @@ const replicas = route(
     tag,
     answers: { 200: { description: "the replicas", schema: listOf(Replica) } },
   },
-  ({ services }, c) => json({ items: services.templates.replicas(services.templates.get(param(c)).template_id) }),
+  ({ services }, c) =>
+    json({ items: services.templates.replicas(services.templates.get(param(c)).template_id) }),
 );
 
 const kind = route(

@@ -19,7 +19,8 @@ const create = route(
     body: CreateVolume,
     answers: { 201: { description: "the volume", schema: Volume } },
   },
-  async ({ services }, c, { body }) => json(await services.volumes.create(body, callContext(c)), 201),
+  async ({ services }, c, { body }) =>
+    json(await services.volumes.create(body, callContext(c)), 201),
 );
 
 const list = route(

@@ -35,7 +35,7 @@ test("a tag that is put back stays, although one voter had accepted a failed mov
   const promote = ({ catalog, cluster, clock }: Member, template_id: string) => {
     const records = createRecords(catalog, cluster.registers);
     const tags = createTagService({
- catalog,
+      catalog,
       // Lets a node that is cut off get as far as the tag.
       records: { ...records, read: async () => undefined },
       templates: { get: () => ({ template_id, status: "READY" }) } as never,

@@ -2,7 +2,11 @@
 import { beforeEach, describe, expect, it } from "vitest";
 import { selectSandboxes, type Page, type RecordKind } from "../../../../../src/domain/index.ts";
 import { aNode, aRef, aSandbox } from "../../../../support/fake-http-service.ts";
-import { artifactRecord, catalogServices, jobRecord } from "../../../../support/catalog-services.ts";
+import {
+  artifactRecord,
+  catalogServices,
+  jobRecord,
+} from "../../../../support/catalog-services.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
 const IDS = ["a", "b", "c", "d", "e", "f", "g"];

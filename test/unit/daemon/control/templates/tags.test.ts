@@ -1,7 +1,11 @@
 /** Tests tags, names and labels over a catalog in memory, through their services. */
 import { randomUUID } from "node:crypto";
 import { beforeEach, describe, expect, it } from "vitest";
-import { createTemplateReads, type TemplateReadDeps, type TemplateReads } from "../../../../../src/daemon/control/templates/template-reads.ts";
+import {
+  createTemplateReads,
+  type TemplateReadDeps,
+  type TemplateReads,
+} from "../../../../../src/daemon/control/templates/template-reads.ts";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
 import {
   claimTemplateName,
@@ -53,8 +57,8 @@ beforeEach(async () => {
     nodes: { self: "a", onChange: () => () => undefined },
   } as unknown as TemplateReadDeps);
   const deps = { catalog, records, templates, random, clock: manualClock() };
- tags = createTagService(deps);
- edits = createTemplateEdits(deps);
+  tags = createTagService(deps);
+  edits = createTemplateEdits(deps);
   for (const id of ["tpl-1", "tpl-2", "tpl-3"]) await put(id);
 });
 

@@ -10,7 +10,11 @@ import {
   type Services,
   type SandboxRequest,
 } from "../../../../../src/domain/index.ts";
-import { artifactRecord, catalogServices, jobRecord } from "../../../../support/catalog-services.ts";
+import {
+  artifactRecord,
+  catalogServices,
+  jobRecord,
+} from "../../../../support/catalog-services.ts";
 import { aReplica, withMethods } from "../../../../support/fake-http-service.ts";
 import { tokenHash } from "../../../../support/http-app.ts";
 import { templateValue } from "../../../../support/storage.ts";
@@ -181,7 +185,10 @@ const own = {
 
 it.each<[string, () => Promise<string>]>([
   ["the resolved request", () => read(app, "/v1/resolve", undefined, own)],
-  ["the rendered request", async () => JSON.stringify(shown().templates.renderRequest("tpl-1", own))],
+  [
+    "the rendered request",
+    async () => JSON.stringify(shown().templates.renderRequest("tpl-1", own)),
+  ],
 ])("%s has the values that its caller has sent", async (_what, ask) => {
   const text = await ask();
   expect(text).toContain("my-annotation");
