@@ -24,7 +24,7 @@ export function createRefService(deps: RefServiceDeps): RefService {
       throw new AppError(
         "runtime_ref_not_found",
         `sandbox ${JSON.stringify(sandboxId)} has no active runtime ref` +
-          (silent.length === 0 ? "" : `; no answer from ${silent.join(", ")}`),
+          (silent.length === 0 ? "" : `; no response from ${silent.join(", ")}`),
         { meta: { unanswered: silent } },
       );
     },

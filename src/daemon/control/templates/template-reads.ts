@@ -81,7 +81,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     viewOf: templateInfo,
     pseudoOf: pseudoTemplate,
   });
-  /** Looks for builds and names that no tag knows. */
+  /** Finds builds without a record, and names that have no tag. */
   const findListed = (id: string): ListedTemplate | undefined => {
     let named: ListedTemplate | undefined;
     for (const { item } of id === "" ? [] : templates.from()) {
