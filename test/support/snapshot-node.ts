@@ -14,7 +14,7 @@ import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
 import { MemoryRoom } from "../../src/daemon/control/sandboxes/memory-admission.ts";
-import { createSandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
+import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
 import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
 import { OwnSnapshots } from "../../src/daemon/control/snapshots/own-snapshots.ts";
@@ -314,7 +314,7 @@ export async function startNode(
   const refs = await openRuntimeRefs({ catalog, records, facts, clock, log, nodeIp: "10.0.0.1" });
   const ended = join(dir, "ended");
   await mkdir(ended, { recursive: true });
-  const sandboxes = createSandboxes({
+  const sandboxes = new Sandboxes({
     ...more,
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),

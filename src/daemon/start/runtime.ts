@@ -18,7 +18,7 @@ import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.
 import { MemoryRoom } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
-import { createSandboxes, type Sandboxes } from "../control/sandboxes/sandboxes.ts";
+import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
 import { isolatesGuests } from "./secrets.ts";
 import type { Closers, State } from "./state.ts";
@@ -146,7 +146,7 @@ export async function createRuntime(
   const refDeps = { catalog, records, facts, clock, log: log.child({ module: "refs" }), nodeIp };
   const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
   const memory = createMemoryRoom(deps, availableMemory);
-  const sandboxes = createSandboxes({
+  const sandboxes = new Sandboxes({
     catalog,
     ended: new EndedSandboxes({ catalog, folders, dir: dirs.ended, clock, log }),
     refs,

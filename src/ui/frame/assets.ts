@@ -6,7 +6,6 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { gzipSync } from "node:zlib";
-import { roleSheet } from "./action-roles.ts";
 
 export interface Asset {
   /** Contains the content's hash, so browsers may cache it forever. */
@@ -52,8 +51,12 @@ export interface Assets {
   readonly terminalStyle: Asset;
 }
 
-/** Returns the scripts and styles of the pages. @throws Error if the package lacks a file */
-export function loadAssets(): Assets {
+/**
+ * Returns the scripts and styles of the pages.
+ * @param roleSheet styles that hide links by the visitor's role
+ * @throws Error if the package lacks a file
+ */
+export function loadAssets(roleSheet: string): Assets {
   const library = (path: string): string =>
     readFileSync(require.resolve(path), "utf8").replace(/\n\/\/# source.*$/m, "");
   return {
@@ -62,7 +65,7 @@ export function loadAssets(): Assets {
       library("htmx.org/dist/ext/hx-sse.min.js"),
       own("app.js"),
     ]),
-    style: styleOf("app", [...SHEETS.map(own), roleSheet()]),
+    style: styleOf("app", [...SHEETS.map(own), roleSheet]),
     sandboxScript: scriptOf("sandbox", [own("sandbox.js")]),
     terminalScript: scriptOf("terminal", [
       library("@xterm/xterm/lib/xterm.js"),

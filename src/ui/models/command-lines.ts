@@ -62,10 +62,7 @@ export const commandLines = {
   allSandboxes: (all: boolean): string =>
     line("sandbox", "list", "--cluster", ...(all ? ["--all"] : [])),
   sandbox: (id: string): string => line("sandbox", "info", id),
-  pauseSandbox: (id: string): string => line("sandbox", "pause", id),
-  resumeSandbox: (id: string): string => line("sandbox", "resume", id),
-  forkSandbox: (id: string): string => line("sandbox", "fork", id, "--count", "1"),
-  sandboxTimeout: (id: string, time: string): string => line("sandbox", "timeout", id, time),
+  sandboxAction: (...words: readonly string[]): string => line("sandbox", ...words),
   shell: (id: string): string => line("sandbox", "exec", "-it", id, "--", "sh"),
   sandboxLog: (id: string): string => line("sandbox", "logs", "-f", id),
   copyFrom: (id: string, path: string): string => line("sandbox", "cp", `${id}:${path}`, "."),

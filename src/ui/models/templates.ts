@@ -393,13 +393,6 @@ const NOTICES = {
   "template-deleted": "The template is being deleted.",
   "job-cancelled": "The job is being cancelled.",
   "sandbox-started": "The sandbox was started.",
-  "sandbox-stopped": "The sandbox was stopped.",
-  "sandbox-paused": "The sandbox is paused. It takes no memory until it is resumed.",
-  "sandbox-resumed": "The sandbox runs again.",
-  "sandbox-forked": "The copies are running.",
-  "sandbox-partly-forked":
-    "Only some of the copies have started. The node had no capacity for the others.",
-  "sandbox-end-changed": "The end of the sandbox was changed.",
   "files-uploaded": "The upload is complete.",
   "file-removed": "It was removed.",
   "node-drained": "The node is drained.",

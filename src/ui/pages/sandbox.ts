@@ -23,6 +23,7 @@ import {
   sandboxSentence,
   type Visit,
 } from "../models/sandboxes.ts";
+import { SANDBOX_ACTIONS } from "./sandbox-actions.ts";
 import { timingsText } from "../models/templates.ts";
 
 export interface SandboxModel {
@@ -54,16 +55,11 @@ function actions(box: SandboxInfo): Html {
   const link = (action: string, text: string, kind = ""): Html =>
     confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind);
   if (box.status === "DELETED") return nothing;
-  if (hasEnded(box)) return link("stop", "Delete", "danger");
-  const isRunning = box.status === "RUNNING";
-  return join([
-    link("stop", "Stop", "danger"),
-    isRunning ? link("pause", "Pause") : nothing,
-    box.status === "PAUSED" ? link("resume", "Resume", "primary") : nothing,
-    isRunning ? link("timeout", "More time") : nothing,
-    isRunning ? link("fork", "Fork") : nothing,
-    isRunning ? link("snapshot", "Snapshot") : nothing,
-  ]);
+  const links = SANDBOX_ACTIONS.map((action) => {
+    const offer = action.link(box);
+    return offer === undefined ? nothing : link(action.name, offer.text, offer.kind);
+  });
+  return join([...links, box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing]);
 }
 
 const head = (model: SandboxModel): Html => {

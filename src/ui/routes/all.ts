@@ -52,6 +52,8 @@ import { nodeStatus, status } from "../frame/status.ts";
 import { registerStorage } from "./storage.ts";
 import { registerTags } from "./tags.ts";
 import { noticeText } from "../models/templates.ts";
+import { sandboxNoticeText } from "../pages/sandbox-actions.ts";
+import { roleSheet } from "./action-roles.ts";
 import { createVisitorServices } from "./visitor-services.ts";
 import { registerWhy } from "./why.ts";
 
@@ -80,7 +82,7 @@ const urlsOf = (assets: Assets): PageContext["assetUrls"] => ({
 
 /** @throws Error if the package lacks a file of the page */
 export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: readonly string[] } {
-  const assets = loadAssets();
+  const assets = loadAssets(roleSheet());
   const assetUrls = urlsOf(assets);
   const visitors = createVisitorServices(deps);
   deps.signal?.addEventListener("abort", () => visitors.close());
@@ -94,7 +96,7 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
     access: c.get("access"),
     here: pathOf(c),
     assetUrls,
-    notice: noticeText(c.req.query("notice")),
+    notice: noticeText(c.req.query("notice")) ?? sandboxNoticeText(c.req.query("notice")),
   });
   const uploadPaths: string[] = [];
   const ui: Ui = {

@@ -7,7 +7,7 @@ import { deleteCookie, getCookie, setCookie } from "hono/cookie";
 import { AppError, LIMITS, isAppError, reaches } from "../../domain/index.ts";
 import type { SignIns } from "../../domain/index.ts";
 import { readNext, signInUrl, type Access } from "../frame/access.ts";
-import { actionRole, readingRole } from "../frame/action-roles.ts";
+import { actionRole, readingRole } from "./action-roles.ts";
 import { pathOf } from "./addresses.ts";
 import { readForm, withNotice } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";

@@ -1,6 +1,6 @@
 /** Tests that every form of the page says which role it needs. */
 import { expect, test } from "vitest";
-import { ACTION_ROLES, actionRole, roleSheet } from "../../../src/ui/frame/action-roles.ts";
+import { ACTION_ROLES, actionRole, roleSheet } from "../../../src/ui/routes/action-roles.ts";
 import { createUiApp } from "../../support/ui-site.ts";
 
 test("every form of the page has a role", () => {
@@ -9,6 +9,7 @@ test("every form of the page has a role", () => {
     .map(({ path }) => path.replace(/^\/ui/, ""));
   expect(forms.length).toBeGreaterThan(20);
   expect([...new Set(forms)].filter((path) => ACTION_ROLES[path] === undefined)).toEqual([]);
+  expect(actionRole("POST", "/ui/sandboxes/sb-1/pause")).toBe("use");
   expect(actionRole("POST", "/ui/templates/tpl-1/unheard-of")).toBe("admin");
 });
 

@@ -146,3 +146,26 @@ describe("pages about a sandbox", () => {
     expect((await app.request("/ui/sandboxes/sb-4c1f/connect", plain)).status).toBe(403);
   });
 });
+
+describe("the actions on a sandbox", () => {
+  test.each([
+    ["RUNNING", ["stop", "pause", "timeout", "fork", "snapshot"]],
+    ["PAUSED", ["stop", "resume"]],
+    ["STARTING", ["stop"]],
+    ["STOPPED", ["stop"]],
+    ["DELETED", []],
+  ] as const)("are offered by its state: %s", async (status, names) => {
+    const { app, service } = createUiApp();
+    Object.assign(service.sandboxes[0]!, { status });
+    const text = await (await app.request("/ui/sandboxes/sb-4c1f")).text();
+    const links = text.matchAll(/href="[^"]*sb-4c1f\/(stop|pause|resume|timeout|fork|snapshot)"/g);
+    expect([...links].map(([, name]) => name)).toEqual(names);
+  });
+
+  test("show their notice on the page that they lead to", async () => {
+    const { app } = createUiApp();
+    const sent = await (await openForm(app, "/ui/sandboxes/sb-4c1f/pause")).send();
+    const text = await (await app.request(sent.headers.get("location") ?? "")).text();
+    expect(text).toContain("The sandbox is paused. It takes no memory");
+  });
+});

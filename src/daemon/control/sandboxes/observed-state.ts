@@ -2,19 +2,32 @@
 import {
   guestSpecOf,
   type DriverSandbox,
+  type DriverSnapshot,
+  type RunSandboxRequest,
   type RuntimeDriver,
   type SandboxEnd,
   type SandboxInfo,
+  type SandboxRequest,
   type Stranger,
 } from "../../../domain/index.ts";
-import type { Sandboxes } from "./sandboxes-port.ts";
+
+export interface RunInput {
+  readonly request: RunSandboxRequest;
+  readonly templateId: string;
+  readonly effective: SandboxRequest;
+  readonly snapshot: DriverSnapshot;
+  /** Generation of the template's replica on this node. */
+  readonly generation?: number;
+  readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id">;
+  readonly signal?: AbortSignal;
+}
 
 type Found = Pick<DriverSandbox, "pid" | "note">;
 
 /** Describes a sandbox that is about to start. */
 export function starting(
   sandboxId: string,
-  { request, templateId, snapshot, generation, effective }: Parameters<Sandboxes["run"]>[0],
+  { request, templateId, snapshot, generation, effective }: RunInput,
   { nodeId, at }: { readonly nodeId: string; readonly at: string },
 ): SandboxInfo {
   const { name, timeout_s, on_timeout, auto_resume, public_ports } = request;

@@ -51,6 +51,36 @@ export class SandboxLife {
   readonly #closing = new AbortController();
   readonly #working = new Set<Promise<unknown>>();
 
+  /**
+   * The methods of `SandboxService` that change the state of one sandbox. The service offers all of
+   * them as they are, so a new operation needs no line anywhere else in control.
+   */
+  readonly operations = {
+    setTimeout: (idOrName: string, request: SandboxTimeoutRequest): Promise<SandboxInfo> =>
+      this.#withLock(idOrName, async (info) => {
+        if (info.status === "STOPPED") {
+          const message = `cannot change the timeout of sandbox ${info.sandbox_id}: it is STOPPED`;
+          throw new AppError("wrong_status", message);
+        }
+        return this.#store(info, this.#withTimeout(info, request));
+      }),
+
+    /** After a failure the sandbox keeps running. */
+    pause: (idOrName: string): Promise<SandboxInfo> =>
+      this.#withLock(idOrName, (info) => this.during(() => this.#pause(info.sandbox_id))),
+
+    resume: (idOrName: string, { timeout_s }: ResumeSandboxRequest = {}): Promise<ResumedSandbox> =>
+      this.#withLock(idOrName, async (info) => {
+        if (info.status !== "RUNNING") {
+          const sandbox = await this.during(() => this.#resume(info, timeout_s));
+          return { sandbox, resumed: true };
+        }
+        const isLonger = timeout_s !== undefined;
+        const now = isLonger ? this.#withTimeout(info, { timeout_s, extend_only: true }) : info;
+        return { sandbox: await this.#store(info, now), resumed: false };
+      }),
+  };
+
   constructor(deps: LifeDeps) {
     this.#deps = deps;
     this.#deadlines = new Deadlines(deps.clock, (id) => void this.#onDue(id));
@@ -68,41 +98,11 @@ export class SandboxLife {
     this.#deadlines.set(sandboxId, this.#deps.rows.known.get(sandboxId)?.end_at);
   }
 
-  setTimeout(sandboxId: string, request: SandboxTimeoutRequest): Promise<SandboxInfo> {
-    const { rows, queue } = this.#deps;
-    return queue.run(sandboxId, async () => {
-      const info = rows.find(sandboxId);
-      if (info.status === "STOPPED") {
-        const message = `cannot change the timeout of sandbox ${sandboxId}: it is STOPPED`;
-        throw new AppError("wrong_status", message);
-      }
-      return this.#store(info, this.#withTimeout(info, request));
-    });
-  }
-
-  pause(sandboxId: string): Promise<SandboxInfo> {
-    return this.#deps.queue.run(sandboxId, () => this.during(() => this.#pause(sandboxId)));
-  }
-
-  resume(sandboxId: string, { timeout_s }: ResumeSandboxRequest = {}): Promise<ResumedSandbox> {
-    const { rows, queue } = this.#deps;
-    return queue.run(sandboxId, async () => {
-      const info = rows.find(sandboxId);
-      if (info.status !== "RUNNING") {
-        const sandbox = await this.during(() => this.#resume(info, timeout_s));
-        return { sandbox, resumed: true };
-      }
-      const isLonger = timeout_s !== undefined;
-      const now = isLonger ? this.#withTimeout(info, { timeout_s, extend_only: true }) : info;
-      return { sandbox: await this.#store(info, now), resumed: false };
-    });
-  }
-
   /** Resolves when a sandbox that may be paused can be used. */
   async wake(sandboxId: string): Promise<void> {
     const info = this.#deps.rows.find(sandboxId);
     const isPaused = info.status === "PAUSED" || this.#pausing.has(sandboxId);
-    if (isPaused && info.auto_resume === true) await this.resume(sandboxId);
+    if (isPaused && info.auto_resume === true) await this.operations.resume(sandboxId);
   }
 
   /** Aborts a pause that is in progress. The sandbox keeps running. */
@@ -124,6 +124,13 @@ export class SandboxLife {
     const doing = work(signal);
     this.#working.add(doing);
     return doing.finally(() => this.#working.delete(doing));
+  }
+
+  /** Runs an operation on the sandbox's newest state, after the earlier operations have ended. */
+  #withLock<T>(idOrName: string, operation: (info: SandboxInfo) => Promise<T>): Promise<T> {
+    const { rows, queue } = this.#deps;
+    const sandboxId = rows.idOf(idOrName);
+    return queue.run(sandboxId, async () => operation(rows.find(sandboxId)));
   }
 
   async #store(before: SandboxInfo, now: SandboxInfo): Promise<SandboxInfo> {

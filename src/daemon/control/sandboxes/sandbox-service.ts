@@ -64,6 +64,7 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
     throw new AppError("no_capacity", `${error.message}; node ${node} has capacity`, { meta });
   };
   return {
+    ...sandboxes.lifecycle,
     get,
     listLocal: () => sandboxes.list(),
     async list(filter = {}) {
@@ -108,16 +109,14 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
       await sandboxes.remove(sandboxes.idOf(id), actor);
     },
-    pause: (id) => sandboxes.pause(sandboxes.idOf(id)),
     async resume(id, request) {
       refuseWhenDraining();
-      return sandboxes.resume(sandboxes.idOf(id), request);
+      return sandboxes.lifecycle.resume(id, request);
     },
     async fork(id, request) {
       refuseWhenDraining();
       return sandboxes.fork(sandboxes.idOf(id), request);
     },
-    setTimeout: (id, request) => sandboxes.setTimeout(sandboxes.idOf(id), request),
     async setNetwork(id, network) {
       assertNetwork(network);
       return sandboxes.setNetwork(sandboxes.idOf(id), network);

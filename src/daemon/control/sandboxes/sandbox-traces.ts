@@ -5,7 +5,7 @@ import {
   type SandboxService,
   type Tracer,
 } from "../../../domain/index.ts";
-import type { Sandboxes } from "./sandboxes-port.ts";
+import type { Sandboxes } from "./sandboxes.ts";
 
 /**
  * Notes that a request for the inside of a sandbox has arrived.

@@ -15,28 +15,30 @@ import {
   newSandboxId,
   timestampNow,
   traceIdField,
+  type Clock,
   type DriverSnapshot,
   type ForkedSandbox,
   type ForkSandboxRequest,
   type LogPart,
   type NetworkConfig,
-  type ResumedSandbox,
-  type ResumeSandboxRequest,
   type RuntimeDriver,
   type SandboxEnd,
   type SandboxInfo,
   type SandboxRequest,
   type SandboxStats,
-  type SandboxTimeoutRequest,
+  type SandboxTokens,
+  type Strangers,
+  type Tracer,
 } from "../../../domain/index.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
 import { SandboxLife } from "./sandbox-lifecycle.ts";
-import { learnUse, type MemoryHold } from "./memory-admission.ts";
+import { learnUse, type MemoryHold, type MemoryRoom } from "./memory-admission.ts";
 import { SandboxMeter } from "./sandbox-stats.ts";
-import { ROLLBACK_TARGET, SandboxRows, baseOf } from "./sandbox-rows.ts";
-import type { SandboxDeps, Sandboxes } from "./sandboxes-port.ts";
+import { ROLLBACK_TARGET, SandboxRows, baseOf, type RowDeps } from "./sandbox-rows.ts";
+import type { Space } from "../disk/space.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
 import { signerOf, type SignedFile } from "./signed-files.ts";
 import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
 import {
@@ -49,19 +51,51 @@ import {
   stopped,
   withClock,
   withoutRow,
+  type RunInput,
 } from "./observed-state.ts";
 
-export type { Sandboxes } from "./sandboxes-port.ts";
+interface SandboxDeps extends RowDeps {
+  readonly driver: RuntimeDriver;
+  /** Sandboxes of other drivers. Absent if there is only one driver. */
+  readonly strangers?: Strangers;
+  readonly space: Pick<Space, "hold">;
+  readonly volumes: Pick<Volumes, "has" | "imageOf">;
+  readonly memory: MemoryRoom;
+  readonly clock: Clock;
+  readonly nodeId: string;
+  readonly dir: string;
+  /** VM processes to keep prepared for a template's snapshot, from its first sandbox on. */
+  readonly poolSize: number | "auto";
+  readonly tracer?: Tracer;
+  /** True if no guest gets a network, whatever its request says. */
+  readonly isolateGuests: boolean;
+  readonly onStarted: (milliseconds: number) => void;
+}
 
-type RunInput = Parameters<Sandboxes["run"]>[0];
-type RollbackInput = Parameters<Sandboxes["rollback"]>[0];
+interface RollbackInput {
+  readonly sandboxId: string;
+  readonly snapshotId: string;
+  readonly snapshot: DriverSnapshot;
+  readonly generation: number;
+}
+
+interface RollbackOptions {
+  readonly signal: AbortSignal;
+  readonly onRestored: () => Promise<void>;
+}
+
+interface RunningSandbox {
+  readonly info: SandboxInfo;
+  readonly spec: SandboxRequest;
+}
+
 type Found = Awaited<ReturnType<RuntimeDriver["list"]>>;
 
 const byId = (found: Found) => new Map(found.map((one) => [one.sandboxId, one]));
 
-export const createSandboxes = (deps: SandboxDeps): Sandboxes => new NodeSandboxes(deps);
-
-class NodeSandboxes implements Sandboxes {
+export class Sandboxes {
+  /** The operations that change the state of one sandbox. */
+  readonly lifecycle: SandboxLife["operations"];
   readonly #deps: SandboxDeps;
   readonly #rows: SandboxRows;
   readonly #life: SandboxLife;
@@ -93,6 +127,7 @@ class NodeSandboxes implements Sandboxes {
       remove: (sandboxId, end) => this.#delete(sandboxId, end),
       running: (sandboxId) => this.running(sandboxId),
     });
+    this.lifecycle = this.#life.operations;
     driver.watchEnds?.((sandboxId, pid) => void this.#onEnd(sandboxId, pid));
   }
 
@@ -103,21 +138,28 @@ class NodeSandboxes implements Sandboxes {
       .map((info) => withClock(info, driver.clockOffset?.(info.sandbox_id)));
   }
 
+  /** Lists the sandboxes that were deleted within the last day, newest first. */
   ended(): readonly SandboxInfo[] {
     return this.#deps.ended.list().filter((one) => !this.#rows.known.has(one.sandbox_id));
   }
 
+  /** Reads the kept log of a deleted sandbox. */
   endedLog = (sandboxId: string): Promise<LogPart> => this.#deps.ended.log(sandboxId);
+  /** Returns the id of this node's sandbox with that id or name, or else the text itself. */
   idOf = (idOrName: string): string => this.#rows.idOf(idOrName);
-  tokens = (idOrName: string) => this.#rows.tokensOf(this.idOf(idOrName));
+  /** @throws AppError sandbox_not_found, catalog_degraded */
+  tokens = (idOrName: string): Promise<SandboxTokens> => this.#rows.tokensOf(this.idOf(idOrName));
+  /** Returns the id of the sandbox with whose token the request was signed. */
   signerOf = (signed: SignedFile) => signerOf(this.#rows.tokens(), signed);
 
   uses(templateId: string): boolean {
     return this.#deps.refs.count(templateId) > 0;
   }
 
-  // A sandbox without a known generation may use any. One that runs on a snapshot needs none of the
-  // template's files.
+  /**
+   * Reports whether a sandbox uses that generation of the template's replica. A sandbox without a
+   * known generation may use any. One that runs on a snapshot needs none of the template's files.
+   */
   runsOn(templateId: string, generation: number): boolean {
     return [...this.#rows.known.values()].some(
       (info) =>
@@ -127,6 +169,7 @@ class NodeSandboxes implements Sandboxes {
     );
   }
 
+  /** @throws AppError sandbox_already_exists, no_capacity, restore_failed */
   async run(input: RunInput): Promise<SandboxInfo> {
     const { driver, clock, random, isolateGuests, dir, onStarted, nodeId, tracer } = this.#deps;
     const { request, effective, snapshot, signal } = input;
@@ -189,7 +232,11 @@ class NodeSandboxes implements Sandboxes {
     return stored;
   }
 
-  // Waits for a running snapshot or rollback.
+  /**
+   * Waits for a running snapshot or rollback.
+   * @param by who requested the removal
+   * @throws AppError sandbox_not_found
+   */
   remove(sandboxId: string, by?: string): Promise<void> {
     this.#life.interrupt(sandboxId);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
@@ -198,18 +245,18 @@ class NodeSandboxes implements Sandboxes {
     );
   }
 
-  setTimeout(sandboxId: string, request: SandboxTimeoutRequest): Promise<SandboxInfo> {
-    return this.#life.setTimeout(sandboxId, request);
-  }
-
-  pause = (sandboxId: string): Promise<SandboxInfo> => this.#life.pause(sandboxId);
-
-  resume(sandboxId: string, request?: ResumeSandboxRequest): Promise<ResumedSandbox> {
-    return this.#life.resume(sandboxId, request);
-  }
-
+  /**
+   * Call this before using what runs in a sandbox. Resumes a paused one with `auto_resume`, and
+   * does nothing for others.
+   * @throws AppError sandbox_not_found, and as `resume`
+   */
   wake = (idOrName: string): Promise<void> => this.#life.wake(this.idOf(idOrName));
 
+  /**
+   * Starts copies of a running sandbox. Copies fail independently.
+   * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,
+   *   driver_unsupported
+   */
   fork(sandboxId: string, request: ForkSandboxRequest): Promise<readonly ForkedSandbox[]> {
     const { driver, dir, isolateGuests, random, nodeId, memory } = this.#deps;
     const deps = {
@@ -232,7 +279,11 @@ class NodeSandboxes implements Sandboxes {
     );
   }
 
-  running(sandboxId: string): { info: SandboxInfo; spec: SandboxRequest } {
+  /**
+   * Returns a running sandbox and the request that started it.
+   * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable
+   */
+  running(sandboxId: string): RunningSandbox {
     const info = this.#rows.find(sandboxId);
     const spec = this.#rows.specs.get(sandboxId);
     if (info.status === "PAUSED") {
@@ -248,26 +299,40 @@ class NodeSandboxes implements Sandboxes {
   }
 
   /** @throws AppError sandbox_has_volumes, and as `running` */
-  #copyable(sandboxId: string, what: string): ReturnType<Sandboxes["running"]> {
+  #copyable(sandboxId: string, what: string): RunningSandbox {
     const found = this.running(sandboxId);
     assertNoVolumes(found.info, what);
     return found;
   }
 
-  snapshot(...[input, options]: Parameters<Sandboxes["snapshot"]>): Promise<DriverSnapshot> {
+  /**
+   * Snapshots the sandbox into `dir`. The sandbox continues to run in any case. See the driver for
+   * `sync`.
+   * @throws AppError sandbox_not_found, snapshot_failed
+   */
+  snapshot(
+    input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean },
+    options: { signal: AbortSignal; onStep?: (step: string) => void },
+  ): Promise<DriverSnapshot> {
     return this.#queue.run(input.sandboxId, async () => {
       this.#copyable(input.sandboxId, "snapshots and commits");
       return this.#deps.driver.snapshotSandbox(input, options);
     });
   }
 
-  rollback(
-    input: RollbackInput,
-    options: Parameters<Sandboxes["rollback"]>[1],
-  ): Promise<SandboxInfo> {
+  /**
+   * Restores the sandbox from a snapshot. Until that has succeeded it runs as before, and both
+   * snapshots have a ref.
+   * @throws AppError sandbox_not_found, snapshot_not_found, snapshot_deleting, restore_failed
+   */
+  rollback(input: RollbackInput, options: RollbackOptions): Promise<SandboxInfo> {
     return this.#queue.run(input.sandboxId, () => this.#rollBack(input, options));
   }
 
+  /**
+   * Replaces the rules for what a running sandbox may reach.
+   * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported
+   */
   setNetwork(sandboxId: string, network: NetworkConfig): Promise<SandboxInfo> {
     return this.#queue.run(sandboxId, async () => {
       const { info, spec } = this.running(sandboxId);
@@ -282,7 +347,7 @@ class NodeSandboxes implements Sandboxes {
 
   async #rollBack(
     { sandboxId, snapshotId, snapshot, generation }: RollbackInput,
-    { signal, onRestored }: Parameters<Sandboxes["rollback"]>[1],
+    { signal, onRestored }: RollbackOptions,
   ): Promise<SandboxInfo> {
     const { refs, driver, isolateGuests, log } = this.#deps;
     const { info, spec } = this.#copyable(sandboxId, "rollbacks");
@@ -304,6 +369,9 @@ class NodeSandboxes implements Sandboxes {
     }
   }
 
+  /**
+   * Updates all sandboxes: those whose process has exited become STOPPED, others may get a note.
+   */
   async refresh(): Promise<void> {
     const { driver, refs } = this.#deps;
     const { known } = this.#rows;
@@ -336,6 +404,10 @@ class NodeSandboxes implements Sandboxes {
     await this.#rows.compareRefs();
   }
 
+  /**
+   * Call this at the start. Adopts running sandboxes, undoes interrupted starts, and forgets
+   * sandboxes that left nothing.
+   */
   async recover(): Promise<void> {
     const { driver, log, nodeId, clock, ended: records } = this.#deps;
     const { known } = this.#rows;
@@ -386,6 +458,10 @@ class NodeSandboxes implements Sandboxes {
     if (reaped.length > 0) log.warn("ended leftover VM processes", { pids: reaped });
   }
 
+  /**
+   * Stops pausing, resuming and ending sandboxes, which the next daemon continues. Those that are
+   * being paused keep running.
+   */
   close(): Promise<void> {
     this.#demand.close();
     return this.#life.close();
@@ -435,6 +511,7 @@ class NodeSandboxes implements Sandboxes {
     return endSeen(this.#deps.driver, sandboxId, this.#now());
   }
 
+  /** @throws AppError sandbox_not_found */
   measure(idOrName: string): Promise<SandboxStats> {
     return this.#meter.measure(this.#rows.find(this.idOf(idOrName)));
   }

@@ -42,14 +42,23 @@ describe("a sandbox with a timeout", () => {
   it("can get more or less time, or none", async () => {
     const { sandboxes } = setup.node;
     await run({ sandbox_id: "short", timeout_s: 60 });
-    const later = await sandboxes.setTimeout("short", { timeout_s: 90, extend_only: true });
-    const same = await sandboxes.setTimeout("short", { timeout_s: 30, extend_only: true });
+    const later = await sandboxes.lifecycle.setTimeout("short", {
+      timeout_s: 90,
+      extend_only: true,
+    });
+    const same = await sandboxes.lifecycle.setTimeout("short", {
+      timeout_s: 30,
+      extend_only: true,
+    });
     expect(same.end_at).toBe(later.end_at);
-    const never = await sandboxes.setTimeout("short", { timeout_s: null });
+    const never = await sandboxes.lifecycle.setTimeout("short", { timeout_s: null });
     expect(never).not.toHaveProperty("end_at");
-    const still = await sandboxes.setTimeout("short", { timeout_s: 5, extend_only: true });
+    const still = await sandboxes.lifecycle.setTimeout("short", {
+      timeout_s: 5,
+      extend_only: true,
+    });
     expect(still).not.toHaveProperty("end_at");
-    await sandboxes.setTimeout("short", { timeout_s: 0 });
+    await sandboxes.lifecycle.setTimeout("short", { timeout_s: 0 });
     await expect.poll(() => sandboxes.ended().length).toBe(1);
   });
 
@@ -92,16 +101,19 @@ describe("a paused sandbox", () => {
     expect(paused).not.toHaveProperty("end_at");
     expect(refs.active({ sandboxId: "short" })).toHaveLength(1);
     await sandboxes.refresh();
-    await sandboxes.setTimeout("short", { timeout_s: 600 });
-    const woken = await Promise.all([sandboxes.resume("short"), sandboxes.resume("short")]);
+    await sandboxes.lifecycle.setTimeout("short", { timeout_s: 600 });
+    const woken = await Promise.all([
+      sandboxes.lifecycle.resume("short"),
+      sandboxes.lifecycle.resume("short"),
+    ]);
     expect(woken.map(({ resumed }) => resumed)).toEqual([true, false]);
     const { end_at = "", status } = woken[1].sandbox;
     expect(status).toBe("RUNNING");
     expect(Date.parse(end_at) - Date.now()).toBeGreaterThan(590_000);
-    const longer = await sandboxes.resume("short", { timeout_s: 5 });
+    const longer = await sandboxes.lifecycle.resume("short", { timeout_s: 5 });
     expect(longer.sandbox.end_at).toBe(end_at);
     // A request to end it now does not shorten its next life.
-    await sandboxes.setTimeout("short", { timeout_s: 0 });
+    await sandboxes.lifecycle.setTimeout("short", { timeout_s: 0 });
     await expect.poll(() => statusOf(setup.node, "short")).toBe("PAUSED");
     await sandboxes.wake("short");
     const next = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
@@ -110,13 +122,13 @@ describe("a paused sandbox", () => {
 
   it("refuses what needs a running one, and wakes by itself only if it may", async () => {
     const { sandboxes } = setup.node;
-    await sandboxes.pause("sb-1");
-    await expect(sandboxes.pause("sb-1")).rejects.toMatchObject({ code: "wrong_status" });
+    await sandboxes.lifecycle.pause("sb-1");
+    await expect(sandboxes.lifecycle.pause("sb-1")).rejects.toMatchObject({ code: "wrong_status" });
     expect(() => sandboxes.running("sb-1")).toThrow("is PAUSED, not RUNNING: resume it first");
     await sandboxes.wake("sb-1");
     expect(statusOf(setup.node)).toBe("PAUSED");
     await run({ sandbox_id: "sb-2", name: "sleeper", auto_resume: true });
-    await sandboxes.pause("sb-2");
+    await sandboxes.lifecycle.pause("sb-2");
     await Promise.all([sandboxes.wake("sleeper"), sandboxes.wake("sleeper")]);
     expect(statusOf(setup.node, "sb-2")).toBe("RUNNING");
   });
@@ -125,7 +137,7 @@ describe("a paused sandbox", () => {
     const { sandboxes } = setup.node;
     await run({ sandbox_id: "sb-2", auto_resume: true });
     const { begun, end } = holdStep();
-    const pausing = sandboxes.pause("sb-2");
+    const pausing = sandboxes.lifecycle.pause("sb-2");
     await begun;
     const woken = sandboxes.wake("sb-2");
     setup.fake.before = () => Promise.resolve();
@@ -144,7 +156,7 @@ describe("a paused sandbox", () => {
           resolve();
         };
       });
-      void node.sandboxes[what]("sb-1");
+      void node.sandboxes.lifecycle[what]("sb-1");
       await reached;
       fake.after = () => Promise.resolve();
       return restart();
@@ -158,7 +170,7 @@ describe("a paused sandbox", () => {
   it("can be deleted, also while it is being paused", async () => {
     const { sandboxes } = setup.node;
     const { begun } = holdStep();
-    const pausing = sandboxes.pause("sb-1");
+    const pausing = sandboxes.lifecycle.pause("sb-1");
     const refused = expect(pausing).rejects.toThrow("sandbox sb-1 is being deleted");
     await begun;
     await sandboxes.remove("sb-1");

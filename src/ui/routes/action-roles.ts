@@ -4,6 +4,7 @@
  * parts of a page are the same for all visitors.
  */
 import { ROLES, reaches, type Role } from "../../domain/index.ts";
+import { SANDBOX_ACTIONS } from "../pages/sandbox-actions.ts";
 
 /** `open`: concerns only the visitor's own browser. */
 export type ActionNeed = Role | "open";
@@ -32,11 +33,7 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/tags/:name/delete": "write",
   "/jobs/:id/cancel": "write",
 
-  "/sandboxes/:id/stop": "use",
-  "/sandboxes/:id/pause": "use",
-  "/sandboxes/:id/resume": "use",
-  "/sandboxes/:id/fork": "use",
-  "/sandboxes/:id/timeout": "use",
+  ...Object.fromEntries(SANDBOX_ACTIONS.map(({ name, role }) => [`/sandboxes/:id/${name}`, role])),
   "/sandboxes/:id/connect": "use",
   "/sandboxes/:id/log": "use",
   "/sandboxes/:id/files": "use",

@@ -1,0 +1,202 @@
+/**
+ * The actions on a sandbox: stop, pause, resume, change its end, and copy it. Each is described
+ * only here; its link, form, routes, role and notice follow from the entry.
+ */
+import { AppError, MAX_FORKS } from "../../domain/index.ts";
+import type { ForkedSandbox, Role, SandboxInfo } from "../../domain/index.ts";
+import { html, join, type Html } from "../frame/html.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { TIMES, hasEnded, sandboxName, sandboxPath, sandboxSentence } from "../models/sandboxes.ts";
+import type { NoticeCode } from "../models/templates.ts";
+import type { Confirmation } from "./confirm.ts";
+
+type Words = Pick<Confirmation, "title" | "effects" | "verb" | "command"> &
+  Partial<Pick<Confirmation, "kind" | "fields" | "blocked">>;
+
+/** Sends a request to the API, with a path below the sandbox. @throws AppError of the API */
+type Call = (request: {
+  method: "POST" | "PUT" | "DELETE";
+  path?: string;
+  body?: string;
+}) => Promise<Response>;
+
+export interface SandboxAction<Code extends string = string> {
+  /** Last part of the address. */
+  readonly name: string;
+  readonly role: Role;
+  /** The link on the sandbox's page; undefined in states in which it is not offered. */
+  readonly link: (box: SandboxInfo) => { text: string; kind: string } | undefined;
+  /** Messages about the result, by the code that the redirect carries. */
+  readonly notices: Readonly<Record<Code, string>>;
+  readonly words: (box: SandboxInfo) => Words;
+  /** Returns the page that shows the result. */
+  readonly run: (
+    call: Call,
+    form: Readonly<Record<string, string>>,
+    id: string,
+  ) => Promise<{ path: string; notice: NoInfer<Code> | NoticeCode }>;
+}
+
+/** Checks that the action redirects only with known notices. */
+const defineAction = <Code extends string>(action: SandboxAction<Code>): SandboxAction => action;
+
+const linkWhile =
+  (status: SandboxInfo["status"], text: string, kind = ""): SandboxAction["link"] =>
+  (box) =>
+    box.status === status ? { text, kind } : undefined;
+
+const needs = (box: SandboxInfo, status: SandboxInfo["status"], word: string) =>
+  box.status === status ? {} : { blocked: `The sandbox is not ${word}.` };
+
+const stop = defineAction({
+  name: "stop",
+  role: "use",
+  link: (box) => ({ text: hasEnded(box) ? "Delete" : "Stop", kind: "danger" }),
+  notices: {
+    "sandbox-stopped": "The sandbox was stopped.",
+  },
+  words: (box) => ({
+    title: `${hasEnded(box) ? "Delete" : "Stop"} sandbox ${sandboxName(box)}?`,
+    effects: hasEnded(box)
+      ? ["Its disk is deleted. Its log and the reason of its end stay for a day."]
+      : ["Its guest ends at once, and its data is lost. The template stays."],
+    verb: hasEnded(box) ? "Delete sandbox" : "Stop sandbox",
+    kind: "danger",
+    command: commandLines.deleteSandbox(box.sandbox_id),
+    ...(box.status === "DELETED" ? { blocked: "It has already been deleted." } : {}),
+  }),
+  run: async (call) => {
+    await call({ method: "DELETE" });
+    return { path: "/ui/sandboxes", notice: "sandbox-stopped" };
+  },
+});
+
+const pause = defineAction({
+  name: "pause",
+  role: "use",
+  link: linkWhile("RUNNING", "Pause"),
+  notices: {
+    "sandbox-paused": "The sandbox is paused. It takes no memory until it is resumed.",
+  },
+  words: (box) => ({
+    title: `Pause ${sandboxName(box)}?`,
+    effects: [
+      "Its memory is saved on the disk of its node, and its process ends.",
+      "When it is resumed, it continues where it was paused. Connections from outside are cut.",
+    ],
+    verb: "Pause",
+    command: commandLines.sandboxAction("pause", box.sandbox_id),
+    ...needs(box, "RUNNING", "running"),
+  }),
+  run: async (call, _form, id) => {
+    await call({ method: "POST", path: "/pause" });
+    return { path: sandboxPath(id), notice: "sandbox-paused" };
+  },
+});
+
+const resume = defineAction({
+  name: "resume",
+  role: "use",
+  link: linkWhile("PAUSED", "Resume", "primary"),
+  notices: {
+    "sandbox-resumed": "The sandbox runs again.",
+  },
+  words: (box) => ({
+    title: `Resume ${sandboxName(box)}?`,
+    effects: ["It continues where it was paused. Its timeout starts again."],
+    verb: "Resume",
+    command: commandLines.sandboxAction("resume", box.sandbox_id),
+    ...needs(box, "PAUSED", "paused"),
+  }),
+  run: async (call, _form, id) => {
+    await call({ method: "POST", path: "/resume", body: "{}" });
+    return { path: sandboxPath(id), notice: "sandbox-resumed" };
+  },
+});
+
+const countField = html`<div class="field">
+  <label for="fork-count">Copies</label
+  ><input
+    id="fork-count"
+    name="count"
+    type="number"
+    min="1"
+    max="${MAX_FORKS}"
+    value="1"
+    required
+  />
+</div>`;
+
+const fork = defineAction({
+  name: "fork",
+  role: "use",
+  link: linkWhile("RUNNING", "Fork"),
+  notices: {
+    "sandbox-forked": "The copies are running.",
+    "sandbox-partly-forked":
+      "Only some of the copies have started. The node had no capacity for the others.",
+  },
+  words: (box) => ({
+    title: `Start copies of ${sandboxName(box)}?`,
+    effects: [
+      "Each copy has its memory, disk, labels and environment, and an id of its own.",
+      "The original is paused for a moment.",
+    ],
+    verb: "Start copies",
+    command: commandLines.sandboxAction("fork", box.sandbox_id, "--count", "1"),
+    fields: countField,
+    ...needs(box, "RUNNING", "running"),
+  }),
+  run: async (call, form) => {
+    const body = JSON.stringify({ count: Number(form["count"] ?? "1") });
+    const response = await call({ method: "POST", path: "/fork", body });
+    const { items } = (await response.json()) as { items: readonly ForkedSandbox[] };
+    const [first, ...more] = items.flatMap(({ sandbox }) => sandbox ?? []);
+    if (first === undefined) {
+      const detail = items[0]?.error?.detail ?? "no reason was given";
+      throw new AppError("restore_failed", `no copy has started: ${detail}`);
+    }
+    if (items.length === 1)
+      return { path: sandboxPath(first.sandbox_id), notice: "sandbox-started" };
+    const isWhole = more.length + 1 === items.length;
+    return { path: "/ui/sandboxes", notice: isWhole ? "sandbox-forked" : "sandbox-partly-forked" };
+  },
+});
+
+const timeField: Html = html`<div class="field">
+  <label for="box-time">Time from now</label
+  ><select id="box-time" name="time">
+    ${join(TIMES.map(([value, words]) => html`<option value="${value}">${words}</option>`))}
+  </select>
+</div>`;
+
+const timeout = defineAction({
+  name: "timeout",
+  role: "use",
+  link: linkWhile("RUNNING", "More time"),
+  notices: {
+    "sandbox-end-changed": "The end of the sandbox was changed.",
+  },
+  words: (box) => ({
+    title: `When does ${sandboxName(box)} end?`,
+    effects: [sandboxSentence(box)],
+    verb: "Set its end",
+    command: commandLines.sandboxAction("timeout", box.sandbox_id, "1h"),
+    fields: timeField,
+    ...needs(box, "RUNNING", "running"),
+  }),
+  run: async (call, form, id) => {
+    const found = TIMES.find(([value]) => value === form["time"]);
+    if (found === undefined) throw new AppError("invalid_request", "choose one of the times");
+    const body = JSON.stringify({ timeout_s: found[2] });
+    await call({ method: "PUT", path: "/timeout", body });
+    return { path: sandboxPath(id), notice: "sandbox-end-changed" };
+  },
+});
+
+/** In the order of their links. */
+export const SANDBOX_ACTIONS: readonly SandboxAction[] = [stop, pause, resume, timeout, fork];
+
+const NOTICES = new Map(SANDBOX_ACTIONS.flatMap(({ notices }) => Object.entries(notices)));
+
+export const sandboxNoticeText = (code = ""): string | undefined => NOTICES.get(code);
