@@ -1,8 +1,8 @@
-/** The real reads over an in-memory catalog beside fake writes, and the API over them. */
+/** Real services over an in-memory catalog, as far as they read it, and the API over them. */
 import { createArtifactService } from "../../src/daemon/control/artifacts/artifact-service.ts";
 import { createNodeService } from "../../src/daemon/control/cluster/node-service.ts";
 import { createJobService } from "../../src/daemon/control/jobs/job-service.ts";
-import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
+import { createSnapshotService } from "../../src/daemon/control/snapshots/snapshot-service.ts";
 import { createTagService } from "../../src/daemon/control/templates/tags.ts";
 import { createTemplateReads } from "../../src/daemon/control/templates/template-reads.ts";
 import type { AppDeps } from "../../src/daemon/http/kit/ports.ts";
@@ -57,7 +57,7 @@ export async function catalogServices(nodes: readonly NodeFact[] = [aNode()]) {
     tags: createTagService(all),
     jobs: createJobService(all),
     artifacts: createArtifactService(all),
-    snapshots: createSnapshotReads(all),
+    snapshots: createSnapshotService(all),
     nodes: createNodeService(deps.nodes as never),
   });
   return {

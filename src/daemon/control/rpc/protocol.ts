@@ -1,7 +1,7 @@
 /**
  * Describes requests between members. A method is a name and two schemas. A request is the JSON
- * object `{ v: 1, what: NAME, …fields }`, and its response is `{ v: 1, …fields }`. Both sides ignore
- * unknown fields, so later releases can add some. An unknown method is refused with `wire_invalid`.
+ * object `{ v: 1, what: NAME, …fields }`, and its response is `{ v: 1, …fields }`. Both sides
+ * ignore unknown fields, so later releases can add some. An unknown method gets `wire_invalid`.
  */
 import { z } from "zod";
 import type { Transport } from "../../../gossip/index.ts";

@@ -52,8 +52,8 @@ const redoSchema = z.looseObject({
 });
 
 /**
- * Makes the template's replicas again. @throws AppError as `redoTemplate`; invalid_request for a
- * Dockerfile, which E2B's first CLI sent here
+ * Makes the template's replicas again. @throws AppError as `TemplateService.redo`;
+ * invalid_request for a Dockerfile, which E2B's first CLI sent here
  */
 async function redo({ services }: E2bDeps, c: AppContext): Promise<Response> {
   const text = await textOf(c);

@@ -125,7 +125,7 @@ const isOfThisNode = (error: unknown): boolean => isAppError(error) && OF_THIS_N
 /**
  * Starts a sandbox on this node, or else on another that has capacity.
  * @param body the client's request, for another node
- * @throws AppError as `runSandbox`
+ * @throws AppError as `SandboxService.run`
  */
 export async function startSandbox(
   deps: E2bDeps,

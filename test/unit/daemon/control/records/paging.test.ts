@@ -1,7 +1,13 @@
 /** Pages of a list show each item once, whatever changes while they are read. */
 import { beforeEach, describe, expect, it } from "vitest";
 import { selectSandboxes, type Page, type RecordKind } from "../../../../../src/domain/index.ts";
-import { aNode, aRef, aSandbox } from "../../../../support/fake-http-service.ts";
+import {
+  aNode,
+  aRef,
+  aSandbox,
+  withMethods,
+  type Methods,
+} from "../../../../support/fake-http-service.ts";
 import {
   artifactRecord,
   catalogServices,
@@ -107,34 +113,38 @@ describe.each(records)("%s", (path, kind, id, make) => {
   });
 });
 
-const small: [string, string, object][] = [
+const small: [string, string, Methods][] = [
   ["/v1/nodes", "node_id", {}],
   [
     "/v1/sandboxes",
     "sandbox_id",
     {
-      listSandboxes: async (filter = {}) =>
-        selectSandboxes(
-          IDS.map((id, index) => aSandbox({ sandbox_id: id, created_at: at(index) })),
-          filter,
-        ),
+      sandboxes: {
+        list: async (filter = {}) =>
+          selectSandboxes(
+            IDS.map((id, index) => aSandbox({ sandbox_id: id, created_at: at(index) })),
+            filter,
+          ),
+      },
     },
   ],
   [
     "/v1/snapshots/a/runtime-refs",
     "sandbox_id",
     {
-      runtimeRefs: async () => ({
-        items: IDS.map((id, index) => aRef({ id: index + 8, sandbox_id: id })),
-        count: 7,
-        unanswered: [],
-      }),
+      refs: {
+        list: async () => ({
+          items: IDS.map((id, index) => aRef({ id: index + 8, sandbox_id: id })),
+          count: 7,
+          unanswered: [],
+        }),
+      },
     },
   ],
 ];
 
 it.each(small)("%s has pages for those who ask, and is whole otherwise", async (path, id, over) => {
-  api = node.api({ services: { ...node.services, ...over } }).app;
+  api = node.api({ services: withMethods(node.services, over) }).app;
   const answer = await get(path);
   const whole = (await answer.json()) as Page<Record<string, unknown>>;
   expect(whole.items).toHaveLength(IDS.length);

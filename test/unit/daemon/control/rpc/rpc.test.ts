@@ -39,7 +39,7 @@ test("an invalid response is refused, and kept for the operator", async () => {
   expect(refuse).toHaveBeenCalledWith("12D3KooW", "ask", bytes, expect.any(AppError));
 });
 
-test("the time limit is that of the call, else that of the method, else three seconds", async () => {
+test("the time limit is the call's, else the method's, else three seconds", async () => {
   const request = vi.fn<Transport["request"]>(async () => encodeJson({}));
   const client = createRpcClient(depsWith({ request }), protocol);
   await client.call("host-2", "slow", {}, { timeoutMs: 10 });
