@@ -38,7 +38,15 @@ export async function unpackReleased(
 export function releasedLists(release: Release, name: "alone" | "three"): Record<string, Row[]> {
   const lists = Object.entries(readReleased(release, name) as Record<string, Row[]>);
   const isPermanent = (row: Row) => row["status"] !== "DELETED" && row["state"] !== "revoked";
-  return Object.fromEntries(lists.map(([kind, rows]) => [kind, rows.filter(isPermanent)]));
+  return Object.fromEntries(
+    lists.map(([kind, rows]) => [kind, rows.filter(isPermanent).map(withoutDeadline)]),
+  );
+}
+
+/** A daemon renews the deadline of an artifact that is in use, which also updates the record. */
+function withoutDeadline(row: Row): Row {
+  const { gc_deadline, updated_at: _updatedAt, ...rest } = row;
+  return gc_deadline === undefined ? row : rest;
 }
 
 /** Fields that depend on the host, its file system or the time. */
