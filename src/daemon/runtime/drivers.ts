@@ -17,7 +17,7 @@ import {
 } from "../../domain/index.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
-import { QemuDriver } from "./qemu/driver.ts";
+import { QemuDriver } from "./vm/driver.ts";
 import { findQemu } from "./qemu/host.ts";
 import { TRIAL_FILE } from "./qemu/trial.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";

@@ -9,8 +9,8 @@ import {
   mergeOverlays,
 } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ROOTFS_BACKING, lackOf } from "../../../src/daemon/runtime/qemu/snapshot.ts";
-import { importFiles, sameFiles } from "../../../src/daemon/runtime/qemu/transfer.ts";
+import { ROOTFS_BACKING, lackOf } from "../../../src/daemon/runtime/vm/snapshot.ts";
+import { importFiles, sameFiles } from "../../../src/daemon/runtime/vm/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { correctClock, measureClock } from "../../../src/daemon/runtime/agent/guest-clock.ts";
-import { GuestLinks } from "../../../src/daemon/runtime/qemu/guest-links.ts";
+import { GuestLinks } from "../../../src/daemon/runtime/vm/agent-connections.ts";
 import { webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";

@@ -17,7 +17,7 @@ import { writeOverlay } from "../disk/qcow2.ts";
 import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
 import { VM_FILES } from "./command.ts";
 import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
-import { lackOf, readSnapshot, ROOTFS_BACKING, writeRecord } from "./snapshot.ts";
+import { lackOf, readSnapshot, ROOTFS_BACKING, writeRecord } from "../vm/snapshot.ts";
 
 /** @throws AppError snapshot_not_found, snapshot_failed, or the signal's reason */
 export async function flattenDisk(

@@ -1,15 +1,15 @@
 /** Pauses and resumes the sandboxes of a driver. */
 import { rm } from "node:fs/promises";
 import type { Clock, DriverSandbox, GuestSpec, Log, Random } from "../../../domain/index.ts";
-import type { SandboxEnds } from "./ends.ts";
-import type { GuestLinks } from "./guest-links.ts";
-import type { Greeting } from "./greeting.ts";
+import type { SandboxEnds } from "../vm/exits.ts";
+import type { GuestLinks } from "../vm/agent-connections.ts";
+import type { Greeting } from "../vm/initialization.ts";
 import { releaseMachine, type Machine } from "./machine.ts";
-import { pauseGuest } from "./pause.ts";
+import { pauseGuest } from "../vm/pause.ts";
 import { tidyPaused } from "./paused-folder.ts";
-import type { RestoreDeps } from "./restore.ts";
+import type { RestoreDeps } from "../vm/restore.ts";
 import { resumeGuest } from "./resume.ts";
-import type { RunningSandboxes } from "./running.ts";
+import type { RunningSandboxes } from "../vm/running.ts";
 import { endProcess } from "./vm-process.ts";
 
 export interface PausesDeps {

@@ -11,7 +11,7 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { GUEST_MODULES } from "../guest/guest-init.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { VM_FILES } from "./command.ts";
-import { readConsole } from "./console.ts";
+import { readConsole } from "../vm/console.ts";
 import { endMachine, startMachine } from "./machine.ts";
 import type { Chosen } from "./trial.ts";
 import type { Spawned } from "./vm-process.ts";

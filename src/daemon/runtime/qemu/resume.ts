@@ -6,7 +6,7 @@ import { networkOf } from "./network.ts";
 import { link, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { DriverSandbox, GuestSpec } from "../../../domain/index.ts";
-import type { Greeting } from "./greeting.ts";
+import type { Greeting } from "../vm/initialization.ts";
 import {
   endMachine,
   forwardedPorts,
@@ -18,9 +18,9 @@ import {
 import { PAUSED } from "./paused-folder.ts";
 import type { Qmp } from "./qmp.ts";
 import { volumesFrom } from "../vm/data-paths.ts";
-import { greetFrom, keepOrigin, startBeside, type RestoreDeps } from "./restore.ts";
-import { swapFolders, type Dirs } from "./rollback.ts";
-import { writeVmRecord, type Origin, type VmRecord } from "./sandbox-record.ts";
+import { greetFrom, keepOrigin, startBeside, type RestoreDeps } from "../vm/restore.ts";
+import { swapFolders, type Dirs } from "../vm/rollback.ts";
+import { writeVmRecord, type Origin, type VmRecord } from "../vm/vm-folder.ts";
 
 export interface Resume {
   readonly deps: RestoreDeps;

@@ -2,14 +2,14 @@
 import { mkdir, rm } from "node:fs/promises";
 import { AppError, type Log, type RuntimeDriver } from "../../../domain/index.ts";
 import { withQemuLog } from "./machine.ts";
-import type { Pool } from "./pool.ts";
+import type { Pool } from "../vm/warm-pool.ts";
 import {
   restoreNew,
   restoreWaiting,
   type Input,
   type RestoreDeps,
   type Restored,
-} from "./restore.ts";
+} from "../vm/restore.ts";
 
 export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
 

@@ -19,7 +19,7 @@ import {
   machineArguments,
   type Accelerator,
 } from "./command.ts";
-import { readConsole } from "./console.ts";
+import { readConsole } from "../vm/console.ts";
 import { askGuestCpu } from "./guest-cpu.ts";
 import { endProcess, spawnVm } from "./vm-process.ts";
 

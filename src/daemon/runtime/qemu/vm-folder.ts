@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
 import { isAlive, type ProcessId } from "../vm/process-id.ts";
-import { readVmRecord } from "./sandbox-record.ts";
+import { readVmRecord } from "../vm/vm-folder.ts";
 import { endProcess, findVms } from "./vm-process.ts";
 
 /**

@@ -11,9 +11,9 @@ import {
 import { closeVolumes } from "../agent/guest-volumes.ts";
 import type { GuestLink } from "../agent/agent-connection.ts";
 import { applyOverlay } from "../disk/qcow2-merge.ts";
-import { isAlive } from "../vm/process-id.ts";
-import { readVmRecord } from "./sandbox-record.ts";
-import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
+import { isAlive } from "./process-id.ts";
+import { readVmRecord } from "./vm-folder.ts";
+import { isClean, replayJournal, type ReplayDeps } from "../qemu/replay.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
 const CLOSE_MS = 60_000;

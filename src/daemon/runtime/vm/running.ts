@@ -8,15 +8,15 @@ import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import PQueue from "p-queue";
 import { AppError, type Clock, type DriverSandbox, type Log } from "../../../domain/index.ts";
-import { isAlive } from "../vm/process-id.ts";
-import { foldersIn } from "../vm/sandbox-folders.ts";
-import { VM_FILES } from "./command.ts";
-import { ANSWER_MS, lookAt, type Condition } from "./condition.ts";
-import type { Machine } from "./machine.ts";
-import { isPaused, tidyPaused } from "./paused-folder.ts";
-import { Qmp } from "./qmp.ts";
-import { hasWritten, readVmRecord, type Origin, type VmRecord } from "./sandbox-record.ts";
-import { endProcess, findVms } from "./vm-process.ts";
+import { isAlive } from "./process-id.ts";
+import { foldersIn } from "./sandbox-folders.ts";
+import { VM_FILES } from "../qemu/command.ts";
+import { ANSWER_MS, lookAt, type Condition } from "./health.ts";
+import type { Machine } from "../qemu/machine.ts";
+import { isPaused, tidyPaused } from "../qemu/paused-folder.ts";
+import { Qmp } from "../qemu/qmp.ts";
+import { hasWritten, readVmRecord, type Origin, type VmRecord } from "./vm-folder.ts";
+import { endProcess, findVms } from "../qemu/vm-process.ts";
 
 /**
  * A sandbox that was running at the last check is checked again after this time, others at each

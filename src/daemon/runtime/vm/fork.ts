@@ -7,7 +7,7 @@ import type {
   Random,
   RuntimeDriver,
 } from "../../../domain/index.ts";
-import { readVmRecord } from "./sandbox-record.ts";
+import { readVmRecord } from "./vm-folder.ts";
 
 type Fork = RuntimeDriver["fork"];
 

@@ -3,7 +3,7 @@ import type { Stats } from "node:fs";
 import { lstat, readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { DriverUse } from "../../../domain/index.ts";
-import { measureMemory, ownMemoryOf } from "./memory.ts";
+import { measureMemory, ownMemoryOf } from "../qemu/memory.ts";
 
 /** Linux gives processor time in hundredths of a second on every architecture. */
 const TICK_MS = 10;

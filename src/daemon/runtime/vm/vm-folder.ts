@@ -3,9 +3,9 @@ import { readFile, rename, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import type { ComponentVersions, DriverSandbox } from "../../../domain/index.ts";
-import { rootfsFrom } from "../vm/data-paths.ts";
-import { FORMER_CPU, VM_FILES, type Shape } from "./command.ts";
-import { bootMark, type ProcessId } from "../vm/process-id.ts";
+import { rootfsFrom } from "./data-paths.ts";
+import { FORMER_CPU, VM_FILES, type Shape } from "../qemu/command.ts";
+import { bootMark, type ProcessId } from "./process-id.ts";
 import { EMPTY_OVERLAY_BYTES } from "../disk/qcow2.ts";
 
 const recordSchema = z.object({

@@ -5,7 +5,7 @@ import { ENTROPY_BYTES, hasLink } from "../guest/guest-agent.ts";
 import { CommandLog } from "../agent/command-log.ts";
 import { GuestLink } from "../agent/agent-connection.ts";
 import { renewalFor } from "../agent/identity.ts";
-import type { Machine } from "./machine.ts";
+import type { Machine } from "../qemu/machine.ts";
 
 /**
  * The agent normally answers in milliseconds. A guest without a running agent must not delay a

@@ -3,8 +3,8 @@
  * Resumes a paused guest if the cause can be fixed here.
  */
 import { errorText } from "../../../domain/index.ts";
-import { addForwards, type PortMap } from "./machine.ts";
-import type { Qmp } from "./qmp.ts";
+import { addForwards, type PortMap } from "../qemu/machine.ts";
+import type { Qmp } from "../qemu/qmp.ts";
 
 /** A QEMU that takes longer is busy, stopped or hung. The next check asks again. */
 export const ANSWER_MS = 2_000;

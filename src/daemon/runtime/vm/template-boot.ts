@@ -21,7 +21,7 @@ import { idles, startGuest } from "../agent/guest-start.ts";
 import { parkDrives } from "../agent/guest-volumes.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { askHttp, awaitReady, questionOf } from "../agent/readiness.ts";
-import { VM_FILES, shapeOf, type VmOptions } from "./command.ts";
+import { VM_FILES, shapeOf, type VmOptions } from "../qemu/command.ts";
 import { readConsole } from "./console.ts";
 import {
   endMachine,
@@ -30,13 +30,13 @@ import {
   startMachine,
   withQemuLog,
   type Machine,
-} from "./machine.ts";
-import { networkOf, RULES_SOCKET } from "./network.ts";
-import { awaitQuiet } from "./quiet.ts";
+} from "../qemu/machine.ts";
+import { networkOf, RULES_SOCKET } from "../qemu/network.ts";
+import { awaitQuiet } from "./idle.ts";
 import { publishSnapshot, workFolder } from "./snapshot.ts";
-import type { Chosen } from "./trial.ts";
-import type { Spawned } from "./vm-process.ts";
-import { driveName, NEW_DRIVES } from "./volume-drives.ts";
+import type { Chosen } from "../qemu/trial.ts";
+import type { Spawned } from "../qemu/vm-process.ts";
+import { driveName, NEW_DRIVES } from "../qemu/volume-drives.ts";
 
 /** From QEMU's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;

@@ -6,10 +6,10 @@ import type { Clock, DriverEnd } from "../../../domain/index.ts";
 import { readCommandLog } from "../agent/command-log.ts";
 import { mainEnd } from "../agent/agent-client.ts";
 import type { End } from "../agent/guest-stream.ts";
-import { bootMark, isAlive, type ProcessId } from "../vm/process-id.ts";
-import type { Linked } from "./greeting.ts";
-import type { Qmp } from "./qmp.ts";
-import { readVmRecord } from "./sandbox-record.ts";
+import { bootMark, isAlive, type ProcessId } from "./process-id.ts";
+import type { Linked } from "./initialization.ts";
+import type { Qmp } from "../qemu/qmp.ts";
+import { readVmRecord } from "./vm-folder.ts";
 
 /** The agent's last words arrive within this time after the end of its VM. */
 const LAST_WORDS_MS = 500;

@@ -5,9 +5,9 @@
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../../domain/index.ts";
-import { foldLayer } from "./disk-layer.ts";
+import { foldLayer } from "../qemu/disk-layer.ts";
 import { freezeInto, type LiveSnapshot } from "./live-snapshot.ts";
-import { PAUSED } from "./paused-folder.ts";
+import { PAUSED } from "../qemu/paused-folder.ts";
 import { completeSnapshot, flush, workFolder } from "./snapshot.ts";
 
 export type Pause = Omit<LiveSnapshot, "sync" | "snapshotId" | "dir" | "extra">;

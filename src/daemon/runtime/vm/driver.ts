@@ -22,35 +22,35 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { SandboxEnds } from "./ends.ts";
-import { flattenDisk } from "./flatten.ts";
+import { SandboxEnds } from "./exits.ts";
+import { flattenDisk } from "../qemu/flatten.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
-import { GuestLinks } from "./guest-links.ts";
-import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
+import { GuestLinks } from "./agent-connections.ts";
+import { QemuHost, type FoundQemu, type HostDeps } from "../qemu/host.ts";
 import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive } from "./live-snapshot.ts";
-import { endMachine, releaseMachine, type Machine } from "./machine.ts";
-import { measureMemory } from "./memory.ts";
-import { changeRules, networkOf } from "./network.ts";
-import { Pauses } from "./pauses.ts";
-import { Pool } from "./pool.ts";
+import { endMachine, releaseMachine, type Machine } from "../qemu/machine.ts";
+import { measureMemory } from "../qemu/memory.ts";
+import { changeRules, networkOf } from "../qemu/network.ts";
+import { Pauses } from "../qemu/pauses.ts";
+import { Pool } from "./warm-pool.ts";
 import { startWaiting, type Input, type RestoreDeps } from "./restore.ts";
 import { rollBack } from "./rollback.ts";
 import { RunningSandboxes } from "./running.ts";
-import { writeVmRecord } from "./sandbox-record.ts";
+import { writeVmRecord } from "./vm-folder.ts";
 import { lackOf, readSnapshot, workFolder, type SnapshotRecord } from "./snapshot.ts";
-import { alreadyExists, startSandbox, type RestoreInput } from "./starts.ts";
+import { alreadyExists, startSandbox, type RestoreInput } from "../qemu/starts.ts";
 import { bootTemplate } from "./template-boot.ts";
 import { exportFiles, importFiles, sameFiles } from "./transfer.ts";
-import { measureUse } from "./use.ts";
-import { endVm } from "./vm-folder.ts";
-import { assertDrives } from "./volume-drives.ts";
+import { measureUse } from "./usage.ts";
+import { endVm } from "../qemu/vm-folder.ts";
+import { assertDrives } from "../qemu/volume-drives.ts";
 import { leaveVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
 import { mountVolumes } from "../agent/guest-volumes.ts";
 import { readCommandLog } from "../agent/command-log.ts";
-import { warnUnlessFresh, type Greeting } from "./greeting.ts";
-import type { Spawned } from "./vm-process.ts";
+import { warnUnlessFresh, type Greeting } from "./initialization.ts";
+import type { Spawned } from "../qemu/vm-process.ts";
 
 export interface QemuDeps extends HostDeps {
   readonly sandboxesDir: string;

@@ -9,8 +9,8 @@ import { AGENT_PORT, canSync } from "../guest/guest-agent.ts";
 import { messageOf } from "../agent/errors.ts";
 import { workOn } from "../agent/guest-commands.ts";
 import type { GuestLink } from "../agent/agent-connection.ts";
-import { reachAgent } from "./agent-channel.ts";
-import type { Qmp } from "./qmp.ts";
+import { reachAgent } from "../qemu/agent-channel.ts";
+import type { Qmp } from "../qemu/qmp.ts";
 
 /** A guest with much data may take longer; then it is snapshotted without a complete flush. */
 export const SYNC_TIMEOUT_MS = 20_000;

@@ -14,7 +14,7 @@ import {
 } from "../../../domain/index.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import { assertOverlay } from "../disk/qcow2-merge.ts";
-import { FORMER_CPU, VM_FILES } from "./command.ts";
+import { FORMER_CPU, VM_FILES } from "../qemu/command.ts";
 import {
   lackOf,
   PARTS,

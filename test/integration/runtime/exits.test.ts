@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { endOf } from "../../../src/daemon/runtime/qemu/ends.ts";
+import { endOf } from "../../../src/daemon/runtime/vm/exits.ts";
 import type { DriverEnd } from "../../../src/domain/index.ts";
 import { webGuest } from "../../support/guest.ts";
 import { bootGuests } from "./guests.ts";

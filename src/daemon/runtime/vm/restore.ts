@@ -9,8 +9,8 @@ import type {
   Random,
 } from "../../../domain/index.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
-import { ORIGIN_FILES, VM_FILES, type Accelerator } from "./command.ts";
-import { greet, type Greeting } from "./greeting.ts";
+import { ORIGIN_FILES, VM_FILES, type Accelerator } from "../qemu/command.ts";
+import { greet, type Greeting } from "./initialization.ts";
 import {
   endMachine,
   forwardedPorts,
@@ -18,10 +18,10 @@ import {
   startMachine,
   type Machine,
   type PortMap,
-} from "./machine.ts";
+} from "../qemu/machine.ts";
 import type { SnapshotRecord } from "./snapshot.ts";
-import type { Origin } from "./sandbox-record.ts";
-import type { Spawned } from "./vm-process.ts";
+import type { Origin } from "./vm-folder.ts";
+import type { Spawned } from "../qemu/vm-process.ts";
 
 export interface RestoreDeps {
   readonly program: string;

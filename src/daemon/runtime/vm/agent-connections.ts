@@ -15,11 +15,11 @@ import { hasLink } from "../guest/guest-agent.ts";
 import { CommandLog, readCommandLog } from "../agent/command-log.ts";
 import { GuestLink } from "../agent/agent-connection.ts";
 import { LinkedGuest } from "../agent/agent-client.ts";
-import { reachAgent } from "./agent-channel.ts";
-import { VM_FILES } from "./command.ts";
-import type { Linked } from "./greeting.ts";
-import { Qmp } from "./qmp.ts";
-import { readVmRecord } from "./sandbox-record.ts";
+import { reachAgent } from "../qemu/agent-channel.ts";
+import { VM_FILES } from "../qemu/command.ts";
+import type { Linked } from "./initialization.ts";
+import { Qmp } from "../qemu/qmp.ts";
+import { readVmRecord } from "./vm-folder.ts";
 
 /** A guest on a busy host may need this long to answer a new host. */
 const ANSWER_MS = 20_000;

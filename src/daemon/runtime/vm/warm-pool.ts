@@ -5,8 +5,8 @@
  */
 import { join } from "node:path";
 import type { Clock, DriverSnapshot, GuestSpec, Log } from "../../../domain/index.ts";
-import { endMachine } from "./machine.ts";
-import { networkOf } from "./network.ts";
+import { endMachine } from "../qemu/machine.ts";
+import { networkOf } from "../qemu/network.ts";
 import type { Waiting } from "./restore.ts";
 import { rm } from "node:fs/promises";
 

@@ -13,14 +13,14 @@ import {
   type Random,
 } from "../../../domain/index.ts";
 import { mergeOverlays } from "../disk/qcow2-merge.ts";
-import { ORIGIN_FILES, VM_FILES } from "./command.ts";
-import { foldLayer } from "./disk-layer.ts";
-import { freeze, type Frozen } from "./freeze.ts";
+import { ORIGIN_FILES, VM_FILES } from "../qemu/command.ts";
+import { foldLayer } from "../qemu/disk-layer.ts";
+import { freeze, type Frozen } from "../qemu/freeze.ts";
 import { hasLink } from "../guest/guest-agent.ts";
 import type { GuestLink } from "../agent/agent-connection.ts";
 import { syncGuest, syncLinked } from "./guest-sync.ts";
-import type { Qmp } from "./qmp.ts";
-import type { Origin, VmRecord } from "./sandbox-record.ts";
+import type { Qmp } from "../qemu/qmp.ts";
+import type { Origin, VmRecord } from "./vm-folder.ts";
 import { publishSnapshot, ROOTFS_BACKING, workFolder } from "./snapshot.ts";
 
 const MEBIBYTE = 1_048_576;

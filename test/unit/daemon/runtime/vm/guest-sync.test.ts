@@ -5,7 +5,7 @@ import {
   syncMessage,
 } from "../../../../../src/daemon/runtime/agent/legacy-agent.ts";
 import { agentVersion, canSync } from "../../../../../src/daemon/runtime/guest/guest-agent.ts";
-import { SYNC_TIMEOUT_MS, syncGuest } from "../../../../../src/daemon/runtime/qemu/guest-sync.ts";
+import { SYNC_TIMEOUT_MS, syncGuest } from "../../../../../src/daemon/runtime/vm/guest-sync.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
 const random = { bytes: (length: number) => new Uint8Array(length).fill(7), uuid: () => "" };

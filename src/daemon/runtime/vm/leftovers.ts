@@ -5,9 +5,9 @@
 import { rm } from "node:fs/promises";
 import { join, relative, sep } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
-import { foldersIn, starterOf } from "../vm/sandbox-folders.ts";
+import { foldersIn, starterOf } from "./sandbox-folders.ts";
 import { workFolder } from "./snapshot.ts";
-import { endProcess, findVms } from "./vm-process.ts";
+import { endProcess, findVms } from "../qemu/vm-process.ts";
 
 const TERMINATE_GRACE_MS = 1_000;
 

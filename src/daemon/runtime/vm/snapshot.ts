@@ -6,8 +6,8 @@ import { open, rename, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { errorText, type DriverSnapshot } from "../../../domain/index.ts";
-import { lackAmong, readJson, rootfsFrom } from "../vm/data-paths.ts";
-import { FORMER_CPU, VM_FILES, type Shape } from "./command.ts";
+import { lackAmong, readJson, rootfsFrom } from "./data-paths.ts";
+import { FORMER_CPU, VM_FILES, type Shape } from "../qemu/command.ts";
 
 const RECORD = "snapshot.json";
 /** Files that a restore needs. */

@@ -13,12 +13,12 @@ import {
   removeForwards,
   withQemuLog,
   type Machine,
-} from "./machine.ts";
-import type { Qmp } from "./qmp.ts";
-import type { Greeting } from "./greeting.ts";
+} from "../qemu/machine.ts";
+import type { Qmp } from "../qemu/qmp.ts";
+import type { Greeting } from "./initialization.ts";
 import { greetFrom, keepOrigin, startBeside, type Input, type RestoreDeps } from "./restore.ts";
-import { writeVmRecord, type VmRecord } from "./sandbox-record.ts";
-import { endProcess } from "./vm-process.ts";
+import { writeVmRecord, type VmRecord } from "./vm-folder.ts";
+import { endProcess } from "../qemu/vm-process.ts";
 
 /** The sandbox's folder, the new VM's, and the one to which the old VM is moved for removal. */
 export interface Dirs {
