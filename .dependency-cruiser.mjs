@@ -79,6 +79,20 @@ export default {
       to: { path: "^src/daemon/(cli|start|images|runtime)/" },
     },
     {
+      name: "hypervisors-through-drivers",
+      comment: "vm/ and all other code reach a hypervisor only through runtime/drivers.ts",
+      severity: "error",
+      from: { path: "^src/", pathNot: "^src/daemon/runtime/(qemu/|drivers\\.ts$)" },
+      to: { path: "^src/daemon/runtime/qemu/" },
+    },
+    {
+      name: "drivers-in-one-list",
+      comment: "no driver knows another, and the daemon starts them through runtime/drivers.ts",
+      severity: "error",
+      from: { path: "^src/daemon/(?:runtime/(\\w+)|start)/" },
+      to: { path: "^src/daemon/runtime/(exec|rootfs)/", pathNot: "^src/daemon/runtime/$1/" },
+    },
+    {
       name: "makers-know-no-control",
       comment: "images, guests and the host serve control through its ports",
       severity: "error",

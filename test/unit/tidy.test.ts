@@ -40,7 +40,6 @@ describe("the repository", () => {
       "src/daemon/cli/run.ts",
       "src/daemon/main.ts",
       "src/daemon/runtime/drivers.ts",
-      "src/daemon/runtime/foreign-sandboxes.ts",
       "src/domain/core.ts",
       "src/domain/index.ts",
     ]);

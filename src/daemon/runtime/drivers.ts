@@ -1,9 +1,11 @@
 /**
- * Chooses the runtime driver of this host: the configured one, otherwise QEMU if it can run,
+ * The only file that knows all drivers.
+ *
+ * Chooses the runtime driver of this host: the configured driver, otherwise QEMU if it can run,
  * otherwise root filesystems only. A host that has used QEMU keeps that driver even while QEMU is
  * missing, because no other driver can manage its guests or use their snapshots.
  */
-import { access } from "node:fs/promises";
+import { access, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -14,14 +16,19 @@ import {
   type Random,
   type ReadManifest,
   type RuntimeDriver,
+  type Strangers,
 } from "../../domain/index.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
-import { QemuDriver } from "./vm/driver.ts";
 import { findQemu } from "./qemu/host.ts";
+import { QemuHypervisor } from "./qemu/hypervisor.ts";
 import { TRIAL_FILE } from "./qemu/trial.ts";
+import { findVms } from "./qemu/vm-process.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";
-import { foldersIn, starterOf } from "./vm/sandbox-folders.ts";
+import { VmDriver } from "./vm/driver.ts";
+import { endProcess } from "./vm/process-id.ts";
+import { findDriver, foldersIn } from "./vm/sandbox-folders.ts";
+import { endVm, findVmProcesses } from "./vm/vm-folder.ts";
 
 export interface DriverOptions {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
@@ -44,8 +51,8 @@ export interface DriverOptions {
   readonly log: Log;
   /** Used for a snapshot's files, which are as large as the guests' memory. */
   readonly readManifest: ReadManifest;
-  /** The versions that this node last reported. */
-  readonly lastVersions?: ComponentVersions;
+  /** The driver and the versions that this node last reported. */
+  readonly last?: { readonly driver: string; readonly versions: ComponentVersions };
   /** Whether templates or sandboxes on this node have snapshots made with that driver. */
   readonly hasSnapshotsOf?: (driver: RuntimeDriver["name"]) => Promise<boolean>;
 }
@@ -102,8 +109,10 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
         },
       );
     }
-    const driver = new QemuDriver(options, found);
-    return { driver, detail: () => driver.detail(), failure: () => driver.failure() };
+    const { last } = options;
+    const known = last?.driver === "qemu" ? { lastVersions: last.versions } : {};
+    const qemu = new QemuHypervisor({ ...options, ...known }, found);
+    return { driver: new VmDriver(options, qemu), detail: qemu.detail, failure: qemu.failure };
   }
   const why = errorText(found);
   if (options.requested === "qemu") throw withoutQemu(found);
@@ -122,8 +131,8 @@ async function isNeeded(
   const { requested, sandboxesDir, stateDir, hasSnapshotsOf } = options;
   for (const name of await foldersIn(sandboxesDir)) {
     // An unreadable folder may belong to a QEMU sandbox.
-    const starter = await starterOf(sandboxesDir, name).catch(() => "qemu");
-    if (!name.startsWith(".") && starter === "qemu") return true;
+    const driver = await findDriver(join(sandboxesDir, name)).catch(() => "qemu");
+    if (!name.startsWith(".") && driver === "qemu") return true;
   }
   if (requested === "qemu") return false;
   const hasTried = await access(join(stateDir, TRIAL_FILE)).then(
@@ -131,4 +140,43 @@ async function isNeeded(
     () => false,
   );
   return hasTried || (await hasSnapshotsOf?.("qemu")) === true;
+}
+
+/** Finds QEMU's processes without the program. */
+const QEMU_PROCESSES = { find: findVms };
+
+/** Ends the VMs that an earlier daemon has left in the scratch folder, whatever its driver was. */
+export async function endScratchVms(dir: string, clock: Clock): Promise<void> {
+  for (const { id } of await findVms([dir])) await endProcess(id, clock);
+}
+
+/**
+ * Handles sandboxes that were started by another driver than `own`. They are kept for that driver,
+ * until a user removes them.
+ */
+export function createStrangers(deps: {
+  readonly own: RuntimeDriver["name"];
+  readonly sandboxesDir: string;
+  readonly clock: Clock;
+}): Strangers {
+  const { own, sandboxesDir, clock } = deps;
+  return {
+    async find(sandboxId) {
+      const dir = join(sandboxesDir, sandboxId);
+      const driver = await findDriver(dir);
+      if (driver === undefined || driver === own) return undefined;
+      const isAlive = driver !== "qemu" || (await findVmProcesses(QEMU_PROCESSES, dir)).length > 0;
+      return { driver, isAlive };
+    },
+    async stop(sandboxId) {
+      const dir = join(sandboxesDir, sandboxId);
+      const driver = await findDriver(dir);
+      if (driver === "qemu") await endVm(QEMU_PROCESSES, dir, clock);
+      else if (driver !== undefined && driver !== "rootfs") {
+        const what = `sandbox ${sandboxId} can only be stopped by the ${driver} driver that started it`;
+        throw new AppError("driver_unavailable", `${what}: restart the daemon with that driver`);
+      }
+      await rm(dir, { recursive: true, force: true });
+    },
+  };
 }

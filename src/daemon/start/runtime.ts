@@ -12,8 +12,7 @@ import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
-import { createDriver } from "../runtime/drivers.ts";
-import { createStrangers } from "../runtime/foreign-sandboxes.ts";
+import { createDriver, createStrangers } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import { MemoryRoom } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
@@ -126,10 +125,10 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
     }
     return false;
   };
-  if (last?.driver !== "qemu") return { hasSnapshotsOf };
+  if (last === undefined) return { hasSnapshotsOf };
   const { guest_image_version, agent_version, kernel_version, versions_extra: extra } = last;
-  const lastVersions = { guest_image_version, agent_version, kernel_version, extra };
-  return { hasSnapshotsOf, lastVersions };
+  const versions = { guest_image_version, agent_version, kernel_version, extra };
+  return { hasSnapshotsOf, last: { driver: last.driver, versions } };
 }
 
 /** Creates the same over any driver. */

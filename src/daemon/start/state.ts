@@ -50,7 +50,7 @@ import {
   type Records,
 } from "../control/records/records.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
-import { endProcess, findVms } from "../runtime/qemu/vm-process.ts";
+import { endScratchVms } from "../runtime/drivers.ts";
 import { assertKnownFormats } from "./formats.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
@@ -158,7 +158,7 @@ async function makeDirectories(dataDir: string): Promise<Directories> {
  * tell them from its own trials.
  */
 async function emptyWork(dir: string, clock: Clock): Promise<void> {
-  for (const { id } of await findVms([dir])) await endProcess(id, clock);
+  await endScratchVms(dir, clock);
   for (const name of await readdir(dir))
     await rm(join(dir, name), { recursive: true, force: true });
 }

@@ -365,7 +365,7 @@ export interface RuntimeDriver {
 
 /** A sandbox started by a different driver than the current one. */
 export interface Stranger {
-  readonly driver: RuntimeDriver["name"];
+  readonly driver: string;
   /** False only when it is certain that none of its processes runs. */
   readonly isAlive: boolean;
 }

@@ -15,7 +15,7 @@ import {
   type Part,
 } from "../../../src/daemon/runtime/agent/frames.ts";
 import { startCommand } from "../../../src/daemon/runtime/agent/guest-commands.ts";
-import { GuestLink } from "../../../src/daemon/runtime/agent/agent-connection.ts";
+import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
 import { measureGuest } from "../../../src/daemon/runtime/agent/guest-use.ts";
 import { findUser } from "../../../src/daemon/runtime/agent/guest-users.ts";
 import { watchFolder } from "../../../src/daemon/runtime/agent/guest-watch.ts";
@@ -54,10 +54,10 @@ const openChannel = () =>
   new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
 
 /** Lets `ask` use a link on which the answers arrive, one in each turn, before it closes. */
-async function overLink<T>(answers: readonly Buffer[], ask: (link: GuestLink) => Promise<T>) {
+async function overLink<T>(answers: readonly Buffer[], ask: (link: AgentConnection) => Promise<T>) {
   const channel = openChannel();
   const random = { bytes: (length: number) => new Uint8Array(length), uuid: () => "" };
-  const link = new GuestLink(channel, { clock, random, onLog: () => undefined });
+  const link = new AgentConnection(channel, { clock, random, onLog: () => undefined });
   const answer = async () => {
     for (const bytes of answers) {
       channel.push(bytes);

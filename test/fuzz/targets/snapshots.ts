@@ -9,8 +9,9 @@ import {
   mergeOverlays,
 } from "../../../src/daemon/runtime/disk/qcow2-merge.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ROOTFS_BACKING, lackOf } from "../../../src/daemon/runtime/vm/snapshot.ts";
-import { importFiles, sameFiles } from "../../../src/daemon/runtime/vm/transfer.ts";
+import { QEMU_FORMAT, ROOTFS_BACKING } from "../../../src/daemon/runtime/qemu/format.ts";
+import { verifySnapshot } from "../../../src/daemon/runtime/vm/snapshot.ts";
+import { importFiles, describeCopy } from "../../../src/daemon/runtime/vm/transfer.ts";
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
@@ -110,11 +111,11 @@ export const snapshots: Target = () => {
   const refuses = codes("snapshot_failed");
   const intoQemu = async (description: Import["description"], disk: Buffer) => {
     const files = [memory, state, { name: VM_FILES.disk, path: overlayFile(disk) }];
-    const snapshot = await importFiles({ ...given, description, files }, undefined);
-    assert.equal(await lackOf(snapshot), undefined);
+    const snapshot = await importFiles(QEMU_FORMAT, { ...given, description, files }, undefined);
+    assert.equal(await verifySnapshot(QEMU_FORMAT, snapshot), undefined);
     // It can be passed on.
-    const again = await sameFiles({ ...given, snapshot });
-    return importFiles({ ...again, dir: scratchPath("copy") }, undefined);
+    const again = await describeCopy(QEMU_FORMAT, { ...given, snapshot });
+    return importFiles(QEMU_FORMAT, { ...again, dir: scratchPath("copy") }, undefined);
   };
   const described = (sample: object, take: (found: Import["description"]) => unknown): Parser => ({
     samples: [sample],

@@ -16,9 +16,9 @@ import {
 } from "../../../scripts/lib/agent.mjs";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { ASK, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
-import { GuestLink } from "../../../src/daemon/runtime/agent/agent-connection.ts";
+import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
 import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
-import { LinkedGuest } from "../../../src/daemon/runtime/agent/agent-client.ts";
+import { AgentClient } from "../../../src/daemon/runtime/agent/agent-client.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-agent-"));
@@ -35,14 +35,19 @@ async function openLink(
   const agent = spawn(program, [], { stdio: ["ignore", "inherit", "inherit", "pipe"] });
   agents.push(agent);
   const channel = agent.stdio[3] as unknown as Duplex;
-  const link = new GuestLink(channel, { clock: realClock, random: realRandom, onLog });
+  const link = new AgentConnection(channel, { clock: realClock, random: realRandom, onLog });
   expect(await link.ready).toEqual([]);
   return link;
 }
 
 const INPUT = 1;
 const TERMINAL = 2;
-const run = (link: GuestLink, words: string[], flags = 0, env: string[] = []): GuestStream => {
+const run = (
+  link: AgentConnection,
+  words: string[],
+  flags = 0,
+  env: string[] = [],
+): GuestStream => {
   const numbers = [flags, process.getuid?.() ?? 0, process.getgid?.() ?? 0, 80, 24, 0];
   const payload: Part[] = [...numbers, dir, ...texts(words), ...texts([...env, "PATH=/bin"])];
   return link.open(ASK.start, ...payload);
@@ -192,7 +197,7 @@ describe("files and ports", () => {
 describe("input that is being sent", () => {
   test("fails with the link, also while its source is silent", async () => {
     const link = await openLink();
-    const guest = await LinkedGuest.of(link);
+    const guest = await AgentClient.of(link);
     async function* slow() {
       yield Buffer.from("first");
       link.close();

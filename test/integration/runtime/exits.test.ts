@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { endOf } from "../../../src/daemon/runtime/vm/exits.ts";
+import { toExitStatus } from "../../../src/daemon/runtime/vm/exits.ts";
 import type { DriverEnd } from "../../../src/domain/index.ts";
 import { webGuest } from "../../support/guest.ts";
 import { bootGuests } from "./guests.ts";
@@ -98,10 +98,10 @@ test("the next driver finds out as well, and what ended without one is unknown",
 test("an earlier lack of memory explains only an end by force", () => {
   const log = "kernel: Out of memory: Killed process 9 (sh) total-vm:1kB\nmore\n";
   const main = (code: number, signal: number) => ({ code, signal, error: 0 });
-  const why = (end: ReturnType<typeof main> | undefined, shutdown = "guest-shutdown") =>
-    endOf({ main: end, shutdown, log }).reason;
+  const why = (end: ReturnType<typeof main> | undefined, isGuestShutdown = true) =>
+    toExitStatus({ main: end, isGuestShutdown, log }).reason;
   expect(why(main(137, 0))).toBe("out_of_memory");
   expect(why(main(0, 0))).toBe("exited");
-  expect(why(undefined, "guest-reset")).toBe("out_of_memory");
-  expect(why(undefined, "host-signal")).toBe("killed");
+  expect(why(undefined)).toBe("out_of_memory");
+  expect(why(undefined, false)).toBe("killed");
 });

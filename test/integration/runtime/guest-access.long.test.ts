@@ -4,7 +4,9 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { correctClock, measureClock } from "../../../src/daemon/runtime/agent/guest-clock.ts";
-import { GuestLinks } from "../../../src/daemon/runtime/vm/agent-connections.ts";
+import { connectAgent } from "../../../src/daemon/runtime/qemu/agent-channel.ts";
+import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { AgentConnections } from "../../../src/daemon/runtime/vm/agent-connections.ts";
 import { webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";
@@ -34,14 +36,21 @@ test("a clock that is wrong is put right, whichever way", async () => {
   await on.restore("late");
   await on.driver.close({ keepSandboxes: true });
   const folder = (id: string) => join(on.dataDir, "sandboxes", id);
-  const links = new GuestLinks(folder, { clock: realClock, random: realRandom });
-  const { link } = await links.of("late");
+  const qmp = await Qmp.open(join(folder("late"), "qmp.sock"), realClock);
+  const openChannel = (id: string) => connectAgent(qmp, folder(id));
+  const agents = new AgentConnections(folder, {
+    clock: realClock,
+    random: realRandom,
+    openChannel,
+  });
+  const { connection } = await agents.get("late");
   for (const seconds of [-5, 3, 3_600]) {
-    link.adjustClock(seconds * 1_000, true);
-    expect(Math.abs((await measureClock(link)).offsetMs / 1_000 - seconds)).toBeLessThan(0.5);
-    await correctClock(link);
-    expect(Math.abs((await measureClock(link)).offsetMs)).toBeLessThan(500);
+    connection.adjustClock(seconds * 1_000, true);
+    expect(Math.abs((await measureClock(connection)).offsetMs / 1_000 - seconds)).toBeLessThan(0.5);
+    await correctClock(connection);
+    expect(Math.abs((await measureClock(connection)).offsetMs)).toBeLessThan(500);
   }
-  await links.closeAll();
+  await agents.closeAll();
+  qmp.close();
   await on.openAgain();
 });

@@ -60,7 +60,7 @@ describe("a sandbox", () => {
 
   test("is identified by its process if its record is damaged", async () => {
     const sandbox = await restore("unread");
-    writeFileSync(join(sandboxDir("unread"), VM_FILES.record), '{"format":');
+    writeFileSync(join(sandboxDir("unread"), "vm.json"), '{"format":');
     const { driver: next } = await openDriver(dataDir);
     const [found, ...others] = await next.list();
     expect(others).toEqual([]);

@@ -4,7 +4,7 @@ import { existsSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { ORIGIN_FILES, VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
+import { BACKING_FILES, VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { ProcessMemory, type MemoryReader } from "../../../src/daemon/runtime/qemu/guest-memory.ts";
 import { MonitorMemory } from "../../../src/daemon/runtime/qemu/monitor-memory.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
@@ -42,7 +42,7 @@ test("QEMU's monitor gives the same written pages as its process", async () => {
   const vmDir = on.sandboxDir("large");
   const qmp = await Qmp.open(join(vmDir, VM_FILES.qmp), realClock);
   await qmp.execute("stop");
-  const { ino } = statSync(join(vmDir, ORIGIN_FILES.memory));
+  const { ino } = statSync(join(vmDir, BACKING_FILES.memory));
   const pages = await WrittenPages.open(pid!, ino, MEMORY_MIB * 1_048_576);
   const written = await pages.list();
   expect(written.some(({ offset }) => offset >= 3 * 2 ** 30)).toBe(true);

@@ -30,7 +30,7 @@ describe("a snapshot of a running sandbox", () => {
       await take("often", `often-${number}`);
     }
     expect(readdirSync(sandboxDir("often")).sort()).toEqual([
-      ...["disk.qcow2", "origin-disk.qcow2", "origin-memory", "origin-state"],
+      ...["disk.qcow2", "driver", "origin-disk.qcow2", "origin-memory", "origin-state"],
       ...["qemu.log", "qmp.sock", "vm.json"],
     ]);
     for (const number of [3, 1, 2]) {

@@ -22,7 +22,7 @@ import { ASK } from "./frames.ts";
 import { readAccounts } from "./guest-accounts.ts";
 import { LinkedFolders } from "./guest-files.ts";
 import { makeFolder, startCommand, userOf, workOn } from "./guest-commands.ts";
-import type { Found, GuestLink } from "./agent-connection.ts";
+import type { Found, AgentConnection } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
 import { GuestError, type End, type GuestStream } from "./guest-stream.ts";
 import { noteFor, readNote, type Note } from "./process-note.ts";
@@ -40,7 +40,7 @@ const ERROR_BYTES = 2_000;
  * Resolves when the sandbox's command has ended. Undefined when the link is lost before that, or
  * when the command was not running any more.
  */
-export async function mainEnd(link: GuestLink): Promise<End | undefined> {
+export async function mainEnd(link: AgentConnection): Promise<End | undefined> {
   try {
     const main = (await link.ready).find(({ flags }) => (flags & IS_MAIN) !== 0);
     return (await main?.stream.collect())?.end;
@@ -91,12 +91,12 @@ class LinkedProcess implements GuestProcess {
   }
 }
 
-export class LinkedGuest implements GuestAccess {
-  readonly #link: GuestLink;
+export class AgentClient implements GuestAccess {
+  readonly #link: AgentConnection;
   readonly #processes = new Map<GuestStream, LinkedProcess>();
   readonly folders: LinkedFolders;
 
-  private constructor(link: GuestLink, found: readonly Found[]) {
+  private constructor(link: AgentConnection, found: readonly Found[]) {
     this.#link = link;
     this.folders = new LinkedFolders(link);
     for (const one of found) {
@@ -106,8 +106,8 @@ export class LinkedGuest implements GuestAccess {
   }
 
   /** Resolves when the guest's agent has answered. */
-  static async of(link: GuestLink): Promise<LinkedGuest> {
-    return new LinkedGuest(link, await link.ready);
+  static async of(link: AgentConnection): Promise<AgentClient> {
+    return new AgentClient(link, await link.ready);
   }
 
   measure(): Promise<GuestUse> {

@@ -50,7 +50,7 @@ export interface Renewal {
   readonly files: Readonly<Record<string, string>>;
 }
 
-export class GuestLink implements Sender {
+export class AgentConnection implements Sender {
   readonly #channel: Duplex;
   readonly #deps: LinkDeps;
   readonly #streams = new Map<number, GuestStream>();

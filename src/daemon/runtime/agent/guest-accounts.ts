@@ -1,7 +1,7 @@
 /** The users and groups of a guest, by its own /etc/passwd and /etc/group. */
 import type { GuestAccounts } from "../../../domain/index.ts";
 import { readText } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import { findUser } from "./guest-users.ts";
 
 /** Names by number. Of several names the first one counts. */
@@ -14,7 +14,7 @@ function namesOf(text: string): ReadonlyMap<string, string> {
   return names;
 }
 
-export async function readAccounts(link: GuestLink): Promise<GuestAccounts> {
+export async function readAccounts(link: AgentConnection): Promise<GuestAccounts> {
   const [passwd, group] = await Promise.all([
     readText(link, "/etc/passwd"),
     readText(link, "/etc/group"),

@@ -1,7 +1,7 @@
 /** Starts a program beside a template's idle main process, and asks until it is ready. */
 import { AppError, type Clock, type GuestSpec } from "../../../domain/index.ts";
 import { startCommand } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import type { GuestStream } from "./guest-stream.ts";
 
 const PERIOD_MS = 2_000;
@@ -31,7 +31,7 @@ async function read(stream: GuestStream, onOutput: (bytes: Buffer) => void): Pro
  * @throws AppError guest_probe_failed; errors of a start
  */
 export async function startBeside(
-  link: GuestLink,
+  link: AgentConnection,
   { start = {}, env, user = "", workingDir }: GuestSpec,
   { clock, signal, onOutput, onStep }: BesideDeps,
 ): Promise<() => void> {

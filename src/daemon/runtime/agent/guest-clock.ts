@@ -2,7 +2,7 @@
  * Keeps a guest's clock right. It gets the time when it continues from a snapshot, but it runs by
  * its own oscillator, and stands still whenever the guest is paused.
  */
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 
 /** Smaller differences are spread over a while, so that programs see no jump. */
 const STEP_MS = 100;
@@ -14,7 +14,7 @@ const TRIES = 5;
 
 /** Measures the difference as well as a busy host allows. */
 export async function measureClock(
-  link: GuestLink,
+  link: AgentConnection,
 ): Promise<{ readonly offsetMs: number; readonly errorMs: number }> {
   let best = await link.clockOffset();
   for (let tries = 1; tries < TRIES && best.errorMs > ERROR_MS; tries++) {
@@ -25,7 +25,7 @@ export async function measureClock(
 }
 
 /** @returns by how many milliseconds the guest was ahead of this host */
-export async function correctClock(link: GuestLink): Promise<number> {
+export async function correctClock(link: AgentConnection): Promise<number> {
   const { offsetMs, errorMs } = await measureClock(link);
   if (Math.abs(offsetMs) <= errorMs + 1) return offsetMs;
   const isStep = offsetMs < 0 ? -offsetMs > STEP_MS : offsetMs > STEP_BACK_MS;

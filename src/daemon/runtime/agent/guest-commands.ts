@@ -2,7 +2,7 @@
 import type { GuestCommand } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { ASK, texts, type Part } from "./frames.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { findUser, type User } from "./guest-users.ts";
 
@@ -12,13 +12,13 @@ const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 
 /** Reads a small file of the guest. Blank when there is none. */
-export async function readText(link: GuestLink, path: string): Promise<string> {
+export async function readText(link: AgentConnection, path: string): Promise<string> {
   const file = link.open(ASK.open, 0, 0, 0, 0, 0n, path);
   const { bytes, end } = await file.collect(4 * 1_048_576);
   return end.error === 0 ? bytes.toString() : "";
 }
 
-export async function userOf(link: GuestLink, wanted: string): Promise<User> {
+export async function userOf(link: AgentConnection, wanted: string): Promise<User> {
   const [passwd, group] = await Promise.all(
     ["/etc/passwd", "/etc/group"].map((path) => readText(link, path)),
   );
@@ -27,7 +27,7 @@ export async function userOf(link: GuestLink, wanted: string): Promise<User> {
 
 /** Runs an operation on files. Returns the guest's error number, 0 for none, and its answer. */
 export async function workOn(
-  link: GuestLink,
+  link: AgentConnection,
   what: string,
   path: string,
   { number = 0, uid = 0, gid = 0, rest = [] as readonly Part[] } = {},
@@ -42,7 +42,11 @@ export async function workOn(
  * @returns false when it existed
  * @throws AppError file_failed
  */
-export async function makeFolder(link: GuestLink, path: string, user?: User): Promise<boolean> {
+export async function makeFolder(
+  link: AgentConnection,
+  path: string,
+  user?: User,
+): Promise<boolean> {
   const ids = user === undefined ? {} : { uid: user.uid, gid: user.gid };
   const { error } = await workOn(link, "f", path, { number: FOLDER_MODE, ...ids });
   if (error !== 0 && error !== EXISTS) throw fileError(path, error);
@@ -72,7 +76,7 @@ export interface Started {
  * @throws AppError command_not_found, command_not_executable, invalid_request
  */
 export async function startCommand(
-  link: GuestLink,
+  link: AgentConnection,
   command: GuestCommand,
   options: { main?: boolean; tool?: boolean; note?: string } = {},
 ): Promise<Started> {

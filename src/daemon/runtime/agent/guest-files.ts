@@ -4,15 +4,15 @@ import type { FolderWatch, GuestFile, GuestFolders } from "../../../domain/index
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { makeFolder, userOf, workOn } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import { watchFolder } from "./guest-watch.ts";
 
 const pathOf = (path: string): string => posix.normalize(path).replace(/(.)\/$/, "$1");
 
 export class LinkedFolders implements GuestFolders {
-  readonly #link: GuestLink;
+  readonly #link: AgentConnection;
 
-  constructor(link: GuestLink) {
+  constructor(link: AgentConnection) {
     this.#link = link;
   }
 

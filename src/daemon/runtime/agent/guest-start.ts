@@ -2,7 +2,7 @@
 import { isPrompt, type Clock, type GuestSpec, type Random } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { makeFolder, startCommand, workOn } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import { renewalFor } from "./identity.ts";
 
 /** Started beside the command if the image has it. */
@@ -23,7 +23,7 @@ export function idles({ command, args }: Pick<GuestSpec, "command" | "args">): b
   return words.length === 0 || isPrompt(words);
 }
 
-async function isProgram(link: GuestLink, path: string): Promise<boolean> {
+async function isProgram(link: AgentConnection, path: string): Promise<boolean> {
   const { error, bytes } = await workOn(link, "e", path);
   const [found] = error === 0 ? readEntries(bytes, "/") : [];
   return found?.type === "file" && (found.mode & MAY_RUN) !== 0;
@@ -35,7 +35,7 @@ async function isProgram(link: GuestLink, path: string): Promise<boolean> {
  * @throws AppError when the command cannot be started
  */
 export async function startGuest(
-  link: GuestLink,
+  link: AgentConnection,
   guest: GuestSpec,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<{ ended: Promise<string> }> {

@@ -1,7 +1,7 @@
 /** Reads what a guest uses of its memory, disk and network. */
 import type { GuestUse } from "../../../domain/index.ts";
 import { readText, workOn } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 
 const KIBIBYTE = 1_024;
 
@@ -33,7 +33,7 @@ function networkOf(devices: string): { receivedBytes: number; sentBytes: number 
   return { receivedBytes, sentBytes };
 }
 
-export async function measureGuest(link: GuestLink): Promise<GuestUse> {
+export async function measureGuest(link: AgentConnection): Promise<GuestUse> {
   const [meminfo, devices, { bytes: disk }] = await Promise.all([
     readText(link, "/proc/meminfo"),
     readText(link, "/proc/net/dev"),

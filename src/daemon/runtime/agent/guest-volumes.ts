@@ -3,19 +3,19 @@ import { AppError, type DriverVolume } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { ASK } from "./frames.ts";
 import { makeFolder, readText, startCommand, userOf, workOn } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
 const DEVICES = "/sys/bus/virtio/devices";
 const FOR_WRITING = 1;
 
-async function writeText(link: GuestLink, path: string, text: string): Promise<void> {
+async function writeText(link: AgentConnection, path: string, text: string): Promise<void> {
   const file = link.open(ASK.open, FOR_WRITING, 0o644, 0, 0, 0n, path);
   const { error } = (await file.feed([Buffer.from(text)], file.collect())).end;
   if (error !== 0) throw new Error(`${path} refuses ${text}: error ${error}`);
 }
 
-const listNames = async (link: GuestLink, folder: string) => {
+const listNames = async (link: AgentConnection, folder: string) => {
   const { bytes } = await workOn(link, "l", folder, { number: 1 });
   return readEntries(bytes, folder);
 };
@@ -26,7 +26,7 @@ const listNames = async (link: GuestLink, folder: string) => {
  * @returns for each drive the device's name, blank if the guest has none
  */
 export async function parkDrives(
-  link: GuestLink,
+  link: AgentConnection,
   serials: readonly string[],
 ): Promise<readonly string[]> {
   const found = new Map<string, string>();
@@ -42,7 +42,7 @@ export async function parkDrives(
 }
 
 /** Runs a part of busybox, which needs nothing of the image. @returns what it complained about */
-async function runTool(link: GuestLink, ...words: string[]): Promise<string> {
+async function runTool(link: AgentConnection, ...words: string[]): Promise<string> {
   const command = { words, env: [], user: "", workingDir: "/" };
   const { stream } = await startCommand(link, command, { tool: true });
   const { bytes, end } = await stream.collect();
@@ -57,7 +57,7 @@ async function runTool(link: GuestLink, ...words: string[]): Promise<string> {
  * @throws AppError restore_failed
  */
 export async function mountVolumes(
-  link: GuestLink,
+  link: AgentConnection,
   volumes: readonly DriverVolume[],
   drives: readonly string[],
   user: string,
@@ -90,7 +90,7 @@ export async function mountVolumes(
  * The guest must end after this: its programs can't write there any more.
  */
 export async function closeVolumes(
-  link: GuestLink,
+  link: AgentConnection,
   volumes: readonly DriverVolume[],
 ): Promise<void> {
   for (const { mountPath, readOnly } of volumes) {

@@ -14,7 +14,7 @@ import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { ASK, encode } from "./frames.ts";
 import { workOn } from "./guest-commands.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 
 const MASK = {
@@ -63,7 +63,7 @@ function typeOf(mask: number): FolderChange["type"] | undefined {
 }
 
 class LinkedWatch implements FolderWatch {
-  readonly #link: GuestLink;
+  readonly #link: AgentConnection;
   readonly #stream: GuestStream;
   readonly #root: string;
   readonly #isRecursive: boolean;
@@ -75,7 +75,7 @@ class LinkedWatch implements FolderWatch {
   #wake: () => void = () => undefined;
 
   constructor(
-    link: GuestLink,
+    link: AgentConnection,
     stream: GuestStream,
     options: { readonly root: string; readonly first: number; readonly isRecursive: boolean },
   ) {
@@ -183,7 +183,7 @@ const IS_FULL = new Set<number>([EBADF, EMFILE, ENOSPC]);
 
 /** @throws AppError file_not_found, file_failed, too_many_requests */
 export async function watchFolder(
-  link: GuestLink,
+  link: AgentConnection,
   root: string,
   isRecursive: boolean,
 ): Promise<FolderWatch> {

@@ -1,7 +1,7 @@
 /** Connections to ports of a guest, made by its agent. */
 import { AppError, type GuestConnection } from "../../../domain/index.ts";
 import { ASK } from "./frames.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
 
 /** Versions of the internet protocol, in the order of the attempts. */
@@ -17,7 +17,7 @@ async function* outputOf(stream: GuestStream): AsyncGenerator<Uint8Array, void> 
 }
 
 /** @throws AppError port_closed when nothing listens there; the link's failure */
-export async function connectPort(link: GuestLink, port: number): Promise<GuestConnection> {
+export async function connectPort(link: AgentConnection, port: number): Promise<GuestConnection> {
   for (const family of FAMILIES) {
     const stream = link.open(ASK.dial, port, family);
     try {

@@ -1,13 +1,17 @@
 /** Asks a guest's port from inside, where an open port differs from a closed one. */
 import { OPEN_PORT_MS, type Answer, type Ask } from "./readiness.ts";
 import { ASK } from "./frames.ts";
-import type { GuestLink } from "./agent-connection.ts";
+import type { AgentConnection } from "./agent-connection.ts";
 
 const QUESTION = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 /** Versions of the internet protocol, in the order of the attempts. */
 const FAMILIES = [4, 6] as const;
 
-async function askOnce(link: GuestLink, port: number, family: number): Promise<Answer | undefined> {
+async function askOnce(
+  link: AgentConnection,
+  port: number,
+  family: number,
+): Promise<Answer | undefined> {
   const stream = link.open(ASK.dial, port, family);
   try {
     await stream.started;
@@ -27,7 +31,7 @@ async function askOnce(link: GuestLink, port: number, family: number): Promise<A
 
 /** Ready as soon as there is any answer, or a connection that stays open without one. */
 export const askGuestPort =
-  (link: GuestLink, port: number): Ask =>
+  (link: AgentConnection, port: number): Ask =>
   async ({ timeoutMs, signal }) => {
     const limit = AbortSignal.any([signal, AbortSignal.timeout(Math.min(OPEN_PORT_MS, timeoutMs))]);
     const late = new Promise<Answer>((resolve) => {

@@ -27,6 +27,7 @@ import {
   type RuntimeDriver,
   type SnapshotExport,
 } from "../../../domain/index.ts";
+import { importError, snapshotIds, workFolder } from "../vm/snapshot-folders.ts";
 import { assertExecutable, Executable } from "./call.ts";
 import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
 import { GuestSockets } from "./guest-socket.ts";
@@ -35,12 +36,11 @@ import { PidWatch } from "./pid-watch.ts";
 import { instanceOf } from "./sandbox-folder.ts";
 import { ExecSandboxes } from "./sandboxes.ts";
 import {
-  lackOf,
+  verifySnapshot,
   measureFiles,
   publishSnapshot,
   readSnapshot,
   snapshotOf,
-  workFolder,
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
 import { bootTemplate } from "./template-boot.ts";
@@ -221,15 +221,15 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   lackOf({ dir }: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
-    return lackOf(dir, this.#runtime, mayBlock);
+    return verifySnapshot(dir, this.#runtime, mayBlock);
   }
 
   /** @throws AppError snapshot_not_found */
   async #record(dir: string): Promise<SnapshotRecord> {
     const record = await readSnapshot(dir);
-    const lack = await lackOf(dir, this.#runtime);
-    if (record !== undefined && lack === undefined) return record;
-    const what = `${dir} holds no complete snapshot of ${this.#runtime}: ${lack ?? "it is gone"}`;
+    const problem = await verifySnapshot(dir, this.#runtime);
+    if (record !== undefined && problem === undefined) return record;
+    const what = `${dir} holds no complete snapshot of ${this.#runtime}: ${problem ?? "it is gone"}`;
     throw new AppError("snapshot_not_found", what);
   }
 
@@ -302,14 +302,13 @@ export class ExecDriver implements RuntimeDriver {
       } catch (cause) {
         await rm(work, { recursive: true, force: true });
         if (signal.aborted) throw signal.reason;
-        const what = `snapshot ${input.snapshotId ?? input.templateId} cannot be created from the received files`;
-        throw new AppError("snapshot_failed", what, { cause });
+        throw importError(input, cause);
       }
     });
   }
 
   async #import(input: ImportInput, work: string, signal: AbortSignal): Promise<DriverSnapshot> {
-    const { templateId, snapshotId, versions, rootfsPath, dir } = input;
+    const { versions, rootfsPath, dir } = input;
     const { [ROOTFS_BYTES]: rootfsBytes, ...description } = input.description;
     if ((await stat(rootfsPath)).size !== rootfsBytes) {
       throw new Error("the root filesystem is not the one that the snapshot is based on");
@@ -336,8 +335,7 @@ export class ExecDriver implements RuntimeDriver {
       files: told.files,
     });
     await rm(work, { recursive: true, force: true });
-    const of = snapshotId === undefined ? { templateId } : { templateId, snapshotId };
-    return { ...of, driver: "exec", dir, versions, bytes, timings: {} };
+    return { ...snapshotIds(input), driver: "exec", dir, versions, bytes, timings: {} };
   }
 
   stop(sandboxId: string): Promise<void> {

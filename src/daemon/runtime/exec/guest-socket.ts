@@ -5,16 +5,16 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, type Clock, type GuestAccess, type Random } from "../../../domain/index.ts";
-import { GuestLink } from "../agent/agent-connection.ts";
-import { LinkedGuest } from "../agent/agent-client.ts";
-import { connectUnix } from "../qemu/qmp.ts";
+import { AgentConnection } from "../agent/agent-connection.ts";
+import { AgentClient } from "../agent/agent-client.ts";
+import { connectUnix } from "../agent/unix-socket.ts";
 
 /** Name of the socket in the instance's folder. */
 const SOCKET = "agent.sock";
 
 export class GuestSockets {
   readonly #deps: { readonly clock: Clock; readonly random: Random };
-  readonly #links = new Map<string, { link: GuestLink; guest: Promise<LinkedGuest> }>();
+  readonly #links = new Map<string, { link: AgentConnection; guest: Promise<AgentClient> }>();
 
   constructor(deps: { readonly clock: Clock; readonly random: Random }) {
     this.#deps = deps;
@@ -37,8 +37,8 @@ export class GuestSockets {
       const what = `the agent of sandbox ${sandboxId} cannot be reached`;
       throw new AppError("sandbox_unavailable", what, { cause });
     });
-    const link = new GuestLink(channel, { ...this.#deps, onLog: () => undefined });
-    const guest = LinkedGuest.of(link);
+    const link = new AgentConnection(channel, { ...this.#deps, onLog: () => undefined });
+    const guest = AgentClient.of(link);
     this.#links.set(sandboxId, { link, guest });
     return guest;
   }

@@ -1,25 +1,26 @@
 /**
  * The sandboxes of an exec driver on disk. Each has a folder with the daemon's record and a
- * subfolder for the instance. Operations on the same sandbox run one at a time.
+ * subfolder for the instance.
  */
-import { readFile, rename, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
 import { z } from "zod";
 import type { DriverSandbox } from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 import type { Instance, InstanceAnswer } from "./contract.ts";
 import { rootfsFrom } from "../vm/data-paths.ts";
-import { versionsSchema } from "./snapshot-folder.ts";
+import { versionsSchema } from "../vm/snapshot-folders.ts";
 
-const RECORD = "sandbox.json";
+export const SANDBOX_RECORD = "sandbox.json";
 const INSTANCE = "instance";
 
-const originSchema = z.object({
+const backingSchema = z.object({
   template_id: z.string(),
   snapshot_id: z.string().exactOptional(),
   rootfs_path: z.string(),
   versions: versionsSchema,
 });
-export type Origin = z.output<typeof originSchema>;
+export type BackingSnapshot = z.output<typeof backingSchema>;
 
 const recordSchema = z.object({
   format: z.literal(1),
@@ -29,7 +30,7 @@ const recordSchema = z.object({
   /** Number of the current start: 1 at first, plus one for each rollback. */
   generation: z.number(),
   /** The snapshot behind each start. Has two entries while a rollback is in progress. */
-  origins: z.record(z.string(), originSchema),
+  origins: z.record(z.string(), backingSchema),
   /**
    * True while a call is in progress. If the daemon crashes, the call may have been interrupted.
    */
@@ -44,7 +45,9 @@ export type SandboxRecord = z.output<typeof recordSchema>;
 /** Undefined when the record is missing or invalid. */
 export async function readSandbox(dir: string): Promise<SandboxRecord | undefined> {
   try {
-    const record = recordSchema.parse(JSON.parse(await readFile(join(dir, RECORD), "utf8")));
+    const record = recordSchema.parse(
+      JSON.parse(await readFile(join(dir, SANDBOX_RECORD), "utf8")),
+    );
     const origins = Object.entries(record.origins).map(([start, origin]) => [
       start,
       { ...origin, rootfs_path: rootfsFrom(dir, origin.rootfs_path) },
@@ -57,9 +60,8 @@ export async function readSandbox(dir: string): Promise<SandboxRecord | undefine
 
 /** Writes the record atomically. */
 export async function writeSandbox(dir: string, record: SandboxRecord): Promise<void> {
-  const path = join(dir, RECORD);
-  await writeFile(`${path}.new`, `${JSON.stringify(record)}\n`, { mode: 0o640, flush: true });
-  await rename(`${path}.new`, path);
+  const text = `${JSON.stringify(record)}\n`;
+  await replaceFile(join(dir, SANDBOX_RECORD), text, { mode: 0o640, flush: "file" });
 }
 
 /** The instance that belongs to the folder of a sandbox, or of a template's boot. */
@@ -95,47 +97,4 @@ export function sandboxOf(record: SandboxRecord): DriverSandbox | undefined {
     ports,
     timings,
   };
-}
-
-/** The sandbox's folder. Undefined when the id would lead outside of `sandboxesDir`. */
-export function folderOf(sandboxesDir: string, sandboxId: string): string | undefined {
-  const dir = join(sandboxesDir, sandboxId);
-  return dirname(dir) === sandboxesDir ? dir : undefined;
-}
-
-interface Work {
-  readonly abort: AbortController;
-  readonly done: Promise<unknown>;
-}
-
-/** Runs the operations on each sandbox one at a time. */
-export class OneAtATime {
-  readonly #works = new Map<string, Work>();
-
-  has(sandboxId: string): boolean {
-    return this.#works.has(sandboxId);
-  }
-
-  async run<T>(
-    sandboxId: string,
-    signal: AbortSignal,
-    work: (signal: AbortSignal) => Promise<T>,
-  ): Promise<T> {
-    while (this.#works.has(sandboxId)) await this.#works.get(sandboxId)?.done;
-    const abort = new AbortController();
-    const doing = work(AbortSignal.any([signal, abort.signal]));
-    this.#works.set(sandboxId, { abort, done: doing.catch(() => undefined) });
-    return doing.finally(() => this.#works.delete(sandboxId));
-  }
-
-  /** Aborts the sandbox's current operation and waits until it has ended. */
-  async interrupt(sandboxId: string, reason: Error): Promise<void> {
-    const work = this.#works.get(sandboxId);
-    work?.abort.abort(reason);
-    await work?.done;
-  }
-
-  async settled(): Promise<void> {
-    await Promise.all([...this.#works.values()].map(({ done }) => done));
-  }
 }

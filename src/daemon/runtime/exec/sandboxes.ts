@@ -3,6 +3,7 @@ import { mkdir, rm, stat } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
   AppError,
+  KeyedLock,
   errorText,
   isAppError,
   type Clock,
@@ -12,27 +13,36 @@ import {
   type Log,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { foldersIn, namesIn, starterOf } from "../vm/sandbox-folders.ts";
+import {
+  beingStopped,
+  createSandboxFolder,
+  findDriver,
+  findSandboxFolder,
+  foldersIn,
+  isForeignFolder,
+  markSandboxFolder,
+  namesIn,
+  withoutRecord,
+} from "../vm/sandbox-folders.ts";
+import { roundTiming, workFolder } from "../vm/snapshot-folders.ts";
 import type { Executable } from "./call.ts";
 import { guestOf, type Instance, type InstanceAnswer } from "./contract.ts";
 import { meaningOf } from "./failure.ts";
 import {
-  OneAtATime,
-  folderOf,
+  SANDBOX_RECORD,
   instanceOf,
   readSandbox,
   runningAs,
   sandboxOf,
   writeSandbox,
-  type Origin,
+  type BackingSnapshot,
   type SandboxRecord,
 } from "./sandbox-folder.ts";
 import {
-  lackOf,
+  verifySnapshot,
   publishSnapshot,
   readSnapshot,
   snapshotOf,
-  workFolder,
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
 
@@ -50,7 +60,7 @@ type RollbackInput = Parameters<RuntimeDriver["rollback"]>[0];
 
 export class ExecSandboxes {
   readonly #deps: ExecSandboxDeps;
-  readonly #alone = new OneAtATime();
+  readonly #lock = new KeyedLock();
   /** Ids of sandboxes that are being started. */
   readonly #starting = new Set<string>();
 
@@ -62,16 +72,24 @@ export class ExecSandboxes {
     return join(this.#deps.sandboxesDir, sandboxId);
   }
 
+  #withLock<T>(
+    sandboxId: string,
+    signal: AbortSignal,
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    return this.#lock.run(sandboxId, work, { signal });
+  }
+
   settled(): Promise<void> {
-    return this.#alone.settled();
+    return this.#lock.settled();
   }
 
   /** @throws AppError restore_failed when the snapshot is missing or damaged */
   async #snapshot({ dir }: DriverSnapshot, what: string): Promise<SnapshotRecord> {
     const record = await readSnapshot(dir);
-    const lack = await lackOf(dir, this.#deps.runtime);
-    if (record !== undefined && lack === undefined) return record;
-    const cause = new Error(`${dir} is damaged: ${lack ?? "it is gone"}`);
+    const problem = await verifySnapshot(dir, this.#deps.runtime);
+    if (record !== undefined && problem === undefined) return record;
+    const cause = new Error(`${dir} is damaged: ${problem ?? "it is gone"}`);
     throw new AppError("restore_failed", what, { cause });
   }
 
@@ -83,20 +101,12 @@ export class ExecSandboxes {
     const began = clock.monotonic();
     const what = `sandbox ${sandboxId} could not be restored`;
     const from = await this.#snapshot(snapshot, what);
-    await mkdir(dir, { mode: 0o750 }).catch((cause: unknown) => {
-      if ((cause as NodeJS.ErrnoException).code !== "EEXIST") {
-        throw new AppError("restore_failed", `sandbox ${sandboxId} could not get a folder`, {
-          cause,
-        });
-      }
-      throw new AppError("sandbox_already_exists", `sandbox ${sandboxId} already exists`, {
-        cause,
-      });
-    });
+    await createSandboxFolder(sandboxId, dir);
     this.#starting.add(sandboxId);
     const instance = instanceOf(sandboxId, dir);
     try {
       await mkdir(instance.dir, { mode: 0o750 });
+      await markSandboxFolder(dir, "exec");
       const generation = 1;
       const record: SandboxRecord = {
         format: 1,
@@ -105,7 +115,7 @@ export class ExecSandboxes {
         busy: false,
         timings: {},
         runtime: this.#deps.runtime,
-        origins: { [generation]: originOf(snapshot, from) },
+        origins: { [generation]: toBackingSnapshot(snapshot, from) },
       };
       await writeSandbox(dir, record);
       const answer = await executable.call(
@@ -117,9 +127,9 @@ export class ExecSandboxes {
           rootfs_path: from.rootfs_path,
           guest: guestOf(guest),
         },
-        { signal, dir: instance.dir, onLine: this.#say(sandboxId) },
+        { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) },
       );
-      const timings = { running_ms: Math.round((clock.monotonic() - began) * 10) / 10 };
+      const timings = { running_ms: roundTiming(clock.monotonic() - began) };
       const running = { ...runningAs(record, { ...answer.instance, generation }), timings };
       await writeSandbox(dir, running);
       return sandboxOf(running) as DriverSandbox;
@@ -131,7 +141,7 @@ export class ExecSandboxes {
     }
   }
 
-  #say(sandboxId: string): (line: string) => void {
+  #logLines(sandboxId: string): (line: string) => void {
     return (line) => this.#deps.log.debug("exec driver says", { sandbox_id: sandboxId, line });
   }
 
@@ -163,7 +173,7 @@ export class ExecSandboxes {
   /**
    * Explains why the sandbox belongs to another executable. Undefined when it belongs to this one.
    */
-  #strangeness(record: SandboxRecord | undefined): string | undefined {
+  #explainForeign(record: SandboxRecord | undefined): string | undefined {
     const { runtime } = this.#deps;
     if (record?.runtime === undefined || record.runtime === runtime) return undefined;
     return `it was started by the executable ${record.runtime}, and this one is ${runtime}`;
@@ -174,7 +184,7 @@ export class ExecSandboxes {
    * @throws AppError sandbox_unavailable
    */
   #assertOwn(sandboxId: string, record: SandboxRecord | undefined): void {
-    const why = this.#strangeness(record);
+    const why = this.#explainForeign(record);
     if (why === undefined) return;
     const what = `sandbox ${sandboxId} cannot be used: ${why}`;
     throw new AppError("sandbox_unavailable", what);
@@ -190,10 +200,10 @@ export class ExecSandboxes {
   ): Promise<DriverSnapshot> {
     const { sandboxId, snapshotId, dir } = input;
     const { executable, clock, runtime } = this.#deps;
-    return this.#alone.run(sandboxId, until, async (signal) => {
+    return this.#withLock(sandboxId, until, async (signal) => {
       const began = clock.monotonic();
       const record = await this.#running(sandboxId);
-      const origin = record.origins[record.generation] as Origin;
+      const origin = record.origins[record.generation] as BackingSnapshot;
       const own = this.#folder(sandboxId);
       const instance = instanceOf(sandboxId, own);
       const work = workFolder(dir);
@@ -202,7 +212,7 @@ export class ExecSandboxes {
       await mkdir(target, { recursive: true, mode: 0o750 });
       await writeSandbox(own, { ...record, busy: true });
       try {
-        const options = { signal, dir: instance.dir, onLine: this.#say(sandboxId) };
+        const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
         const request = { instance, snapshot: { dir: target }, live: true };
         const told = await executable.call("snapshot", request, options);
         await writeSandbox(own, record);
@@ -234,7 +244,7 @@ export class ExecSandboxes {
   rollback(input: RollbackInput, until: AbortSignal): Promise<DriverSandbox> {
     const { sandboxId, snapshot, guest } = input;
     const { executable, clock } = this.#deps;
-    return this.#alone.run(sandboxId, until, async (signal) => {
+    return this.#withLock(sandboxId, until, async (signal) => {
       const began = clock.monotonic();
       const record = await this.#running(sandboxId);
       const what = `sandbox ${sandboxId} could not be rolled back`;
@@ -242,7 +252,7 @@ export class ExecSandboxes {
       const own = this.#folder(sandboxId);
       const instance = instanceOf(sandboxId, own);
       const generation = record.generation + 1;
-      const origins = { ...record.origins, [generation]: originOf(snapshot, from) };
+      const origins = { ...record.origins, [generation]: toBackingSnapshot(snapshot, from) };
       const between: SandboxRecord = { ...record, origins, busy: true };
       await writeSandbox(own, between);
       const request = {
@@ -253,7 +263,7 @@ export class ExecSandboxes {
         guest: guestOf(guest),
         ports: record.ports ?? {},
       };
-      const options = { signal, dir: instance.dir, onLine: this.#say(sandboxId) };
+      const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
       let after: SandboxRecord;
       try {
         const answer = await executable.call("rollback", request, options);
@@ -266,7 +276,7 @@ export class ExecSandboxes {
         }
         after = found;
       }
-      const running_ms = Math.round((clock.monotonic() - began) * 10) / 10;
+      const running_ms = roundTiming(clock.monotonic() - began);
       const rolled = { ...after, timings: { running_ms } };
       await this.#keep(rolled);
       return sandboxOf(rolled) as DriverSandbox;
@@ -275,10 +285,10 @@ export class ExecSandboxes {
 
   /** @throws AppError sandbox_not_found, sandbox_unavailable */
   setNetwork(sandboxId: string, guest: GuestSpec, until: AbortSignal): Promise<void> {
-    return this.#alone.run(sandboxId, until, async (signal) => {
+    return this.#withLock(sandboxId, until, async (signal) => {
       await this.#running(sandboxId);
       const instance = instanceOf(sandboxId, this.#folder(sandboxId));
-      const options = { signal, dir: instance.dir, onLine: this.#say(sandboxId) };
+      const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
       const request = { instance, guest: guestOf(guest) };
       try {
         await this.#deps.executable.call("network", request, options);
@@ -343,7 +353,7 @@ export class ExecSandboxes {
 
   async instances(): Promise<Instance[]> {
     const all = await this.#records();
-    const records = all.filter((record) => this.#strangeness(record) === undefined);
+    const records = all.filter((record) => this.#explainForeign(record) === undefined);
     return records.map(({ sandbox_id: id }) => instanceOf(id, this.#folder(id)));
   }
 
@@ -351,12 +361,12 @@ export class ExecSandboxes {
   async list(): Promise<readonly DriverSandbox[]> {
     const asked = new Map<string, SandboxRecord>();
     const running: SandboxRecord[] = [];
-    const strangers: DriverSandbox[] = [];
+    const unusable: DriverSandbox[] = [];
     for (const record of await this.#records()) {
-      const note = this.#strangeness(record);
+      const note = this.#explainForeign(record);
       const sandbox = sandboxOf(record);
-      if (note !== undefined && sandbox !== undefined) strangers.push({ ...sandbox, note });
-      else if (this.#alone.has(record.sandbox_id)) running.push(record);
+      if (note !== undefined && sandbox !== undefined) unusable.push({ ...sandbox, note });
+      else if (this.#lock.isBusy(record.sandbox_id)) running.push(record);
       // A call was interrupted by a crash. If the instance cannot be repaired, it counts as
       // running.
       else if (record.busy) running.push((await this.#recover(record)) ?? record);
@@ -369,12 +379,12 @@ export class ExecSandboxes {
       const told = await this.#deps.executable.call("list", { instances });
       for (const { id, ...instance } of told.instances) {
         const record = asked.get(id);
-        if (unread.includes(id)) strangers.push(withoutRecord(id, instance));
+        if (unread.includes(id)) unusable.push(toUnreadSandbox(id, instance));
         if (record?.origins[instance.generation] === undefined) continue;
         running.push({ ...runningAs(record, instance), timings: record.timings });
       }
     }
-    return [...running.flatMap((record) => sandboxOf(record) ?? []), ...strangers];
+    return [...running.flatMap((record) => sandboxOf(record) ?? []), ...unusable];
   }
 
   /** Ids of sandboxes whose record is unreadable. Their instances may still be running. */
@@ -385,7 +395,7 @@ export class ExecSandboxes {
       if (this.#starting.has(name) || (await readSandbox(this.#folder(name))) !== undefined) {
         continue;
       }
-      if ((await starterOf(sandboxesDir, name)) === "exec") found.push(name);
+      if ((await findDriver(this.#folder(name))) === "exec") found.push(name);
     }
     return found;
   }
@@ -413,10 +423,9 @@ export class ExecSandboxes {
    */
   async stop(sandboxId: string): Promise<void> {
     const { sandboxesDir, executable } = this.#deps;
-    const dir = folderOf(sandboxesDir, sandboxId);
+    const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
-    const reason = new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`);
-    await this.#alone.interrupt(sandboxId, reason);
+    await this.#lock.interrupt(sandboxId, beingStopped(sandboxId));
     if ((await stat(dir).catch(() => undefined)) === undefined) return;
     this.#assertOwn(sandboxId, await readSandbox(dir));
     const instance = instanceOf(sandboxId, dir);
@@ -434,28 +443,27 @@ export class ExecSandboxes {
     const ended: number[] = [];
     for (const name of await foldersIn(sandboxesDir)) {
       if (names.has(name) || this.#starting.has(name)) continue;
-      if ((await starterOf(sandboxesDir, name)) === "qemu") continue;
       const dir = this.#folder(name);
+      if (await isForeignFolder(dir, "exec")) continue;
       ended.push(...(await this.#end(instanceOf(basename(dir), dir), dir)));
     }
     return ended;
   }
 }
 
-const withoutRecord = (
+const toUnreadSandbox = (
   sandboxId: string,
   { ports, pid }: Pick<InstanceAnswer, "ports" | "pid">,
 ): DriverSandbox => ({
-  sandboxId,
-  templateId: "",
+  ...withoutRecord(sandboxId, SANDBOX_RECORD),
   ports,
-  timings: {},
-  hasLostRecord: true,
   ...(pid === undefined ? {} : { pid }),
-  note: "its record sandbox.json cannot be read",
 });
 
-const originOf = ({ templateId, snapshotId }: DriverSnapshot, record: SnapshotRecord): Origin => ({
+const toBackingSnapshot = (
+  { templateId, snapshotId }: DriverSnapshot,
+  record: SnapshotRecord,
+): BackingSnapshot => ({
   template_id: templateId,
   ...(snapshotId === undefined ? {} : { snapshot_id: snapshotId }),
   rootfs_path: record.rootfs_path,

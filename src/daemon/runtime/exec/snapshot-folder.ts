@@ -1,21 +1,16 @@
 /** Snapshots of an exec driver on disk: the executable's files and the daemon's record of them. */
-import { lstat, open, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { lstat, readdir, stat } from "node:fs/promises";
+import { join } from "node:path";
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
-import { lackAmong, readJson, rootfsFrom } from "../vm/data-paths.ts";
+import { verifyFiles, readJson, rootfsFrom } from "../vm/data-paths.ts";
 import { FILE_NAME } from "./contract.ts";
+import { completeFolder, publishFolder, versionsSchema } from "../vm/snapshot-folders.ts";
 
 /** Starts with a dot, which the executable's own file names may not. */
 const RECORD = ".templatecenter.json";
 
 const numbers = z.record(z.string(), z.number());
-export const versionsSchema = z.object({
-  guest_image_version: z.string(),
-  agent_version: z.string(),
-  kernel_version: z.string(),
-  extra: z.record(z.string(), z.string()),
-});
 const recordSchema = z.object({
   format: z.literal(1),
   /** The executable that made the files; no other executable can read them. */
@@ -29,18 +24,6 @@ const recordSchema = z.object({
   versions: versionsSchema,
 });
 export type SnapshotRecord = z.output<typeof recordSchema>;
-
-/** Temporary folder for a snapshot in progress and for the instance that it is taken of. */
-export const workFolder = (dir: string): string => `${dir}.new`;
-
-async function flush(path: string): Promise<void> {
-  const file = await open(path, "r");
-  try {
-    await file.sync();
-  } finally {
-    await file.close();
-  }
-}
 
 /**
  * Measures the files that the executable reports: their sizes, and the disk space they use.
@@ -85,14 +68,11 @@ export async function publishSnapshot(
 ): Promise<number> {
   const { files, ...rest } = input;
   const { sizes, bytes } = await measureFiles(from, files);
-  for (const name of files) await flush(join(from, name));
-  const rootfs_bytes = (await stat(rest.rootfs_path)).size;
-  const record: SnapshotRecord = { format: 1, ...rest, rootfs_bytes, sizes };
-  await writeFile(join(from, RECORD), `${JSON.stringify(record)}\n`, { mode: 0o640, flush: true });
-  await flush(from);
-  await rm(dir, { recursive: true, force: true });
-  await rename(from, dir);
-  await flush(dirname(dir));
+  await completeFolder(from, files, RECORD, async (): Promise<SnapshotRecord> => {
+    const rootfs_bytes = (await stat(rest.rootfs_path)).size;
+    return { format: 1, ...rest, rootfs_bytes, sizes };
+  });
+  await publishFolder(from, dir);
   return bytes;
 }
 
@@ -113,7 +93,7 @@ export async function readSnapshot(
  * Explains why the snapshot cannot be used. Undefined when all files are intact, including the root
  * filesystem.
  */
-export async function lackOf(
+export async function verifySnapshot(
   dir: string,
   runtime: string,
   mayBlock = false,
@@ -125,7 +105,7 @@ export async function lackOf(
   const files = Object.entries(record.sizes);
   const foreign = files.find(([name]) => !FILE_NAME.test(name));
   if (foreign !== undefined) return `${foreign[0]} is not a valid file name`;
-  return lackAmong(
+  return verifyFiles(
     [
       ...files.map(([name, bytes]) => ({ name, path: join(dir, name), bytes })),
       { name: "its root filesystem", path: record.rootfs_path, bytes: record.rootfs_bytes },

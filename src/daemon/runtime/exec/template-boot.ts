@@ -16,7 +16,8 @@ import type { Executable } from "./call.ts";
 import { guestOf } from "./contract.ts";
 import { meaningOf } from "./failure.ts";
 import { instanceOf } from "./sandbox-folder.ts";
-import { publishSnapshot, workFolder } from "./snapshot-folder.ts";
+import { workFolder } from "../vm/snapshot-folders.ts";
+import { publishSnapshot } from "./snapshot-folder.ts";
 
 export interface TemplateBoot {
   readonly executable: Executable;

@@ -5,7 +5,7 @@ import { errorText, type Clock, type Log } from "../../../domain/index.ts";
 import { foldersIn } from "../vm/sandbox-folders.ts";
 import type { Executable } from "./call.ts";
 import { instanceOf } from "./sandbox-folder.ts";
-import { workFolder } from "./snapshot-folder.ts";
+import { isWorkFolder } from "../vm/snapshot-folders.ts";
 
 /** Far below the age at which an orphaned folder goes, the only trace of its instance. */
 const RETRY_MS = 10_000;
@@ -48,7 +48,7 @@ export class WorkFolders {
     for (const name of await foldersIn(templatesDir)) {
       const dir = join(templatesDir, name);
       const isBusy = this.#inUse.has(dir) || this.#clearing.has(dir);
-      if (dir !== workFolder(dir.slice(0, -4)) || isBusy || this.#isClosed) continue;
+      if (!isWorkFolder(dir) || isBusy || this.#isClosed) continue;
       const clearing = this.#clear(dir).finally(() => this.#clearing.delete(dir));
       this.#clearing.set(dir, clearing);
       ended.push(...(await clearing));

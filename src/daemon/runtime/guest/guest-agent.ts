@@ -28,7 +28,7 @@ function isSince(version: string, wanted: number): boolean {
 }
 
 /** Whether an agent of this version serves processes and files: since 1.2. */
-export const hasLink = (version: string): boolean => isSince(version, 2);
+export const supportsConnections = (version: string): boolean => isSince(version, 2);
 
 /** Whether an agent of this version can flush the guest's file systems: since 1.1. */
 export const canSync = (version: string): boolean => isSince(version, 1);

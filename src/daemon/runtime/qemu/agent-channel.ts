@@ -1,15 +1,17 @@
-/** Connects to the agent of a guest that another daemon has started. */
+/** The serial port to a guest's agent. */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
+import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { VM_FILES } from "./command.ts";
-import { connectUnix, type Qmp } from "./qmp.ts";
+import { connectUnix } from "../agent/unix-socket.ts";
+import type { Qmp } from "./qmp.ts";
 
 /**
  * Opens another connection to the agent's port, because the one inherited by QEMU ended with its
  * daemon.
  */
-export async function reachAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Promise<Duplex> {
+export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Promise<Duplex> {
   const path = join(vmDir, VM_FILES.agent);
   // Reuse an existing socket: if QEMU replaced it, it would remove the new socket together with the
   // old.
@@ -22,4 +24,11 @@ export async function reachAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Prom
     backend: { type: "socket", data: { addr: address, server: true, wait: false } },
   });
   return connectUnix(path);
+}
+
+/** Whether a program in the guest has opened the agent's port. */
+export async function isAgentListening(qmp: Pick<Qmp, "monitor">): Promise<boolean> {
+  const tree = await qmp.monitor("info qtree");
+  const [, port = ""] = tree.split(`name = "${AGENT_PORT}"`);
+  return /\bguest on\b/.test(port.slice(0, 400));
 }

@@ -5,6 +5,8 @@
  */
 import type { DriverVolume, GuestSpec } from "../../../domain/index.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
+import type { MachineConfig } from "../vm/hypervisor.ts";
+import { backingFile } from "../vm/vm-folder.ts";
 import { networkArguments, type VmNetwork } from "./network.ts";
 import { driveArguments, NEW_DRIVES } from "./volume-drives.ts";
 
@@ -21,16 +23,15 @@ export const VM_FILES = {
   qmp: "qmp.sock",
   agent: "agent.sock",
   incoming: "state.sock",
-  record: "vm.json",
 } as const;
 
 /**
  * Files of the snapshot that a sandbox was started from, linked into its folder under these names.
  */
-export const ORIGIN_FILES = {
-  memory: "origin-memory",
-  disk: "origin-disk.qcow2",
-  state: "origin-state",
+export const BACKING_FILES = {
+  memory: backingFile(VM_FILES.memory),
+  disk: backingFile(VM_FILES.disk),
+  state: backingFile(VM_FILES.state),
 } as const;
 
 /** File descriptors that QEMU inherits, after the three standard ones. */
@@ -39,20 +40,7 @@ export const VM_FDS = { state: 3, qmp: 4, agent: 5, console: 6 } as const;
 /** Minimum for a kernel to unpack itself and its initial root. */
 const MIN_MEMORY_MIB = 128;
 
-/** Part of the machine that a snapshot depends on: a restored machine must match the booted one. */
-export interface Shape {
-  readonly memoryMib: number;
-  readonly cpus: number;
-  /** Name of QEMU's CPU model. */
-  readonly cpu: string;
-  /** The guest's names for the drives of its volumes. Empty in machines of earlier releases. */
-  readonly volumeDrives: readonly string[];
-}
-
-/** The CPU model of snapshots whose record names none. */
-export const FORMER_CPU = "max";
-
-export const shapeOf = (guest: GuestSpec, cpu: string): Shape => ({
+export const toMachineConfig = (guest: GuestSpec, cpu: string): MachineConfig => ({
   cpu,
   memoryMib: Math.max(MIN_MEMORY_MIB, Math.ceil(guest.memoryMib / 2) * 2),
   cpus: Math.max(1, Math.ceil(guest.cpuMillis / 1_000)),
@@ -70,7 +58,7 @@ export interface DiskLayer {
 export interface VmOptions extends VmNetwork {
   readonly name: string;
   readonly accelerator: Accelerator;
-  readonly shape: Shape;
+  readonly machine: MachineConfig;
   /** With `share`, writes reach the file; otherwise they are copy-on-write. */
   readonly memory: { readonly path: string; readonly share: boolean };
   /**
@@ -120,13 +108,13 @@ export const kernelCommandLine = (
 /** Block node of the guest's disk, or of the disk below a temporary layer. */
 export const DISK_NODE = "disk";
 
-function backingOf([top, ...below]: readonly DiskLayer[]): unknown {
+function toBackingNode([top, ...below]: readonly DiskLayer[]): unknown {
   if (top === undefined) return null;
   return {
     driver: top.format,
     "read-only": true,
     file: { driver: "file", filename: top.path },
-    ...(top.format === "raw" ? {} : { backing: backingOf(below) }),
+    ...(top.format === "raw" ? {} : { backing: toBackingNode(below) }),
   };
 }
 
@@ -135,7 +123,7 @@ export function vmArguments(vm: VmOptions): string[] {
   const memory = {
     "qom-type": "memory-backend-file",
     id: "ram",
-    size: vm.shape.memoryMib * 1_048_576,
+    size: vm.machine.memoryMib * 1_048_576,
     "mem-path": vm.memory.path,
     share: vm.memory.share,
   };
@@ -147,12 +135,12 @@ export function vmArguments(vm: VmOptions): string[] {
     // flushed when it is complete.
     cache: { direct: false, "no-flush": true },
     file: { driver: "file", filename: vm.diskPath },
-    backing: backingOf(vm.below),
+    backing: toBackingNode(vm.below),
   };
   return [
     ...["-name", `guest=templatecenter-${vm.name}`],
-    ...machineArguments(vm.accelerator, vm.shape.cpu, ",memory-backend=ram"),
-    ...["-smp", String(vm.shape.cpus), "-m", `${vm.shape.memoryMib}M`],
+    ...machineArguments(vm.accelerator, vm.machine.cpu, ",memory-backend=ram"),
+    ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
     ...["-object", JSON.stringify(memory), "-blockdev", JSON.stringify(disk)],
     // The first control channel ends with the daemon. The second one is for the next daemon.
     ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
@@ -162,7 +150,7 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-device", "virtio-rng-device", "-device", "virtio-serial-device"],
     ...["-chardev", `socket,id=agent,fd=${VM_FDS.agent}`],
     ...["-device", `virtserialport,chardev=agent,name=${AGENT_PORT}`],
-    ...driveArguments(vm.shape.volumeDrives, vm.volumes ?? []),
+    ...driveArguments(vm.machine.volumeDrives, vm.volumes ?? []),
     ...(vm.start !== "incoming"
       ? [
           ...["-kernel", vm.start.boot.kernel, "-initrd", vm.start.boot.initrd],

@@ -15,9 +15,10 @@ import {
 import { copySparse } from "../../host/effects/file-copy.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { applyOverlay, keepBelow } from "../disk/qcow2-merge.ts";
+import { readCompleteSnapshot, completeSnapshot } from "../vm/snapshot.ts";
 import { VM_FILES } from "./command.ts";
+import { QEMU_FORMAT, ROOTFS_BACKING } from "./format.ts";
 import { isClean, replayJournal, type ReplayDeps } from "./replay.ts";
-import { lackOf, readSnapshot, ROOTFS_BACKING, writeRecord } from "../vm/snapshot.ts";
 
 /** @throws AppError snapshot_not_found, snapshot_failed, or the signal's reason */
 export async function flattenDisk(
@@ -26,11 +27,7 @@ export async function flattenDisk(
   deps: ReplayDeps & { readonly readManifest: ReadManifest; readonly keep: boolean },
   signal: AbortSignal,
 ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
-  const lack = await lackOf(snapshot);
-  if (lack !== undefined) {
-    throw new AppError("snapshot_not_found", `${snapshot.dir} holds no complete snapshot: ${lack}`);
-  }
-  const record = await readSnapshot(snapshot);
+  const record = await readCompleteSnapshot(QEMU_FORMAT, snapshot);
   const { diskBytes, rootfsPath } = record;
   const disk = join(snapshot.dir, VM_FILES.disk);
   const dir = join(snapshot.dir, "replay");
@@ -51,7 +48,7 @@ export async function flattenDisk(
     }
     if (deps.keep) return { snapshot, rootfs: await deps.readManifest(to, { signal }) };
     await rename(`${disk}.new`, disk);
-    const bytes = await writeRecord(snapshot.dir, { ...record, rootfsPath: to });
+    const bytes = await completeSnapshot(QEMU_FORMAT, snapshot.dir, { ...record, rootfsPath: to });
     return { snapshot: { ...snapshot, bytes }, rootfs: await deps.readManifest(to, { signal }) };
   } catch (cause) {
     await rm(to, { force: true });

@@ -9,7 +9,8 @@ import { open, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
-import { ORIGIN_FILES, VM_FILES } from "./command.ts";
+import type { SaveTimings } from "../vm/hypervisor.ts";
+import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { joinStates } from "./device-state.ts";
 import { prepareLayer, putLayer } from "./disk-layer.ts";
 import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
@@ -29,32 +30,25 @@ export interface Freeze {
   readonly to: string;
   readonly clock: Clock;
   readonly signal: AbortSignal;
-  /** Leaves the guest standing still after a success. */
-  readonly hold?: boolean;
-}
-
-export interface Frozen {
-  /** Length of the pause, by QEMU's own clock. */
-  readonly pauseMs: number;
-  /** Duration of the copying before the pause. */
-  readonly liveMs: number;
+  /** Leaves the guest suspended after a success. */
+  readonly staySuspended: boolean;
 }
 
 /**
- * When this settles, successfully or not, the guest is running again, unless it is to be held. Its
+ * When this settles, successfully or not, the guest is running again, unless `staySuspended`. Its
  * disk then has the layer, except after an early failure.
  * @throws Error, or the signal's reason
  */
-export async function freeze(frozen: Freeze): Promise<Frozen> {
+export async function freeze(frozen: Freeze): Promise<SaveTimings> {
   const { qmp, vmDir, to, clock, signal } = frozen;
   const began = clock.monotonic();
-  const origin = join(vmDir, ORIGIN_FILES.memory);
+  const backing = join(vmDir, BACKING_FILES.memory);
   const path = join(to, VM_FILES.memory);
-  await copySparse(origin, path, signal);
+  await copySparse(backing, path, signal);
   await frozen.beforePause();
   await prepareLayer(qmp, vmDir, frozen.diskBytes);
   await rm(join(vmDir, VM_FILES.devices), { force: true });
-  const { ino } = await stat(origin);
+  const { ino } = await stat(backing);
   const pages = await WrittenPages.open(frozen.pid, ino, frozen.memoryBytes);
   try {
     return await freezeTo(path, pages, began, frozen);
@@ -67,8 +61,8 @@ async function freezeTo(
   path: string,
   pages: WrittenPages,
   began: number,
-  { qmp, pid, vmDir, to, clock, signal, hold = false }: Freeze,
-): Promise<Frozen> {
+  { qmp, pid, vmDir, to, clock, signal, staySuspended }: Freeze,
+): Promise<SaveTimings> {
   const memory = await openMemory(qmp, pid, vmDir, pages);
   try {
     const file = await open(path, "r+");
@@ -76,7 +70,7 @@ async function freezeTo(
       await memory.prepare();
       signal.throwIfAborted();
       const liveMs = clock.monotonic() - began;
-      const { pauseMs, finish } = await pause(qmp, () => memory.take(file), hold);
+      const { pauseMs, finish } = await pause(qmp, () => memory.take(file), staySuspended);
       await finish();
       await writeState(vmDir, to);
       return { pauseMs, liveMs };
@@ -107,7 +101,7 @@ async function openMemory(
  * Captures memory, disk and devices at one moment. QEMU handles disk and devices one by one while
  * the pages are read.
  */
-async function pause(qmp: Qmp, take: () => Promise<() => Promise<void>>, hold: boolean) {
+async function pause(qmp: Qmp, take: () => Promise<() => Promise<void>>, staySuspended: boolean) {
   const stood = listenForPause(qmp);
   try {
     const stopped = qmp.execute("stop");
@@ -120,7 +114,7 @@ async function pause(qmp: Qmp, take: () => Promise<() => Promise<void>>, hold: b
     const taken = stopped.then(take);
     const results = await Promise.allSettled([taken, ...saved]);
     const hasFailed = results.some(({ status }) => status === "rejected");
-    if (hasFailed || !hold) await qmp.execute("cont");
+    if (hasFailed || !staySuspended) await qmp.execute("cont");
     for (const result of results) if (result.status === "rejected") throw result.reason;
     return { pauseMs: stood.milliseconds(), finish: await taken };
   } finally {
@@ -130,8 +124,8 @@ async function pause(qmp: Qmp, take: () => Promise<() => Promise<void>>, hold: b
 
 async function writeState(vmDir: string, to: string): Promise<void> {
   const devices = join(vmDir, VM_FILES.devices);
-  const origin = await readFile(join(vmDir, ORIGIN_FILES.state));
-  const state = joinStates(origin, await readFile(devices));
+  const backing = await readFile(join(vmDir, BACKING_FILES.state));
+  const state = joinStates(backing, await readFile(devices));
   await writeFile(join(to, VM_FILES.state), state, { mode: 0o640 });
   await rm(devices);
 }

@@ -7,9 +7,10 @@ import { createHash } from "node:crypto";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
+import { endProcess } from "../vm/process-id.ts";
 import { VM_FDS, machineArguments, type Accelerator } from "./command.ts";
 import { Qmp } from "./qmp.ts";
-import { endProcess, spawnVm } from "./vm-process.ts";
+import { spawnVm } from "./vm-process.ts";
 
 const IDENTITY = ["vendor", "family", "model", "stepping"];
 

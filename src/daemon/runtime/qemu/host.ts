@@ -20,7 +20,7 @@ import { canOpenKvm, chooseAccelerator, type Chosen } from "./trial.ts";
 
 const PROGRAMS: Readonly<Record<string, string>> = { x64: "qemu-system-x86_64" };
 /** Minimum time between two searches for a missing QEMU, however often callers ask. */
-const LOOK_AGAIN_MS = 2_000;
+const SEARCH_INTERVAL_MS = 2_000;
 /** Time until KVM is tried again after it could be opened but booted no guest. */
 const TRY_AGAIN_MS = 10 * 60_000;
 
@@ -49,8 +49,6 @@ export async function findQemu(guestDir: string): Promise<FoundQemu> {
 }
 
 export interface HostDeps {
-  /** Folder of snapshots that belong to no template. */
-  readonly buildsDir?: string;
   readonly guestDir: string;
   /** Folder in which the result of the trial boot is stored. */
   readonly stateDir: string;
@@ -84,15 +82,15 @@ export class QemuHost {
   #present: Present | undefined;
   #missing: AppError | undefined;
   #assets: GuestAssets | undefined;
-  #looking: Promise<void> | undefined;
+  #searching: Promise<void> | undefined;
   #again: Promise<void> | undefined;
-  #lookedAt: number;
+  #searchedAt: number;
 
   /** @param found QEMU and the guest assets, or why guests cannot be started now */
   constructor(deps: HostDeps, found: FoundQemu | AppError, closing: AbortSignal) {
     this.#deps = deps;
     this.#closing = closing;
-    this.#lookedAt = deps.clock.monotonic();
+    this.#searchedAt = deps.clock.monotonic();
     if (found instanceof AppError) this.#missing = found;
     else this.#take(found);
   }
@@ -175,11 +173,11 @@ export class QemuHost {
   }
 
   /** Searches for QEMU again if it was missing. */
-  async #look(): Promise<void> {
+  async #search(): Promise<void> {
     const { clock, guestDir, log } = this.#deps;
     if (this.#present !== undefined || this.#closing.aborted) return;
-    if (clock.monotonic() - this.#lookedAt < LOOK_AGAIN_MS) return;
-    this.#looking ??= findQemu(guestDir)
+    if (clock.monotonic() - this.#searchedAt < SEARCH_INTERVAL_MS) return;
+    this.#searching ??= findQemu(guestDir)
       .then(
         (found) => {
           if (this.#closing.aborted) return;
@@ -191,15 +189,15 @@ export class QemuHost {
         },
       )
       .finally(() => {
-        this.#lookedAt = clock.monotonic();
-        this.#looking = undefined;
+        this.#searchedAt = clock.monotonic();
+        this.#searching = undefined;
       });
-    await this.#looking;
+    await this.#searching;
   }
 
   /** @throws AppError driver_unavailable */
   async chosen(): Promise<FoundQemu & { readonly chosen: Chosen }> {
-    await this.#look();
+    await this.#search();
     await this.#recheck();
     const present = this.#present;
     if (present === undefined) {
@@ -215,7 +213,7 @@ export class QemuHost {
 
   /** Resolves when no search or trial boot is in progress. */
   async settled(): Promise<void> {
-    await this.#looking;
+    await this.#searching;
     await this.#again;
     await this.#present?.trial.catch(() => undefined);
   }
@@ -230,7 +228,7 @@ export class QemuHost {
 
   /** Does not wait for the trial boot: until it has ended, accelerator and CPU are blank. */
   async versions(): Promise<ComponentVersions> {
-    await this.#look();
+    await this.#search();
     await this.#recheck();
     if (this.#present === undefined) return this.#deps.lastVersions ?? UNKNOWN;
     // Without assets no guest can boot; other nodes then keep seeing the last known versions.

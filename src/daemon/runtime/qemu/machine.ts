@@ -1,7 +1,4 @@
-/**
- * One virtual machine in its folder: starts it, sends it time and entropy, saves its state, stops
- * it.
- */
+/** Starts QEMU in a VM's folder, forwards ports, and loads and saves the state of devices. */
 import { once } from "node:events";
 import { createWriteStream } from "node:fs";
 import { open, readFile, type FileHandle } from "node:fs/promises";
@@ -9,14 +6,15 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Clock } from "../../../domain/index.ts";
+import type { PortMap } from "../vm/hypervisor.ts";
+import { endProcess } from "../vm/process-id.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { withFilter } from "./network.ts";
 import { Qmp } from "./qmp.ts";
-import { endProcess, spawnVm, type Spawned } from "./vm-process.ts";
+import { spawnVm, type Spawned } from "./vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
 const MIGRATE_TIMEOUT_MS = 60_000;
-export type PortMap = Readonly<Record<string, { host: string; port: number }>>;
 
 export interface Machine {
   readonly dir: string;
@@ -40,10 +38,10 @@ export async function withQemuLog(
   what: string,
   cause: unknown,
 ): Promise<AppError> {
-  const said = await qemuLog(dir);
+  const output = await qemuLog(dir);
   return new AppError(code, what, {
-    cause: said === "" ? cause : new Error(said, { cause }),
-    ...(said === "" ? {} : { meta: { qemu: said } }),
+    cause: output === "" ? cause : new Error(output, { cause }),
+    ...(output === "" ? {} : { meta: { qemu: output } }),
   });
 }
 
@@ -87,18 +85,6 @@ export async function startMachine(
   }
 }
 
-export async function endMachine(machine: Machine, clock: Clock): Promise<void> {
-  await endProcess(machine.process.id, clock);
-  releaseMachine(machine);
-}
-
-/** Closes the connections to a machine that keeps running without this process. */
-export function releaseMachine({ process, qmp }: Machine): void {
-  qmp.close();
-  process.agent.destroy();
-  process.console.destroy();
-}
-
 /**
  * Parses lines such as `TCP[HOST_FORWARD]  12  127.0.0.1 35847  10.0.2.15 80 …`. Returns the host
  * port of each guest port.
@@ -118,8 +104,8 @@ export async function addForwards(qmp: Qmp, ports: PortMap): Promise<void> {
   for (const [guest, { host, port }] of Object.entries(ports)) {
     if (there[guest] !== undefined) continue;
     // The monitor prints something only on failure.
-    const said = await qmp.monitor(`hostfwd_add net tcp:${host}:${port}-:${guest}`);
-    if (said !== "") throw new Error(`host port ${port} could not be taken over: ${said}`);
+    const output = await qmp.monitor(`hostfwd_add net tcp:${host}:${port}-:${guest}`);
+    if (output !== "") throw new Error(`host port ${port} could not be taken over: ${output}`);
   }
 }
 
@@ -127,6 +113,21 @@ export async function removeForwards(qmp: Qmp, ports: PortMap): Promise<void> {
   for (const { host, port } of Object.values(ports)) {
     await qmp.monitor(`hostfwd_remove net tcp:${host}:${port}`);
   }
+}
+
+/** Forwards the guest's ports from the preferred host ports, or else from free ports. */
+export async function claimForwards(
+  qmp: Qmp,
+  guestPorts: readonly number[],
+  preferred: PortMap,
+): Promise<PortMap> {
+  for (const guest of guestPorts) {
+    const { host = "127.0.0.1", port = 0 } = preferred[guest] ?? {};
+    const forward = (from: number) => qmp.monitor(`hostfwd_add net tcp:${host}:${from}-:${guest}`);
+    // The monitor prints something only on failure.
+    if ((await forward(port)) !== "") await forward(0);
+  }
+  return forwardedPorts(qmp, guestPorts);
 }
 
 /** @throws AppError guest_boot_failed when QEMU does not forward one of the ports */
@@ -142,19 +143,10 @@ export async function forwardedPorts(qmp: Qmp, guestPorts: readonly number[]): P
 }
 
 /**
- * Loads the state and starts the processors.
- * @throws AppError restore_failed when the state does not fit this machine
- */
-export async function loadState(machine: Machine): Promise<void> {
-  await readState(machine);
-  await machine.qmp.execute("cont");
-}
-
-/**
  * Loads the state and leaves the processors paused.
  * @throws AppError restore_failed when the state does not fit this machine
  */
-export async function readState({ qmp }: Machine): Promise<void> {
+export async function readState(qmp: Qmp): Promise<void> {
   const loaded = migrationEnd(qmp, { timeoutMs: MIGRATE_TIMEOUT_MS });
   const read = (uri: string) => qmp.execute("migrate-incoming", { uri });
   // QEMU reads files by name since 8.2, and no longer by descriptor since 11. This is the order in
@@ -188,9 +180,8 @@ function migrationEnd(
  * file, because the guest shares it. The processors stay paused.
  * @throws AppError snapshot_failed
  */
-export async function saveState(machine: Machine, signal?: AbortSignal): Promise<void> {
-  const { qmp, dir } = machine;
-  const options = { timeoutMs: MIGRATE_TIMEOUT_MS, ...(signal === undefined ? {} : { signal }) };
+export async function saveState(qmp: Qmp, dir: string, signal: AbortSignal): Promise<void> {
+  const options = { timeoutMs: MIGRATE_TIMEOUT_MS, signal };
   let receiver: StateReceiver | undefined;
   try {
     await qmp.execute("stop");
@@ -200,7 +191,7 @@ export async function saveState(machine: Machine, signal?: AbortSignal): Promise
     if (!(await saved)) throw new Error("QEMU's migration failed");
     await receiver.written;
   } catch (cause) {
-    if (signal?.aborted === true) throw signal.reason;
+    if (signal.aborted) throw signal.reason;
     throw await withQemuLog(
       "snapshot_failed",
       dir,

@@ -7,9 +7,11 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { execa } from "execa";
-import { ALL_TRAFFIC, AppError, type GuestNetwork, type GuestSpec } from "../../../domain/index.ts";
+import { ALL_TRAFFIC, AppError, type GuestNetwork } from "../../../domain/index.ts";
 import { filterText } from "../network/filter-rules.ts";
-import { connectUnix, type Qmp } from "./qmp.ts";
+import { connectUnix } from "../agent/unix-socket.ts";
+import type { NetworkPolicy } from "../vm/hypervisor.ts";
+import type { Qmp } from "./qmp.ts";
 
 const PROGRAM = fileURLToPath(new URL("../assets/netfilter-x86-64", import.meta.url));
 /** Sockets of a filter in its VM's folder; the first two exist only until QEMU has come. */
@@ -34,13 +36,14 @@ export interface VmNetwork {
   readonly rules: GuestNetwork | undefined;
 }
 
-type Guest = Pick<GuestSpec, "isolated" | "network">;
-
 /**
  * The guest's own rules are the filter's work, because they may change while it runs. A guest that
  * its node isolates needs no filter.
  */
-export const networkOf = ({ isolated, network }: Guest): Omit<VmNetwork, "guestPorts"> => ({
+export const toVmNetwork = ({
+  isolated,
+  network,
+}: NetworkPolicy): Omit<VmNetwork, "guestPorts"> => ({
   isolated: isolated === true && network === undefined,
   rules: network,
 });
@@ -50,7 +53,7 @@ const ENDS = [
   { id: "filter-guest", socket: SOCKETS.guest, fd: 10 },
   { id: "filter-host", socket: SOCKETS.host, fd: 11 },
 ] as const;
-const portOf = (id: string): string => `${id}-port`;
+const hubPort = (id: string): string => `${id}-port`;
 
 export function networkArguments({ guestPorts, isolated, rules }: VmNetwork): string[] {
   // With port 0 the system picks a free port, and no other process can take it in between.
@@ -63,7 +66,7 @@ export function networkArguments({ guestPorts, isolated, rules }: VmNetwork): st
       : [
           ...ENDS.flatMap(({ id, fd }, hub) => [
             ...["-netdev", `stream,id=${id},server=off,addr.type=fd,addr.str=${fd}`],
-            ...["-netdev", `hubport,id=${portOf(id)},hubid=${hub},netdev=${id}`],
+            ...["-netdev", `hubport,id=${hubPort(id)},hubid=${hub},netdev=${id}`],
           ]),
           ...["-netdev", `hubport,id=${WIRE},hubid=1,netdev=net`],
         ]),
@@ -120,7 +123,7 @@ async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
 
 async function connectFilter(qmp: Qmp): Promise<void> {
   // Cuts the guest off first. Only some of these exist.
-  for (const id of [WIRE, ...ENDS.flatMap((end) => [portOf(end.id), end.id])]) {
+  for (const id of [WIRE, ...ENDS.flatMap((end) => [hubPort(end.id), end.id])]) {
     await qmp.execute("netdev_del", { id }).catch(() => undefined);
   }
   const connected = ENDS.map(({ id }) =>
@@ -135,14 +138,14 @@ async function connectFilter(qmp: Qmp): Promise<void> {
   for (const [hub, { id, socket }] of ENDS.entries()) {
     const addr = { type: "unix", path: socket };
     await qmp.execute("netdev_add", { type: "stream", id, server: false, addr });
-    await addPort(portOf(id), hub, id);
+    await addPort(hubPort(id), hub, id);
   }
   await addPort(WIRE, 1, "net");
   await Promise.all(connected);
 }
 
 /** Answers "done" or "refused"; blank when there is no filter. */
-async function tellFilter(dir: string, text: string): Promise<string> {
+async function sendRules(dir: string, text: string): Promise<string> {
   const socket = await connectUnix(join(dir, SOCKETS.rules)).catch(() => undefined);
   if (socket === undefined) return "";
   socket.write(text);
@@ -163,12 +166,12 @@ async function tellFilter(dir: string, text: string): Promise<string> {
 export async function changeRules(
   qmp: Qmp,
   dir: string,
-  { isolated, network }: Guest,
+  { isolated, network }: NetworkPolicy,
   ports: readonly string[],
 ): Promise<void> {
   const closed: GuestNetwork = { allowOut: [], denyOut: [ALL_TRAFFIC] };
   const rules = network ?? (isolated === true ? closed : undefined);
-  if ((await tellFilter(dir, filterText(rules))) === "done") return;
+  if ((await sendRules(dir, filterText(rules))) === "done") return;
   if (!(await qmp.monitor("info network")).includes(`${CARD}: `)) {
     const what = "the sandbox was started by a release without network rules: start it again";
     throw new AppError("driver_unsupported", what);

@@ -2,12 +2,10 @@
  * A client for QEMU's machine protocol (QEMU docs/interop/qmp-spec) on a stream. Commands are
  * matched by id. Every command and every wait has a time limit.
  */
-import { open } from "node:fs/promises";
-import { connect } from "node:net";
-import { dirname, basename } from "node:path";
 import type { Duplex } from "node:stream";
 import { z } from "zod";
 import { AppError, type Clock } from "../../../domain/index.ts";
+import { connectUnix } from "../agent/unix-socket.ts";
 
 export interface QmpEvent {
   readonly event: string;
@@ -25,7 +23,7 @@ const messageSchema = z.object({
   error: z.object({ desc: z.string().default("unknown error") }).optional(),
 });
 
-interface Waiting {
+interface Pending {
   readonly resolve: (value: unknown) => void;
   readonly reject: (error: Error) => void;
 }
@@ -41,7 +39,7 @@ const failed = (message: string, cause?: unknown): AppError =>
 export class Qmp {
   readonly #stream: Duplex;
   readonly #clock: Clock;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #pending = new Map<number, Pending>();
   readonly #listeners = new Set<(event: QmpEvent) => void>();
   readonly #closed = new AbortController();
   #buffer = "";
@@ -78,12 +76,12 @@ export class Qmp {
   ): Promise<unknown> {
     const id = this.#next++;
     const answer = this.#bounded(`QEMU did not answer ${command}`, options, (settle) => {
-      this.#waiting.set(id, {
+      this.#pending.set(id, {
         resolve: settle.resolve,
         reject: (cause) => settle.reject(failed(`QEMU refused ${command}`, cause)),
       });
       this.#stream.write(`${JSON.stringify({ execute: command, arguments: args, id })}\n`);
-      return () => this.#waiting.delete(id);
+      return () => this.#pending.delete(id);
     });
     return answer;
   }
@@ -129,7 +127,7 @@ export class Qmp {
   #bounded(
     what: string,
     options: { timeoutMs?: number; signal?: AbortSignal },
-    begin: (settle: Waiting) => () => void,
+    begin: (settle: Pending) => () => void,
   ): Promise<unknown> {
     const timeoutMs = options.timeoutMs ?? COMMAND_TIMEOUT_MS;
     return new Promise((resolve, reject) => {
@@ -141,7 +139,7 @@ export class Qmp {
         for (const one of signals) one.removeEventListener("abort", onAbort);
         undo();
       };
-      const settle: Waiting = {
+      const settle: Pending = {
         resolve: (value) => {
           clean();
           resolve(value);
@@ -186,32 +184,14 @@ export class Qmp {
       for (const listener of [...this.#listeners]) listener(event);
       return;
     }
-    const waiting = this.#waiting.get(Number(message.id));
-    if (message.error === undefined) waiting?.resolve(message.return);
-    else waiting?.reject(new Error(message.error.desc));
+    const pending = this.#pending.get(Number(message.id));
+    if (message.error === undefined) pending?.resolve(message.return);
+    else pending?.reject(new Error(message.error.desc));
   }
 
   #end(cause?: unknown): void {
     if (this.#closed.signal.aborted) return;
     this.#closed.abort(failed("QEMU's control channel was closed", cause));
     this.#stream.destroy();
-  }
-}
-
-/**
- * Connects to a Unix socket. Socket paths are limited to 108 bytes, so the path goes through a
- * descriptor of the socket's folder. The connection may be closed by the time the caller gets it.
- */
-export async function connectUnix(path: string): Promise<Duplex> {
-  const folder = await open(dirname(path));
-  try {
-    return await new Promise((resolve, reject) => {
-      const socket = connect({ path: `/proc/self/fd/${folder.fd}/${basename(path)}` });
-      socket.once("connect", () => resolve(socket));
-      // The listener stays, because an error without one ends the daemon.
-      socket.on("error", reject);
-    });
-  } finally {
-    await folder.close();
   }
 }

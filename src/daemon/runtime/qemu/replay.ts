@@ -3,18 +3,20 @@
  * this and nothing else, so that the host never parses a disk that a sandbox's programs may have
  * manipulated.
  */
-import { mkdir, open, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, open, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
 import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { GUEST_MODULES } from "../guest/guest-init.ts";
+import { applyOverlay } from "../disk/qcow2-merge.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { VM_FILES } from "./command.ts";
 import { readConsole } from "../vm/console.ts";
-import { endMachine, startMachine } from "./machine.ts";
+import { startMachine } from "./machine.ts";
 import type { Chosen } from "./trial.ts";
 import type { Spawned } from "./vm-process.ts";
+import { OwnQemuVm } from "./vm.ts";
 
 export interface ReplayDeps {
   readonly program: string;
@@ -30,7 +32,7 @@ const POLL_MS = 10;
 const PLAYED_MARK = "templatecenter: the journal is played back";
 const INITRD = "initrd";
 /** The minimum for a kernel to unpack itself. */
-const SHAPE = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
+const MACHINE = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
 
 const SCRIPT = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
@@ -85,12 +87,12 @@ export async function replayJournal(
   // If the archives contain a file twice, the later one counts.
   const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio([init])]);
   await writeFile(join(dir, INITRD), initrd, { mode: 0o640 });
-  const machine = await startMachine(
+  const started = await startMachine(
     program,
     {
       name: "replay",
       accelerator: chosen.accelerator,
-      shape: SHAPE,
+      machine: MACHINE,
       isolated: true,
       rules: undefined,
       memory: { path: VM_FILES.memory, share: true },
@@ -99,25 +101,46 @@ export async function replayJournal(
       guestPorts: [],
       start: { boot: { kernel: assets.kernel, initrd: INITRD, tscKhz: chosen.tscKhz } },
     },
-    ...([dir, undefined, clock, signal] as const),
+    dir,
+    undefined,
+    clock,
+    signal,
   );
   try {
-    deps.onProcess(machine.process);
+    deps.onProcess(started.process);
     let isPlayed = false;
-    const console = readConsole(machine.process.console, (line) => {
+    const console = readConsole(started.process.console, (line) => {
       if (line.includes(PLAYED_MARK)) isPlayed = true;
     });
     const until = clock.monotonic() + REPLAY_MS;
     // Only when the process has ended is everything in the overlay. Its last output may arrive
     // after that.
-    while (machine.process.alive() && clock.monotonic() < until) {
+    while (started.process.alive() && clock.monotonic() < until) {
       await clock.sleep(POLL_MS, { signal });
     }
     await clock.sleep(isPlayed ? 0 : 20);
-    if (isPlayed && !machine.process.alive()) return overlay;
+    if (isPlayed && !started.process.alive()) return overlay;
     throw new Error(`the filesystem could not be mounted: ${console.tail().slice(-3).join("; ")}`);
   } finally {
-    await endMachine(machine, clock);
+    await new OwnQemuVm(started, MACHINE, clock).kill();
     await rm(join(dir, VM_FILES.memory), { force: true });
+  }
+}
+
+/** Replays the journal of the filesystem in `path` in place, unless that is clean. */
+export async function repairImage(
+  path: string,
+  deps: () => Promise<ReplayDeps>,
+  signal: AbortSignal,
+): Promise<void> {
+  if (await isClean(path)) return;
+  const dir = `${path}.replay`;
+  await rm(dir, { recursive: true, force: true });
+  try {
+    const diskBytes = (await stat(path)).size;
+    const input = { rootfsPath: path, diskBytes, dir };
+    await applyOverlay(await replayJournal(await deps(), input, signal), path, diskBytes, {});
+  } finally {
+    await rm(dir, { recursive: true, force: true });
   }
 }

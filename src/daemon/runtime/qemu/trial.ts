@@ -5,13 +5,15 @@
  * time stamp counter. A guest booting on a busy host fails to measure it and then hangs (see
  * command.ts), so the trial repeats until one guest has measured it.
  */
-import { access, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { access, mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { constants } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
 import type { Clock, Log } from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
+import { endProcess } from "../vm/process-id.ts";
 import {
   VM_FDS,
   VM_FILES,
@@ -21,7 +23,7 @@ import {
 } from "./command.ts";
 import { readConsole } from "../vm/console.ts";
 import { askGuestCpu } from "./guest-cpu.ts";
-import { endProcess, spawnVm } from "./vm-process.ts";
+import { spawnVm } from "./vm-process.ts";
 
 /**
  * File in the data folder with the trial's result. It also shows that QEMU was used on this host.
@@ -99,8 +101,7 @@ export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): P
     ...(chosen.guestCpu === undefined ? {} : { guest_cpu: chosen.guestCpu }),
     ...(hasKvm && chosen.accelerator === "tcg" ? { kvm_failed: true } : {}),
   };
-  await writeFile(`${path}.new`, `${JSON.stringify(outcome)}\n`, { mode: 0o640 });
-  await rename(`${path}.new`, path);
+  await replaceFile(path, `${JSON.stringify(outcome)}\n`, { mode: 0o640, flush: "none" });
   return chosen;
 }
 
@@ -112,8 +113,8 @@ async function tryHost(
 ): Promise<Chosen> {
   let why = "/dev/kvm cannot be opened";
   if (hasKvm) {
-    const { heard, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
-    if (heard !== undefined) {
+    const { matched, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
+    if (matched !== undefined) {
       const detail = "kvm: a trial guest booted with it";
       const guestCpu = await askGuestCpu({ ...deps, accelerator: "kvm" }, signal);
       return { accelerator: "kvm", tscKhz: undefined, detail, hasKvm, guestCpu };
@@ -128,8 +129,8 @@ async function tryHost(
 
 async function measureTsc(deps: TrialDeps, signal: AbortSignal): Promise<number | undefined> {
   for (let attempt = 0; attempt < MEASUREMENTS; attempt++) {
-    const { heard } = await boot(deps, "tcg", [MEASURED, NOT_MEASURED], signal);
-    const megahertz = Number(MEASURED.exec(heard ?? "")?.[1]);
+    const { matched } = await boot(deps, "tcg", [MEASURED, NOT_MEASURED], signal);
+    const megahertz = Number(MEASURED.exec(matched ?? "")?.[1]);
     if (megahertz > 0) return Math.round(megahertz * 1_000);
   }
   // Usually this is the same number. On a host that changes its clock rate, it is only the current
@@ -142,7 +143,7 @@ async function measureTsc(deps: TrialDeps, signal: AbortSignal): Promise<number 
 
 interface TrialBoot {
   /** The first console line that matched. */
-  readonly heard: string | undefined;
+  readonly matched: string | undefined;
   /** Whether QEMU ended by itself. */
   readonly ended: boolean;
   /** First line of QEMU's error output, or blank. */
@@ -172,7 +173,7 @@ async function boot(
     ...["-append", kernelCommandLine(accelerator, undefined, ...more)],
     ...["-chardev", `socket,id=console,fd=${VM_FDS.console}`, "-serial", "chardev:console"],
   ];
-  let heard: string | undefined;
+  let matched: string | undefined;
   try {
     signal.throwIfAborted();
     const vm = await spawnVm(program, args, dir, "ignore");
@@ -180,10 +181,10 @@ async function boot(
       const matches = wanted.some((one) =>
         typeof one === "string" ? line.includes(one) : one.test(line),
       );
-      if (matches) heard ??= line;
+      if (matches) matched ??= line;
     });
     const until = clock.monotonic() + deps.trialMs;
-    while (heard === undefined && vm.alive() && clock.monotonic() < until && !signal.aborted) {
+    while (matched === undefined && vm.alive() && clock.monotonic() < until && !signal.aborted) {
       await clock.sleep(20);
     }
     const ended = !vm.alive();
@@ -191,7 +192,7 @@ async function boot(
     for (const channel of [vm.console, vm.qmp, vm.agent]) channel.destroy();
     signal.throwIfAborted();
     const [log = ""] = (await readFile(join(dir, VM_FILES.log), "utf8")).split("\n");
-    return { heard, ended, log: log.trim().slice(0, 200) };
+    return { matched, ended, log: log.trim().slice(0, 200) };
   } finally {
     await rm(dir, { recursive: true, force: true });
   }

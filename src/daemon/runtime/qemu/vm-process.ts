@@ -2,24 +2,18 @@
  * QEMU processes. They start detached in their own folder, so that a sandbox outlives the daemon,
  * and are found again by pid and start time.
  */
-import { readFile, readdir, readlink, realpath } from "node:fs/promises";
 import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import { execa, type Options } from "execa";
-import { AppError, type Clock } from "../../../domain/index.ts";
-import { isAlive, startTicks, type ProcessId } from "../vm/process-id.ts";
+import { AppError } from "../../../domain/index.ts";
+import type { FoundVm, VmProcess } from "../vm/hypervisor.ts";
+import { findProcesses, startTicks } from "../vm/process-id.ts";
 import { VM_FDS, VM_FILES } from "./command.ts";
 
-export interface Spawned {
-  readonly id: ProcessId;
-  readonly alive: () => boolean;
-  /** Resolves when the process has ended. */
-  readonly ended: Promise<void>;
-  /** The host's ends of the inherited channels. */
+export interface Spawned extends VmProcess {
+  /** The host's end of the inherited control channel. */
   readonly qmp: Duplex;
-  readonly agent: Duplex;
-  readonly console: Duplex;
 }
 
 /** Any descriptor can be inherited, but execa's types allow only a fixed set. */
@@ -49,7 +43,7 @@ export async function spawnVm(
     };
     const child = execa(program, args, options);
     let alive = true;
-    const ended = new Promise<void>((resolve) => {
+    const exited = new Promise<void>((resolve) => {
       const end = () => {
         alive = false;
         resolve();
@@ -74,7 +68,7 @@ export async function spawnVm(
     return {
       id: { pid: child.pid, startTicks: ticks ?? "" },
       alive: () => alive,
-      ended,
+      exited,
       qmp,
       agent,
       console,
@@ -84,59 +78,9 @@ export async function spawnVm(
   }
 }
 
-/** How long a killed process may take to disappear. */
-const KILL_TIMEOUT_MS = 5_000;
-
-/**
- * Ends a process, unless its pid now belongs to another one. Sends SIGTERM first if `graceMs` is
- * above 0, then SIGKILL.
- */
-export async function endProcess(id: ProcessId, clock: Clock, graceMs = 0): Promise<void> {
-  const signals = graceMs > 0 ? (["SIGTERM", "SIGKILL"] as const) : (["SIGKILL"] as const);
-  for (const signal of signals) {
-    if (!(await isAlive(id))) return;
-    try {
-      process.kill(id.pid, signal);
-    } catch {
-      // It has ended in the meantime.
-      return;
-    }
-    const until = clock.monotonic() + (signal === "SIGTERM" ? graceMs : KILL_TIMEOUT_MS);
-    while ((await isAlive(id)) && clock.monotonic() < until) await clock.sleep(2);
-  }
-}
-
-/** Error codes for a process that is gone or belongs to another user. */
-const NOT_OURS = ["ENOENT", "ESRCH", "EACCES", "EPERM"];
-
-const blankUnlessOurs = (error: unknown): string => {
-  if (NOT_OURS.includes((error as NodeJS.ErrnoException).code ?? "")) return "";
-  throw error;
-};
-
 /**
  * Finds this program's QEMU processes whose working directory is below one of the folders.
  * @throws Error when the search fails; there may be processes nevertheless
  */
-export async function findVms(
-  folders: readonly string[],
-): Promise<readonly { readonly id: ProcessId; readonly dir: string }[]> {
-  const found: { id: ProcessId; dir: string }[] = [];
-  // The system reports working directories without symbolic links, but `folders` may contain some.
-  const real = new Map<string, string>();
-  for (const folder of folders) real.set(await realpath(folder).catch(() => folder), folder);
-  for (const name of await readdir("/proc")) {
-    if (!/^\d+$/.test(name)) continue;
-    const cwd = await readlink(`/proc/${name}/cwd`).catch(blankUnlessOurs);
-    const path = cwd.replace(/ \(deleted\)$/, "");
-    const below = [...real.keys()].find((folder) => path.startsWith(`${folder}/`));
-    if (below === undefined) continue;
-    const command = await readFile(`/proc/${name}/cmdline`, "utf8").catch(blankUnlessOurs);
-    if (!command.includes("\0guest=templatecenter-")) continue;
-    const ticks = await startTicks(Number(name));
-    if (ticks === undefined) continue;
-    const dir = `${real.get(below) ?? below}${path.slice(below.length)}`;
-    found.push({ id: { pid: Number(name), startTicks: ticks }, dir });
-  }
-  return found;
-}
+export const findVms = (folders: readonly string[]): Promise<readonly FoundVm[]> =>
+  findProcesses(folders, "\0guest=templatecenter-");

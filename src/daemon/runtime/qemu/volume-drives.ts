@@ -3,7 +3,7 @@
  * machine, and a restored machine must be the booted one. So each template boots with a few empty
  * drives, and a restore puts images behind them.
  */
-import { AppError, type DriverSnapshot, type DriverVolume } from "../../../domain/index.ts";
+import type { DriverVolume } from "../../../domain/index.ts";
 
 /** Too cheap to be measured at a boot or restore. The machine has eight places, and uses four. */
 const SPARE_DRIVES = 3;
@@ -14,7 +14,7 @@ export const NEW_DRIVES: readonly string[] = Array.from({ length: SPARE_DRIVES }
 /** Block node and serial number of the drive. */
 export const driveName = (slot: number): string => `volume${slot}`;
 
-const backingOf = (volume: DriverVolume | undefined): object =>
+const toBlockNode = (volume: DriverVolume | undefined): object =>
   volume === undefined
     ? { driver: "null-co", size: 0, "read-zeroes": true }
     : {
@@ -36,28 +36,7 @@ export const driveArguments = (
 ): string[] =>
   drives.flatMap((_name, slot) => {
     const name = driveName(slot);
-    const node = { "node-name": name, ...backingOf(volumes[slot]) };
+    const node = { "node-name": name, ...toBlockNode(volumes[slot]) };
     const device = `virtio-blk-device,drive=${name},serial=${name}`;
     return ["-blockdev", JSON.stringify(node), "-device", device];
   });
-
-/** @throws AppError template_stale_needs_redo, invalid_request */
-export function assertDrives(
-  { templateId, snapshotId }: Pick<DriverSnapshot, "templateId" | "snapshotId">,
-  drives: readonly string[],
-  volumes: readonly DriverVolume[],
-): void {
-  const usable = drives.filter((name) => name !== "").length;
-  if (volumes.length <= usable) return;
-  if (usable > 0) {
-    const what = `a sandbox can have ${usable} volumes, not ${volumes.length}`;
-    throw new AppError("invalid_request", what);
-  }
-  const redo = `make the template again with \`templatecenter tpl redo ${templateId}\``;
-  const what =
-    snapshotId === undefined
-      ? `template ${templateId} was made without drives for volumes: ${redo}`
-      : `snapshot ${snapshotId} was made without drives for volumes: ${redo}, and take the ` +
-        "snapshot again from a new sandbox";
-  throw new AppError("template_stale_needs_redo", what);
-}

@@ -2,11 +2,12 @@
  * The driver without VMs: a replica is ready as soon as the verified root filesystem is in place.
  * For hosts without a hypervisor, and for large simulated clusters.
  */
-import { copyFile, mkdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { copyFile, mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { z } from "zod";
 import {
   AppError,
+  KeyedLock,
   toCapabilities,
   unsupportedError,
   type Clock,
@@ -15,9 +16,18 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
-import { lackAmong, readJson, rootfsFrom } from "../vm/data-paths.ts";
-import { foldersIn, starterOf } from "../vm/sandbox-folders.ts";
+import { verifyFiles, readJson, rootfsFrom } from "../vm/data-paths.ts";
+import {
+  createSandboxFolder,
+  findSandboxFolder,
+  foldersIn,
+  isForeignFolder,
+  markSandboxFolder,
+  withoutRecord,
+} from "../vm/sandbox-folders.ts";
+import { resetFolder, roundTiming, snapshotIds } from "../vm/snapshot-folders.ts";
 
 /** Constant, so that replicas of this driver are compatible on every host. */
 const VERSIONS = {
@@ -44,11 +54,11 @@ const sandboxSchema = z.object({
   isPaused: z.boolean().exactOptional(),
 });
 
+type SandboxRecord = z.output<typeof sandboxSchema>;
+
 /** Writes the record atomically, so that a crash never leaves half of it. */
-async function writeRecord(path: string, record: unknown): Promise<void> {
-  await writeFile(`${path}.new`, `${JSON.stringify(record)}\n`, { mode: 0o640, flush: true });
-  await rename(`${path}.new`, path);
-}
+const writeRecord = (path: string, record: unknown): Promise<void> =>
+  replaceFile(path, `${JSON.stringify(record)}\n`, { mode: 0o640, flush: "file" });
 
 /** Undefined when the record is missing or invalid. */
 async function readRecord<T>(
@@ -82,15 +92,6 @@ const isUnreadable = (path: string): Promise<boolean> =>
     (error: unknown) => (error as NodeJS.ErrnoException).code !== "ENOENT",
   );
 
-const withoutRecord = (sandboxId: string): DriverSandbox => ({
-  sandboxId,
-  templateId: "",
-  ports: {},
-  timings: {},
-  hasLostRecord: true,
-  note: `its record ${SANDBOX} cannot be read`,
-});
-
 /** Returns -1 when the file does not exist. */
 const sizeOf = (path: string): Promise<number> =>
   stat(path).then(
@@ -110,7 +111,7 @@ export function createRootfsDriver(options: {
       const path = join(sandboxesDir, name, SANDBOX);
       const record = await readRecord(path, sandboxSchema);
       const isUnread = record === undefined && (await isUnreadable(path));
-      if (isUnread && !isWanted) found.push(withoutRecord(name));
+      if (isUnread && !isWanted) found.push(withoutRecord(name, SANDBOX));
       if (record?.sandboxId !== name) continue;
       const { rootfsPath: _rootfsPath, isPaused = false, ...sandbox } = record;
       if (isPaused === isWanted) found.push(sandbox);
@@ -118,6 +119,20 @@ export function createRootfsDriver(options: {
     return found;
   };
   const list = () => find(false);
+  const lock = new KeyedLock();
+  /** @throws AppError sandbox_not_found */
+  const withRunning = <T>(
+    sandboxId: string,
+    options: { signal?: AbortSignal },
+    work: (record: SandboxRecord) => Promise<T>,
+  ): Promise<T> => {
+    const locked = async () => {
+      const record = await readRecord(join(sandboxesDir, sandboxId, SANDBOX), sandboxSchema);
+      if (record === undefined || record.isPaused === true) throw notRunning(sandboxId);
+      return work(record);
+    };
+    return lock.run(sandboxId, locked, options);
+  };
   /** @throws AppError sandbox_not_found */
   const setPaused = async (sandboxId: string, isPaused: boolean): Promise<DriverSandbox> => {
     const path = join(sandboxesDir, sandboxId, SANDBOX);
@@ -129,17 +144,15 @@ export function createRootfsDriver(options: {
     return sandbox;
   };
   const write = async (sandboxId: string, snapshot: DriverSnapshot, began: number) => {
-    const { templateId, snapshotId } = snapshot;
     const record = await readSnapshot(snapshot.dir);
     if (record === undefined) {
       throw new AppError("restore_failed", `sandbox ${sandboxId} has no complete snapshot`);
     }
     const sandbox: DriverSandbox = {
       sandboxId,
-      templateId,
-      ...(snapshotId === undefined ? {} : { snapshotId }),
+      ...snapshotIds(snapshot),
       ports: {},
-      timings: { running_ms: Math.round((clock.monotonic() - began) * 10) / 10 },
+      timings: { running_ms: roundTiming(clock.monotonic() - began) },
     };
     const rootfsPath = record.rootfs_path;
     await writeRecord(join(sandboxesDir, sandboxId, SANDBOX), { ...sandbox, rootfsPath });
@@ -160,60 +173,38 @@ export function createRootfsDriver(options: {
       const record = await readSnapshot(dir, mayBlock);
       if (record === undefined) return `its ${SNAPSHOT} cannot be read`;
       const { rootfs_path: path, rootfs_bytes: bytes } = record;
-      return lackAmong([{ name: "its root filesystem", path, bytes }], mayBlock);
+      return verifyFiles([{ name: "its root filesystem", path, bytes }], mayBlock);
     },
     async restore({ sandboxId, snapshot, dir, volumes = [] }) {
       if (volumes.length > 0) throw unsupportedError("rootfs", "volumes");
       const began = clock.monotonic();
-      await mkdir(dir, { mode: 0o750 }).catch((cause: unknown) => {
-        const there = (cause as NodeJS.ErrnoException).code === "EEXIST";
-        throw there
-          ? new AppError("sandbox_already_exists", `sandbox ${sandboxId} already exists`, { cause })
-          : new AppError("restore_failed", `sandbox ${sandboxId} could not get a folder`, {
-              cause,
-            });
-      });
+      await createSandboxFolder(sandboxId, dir);
       try {
+        await markSandboxFolder(dir, "rootfs");
         return await write(sandboxId, snapshot, began);
       } catch (error) {
         await rm(dir, { recursive: true, force: true });
         throw error;
       }
     },
-    async snapshotSandbox({ sandboxId, snapshotId, dir }, { signal, onStep } = {}) {
-      signal?.throwIfAborted();
-      const record = await readRecord(join(sandboxesDir, sandboxId, SANDBOX), sandboxSchema);
-      if (record === undefined) throw notRunning(sandboxId);
-      onStep?.("this driver runs no VMs, so there is no memory to save");
-      const { templateId } = record;
-      const rootfsPath = rootfsFrom(join(sandboxesDir, sandboxId), record.rootfsPath ?? "");
-      const state = `${JSON.stringify({ sandbox_id: sandboxId, snapshot_id: snapshotId })}\n`;
-      const write = (to: string) => writeFile(to, state, { mode: 0o640, flush: true });
-      return publish({ templateId, snapshotId, rootfsPath, dir }, VERSIONS, write);
-    },
-    async rollback({ sandboxId, snapshot }, { signal } = {}) {
-      const began = clock.monotonic();
-      signal?.throwIfAborted();
-      const record = await readRecord(join(sandboxesDir, sandboxId, SANDBOX), sandboxSchema);
-      if (record === undefined) throw notRunning(sandboxId);
-      return write(sandboxId, snapshot, began);
-    },
-    pause: ({ sandboxId }) => setPaused(sandboxId, true),
-    resume: ({ sandboxId }) => setPaused(sandboxId, false),
+    snapshotSandbox: ({ sandboxId, snapshotId, dir }, options = {}) =>
+      withRunning(sandboxId, options, (record) => {
+        options.onStep?.("this driver runs no VMs, so there is no memory to save");
+        const { templateId } = record;
+        const rootfsPath = rootfsFrom(join(sandboxesDir, sandboxId), record.rootfsPath ?? "");
+        const state = `${JSON.stringify({ sandbox_id: sandboxId, snapshot_id: snapshotId })}\n`;
+        const write = (to: string) => writeFile(to, state, { mode: 0o640, flush: true });
+        return publish({ templateId, snapshotId, rootfsPath, dir }, VERSIONS, write);
+      }),
+    rollback: ({ sandboxId, snapshot }, options = {}) =>
+      withRunning(sandboxId, options, () => write(sandboxId, snapshot, clock.monotonic())),
+    pause: ({ sandboxId }) => lock.run(sandboxId, () => setPaused(sandboxId, true)),
+    resume: ({ sandboxId }) => lock.run(sandboxId, () => setPaused(sandboxId, false)),
     paused: () => find(true),
-    async fork({ sandboxId, copies }) {
-      const path = join(sandboxesDir, sandboxId, SANDBOX);
-      const record = await readRecord(path, sandboxSchema);
-      if (record === undefined) throw notRunning(sandboxId);
-      return Promise.all(
-        copies.map(async ({ sandboxId: id, dir }) => {
-          await mkdir(dir, { mode: 0o750 });
-          await writeRecord(join(dir, SANDBOX), { ...record, sandboxId: id });
-          const { rootfsPath: _rootfsPath, ...sandbox } = record;
-          return { ...sandbox, sandboxId: id };
-        }),
-      );
-    },
+    fork: ({ sandboxId, copies }, options = {}) =>
+      withRunning(sandboxId, options, (record) =>
+        Promise.all(copies.map((copy) => writeCopy(record, copy))),
+      ),
     flattenSnapshot: flattenWith(readManifest),
     exportSnapshot: exportWith(readManifest),
     async importSnapshot({ description, files, rootfsPath, versions, ...input }) {
@@ -226,8 +217,9 @@ export function createRootfsDriver(options: {
       return publish({ ...input, rootfsPath }, versions, (to) => copyFile(state.path, to));
     },
     async stop(sandboxId) {
-      const dir = join(sandboxesDir, sandboxId);
-      if (dirname(dir) === sandboxesDir) await rm(dir, { recursive: true, force: true });
+      const dir = findSandboxFolder(sandboxesDir, sandboxId);
+      if (dir === undefined) return;
+      await lock.run(sandboxId, () => rm(dir, { recursive: true, force: true }));
     },
     list,
     // Without processes, no sandbox can end by itself.
@@ -237,9 +229,7 @@ export function createRootfsDriver(options: {
       const kept = new Set([...known, ...own.map(({ sandboxId }) => sandboxId)]);
       for (const name of await foldersIn(sandboxesDir)) {
         if (kept.has(name)) continue;
-        // Another driver's sandbox may have a running guest.
-        const starter = await starterOf(sandboxesDir, name);
-        if (starter !== undefined && starter !== "rootfs") continue;
+        if (await isForeignFolder(join(sandboxesDir, name), "rootfs")) continue;
         await rm(join(sandboxesDir, name), { recursive: true, force: true });
       }
       return [];
@@ -258,13 +248,29 @@ export function createRootfsDriver(options: {
 const notRunning = (sandboxId: string): AppError =>
   new AppError("sandbox_not_found", `sandbox ${sandboxId} does not exist`);
 
+/** @returns the copy of a sandbox, or why it could not be made */
+async function writeCopy(
+  record: SandboxRecord,
+  { sandboxId, dir }: { readonly sandboxId: string; readonly dir: string },
+): Promise<DriverSandbox | Error> {
+  try {
+    await createSandboxFolder(sandboxId, dir);
+    await markSandboxFolder(dir, "rootfs");
+    await writeRecord(join(dir, SANDBOX), { ...record, sandboxId });
+  } catch (error) {
+    return error as Error;
+  }
+  const { rootfsPath: _rootfsPath, isPaused: _isPaused, ...sandbox } = record;
+  return { ...sandbox, sandboxId };
+}
+
 /** Publishes a sandbox's snapshot: writes its state, then the record that completes it. */
 async function publish(
   input: { templateId: string; snapshotId?: string; rootfsPath: string; dir: string },
   versions: DriverSnapshot["versions"],
   writeState: (path: string) => Promise<void>,
 ): Promise<DriverSnapshot> {
-  const { templateId, snapshotId, rootfsPath, dir } = input;
+  const { rootfsPath, dir } = input;
   const bytes = await sizeOf(rootfsPath);
   if (bytes <= 0) throw new AppError("snapshot_failed", "the root filesystem is missing");
   await mkdir(dir, { recursive: true, mode: 0o750 });
@@ -277,8 +283,7 @@ async function publish(
   }
   const timings = { pause_ms: 0, live_ms: 0, total_ms: 0 };
   const size = await sizeOf(join(dir, STATE));
-  const of = snapshotId === undefined ? { templateId } : { templateId, snapshotId };
-  return { ...of, driver: "rootfs", dir, versions, bytes: size, timings };
+  return { ...snapshotIds(input), driver: "rootfs", dir, versions, bytes: size, timings };
 }
 
 const flattenWith =
@@ -321,8 +326,7 @@ const makeSnapshot: RuntimeDriver["makeSnapshot"] = async (
   if (bytes <= 0) throw new AppError("snapshot_failed", "the root filesystem is missing");
   onStep?.("the root filesystem is in place; this driver boots nothing");
   // The folder may hold another driver's replica, which this driver cannot use.
-  await rm(dir, { recursive: true, force: true });
-  await mkdir(dir, { recursive: true, mode: 0o750 });
+  await resetFolder(dir);
   const record = { rootfs_path: rootfsPath, rootfs_bytes: bytes };
   await writeRecord(join(dir, SNAPSHOT), record);
   const snapshot: DriverSnapshot = {

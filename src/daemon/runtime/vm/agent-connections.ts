@@ -2,7 +2,7 @@
  * The connections to the agents of running sandboxes. Those of sandboxes that an earlier daemon has
  * started are made when they are needed.
  */
-import { join } from "node:path";
+import type { Duplex } from "node:stream";
 import {
   AppError,
   isAppError,
@@ -11,96 +11,92 @@ import {
   type LogPart,
   type Random,
 } from "../../../domain/index.ts";
-import { hasLink } from "../guest/guest-agent.ts";
+import { supportsConnections } from "../guest/guest-agent.ts";
 import { CommandLog, readCommandLog } from "../agent/command-log.ts";
-import { GuestLink } from "../agent/agent-connection.ts";
-import { LinkedGuest } from "../agent/agent-client.ts";
-import { reachAgent } from "../qemu/agent-channel.ts";
-import { VM_FILES } from "../qemu/command.ts";
-import type { Linked } from "./initialization.ts";
-import { Qmp } from "../qemu/qmp.ts";
+import { AgentConnection } from "../agent/agent-connection.ts";
+import { AgentClient } from "../agent/agent-client.ts";
+import type { ConnectedAgent } from "./initialization.ts";
 import { readVmRecord } from "./vm-folder.ts";
 
-/** A guest on a busy host may need this long to answer a new host. */
-const ANSWER_MS = 20_000;
+/** A guest on a busy host may need this long to respond to a new daemon. */
+const RESPONSE_MS = 20_000;
 
-export interface LinkDeps {
+export interface ConnectionDeps {
   readonly clock: Clock;
   readonly random: Random;
-  /** Gives the sandbox's control channel, which QEMU serves to one client at a time. */
-  readonly withQmp?: <T>(sandboxId: string, use: (qmp: Qmp) => Promise<T>) => Promise<T>;
+  /** Opens a new channel to the sandbox's agent. */
+  readonly openChannel: (sandboxId: string) => Promise<Duplex>;
   /** Called with each new connection. */
-  readonly onLinked?: (sandboxId: string, linked: Linked) => void;
+  readonly onConnected?: (sandboxId: string, agent: ConnectedAgent) => void;
 }
 
-export class GuestLinks {
+export class AgentConnections {
   readonly #folder: (sandboxId: string) => string;
-  readonly #deps: LinkDeps;
-  readonly #links = new Map<string, Promise<Linked>>();
-  readonly #guests = new WeakMap<GuestLink, Promise<LinkedGuest>>();
+  readonly #deps: ConnectionDeps;
+  readonly #agents = new Map<string, Promise<ConnectedAgent>>();
+  readonly #guests = new WeakMap<AgentConnection, Promise<AgentClient>>();
 
-  constructor(folder: (sandboxId: string) => string, deps: LinkDeps) {
+  constructor(folder: (sandboxId: string) => string, deps: ConnectionDeps) {
     this.#folder = folder;
     this.#deps = deps;
   }
 
-  /** Uses a connection from now on. Absent for a guest without one. */
-  set(sandboxId: string, linked: Linked | undefined): void {
+  /** Uses a connection from now on. Absent for an agent before 1.2. */
+  set(sandboxId: string, agent: ConnectedAgent | undefined): void {
     void this.close(sandboxId);
-    if (linked === undefined) return;
-    this.#links.set(sandboxId, Promise.resolve(linked));
-    this.#deps.onLinked?.(sandboxId, linked);
+    if (agent === undefined) return;
+    this.#agents.set(sandboxId, Promise.resolve(agent));
+    this.#deps.onConnected?.(sandboxId, agent);
   }
 
   /** Ends the connection; the guest's processes continue. */
   async close(sandboxId: string): Promise<void> {
-    const linked = this.#links.get(sandboxId);
-    this.#links.delete(sandboxId);
-    const { link, log } = (await linked?.catch(() => undefined)) ?? {};
-    link?.close();
+    const agent = this.#agents.get(sandboxId);
+    this.#agents.delete(sandboxId);
+    const { connection, log } = (await agent?.catch(() => undefined)) ?? {};
+    connection?.close();
     // Waits until everything that has arrived is written.
     await (await log?.catch(() => undefined))?.close();
   }
 
   async closeAll(): Promise<void> {
-    await Promise.all([...this.#links.keys()].map((sandboxId) => this.close(sandboxId)));
+    await Promise.all([...this.#agents.keys()].map((sandboxId) => this.close(sandboxId)));
   }
 
   /**
-   * @param qmp the sandbox's control channel, if the caller has it: QEMU serves one at a time
-   * @throws AppError sandbox_not_found; sandbox_unavailable when its agent does not answer;
+   * @throws AppError sandbox_not_found; sandbox_unavailable when its agent does not respond;
    *   driver_unsupported when its guest is from a release without this
    */
-  async of(sandboxId: string, qmp?: Qmp): Promise<Linked> {
-    const known = await this.#links.get(sandboxId)?.catch(() => undefined);
-    if (known?.link.isOpen === true) return known;
+  async get(sandboxId: string): Promise<ConnectedAgent> {
+    const known = await this.#agents.get(sandboxId)?.catch(() => undefined);
+    if (known?.connection.isOpen === true) return known;
     if (known !== undefined) await this.close(sandboxId);
-    const opening = this.#links.get(sandboxId) ?? this.#open(sandboxId, qmp);
-    this.#links.set(sandboxId, opening);
+    const opening = this.#agents.get(sandboxId) ?? this.#open(sandboxId);
+    this.#agents.set(sandboxId, opening);
     opening.catch(() => {
-      if (this.#links.get(sandboxId) === opening) this.#links.delete(sandboxId);
+      if (this.#agents.get(sandboxId) === opening) this.#agents.delete(sandboxId);
     });
-    const linked = await opening;
-    await this.#within(linked.link.ready, sandboxId);
-    return linked;
+    const agent = await opening;
+    await this.#within(agent.connection.ready, sandboxId);
+    return agent;
   }
 
-  /** @throws AppError sandbox_unavailable when the agent has not answered in time */
+  /** @throws AppError sandbox_unavailable when the agent has not responded in time */
   #within(ready: Promise<unknown>, sandboxId: string): Promise<unknown> {
     return new Promise((resolve, reject) => {
       const onLate = () =>
-        reject(new AppError("sandbox_unavailable", `the agent of ${sandboxId} does not answer`));
-      const timer = this.#deps.clock.after(ANSWER_MS, onLate);
+        reject(new AppError("sandbox_unavailable", `the agent of ${sandboxId} does not respond`));
+      const timer = this.#deps.clock.after(RESPONSE_MS, onLate);
       ready.finally(() => timer.cancel()).then(resolve, reject);
     });
   }
 
   async guest(sandboxId: string): Promise<GuestAccess> {
-    const { link } = await this.of(sandboxId);
-    const known = this.#guests.get(link);
+    const { connection } = await this.get(sandboxId);
+    const known = this.#guests.get(connection);
     if (known !== undefined) return known;
-    const guest = LinkedGuest.of(link);
-    this.#guests.set(link, guest);
+    const guest = AgentClient.of(connection);
+    this.#guests.set(connection, guest);
     return guest;
   }
 
@@ -109,11 +105,11 @@ export class GuestLinks {
     sandboxId: string,
     { onPart, signal }: { onPart?: (part: LogPart) => void; signal?: AbortSignal } = {},
   ): Promise<LogPart> {
-    const linked = await this.of(sandboxId).catch((error: unknown) => {
+    const agent = await this.get(sandboxId).catch((error: unknown) => {
       if (isAppError(error, "driver_unsupported")) throw error;
       return undefined;
     });
-    const log = await linked?.log;
+    const log = await agent?.log;
     if (log === undefined) return readCommandLog(this.#folder(sandboxId));
     if (onPart !== undefined) {
       const stop = log.onPart(onPart);
@@ -122,21 +118,21 @@ export class GuestLinks {
     return log.read();
   }
 
-  async #open(sandboxId: string, given?: Qmp): Promise<Linked> {
+  async #open(sandboxId: string): Promise<ConnectedAgent> {
     const dir = this.#folder(sandboxId);
     const record = await readVmRecord(dir);
     if (record === undefined) {
       throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
     }
     const version = record.origin?.versions.agent_version ?? "";
-    if (!hasLink(version)) {
+    if (!supportsConnections(version)) {
       throw new AppError(
         "driver_unsupported",
         `sandbox ${sandboxId} has agent ${version || "of an unknown version"}, which cannot run ` +
           "commands or copy files; make its template again (`tpl redo`) for a newer one",
       );
     }
-    const channel = await this.#withQmp(sandboxId, given, (qmp) => reachAgent(qmp, dir));
+    const channel = await this.#deps.openChannel(sandboxId);
     const log = await CommandLog.open(dir).catch((cause: unknown) => {
       channel.destroy();
       const what = `the folder of sandbox ${sandboxId} cannot be opened`;
@@ -144,26 +140,10 @@ export class GuestLinks {
     });
     const onLog = (position: number, bytes: Buffer) => log.append(position, bytes);
     const { clock, random } = this.#deps;
-    const link = new GuestLink(channel, { clock, random, onLog }, log.end);
-    void link.closed.then(() => log.close());
-    const linked = { link, log: Promise.resolve(log) };
-    this.#deps.onLinked?.(sandboxId, linked);
-    return linked;
-  }
-
-  async #withQmp<T>(
-    sandboxId: string,
-    given: Qmp | undefined,
-    use: (qmp: Qmp) => Promise<T>,
-  ): Promise<T> {
-    if (given !== undefined) return use(given);
-    const { clock, withQmp } = this.#deps;
-    if (withQmp !== undefined) return withQmp(sandboxId, use);
-    const qmp = await Qmp.open(join(this.#folder(sandboxId), VM_FILES.qmp), clock);
-    try {
-      return await use(qmp);
-    } finally {
-      qmp.close();
-    }
+    const connection = new AgentConnection(channel, { clock, random, onLog }, log.end);
+    void connection.closed.then(() => log.close());
+    const agent = { connection, log: Promise.resolve(log) };
+    this.#deps.onConnected?.(sandboxId, agent);
+    return agent;
   }
 }

@@ -45,7 +45,7 @@ export interface ExpectedFile {
 /**
  * Describes the first file that is missing or has the wrong size. Undefined when all are intact.
  */
-export async function lackAmong(
+export async function verifyFiles(
   files: readonly ExpectedFile[],
   mayBlock = false,
 ): Promise<string | undefined> {

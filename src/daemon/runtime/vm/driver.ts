@@ -1,186 +1,159 @@
 /**
- * Runs real micro-VMs with the distribution's QEMU. All lasting state is on disk: each sandbox has
- * a folder with a record of its process, so that a new driver over the same folders finds it again.
+ * The runtime driver over a hypervisor. All lasting state is on disk: each sandbox has a folder
+ * with a record of its process, so that a new driver over the same folders finds it again.
  */
 import { rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import {
   AppError,
-  DRIVER_CAPABILITIES,
-  toCapabilities,
-  type ComponentVersions,
-  type DriverEnd,
-  type DriverProbe,
+  assertCapability,
+  type Clock,
+  type DriverCapabilities,
   type DriverSandbox,
   type DriverSnapshot,
-  type DriverUse,
-  type GuestAccess,
-  type GuestLog,
   type GuestSpec,
-  type LogPart,
+  type Log,
   type Random,
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { SandboxEnds } from "./exits.ts";
-import { flattenDisk } from "../qemu/flatten.ts";
+import { readCommandLog } from "../agent/command-log.ts";
+import { mountVolumes } from "../agent/guest-volumes.ts";
+import { AgentConnections } from "./agent-connections.ts";
+import { SandboxExits } from "./exits.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
-import { GuestLinks } from "./agent-connections.ts";
-import { QemuHost, type FoundQemu, type HostDeps } from "../qemu/host.ts";
+import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord } from "./hypervisor.ts";
+import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
 import { endLeftovers } from "./leftovers.ts";
-import { snapshotLive } from "./live-snapshot.ts";
-import { endMachine, releaseMachine, type Machine } from "../qemu/machine.ts";
-import { measureMemory } from "../qemu/memory.ts";
-import { changeRules, networkOf } from "../qemu/network.ts";
-import { Pauses } from "../qemu/pauses.ts";
-import { Pool } from "./warm-pool.ts";
-import { startWaiting, type Input, type RestoreDeps } from "./restore.ts";
+import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
+import { pauseGuest, resumeGuest } from "./pause.ts";
+import { endProcess } from "./process-id.ts";
+import { startSandbox, startWarmVm, type RestoreDeps, type RestoreInput } from "./restore.ts";
 import { rollBack } from "./rollback.ts";
-import { RunningSandboxes } from "./running.ts";
-import { writeVmRecord } from "./vm-folder.ts";
-import { lackOf, readSnapshot, workFolder, type SnapshotRecord } from "./snapshot.ts";
-import { alreadyExists, startSandbox, type RestoreInput } from "../qemu/starts.ts";
+import { RunningSandboxes, type Control } from "./running.ts";
+import { alreadyExists, beingStopped, findSandboxFolder } from "./sandbox-folders.ts";
+import { roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
+import { readSnapshot, verifySnapshot } from "./snapshot.ts";
 import { bootTemplate } from "./template-boot.ts";
-import { exportFiles, importFiles, sameFiles } from "./transfer.ts";
-import { measureUse } from "./usage.ts";
-import { endVm } from "../qemu/vm-folder.ts";
-import { assertDrives } from "../qemu/volume-drives.ts";
-import { leaveVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
-import { mountVolumes } from "../agent/guest-volumes.ts";
-import { readCommandLog } from "../agent/command-log.ts";
-import { warnUnlessFresh, type Greeting } from "./initialization.ts";
-import type { Spawned } from "../qemu/vm-process.ts";
+import { describeCopy, exportFiles, importFiles } from "./transfer.ts";
+import { measureMemory, measureUsage } from "./usage.ts";
+import { endVm, tidyPaused, writeVmRecord } from "./vm-folder.ts";
+import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
+import { WarmPool } from "./warm-pool.ts";
 
-export interface QemuDeps extends HostDeps {
+export interface VmDriverDeps {
   readonly sandboxesDir: string;
   readonly templatesDir: string;
+  /** Folder of snapshots that belong to no template. */
+  readonly buildsDir?: string;
+  /** The data directory. The hypervisor may run VMs in its subfolder `work`. */
+  readonly stateDir: string;
+  readonly clock: Clock;
   readonly random: Random;
+  readonly log: Log;
   readonly readManifest: ReadManifest;
 }
 
-/**
- * Below the sandboxes' folder, because a waiting machine's folder becomes a sandbox's by rename.
- */
+/** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 const POOL_FOLDER = ".waiting";
 
-export class QemuDriver implements RuntimeDriver {
-  readonly name = "qemu";
-  readonly capabilities = toCapabilities(DRIVER_CAPABILITIES);
-  readonly #deps: QemuDeps;
-  readonly #pool: Pool;
-  readonly #host: QemuHost;
+const ignore = (): void => undefined;
+
+export class VmDriver implements RuntimeDriver {
+  readonly name: RuntimeDriver["name"];
+  readonly capabilities: DriverCapabilities;
+  readonly #deps: VmDriverDeps;
+  readonly #hypervisor: Hypervisor;
+  readonly #pool: WarmPool;
   readonly #closing = new AbortController();
   readonly #records = new Map<string, SnapshotRecord>();
   readonly #sandboxes: RunningSandboxes;
-  readonly #links: GuestLinks;
-  readonly #ends: SandboxEnds;
-  readonly #pauses: Pauses;
+  readonly #agents: AgentConnections;
+  readonly #exits: SandboxExits;
   readonly #clocks: GuestClocks;
-  /** Processes and work folders that this driver instance is using. */
-  readonly #ownPids = new Set<number>();
+  /** Folders of work in progress, which `reap` leaves alone. */
   readonly #ownDirs = new Set<string>();
 
-  /** @param found QEMU and the guest assets, or why no guest can be started now */
-  constructor(deps: QemuDeps, found: FoundQemu | AppError) {
+  constructor(deps: VmDriverDeps, hypervisor: Hypervisor) {
+    this.name = hypervisor.format.driver;
+    this.capabilities = hypervisor.capabilities;
     this.#deps = deps;
+    this.#hypervisor = hypervisor;
     const { sandboxesDir, clock, random, log } = deps;
-    this.#ends = new SandboxEnds((id) => join(sandboxesDir, id), clock);
-    this.#sandboxes = new RunningSandboxes(sandboxesDir, clock, log, (id, process, qmp) => {
-      this.#ends.adopt(id, process, qmp);
-      // Its agent tells how its command ends.
-      this.#clocks.soon(id);
+    this.#exits = new SandboxExits((id) => join(sandboxesDir, id), clock);
+    this.#sandboxes = new RunningSandboxes({
+      hypervisor,
+      sandboxesDir,
+      clock,
+      log,
+      onAdopted: (id, process, vm) => {
+        this.#exits.adopt(id, process, vm);
+        // This connects to the agent, which reports the command's exit status.
+        this.#clocks.soon(id);
+      },
     });
-    this.#links = new GuestLinks(this.#sandboxes.folder, {
+    this.#agents = new AgentConnections(this.#sandboxes.folder, {
       clock,
       random,
-      withQmp: (id, use) => this.#sandboxes.withQmp(id, use),
-      onLinked: (id, linked) => this.#ends.hear(id, linked),
+      openChannel: (id) => this.#sandboxes.withVm(id, (vm) => vm.connectAgent()),
+      onConnected: (id, agent) => this.#exits.listenTo(id, agent),
     });
     this.#clocks = new GuestClocks({
-      clock: deps.clock,
-      log: deps.log,
-      ids: () => this.#sandboxes.known(),
-      linkOf: async (sandboxId) => (await this.#links.of(sandboxId)).link,
-    });
-    this.#pauses = new Pauses({
-      running: this.#sandboxes,
-      links: this.#links,
-      ends: this.#ends,
       clock,
-      random,
       log,
-      ownDirs: this.#ownDirs,
-      restoreDeps: () => this.#restoreDeps(),
-      take: (id, machine, greeting) => this.#take(id, machine, greeting),
+      ids: () => this.#sandboxes.known(),
+      connect: (id) => this.#connect(id),
     });
-    this.#pool = new Pool(join(deps.sandboxesDir, POOL_FOLDER), deps.clock, deps.log);
-    this.#host = new QemuHost(deps, found, this.#closing.signal);
+    this.#pool = new WarmPool(join(sandboxesDir, POOL_FOLDER), log);
   }
 
-  /** Describes the driver without waiting for the trial boot. */
-  detail(): string {
-    return this.#host.detail();
-  }
+  probe: RuntimeDriver["probe"] = () => this.#hypervisor.probe();
+  versions: RuntimeDriver["versions"] = () => this.#hypervisor.versions();
 
-  /** Why no guest can be started now. Undefined when guests can be started. */
-  failure(): string | undefined {
-    return this.#host.failure();
-  }
-
-  probe(): Promise<DriverProbe> {
-    return this.#host.probe();
-  }
-
-  versions(): Promise<ComponentVersions> {
-    return this.#host.versions();
-  }
-
-  async makeSnapshot(
-    input: { templateId: string; rootfsPath: string; guest: GuestSpec; dir: string },
-    options: { signal?: AbortSignal; onLog?: GuestLog; onStep?: (step: string) => void } = {},
-  ): Promise<DriverSnapshot> {
-    const { clock } = this.#deps;
+  makeSnapshot: RuntimeDriver["makeSnapshot"] = async (input, options = {}) => {
+    const { clock, random } = this.#deps;
+    const { onLog = ignore, onStep = ignore } = options;
+    const hypervisor = this.#hypervisor;
     const signal = this.#until(options.signal);
     signal.throwIfAborted();
-    const { program, chosen } = await this.#host.chosen();
-    const assets = await this.#host.assets();
+    const launcher = await hypervisor.launcher();
+    const assets = await hypervisor.assets();
     signal.throwIfAborted();
+    const versions = hypervisor.snapshotVersions({ ...assets.versions, extra: {} });
+    const deps = { hypervisor, launcher, assets, versions, clock, random };
     return this.#writeSnapshot(input.dir, () =>
-      bootTemplate({
-        ...input,
-        program,
-        chosen,
-        assets,
-        clock,
-        signal,
-        cpu: this.#deps.cpu,
-        random: this.#deps.random,
-        versions: { ...assets.versions, extra: this.#host.recordedVersions() },
-        onLog: options.onLog ?? (() => undefined),
-        onStep: options.onStep ?? (() => undefined),
-        onProcess: (spawned) => this.#own(spawned),
-      }),
+      bootTemplate({ ...input, ...deps, signal, onLog, onStep }),
     );
-  }
+  };
 
-  /** Protects the work from `reap`, and forgets a snapshot that it has replaced. */
-  async #writeSnapshot(dir: string, write: () => Promise<DriverSnapshot>) {
-    const work = workFolder(dir);
-    this.#ownDirs.add(work);
-    try {
+  /** Forgets a snapshot that the work has replaced. */
+  #writeSnapshot(dir: string, write: () => Promise<DriverSnapshot>): Promise<DriverSnapshot> {
+    return this.#withFolders([workFolder(dir)], async () => {
       const snapshot = await write();
       this.#records.delete(dir);
       await this.#pool.drop(dir);
       return snapshot;
+    });
+  }
+
+  /** Protects the folders from `reap` during the work. */
+  async #withFolders<T>(dirs: readonly string[], work: () => Promise<T>): Promise<T> {
+    for (const dir of dirs) this.#ownDirs.add(dir);
+    try {
+      return await work();
     } finally {
-      this.#ownDirs.delete(work);
+      for (const dir of dirs) this.#ownDirs.delete(dir);
     }
   }
 
   /** Returns a signal that aborts with the caller's, and when the driver is closed. */
   #until(signal: AbortSignal | undefined): AbortSignal {
     return AbortSignal.any([this.#closing.signal, ...(signal === undefined ? [] : [signal])]);
+  }
+
+  async #connect(sandboxId: string) {
+    return (await this.#agents.get(sandboxId)).connection;
   }
 
   async removeSnapshot(snapshot: DriverSnapshot): Promise<void> {
@@ -190,7 +163,7 @@ export class QemuDriver implements RuntimeDriver {
   }
 
   lackOf(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
-    return lackOf(snapshot, mayBlock);
+    return verifySnapshot(this.#hypervisor.format, snapshot, mayBlock);
   }
 
   async #record(snapshot: DriverSnapshot): Promise<SnapshotRecord> {
@@ -201,94 +174,70 @@ export class QemuDriver implements RuntimeDriver {
     return record;
   }
 
-  async #input({
+  async #restoreConfig({
     snapshot,
     guest,
     volumes = [],
-  }: Pick<RestoreInput, "snapshot" | "guest" | "volumes">): Promise<Input> {
+  }: Pick<RestoreInput, "snapshot" | "guest" | "volumes">): Promise<RestoreConfig> {
     const record = await this.#record(snapshot);
-    return { snapshot, record, ports: guest.exposedPorts, ...networkOf(guest), volumes };
+    return { snapshot, record, network: guest, guestPorts: guest.exposedPorts, volumes };
   }
 
-  /** Programs and files for a guest that plays back a journal. */
-  async #replayDeps() {
-    const { program, chosen } = await this.#host.chosen();
-    const onProcess = (spawned: Spawned) => this.#own(spawned);
-    return {
-      program,
-      chosen,
-      assets: await this.#host.assets(),
-      clock: this.#deps.clock,
-      onProcess,
-    };
-  }
-
+  /** @throws AppError driver_unavailable */
   async #restoreDeps(): Promise<RestoreDeps> {
-    const { clock, random } = this.#deps;
-    const { program, chosen } = await this.#host.chosen();
-    const onProcess = (spawned: Spawned) => this.#own(spawned);
-    return { program, accelerator: chosen.accelerator, clock, random, onProcess };
-  }
-
-  /** Protects a process from `reap` until it ends. */
-  #own({ id, ended }: Spawned): void {
-    this.#ownPids.add(id.pid);
-    void ended.then(() => this.#ownPids.delete(id.pid));
+    const { clock, random, log } = this.#deps;
+    const hypervisor = this.#hypervisor;
+    return { hypervisor, launcher: await hypervisor.launcher(), clock, random, log };
   }
 
   /** Memory and processors are those of the snapshot; the exposed ports are those of `guest`. */
-  async restore(
-    input: RestoreInput,
-    options: { signal?: AbortSignal } = {},
-  ): Promise<DriverSandbox> {
-    const { clock, log } = this.#deps;
+  restore: RuntimeDriver["restore"] = async (input, { signal } = {}) => {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
-    options.signal?.throwIfAborted();
-    const began = clock.monotonic();
-    if (this.#ownDirs.has(dir) || this.#sandboxes.get(sandboxId) !== undefined)
+    signal?.throwIfAborted();
+    const began = this.#deps.clock.monotonic();
+    if (this.#ownDirs.has(dir) || this.#sandboxes.get(sandboxId) !== undefined) {
       throw alreadyExists(sandboxId);
+    }
     this.#ownDirs.add(dir);
     try {
-      const drives = volumes.length === 0 ? [] : await this.#drivesFor(input, options.signal);
-      const starting = {
-        pool: this.#pool,
-        log,
-        restoreDeps: () => this.#restoreDeps(),
-        inputOf: (one: RestoreInput) => this.#input(one),
-      };
-      const started = await startSandbox(starting, input, began);
-      const { machine, ports, runningMs, origin, ...greeting } = started;
-      const timings = { running_ms: Math.round(runningMs * 10) / 10 };
-      const { id } = machine.process;
-      const { templateId, snapshotId } = snapshot;
-      const of = {
-        ...(snapshotId === undefined ? { templateId } : { templateId, snapshotId }),
+      const drives = volumes.length === 0 ? [] : await this.#prepareVolumes(input, signal);
+      const readConfig = () => this.#restoreConfig(input);
+      const deps = { ...(await this.#restoreDeps()), pool: this.#pool, readConfig };
+      const started = await startSandbox(deps, input, began);
+      const { vm, ports, backing } = started;
+      const { id } = vm.process;
+      const sandbox: DriverSandbox = {
+        sandboxId,
+        ...snapshotIds(snapshot),
         ...(volumes.length === 0 ? {} : { volumes }),
+        pid: id.pid,
+        ports,
+        timings: { running_ms: roundTiming(started.runningMs) },
       };
-      const sandbox: DriverSandbox = { sandboxId, ...of, pid: id.pid, ports, timings };
-      if (options.signal?.aborted === true) {
-        await endMachine(machine, clock);
+      if (signal?.aborted === true) {
+        await vm.kill();
         await rm(dir, { recursive: true, force: true });
-        throw options.signal.reason;
+        throw signal.reason;
       }
-      await writeVmRecord(dir, { process: id, sandbox, origin });
-      this.#take(sandboxId, machine, greeting);
+      await writeVmRecord(dir, { process: id, sandbox, origin: backing });
+      this.#register(sandboxId, started);
       if (volumes.length > 0) await this.#mount(sandbox, drives, guest);
       return sandbox;
     } finally {
       this.#ownDirs.delete(dir);
       this.#pool.replenish(snapshot, guest);
     }
-  }
+  };
 
   /** @returns the guest's names for the drives of the volumes, which are ready to be mounted */
-  async #drivesFor(
+  async #prepareVolumes(
     { snapshot, volumes = [] }: RestoreInput,
     signal: AbortSignal | undefined,
   ): Promise<readonly string[]> {
-    const { volumeDrives } = (await this.#record(snapshot)).shape;
+    assertCapability(this, "volumes");
+    const { volumeDrives } = (await this.#record(snapshot)).machine;
     assertDrives(snapshot, volumeDrives, volumes);
-    await repairVolumes(volumes, () => this.#replayDeps(), this.#until(signal));
+    await repairVolumes(volumes, this.#hypervisor, this.#until(signal));
     return volumeDrives;
   }
 
@@ -298,183 +247,174 @@ export class QemuDriver implements RuntimeDriver {
     { user = "" }: GuestSpec,
   ): Promise<void> {
     try {
-      const { link } = await this.#links.of(sandboxId);
-      await mountVolumes(link, volumes, drives, user);
+      await mountVolumes(await this.#connect(sandboxId), volumes, drives, user);
     } catch (error) {
       await this.stop(sandboxId);
       throw error;
     }
   }
 
-  /** Uses a VM that has just begun to run as the sandbox's. */
-  #take(sandboxId: string, machine: Machine, { linked, fresh }: Greeting): void {
-    this.#sandboxes.set(sandboxId, machine);
-    const { id, ended } = machine.process;
-    this.#ends.watch(sandboxId, id.pid, ended, machine.qmp);
-    this.#links.set(sandboxId, linked);
+  /** Makes a VM that has just begun to run the sandbox's VM. */
+  #register(sandboxId: string, started: Initialization & { readonly vm: OwnVm }): void {
+    const { vm, agent, confirmed } = started;
+    this.#sandboxes.set(sandboxId, vm);
+    this.#exits.watch(sandboxId, vm.process.id.pid, vm.process.exited, vm);
+    this.#agents.set(sandboxId, agent);
     this.#clocks.soon(sandboxId);
-    warnUnlessFresh(sandboxId, machine, fresh, this.#deps);
+    warnUnlessInitialized(sandboxId, vm, confirmed, this.#deps);
   }
 
-  async snapshotSandbox(
-    { sandboxId, snapshotId, dir, sync }: Parameters<RuntimeDriver["snapshotSandbox"]>[0],
-    options: Parameters<RuntimeDriver["snapshotSandbox"]>[1] = {},
-  ): Promise<DriverSnapshot> {
+  #live(control: Control, onStep: LiveSandbox["onStep"] = ignore): LiveSandbox {
     const { clock, random, log } = this.#deps;
-    const work = workFolder(dir);
-    return this.#sandboxes.alone(sandboxId, this.#until(options.signal), async (on) => {
-      refuseVolumes(on.record.sandbox);
-      this.#ownDirs.add(work);
-      try {
-        await this.#host.chosen();
-        return await snapshotLive({
-          ...on,
-          snapshotId,
-          dir,
-          sync: sync === true,
-          clock,
-          random,
-          log,
-          vmDir: this.#sandboxes.folder(sandboxId),
-          link: async () => (await this.#links.of(sandboxId, on.qmp)).link,
-          extra: this.#host.recordedVersions(),
-          onStep: options.onStep ?? (() => undefined),
-        });
-      } finally {
-        this.#ownDirs.delete(work);
-        // Its clock stood still with it.
-        this.#clocks.soon(sandboxId);
-      }
-    });
+    const connect = () => this.#connect(control.record.sandbox.sandboxId);
+    return { ...control, hypervisor: this.#hypervisor, connect, clock, random, log, onStep };
   }
 
-  async rollback(
-    { sandboxId, snapshot, guest }: Parameters<RuntimeDriver["rollback"]>[0],
-    options: Parameters<RuntimeDriver["rollback"]>[1] = {},
-  ): Promise<DriverSandbox> {
-    const { log } = this.#deps;
+  snapshotSandbox: RuntimeDriver["snapshotSandbox"] = (input, { signal, onStep } = {}) => {
+    const { sandboxId, snapshotId, dir, sync = false } = input;
+    return this.#sandboxes.withLock(sandboxId, this.#until(signal), async (control) => {
+      refuseVolumes(control.record.sandbox);
+      return this.#withFolders([workFolder(dir)], async () => {
+        try {
+          // The snapshot's versions are known only when VMs can be started.
+          await this.#hypervisor.launcher();
+          return await snapshotLive(this.#live(control, onStep), { snapshotId, dir, sync });
+        } finally {
+          // The guest's clock stood still while it was suspended.
+          this.#clocks.soon(sandboxId);
+        }
+      });
+    });
+  };
+
+  rollback: RuntimeDriver["rollback"] = (input, { signal, onStep = ignore } = {}) => {
+    const { sandboxId, snapshot, guest } = input;
     const running = this.#sandboxes;
     // Nothing may be awaited before this, because operations run in the order of their calls.
-    return running.alone(sandboxId, this.#until(options.signal), async (on) => {
-      refuseVolumes(on.record.sandbox);
-      const dirs = running.foldersOf(sandboxId);
-      for (const dir of [dirs.next, dirs.gone]) this.#ownDirs.add(dir);
-      try {
+    return running.withLock(sandboxId, this.#until(signal), async (control) => {
+      refuseVolumes(control.record.sandbox);
+      const dirs = running.swapFolders(sandboxId);
+      return this.#withFolders([dirs.next, dirs.gone], async () => {
         const deps = await this.#restoreDeps();
-        const input = await this.#input({ snapshot, guest });
-        const onStep = options.onStep ?? (() => undefined);
+        const config = await this.#restoreConfig({ snapshot, guest });
         const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
-        const back = await rollBack({ ...on, deps, input, dirs, log, onStep, onSwitch });
-        const old = running.get(sandboxId)?.machine;
-        if (old !== undefined) releaseMachine(old);
-        this.#take(sandboxId, back.machine, back);
-        return back.sandbox;
-      } finally {
-        for (const dir of [dirs.next, dirs.gone]) this.#ownDirs.delete(dir);
-      }
+        const replacement = await rollBack({ ...control, deps, config, dirs, onStep, onSwitch });
+        running.get(sandboxId)?.own?.close();
+        this.#register(sandboxId, replacement);
+        return replacement.sandbox;
+      });
     });
+  };
+
+  async setNetwork(sandboxId: string, guest: GuestSpec): Promise<void> {
+    assertCapability(this, "networkRules");
+    await this.#sandboxes.withLock(sandboxId, this.#closing.signal, ({ vm, record }) =>
+      vm.setNetwork(guest, record.sandbox.ports),
+    );
   }
 
-  setNetwork(sandboxId: string, guest: GuestSpec): Promise<void> {
-    return this.#sandboxes.alone(sandboxId, this.#closing.signal, ({ qmp, record }) => {
-      const ports = Object.keys(record.sandbox.ports);
-      return changeRules(qmp, this.#sandboxes.folder(sandboxId), guest, ports);
+  pause: RuntimeDriver["pause"] = ({ sandboxId }, { signal } = {}) => {
+    const { clock, log } = this.#deps;
+    const running = this.#sandboxes;
+    return running.withLock(sandboxId, this.#until(signal), async (control) => {
+      const began = clock.monotonic();
+      await pauseGuest(this.#live(control));
+      // The VM exits now; do not report the sandbox as stopped.
+      this.#exits.forget(sandboxId);
+      await this.#agents.close(sandboxId);
+      const own = running.get(sandboxId)?.own;
+      await endProcess(control.record.process, clock);
+      own?.close();
+      running.delete(sandboxId);
+      const dir = running.folder(sandboxId);
+      await tidyPaused(this.#hypervisor.format, dir).catch((error: unknown) => {
+        const fields = { sandbox_id: sandboxId, err: error };
+        log.warn("files that a paused sandbox does not need could not be removed", fields);
+      });
+      const { pid: _exited, ...sandbox } = control.record.sandbox;
+      return { ...sandbox, timings: { pausing_ms: Math.round(clock.monotonic() - began) } };
     });
-  }
+  };
 
-  pause: RuntimeDriver["pause"] = ({ sandboxId }, { signal } = {}) =>
-    this.#pauses.pause(sandboxId, this.#until(signal));
+  resume: RuntimeDriver["resume"] = ({ sandboxId, guest }, options = {}) => {
+    const running = this.#sandboxes;
+    return running.withPausedLock(sandboxId, this.#until(options.signal), (record, signal) => {
+      const dirs = running.swapFolders(sandboxId);
+      return this.#withFolders([dirs.next, dirs.gone], async () => {
+        const deps = await this.#restoreDeps();
+        const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
+        const resumed = await resumeGuest({ deps, record, guest, dirs, signal, onSwitch });
+        this.#register(sandboxId, resumed);
+        await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {
+          const fields = { sandbox_id: sandboxId, err: error };
+          deps.log.warn("the state of a resumed sandbox could not be removed", fields);
+        });
+        return resumed.sandbox;
+      });
+    });
+  };
 
-  resume: RuntimeDriver["resume"] = ({ sandboxId, guest }, { signal } = {}) =>
-    this.#pauses.resume(sandboxId, guest, this.#until(signal));
-
-  fork(
-    input: Parameters<RuntimeDriver["fork"]>[0],
-    options: { signal?: AbortSignal } = {},
-  ): Promise<readonly (DriverSandbox | Error)[]> {
+  fork: RuntimeDriver["fork"] = (input, { signal } = {}) => {
     const deps = { ...this.#deps, ownDirs: this.#ownDirs };
-    return forkGuest(this, deps, input, { signal: this.#until(options.signal) });
-  }
+    return forkGuest(this, deps, input, { signal: this.#until(signal) });
+  };
 
-  paused = (): Promise<readonly DriverSandbox[]> => this.#sandboxes.paused();
-
-  async flattenSnapshot(
-    { snapshot, to, keep = false }: Parameters<RuntimeDriver["flattenSnapshot"]>[0],
-    options: { signal?: AbortSignal } = {},
-  ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
+  flattenSnapshot: RuntimeDriver["flattenSnapshot"] = (input, { signal } = {}) => {
+    const { snapshot, to, keep = false } = input;
     this.#records.delete(snapshot.dir);
-    const { readManifest } = this.#deps;
-    const deps = { ...(await this.#replayDeps()), readManifest, keep };
-    return flattenDisk(snapshot, to, deps, this.#until(options.signal));
-  }
+    return this.#hypervisor.flatten({ snapshot, to, keep }, this.#until(signal));
+  };
 
   exportSnapshot: RuntimeDriver["exportSnapshot"] = (snapshot, options = {}) =>
-    exportFiles(snapshot, this.#deps.readManifest, options);
+    exportFiles(this.#hypervisor.format, snapshot, this.#deps.readManifest, options);
 
   copySnapshot: RuntimeDriver["copySnapshot"] = async (input, options) =>
-    this.importSnapshot(await sameFiles(input), options);
+    this.importSnapshot(await describeCopy(this.#hypervisor.format, input), options);
 
-  importSnapshot: RuntimeDriver["importSnapshot"] = (input, options = {}) =>
-    this.#writeSnapshot(input.dir, () => importFiles(input, options.signal));
+  importSnapshot: RuntimeDriver["importSnapshot"] = (input, { signal } = {}) =>
+    this.#writeSnapshot(input.dir, () => importFiles(this.#hypervisor.format, input, signal));
 
-  clockOffset(sandboxId: string): number | undefined {
-    return this.#clocks.offsetOf(sandboxId);
-  }
+  clockOffset = (sandboxId: string): number | undefined => this.#clocks.offset(sandboxId);
+  guest: RuntimeDriver["guest"] = (sandboxId) => this.#agents.guest(sandboxId);
 
-  guest(sandboxId: string): Promise<GuestAccess> {
-    return this.#links.guest(sandboxId);
-  }
-
-  commandLog(
-    sandboxId: string,
-    options: { onPart?: (part: LogPart) => void; signal?: AbortSignal } = {},
-  ): Promise<LogPart> {
-    return this.#links.commandLog(sandboxId, options);
-  }
+  commandLog: RuntimeDriver["commandLog"] = (sandboxId, options) =>
+    this.#agents.commandLog(sandboxId, options);
 
   watchEnds(listener: (sandboxId: string, pid: number) => void): void {
-    this.#ends.listener = listener;
+    this.#exits.listener = listener;
   }
 
-  endOf = (sandboxId: string): Promise<DriverEnd> => this.#ends.of(sandboxId);
-  measure = (sandboxId: string): Promise<DriverUse> =>
-    measureUse(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);
+  endOf = (sandboxId: string) => this.#exits.status(sandboxId);
 
-  async stop(
-    sandboxId: string,
-    { onLog }: Parameters<RuntimeDriver["stop"]>[1] = {},
-  ): Promise<void> {
+  measure = (sandboxId: string) =>
+    measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);
+
+  stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
     const { sandboxesDir, clock } = this.#deps;
-    const dir = join(sandboxesDir, sandboxId);
-    if (dirname(dir) !== sandboxesDir) return;
-    await this.#sandboxes.interrupt(
-      sandboxId,
-      new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`),
-    );
+    const dir = findSandboxFolder(sandboxesDir, sandboxId);
+    if (dir === undefined) return;
+    await this.#sandboxes.interrupt(sandboxId, beingStopped(sandboxId));
     const running = this.#sandboxes.get(sandboxId);
-    await leaveVolumes(dir, async () => (await this.#links.of(sandboxId)).link, this.#deps);
+    await detachVolumes(dir, () => this.#connect(sandboxId), this.#deps);
     this.#sandboxes.delete(sandboxId);
-    this.#ends.forget(sandboxId);
-    await this.#links.close(sandboxId);
-    if (running?.machine !== undefined) await endMachine(running.machine, clock);
-    await endVm(sandboxesDir, sandboxId, clock);
+    this.#exits.forget(sandboxId);
+    await this.#agents.close(sandboxId);
+    await running?.own?.kill();
+    await endVm(this.#hypervisor, dir, clock);
     await onLog?.(await readCommandLog(dir));
     await rm(dir, { recursive: true, force: true });
-  }
+  };
 
-  list = (): Promise<readonly DriverSandbox[]> => this.#sandboxes.list();
-  ended = (): Promise<readonly DriverSandbox[]> => this.#sandboxes.ended();
+  list: RuntimeDriver["list"] = () => this.#sandboxes.list();
+  paused: RuntimeDriver["paused"] = () => this.#sandboxes.paused();
+  ended: RuntimeDriver["ended"] = () => this.#sandboxes.ended();
 
   async reap(known: ReadonlySet<string> = new Set()): Promise<readonly number[]> {
-    const { stateDir } = this.#deps;
-    const trialsDir = join(stateDir, "work");
-    const sandboxes = new Set([...known, ...(await this.#sandboxes.ids())]);
     return endLeftovers({
       ...this.#deps,
-      trialsDir,
-      sandboxes,
-      isOwnProcess: ({ pid, dir }) =>
-        this.#ownPids.has(pid) || (this.#host.isTrying && dir.startsWith(`${trialsDir}/`)),
+      hypervisor: this.#hypervisor,
+      scratchDir: join(this.#deps.stateDir, "work"),
+      sandboxes: new Set([...known, ...(await this.#sandboxes.ids())]),
       isOwnFolder: (dir) => this.#ownDirs.has(dir) || this.#pool.owns(dir),
     });
   }
@@ -487,7 +427,7 @@ export class QemuDriver implements RuntimeDriver {
     const sandboxes = await this.list();
     const { pids, bytes } = await measureMemory([
       ...sandboxes.map(({ pid }) => pid ?? 0),
-      ...this.#ownPids,
+      ...this.#hypervisor.ownPids(),
     ]);
     return { sandboxes: sandboxes.length, processes: pids, memoryBytes: bytes };
   }
@@ -495,21 +435,21 @@ export class QemuDriver implements RuntimeDriver {
   async warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void> {
     if (size === 0) return this.#pool.empty(snapshot, guest);
     const deps = await this.#restoreDeps();
-    const input = await this.#input({ snapshot, guest });
-    await this.#pool.fill(snapshot, guest, size, (dir) => startWaiting(deps, input, dir));
+    const config = await this.#restoreConfig({ snapshot, guest });
+    await this.#pool.fill(snapshot, guest, size, (dir) => startWarmVm(deps, config, dir));
   }
 
   async close(options: { keepSandboxes: boolean }): Promise<void> {
-    this.#closing.abort(new AppError("daemon_draining", "the runtime driver is closed"));
-    await this.#host.settled();
+    const reason = new AppError("daemon_draining", "the runtime driver is closed");
+    this.#closing.abort(reason);
+    await this.#hypervisor.close(reason);
     await this.#pool.close();
     this.#clocks.close();
-    await this.#links.closeAll();
+    await this.#agents.closeAll();
     for (const sandboxId of this.#sandboxes.known()) {
-      await this.#sandboxes.interrupt(sandboxId, this.#closing.signal.reason as Error);
-      const { machine } = this.#sandboxes.get(sandboxId) ?? {};
-      if (!options.keepSandboxes) await this.stop(sandboxId);
-      else if (machine !== undefined) releaseMachine(machine);
+      await this.#sandboxes.interrupt(sandboxId, reason);
+      if (options.keepSandboxes) this.#sandboxes.get(sandboxId)?.own?.close();
+      else await this.stop(sandboxId);
       this.#sandboxes.delete(sandboxId);
     }
   }

@@ -1,7 +1,7 @@
 /** Corrects the clocks of all running sandboxes from time to time. */
 import { isAppError, type Clock, type Log } from "../../../domain/index.ts";
 import { correctClock } from "../agent/guest-clock.ts";
-import type { GuestLink } from "../agent/agent-connection.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
 
 /** An unsteady clock loses less than 0.1 s in this time. */
 const PERIOD_MS = 30_000;
@@ -13,7 +13,7 @@ export interface ClockDeps {
   readonly log: Log;
   /** Ids of the running sandboxes. */
   readonly ids: () => readonly string[];
-  readonly linkOf: (sandboxId: string) => Promise<GuestLink>;
+  readonly connect: (sandboxId: string) => Promise<AgentConnection>;
 }
 
 export class GuestClocks {
@@ -29,14 +29,14 @@ export class GuestClocks {
     this.#wait();
   }
 
-  /** Milliseconds by which the guest was ahead at the last look. Undefined before the first one. */
-  offsetOf = (sandboxId: string): number | undefined => this.#offsets.get(sandboxId);
+  /** Milliseconds by which the guest was ahead at the last check. Undefined before any. */
+  offset = (sandboxId: string): number | undefined => this.#offsets.get(sandboxId);
 
-  /** Looks at a guest that has just continued, or that was paused. */
+  /** Checks a guest that has just continued, or that was paused. */
   soon(sandboxId: string): void {
     const { clock, ids } = this.#deps;
     clock.after(SOON_MS, () => {
-      // A look at a sandbox that is being stopped would connect to it again.
+      // A check of a sandbox that is being stopped would connect to it again.
       if (ids().includes(sandboxId)) void this.#correct(sandboxId);
     });
   }
@@ -64,8 +64,8 @@ export class GuestClocks {
   async #correct(sandboxId: string): Promise<void> {
     if (this.#isClosed || this.#unable.has(sandboxId)) return;
     try {
-      const link = await this.#deps.linkOf(sandboxId);
-      this.#offsets.set(sandboxId, Math.round(await correctClock(link)));
+      const connection = await this.#deps.connect(sandboxId);
+      this.#offsets.set(sandboxId, Math.round(await correctClock(connection)));
     } catch (error) {
       if (isAppError(error, "driver_unsupported")) this.#unable.add(sandboxId);
       else this.#deps.log.debug("a guest's clock could not be read", { err: error });

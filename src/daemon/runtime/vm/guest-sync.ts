@@ -5,12 +5,11 @@
 import type { Duplex } from "node:stream";
 import { errorText, type Clock, type Random } from "../../../domain/index.ts";
 import { SYNC_WORD_BYTES, syncMessage } from "../agent/legacy-agent.ts";
-import { AGENT_PORT, canSync } from "../guest/guest-agent.ts";
+import { canSync } from "../guest/guest-agent.ts";
 import { messageOf } from "../agent/errors.ts";
 import { workOn } from "../agent/guest-commands.ts";
-import type { GuestLink } from "../agent/agent-connection.ts";
-import { reachAgent } from "../qemu/agent-channel.ts";
-import type { Qmp } from "../qemu/qmp.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
+import type { Vm } from "./hypervisor.ts";
 
 /** A guest with much data may take longer; then it is snapshotted without a complete flush. */
 export const SYNC_TIMEOUT_MS = 20_000;
@@ -18,8 +17,7 @@ export const SYNC_TIMEOUT_MS = 20_000;
 const LATE = `the guest did not flush within ${SYNC_TIMEOUT_MS / 1_000} s`;
 
 export interface GuestSync {
-  readonly qmp: Pick<Qmp, "execute" | "monitor">;
-  readonly vmDir: string;
+  readonly vm: Pick<Vm, "connectAgent" | "isAgentListening">;
   /** Version of the agent that the guest was booted with. */
   readonly agentVersion: string;
   /** The host's end of the agent's port. Absent when another daemon started the guest. */
@@ -30,23 +28,22 @@ export interface GuestSync {
 }
 
 /**
+ * Asks an agent before 1.2 to flush.
  * @returns a blank when everything is on the disk, otherwise the reason why not, as a message for
  *   users
  * @throws the signal's reason
  */
-export async function syncGuest(guest: GuestSync): Promise<string> {
+export async function syncLegacyGuest(guest: GuestSync): Promise<string> {
   const { agentVersion: version, agent, signal } = guest;
   signal.throwIfAborted();
   if (!canSync(version))
     return `the guest's agent ${version} cannot flush; this needs 1.1.0 or later`;
   let own: Duplex | undefined;
   try {
-    if (!(await isListening(guest.qmp))) return "the guest's agent is not running";
+    if (!(await guest.vm.isAgentListening())) return "the guest's agent is not running";
     const channel =
-      agent === undefined || agent.destroyed
-        ? (own = await reachAgent(guest.qmp, guest.vmDir))
-        : agent;
-    return await ask(guest, channel);
+      agent === undefined || agent.destroyed ? (own = await guest.vm.connectAgent()) : agent;
+    return await requestSync(guest, channel);
   } catch (error) {
     signal.throwIfAborted();
     return `the guest's agent could not be reached: ${errorText(error)}`;
@@ -55,18 +52,18 @@ export async function syncGuest(guest: GuestSync): Promise<string> {
   }
 }
 
-/** Does the same as `syncGuest` for an agent with a link. */
-export async function syncLinked({
-  link,
+/** Like `syncLegacyGuest`, for agents since 1.2. */
+export async function syncGuest({
+  connect,
   clock,
   signal,
 }: Pick<GuestSync, "clock" | "signal"> & {
-  readonly link: () => Promise<GuestLink>;
+  readonly connect: () => Promise<AgentConnection>;
 }): Promise<string> {
   const late = clock.sleep(SYNC_TIMEOUT_MS, { signal }).then(() => LATE);
   late.catch(() => undefined);
   const flush = async () => {
-    const { error } = await workOn(await link(), "s", "/");
+    const { error } = await workOn(await connect(), "s", "/");
     return error === 0 ? "" : `the guest could not flush: ${messageOf(error)}`;
   };
   try {
@@ -77,17 +74,10 @@ export async function syncLinked({
   }
 }
 
-/** Whether a program in the guest has opened the agent's port. */
-async function isListening(qmp: GuestSync["qmp"]): Promise<boolean> {
-  const tree = await qmp.monitor("info qtree");
-  const [, port = ""] = tree.split(`name = "${AGENT_PORT}"`);
-  return /\bguest on\b/.test(port.slice(0, 400));
-}
-
-function ask({ clock, random, signal }: GuestSync, channel: Duplex): Promise<string> {
+function requestSync({ clock, random, signal }: GuestSync, channel: Duplex): Promise<string> {
   const { message, answer } = syncMessage(random.bytes(SYNC_WORD_BYTES));
   return new Promise((resolve, reject) => {
-    let heard = Buffer.alloc(0);
+    let received = Buffer.alloc(0);
     const end = (settle: () => void) => {
       timer.cancel();
       channel.off("data", onData);
@@ -96,8 +86,8 @@ function ask({ clock, random, signal }: GuestSync, channel: Duplex): Promise<str
       settle();
     };
     const onData = (bytes: Buffer) => {
-      heard = Buffer.concat([heard, bytes]);
-      if (heard.includes(answer)) end(() => resolve(""));
+      received = Buffer.concat([received, bytes]);
+      if (received.includes(answer)) end(() => resolve(""));
     };
     const onClose = () => end(() => resolve("the connection to the guest's agent was closed"));
     const onAbort = () => end(() => reject(signal.reason as Error));

@@ -1,52 +1,45 @@
 /**
- * Checks the state of a sandbox's guest by asking its QEMU, which may be slow or not answer at all.
- * Resumes a paused guest if the cause can be fixed here.
+ * Checks the health of a sandbox's guest through its hypervisor, which may be slow or not respond
+ * at all. Resumes a suspended guest if the cause can be repaired here.
  */
 import { errorText } from "../../../domain/index.ts";
-import { addForwards, type PortMap } from "../qemu/machine.ts";
-import type { Qmp } from "../qemu/qmp.ts";
+import type { PortMap, Vm } from "./hypervisor.ts";
 
-/** A QEMU that takes longer is busy, stopped or hung. The next check asks again. */
-export const ANSWER_MS = 2_000;
-/** If the disk is still full, a resumed guest pauses again within this time. */
-const RELAPSE_MS = 250;
-/** States of a guest that a snapshot or a rollback has paused. */
-const HELD = ["paused", "save-vm"];
+/** A hypervisor that takes longer is busy, stopped or hung. The next check tries again. */
+export const RESPONSE_MS = 2_000;
 
-export interface Condition {
+export interface Health {
   /** Describes the problem. Undefined when the guest is running. */
   readonly note: string | undefined;
-  /** Why the guest was paused, if this check resumed it. */
-  readonly mended?: string;
+  /** Why the guest was suspended, if this check resumed it. */
+  readonly repaired?: string;
 }
 
 /**
- * @param isHeld whether a snapshot or a rollback may have left the guest paused
- * @throws AppError driver_unavailable when QEMU does not answer in time
+ * @param sandbox.mayBeInterrupted whether a snapshot or a rollback may have left it suspended
+ * @throws AppError driver_unavailable when the hypervisor does not respond in time
  */
-export async function lookAt(qmp: Qmp, ports: PortMap, isHeld: boolean): Promise<Condition> {
-  const options = { timeoutMs: ANSWER_MS };
-  const ask = async () =>
-    (await qmp.execute("query-status", {}, options)) as { running: boolean; status: string };
-  const { running, status } = await ask();
-  if (running) return { note: undefined };
-  if (status === "io-error") {
-    const relapse = qmp.waitFor(({ event }) => event === "STOP", { timeoutMs: RELAPSE_MS });
-    const settled = relapse.catch(() => undefined);
-    // QEMU first repeats the failed writes.
-    await qmp.execute("cont", {}, options);
-    await settled;
-    if ((await ask()).running) return { note: undefined, mended: "its disk was full" };
+export async function checkHealth(
+  vm: Vm,
+  hypervisor: string,
+  { ports, mayBeInterrupted }: { readonly ports: PortMap; readonly mayBeInterrupted: boolean },
+): Promise<Health> {
+  const { state, detail } = await vm.status(RESPONSE_MS);
+  if (state === "running") return { note: undefined };
+  if (state === "disk_full") {
+    await vm.retryWrites(RESPONSE_MS);
+    const isRunning = (await vm.status(RESPONSE_MS)).state === "running";
+    if (isRunning) return { note: undefined, repaired: "its disk was full" };
     return { note: "its guest is paused: the host's disk is full" };
   }
-  if (!isHeld || !HELD.includes(status)) {
-    return { note: `its guest is paused: QEMU reports ${status}` };
+  if (!mayBeInterrupted || state !== "suspended") {
+    return { note: `its guest is paused: ${hypervisor} reports ${detail}` };
   }
   try {
-    await addForwards(qmp, ports);
-    await qmp.execute("cont", {}, options);
+    await vm.addPorts(ports);
+    await vm.resume(RESPONSE_MS);
   } catch (error) {
     return { note: `its guest was left paused and cannot be resumed: ${errorText(error)}` };
   }
-  return { note: undefined, mended: "a snapshot or a rollback was interrupted" };
+  return { note: undefined, repaired: "a snapshot or a rollback was interrupted" };
 }

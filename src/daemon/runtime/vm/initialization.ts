@@ -1,86 +1,91 @@
-/** Gives a guest that continues from a snapshot its own time, randomness and names. */
+/** Initializes a guest after a restore: gives it its own time, randomness and names. */
 import type { Clock, Log, Random } from "../../../domain/index.ts";
 import { hearDone, restoreMessage } from "../agent/legacy-agent.ts";
-import { ENTROPY_BYTES, hasLink } from "../guest/guest-agent.ts";
+import { ENTROPY_BYTES, supportsConnections } from "../guest/guest-agent.ts";
 import { CommandLog } from "../agent/command-log.ts";
-import { GuestLink } from "../agent/agent-connection.ts";
+import { AgentConnection } from "../agent/agent-connection.ts";
 import { renewalFor } from "../agent/identity.ts";
-import type { Machine } from "../qemu/machine.ts";
+import type { OwnVm } from "./hypervisor.ts";
 
 /**
- * The agent normally answers in milliseconds. A guest without a running agent must not delay a
+ * The agent normally responds in milliseconds. A guest without a running agent must not delay a
  * restore.
  */
-const AGENT_TIMEOUT_MS = 2_000;
-/** Only a warning waits for an agent with a link, which takes seconds among many new guests. */
-const LINK_TIMEOUT_MS = 20_000;
+const LEGACY_TIMEOUT_MS = 2_000;
+/** Only a warning waits for an agent since 1.2, which takes seconds among many new guests. */
+const CONFIRM_TIMEOUT_MS = 20_000;
 
-/** Longest time between the close of a process's channels and its end. */
-const ENDING_MS = 1_000;
+/** Longest time between the close of a process's channels and its exit. */
+const EXIT_MS = 1_000;
 
 /** The connection to a sandbox's agent, and the log that comes from it. */
-export interface Linked {
-  readonly link: GuestLink;
+export interface ConnectedAgent {
+  readonly connection: AgentConnection;
   readonly log: Promise<CommandLog>;
 }
 
-export interface Greeting {
+export interface Initialization {
   /**
    * Resolves true when the guest's agent has confirmed the new time and entropy, false if it does
    * not.
    */
-  readonly fresh: Promise<boolean>;
+  readonly confirmed: Promise<boolean>;
   /** Absent when the agent is older than 1.2. */
-  readonly linked?: Linked;
+  readonly agent?: ConnectedAgent;
 }
 
 /**
  * Writes the message before the guest resumes, so that the agent is among the first programs to
- * run. The restore does not wait for the answer, because the guest's own programs run meanwhile
+ * run. The restore does not wait for the response, because the guest's own programs run meanwhile
  * anyway.
  */
-export function greet(
-  machine: Machine,
+export function initializeGuest(
+  vm: OwnVm,
   { sandboxId, agentVersion }: { readonly sandboxId: string; readonly agentVersion: string },
   deps: { readonly clock: Clock; readonly random: Random },
-): Greeting {
+): Initialization {
   const { clock, random } = deps;
-  const { agent } = machine.process;
-  if (!hasLink(agentVersion)) {
-    const fresh = hearDone(agent, clock, AGENT_TIMEOUT_MS);
-    agent.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
-    return { fresh };
+  const { agent: channel } = vm.process;
+  if (!supportsConnections(agentVersion)) {
+    const confirmed = hearDone(channel, clock, LEGACY_TIMEOUT_MS);
+    channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
+    return { confirmed };
   }
-  const log = CommandLog.open(machine.dir);
+  const log = CommandLog.open(vm.dir);
   log.catch(() => undefined);
   const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
-  const link = new GuestLink(agent, { clock, random, onLog }, 0, renewalFor(sandboxId, deps));
-  void link.closed.then(async () => (await log).close()).catch(() => undefined);
-  const fresh = new Promise<boolean>((resolve) => {
-    const timer = clock.after(LINK_TIMEOUT_MS, () => resolve(false));
-    void link.closed.then(() => {
+  const connection = new AgentConnection(
+    channel,
+    { clock, random, onLog },
+    0,
+    renewalFor(sandboxId, deps),
+  );
+  void connection.closed.then(async () => (await log).close()).catch(() => undefined);
+  const confirmed = new Promise<boolean>((resolve) => {
+    const timer = clock.after(CONFIRM_TIMEOUT_MS, () => resolve(false));
+    void connection.closed.then(() => {
       timer.cancel();
       resolve(false);
     });
-    void link.renewed.then(() => {
+    void connection.renewed.then(() => {
       timer.cancel();
       resolve(true);
     });
   });
-  return { fresh, linked: { link, log } };
+  return { confirmed, agent: { connection, log } };
 }
 
-export function warnUnlessFresh(
+export function warnUnlessInitialized(
   sandboxId: string,
-  machine: Machine,
-  fresh: Promise<boolean>,
+  vm: OwnVm,
+  confirmed: Promise<boolean>,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): void {
-  void fresh.then(async (isFresh) => {
-    if (isFresh) return;
+  void confirmed.then(async (isConfirmed) => {
+    if (isConfirmed) return;
     // The channel of a sandbox that is deleted closes shortly before its process has ended.
-    await Promise.race([machine.process.ended, clock.sleep(ENDING_MS)]);
-    if (!machine.process.alive()) return;
+    await Promise.race([vm.process.exited, clock.sleep(EXIT_MS)]);
+    if (!vm.process.alive()) return;
     const what = "a restored guest did not accept the new time and entropy";
     log.warn(what, { sandbox_id: sandboxId });
   });

@@ -1,55 +1,151 @@
 /**
- * Pauses a sandbox: saves its memory, devices and disk while the guest stands still, after which
- * its process can end. Most of the memory is copied before, while the guest runs.
+ * Pauses and resumes sandboxes. A pause saves memory, devices and disk while the guest is
+ * suspended, after which its process can end; most of the memory is copied before, while the guest
+ * runs. To resume, a new VM loads the state in a folder beside the sandbox's, the two folders are
+ * swapped, and the guest continues. Until then a failure leaves the sandbox paused.
  */
-import { mkdir, rename, rm } from "node:fs/promises";
+import { link, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { AppError } from "../../../domain/index.ts";
-import { foldLayer } from "../qemu/disk-layer.ts";
-import { freezeInto, type LiveSnapshot } from "./live-snapshot.ts";
-import { PAUSED } from "../qemu/paused-folder.ts";
-import { completeSnapshot, flush, workFolder } from "./snapshot.ts";
-
-export type Pause = Omit<LiveSnapshot, "sync" | "snapshotId" | "dir" | "extra">;
+import { AppError, type DriverSandbox, type GuestSpec } from "../../../domain/index.ts";
+import { volumesFrom } from "./data-paths.ts";
+import type { PreparedVm, RestoreConfig } from "./hypervisor.ts";
+import { saveVm, settleDisk, type LiveSandbox } from "./live-snapshot.ts";
+import { fillFolder, initializeFrom, type RestoreDeps } from "./restore.ts";
+import type { Replacement } from "./rollback.ts";
+import { flush, roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
+import { completeSnapshot } from "./snapshot.ts";
+import {
+  isCommandLog,
+  PAUSED,
+  swapFolders,
+  toSnapshotRecord,
+  writeVmRecord,
+  type BackingSnapshot,
+  type SwapFolders,
+  type VmRecord,
+} from "./vm-folder.ts";
 
 /**
- * When this resolves, the state is complete and the guest stands still. After a failure it runs on.
+ * When this resolves, the state is complete and the guest is suspended. After a failure it runs on.
  * @throws AppError snapshot_failed, or the signal's reason
  */
-export async function pauseGuest(pause: Pause): Promise<void> {
-  const { record, qmp, vmDir, signal, clock, log } = pause;
+export async function pauseGuest(live: LiveSandbox): Promise<void> {
+  const { record, vm, signal, log } = live;
   const { sandboxId } = record.sandbox;
-  const { origin } = record;
-  if (origin === undefined) {
+  const { origin: backing } = record;
+  if (backing === undefined) {
     throw new AppError("snapshot_failed", "the sandbox was started by a version without pauses");
   }
-  const dir = join(vmDir, PAUSED);
+  const dir = join(vm.dir, PAUSED);
   const work = workFolder(dir);
-  const { diskBytes, rootfsPath, versions: _versions, ...shape } = origin;
   // Its volumes must have everything that was written, even if it is never resumed.
   const sync = (record.sandbox.volumes ?? []).length > 0;
   try {
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
     signal.throwIfAborted();
-    await freezeInto({ ...pause, sync, hold: true }, origin, work);
-    await completeSnapshot(work, { shape, diskBytes, rootfsPath });
+    await saveVm(live, backing, { to: work, sync, staySuspended: true });
+    await completeSnapshot(live.hypervisor.format, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
     await rename(work, dir);
   } catch (cause) {
     await rm(work, { recursive: true, force: true }).catch(() => undefined);
-    await qmp.execute("cont");
-    await foldLayer(qmp, vmDir, clock).catch((error: unknown) => {
-      // The next snapshot merges it first.
-      const fields = { sandbox_id: sandboxId, err: error };
-      log.warn("a sandbox's disk layer could not be merged", fields);
-    });
+    await vm.resume();
+    await settleDisk(live);
     if (signal.aborted) throw signal.reason;
     const what = `sandbox ${sandboxId} could not be paused, and runs on`;
     throw new AppError("snapshot_failed", what, { cause });
   }
   // From here on nothing may fail: the sandbox is paused.
-  await flush(vmDir).catch((error: unknown) => {
+  await flush(vm.dir).catch((error: unknown) => {
     log.warn("a paused sandbox may not survive a power cut", { sandbox_id: sandboxId, err: error });
   });
+}
+
+export interface Resume {
+  readonly deps: RestoreDeps;
+  readonly record: VmRecord & { readonly origin: BackingSnapshot };
+  readonly guest: GuestSpec;
+  readonly dirs: SwapFolders;
+  readonly signal: AbortSignal;
+  /** Called just before the folders are swapped. The returned function is called afterwards. */
+  readonly onSwitch: (sandbox: DriverSandbox) => () => void;
+}
+
+/**
+ * Leaves the paused state in `dirs.gone`, for the caller to remove.
+ * @throws AppError restore_failed, or the signal's reason; the sandbox is still paused then
+ */
+export async function resumeGuest(resume: Resume): Promise<Replacement> {
+  const { deps, record, guest, dirs, signal } = resume;
+  const { sandboxId } = record.sandbox;
+  const began = deps.clock.monotonic();
+  const config: RestoreConfig = {
+    snapshot: {
+      ...snapshotIds(record.sandbox),
+      driver: deps.hypervisor.format.driver,
+      dir: join(dirs.own, PAUSED),
+      versions: record.origin.versions,
+      bytes: 0,
+      timings: {},
+    },
+    record: toSnapshotRecord(record.origin),
+    network: guest,
+    guestPorts: [],
+    volumes: volumesFrom(dirs.own, record.sandbox.volumes),
+  };
+  for (const dir of [dirs.next, dirs.gone]) await rm(dir, { recursive: true, force: true });
+  let vm: PreparedVm | undefined;
+  try {
+    await mkdir(dirs.next, { mode: 0o750 });
+    await linkCommandLog(dirs);
+    signal.throwIfAborted();
+    vm = await deps.launcher.prepare(config, dirs.next);
+    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
+    await vm.load();
+    signal.throwIfAborted();
+    const ports = await vm.claimPorts(guest.exposedPorts, record.sandbox.ports);
+    const { id } = vm.process;
+    const origin = await fillFolder(deps, config, dirs.next);
+    const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
+    await writeVmRecord(dirs.next, { process: id, sandbox, origin });
+    await swapAndResume(resume, vm, sandbox);
+    vm.dir = dirs.own;
+    const running_ms = roundTiming(deps.clock.monotonic() - began);
+    return { vm, sandbox: { ...sandbox, timings: { running_ms } }, ...initialization };
+  } catch (cause) {
+    await vm?.kill();
+    const what = `sandbox ${sandboxId} could not be resumed, and is still paused`;
+    const error = await deps.hypervisor.explain("restore_failed", dirs.next, what, cause);
+    await rm(dirs.next, { recursive: true, force: true });
+    if (signal.aborted) throw signal.reason;
+    throw error;
+  }
+}
+
+/** Makes the new VM's folder the sandbox's, and resumes the guest. Swaps back if that fails. */
+async function swapAndResume(
+  { dirs, onSwitch }: Resume,
+  vm: PreparedVm,
+  sandbox: DriverSandbox,
+): Promise<void> {
+  const switched = onSwitch(sandbox);
+  try {
+    await swapFolders(dirs);
+    try {
+      await vm.resume();
+    } catch (error) {
+      await rename(dirs.own, dirs.next);
+      await rename(dirs.gone, dirs.own);
+      throw error;
+    }
+  } finally {
+    switched();
+  }
+}
+
+async function linkCommandLog({ own, next }: SwapFolders): Promise<void> {
+  for (const name of await readdir(own)) {
+    if (isCommandLog(name)) await link(join(own, name), join(next, name));
+  }
 }

@@ -1,181 +1,176 @@
-/** Restores a sandbox from a snapshot, with a new process or with one that is already waiting. */
+/** Restores a sandbox from a snapshot, with a new VM or with a VM from the warm pool. */
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type {
-  Clock,
-  DriverSnapshot,
-  DriverVolume,
-  GuestNetwork,
-  Random,
-} from "../../../domain/index.ts";
-import { writeOverlay } from "../disk/qcow2.ts";
-import { ORIGIN_FILES, VM_FILES, type Accelerator } from "../qemu/command.ts";
-import { greet, type Greeting } from "./initialization.ts";
-import {
-  endMachine,
-  forwardedPorts,
-  loadState,
-  startMachine,
-  type Machine,
-  type PortMap,
-} from "../qemu/machine.ts";
-import type { SnapshotRecord } from "./snapshot.ts";
-import type { Origin } from "./vm-folder.ts";
-import type { Spawned } from "../qemu/vm-process.ts";
+import type { Clock, DriverSnapshot, Log, Random, RuntimeDriver } from "../../../domain/index.ts";
+import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "./hypervisor.ts";
+import { initializeGuest, type Initialization } from "./initialization.ts";
+import { alreadyExists, markSandboxFolder } from "./sandbox-folders.ts";
+import { backingFile, type BackingSnapshot } from "./vm-folder.ts";
+import type { WarmPool, WarmVm } from "./warm-pool.ts";
+
+export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
 
 export interface RestoreDeps {
-  readonly program: string;
-  readonly accelerator: Accelerator;
+  readonly hypervisor: Hypervisor;
+  readonly launcher: VmLauncher;
   readonly clock: Clock;
   readonly random: Random;
-  /** Called with the process as soon as it exists. */
-  readonly onProcess: (spawned: Spawned) => void;
+  readonly log: Log;
 }
 
-export interface Restored extends Greeting {
-  readonly machine: Machine;
-  readonly ports: PortMap;
-  readonly origin: Origin;
+export interface Restored extends WarmVm, Initialization {
   /** Milliseconds from the request until the guest's processors ran. */
   readonly runningMs: number;
 }
 
-export interface Request {
-  /** The guest gets it as its host name. */
-  readonly sandboxId: string;
-  /** Monotonic time. */
-  readonly began: number;
-}
-
-/** A process in its own folder that has not loaded the snapshot's state yet. */
-export interface Waiting {
-  readonly machine: Machine;
-  readonly ports: PortMap;
-  readonly origin: Origin;
-}
-
-async function start(
-  deps: RestoreDeps,
-  input: {
-    snapshot: DriverSnapshot;
-    record: SnapshotRecord;
-    ports: readonly number[];
-    isolated: boolean;
-    rules: GuestNetwork | undefined;
-    volumes?: readonly DriverVolume[];
-  },
-  dir: string,
-): Promise<Machine> {
-  const { snapshot, record } = input;
-  const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
-  await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
-  const machine = await startMachine(
-    deps.program,
-    {
-      name: snapshot.templateId,
-      accelerator: deps.accelerator,
-      shape: record.shape,
-      isolated: input.isolated,
-      rules: input.rules,
-      memory: { path: join(snapshot.dir, VM_FILES.memory), share: false },
-      diskPath: VM_FILES.disk,
-      below: [backing, { path: record.rootfsPath, format: "raw" }],
-      guestPorts: input.ports,
-      ...(input.volumes === undefined ? {} : { volumes: input.volumes }),
-      start: "incoming",
-    },
-    dir,
-    join(snapshot.dir, VM_FILES.state),
-    deps.clock,
-  );
-  deps.onProcess(machine.process);
-  return machine;
-}
-
-export type Input = Parameters<typeof start>[1];
-
-/** Starts a process without port forwards, because another process still uses the ports. */
-export const startBeside = (deps: RestoreDeps, input: Input, dir: string): Promise<Machine> =>
-  start(deps, { ...input, ports: [] }, dir);
-
 /**
- * Records what a sandbox was started from, and links the snapshot's files into its folder, because
- * another snapshot may replace them.
+ * Makes `dir` the folder of a sandbox that starts from the snapshot. Links the snapshot's files
+ * into it, because another snapshot may replace them.
  */
-export async function keepOrigin({ snapshot, record }: Input, dir: string): Promise<Origin> {
-  const keep = (name: keyof typeof ORIGIN_FILES) =>
-    link(join(snapshot.dir, VM_FILES[name]), join(dir, ORIGIN_FILES[name]));
-  const links = [keep("memory"), keep("disk"), keep("state")];
-  // After a failure the folder is removed, so none may be under way then.
-  await Promise.allSettled(links);
-  await Promise.all(links);
+export async function fillFolder(
+  { hypervisor: { format } }: RestoreDeps,
+  { snapshot, record }: RestoreConfig,
+  dir: string,
+): Promise<BackingSnapshot> {
+  const writes = [
+    markSandboxFolder(dir, format.driver),
+    ...format.snapshotFiles.map((name) =>
+      link(join(snapshot.dir, name), join(dir, backingFile(name))),
+    ),
+  ];
+  // After a failure the folder is removed, so no write may be under way then.
+  await Promise.allSettled(writes);
+  await Promise.all(writes);
   const { diskBytes, rootfsPath } = record;
-  return { ...record.shape, diskBytes, rootfsPath, versions: snapshot.versions };
+  return { ...record.machine, diskBytes, rootfsPath, versions: snapshot.versions };
 }
 
 /** @throws AppError guest_boot_failed */
-export async function startWaiting(deps: RestoreDeps, input: Input, dir: string): Promise<Waiting> {
+export async function startWarmVm(
+  deps: RestoreDeps,
+  config: RestoreConfig,
+  dir: string,
+): Promise<WarmVm> {
   await mkdir(dir, { recursive: true, mode: 0o750 });
-  let machine: Machine | undefined;
+  let vm: PreparedVm | undefined;
   try {
-    const origin = await keepOrigin(input, dir);
-    machine = await start(deps, input, dir);
-    return { machine, origin, ports: await forwardedPorts(machine.qmp, input.ports) };
+    const backing = await fillFolder(deps, config, dir);
+    vm = await deps.launcher.prepare(config, dir);
+    return { vm, backing, ports: await vm.forwardedPorts(config.guestPorts) };
   } catch (error) {
-    if (machine !== undefined) await endMachine(machine, deps.clock);
+    await vm?.kill();
+    await rm(dir, { recursive: true, force: true });
+    throw error;
+  }
+}
+
+export interface StartDeps extends RestoreDeps {
+  readonly pool: WarmPool;
+  readonly readConfig: () => Promise<RestoreConfig>;
+}
+
+const isTaken = (error: unknown): boolean =>
+  ["EEXIST", "ENOTEMPTY"].includes((error as NodeJS.ErrnoException).code ?? "");
+
+/**
+ * @param began monotonic time of the request
+ * @throws AppError sandbox_already_exists, restore_failed
+ */
+export async function startSandbox(
+  deps: StartDeps,
+  input: RestoreInput,
+  began: number,
+): Promise<Restored> {
+  const { sandboxId, dir } = input;
+  try {
+    const pooled = await restorePooled(deps, input, began);
+    if (pooled !== undefined) return pooled;
+    await mkdir(dir, { mode: 0o750 });
+    return await restoreNew(deps, await deps.readConfig(), input, began);
+  } catch (cause) {
+    if (isTaken(cause)) throw alreadyExists(sandboxId, cause);
+    const what = `sandbox ${sandboxId} could not be restored`;
+    const error = await deps.hypervisor.explain("restore_failed", dir, what, cause);
     await rm(dir, { recursive: true, force: true });
     throw error;
   }
 }
 
 /** `dir` must exist and be empty. On failure the caller removes it. */
-export async function restoreNew(
+async function restoreNew(
   deps: RestoreDeps,
-  input: Input,
-  dir: string,
-  { sandboxId, began }: Request,
+  config: RestoreConfig,
+  { sandboxId, dir }: RestoreInput,
+  began: number,
 ): Promise<Restored> {
   // Comes first, because among many running guests each step waits long for a processor.
-  const origin = await keepOrigin(input, dir);
-  const machine = await start(deps, input, dir);
+  const backing = await fillFolder(deps, config, dir);
+  const vm = await deps.launcher.prepare(config, dir);
   try {
-    const greeting = greetFrom(deps, machine, input.snapshot, sandboxId);
-    // Must be requested first: while QEMU loads the state in its main loop, it answers nothing.
-    const ports = forwardedPorts(machine.qmp, input.ports);
-    await Promise.all([ports, loadState(machine)]);
+    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
+    // Must be requested first: a VM may respond to nothing while it loads the state.
+    const ports = vm.forwardedPorts(config.guestPorts);
+    await Promise.all([ports, loadAndResume(vm)]);
     const runningMs = deps.clock.monotonic() - began;
-    return { machine, ports: await ports, origin, ...greeting, runningMs };
+    return { vm, ports: await ports, backing, ...initialization, runningMs };
   } catch (error) {
-    await endMachine(machine, deps.clock);
+    await vm.kill();
     throw error;
   }
 }
 
-/** Turns the waiting machine's folder into `dir`, which must not exist yet. */
-export async function restoreWaiting(
+/**
+ * Uses a warm VM. Undefined when there is none, or when it had died unnoticed. A sandbox with
+ * volumes needs a new VM, because drives are set when the process starts.
+ */
+async function restorePooled(
+  deps: StartDeps,
+  input: RestoreInput,
+  began: number,
+): Promise<Restored | undefined> {
+  const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
+  const warm = volumes.length > 0 ? undefined : await deps.pool.take(snapshot, guest);
+  if (warm === undefined) return undefined;
+  try {
+    return await restoreWarm(deps, warm, input, began);
+  } catch (error) {
+    if (isTaken(error)) throw error;
+    deps.log.warn("a warm VM failed; starting a new VM", { sandbox_id: sandboxId, err: error });
+    await rm(dir, { recursive: true, force: true });
+    return undefined;
+  }
+}
+
+/** Turns the warm VM's folder into `dir`, which must not exist yet. */
+async function restoreWarm(
   deps: RestoreDeps,
-  waiting: Waiting,
-  snapshot: DriverSnapshot,
-  dir: string,
-  { sandboxId, began }: Request,
+  warm: WarmVm,
+  { sandboxId, snapshot, dir }: RestoreInput,
+  began: number,
 ): Promise<Restored> {
+  const { vm } = warm;
+  const poolDir = vm.dir;
   try {
-    await rename(waiting.machine.dir, dir);
-    const machine = { ...waiting.machine, dir };
-    const greeting = greetFrom(deps, machine, snapshot, sandboxId);
-    await loadState(machine);
-    const runningMs = deps.clock.monotonic() - began;
-    return { ...waiting, machine, ...greeting, runningMs };
+    await rename(poolDir, dir);
+    vm.dir = dir;
+    const initialization = initializeFrom(deps, vm, snapshot, sandboxId);
+    await loadAndResume(vm);
+    return { ...warm, ...initialization, runningMs: deps.clock.monotonic() - began };
   } catch (error) {
-    await endMachine(waiting.machine, deps.clock);
-    await rm(waiting.machine.dir, { recursive: true, force: true });
+    await vm.kill();
+    await rm(poolDir, { recursive: true, force: true });
     throw error;
   }
 }
 
-export const greetFrom = (
+async function loadAndResume(vm: PreparedVm): Promise<void> {
+  await vm.load();
+  await vm.resume();
+}
+
+export const initializeFrom = (
   deps: RestoreDeps,
-  machine: Machine,
+  vm: PreparedVm,
   { versions }: DriverSnapshot,
   sandboxId: string,
-): Greeting => greet(machine, { sandboxId, agentVersion: versions.agent_version }, deps);
+): Initialization => initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps);

@@ -1,31 +1,41 @@
 /**
  * The sandboxes in a folder. Each has a subfolder with a record, and a process. Operations on the
  * same sandbox run one at a time. A sandbox exists as long as its process lives, even if that does
- * not answer.
+ * not respond.
  */
 import { rename, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
 import PQueue from "p-queue";
-import { AppError, type Clock, type DriverSandbox, type Log } from "../../../domain/index.ts";
-import { isAlive } from "./process-id.ts";
-import { foldersIn } from "./sandbox-folders.ts";
-import { VM_FILES } from "../qemu/command.ts";
-import { ANSWER_MS, lookAt, type Condition } from "./health.ts";
-import type { Machine } from "../qemu/machine.ts";
-import { isPaused, tidyPaused } from "../qemu/paused-folder.ts";
-import { Qmp } from "../qemu/qmp.ts";
-import { hasWritten, readVmRecord, type Origin, type VmRecord } from "./vm-folder.ts";
-import { endProcess, findVms } from "../qemu/vm-process.ts";
+import {
+  AppError,
+  KeyedLock,
+  type Clock,
+  type DriverSandbox,
+  type Log,
+} from "../../../domain/index.ts";
+import { checkHealth, RESPONSE_MS, type Health } from "./health.ts";
+import type { FoundVm, Hypervisor, OwnVm, Vm } from "./hypervisor.ts";
+import { endProcess, isAlive } from "./process-id.ts";
+import { foldersIn, withoutRecord } from "./sandbox-folders.ts";
+import {
+  isPaused,
+  readVmRecord,
+  tidyPaused,
+  VM_RECORD,
+  type BackingSnapshot,
+  type SwapFolders,
+  type VmRecord,
+} from "./vm-folder.ts";
 
 /**
  * A sandbox that was running at the last check is checked again after this time, others at each
  * list.
  */
-const LOOK_AGAIN_MS = 15_000;
+const CHECK_INTERVAL_MS = 15_000;
 /** Maximum number of concurrent checks, each of which needs a socket and descriptors. */
-const LOOKS = 32;
-/** `list` waits no longer than this for answers. The checks continue. */
+const MAX_CHECKS = 32;
+/** `list` waits no longer than this for responses. The checks continue. */
 const LIST_MS = 3_000;
 /**
  * Prefixes of the folders in which a rollback restores the new VM, and to which it moves the old
@@ -37,53 +47,50 @@ const GONE = ".gone-";
 interface Running {
   readonly pid: number;
   /** Absent when another daemon started the sandbox. */
-  readonly machine?: Machine;
-  /** The control channel to such a sandbox, which is kept open to hear of its end. */
-  readonly adopted?: Qmp;
+  readonly own?: OwnVm;
+  /** The connection to the VM of such a sandbox, which is kept open to notice its exit. */
+  readonly adopted?: Vm;
 }
 
-type OnAdopted = (sandboxId: string, process: VmRecord["process"], qmp: Qmp) => void;
+export interface RunningDeps {
+  readonly hypervisor: Hypervisor;
+  readonly sandboxesDir: string;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Called for each sandbox that another daemon has started, when its VM responds. */
+  readonly onAdopted: (sandboxId: string, process: VmRecord["process"], vm: Vm) => void;
+}
 
-interface Look extends Condition {
+interface Check extends Health {
   readonly at: number;
 }
 
 /** When the record is unreadable, only the process and the id are known. */
 type Living = Pick<VmRecord, "process" | "sandbox"> & { readonly record?: VmRecord };
 
-const withoutRecord = (sandboxId: string): DriverSandbox => ({
-  sandboxId,
-  templateId: "",
-  ports: {},
-  timings: {},
-  hasLostRecord: true,
-  note: `its record ${VM_FILES.record} cannot be read`,
-});
-
 /** Handles for controlling a running sandbox. */
 export interface Control {
   readonly record: VmRecord;
-  readonly qmp: Qmp;
+  readonly vm: Vm;
   /** The host's end of the agent's port. Absent when another daemon started the sandbox. */
   readonly agent: Duplex | undefined;
-}
-
-interface Busy {
-  readonly abort: AbortController;
-  readonly done: Promise<unknown>;
+  /** Aborts with the caller's signal, and when the operation is interrupted. */
+  readonly signal: AbortSignal;
 }
 
 export class RunningSandboxes {
+  readonly #hypervisor: Hypervisor;
+  readonly #noResponse: string;
   readonly #dir: string;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #running = new Map<string, Running>();
-  readonly #busy = new Map<string, Busy>();
+  readonly #lock = new KeyedLock();
   /** Result of the latest check of each sandbox. */
-  readonly #looks = new Map<string, Look>();
-  readonly #looking = new Map<string, Promise<void>>();
-  readonly #adopting = new Map<string, Promise<Qmp>>();
-  readonly #asking = new PQueue({ concurrency: LOOKS });
+  readonly #checks = new Map<string, Check>();
+  readonly #checking = new Map<string, Promise<void>>();
+  readonly #adopting = new Map<string, Promise<Vm>>();
+  readonly #checkQueue = new PQueue({ concurrency: MAX_CHECKS });
   /**
    * Sandboxes seen running since the last operation on them. If one of these is paused, that was
    * done on purpose.
@@ -91,20 +98,21 @@ export class RunningSandboxes {
   readonly #settledIds = new Set<string>();
   /** Sandboxes whose folder is being swapped at this moment. */
   readonly #switching = new Map<string, DriverSandbox>();
-  readonly #onAdopted: OnAdopted;
+  readonly #onAdopted: RunningDeps["onAdopted"];
   #settled: Promise<void> | undefined;
 
-  /** @param onAdopted called for each sandbox that another daemon has started, when it answers */
-  constructor(dir: string, clock: Clock, log: Log, onAdopted: OnAdopted = () => undefined) {
-    this.#dir = dir;
+  constructor({ hypervisor, sandboxesDir, clock, log, onAdopted }: RunningDeps) {
+    this.#hypervisor = hypervisor;
+    this.#dir = sandboxesDir;
     this.#clock = clock;
     this.#log = log;
     this.#onAdopted = onAdopted;
+    this.#noResponse = `its ${hypervisor.label} does not answer`;
   }
 
   folder = (sandboxId: string): string => join(this.#dir, sandboxId);
-  /** The sandbox's own folder, the one in which a rollback restores, and the one for the old VM. */
-  foldersOf(sandboxId: string) {
+
+  swapFolders(sandboxId: string): SwapFolders {
     const own = this.folder(sandboxId);
     const next = join(this.#dir, `${NEXT}${sandboxId}`);
     return { own, next, gone: join(this.#dir, `${GONE}${sandboxId}`) };
@@ -114,19 +122,17 @@ export class RunningSandboxes {
   known = (): string[] => [...this.#running.keys()];
   get = (sandboxId: string): Running | undefined => this.#running.get(sandboxId);
 
-  set(sandboxId: string, machine: Machine): void {
-    this.#running.set(sandboxId, { pid: machine.process.id.pid, machine });
-    this.#keepLook(sandboxId, { note: undefined });
-    machine.qmp.onEvent(({ event }) => {
-      // Forces a new check at the next list.
-      if (event === "STOP") this.#looks.delete(sandboxId);
-    });
+  set(sandboxId: string, own: OwnVm): void {
+    this.#running.set(sandboxId, { pid: own.process.id.pid, own });
+    this.#recordCheck(sandboxId, { note: undefined });
+    // Forces a new check at the next list.
+    own.onSuspend(() => this.#checks.delete(sandboxId));
   }
 
   delete(sandboxId: string): void {
     this.#running.get(sandboxId)?.adopted?.close();
     this.#running.delete(sandboxId);
-    this.#looks.delete(sandboxId);
+    this.#checks.delete(sandboxId);
     this.#settledIds.delete(sandboxId);
   }
 
@@ -138,9 +144,9 @@ export class RunningSandboxes {
       if (record === undefined) continue;
       this.#running.set(sandboxId, { ...this.#running.get(sandboxId), pid: process.pid });
     }
-    await this.#lookAtAll(living);
+    await this.#checkAll(living);
     const found = living.map(({ sandbox }) => {
-      const note = sandbox.note ?? this.#noteOf(sandbox.sandboxId);
+      const note = sandbox.note ?? this.#note(sandbox.sandboxId);
       return note === undefined ? sandbox : { ...sandbox, note };
     });
     return [...found, ...this.#switching.values()];
@@ -148,34 +154,36 @@ export class RunningSandboxes {
 
   /** Sandboxes without a process whose disk contains data written by a guest. */
   ended(): Promise<readonly DriverSandbox[]> {
-    return this.#lifeless(async (dir) => !(await isPaused(dir)) && hasWritten(dir));
+    const { format } = this.#hypervisor;
+    return this.#withoutProcess(async (dir) => !(await isPaused(dir)) && format.hasWritten(dir));
   }
 
   paused(): Promise<readonly DriverSandbox[]> {
-    return this.#lifeless(isPaused);
+    return this.#withoutProcess(isPaused);
   }
 
-  async #lifeless(isWanted: (dir: string) => Promise<boolean>): Promise<readonly DriverSandbox[]> {
+  async #withoutProcess(
+    isWanted: (dir: string) => Promise<boolean>,
+  ): Promise<readonly DriverSandbox[]> {
     const living = new Set((await this.#living()).map(({ sandbox }) => sandbox.sandboxId));
     const found: DriverSandbox[] = [];
     for (const name of await foldersIn(this.#dir)) {
       if (name.startsWith(".") || living.has(name) || !(await isWanted(this.folder(name)))) {
         continue;
       }
-      const { pid: _ended, ...sandbox } = (await this.#recordOf(name))?.sandbox ?? {
-        ...withoutRecord(name),
-      };
+      const { pid: _ended, ...sandbox } =
+        (await this.#readRecord(name))?.sandbox ?? withoutRecord(name, VM_RECORD);
       found.push(sandbox);
     }
     return found;
   }
 
-  async #recordOf(name: string): Promise<VmRecord | undefined> {
+  async #readRecord(name: string): Promise<VmRecord | undefined> {
     const record = await readVmRecord(this.folder(name));
     return record?.sandbox.sandboxId === name ? record : undefined;
   }
 
-  /** Ids of running, paused and ended sandboxes, without waiting for answers. */
+  /** Ids of running, paused and ended sandboxes, without waiting for responses. */
   async ids(): Promise<readonly string[]> {
     const there = [
       ...(await this.#living()).map(({ sandbox }) => sandbox),
@@ -189,7 +197,7 @@ export class RunningSandboxes {
     this.#settled ??= this.#settle();
     await this.#settled;
     const found: Living[] = [];
-    let vms: Awaited<ReturnType<typeof findVms>> | undefined;
+    let vms: readonly FoundVm[] | undefined;
     for (const name of new Set([...(await foldersIn(this.#dir)), ...this.#running.keys()])) {
       if (name.startsWith(".") || this.#switching.has(name)) continue;
       const record = await readVmRecord(this.folder(name));
@@ -197,96 +205,100 @@ export class RunningSandboxes {
         if (await isAlive(record.process)) found.push({ ...record, record });
         continue;
       }
-      vms ??= await findVms([this.#dir]);
+      vms ??= await this.#hypervisor.find([this.#dir]);
       const vm = vms.find(({ dir }) => dir === this.folder(name));
       if (vm === undefined) continue;
-      found.push({ process: vm.id, sandbox: { ...withoutRecord(name), pid: vm.id.pid } });
+      found.push({
+        process: vm.id,
+        sandbox: { ...withoutRecord(name, VM_RECORD), pid: vm.id.pid },
+      });
     }
     return found;
   }
 
-  #noteOf(sandboxId: string): string | undefined {
-    const look = this.#looks.get(sandboxId);
-    if (look !== undefined) return look.note;
-    return this.#looking.has(sandboxId) ? "its QEMU has not answered yet" : undefined;
+  #note(sandboxId: string): string | undefined {
+    const check = this.#checks.get(sandboxId);
+    if (check !== undefined) return check.note;
+    if (!this.#checking.has(sandboxId)) return undefined;
+    return `its ${this.#hypervisor.label} has not answered yet`;
   }
 
-  #keepLook(sandboxId: string, condition: Condition): void {
-    this.#looks.set(sandboxId, { ...condition, at: this.#clock.monotonic() });
-    if (condition.note === undefined) this.#settledIds.add(sandboxId);
+  #recordCheck(sandboxId: string, health: Health): void {
+    this.#checks.set(sandboxId, { ...health, at: this.#clock.monotonic() });
+    if (health.note === undefined) this.#settledIds.add(sandboxId);
   }
 
-  async #lookAtAll(living: readonly Living[]): Promise<void> {
+  async #checkAll(living: readonly Living[]): Promise<void> {
     const now = this.#clock.monotonic();
     for (const { record } of living) {
       if (record === undefined) continue;
       const { sandboxId } = record.sandbox;
-      const last = this.#looks.get(sandboxId);
-      const isFresh = last?.note === undefined && now - (last?.at ?? -Infinity) < LOOK_AGAIN_MS;
+      const last = this.#checks.get(sandboxId);
+      const isFresh = last?.note === undefined && now - (last?.at ?? -Infinity) < CHECK_INTERVAL_MS;
       // An operation may have paused the sandbox on purpose.
-      if (isFresh || this.#busy.has(sandboxId) || this.#looking.has(sandboxId)) continue;
-      const looking = this.#asking
-        .add(() => this.#look(record))
-        .finally(() => this.#looking.delete(sandboxId));
-      this.#looking.set(sandboxId, looking);
+      if (isFresh || this.#lock.isBusy(sandboxId) || this.#checking.has(sandboxId)) continue;
+      const checking = this.#checkQueue
+        .add(() => this.#check(record))
+        .finally(() => this.#checking.delete(sandboxId));
+      this.#checking.set(sandboxId, checking);
     }
     const enough = new AbortController();
     const late = this.#clock.sleep(LIST_MS, { signal: enough.signal }).catch(() => undefined);
-    await Promise.race([Promise.all(this.#looking.values()), late]);
+    await Promise.race([Promise.all(this.#checking.values()), late]);
     enough.abort();
   }
 
-  async #look(record: VmRecord): Promise<void> {
+  async #check(record: VmRecord): Promise<void> {
     const { sandboxId } = record.sandbox;
-    const before = this.#looks.get(sandboxId)?.note;
-    let condition: Condition;
+    const before = this.#checks.get(sandboxId)?.note;
+    let health: Health;
     try {
-      condition = await this.withQmp(sandboxId, (qmp) => this.#condition(record, qmp));
+      health = await this.withVm(sandboxId, (vm) => this.#health(record, vm));
     } catch (error) {
-      // The sandbox may have been stopped while this look waited for its turn.
+      // The sandbox may have been stopped while this check waited for its turn.
       if (!(await isAlive(record.process).catch(() => true))) return;
-      condition = { note: NO_ANSWER };
-      if (before !== NO_ANSWER) {
-        this.#log.warn("a sandbox's QEMU does not answer", { sandbox_id: sandboxId, err: error });
+      health = { note: this.#noResponse };
+      if (before !== this.#noResponse) {
+        const what = `a sandbox's ${this.#hypervisor.label} does not answer`;
+        this.#log.warn(what, { sandbox_id: sandboxId, err: error });
       }
     }
-    this.#keepLook(sandboxId, condition);
+    this.#recordCheck(sandboxId, health);
   }
 
-  async #condition({ sandbox }: VmRecord, qmp: Qmp): Promise<Condition> {
+  async #health({ sandbox }: VmRecord, vm: Vm): Promise<Health> {
     const { sandboxId, ports } = sandbox;
-    const condition = await lookAt(qmp, ports, !this.#settledIds.has(sandboxId));
-    const { mended } = condition;
-    if (mended !== undefined) {
-      this.#log.warn("a paused sandbox was resumed", { sandbox_id: sandboxId, why: mended });
+    const mayBeInterrupted = !this.#settledIds.has(sandboxId);
+    const health = await checkHealth(vm, this.#hypervisor.label, { ports, mayBeInterrupted });
+    const { repaired } = health;
+    if (repaired !== undefined) {
+      this.#log.warn("a paused sandbox was resumed", { sandbox_id: sandboxId, why: repaired });
     }
-    return condition;
+    return health;
   }
 
-  /** Uses this process's control channel, or opens one, which stays open if QEMU answers. */
-  async withQmp<T>(sandboxId: string, use: (qmp: Qmp) => Promise<T>): Promise<T> {
-    const { machine, adopted } = this.#running.get(sandboxId) ?? {};
-    if (machine !== undefined) return use(machine.qmp);
+  /** Uses this process's connection to the VM, or attaches to the VM and stays connected. */
+  async withVm<T>(sandboxId: string, use: (vm: Vm) => Promise<T>): Promise<T> {
+    const { own, adopted } = this.#running.get(sandboxId) ?? {};
+    if (own !== undefined) return use(own);
     if (adopted?.closed.aborted === false) return use(adopted);
     return use(await this.#adopt(sandboxId));
   }
 
-  /** QEMU serves one client of the channel at a time, so simultaneous callers share it. */
-  #adopt(sandboxId: string): Promise<Qmp> {
+  /** A VM serves one connection at a time, so simultaneous callers share it. */
+  #adopt(sandboxId: string): Promise<Vm> {
     const known = this.#adopting.get(sandboxId);
     if (known !== undefined) return known;
-    const open = async (): Promise<Qmp> => {
+    const open = async (): Promise<Vm> => {
       const folder = this.folder(sandboxId);
       const record = await readVmRecord(folder);
-      if (record === undefined) throw new Error(`its record ${VM_FILES.record} cannot be read`);
-      const signal = AbortSignal.timeout(ANSWER_MS);
-      const qmp = await Qmp.open(join(folder, VM_FILES.qmp), this.#clock, { signal });
-      this.#running.set(sandboxId, { pid: record.process.pid, adopted: qmp });
-      qmp.onEvent(({ event }) => {
-        if (event === "STOP") this.#looks.delete(sandboxId);
-      });
-      this.#onAdopted(sandboxId, record.process, qmp);
-      return qmp;
+      if (record === undefined) throw new Error(`its record ${VM_RECORD} cannot be read`);
+      const signal = AbortSignal.timeout(RESPONSE_MS);
+      const vm = await this.#hypervisor.attach({ id: record.process, dir: folder }, signal);
+      this.#running.set(sandboxId, { pid: record.process.pid, adopted: vm });
+      vm.onSuspend(() => this.#checks.delete(sandboxId));
+      this.#onAdopted(sandboxId, record.process, vm);
+      return vm;
     };
     const opening = open().finally(() => this.#adopting.delete(sandboxId));
     this.#adopting.set(sandboxId, opening);
@@ -303,85 +315,77 @@ export class RunningSandboxes {
   }
 
   /**
-   * Runs an operation on a sandbox after all earlier ones have ended.
+   * Runs an operation on a sandbox after all earlier operations have ended.
    * @throws AppError sandbox_not_found
    */
-  alone<T>(
+  withLock<T>(
     sandboxId: string,
     signal: AbortSignal,
-    work: (on: Control & { readonly signal: AbortSignal }) => Promise<T>,
+    work: (control: Control) => Promise<T>,
   ): Promise<T> {
-    return this.#inTurn(sandboxId, signal, (either) =>
-      this.#withControl(sandboxId, (on) => work({ ...on, signal: either })),
-    );
+    const locked = (either: AbortSignal) => this.#withControl(sandboxId, either, work);
+    return this.#lock.run(sandboxId, locked, { signal });
   }
 
   /**
-   * The same for a paused sandbox.
+   * Like `withLock`, for a paused sandbox.
    * @throws AppError sandbox_not_found, sandbox_unavailable
    */
-  alonePaused<T>(
+  withPausedLock<T>(
     sandboxId: string,
     signal: AbortSignal,
-    work: (record: VmRecord & { readonly origin: Origin }, signal: AbortSignal) => Promise<T>,
+    work: (
+      record: VmRecord & { readonly origin: BackingSnapshot },
+      signal: AbortSignal,
+    ) => Promise<T>,
   ): Promise<T> {
-    return this.#inTurn(sandboxId, signal, async (either) => {
+    const locked = async (either: AbortSignal) => {
       await (this.#settled ??= this.#settle());
       if (!(await isPaused(this.folder(sandboxId)))) {
         throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not paused`);
       }
-      const record = await this.#recordOf(sandboxId);
+      const record = await this.#readRecord(sandboxId);
       if (record?.origin === undefined) {
-        throw unavailable(sandboxId, `its record ${VM_FILES.record} cannot be read`);
+        throw unavailable(sandboxId, `its record ${VM_RECORD} cannot be read`);
       }
       return work({ ...record, origin: record.origin }, either);
-    });
-  }
-
-  async #inTurn<T>(
-    sandboxId: string,
-    signal: AbortSignal,
-    work: (signal: AbortSignal) => Promise<T>,
-  ): Promise<T> {
-    while (this.#busy.has(sandboxId)) await this.#busy.get(sandboxId)?.done;
-    const abort = new AbortController();
-    const doing = work(AbortSignal.any([signal, abort.signal]));
-    const done = doing.catch(() => undefined);
-    this.#busy.set(sandboxId, { abort, done });
-    return doing.finally(() => this.#busy.delete(sandboxId));
+    };
+    return this.#lock.run(sandboxId, locked, { signal });
   }
 
   /** Aborts the sandbox's current operation and waits until it has ended. */
-  async interrupt(sandboxId: string, reason: Error): Promise<void> {
-    const busy = this.#busy.get(sandboxId);
-    busy?.abort.abort(reason);
-    await busy?.done;
+  interrupt(sandboxId: string, reason: Error): Promise<void> {
+    return this.#lock.interrupt(sandboxId, reason);
   }
 
-  async #withControl<T>(sandboxId: string, use: (on: Control) => Promise<T>): Promise<T> {
+  async #withControl<T>(
+    sandboxId: string,
+    signal: AbortSignal,
+    use: (control: Control) => Promise<T>,
+  ): Promise<T> {
     // A check may be resuming the sandbox.
-    await this.#looking.get(sandboxId);
+    await this.#checking.get(sandboxId);
     const found = (await this.#living()).find(({ sandbox }) => sandbox.sandboxId === sandboxId);
     if (found === undefined) {
       throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
     }
     const { record, sandbox } = found;
     if (record === undefined) throw unavailable(sandboxId, sandbox.note);
-    const agent = this.#running.get(sandboxId)?.machine?.process.agent;
-    let isAnswering = false;
+    const agent = this.#running.get(sandboxId)?.own?.process.agent;
+    let hasResponded = false;
     try {
-      return await this.withQmp(sandboxId, async (qmp) => {
-        const { note } = await this.#condition(record, qmp);
-        isAnswering = true;
+      return await this.withVm(sandboxId, async (vm) => {
+        const { note } = await this.#health(record, vm);
+        hasResponded = true;
         if (note !== undefined) throw unavailable(sandboxId, note);
         this.#settledIds.delete(sandboxId);
-        return use({ record, qmp, agent });
+        return use({ record, vm, agent, signal });
       });
     } catch (error) {
-      throw isAnswering ? error : unavailable(sandboxId, NO_ANSWER, error);
+      throw hasResponded ? error : unavailable(sandboxId, this.#noResponse, error);
     } finally {
       // The operation may have changed the sandbox's state, even if it failed.
-      this.#looks.delete(sandboxId);
+      this.#checks.delete(sandboxId);
     }
   }
 
@@ -394,10 +398,10 @@ export class RunningSandboxes {
     await this.#settleSwaps();
     for (const name of await foldersIn(this.#dir)) {
       const own = this.folder(name);
-      if (name.startsWith(".") || this.#busy.has(name) || !(await isPaused(own))) continue;
-      const vms = (await findVms([this.#dir])).filter(({ dir }) => dir === own);
+      if (name.startsWith(".") || this.#lock.isBusy(name) || !(await isPaused(own))) continue;
+      const vms = (await this.#hypervisor.find([this.#dir])).filter(({ dir }) => dir === own);
       for (const { id } of vms) await endProcess(id, this.#clock);
-      await tidyPaused(own);
+      await tidyPaused(this.#hypervisor.format, own);
     }
   }
 
@@ -405,11 +409,11 @@ export class RunningSandboxes {
     for (const name of await foldersIn(this.#dir)) {
       if (!name.startsWith(NEXT)) continue;
       const sandboxId = name.slice(NEXT.length);
-      if (this.#busy.has(sandboxId)) continue;
+      if (this.#lock.isBusy(sandboxId)) continue;
       const next = join(this.#dir, name);
       const own = this.folder(sandboxId);
-      const vms = (await findVms([this.#dir])).filter(({ dir }) => dir === next);
-      const { gone } = this.foldersOf(sandboxId);
+      const vms = (await this.#hypervisor.find([this.#dir])).filter(({ dir }) => dir === next);
+      const { gone } = this.swapFolders(sandboxId);
       // After a power cut, the sandbox is as it was before it began to resume.
       const wasPaused = vms.length === 0 && !(await isFolder(own)) && (await isPaused(gone));
       if (wasPaused) await rename(gone, own);
@@ -425,8 +429,6 @@ export class RunningSandboxes {
     }
   }
 }
-
-const NO_ANSWER = "its QEMU does not answer";
 
 const unavailable = (sandboxId: string, note = "its state is unknown", cause?: unknown): AppError =>
   new AppError("sandbox_unavailable", `sandbox ${sandboxId} cannot be used: ${note}`, {

@@ -1,7 +1,7 @@
-/** Reads sandbox folders, including those of other drivers. */
-import { readdir } from "node:fs/promises";
-import { join } from "node:path";
-import type { RuntimeDriver } from "../../../domain/index.ts";
+/** The folders of sandboxes, as all drivers create and recognize them. */
+import { mkdir, readFile, readdir, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { AppError, type DriverSandbox, type RuntimeDriver } from "../../../domain/index.ts";
 
 /**
  * Only a missing folder counts as empty. An unreadable one must not, because the caller would then
@@ -28,8 +28,46 @@ export async function foldersIn(dir: string): Promise<string[]> {
     .sort();
 }
 
-/** Files that only the given driver puts into a sandbox's folder. The first match decides. */
-const MARKS: readonly (readonly [name: string, driver: RuntimeDriver["name"]])[] = [
+/** The sandbox's folder. Undefined when the id would lead outside of `sandboxesDir`. */
+export function findSandboxFolder(sandboxesDir: string, sandboxId: string): string | undefined {
+  const dir = join(sandboxesDir, sandboxId);
+  return dirname(dir) === sandboxesDir ? dir : undefined;
+}
+
+export const alreadyExists = (sandboxId: string, cause?: unknown): AppError =>
+  new AppError("sandbox_already_exists", `sandbox ${sandboxId} already exists`, { cause });
+
+/** The reason with which `stop` interrupts an operation on the sandbox. */
+export const beingStopped = (sandboxId: string): AppError =>
+  new AppError("sandbox_not_found", `sandbox ${sandboxId} is being stopped`);
+
+/** @throws AppError sandbox_already_exists, restore_failed */
+export async function createSandboxFolder(sandboxId: string, dir: string): Promise<void> {
+  await mkdir(dir, { mode: 0o750 }).catch((cause: unknown) => {
+    if ((cause as NodeJS.ErrnoException).code === "EEXIST") throw alreadyExists(sandboxId, cause);
+    throw new AppError("restore_failed", `sandbox ${sandboxId} could not get a folder`, { cause });
+  });
+}
+
+/** Describes a sandbox whose record, the file `recordFile`, cannot be read. */
+export const withoutRecord = (sandboxId: string, recordFile: string): DriverSandbox => ({
+  sandboxId,
+  templateId: "",
+  ports: {},
+  timings: {},
+  hasLostRecord: true,
+  note: `its record ${recordFile} cannot be read`,
+});
+
+/** Contains the name of the driver that started the sandbox. */
+export const DRIVER_FILE = "driver";
+
+/** Not flushed, because that would slow down every start. `findDriver` copes with a lost file. */
+export const markSandboxFolder = (dir: string, driver: RuntimeDriver["name"]): Promise<void> =>
+  writeFile(join(dir, DRIVER_FILE), `${driver}\n`, { mode: 0o640 });
+
+/** Folders of 0.1.0 have no `DRIVER_FILE`. The first of these files that exists decides there. */
+const LEGACY_MARKS: readonly (readonly [name: string, driver: RuntimeDriver["name"]])[] = [
   ["vm.json", "qemu"],
   ["disk.qcow2", "qemu"],
   ["instance", "exec"],
@@ -37,13 +75,18 @@ const MARKS: readonly (readonly [name: string, driver: RuntimeDriver["name"]])[]
 ];
 
 /**
- * Returns the driver that started the sandbox, judging by its files. Undefined when there are none.
+ * Returns the name of the driver that started the sandbox in `dir`, which may be a driver of a
+ * later release. Undefined when nothing shows it.
  * @throws Error when the folder cannot be read
  */
-export async function starterOf(
-  sandboxesDir: string,
-  sandboxId: string,
-): Promise<RuntimeDriver["name"] | undefined> {
-  const names = await namesIn(join(sandboxesDir, sandboxId));
-  return MARKS.find(([mark]) => names.includes(mark))?.[1];
+export async function findDriver(dir: string): Promise<string | undefined> {
+  const names = await namesIn(dir);
+  const text = await readFile(join(dir, DRIVER_FILE), "utf8").catch(() => "");
+  const written = /^([a-z][a-z0-9-]*)\n$/.exec(text)?.[1];
+  return written ?? LEGACY_MARKS.find(([mark]) => names.includes(mark))?.[1];
+}
+
+/** Another driver's folder is never a leftover: its sandbox may have a running guest. */
+export async function isForeignFolder(dir: string, own: RuntimeDriver["name"]): Promise<boolean> {
+  return ((await findDriver(dir)) ?? own) !== own;
 }

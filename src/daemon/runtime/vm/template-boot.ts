@@ -1,6 +1,6 @@
 /** Boots a template once, and takes a snapshot of the ready guest. */
-import { mkdir, rm, stat } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { rm, stat } from "node:fs/promises";
+import { dirname } from "node:path";
 import { PassThrough } from "node:stream";
 import {
   AppError,
@@ -15,30 +15,18 @@ import {
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { askGuestPort } from "../agent/probe-port.ts";
-import { GuestLink } from "../agent/agent-connection.ts";
+import { AgentConnection } from "../agent/agent-connection.ts";
 import { startBeside } from "../agent/guest-background.ts";
 import { idles, startGuest } from "../agent/guest-start.ts";
 import { parkDrives } from "../agent/guest-volumes.ts";
-import { writeOverlay } from "../disk/qcow2.ts";
 import { askHttp, awaitReady, questionOf } from "../agent/readiness.ts";
-import { VM_FILES, shapeOf, type VmOptions } from "../qemu/command.ts";
 import { readConsole } from "./console.ts";
-import {
-  endMachine,
-  forwardedPorts,
-  saveState,
-  startMachine,
-  withQemuLog,
-  type Machine,
-} from "../qemu/machine.ts";
-import { networkOf, RULES_SOCKET } from "../qemu/network.ts";
-import { awaitQuiet } from "./idle.ts";
-import { publishSnapshot, workFolder } from "./snapshot.ts";
-import type { Chosen } from "../qemu/trial.ts";
-import type { Spawned } from "../qemu/vm-process.ts";
-import { driveName, NEW_DRIVES } from "../qemu/volume-drives.ts";
+import type { BootedVm, Hypervisor, PortMap, VmLauncher } from "./hypervisor.ts";
+import { awaitIdle } from "./idle.ts";
+import { resetFolder, workFolder } from "./snapshot-folders.ts";
+import { publishSnapshot } from "./snapshot.ts";
 
-/** From QEMU's start to the guest's command. Even under emulation this takes only seconds. */
+/** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
 
 export interface TemplateBoot {
@@ -47,8 +35,8 @@ export interface TemplateBoot {
   readonly guest: GuestSpec;
   /** Final folder of the snapshot, which is first made under a temporary name. */
   readonly dir: string;
-  readonly program: string;
-  readonly chosen: Chosen;
+  readonly hypervisor: Hypervisor;
+  readonly launcher: VmLauncher;
   readonly assets: GuestAssets;
   readonly versions: ComponentVersions;
   readonly clock: Clock;
@@ -56,13 +44,9 @@ export interface TemplateBoot {
   readonly signal: AbortSignal;
   readonly onLog: GuestLog;
   readonly onStep: (step: string) => void;
-  /** Called when the process starts, so that it is not mistaken for a leftover. */
-  readonly onProcess: (spawned: Spawned) => void;
-  /** Name of QEMU's CPU model. */
-  readonly cpu: string;
 }
 
-/** Refuses the agents before 1.2, which would never answer the request to start the command. */
+/** Refuses the agents before 1.2, which would never respond to the request to start the command. */
 function assertBootable({ kernel, versions }: GuestAssets): void {
   if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
   const command = `templatecenter guest install --dir ${dirname(kernel)}`;
@@ -79,52 +63,52 @@ function assertBootable({ kernel, versions }: GuestAssets): void {
 export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> {
   assertBootable(boot.assets);
   const dir = workFolder(boot.dir);
-  await rm(dir, { recursive: true, force: true });
-  await mkdir(dir, { recursive: true, mode: 0o750 });
-  let machine: Machine | undefined;
+  const { templateId, guest, assets, rootfsPath, versions } = boot;
+  await resetFolder(dir);
+  let vm: BootedVm | undefined;
   let console_tail: readonly string[] = [];
   try {
-    const diskBytes = await prepare(boot, dir);
+    const diskBytes = await readDiskSize(rootfsPath);
     const began = boot.clock.monotonic();
-    boot.onStep(`booting with ${boot.chosen.accelerator}`);
-    machine = await start(boot, dir);
-    const following = follow(boot, machine, (tail) => (console_tail = tail));
-    const ports = await forwardedPorts(machine.qmp, probePorts(boot.guest));
+    boot.onStep(`booting with ${boot.launcher.accelerator}`);
+    const guestPorts = probePorts(guest);
+    const config = { templateId, guest, assets, rootfsPath, diskBytes, guestPorts };
+    vm = await boot.launcher.boot(config, dir, boot.signal);
+    const following = follow(boot, vm, (tail) => (console_tail = tail));
+    const ports = await vm.forwardedPorts(guestPorts);
     await following.commandStarted;
     const started = boot.clock.monotonic();
     // The probe may be for what runs beside the command.
     const leave = await following.startBeside();
-    await awaitAnswer(boot, following, ports);
-    const volumeDrives = await parkAll(boot, following.link);
+    await awaitProbe(boot, following, ports);
+    const volumeDrives = await parkAll(boot, vm, following.connection);
     const ready = boot.clock.monotonic();
     boot.onStep(`ready ${Math.round(ready - began)} ms after the boot; taking the snapshot`);
-    await awaitQuiet(machine.process.id.pid, boot.clock, following.signal);
+    await awaitIdle(vm.process.id.pid, boot.clock, following.signal);
     leave();
-    const quiet = boot.clock.monotonic();
-    await saveState(machine, following.signal);
+    const idle = boot.clock.monotonic();
+    await vm.saveInPlace(following.signal);
     const saved = boot.clock.monotonic();
     following.stop();
-    await endMachine(machine, boot.clock);
-    for (const name of [VM_FILES.qmp, VM_FILES.incoming, RULES_SOCKET])
-      await rm(join(dir, name), { force: true });
+    await vm.kill();
+    await vm.removeRuntimeFiles();
     boot.signal.throwIfAborted();
-    const shape = { ...shapeOf(boot.guest, boot.cpu), volumeDrives };
-    const { rootfsPath } = boot;
-    const bytes = await publishSnapshot(dir, boot.dir, { shape, diskBytes, rootfsPath });
+    const { format } = boot.hypervisor;
+    const record = { machine: { ...vm.machine, volumeDrives }, diskBytes, rootfsPath };
+    const bytes = await publishSnapshot(format, dir, boot.dir, record);
     const flushed = boot.clock.monotonic();
     const timings = {
       command_started_ms: Math.round(started - began),
       first_answer_ms: Math.round(ready - began),
-      settle_ms: Math.round(quiet - ready),
-      snapshot_ms: Math.round(saved - quiet),
+      settle_ms: Math.round(idle - ready),
+      snapshot_ms: Math.round(saved - idle),
       flush_ms: Math.round(flushed - saved),
     };
-    const { templateId, versions } = boot;
-    return { templateId, driver: "qemu", dir: boot.dir, versions, bytes, timings };
+    return { templateId, driver: format.driver, dir: boot.dir, versions, bytes, timings };
   } catch (thrown) {
     // If the guest has ended, its last console output may still be on the way.
-    await boot.clock.sleep(machine?.process.alive() === false ? 20 : 0);
-    if (machine !== undefined) await endMachine(machine, boot.clock);
+    await boot.clock.sleep(vm?.process.alive() === false ? 20 : 0);
+    await vm?.kill();
     await rm(dir, { recursive: true, force: true });
     if (boot.signal.aborted) throw boot.signal.reason;
     throw withConsole(thrown, console_tail);
@@ -132,53 +116,33 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
 }
 
 /** A guest that cannot do this, or has ended, only gets no volumes. */
-async function parkAll({ onStep }: TemplateBoot, link: GuestLink): Promise<readonly string[]> {
+async function parkAll(
+  { onStep }: TemplateBoot,
+  vm: BootedVm,
+  connection: AgentConnection,
+): Promise<readonly string[]> {
   try {
-    return await parkDrives(
-      link,
-      NEW_DRIVES.map((_, slot) => driveName(slot)),
-    );
+    return await parkDrives(connection, vm.driveSerials);
   } catch (error) {
     onStep(`sandboxes of this template can have no volumes: ${errorText(error)}`);
-    return NEW_DRIVES;
+    return vm.machine.volumeDrives;
   }
 }
 
-/** Writes the disk overlay. Returns the disk's size. */
-async function prepare(boot: TemplateBoot, dir: string): Promise<number> {
-  const { size } = await stat(boot.rootfsPath).catch((cause: unknown) => {
+async function readDiskSize(rootfsPath: string): Promise<number> {
+  const { size } = await stat(rootfsPath).catch((cause: unknown) => {
     throw new AppError("guest_boot_failed", "the root filesystem is missing", { cause });
   });
-  const backing = { path: boot.rootfsPath, format: "raw" } as const;
-  await writeOverlay(join(dir, VM_FILES.disk), size, backing);
   return size;
 }
 
 const probePorts = ({ probe }: GuestSpec): number[] => (probe === undefined ? [] : [probe.port]);
 
-async function start(boot: TemplateBoot, dir: string): Promise<Machine> {
-  const { chosen, assets } = boot;
-  const vm: VmOptions = {
-    name: `boot-${boot.templateId}`,
-    accelerator: chosen.accelerator,
-    shape: shapeOf(boot.guest, boot.cpu),
-    ...networkOf(boot.guest),
-    memory: { path: VM_FILES.memory, share: true },
-    diskPath: VM_FILES.disk,
-    below: [{ path: boot.rootfsPath, format: "raw" }],
-    guestPorts: probePorts(boot.guest),
-    start: { boot: { kernel: assets.kernel, initrd: assets.initramfs, tscKhz: chosen.tscKhz } },
-  };
-  const machine = await startMachine(boot.program, vm, dir, undefined, boot.clock, boot.signal);
-  boot.onProcess(machine.process);
-  return machine;
-}
-
 /**
  * Starts the command, and watches its log, the console and the process. The returned signal aborts
  * as soon as the guest cannot become ready.
  */
-function follow(boot: TemplateBoot, machine: Machine, onTail: (tail: readonly string[]) => void) {
+function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string[]) => void) {
   const { clock, random } = boot;
   const failed = new AbortController();
   const signal = AbortSignal.any([boot.signal, failed.signal]);
@@ -189,8 +153,8 @@ function follow(boot: TemplateBoot, machine: Machine, onTail: (tail: readonly st
     boot.onLog(line);
     onTail(console.tail());
   });
-  machine.process.console.on("data", (bytes: Buffer) => lines.write(bytes));
-  const link = new GuestLink(machine.process.agent, {
+  vm.process.console.on("data", (bytes: Buffer) => lines.write(bytes));
+  const connection = new AgentConnection(vm.process.agent, {
     clock,
     random,
     onLog: (_, bytes) => void lines.write(bytes),
@@ -205,7 +169,7 @@ function follow(boot: TemplateBoot, machine: Machine, onTail: (tail: readonly st
       timer.cancel();
       reject(signal.reason as Error);
     });
-    startGuest(link, boot.guest, boot).then(({ ended }) => {
+    startGuest(connection, boot.guest, boot).then(({ ended }) => {
       timer.cancel();
       const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
       const how = isPrompt ? "idling, because the command would wait for input" : "command started";
@@ -219,39 +183,41 @@ function follow(boot: TemplateBoot, machine: Machine, onTail: (tail: readonly st
     const what = `the guest's command ended ${how} before it was ready`;
     if (!stopped) failed.abort(new AppError("guest_boot_failed", what));
   }
-  /** The link also fails when the guest has ended, which is reported below with more detail. */
+  /** The connection also fails when the guest has ended, which is reported below with more detail. */
   function onRefused(error: unknown) {
     if (!isAppError(error, "sandbox_unavailable")) failed.abort(bootFailed(error));
   }
   commandStarted.catch(() => undefined);
-  void machine.process.ended.then(async () => {
+  void vm.process.exited.then(async () => {
     if (stopped) return;
     const what = "the guest ended before it was ready";
-    failed.abort(await withQemuLog("guest_boot_failed", machine.dir, what, undefined));
+    failed.abort(await boot.hypervisor.explain("guest_boot_failed", vm.dir, what, undefined));
   });
   const beside = { clock, signal, onStep: boot.onStep, onOutput: (b: Buffer) => lines.write(b) };
   return {
-    link,
+    connection,
     commandStarted,
     signal,
     stop: () => (stopped = true),
     startBeside: async () =>
-      boot.guest.start === undefined ? () => undefined : startBeside(link, boot.guest, beside),
+      boot.guest.start === undefined
+        ? () => undefined
+        : startBeside(connection, boot.guest, beside),
   };
 }
 
 /** Resolves when the guest has answered its probe, or at once if it has none. */
-async function awaitAnswer(
+async function awaitProbe(
   { guest, clock, onStep }: TemplateBoot,
-  { link, signal }: Pick<ReturnType<typeof follow>, "link" | "signal">,
-  ports: Awaited<ReturnType<typeof forwardedPorts>>,
+  { connection, signal }: Pick<ReturnType<typeof follow>, "connection" | "signal">,
+  ports: PortMap,
 ): Promise<void> {
   const { probe, start: beside } = guest;
   const target = probe === undefined ? undefined : ports[probe.port];
   if (probe === undefined || target === undefined) return;
   onStep(`command started; asking ${questionOf(probe)}`);
   const { port, path } = probe;
-  const ask = path === undefined ? askGuestPort(link, port) : askHttp(target, path);
+  const ask = path === undefined ? askGuestPort(connection, port) : askHttp(target, path);
   try {
     await awaitReady(probe, ask, { clock, signal });
   } catch (error) {

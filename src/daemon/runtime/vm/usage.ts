@@ -3,13 +3,13 @@ import type { Stats } from "node:fs";
 import { lstat, readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { DriverUse } from "../../../domain/index.ts";
-import { measureMemory, ownMemoryOf } from "../qemu/memory.ts";
 
 /** Linux gives processor time in hundredths of a second on every architecture. */
 const TICK_MS = 10;
 const BLOCK_BYTES = 512;
 
-async function cpuMsOf(pid: number): Promise<number | undefined> {
+/** Processor time that a process has used. Undefined when the process is gone. */
+export async function readCpuMs(pid: number): Promise<number | undefined> {
   const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch(() => undefined);
   // The process name in parentheses may contain blanks, so count fields after the last one.
   const fields = stat?.slice(stat.lastIndexOf(")") + 2).split(" ");
@@ -30,7 +30,7 @@ async function filesIn(dir: string): Promise<Stats[]> {
 }
 
 /** Counts what only this sandbox has: links to its template's files take no space of their own. */
-async function diskBytesOf(dir: string): Promise<number> {
+async function measureDisk(dir: string): Promise<number> {
   const links = new Map<number, { readonly file: Stats; count: number }>();
   for (const file of await filesIn(dir)) {
     const known = links.get(file.ino) ?? { file, count: 0 };
@@ -41,14 +41,37 @@ async function diskBytesOf(dir: string): Promise<number> {
   return own.reduce((sum, { file }) => sum + file.blocks * BLOCK_BYTES, 0);
 }
 
-export async function measureUse(vmDir: string, pid: number | undefined): Promise<DriverUse> {
-  const diskBytes = await diskBytesOf(vmDir);
+export async function measureUsage(vmDir: string, pid: number | undefined): Promise<DriverUse> {
+  const diskBytes = await measureDisk(vmDir);
   if (pid === undefined) return { diskBytes };
   const [cpuMs, { pids, bytes }, ownMemoryBytes] = await Promise.all([
-    cpuMsOf(pid),
+    readCpuMs(pid),
     measureMemory([pid]),
-    ownMemoryOf(pid),
+    readOwnMemory(pid),
   ]);
   if (cpuMs === undefined || pids === 0) return { diskBytes };
   return { cpuMs, memoryBytes: bytes, ownMemoryBytes, diskBytes };
+}
+
+/** Memory that a process has written, and that ends with it. 0 when it does not exist. */
+async function readOwnMemory(pid: number): Promise<number> {
+  const text = await readFile(`/proc/${pid}/smaps_rollup`, "utf8").catch(() => "");
+  return Number(/^Private_Dirty:\s+(\d+) kB/m.exec(text)?.[1] ?? 0) * 1_024;
+}
+
+/**
+ * Returns the number of distinct processes that exist, and the sum of their proportional set sizes.
+ */
+export async function measureMemory(
+  candidates: readonly number[],
+): Promise<{ pids: number; bytes: number }> {
+  let pids = 0;
+  let bytes = 0;
+  for (const pid of new Set(candidates)) {
+    const text = await readFile(`/proc/${pid}/smaps_rollup`, "utf8").catch(() => undefined);
+    if (text === undefined) continue;
+    pids++;
+    bytes += Number(/^Pss:\s+(\d+) kB/m.exec(text)?.[1] ?? 0) * 1_024;
+  }
+  return { pids, bytes };
 }

@@ -1,12 +1,34 @@
-/** The record beside a running sandbox, with which another daemon can take it over. */
-import { readFile, rename, stat, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+/**
+ * The folder of a sandbox's VM: the record with which another daemon can adopt the VM, links to the
+ * backing snapshot's files, and the state of a paused sandbox.
+ */
+import { link, readFile, readdir, rename, rm, stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { z } from "zod";
-import type { ComponentVersions, DriverSandbox } from "../../../domain/index.ts";
+import type { Clock, ComponentVersions, DriverSandbox } from "../../../domain/index.ts";
+import { replaceFile } from "../../../storage/durable.ts";
 import { rootfsFrom } from "./data-paths.ts";
-import { FORMER_CPU, VM_FILES, type Shape } from "../qemu/command.ts";
-import { bootMark, type ProcessId } from "./process-id.ts";
-import { EMPTY_OVERLAY_BYTES } from "../disk/qcow2.ts";
+import {
+  LEGACY_CPU,
+  type Hypervisor,
+  type MachineConfig,
+  type SnapshotRecord,
+  type VmFormat,
+} from "./hypervisor.ts";
+import { bootMark, endProcess, isAlive, type ProcessId } from "./process-id.ts";
+import { DRIVER_FILE } from "./sandbox-folders.ts";
+import { versionsSchema } from "./snapshot-folders.ts";
+
+export const VM_RECORD = "vm.json";
+/**
+ * Subfolder with the state of a paused sandbox. The state is complete as soon as that name exists,
+ * and a process that the sandbox still has then is of no use any more.
+ */
+export const PAUSED = "paused";
+
+/** The name under which a file of the backing snapshot is linked into a VM's folder. */
+export const backingFile = (name: string): string => `origin-${name}`;
+export const isCommandLog = (name: string): boolean => /^command-\d+\.log$/.test(name);
 
 const recordSchema = z.object({
   format: z.literal(1),
@@ -34,25 +56,25 @@ const recordSchema = z.object({
     .object({
       memoryMib: z.number(),
       cpus: z.number(),
-      cpu: z.string().default(FORMER_CPU),
+      cpu: z.string().default(LEGACY_CPU),
       volumeDrives: z.array(z.string()).default([]),
       diskBytes: z.number(),
       rootfsPath: z.string(),
-      versions: z.object({
-        guest_image_version: z.string(),
-        agent_version: z.string(),
-        kernel_version: z.string(),
-        extra: z.record(z.string(), z.string()),
-      }),
+      versions: versionsSchema,
     })
     .exactOptional(),
 });
 
-/** Origin of the sandbox, which its own snapshots need. */
-export interface Origin extends Shape {
+/** Describes the snapshot that a sandbox was started from. The sandbox's own snapshots need it. */
+export interface BackingSnapshot extends MachineConfig {
   readonly diskBytes: number;
   readonly rootfsPath: string;
   readonly versions: ComponentVersions;
+}
+
+export function toSnapshotRecord(backing: BackingSnapshot): SnapshotRecord {
+  const { diskBytes, rootfsPath, versions: _versions, ...machine } = backing;
+  return { machine, diskBytes, rootfsPath };
 }
 
 export interface VmRecord {
@@ -61,20 +83,18 @@ export interface VmRecord {
   readonly boot?: string;
   readonly sandbox: DriverSandbox;
   /** Absent in records of versions that could not snapshot sandboxes. */
-  readonly origin?: Origin;
+  readonly origin?: BackingSnapshot;
 }
 
 export async function writeVmRecord(dir: string, record: VmRecord): Promise<void> {
-  const path = join(dir, VM_FILES.record);
   const text = JSON.stringify({ format: 1, ...record, boot: await bootMark() });
-  await writeFile(`${path}.new`, text, { mode: 0o640 });
-  await rename(`${path}.new`, path);
+  await replaceFile(join(dir, VM_RECORD), text, { mode: 0o640, flush: "none" });
 }
 
 /** Undefined when the record is missing or invalid. A process may be running all the same. */
 export async function readVmRecord(dir: string): Promise<VmRecord | undefined> {
   try {
-    const text = await readFile(join(dir, VM_FILES.record), "utf8");
+    const text = await readFile(join(dir, VM_RECORD), "utf8");
     const { origin, ...record } = recordSchema.parse(JSON.parse(text));
     if (origin === undefined) return record;
     return { ...record, origin: { ...origin, rootfsPath: rootfsFrom(dir, origin.rootfsPath) } };
@@ -83,15 +103,57 @@ export async function readVmRecord(dir: string): Promise<VmRecord | undefined> {
   }
 }
 
-/** False only if it is certain that no guest has written to the disk of the sandbox in `dir`. */
-export async function hasWritten(dir: string): Promise<boolean> {
-  for (const name of [VM_FILES.disk, VM_FILES.layer]) {
-    const bytes = await stat(join(dir, name)).then(
-      ({ size }) => size,
-      (error: unknown) =>
-        (error as NodeJS.ErrnoException).code === "ENOENT" ? 0 : Number.POSITIVE_INFINITY,
-    );
-    if (bytes > EMPTY_OVERLAY_BYTES) return true;
+/** @throws Error when this cannot be determined */
+export const isPaused = (vmDir: string): Promise<boolean> =>
+  stat(join(vmDir, PAUSED)).then(
+    () => true,
+    (error: unknown) => {
+      if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
+      throw error;
+    },
+  );
+
+/** Removes what only the ended process of a paused sandbox needed. */
+export async function tidyPaused({ logFile, diskFile }: VmFormat, vmDir: string): Promise<void> {
+  const kept = [PAUSED, VM_RECORD, DRIVER_FILE, logFile];
+  for (const name of await readdir(vmDir)) {
+    if (kept.includes(name) || isCommandLog(name)) continue;
+    await rm(join(vmDir, name), { recursive: true, force: true });
   }
-  return false;
+  // Releases without pauses keep the folder of a sandbox that has a disk.
+  await link(join(vmDir, PAUSED, diskFile), join(vmDir, diskFile));
+}
+
+/** The sandbox's folder, the new VM's, and where the old VM is moved for removal. */
+export interface SwapFolders {
+  readonly own: string;
+  readonly next: string;
+  readonly gone: string;
+}
+
+export async function swapFolders({ own, next, gone }: SwapFolders): Promise<void> {
+  await rename(own, gone);
+  try {
+    await rename(next, own);
+  } catch (error) {
+    await rename(gone, own);
+    throw error;
+  }
+}
+
+type Finder = Pick<Hypervisor, "find">;
+
+/**
+ * Finds the living process of a sandbox's folder by its record, or by its working directory if the
+ * record is unreadable.
+ */
+export async function findVmProcesses(hypervisor: Finder, dir: string): Promise<ProcessId[]> {
+  const record = await readVmRecord(dir);
+  if (record !== undefined) return (await isAlive(record.process)) ? [record.process] : [];
+  const vms = await hypervisor.find([dirname(dir)]);
+  return vms.filter((vm) => vm.dir === dir).map(({ id }) => id);
+}
+
+export async function endVm(hypervisor: Finder, dir: string, clock: Clock): Promise<void> {
+  for (const id of await findVmProcesses(hypervisor, dir)) await endProcess(id, clock);
 }

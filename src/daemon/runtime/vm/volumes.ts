@@ -1,19 +1,18 @@
-/** Gives sandboxes their volumes, and takes them back in good order. */
-import { rm, stat } from "node:fs/promises";
+/** Prepares volumes for sandboxes, and detaches them cleanly. */
 import {
   AppError,
   errorText,
   type Clock,
   type DriverSandbox,
+  type DriverSnapshot,
   type DriverVolume,
   type Log,
 } from "../../../domain/index.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
 import { closeVolumes } from "../agent/guest-volumes.ts";
-import type { GuestLink } from "../agent/agent-connection.ts";
-import { applyOverlay } from "../disk/qcow2-merge.ts";
+import type { Hypervisor } from "./hypervisor.ts";
 import { isAlive } from "./process-id.ts";
 import { readVmRecord } from "./vm-folder.ts";
-import { isClean, replayJournal, type ReplayDeps } from "../qemu/replay.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
 const CLOSE_MS = 60_000;
@@ -28,12 +27,12 @@ const repairs = new Map<string, Promise<void>>();
  */
 export async function repairVolumes(
   volumes: readonly DriverVolume[],
-  deps: () => Promise<ReplayDeps>,
+  hypervisor: Pick<Hypervisor, "repairVolume">,
   signal: AbortSignal,
 ): Promise<void> {
   for (const { name, path, readOnly } of volumes) {
     if (!readOnly) continue;
-    const repairing = repairs.get(path) ?? repair(path, deps, signal);
+    const repairing = repairs.get(path) ?? hypervisor.repairVolume(path, signal);
     repairs.set(path, repairing);
     try {
       await repairing;
@@ -47,30 +46,13 @@ export async function repairVolumes(
   }
 }
 
-async function repair(
-  path: string,
-  deps: () => Promise<ReplayDeps>,
-  signal: AbortSignal,
-): Promise<void> {
-  if (await isClean(path)) return;
-  const dir = `${path}.replay`;
-  await rm(dir, { recursive: true, force: true });
-  try {
-    const diskBytes = (await stat(path)).size;
-    const input = { rootfsPath: path, diskBytes, dir };
-    await applyOverlay(await replayJournal(await deps(), input, signal), path, diskBytes, {});
-  } finally {
-    await rm(dir, { recursive: true, force: true });
-  }
-}
-
 /**
- * Call this right before a running sandbox is ended. Without an answer of its guest, its volumes
+ * Call this right before a running sandbox is ended. Without a response from its guest, its volumes
  * have what was synced, and the next mount plays back their journals.
  */
-export async function leaveVolumes(
+export async function detachVolumes(
   vmDir: string,
-  link: () => Promise<GuestLink>,
+  connect: () => Promise<AgentConnection>,
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): Promise<void> {
   const { sandbox, process } = (await readVmRecord(vmDir)) ?? {};
@@ -83,7 +65,7 @@ export async function leaveVolumes(
   });
   late.catch(() => undefined);
   try {
-    await Promise.race([link().then((one) => closeVolumes(one, volumes)), late]);
+    await Promise.race([connect().then((agent) => closeVolumes(agent, volumes)), late]);
   } catch (error) {
     const fields = { sandbox_id: sandboxId, reason: errorText(error) };
     log.warn("a sandbox's volumes may lack its last writes", fields);
@@ -103,4 +85,25 @@ export function refuseVolumes({ sandboxId, volumes = [] }: DriverSandbox): void 
     `sandbox ${sandboxId} has volumes (${names}), so its memory cannot be copied or replaced: ` +
     "snapshots, commits, forks and rollbacks need a sandbox without volumes";
   throw new AppError("sandbox_has_volumes", what);
+}
+
+/** @throws AppError template_stale_needs_redo, invalid_request */
+export function assertDrives(
+  { templateId, snapshotId }: Pick<DriverSnapshot, "templateId" | "snapshotId">,
+  drives: readonly string[],
+  volumes: readonly DriverVolume[],
+): void {
+  const usable = drives.filter((name) => name !== "").length;
+  if (volumes.length <= usable) return;
+  if (usable > 0) {
+    const what = `a sandbox can have ${usable} volumes, not ${volumes.length}`;
+    throw new AppError("invalid_request", what);
+  }
+  const redo = `make the template again with \`templatecenter tpl redo ${templateId}\``;
+  const what =
+    snapshotId === undefined
+      ? `template ${templateId} was made without drives for volumes: ${redo}`
+      : `snapshot ${snapshotId} was made without drives for volumes: ${redo}, and take the ` +
+        "snapshot again from a new sandbox";
+  throw new AppError("template_stale_needs_redo", what);
 }

@@ -1,42 +1,46 @@
 /**
- * Keeps QEMU processes ready for a snapshot's state, so that a restore need not start one. There is
- * one shelf for each snapshot and set of guest ports. Processes that are taken are replaced in the
- * background.
+ * Keeps VMs ready for a snapshot's state, so that a restore need not start a process. There is one
+ * group for each snapshot, set of guest ports and network policy. VMs that are taken are replaced
+ * in the background.
  */
-import { join } from "node:path";
-import type { Clock, DriverSnapshot, GuestSpec, Log } from "../../../domain/index.ts";
-import { endMachine } from "../qemu/machine.ts";
-import { networkOf } from "../qemu/network.ts";
-import type { Waiting } from "./restore.ts";
 import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import type { DriverSnapshot, GuestSpec, Log } from "../../../domain/index.ts";
+import type { PortMap, PreparedVm } from "./hypervisor.ts";
+import type { BackingSnapshot } from "./vm-folder.ts";
 
-interface Shelf {
-  readonly dir: string;
-  readonly size: number;
-  readonly start: (dir: string) => Promise<Waiting>;
-  /** Oldest first. Each promise settles when its process is ready. */
-  readonly waiting: Promise<Waiting | undefined>[];
+/** A VM in its own folder that has not loaded the snapshot's state yet. */
+export interface WarmVm {
+  readonly vm: PreparedVm;
+  readonly ports: PortMap;
+  readonly backing: BackingSnapshot;
 }
 
-const shelfKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
+interface Group {
+  readonly dir: string;
+  readonly size: number;
+  readonly start: (dir: string) => Promise<WarmVm>;
+  /** Oldest first. Each promise settles when its process is ready. */
+  readonly vms: Promise<WarmVm | undefined>[];
+}
+
+const groupKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
   const ports = [...guest.exposedPorts].sort((a, b) => a - b);
-  return JSON.stringify([snapshot.dir, ports, networkOf(guest)]);
+  return JSON.stringify([snapshot.dir, ports, guest.isolated === true, guest.network]);
 };
 
-export class Pool {
+export class WarmPool {
   readonly #folder: string;
-  readonly #clock: Clock;
   readonly #log: Log;
-  readonly #shelves = new Map<string, Shelf>();
-  /** Folders of processes that are starting and do not wait yet. */
+  readonly #groups = new Map<string, Group>();
+  /** Folders of processes that are starting and are not ready yet. */
   readonly #startingDirs = new Set<string>();
   #started = 0;
   #closed = false;
 
-  /** @param folder exclusive folder for the waiting processes' folders */
-  constructor(folder: string, clock: Clock, log: Log) {
+  /** @param folder exclusive folder for the folders of the warm VMs */
+  constructor(folder: string, log: Log) {
     this.#folder = folder;
-    this.#clock = clock;
     this.#log = log;
   }
 
@@ -45,24 +49,24 @@ export class Pool {
     snapshot: DriverSnapshot,
     guest: GuestSpec,
     size: number,
-    start: (dir: string) => Promise<Waiting>,
+    start: (dir: string) => Promise<WarmVm>,
   ): Promise<void> {
-    const key = shelfKey(snapshot, guest);
-    const waiting = this.#shelves.get(key)?.waiting ?? [];
-    const shelf: Shelf = { dir: snapshot.dir, size, start, waiting };
-    this.#shelves.set(key, shelf);
-    await Promise.all(waiting.splice(size).map((one) => this.#end(one)));
-    this.#refill(shelf);
-    await Promise.all([...shelf.waiting]);
+    const key = groupKey(snapshot, guest);
+    const vms = this.#groups.get(key)?.vms ?? [];
+    const group: Group = { dir: snapshot.dir, size, start, vms };
+    this.#groups.set(key, group);
+    await Promise.all(vms.splice(size).map((one) => this.#end(one)));
+    this.#refill(group);
+    await Promise.all([...group.vms]);
   }
 
   /** Takes a process that is ready for the snapshot. Undefined when none is alive. */
-  async take(snapshot: DriverSnapshot, guest: GuestSpec): Promise<Waiting | undefined> {
-    const shelf = this.#shelves.get(shelfKey(snapshot, guest));
-    while (shelf !== undefined && shelf.waiting.length > 0) {
-      const next = shelf.waiting.splice(0, 1);
+  async take(snapshot: DriverSnapshot, guest: GuestSpec): Promise<WarmVm | undefined> {
+    const group = this.#groups.get(groupKey(snapshot, guest));
+    while (group !== undefined && group.vms.length > 0) {
+      const next = group.vms.splice(0, 1);
       const [found] = await Promise.all(next);
-      if (found?.machine.process.alive() === true) return found;
+      if (found?.vm.process.alive() === true) return found;
       await Promise.all(next.map((one) => this.#end(one)));
     }
     return undefined;
@@ -73,61 +77,61 @@ export class Pool {
    * compete.
    */
   replenish(snapshot: DriverSnapshot, guest: GuestSpec): void {
-    const shelf = this.#shelves.get(shelfKey(snapshot, guest));
-    if (shelf !== undefined) this.#refill(shelf);
+    const group = this.#groups.get(groupKey(snapshot, guest));
+    if (group !== undefined) this.#refill(group);
   }
 
-  /** Ends all processes that wait for the snapshot, and starts no new ones for it. */
+  /** Ends all processes that are ready for the snapshot, and starts no new ones for it. */
   async drop(snapshotDir: string): Promise<void> {
-    for (const [key, shelf] of [...this.#shelves]) {
-      if (shelf.dir === snapshotDir) await this.#remove(key);
+    for (const [key, group] of [...this.#groups]) {
+      if (group.dir === snapshotDir) await this.#remove(key);
     }
   }
 
   /** Undoes `fill`. The snapshot need not exist any more. */
   empty(snapshot: DriverSnapshot, guest: GuestSpec): Promise<void> {
-    return this.#remove(shelfKey(snapshot, guest));
+    return this.#remove(groupKey(snapshot, guest));
   }
 
   async #remove(key: string): Promise<void> {
-    const waiting = this.#shelves.get(key)?.waiting.splice(0) ?? [];
-    this.#shelves.delete(key);
-    await Promise.all(waiting.map((one) => this.#end(one)));
+    const vms = this.#groups.get(key)?.vms.splice(0) ?? [];
+    this.#groups.delete(key);
+    await Promise.all(vms.map((one) => this.#end(one)));
   }
 
   /** Reports whether the folder is the pool's own, or one in which it starts a process now. */
   owns(dir: string): boolean {
     if (dir !== this.#folder) return this.#startingDirs.has(dir);
-    // A process that was just taken from its shelf is still in the folder.
-    return this.#shelves.size > 0;
+    // A process that was just taken from its group is still in the folder.
+    return this.#groups.size > 0;
   }
 
   async close(): Promise<void> {
     this.#closed = true;
-    for (const { dir } of [...this.#shelves.values()]) await this.drop(dir);
+    for (const { dir } of [...this.#groups.values()]) await this.drop(dir);
   }
 
-  #refill(shelf: Shelf): void {
-    while (!this.#closed && shelf.waiting.length < shelf.size) {
+  #refill(group: Group): void {
+    while (!this.#closed && group.vms.length < group.size) {
       const dir = join(this.#folder, String(++this.#started));
       this.#startingDirs.add(dir);
-      const starting = shelf
+      const starting = group
         .start(dir)
         .finally(() => this.#startingDirs.delete(dir))
         .catch((error: unknown) => {
           this.#log.warn("a VM could not be started for the pool", { err: error });
-          const at = shelf.waiting.indexOf(starting);
-          if (at >= 0) void shelf.waiting.splice(at, 1);
+          const at = group.vms.indexOf(starting);
+          if (at >= 0) void group.vms.splice(at, 1);
           return undefined;
         });
-      shelf.waiting.push(starting);
+      group.vms.push(starting);
     }
   }
 
-  async #end(starting: Promise<Waiting | undefined>): Promise<void> {
-    const waiting = await starting;
-    if (waiting === undefined) return;
-    await endMachine(waiting.machine, this.#clock);
-    await rm(waiting.machine.dir, { recursive: true, force: true });
+  async #end(starting: Promise<WarmVm | undefined>): Promise<void> {
+    const { vm } = (await starting) ?? {};
+    if (vm === undefined) return;
+    await vm.kill();
+    await rm(vm.dir, { recursive: true, force: true });
   }
 }

@@ -2,7 +2,7 @@
 import { Duplex } from "node:stream";
 import { expect, test } from "vitest";
 import { ASK, MARK, SAY, encode } from "../../../../../src/daemon/runtime/agent/frames.ts";
-import { GuestLink } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
+import { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
 const SESSION = Buffer.alloc(8, 7);
@@ -14,7 +14,7 @@ const WELCOME = [MARK, frame(SAY.welcome, 0, SESSION), frame(SAY.listed, 0, Buff
 /** Opens a link on which the guest then says these bytes. */
 async function linkTo(...said: readonly Buffer[]) {
   const guest = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
-  const link = new GuestLink(guest, { clock: realClock, random, onLog: () => undefined });
+  const link = new AgentConnection(guest, { clock: realClock, random, onLog: () => undefined });
   // Remains of the time before the restore.
   guest.push(Buffer.concat([Buffer.alloc(3, 1), MARK, frame(SAY.welcome, 0, Buffer.alloc(8))]));
   guest.push(Buffer.concat(WELCOME));

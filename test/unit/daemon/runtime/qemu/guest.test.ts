@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { restoreMessage } from "../../../../../src/daemon/runtime/agent/legacy-agent.ts";
-import { shapeOf, vmArguments } from "../../../../../src/daemon/runtime/qemu/command.ts";
+import { toMachineConfig, vmArguments } from "../../../../../src/daemon/runtime/qemu/command.ts";
 import { readConsole } from "../../../../../src/daemon/runtime/vm/console.ts";
 import { readForwards } from "../../../../../src/daemon/runtime/qemu/machine.ts";
 import type { GuestSpec } from "../../../../../src/domain/index.ts";
@@ -18,9 +18,9 @@ const guest: GuestSpec = {
 
 describe("a guest", () => {
   test("gets whole processors and enough memory to unpack its kernel", () => {
-    expect(shapeOf(guest, "max")).toMatchObject({ cpu: "max", cpus: 2, memoryMib: 256 });
+    expect(toMachineConfig(guest, "max")).toMatchObject({ cpu: "max", cpus: 2, memoryMib: 256 });
     const least = { cpu: "EPYC", cpus: 1, memoryMib: 128 };
-    expect(shapeOf({ ...guest, cpuMillis: 0, memoryMib: 1 }, "EPYC")).toMatchObject(least);
+    expect(toMachineConfig({ ...guest, cpuMillis: 0, memoryMib: 1 }, "EPYC")).toMatchObject(least);
   });
 
   test("receives seconds, nanoseconds and 512 bits of entropy", () => {
@@ -37,7 +37,7 @@ describe("a guest", () => {
     const args = vmArguments({
       name: "x",
       accelerator: "tcg",
-      shape: shapeOf(guest, "max"),
+      machine: toMachineConfig(guest, "max"),
       memory: { path: "/data,share=on/memory", share: false },
       diskPath: "/data,x/disk",
       below: [

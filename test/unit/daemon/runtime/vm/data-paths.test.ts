@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
-import { lackAmong, rootfsFrom } from "../../../../../src/daemon/runtime/vm/data-paths.ts";
+import { verifyFiles, rootfsFrom } from "../../../../../src/daemon/runtime/vm/data-paths.ts";
 
 const ROOTFS = `artifacts/sha256/${"a1".repeat(32)}/rootfs.ext4`;
 
@@ -25,8 +25,8 @@ it("names the first file whose size or presence has changed", async () => {
   const path = join(dir, "memory");
   await writeFile(path, "12345");
   const whole = { name: "memory", path, bytes: 5 };
-  expect(await lackAmong([whole])).toBeUndefined();
-  expect(await lackAmong([whole, { ...whole, bytes: 6 }])).toBe("memory has 5 bytes, expected 6");
+  expect(await verifyFiles([whole])).toBeUndefined();
+  expect(await verifyFiles([whole, { ...whole, bytes: 6 }])).toBe("memory has 5 bytes, expected 6");
   const gone = { name: "state", path: join(dir, "state"), bytes: 1 };
-  expect(await lackAmong([gone, whole])).toMatch(/^state cannot be read: ENOENT/);
+  expect(await verifyFiles([gone, whole])).toMatch(/^state cannot be read: ENOENT/);
 });

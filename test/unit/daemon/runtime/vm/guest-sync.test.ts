@@ -5,7 +5,11 @@ import {
   syncMessage,
 } from "../../../../../src/daemon/runtime/agent/legacy-agent.ts";
 import { agentVersion, canSync } from "../../../../../src/daemon/runtime/guest/guest-agent.ts";
-import { SYNC_TIMEOUT_MS, syncGuest } from "../../../../../src/daemon/runtime/vm/guest-sync.ts";
+import { isAgentListening } from "../../../../../src/daemon/runtime/qemu/agent-channel.ts";
+import {
+  SYNC_TIMEOUT_MS,
+  syncLegacyGuest,
+} from "../../../../../src/daemon/runtime/vm/guest-sync.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
 const random = { bytes: (length: number) => new Uint8Array(length).fill(7), uuid: () => "" };
@@ -29,9 +33,12 @@ function guest(says: (message: Buffer) => readonly (Buffer | string)[], port = "
     },
   });
   const tree = `dev: virtserialport\n name = "templatecenter.agent"\n port 1, ${port}, host on\n`;
-  const qmp = { execute: () => Promise.resolve({}), monitor: () => Promise.resolve(tree) };
+  const vm = {
+    isAgentListening: () => isAgentListening({ monitor: () => Promise.resolve(tree) }),
+    connectAgent: () => Promise.reject(new Error("the VM is gone")),
+  };
   const { signal } = new AbortController();
-  const about = { qmp, vmDir: "none", agentVersion: agentVersion(), agent, random, signal };
+  const about = { vm, agentVersion: agentVersion(), agent, random, signal };
   return about;
 }
 const answer = (message: Buffer) => message.subarray(16, 20);
@@ -39,15 +46,15 @@ const answer = (message: Buffer) => message.subarray(16, 20);
 describe("asking a guest to flush", () => {
   test("succeeds when its agent returns the token, whatever comes before it", async () => {
     const on = guest((message) => ["k", answer(message).subarray(0, 1), answer(message), "r"]);
-    expect(await syncGuest({ ...on, clock: realClock })).toBe("");
+    expect(await syncLegacyGuest({ ...on, clock: realClock })).toBe("");
     const inPieces = guest((message) => [...answer(message)].map((byte) => Buffer.from([byte])));
-    expect(await syncGuest({ ...inPieces, clock: realClock })).toBe("");
+    expect(await syncLegacyGuest({ ...inPieces, clock: realClock })).toBe("");
   });
 
   test("fails after the timeout", async () => {
     const { clock, pass, due } = stillClock();
     const on = guest(() => ["k", Buffer.from([0x81, 0x82, 0x83, 0x84])]);
-    const asked = syncGuest({ ...on, clock });
+    const asked = syncLegacyGuest({ ...on, clock });
     await expect.poll(() => due.map(({ ms }) => ms)).toEqual([SYNC_TIMEOUT_MS]);
     pass();
     expect(await asked).toBe("the guest did not flush within 20 s");
@@ -55,17 +62,21 @@ describe("asking a guest to flush", () => {
 
   test("is skipped when the agent is too old, has ended or cannot be reached", async () => {
     const on = { ...guest(() => []), clock: realClock };
-    expect(await syncGuest({ ...on, agentVersion: "1.0.0+dda2426e" })).toMatch(/1\.0\.0.* cannot/);
-    expect(await syncGuest({ ...on, agentVersion: "" })).toMatch(/cannot flush/);
+    expect(await syncLegacyGuest({ ...on, agentVersion: "1.0.0+dda2426e" })).toMatch(
+      /1\.0\.0.* cannot/,
+    );
+    expect(await syncLegacyGuest({ ...on, agentVersion: "" })).toMatch(/cannot flush/);
     const gone = { ...guest(() => [], "guest off"), clock: realClock };
-    expect(await syncGuest(gone)).toBe("the guest's agent is not running");
+    expect(await syncLegacyGuest(gone)).toBe("the guest's agent is not running");
     const nobody = { ...guest(() => []), agent: undefined, clock: realClock };
-    expect(await syncGuest(nobody)).toMatch(/^the guest's agent could not be reached/);
+    expect(await syncLegacyGuest(nobody)).toMatch(/^the guest's agent could not be reached/);
     const ended = guest(() => {
       ended.agent.destroy();
       return [];
     });
-    expect(await syncGuest({ ...ended, clock: realClock })).toMatch(/connection .* was closed/);
+    expect(await syncLegacyGuest({ ...ended, clock: realClock })).toMatch(
+      /connection .* was closed/,
+    );
   });
 
   test("ends when the caller aborts", async () => {
@@ -74,7 +85,7 @@ describe("asking a guest to flush", () => {
       abort.abort(new Error("no longer wanted"));
       return [];
     });
-    const asked = syncGuest({ ...on, clock: realClock, signal: abort.signal });
+    const asked = syncLegacyGuest({ ...on, clock: realClock, signal: abort.signal });
     await expect(asked).rejects.toThrow("no longer wanted");
   });
 });

@@ -1,0 +1,43 @@
+/** QEMU's files in the folders of snapshots and VMs. */
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
+import { assertOverlay } from "../disk/qcow2-merge.ts";
+import { EMPTY_OVERLAY_BYTES } from "../disk/qcow2.ts";
+import { LEGACY_CPU, type VmFormat } from "../vm/hypervisor.ts";
+import { VM_FILES } from "./command.ts";
+
+/** An overlay's header must name a backing file. The real path is in the snapshot's record. */
+export const ROOTFS_BACKING = { path: "rootfs", format: "raw" } as const;
+
+export const QEMU_FORMAT: VmFormat = {
+  driver: "qemu",
+  snapshotFiles: [VM_FILES.memory, VM_FILES.disk, VM_FILES.state],
+  diskFile: VM_FILES.disk,
+  logFile: VM_FILES.log,
+
+  async hasWritten(dir) {
+    for (const name of [VM_FILES.disk, VM_FILES.layer]) {
+      const bytes = await stat(join(dir, name)).then(
+        ({ size }) => size,
+        (error: unknown) =>
+          (error as NodeJS.ErrnoException).code === "ENOENT" ? 0 : Number.POSITIVE_INFINITY,
+      );
+      if (bytes > EMPTY_OVERLAY_BYTES) return true;
+    }
+    return false;
+  },
+
+  async verifyImport(dir, { machine, diskBytes }) {
+    const memory = await stat(join(dir, VM_FILES.memory));
+    if (memory.size !== machine.memoryMib * 1_048_576) {
+      throw new Error("the memory file does not have the described size");
+    }
+    await assertOverlay(join(dir, VM_FILES.disk), diskBytes);
+  },
+
+  parseCpu({ extra }) {
+    // Both versions begin with the model's name.
+    const [name = ""] = (extra["guest_cpu"] ?? extra["cpu_model"] ?? "").split(" ");
+    return name === "" ? LEGACY_CPU : name;
+  },
+};

@@ -1,0 +1,165 @@
+/** Runs micro-VMs with the distribution's QEMU. */
+import { join } from "node:path";
+import {
+  DRIVER_CAPABILITIES,
+  toCapabilities,
+  type AppError,
+  type ComponentVersions,
+  type DriverProbe,
+  type ReadManifest,
+} from "../../../domain/index.ts";
+import { writeOverlay } from "../disk/qcow2.ts";
+import type { GuestAssets } from "../guest/guest-assets.ts";
+import type {
+  BootConfig,
+  FoundVm,
+  Hypervisor,
+  RestoreConfig,
+  Vm,
+  VmLauncher,
+} from "../vm/hypervisor.ts";
+import { VM_FILES, toMachineConfig, type VmOptions } from "./command.ts";
+import { flattenDisk } from "./flatten.ts";
+import { QEMU_FORMAT } from "./format.ts";
+import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
+import { startMachine, withQemuLog } from "./machine.ts";
+import { toVmNetwork } from "./network.ts";
+import { Qmp } from "./qmp.ts";
+import { repairImage, type ReplayDeps } from "./replay.ts";
+import type { Chosen } from "./trial.ts";
+import { findVms, type Spawned } from "./vm-process.ts";
+import { OwnQemuVm, QemuVm } from "./vm.ts";
+
+export interface QemuDeps extends HostDeps {
+  readonly readManifest: ReadManifest;
+}
+
+interface Program {
+  readonly program: string;
+  readonly chosen: Chosen;
+}
+
+export class QemuHypervisor implements Hypervisor {
+  readonly label = "QEMU";
+  readonly capabilities = toCapabilities(DRIVER_CAPABILITIES);
+  readonly format = QEMU_FORMAT;
+  readonly find = findVms;
+  readonly explain = withQemuLog;
+  readonly #deps: QemuDeps;
+  readonly #host: QemuHost;
+  readonly #closing = new AbortController();
+  readonly #ownPids = new Set<number>();
+
+  /** @param found QEMU and the guest assets, or why no guest can be started now */
+  constructor(deps: QemuDeps, found: FoundQemu | AppError) {
+    this.#deps = deps;
+    this.#host = new QemuHost(deps, found, this.#closing.signal);
+  }
+
+  /** Describes QEMU without waiting for the trial boot. */
+  detail = (): string => this.#host.detail();
+  /** Why no guest can be started now. Undefined when guests can be started. */
+  failure = (): string | undefined => this.#host.failure();
+  probe = (): Promise<DriverProbe> => this.#host.probe();
+  versions = (): Promise<ComponentVersions> => this.#host.versions();
+  assets = (): Promise<GuestAssets> => this.#host.assets();
+
+  snapshotVersions(booted: ComponentVersions): ComponentVersions {
+    // This name depended on the host's kernel. The host records it again if it has no better name.
+    const { cpu_model: _legacy, ...extra } = booted.extra;
+    return { ...booted, extra: { ...extra, ...this.#host.recordedVersions() } };
+  }
+
+  async launcher(): Promise<VmLauncher> {
+    const program = await this.#host.chosen();
+    return {
+      accelerator: program.chosen.accelerator,
+      boot: (config, dir, signal) => this.#boot(program, config, dir, signal),
+      prepare: (config, dir) => this.#prepare(program, config, dir),
+    };
+  }
+
+  async #boot({ program, chosen }: Program, config: BootConfig, dir: string, signal: AbortSignal) {
+    const { guest, assets } = config;
+    const { clock, cpu } = this.#deps;
+    const backing = { path: config.rootfsPath, format: "raw" } as const;
+    await writeOverlay(join(dir, VM_FILES.disk), config.diskBytes, backing);
+    const options: VmOptions = {
+      name: `boot-${config.templateId}`,
+      accelerator: chosen.accelerator,
+      machine: toMachineConfig(guest, cpu),
+      ...toVmNetwork(guest),
+      memory: { path: VM_FILES.memory, share: true },
+      diskPath: VM_FILES.disk,
+      below: [backing],
+      guestPorts: config.guestPorts,
+      start: { boot: { kernel: assets.kernel, initrd: assets.initramfs, tscKhz: chosen.tscKhz } },
+    };
+    const started = await startMachine(program, options, dir, undefined, clock, signal);
+    this.#own(started.process);
+    return new OwnQemuVm(started, options.machine, clock);
+  }
+
+  async #prepare({ program, chosen }: Program, config: RestoreConfig, dir: string) {
+    const { snapshot, record } = config;
+    const { clock } = this.#deps;
+    const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
+    await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
+    const options: VmOptions = {
+      name: snapshot.templateId,
+      accelerator: chosen.accelerator,
+      machine: record.machine,
+      ...toVmNetwork(config.network),
+      memory: { path: join(snapshot.dir, VM_FILES.memory), share: false },
+      diskPath: VM_FILES.disk,
+      below: [backing, { path: record.rootfsPath, format: "raw" }],
+      guestPorts: config.guestPorts,
+      volumes: config.volumes,
+      start: "incoming",
+    };
+    const state = join(snapshot.dir, VM_FILES.state);
+    const started = await startMachine(program, options, dir, state, clock);
+    this.#own(started.process);
+    return new OwnQemuVm(started, record.machine, clock);
+  }
+
+  async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {
+    const { clock } = this.#deps;
+    return new QemuVm(vm, await Qmp.open(join(vm.dir, VM_FILES.qmp), clock, { signal }), clock);
+  }
+
+  /** Protects a process from `reap` until it exits. */
+  #own({ id, exited }: Spawned): void {
+    this.#ownPids.add(id.pid);
+    void exited.then(() => this.#ownPids.delete(id.pid));
+  }
+
+  ownPids = (): readonly number[] => [...this.#ownPids];
+
+  owns({ id, dir }: FoundVm): boolean {
+    const isTrial = dir.startsWith(`${join(this.#deps.stateDir, "work")}/`);
+    return this.#ownPids.has(id.pid) || (this.#host.isTrying && isTrial);
+  }
+
+  /** Programs and files for a guest that replays a journal. */
+  async #replayDeps(): Promise<ReplayDeps> {
+    const { program, chosen } = await this.#host.chosen();
+    const assets = await this.#host.assets();
+    const onProcess = (spawned: Spawned) => this.#own(spawned);
+    return { program, chosen, assets, clock: this.#deps.clock, onProcess };
+  }
+
+  flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {
+    const { readManifest } = this.#deps;
+    return flattenDisk(snapshot, to, { ...(await this.#replayDeps()), readManifest, keep }, signal);
+  };
+
+  repairVolume(path: string, signal: AbortSignal): Promise<void> {
+    return repairImage(path, () => this.#replayDeps(), signal);
+  }
+
+  async close(reason: Error): Promise<void> {
+    this.#closing.abort(reason);
+    await this.#host.settled();
+  }
+}

@@ -1,0 +1,176 @@
+/** The operations on one VM, over its QMP connection. */
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import type { Duplex } from "node:stream";
+import type { Clock } from "../../../domain/index.ts";
+import { mergeOverlays } from "../disk/qcow2-merge.ts";
+import type {
+  BootedVm,
+  FoundVm,
+  MachineConfig,
+  NetworkPolicy,
+  PortMap,
+  PreparedVm,
+  SaveOptions,
+  SaveTimings,
+  Vm,
+  VmStatus,
+} from "../vm/hypervisor.ts";
+import { endProcess } from "../vm/process-id.ts";
+import { roundTiming } from "../vm/snapshot-folders.ts";
+import { connectAgent, isAgentListening } from "./agent-channel.ts";
+import { BACKING_FILES, VM_FILES } from "./command.ts";
+import { foldLayer } from "./disk-layer.ts";
+import { ROOTFS_BACKING } from "./format.ts";
+import { freeze } from "./freeze.ts";
+import {
+  addForwards,
+  claimForwards,
+  forwardedPorts,
+  readState,
+  removeForwards,
+  saveState,
+  type Machine,
+} from "./machine.ts";
+import { changeRules, RULES_SOCKET } from "./network.ts";
+import type { Qmp } from "./qmp.ts";
+import type { Spawned } from "./vm-process.ts";
+import { driveName } from "./volume-drives.ts";
+
+const MEBIBYTE = 1_048_576;
+/** If the disk is still full, a resumed guest stops again within this time. */
+const RELAPSE_MS = 250;
+
+const STATES: Readonly<Record<string, VmStatus["state"]>> = {
+  paused: "suspended",
+  "save-vm": "suspended",
+  "io-error": "disk_full",
+};
+
+export class QemuVm implements Vm {
+  dir: string;
+  readonly closed: AbortSignal;
+  protected readonly qmp: Qmp;
+  protected readonly clock: Clock;
+  readonly #pid: number;
+
+  constructor({ id, dir }: FoundVm, qmp: Qmp, clock: Clock) {
+    this.dir = dir;
+    this.closed = qmp.closed;
+    this.qmp = qmp;
+    this.clock = clock;
+    this.#pid = id.pid;
+  }
+
+  async status(timeoutMs: number): Promise<VmStatus> {
+    const response = await this.qmp.execute("query-status", {}, { timeoutMs });
+    const { running, status } = response as { running: boolean; status: string };
+    return { state: running ? "running" : (STATES[status] ?? "other"), detail: status };
+  }
+
+  async suspend(): Promise<void> {
+    await this.qmp.execute("stop");
+  }
+
+  async resume(timeoutMs?: number): Promise<void> {
+    await this.qmp.execute("cont", {}, timeoutMs === undefined ? {} : { timeoutMs });
+  }
+
+  async retryWrites(timeoutMs: number): Promise<void> {
+    const relapse = this.qmp.waitFor(({ event }) => event === "STOP", { timeoutMs: RELAPSE_MS });
+    const settled = relapse.catch(() => undefined);
+    // QEMU first repeats the failed writes.
+    await this.resume(timeoutMs);
+    await settled;
+  }
+
+  onSuspend(listener: () => void): void {
+    this.qmp.onEvent(({ event }) => {
+      if (event === "STOP") listener();
+    });
+  }
+
+  onShutdown(listener: (isByGuest: boolean) => void): void {
+    this.qmp.onEvent(({ event, data }) => {
+      if (event === "SHUTDOWN") listener(String(data["reason"]).startsWith("guest"));
+    });
+  }
+
+  async save(options: SaveOptions): Promise<SaveTimings> {
+    const { to, backing, signal, onStep } = options;
+    const { diskBytes } = backing;
+    await this.settleDisk();
+    onStep("copying memory while the guest runs");
+    const timings = await freeze({
+      qmp: this.qmp,
+      pid: this.#pid,
+      vmDir: this.dir,
+      memoryBytes: backing.machine.memoryMib * MEBIBYTE,
+      diskBytes,
+      beforePause: options.beforeSuspend,
+      to,
+      clock: this.clock,
+      signal,
+      staySuspended: options.staySuspended,
+    });
+    onStep(`the guest was paused for ${roundTiming(timings.pauseMs)} ms; copying its disk`);
+    const layers = [VM_FILES.disk, BACKING_FILES.disk].map((name) => join(this.dir, name));
+    await mergeOverlays(layers, join(to, VM_FILES.disk), diskBytes, ROOTFS_BACKING, { signal });
+    return timings;
+  }
+
+  settleDisk = (): Promise<void> => foldLayer(this.qmp, this.dir, this.clock);
+  connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir);
+  isAgentListening = (): Promise<boolean> => isAgentListening(this.qmp);
+  addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, ports);
+  removePorts = (ports: PortMap): Promise<void> => removeForwards(this.qmp, ports);
+
+  setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void> {
+    return changeRules(this.qmp, this.dir, network, Object.keys(ports));
+  }
+
+  close(): void {
+    this.qmp.close();
+  }
+}
+
+export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
+  readonly process: Spawned;
+  readonly machine: MachineConfig;
+  readonly driveSerials: readonly string[];
+
+  constructor({ dir, process, qmp }: Machine, machine: MachineConfig, clock: Clock) {
+    super({ id: process.id, dir }, qmp, clock);
+    this.process = process;
+    this.machine = machine;
+    this.driveSerials = machine.volumeDrives.map((_, slot) => driveName(slot));
+  }
+
+  load = (): Promise<void> => readState(this.qmp);
+  saveInPlace = (signal: AbortSignal): Promise<void> => saveState(this.qmp, this.dir, signal);
+
+  forwardedPorts(guestPorts: readonly number[]): Promise<PortMap> {
+    return forwardedPorts(this.qmp, guestPorts);
+  }
+
+  claimPorts(guestPorts: readonly number[], preferred: PortMap): Promise<PortMap> {
+    return claimForwards(this.qmp, guestPorts, preferred);
+  }
+
+  async removeRuntimeFiles(): Promise<void> {
+    for (const name of [VM_FILES.qmp, VM_FILES.incoming, RULES_SOCKET]) {
+      await rm(join(this.dir, name), { force: true });
+    }
+  }
+
+  async kill(): Promise<void> {
+    await endProcess(this.process.id, this.clock);
+    this.close();
+  }
+
+  override close(): void {
+    super.close();
+    this.process.agent.destroy();
+    this.process.console.destroy();
+  }
+}

@@ -1,0 +1,248 @@
+/**
+ * What `VmDriver` needs from a hypervisor. Disk formats, the network and the agent's channel stay
+ * behind these interfaces; folders, records, locks and crash recovery are the driver's.
+ */
+import type { Duplex } from "node:stream";
+import type {
+  AppError,
+  ComponentVersions,
+  DriverCapabilities,
+  DriverProbe,
+  DriverSnapshot,
+  DriverVolume,
+  GuestSpec,
+  RuntimeDriver,
+} from "../../../domain/index.ts";
+import type { GuestAssets } from "../guest/guest-assets.ts";
+import type { ProcessId } from "./process-id.ts";
+
+/** Maps guest ports to the host addresses that reach them. */
+export type PortMap = Readonly<Record<string, { host: string; port: number }>>;
+export type NetworkPolicy = Pick<GuestSpec, "isolated" | "network">;
+
+/** What a snapshot depends on: a restored machine must match the booted machine. */
+export interface MachineConfig {
+  readonly memoryMib: number;
+  readonly cpus: number;
+  /** Name of the CPU model. */
+  readonly cpu: string;
+  /** The guest's names for the drives of its volumes. Empty in machines of earlier releases. */
+  readonly volumeDrives: readonly string[];
+}
+
+/** The CPU model of snapshots whose record names none. */
+export const LEGACY_CPU = "max";
+
+export interface SnapshotRecord {
+  readonly machine: MachineConfig;
+  readonly diskBytes: number;
+  readonly rootfsPath: string;
+}
+
+/** The hypervisor's files in the folders of snapshots and VMs. Needs no installed hypervisor. */
+export interface VmFormat {
+  readonly driver: RuntimeDriver["name"];
+  /** Files that a restore needs. */
+  readonly snapshotFiles: readonly string[];
+  /** The writable disk. Has this name in both kinds of folder. */
+  readonly diskFile: string;
+  /** The hypervisor's own output. */
+  readonly logFile: string;
+  /** False only if it is certain that no guest has written to the disk of the VM in `dir`. */
+  hasWritten(dir: string): Promise<boolean>;
+  /** @throws Error when the files from another host in `dir` do not match their description */
+  verifyImport(dir: string, record: SnapshotRecord): Promise<void>;
+  /** Finds the name of the CPU model in a snapshot's versions. */
+  parseCpu(versions: ComponentVersions): string;
+}
+
+export interface FoundVm {
+  readonly id: ProcessId;
+  /** The process's working directory. */
+  readonly dir: string;
+}
+
+export interface Hypervisor {
+  /** Its name in messages. */
+  readonly label: string;
+  readonly capabilities: DriverCapabilities;
+  readonly format: VmFormat;
+  probe(): Promise<DriverProbe>;
+  versions(): Promise<ComponentVersions>;
+  /** Adds what a new snapshot depends on here to the versions that its guest was booted with. */
+  snapshotVersions(booted: ComponentVersions): ComponentVersions;
+  /** @throws AppError guest_assets_missing */
+  assets(): Promise<GuestAssets>;
+  /**
+   * Waits until VMs can be started.
+   * @throws AppError driver_unavailable
+   */
+  launcher(): Promise<VmLauncher>;
+  /**
+   * Connects to a VM that another daemon has started. The VM may serve one connection at a time.
+   * @throws Error when it does not respond before the signal aborts
+   */
+  attach(vm: FoundVm, signal: AbortSignal): Promise<Vm>;
+  /**
+   * Finds the VMs whose working directory is below one of the folders.
+   * @throws Error when the search fails; there may be VMs nevertheless
+   */
+  find(folders: readonly string[]): Promise<readonly FoundVm[]>;
+  /** Pids of the living VMs that this instance has launched. */
+  ownPids(): readonly number[];
+  /** Whether this instance has launched the VM or uses it for a trial, so that it is no leftover. */
+  owns(vm: FoundVm): boolean;
+  /** Creates an error that includes the hypervisor's own output from the VM's folder. */
+  explain(
+    code: "guest_boot_failed" | "restore_failed" | "snapshot_failed",
+    dir: string,
+    message: string,
+    cause: unknown,
+  ): Promise<AppError>;
+  /** Implements `RuntimeDriver.flattenSnapshot`. */
+  flatten(
+    input: { snapshot: DriverSnapshot; to: string; keep: boolean },
+    signal: AbortSignal,
+  ): ReturnType<RuntimeDriver["flattenSnapshot"]>;
+  /** Replays the journal of a volume's image, if a guest has left it open. */
+  repairVolume(path: string, signal: AbortSignal): Promise<void>;
+  /** Ends background work, and waits for it. Leaves VMs running. */
+  close(reason: Error): Promise<void>;
+}
+
+export interface BootConfig {
+  readonly templateId: string;
+  readonly guest: GuestSpec;
+  readonly assets: GuestAssets;
+  readonly rootfsPath: string;
+  readonly diskBytes: number;
+  readonly guestPorts: readonly number[];
+}
+
+export interface RestoreConfig {
+  readonly snapshot: DriverSnapshot;
+  readonly record: SnapshotRecord;
+  readonly network: NetworkPolicy;
+  /** Forwarded from free ports of the host. */
+  readonly guestPorts: readonly number[];
+  /** At most as many as the machine has drives for them. */
+  readonly volumes: readonly DriverVolume[];
+}
+
+/** Starts VMs, each in an existing folder. Their processes outlive the daemon. */
+export interface VmLauncher {
+  readonly accelerator: string;
+  /** @throws AppError guest_boot_failed */
+  boot(config: BootConfig, dir: string, signal: AbortSignal): Promise<BootedVm>;
+  /** @throws AppError guest_boot_failed */
+  prepare(config: RestoreConfig, dir: string): Promise<PreparedVm>;
+}
+
+export interface VmStatus {
+  /** `suspended` is the state that `suspend` and `save` cause; `disk_full` is the host's disk. */
+  readonly state: "running" | "suspended" | "disk_full" | "other";
+  /** The hypervisor's own word. */
+  readonly detail: string;
+}
+
+export interface SaveOptions {
+  /** Existing folder for the snapshot's files. */
+  readonly to: string;
+  /** Of the snapshot that the VM was started from. Its files are in the VM's folder. */
+  readonly backing: SnapshotRecord;
+  /** Leaves the guest suspended once its state is captured. */
+  readonly staySuspended: boolean;
+  /** Called right before the guest is suspended. */
+  readonly beforeSuspend: () => Promise<void>;
+  readonly signal: AbortSignal;
+  readonly onStep: (step: string) => void;
+}
+
+export interface SaveTimings {
+  /** How long the guest was suspended. */
+  readonly pauseMs: number;
+  /** Duration of the copying before that. */
+  readonly liveMs: number;
+}
+
+/** A connection to a VM. Methods reject with `driver_unavailable` when it does not respond. */
+export interface Vm {
+  /** Its folder. The driver updates this after it has renamed the folder. */
+  dir: string;
+  /** Aborted when either side closes the connection. */
+  readonly closed: AbortSignal;
+  status(timeoutMs: number): Promise<VmStatus>;
+  /** Stops the guest's processors. */
+  suspend(): Promise<void>;
+  resume(timeoutMs?: number): Promise<void>;
+  /** Resumes a guest in the state `disk_full`, and waits until its writes have been retried. */
+  retryWrites(timeoutMs: number): Promise<void>;
+  /** Reports each stop of the processors, whatever its cause. */
+  onSuspend(listener: () => void): void;
+  /** Reports that the process is about to exit, and whether the guest has caused that. */
+  onShutdown(listener: (isByGuest: boolean) => void): void;
+  /**
+   * Saves memory, devices and disk of a restored guest as of one moment. Call `settleDisk` after
+   * it, also after a failure, unless the VM is killed.
+   */
+  save(options: SaveOptions): Promise<SaveTimings>;
+  /** Undoes what `save` has done to the running guest's disk. */
+  settleDisk(): Promise<void>;
+  /** Opens a new channel to the guest's agent. */
+  connectAgent(): Promise<Duplex>;
+  /** Whether a program in the guest has opened the agent's channel. */
+  isAgentListening(): Promise<boolean>;
+  /** Forwards the guest ports that are not forwarded yet, each from its given host port. */
+  addPorts(ports: PortMap): Promise<void>;
+  removePorts(ports: PortMap): Promise<void>;
+  /**
+   * Changes what the guest may reach. Connections that the new rules deny end at once.
+   * @throws AppError driver_unsupported when the VM was started by a release without rules
+   */
+  setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void>;
+  /** Closes the connection. The VM keeps running. */
+  close(): void;
+}
+
+export interface VmProcess {
+  readonly id: ProcessId;
+  readonly alive: () => boolean;
+  readonly exited: Promise<void>;
+  /** The host's ends of the channels that the process has inherited. */
+  readonly agent: Duplex;
+  readonly console: Duplex;
+}
+
+/** A VM that this process has started. */
+export interface OwnVm extends Vm {
+  readonly process: VmProcess;
+  /** @throws AppError guest_boot_failed when one of the ports is not forwarded */
+  forwardedPorts(guestPorts: readonly number[]): Promise<PortMap>;
+  /** Ends the process, and closes the connection. */
+  kill(): Promise<void>;
+}
+
+export interface BootedVm extends OwnVm {
+  /** Its `volumeDrives` are blank: only the booted guest can name them. */
+  readonly machine: MachineConfig;
+  /** By these the guest finds the drives for volumes. */
+  readonly driveSerials: readonly string[];
+  /**
+   * Suspends the guest for good, and completes a snapshot's files in the VM's own folder.
+   * @throws AppError snapshot_failed
+   */
+  saveInPlace(signal: AbortSignal): Promise<void>;
+  /** Removes what only the killed process needed from its folder. */
+  removeRuntimeFiles(): Promise<void>;
+}
+
+/** A VM that has not loaded its snapshot's state yet. */
+export interface PreparedVm extends OwnVm {
+  /**
+   * Loads the state, and leaves the guest suspended.
+   * @throws AppError restore_failed when the state does not fit this machine
+   */
+  load(): Promise<void>;
+  /** Forwards the guest ports from the preferred host ports, or else from free ports. */
+  claimPorts(guestPorts: readonly number[], preferred: PortMap): Promise<PortMap>;
+}
