@@ -15,6 +15,7 @@ const LONG = "test/**/*.long.test.ts";
  * which then loads each module once.
  */
 const ISOLATED = [
+  "test/compliance/driver/*.test.ts",
   "test/integration/{gossip,runtime}/**/*.test.ts",
   "test/integration/storage/{descriptors,failing-disk}.test.ts",
   "test/integration/bulk.test.ts",
@@ -70,7 +71,7 @@ export default defineConfig({
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
     sequence: { sequencer: LongestFirst },
     projects: [
-      project("units", UNITS, [LONG], false),
+      project("units", UNITS, [...ISOLATED, LONG], false),
       project("features", ["test/**/*.test.ts"], [...UNITS, ...ISOLATED, LONG], false),
       project("isolated", ISOLATED, [LONG], true),
       ...(isShortRun ? [] : [project("long", [LONG], [], true)]),

@@ -15,6 +15,7 @@ const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "tem
 /** Tests that use every operation of the QEMU driver. */
 const DRIVER_TESTS = ["select", "qemu", "qemu.long", "snapshot", "snapshot.long", "kept"]
   .map((name) => `test/integration/runtime/${name}.test.ts`)
+  .concat("test/compliance/driver/qemu.test.ts")
   .join(" ");
 
 const debian = (suite, options) => () => {

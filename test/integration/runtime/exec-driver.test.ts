@@ -25,6 +25,7 @@ import { processesBelow } from "../../support/daemon.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";
 import { webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
+import { longTest } from "../../support/long.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-execdriver-"));
 const rootfsPath = join(work, "rootfs.ext4");
@@ -79,37 +80,6 @@ async function note(sandbox: DriverSandbox, word = ""): Promise<string> {
 }
 
 describe("with the reference", () => {
-  test("a sandbox's snapshot can be copied to another host's folder and started there", async () => {
-    const driver = await open(await referenceDriver(work));
-    const template = await make(driver, "carried");
-    expect(await driver.lackOf(template)).toBeUndefined();
-    const one = await restore(driver, "sb-a", template);
-    await note(one, "carried");
-    const dir = join(templatesDir, "snap");
-    const snapshot = await driver.snapshotSandbox({ sandboxId: "sb-a", snapshotId: "snap-1", dir });
-    expect(snapshot).toMatchObject({ snapshotId: "snap-1", versions: await driver.versions() });
-    const { files, description } = await driver.exportSnapshot(snapshot);
-    const input = {
-      templateId: "tpl-x",
-      snapshotId: "snap-1",
-      versions: snapshot.versions,
-      rootfsPath,
-      description,
-      files,
-      dir: join(templatesDir, "elsewhere"),
-    };
-    const there = await driver.importSnapshot(input);
-    const two = await restore(driver, "sb-b", there);
-    expect(two).toMatchObject({ templateId: "tpl-x", snapshotId: "snap-1" });
-    expect(await note(two)).toBe("carried");
-    expect(await driver.usage()).toMatchObject({ sandboxes: 2, processes: 2 });
-
-    const other = { ...input, dir: join(templatesDir, "bad"), files: [] };
-    await expect(driver.importSnapshot(other)).rejects.toMatchObject({ code: "snapshot_failed" });
-    for (const made of [template, snapshot, there]) await driver.removeSnapshot(made);
-    expect(readdirSync(templatesDir)).toEqual([]);
-  });
-
   test("a sandbox continues unchanged if its rollback target is damaged", async () => {
     const driver = await open(await referenceDriver(work));
     const template = await make(driver, "damaged");
@@ -143,21 +113,6 @@ describe("with the reference", () => {
     expect(await driver.list()).toMatchObject([{ snapshotId: "snap-1", pid }]);
     for (const made of [template, snapshot]) await driver.removeSnapshot(made);
   });
-
-  test("a missing capability is refused by name", async () => {
-    const without = ["live_snapshot", "rollback", "transfer", "remove_snapshot"];
-    const driver = await open(await referenceDriver(work, without));
-    const template = await make(driver, "plain");
-    await restore(driver, "sb-a", template);
-    const refused = { code: "driver_unsupported" };
-    const dir = join(templatesDir, "snap");
-    const freezing = driver.snapshotSandbox({ sandboxId: "sb-a", snapshotId: "snap-1", dir });
-    await expect(freezing).rejects.toMatchObject(refused);
-    const back = { sandboxId: "sb-a", snapshot: template, guest };
-    await expect(driver.rollback(back)).rejects.toMatchObject(refused);
-    await expect(driver.exportSnapshot(template)).rejects.toMatchObject(refused);
-    await driver.removeSnapshot(template);
-  });
 });
 
 describe("running sandboxes are kept", () => {
@@ -178,29 +133,32 @@ describe("running sandboxes are kept", () => {
     await reference.removeSnapshot(template);
   });
 
-  test("when a record cannot be read; the folder also stays after the sandbox has died", async () => {
-    const reference = await open(await referenceDriver(work));
-    const template = await make(reference, "damaged-record");
-    const one = await restore(reference, "sb-a", template);
-    const record = join(sandboxesDir, "sb-a/sandbox.json");
-    const text = readFileSync(record);
-    writeFileSync(record, "{");
-    const { ports, pid } = one;
-    expect(await reference.list()).toMatchObject([
-      { sandboxId: "sb-a", ports, pid, hasLostRecord: true },
-    ]);
-    expect(await reference.reap(new Set(["sb-a"]))).toEqual([]);
-    writeFileSync(record, text);
-    expect(await reference.list()).toEqual([one]);
+  longTest(
+    "when a record cannot be read; the folder also stays after the sandbox has died",
+    async () => {
+      const reference = await open(await referenceDriver(work));
+      const template = await make(reference, "damaged-record");
+      const one = await restore(reference, "sb-a", template);
+      const record = join(sandboxesDir, "sb-a/sandbox.json");
+      const text = readFileSync(record);
+      writeFileSync(record, "{");
+      const { ports, pid } = one;
+      expect(await reference.list()).toMatchObject([
+        { sandboxId: "sb-a", ports, pid, hasLostRecord: true },
+      ]);
+      expect(await reference.reap(new Set(["sb-a"]))).toEqual([]);
+      writeFileSync(record, text);
+      expect(await reference.list()).toEqual([one]);
 
-    process.kill(pid!, "SIGKILL");
-    await expect.poll(() => reference.list()).toEqual([]);
-    expect(await reference.ended()).toEqual([one]);
-    expect(await reference.reap()).toEqual([]);
-    expect(readdirSync(sandboxesDir)).toEqual(["sb-a"]);
-    await reference.stop("sb-a");
-    await reference.removeSnapshot(template);
-  });
+      process.kill(pid!, "SIGKILL");
+      await expect.poll(() => reference.list()).toEqual([]);
+      expect(await reference.ended()).toEqual([one]);
+      expect(await reference.reap()).toEqual([]);
+      expect(readdirSync(sandboxesDir)).toEqual(["sb-a"]);
+      await reference.stop("sb-a");
+      await reference.removeSnapshot(template);
+    },
+  );
 });
 
 test("a socket in the instance's folder leads to the agent in its guest", async () => {
@@ -268,7 +226,7 @@ describe("with an executable that fails", () => {
     await reference.removeSnapshot(template);
   });
 
-  test("at list, the driver does not report that nothing runs", async () => {
+  longTest("at list, the driver does not report that nothing runs", async () => {
     const reference = await open(await referenceDriver(work));
     const template = await make(reference, "listed");
     await restore(reference, "sb-a", template);

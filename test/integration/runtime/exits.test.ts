@@ -5,15 +5,13 @@ import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { toExitStatus } from "../../../src/daemon/runtime/vm/exits.ts";
 import type { DriverEnd } from "../../../src/domain/index.ts";
-import { webGuest } from "../../support/guest.ts";
-import { bootGuests } from "./guests.ts";
+import { longTest } from "../../support/long.ts";
+import { shareGuests } from "./guests.ts";
 
-const UNTIL_TOLD =
-  "/bin/httpd -p 80 -h /srv; until [ -s /srv/end ]; do sleep 0.1; done; . /srv/end";
 /** Fills most of the memory with a file, and the rest with a program. */
 const HUNGRY = `head -c 50000000 /dev/zero > /dev/shm/full
 exec /bin/busybox dd if=/dev/zero of=/dev/null bs=60M`;
-const on = bootGuests(webGuest({ command: ["/bin/sh", "-c"], args: [UNTIL_TOLD] }));
+const on = shareGuests("scripted");
 
 /** Ends a sandbox, and waits until its driver tells why. */
 async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) {
@@ -60,7 +58,7 @@ test.each(CASES)("a sandbox ends by %s", async (_what, act, end) => {
   await on.driver.stop("one");
 });
 
-test("a sandbox can be stopped while somebody connects to it", async () => {
+longTest("a sandbox can be stopped while somebody connects to it", async () => {
   for (let round = 0; round < 20; round++) {
     const id = `hasty-${round}`;
     await on.restore(id);

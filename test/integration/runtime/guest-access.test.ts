@@ -2,12 +2,10 @@
 import { createHash, randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import type { GuestAccess, GuestCommand, GuestProcess } from "../../../src/domain/index.ts";
-import { webGuest } from "../../support/guest.ts";
-import { bootGuests } from "./guests.ts";
+import { longTest } from "../../support/long.ts";
+import { shareGuests } from "./guests.ts";
 
-/** A web server, and a command that ends as soon as there is a file. */
-const SCRIPT = "httpd -p 80 -h /srv; until [ -e /srv/end ]; do sleep 0.1; done; echo the end";
-const on = bootGuests(webGuest({ command: ["/bin/sh"], args: ["-c", SCRIPT] }));
+const on = shareGuests("scripted");
 
 const command = (script: string, more: Partial<GuestCommand> = {}): GuestCommand => ({
   words: ["/bin/sh", "-c", script],
@@ -48,7 +46,7 @@ describe("a command in a sandbox", () => {
     });
   });
 
-  test("streams beside fifty others, and continues when the daemon is restarted", async () => {
+  longTest("streams beside fifty others, and continues when the daemon is restarted", async () => {
     await on.restore("busy");
     const guest = await on.driver.guest("busy");
     const all = Array.from({ length: 50 }, (_, n) =>
@@ -67,7 +65,7 @@ describe("a command in a sandbox", () => {
     expect(await read(found!)).toMatchObject({ signal: 15 });
   });
 
-  test("goes on while a snapshot is taken, also in a copy", async () => {
+  longTest("goes on while a snapshot is taken, also in a copy", async () => {
     await on.restore("counting");
     const guest = await on.driver.guest("counting");
     const script = "i=0; while [ $i -lt 3000 ]; do i=$((i+1)); echo $i; done";
@@ -137,7 +135,7 @@ describe("files of a sandbox", () => {
 test("the log of the command is kept, also after the sandbox's end", async () => {
   await on.restore("logged");
   const guest = await on.driver.guest("logged");
-  await run(guest, "echo said > /proc/1/fd/1; echo > /srv/end");
+  await run(guest, "echo said > /proc/1/fd/1; echo 'echo the end' > /srv/end");
   await expect.poll(() => on.processes()).toEqual([]);
   const { bytes } = await on.driver.commandLog("logged");
   expect(Buffer.from(bytes).toString()).toBe("said\nthe end\n");

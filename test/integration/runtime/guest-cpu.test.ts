@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { askGuestCpu } from "../../../src/daemon/runtime/qemu/guest-cpu.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
+import { longTest } from "../../support/long.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-cpu-"));
 afterAll(() => rmSync(work, { recursive: true }));
@@ -23,7 +24,7 @@ describe("the CPU of guests", () => {
     await expect(ask("none")).rejects.toMatchObject({ code: "driver_unavailable" });
   });
 
-  test("can be a fixed model, which its snapshots keep", async () => {
+  longTest("can be a fixed model, which its snapshots keep", async () => {
     const dir = join(work, "fixed");
     const fixed = await openDriver(dir, { cpu: "Nehalem-v1", ownTrial: true });
     await fixed.driver.probe();

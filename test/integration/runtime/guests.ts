@@ -1,15 +1,19 @@
 /** Guests of one template under one driver, for the tests of a file. */
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect } from "vitest";
+import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
 import { findVms } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import type { DriverSnapshot, GuestSpec, RuntimeDriver } from "../../../src/domain/index.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
+import { sharedFolder } from "../../support/shared.ts";
 import { recordingLog } from "../../support/source-ports.ts";
 
 /** Longer than a socket's path may be, with characters that separate QEMU's options. */
 const LONG_PATH = ["d".repeat(60), "e,".repeat(30), "f".repeat(40)];
+
+type About = Pick<Parameters<RuntimeDriver["importSnapshot"]>[0], "description" | "versions">;
 
 export class Guests {
   readonly short: string;
@@ -34,6 +38,7 @@ export class Guests {
   sandboxDir = (id: string): string => join(this.dataDir, "sandboxes", id);
   templateDir = (id: string): string => join(this.dataDir, "templates", id);
 
+  /** Boots a template of its own. */
   async start(): Promise<void> {
     await guestAssets();
     mkdirSync(this.dataDir, { recursive: true });
@@ -41,6 +46,29 @@ export class Guests {
     await this.openAgain();
     const onLog = (line: string) => void this.consoleLines.push(line);
     this.template = await this.driver.makeSnapshot(this.bootOf("tpl", this.guest), { onLog });
+  }
+
+  /** Uses the template of that name, which the first file that needs it boots for the whole run. */
+  async startShared(name: string): Promise<void> {
+    await guestAssets();
+    mkdirSync(this.dataDir, { recursive: true });
+    await this.openAgain();
+    const shared = await sharedFolder(`runtime-${name}`, async (dir) => {
+      const rootfsPath = makeGuestRootfs(dir);
+      const boot = { ...this.bootOf("tpl", this.guest), rootfsPath, dir: join(dir, "tpl") };
+      const snapshot = await this.driver.makeSnapshot(boot);
+      const { description } = await this.driver.exportSnapshot(snapshot);
+      const about = { description, versions: snapshot.versions };
+      writeFileSync(join(dir, "about.json"), JSON.stringify(about));
+    });
+    const about = JSON.parse(readFileSync(join(shared, "about.json"), "utf8")) as About;
+    const files = QEMU_FORMAT.snapshotFiles.map((file) => ({
+      name: file,
+      path: join(shared, "tpl", file),
+    }));
+    this.rootfsPath = join(shared, "rootfs.ext4");
+    const input = { ...this.bootOf("tpl", this.guest), ...about, files };
+    this.template = await this.driver.importSnapshot(input);
   }
 
   /** Opens the driver again, as the next daemon would. */
@@ -87,11 +115,28 @@ export class Guests {
   }
 }
 
-/** Boots the template before the tests of a file, and removes everything after them. */
-export function bootGuests(guest = webGuest()): Guests {
-  const guests = new Guests(guest);
-  beforeAll(() => guests.start());
+function withHooks(guests: Guests, start: () => Promise<void>): Guests {
+  beforeAll(start);
   afterEach(() => guests.clear());
   afterAll(() => guests.end());
   return guests;
+}
+
+/** Boots the template before the tests of a file, and removes everything after them. */
+export function bootGuests(guest: GuestSpec): Guests {
+  const guests = new Guests(guest);
+  return withHooks(guests, () => guests.start());
+}
+
+const RUN_SCRIPT = "httpd -p 80 -h /srv; until [ -s /srv/end ]; do sleep 0.1; done; . /srv/end";
+const SHARED = {
+  web: webGuest(),
+  /** A web server, and a command that runs the file /srv/end as soon as it exists, and exits. */
+  scripted: webGuest({ command: ["/bin/sh", "-c"], args: [RUN_SCRIPT] }),
+};
+
+/** Like `bootGuests`, with a template that all files share. */
+export function shareGuests(name: keyof typeof SHARED = "web"): Guests {
+  const guests = new Guests(SHARED[name]);
+  return withHooks(guests, () => guests.startShared(name));
 }

@@ -7,9 +7,10 @@ import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../../src/domain/index.ts";
 import { askState, openDriver } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
-import { bootGuests } from "./guests.ts";
+import { longTest } from "../../support/long.ts";
+import { shareGuests } from "./guests.ts";
 
-const on = bootGuests();
+const on = shareGuests();
 const { dataDir, restore, processes, sandboxDir, templateDir } = on;
 
 const seen = async (driver: RuntimeDriver) =>
@@ -27,7 +28,7 @@ async function expectRefusals(driver: RuntimeDriver, sandboxId: string): Promise
 }
 
 describe("a sandbox", () => {
-  test("is listed with a note while its QEMU does not answer", async () => {
+  longTest("is listed with a note while its QEMU does not answer", async () => {
     const sandbox = await restore("hung");
     const { driver: next } = await openDriver(dataDir);
     process.kill(sandbox.pid!, "SIGSTOP");

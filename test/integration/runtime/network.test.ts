@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { waitFor } from "../../support/daemon.ts";
 import { openNetworkLab, type NetworkLab } from "../../support/network-lab.ts";
+import { longTest } from "../../support/long.ts";
 
 let lab: NetworkLab;
 const started = new Set<string>();
@@ -43,7 +44,7 @@ const filtersOf = (id: string): number[] =>
   });
 
 describe("a guest", () => {
-  test("without rules reaches everything, and has no filter", async () => {
+  longTest("without rules reaches everything, and has no filter", async () => {
     await start("open", {});
     expect(await reached("open", [...SERVERS, "10.0.2.2"])).toEqual([...SERVERS, "127.0.0.1"]);
     expect(filtersOf("open")).toEqual([]);
@@ -61,7 +62,7 @@ describe("a guest", () => {
     expect(await lab.ask("some")).toBe("as built\n");
   });
 
-  test("with everything denied reaches only what is allowed", async () => {
+  longTest("with everything denied reaches only what is allowed", async () => {
     await start("few", { deny_out: ["0.0.0.0/0"], allow_out: ["198.51.100.0/29"] });
     expect(await reached("few", [...SERVERS, "10.0.2.2", "10.0.2.9"])).toEqual([SERVERS[0]]);
     await start("none", { allow_internet_access: false });
@@ -71,7 +72,7 @@ describe("a guest", () => {
     for (const id of ["few", "none", "host"]) expect(await lab.ask(id)).toBe("as built\n");
   });
 
-  test("follows the rules with IPv6 as well", async () => {
+  longTest("follows the rules with IPv6 as well", async () => {
     const hosts = ["[2001:db8::7]", "[2001:db8:1::8]", "[fec0::2]"];
     await start("six", { deny_out: ["2001:db8:1::/48", "127.0.0.1"] });
     await waitFor("the guest's IPv6 address", async () =>
@@ -121,7 +122,7 @@ describe("the rules of a running guest", () => {
     expect(await lab.ask("live")).toBe("as built\n");
   });
 
-  test("stay after a daemon's restart, a snapshot and a rollback", async () => {
+  longTest("stay after a daemon's restart, a snapshot and a rollback", async () => {
     const rules = { deny_out: ["198.51.100.0/24"] };
     await start("kept", rules);
     await lab.reopen();
@@ -139,7 +140,7 @@ describe("the rules of a running guest", () => {
     );
   });
 
-  test("are those of each sandbox, also when its process was waiting", async () => {
+  longTest("are those of each sandbox, also when its process was waiting", async () => {
     await lab.warm("tpl", { deny_out: ["203.0.113.9"] });
     await start("warm", { deny_out: ["203.0.113.9"] });
     expect(await reached("warm", SERVERS)).toEqual(SERVERS.slice(0, 2));
@@ -147,7 +148,7 @@ describe("the rules of a running guest", () => {
     expect(await reached("other", SERVERS)).toEqual(SERVERS.slice(1));
   });
 
-  test("hold while its template boots", async () => {
+  longTest("hold while its template boots", async () => {
     await lab.boot("early", { deny_out: ["203.0.113.0/24"] });
     expect(readdirSync(join(lab.dir, "templates/early")).sort()).toEqual([
       ...["disk.qcow2", "memory", "qemu.log", "snapshot.json", "state"],
@@ -158,7 +159,7 @@ describe("the rules of a running guest", () => {
   });
 });
 
-test("a guest is cut off when its filter ends, until it gets rules again", async () => {
+longTest("a guest is cut off when its filter ends, until it gets rules again", async () => {
   await start("dead", { deny_out: ["203.0.113.9"] });
   const [filter, ...others] = filtersOf("dead");
   expect(others).toEqual([]);
@@ -168,7 +169,7 @@ test("a guest is cut off when its filter ends, until it gets rules again", async
   expect(await reached("dead", SERVERS)).toEqual(SERVERS.slice(0, 2));
 });
 
-test("a filter ends with its guest", async () => {
+longTest("a filter ends with its guest", async () => {
   await start("brief", { deny_out: ["203.0.113.9"] });
   const [filter] = filtersOf("brief");
   await lab.stop("brief");

@@ -1,14 +1,15 @@
 /** Real guests that are paused, resumed and copied. */
 import { once } from "node:events";
-import { existsSync, readdirSync, renameSync, writeFileSync } from "node:fs";
+import { readdirSync, renameSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { DriverSandbox, GuestCommand, ProcessOutput } from "../../../src/domain/index.ts";
 import { askState } from "../../support/guest.ts";
-import { bootGuests } from "./guests.ts";
+import { longSuite, longTest } from "../../support/long.ts";
+import { shareGuests } from "./guests.ts";
 
-const on = bootGuests();
+const on = shareGuests();
 const { guest, restore, processes, sandboxDir } = on;
 
 const command = (...words: string[]): GuestCommand => ({
@@ -68,7 +69,7 @@ describe("a paused sandbox", () => {
     expect(readdirSync(join(on.dataDir, "sandboxes"))).toEqual(["one"]);
   });
 
-  test("gets another port if somebody has taken its own, and can be paused again", async () => {
+  longTest("gets another port if somebody has taken its own, and can be paused again", async () => {
     const before = await restore("two");
     await on.driver.pause({ sandboxId: "two" });
     const taken = createServer().listen(portOf(before), "127.0.0.1");
@@ -80,40 +81,35 @@ describe("a paused sandbox", () => {
     expect((await askState(await resume("two"))).note).toBe("second");
   });
 
-  test("stays paused when it cannot be resumed, and runs on when it cannot be paused", async () => {
-    const sandbox = await restore("three");
-    await askState(sandbox, "kept");
-    // A file in the place of the folder for its state.
-    writeFileSync(join(sandboxDir("three"), "paused"), "");
-    const failing = on.driver.pause({ sandboxId: "three" });
-    await expect(failing).rejects.toMatchObject({ code: "snapshot_failed" });
-    renameSync(join(sandboxDir("three"), "paused"), join(on.short, "removed"));
-    expect((await askState(sandbox)).note).toBe("kept");
-    const abort = new AbortController();
-    const aborted = on.driver.pause({ sandboxId: "three" }, { signal: abort.signal });
-    abort.abort(new Error("not now"));
-    await expect(aborted).rejects.toThrow("not now");
-    expect((await askState(sandbox)).note).toBe("kept");
+  longTest(
+    "stays paused when it cannot be resumed, and runs on when it cannot be paused",
+    async () => {
+      const sandbox = await restore("three");
+      await askState(sandbox, "kept");
+      // A file in the place of the folder for its state.
+      writeFileSync(join(sandboxDir("three"), "paused"), "");
+      const failing = on.driver.pause({ sandboxId: "three" });
+      await expect(failing).rejects.toMatchObject({ code: "snapshot_failed" });
+      renameSync(join(sandboxDir("three"), "paused"), join(on.short, "removed"));
+      expect((await askState(sandbox)).note).toBe("kept");
+      const abort = new AbortController();
+      const aborted = on.driver.pause({ sandboxId: "three" }, { signal: abort.signal });
+      abort.abort(new Error("not now"));
+      await expect(aborted).rejects.toThrow("not now");
+      expect((await askState(sandbox)).note).toBe("kept");
 
-    await on.driver.pause({ sandboxId: "three" });
-    const state = join(sandboxDir("three"), "paused/state");
-    renameSync(state, `${state}.away`);
-    await expect(resume("three")).rejects.toMatchObject({ code: "restore_failed" });
-    expect(await processes()).toEqual([]);
-    renameSync(`${state}.away`, state);
-    expect((await askState(await resume("three"))).note).toBe("kept");
-  });
-
-  test("leaves nothing when it is ended", async () => {
-    await restore("four");
-    await on.driver.pause({ sandboxId: "four" });
-    await on.driver.stop("four");
-    expect(await on.driver.paused()).toEqual([]);
-    expect(existsSync(sandboxDir("four"))).toBe(false);
-  });
+      await on.driver.pause({ sandboxId: "three" });
+      const state = join(sandboxDir("three"), "paused/state");
+      renameSync(state, `${state}.away`);
+      await expect(resume("three")).rejects.toMatchObject({ code: "restore_failed" });
+      expect(await processes()).toEqual([]);
+      renameSync(`${state}.away`, state);
+      expect((await askState(await resume("three"))).note).toBe("kept");
+    },
+  );
 });
 
-describe("copies of a running sandbox", () => {
+longSuite("copies of a running sandbox", () => {
   test("are 25 with the same memory, each with its own names, randomness and clock", async () => {
     const sandbox = await restore("origin");
     await askState(sandbox, "shared");

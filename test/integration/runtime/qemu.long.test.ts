@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { askState, openDriver, webGuest } from "../../support/guest.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
-import { bootGuests } from "./guests.ts";
+import { shareGuests } from "./guests.ts";
 
-const on = bootGuests();
+const on = shareGuests();
 const { guest, dataDir, restore, processes, templateDir } = on;
 
 describe("a template's boot", () => {

@@ -23,6 +23,7 @@ import {
 } from "../../../src/daemon/runtime/guest/guest-assets.ts";
 import { guestAssets, guestDir, openDriver, webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
+import { longTest } from "../../support/long.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-select-"));
 afterAll(() => rmSync(work, { recursive: true }));
@@ -150,22 +151,25 @@ describe("the choice of a driver", () => {
   });
 });
 
-test("a trial is repeated at the next start if its result is damaged, or KVM had failed", async () => {
-  const dir = mkdtempSync(join(work, "again-"));
-  const path = join(dir, "qemu-trial.json");
-  const startWith = async (stored: string) => {
-    writeFileSync(path, stored);
-    const { driver } = await openDriver(dir, { ownTrial: true, kvmDevice: join(work, "no-kvm") });
-    expect(await driver.probe()).toMatchObject({ available: true });
-    await driver.close({ keepSandboxes: false });
-    return JSON.parse(readFileSync(path, "utf8")) as object;
-  };
-  // A power failure can leave the file empty.
-  const result = await startWith("");
-  expect(await startWith(JSON.stringify({ ...result, kvm_failed: true }))).toEqual(result);
-});
+longTest(
+  "a trial is repeated at the next start if its result is damaged, or KVM had failed",
+  async () => {
+    const dir = mkdtempSync(join(work, "again-"));
+    const path = join(dir, "qemu-trial.json");
+    const startWith = async (stored: string) => {
+      writeFileSync(path, stored);
+      const { driver } = await openDriver(dir, { ownTrial: true, kvmDevice: join(work, "no-kvm") });
+      expect(await driver.probe()).toMatchObject({ available: true });
+      await driver.close({ keepSandboxes: false });
+      return JSON.parse(readFileSync(path, "utf8")) as object;
+    };
+    // A power failure can leave the file empty.
+    const result = await startWith("");
+    expect(await startWith(JSON.stringify({ ...result, kvm_failed: true }))).toEqual(result);
+  },
+);
 
-test("KVM is tried again as soon as this host's access to it changes", async () => {
+longTest("KVM is tried again as soon as this host's access to it changes", async () => {
   const dir = join(work, "access");
   // QEMU itself uses the real device, which the test does not need.
   const kvmDevice = join(work, "kvm");

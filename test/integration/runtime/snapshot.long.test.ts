@@ -14,12 +14,12 @@ import { describe, expect, test } from "vitest";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { removeForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import type { DriverSnapshot, SnapshotExport } from "../../../src/domain/index.ts";
+import type { SnapshotExport } from "../../../src/domain/index.ts";
 import { askState, openDriver } from "../../support/guest.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
-import { bootGuests } from "./guests.ts";
+import { shareGuests } from "./guests.ts";
 
-const on = bootGuests();
+const on = shareGuests();
 const { guest, dataDir, short, restore, take, processes, sandboxDir, templateDir } = on;
 
 describe("a snapshot of a running sandbox", () => {
@@ -130,22 +130,6 @@ describe("a snapshot of a running sandbox", () => {
     await expect(on.driver.exportSnapshot(snapshot)).rejects.toMatchObject({
       code: "snapshot_not_found",
     });
-  });
-});
-
-describe("a rollback", () => {
-  test("can also go back to the template, and waits for another rollback of the sandbox", async () => {
-    const sandbox = await restore("back");
-    await askState(sandbox, "changed");
-    const snapshot = await take("back", "changed");
-    const roll = (to: DriverSnapshot) =>
-      on.driver.rollback({ sandboxId: "back", snapshot: to, guest });
-    const [first, second] = await Promise.all([roll(snapshot), roll(on.template)]);
-    expect([first.snapshotId, second.snapshotId]).toEqual(["changed", undefined]);
-    expect(second.ports).toEqual(sandbox.ports);
-    expect((await askState(second)).note).toBe("as built");
-    expect(await processes()).toEqual([second.pid]);
-    expect(await on.driver.list()).toEqual([second]);
   });
 });
 

@@ -14,13 +14,14 @@ import { describe, expect, test } from "vitest";
 import { emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
 import type { DriverSnapshot } from "../../../src/domain/index.ts";
 import { ask, askState } from "../../support/guest.ts";
-import { bootGuests } from "./guests.ts";
+import { longSuite } from "../../support/long.ts";
+import { shareGuests } from "./guests.ts";
 
-const on = bootGuests();
+const on = shareGuests();
 const { guest, dataDir, short, restore, take, processes, sandboxDir, templateDir } = on;
 
 describe("a snapshot of a running sandbox", () => {
-  test("has memory and disk of one moment, and the sandbox continues", async () => {
+  test("has only its own files, with a valid disk, and leaves no layer", async () => {
     const sandbox = await restore("one");
     expect((await askState(sandbox, "before")).note).toBe("before");
     const snapshot = await take("one", "snap-1");
@@ -29,18 +30,9 @@ describe("a snapshot of a running sandbox", () => {
       ...["disk.qcow2", "memory", "snapshot.json", "state"],
     ]);
     expect(readdirSync(sandboxDir("one"))).not.toContain("layer.qcow2");
-    expect((await askState(sandbox, "after")).note).toBe("after");
-    const other = await restore("two", snapshot);
-    expect(other).toMatchObject({ templateId: "tpl", snapshotId: "snap-1" });
-    expect((await askState(other)).note).toBe("before");
-    const { ports } = await on.driver.rollback({ sandboxId: "one", snapshot, guest });
-    expect(ports).toEqual(sandbox.ports);
-    expect((await askState(sandbox)).note).toBe("before");
-    expect(await processes()).toHaveLength(2);
     // The header names its backing file. Only the record knows where that is.
     symlinkSync(on.rootfsPath, join(templateDir("snap-1"), "rootfs"));
     await on.driver.stop("one");
-    await on.driver.stop("two");
     const disk = execFileSync("qemu-img", ["check", join(templateDir("snap-1"), "disk.qcow2")]);
     expect(disk.toString()).toContain("No errors were found");
     expect(existsSync(templateDir("snap-1.new"))).toBe(false);
@@ -48,7 +40,7 @@ describe("a snapshot of a running sandbox", () => {
   });
 });
 
-describe("a snapshot that is made self-contained", () => {
+longSuite("a snapshot that is made self-contained", () => {
   test("has its whole disk in one valid filesystem, and starts from that alone", async () => {
     const sandbox = await restore("alone");
     await askState(sandbox, "whole");

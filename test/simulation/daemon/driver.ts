@@ -214,6 +214,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
         const vm = vmOf(sandboxId);
         return Promise.all(
           copies.map(async ({ sandboxId: id }) => {
+            if (vms.has(id)) return new AppError("sandbox_already_exists");
             const sandbox = { ...vm.sandbox, sandboxId: id };
             vms.set(id, { ...vm, sandbox });
             try {

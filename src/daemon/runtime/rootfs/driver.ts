@@ -27,7 +27,7 @@ import {
   markSandboxFolder,
   withoutRecord,
 } from "../vm/sandbox-folders.ts";
-import { resetFolder, roundTiming, snapshotIds } from "../vm/snapshot-folders.ts";
+import { importError, resetFolder, roundTiming, snapshotIds } from "../vm/snapshot-folders.ts";
 
 /** Constant, so that replicas of this driver are compatible on every host. */
 const VERSIONS = {
@@ -214,7 +214,11 @@ export function createRootfsDriver(options: {
         const id = input.snapshotId ?? input.templateId;
         throw new AppError("snapshot_failed", `${id} lacks its state or its root filesystem`);
       }
-      return publish({ ...input, rootfsPath }, versions, (to) => copyFile(state.path, to));
+      const copyState = (to: string) =>
+        copyFile(state.path, to).catch((cause: unknown) => {
+          throw importError(input, cause);
+        });
+      return publish({ ...input, rootfsPath }, versions, copyState);
     },
     async stop(sandboxId) {
       const dir = findSandboxFolder(sandboxesDir, sandboxId);

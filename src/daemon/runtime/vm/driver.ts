@@ -296,7 +296,10 @@ export class VmDriver implements RuntimeDriver {
       const dirs = running.swapFolders(sandboxId);
       return this.#withFolders([dirs.next, dirs.gone], async () => {
         const deps = await this.#restoreDeps();
-        const config = await this.#restoreConfig({ snapshot, guest });
+        const config = await this.#restoreConfig({ snapshot, guest }).catch((cause: unknown) => {
+          const what = `sandbox ${sandboxId} could not be rolled back`;
+          throw new AppError("restore_failed", what, { cause });
+        });
         const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
         const replacement = await rollBack({ ...control, deps, config, dirs, onStep, onSwitch });
         running.get(sandboxId)?.own?.close();
