@@ -1,4 +1,6 @@
-/** What runtime drivers can do, as data. Each node publishes its driver's capabilities in its fact. */
+/**
+ * What runtime drivers can do, as data. Each node publishes its driver's capabilities in its fact.
+ */
 import { AppError } from "../base/errors.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 

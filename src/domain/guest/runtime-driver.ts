@@ -57,7 +57,7 @@ export interface GuestNetwork {
 
 export interface GuestProbe {
   readonly port: number;
-  /** Absent when any answer on the port is enough. */
+  /** Absent when any response on the port is enough. */
   readonly path?: string;
   readonly timeoutMs: number;
   readonly periodMs: number;
@@ -161,7 +161,7 @@ export interface RuntimeDriver {
     input: { templateId: string; snapshot: DriverSnapshot; dir: string },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSnapshot>;
-  /** Removes a snapshot and any process still waiting on it. Does nothing if it is gone. */
+  /** Removes a snapshot and its warm VMs. Does nothing if it is gone. */
   removeSnapshot(snapshot: DriverSnapshot): Promise<void>;
   /**
    * Explains why the snapshot cannot be started now: one of its files, or of those it is based on,
@@ -304,13 +304,13 @@ export interface RuntimeDriver {
    */
   setNetwork(sandboxId: string, guest: GuestSpec): Promise<void>;
   /**
-   * Opens the way to a running sandbox's processes and files.
-   * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not answer;
+   * Gives access to a running sandbox's processes and files.
+   * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not respond;
    *   driver_unsupported when its snapshot is from a release without this
    */
   guest(sandboxId: string): Promise<GuestAccess>;
   /**
-   * Milliseconds by which a sandbox's clock was ahead of this host's at the last look, which was
+   * Milliseconds by which a sandbox's clock was ahead of this host's at the last check, which was
    * followed by a correction. Undefined when that is unknown.
    */
   clockOffset?(sandboxId: string): number | undefined;
@@ -330,7 +330,7 @@ export interface RuntimeDriver {
   watchEnds?(listener: (sandboxId: string, pid: number) => void): void;
   /** Measures what this host spends on a sandbox. */
   measure?(sandboxId: string): Promise<DriverUse>;
-  /** Tells why a sandbox ended. Call it only for one whose process is gone. */
+  /** Explains why a sandbox exited. Call it only for a sandbox whose process is gone. */
   endOf?(sandboxId: string): Promise<DriverEnd>;
   /**
    * Ends the sandbox and removes its folder. Does nothing if it is gone.
@@ -339,7 +339,7 @@ export interface RuntimeDriver {
   stop(sandboxId: string, options?: { onLog?: (log: LogPart) => Promise<void> }): Promise<void>;
   /**
    * Lists the sandboxes with a living process, including those from before a daemon restart and
-   * those that do not answer; `note` describes the problem. First repairs a sandbox whose snapshot
+   * those that do not respond; `note` describes the problem. First repairs a sandbox whose snapshot
    * or rollback the restart interrupted, and resumes one that stopped on a full disk if there is
    * space again.
    * @throws Error when the sandboxes cannot be determined, which says nothing about any of them
@@ -359,7 +359,7 @@ export interface RuntimeDriver {
   usage(): Promise<{ sandboxes: number; processes: number; memoryBytes: number }>;
   /** Keeps up to `size` processes ready for the snapshot, so that `restore` is faster. */
   warm(snapshot: DriverSnapshot, guest: GuestSpec, size: number): Promise<void>;
-  /** Ends helpers and waiting processes. With `keepSandboxes` the sandboxes keep running. */
+  /** Ends helpers and warm VMs. With `keepSandboxes` the sandboxes keep running. */
   close(options: { keepSandboxes: boolean }): Promise<void>;
 }
 

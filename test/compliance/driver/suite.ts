@@ -1,6 +1,6 @@
 /**
- * The contract of `RuntimeDriver` as tests. Each capability has one test: of its operation where the
- * driver has it, and of the refusal where it has not.
+ * The contract of `RuntimeDriver` as tests. Each capability has one test: of its operation where
+ * the driver has it, and of the refusal where it has not.
  */
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** Processes and files of a sandbox, through the link to its agent. */
+/** Processes and files of a sandbox, through the connection to its agent. */
 import { constants } from "node:os";
 import { posix } from "node:path";
 import {
@@ -37,8 +37,8 @@ const IS_MAIN = 4;
 const ERROR_BYTES = 2_000;
 
 /**
- * Resolves when the sandbox's command has ended. Undefined when the link is lost before that, or
- * when the command was not running any more.
+ * Resolves when the sandbox's command has ended. Undefined when the connection is lost before that,
+ * or when the command was not running any more.
  */
 export async function mainEnd(link: AgentConnection): Promise<End | undefined> {
   try {
@@ -105,7 +105,7 @@ export class AgentClient implements GuestAccess {
     }
   }
 
-  /** Resolves when the guest's agent has answered. */
+  /** Resolves when the guest's agent has responded. */
   static async of(link: AgentConnection): Promise<AgentClient> {
     return new AgentClient(link, await link.ready);
   }

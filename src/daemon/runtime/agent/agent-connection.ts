@@ -1,6 +1,6 @@
 /**
- * The host's end of the link to a guest's agent. Never trusts what comes from there: the guest's
- * root user could send anything, but can only harm its own sandbox.
+ * The host's end of the connection to a guest's agent. Never trusts what comes from there: the
+ * guest's root user could send anything, but can only harm its own sandbox.
  */
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type Random } from "../../../domain/index.ts";
@@ -33,7 +33,7 @@ export interface LinkDeps {
   readonly onLog: (position: number, bytes: Buffer) => Promise<void> | void;
 }
 
-/** A process that was running when this link was made. */
+/** A process that was running when this connection was made. */
 export interface Found {
   readonly stream: GuestStream;
   readonly pid: number;
@@ -60,9 +60,9 @@ export class AgentConnection implements Sender {
   #next = 1;
   #untakenLog = 0;
   #isOpen = true;
-  /** Resolves with the running processes when the agent has answered. Rejects when it is gone. */
+  /** Resolves with the running processes when the agent has responded. Rejects when it is gone. */
   readonly ready: Promise<readonly Found[]>;
-  /** Resolves when the link is closed by either side. */
+  /** Resolves when the connection is closed by either side. */
   readonly closed: Promise<void>;
   #onClosed!: () => void;
   /** Resolves when the guest has its new time, entropy and names. */
@@ -166,7 +166,7 @@ export class AgentConnection implements Sender {
     return stream;
   }
 
-  /** Asks for the guest's time. Half of the round trip is the most that the result can be off. */
+  /** Requests the guest's time. Half of the round trip is the most that the result can be off. */
   async clockOffset(): Promise<{ readonly offsetMs: number; readonly errorMs: number }> {
     const { clock } = this.#deps;
     const before = clock.now();
@@ -250,8 +250,8 @@ export class AgentConnection implements Sender {
 
   #find({ stream: id, payload }: Frame): void {
     if (this.#found.length >= MAX_STREAMS) return;
-    // The agent may still have streams of former hosts that it does not list: ended processes whose
-    // output a program in the background keeps open. So the numbers begin anywhere.
+    // The agent may still have streams of previous daemons that it does not list: ended processes
+    // whose output a program in the background keeps open. So the numbers begin anywhere.
     if (this.#found.length === 0) this.#next = 1 + (this.#session.readUInt32LE(0) >>> 1);
     const stream = new GuestStream(id, this);
     this.#streams.get(id)?.fail(unfit());

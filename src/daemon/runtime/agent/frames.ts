@@ -6,7 +6,7 @@ import { AppError } from "../../../domain/index.ts";
 
 /**
  * Sent before a session's first frame, in both directions. Never occurs within a frame, so that it
- * ends one that a former host or the state before a restore has left unfinished.
+ * ends one that a previous daemon or the state before a restore has left unfinished.
  */
 export const MARK = Buffer.from("\x9c\x1b\xe4agent\x8f\x02\xd7link\xf3", "latin1");
 export const HEAD_BYTES = 12;

@@ -1,4 +1,4 @@
-/** Starts a program beside a template's idle main process, and asks until it is ready. */
+/** Starts a program beside a template's idle main process, and polls until it is ready. */
 import { AppError, type Clock, type GuestSpec } from "../../../domain/index.ts";
 import { startCommand } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";

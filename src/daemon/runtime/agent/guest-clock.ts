@@ -8,7 +8,7 @@ import type { AgentConnection } from "./agent-connection.ts";
 const STEP_MS = 100;
 /** A clock that is ahead is set back at once only from here on. */
 const STEP_BACK_MS = 400;
-/** Answers that took longer say too little. */
+/** Responses that took longer say too little. */
 const ERROR_MS = 50;
 const TRIES = 5;
 

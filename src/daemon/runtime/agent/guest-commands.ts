@@ -25,7 +25,7 @@ export async function userOf(link: AgentConnection, wanted: string): Promise<Use
   return findUser(wanted, passwd ?? "", group ?? "");
 }
 
-/** Runs an operation on files. Returns the guest's error number, 0 for none, and its answer. */
+/** Runs an operation on files. Returns the guest's error number, 0 for none, and its response. */
 export async function workOn(
   link: AgentConnection,
   what: string,

@@ -1,4 +1,4 @@
-/** Works on folders of a sandbox, through the link to its agent. */
+/** Works on folders of a sandbox, through the connection to its agent. */
 import { posix } from "node:path";
 import type { FolderWatch, GuestFile, GuestFolders } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";

@@ -25,7 +25,7 @@ export interface End {
 
 export interface Sender {
   send(type: number, stream: number, payload: Uint8Array): void;
-  /** Resolves when the link can take more. */
+  /** Resolves when the connection can take more. */
   drained(): Promise<void>;
   /** Ignores the stream from now on. */
   remove(stream: number): void;
@@ -40,12 +40,12 @@ export class GuestStream {
   #end: End | undefined;
   #failure: Error | undefined;
   #wake: (() => void)[] = [];
-  /** Resolves with the payload of the agent's first answer, or rejects. */
+  /** Resolves with the payload of the agent's first response, or rejects. */
   readonly started: Promise<Buffer>;
-  /** Resolves with its end; undefined when the link failed before. */
+  /** Resolves with its end; undefined when the connection failed before. */
   readonly over: Promise<End | undefined>;
   #onOver!: (end: End | undefined) => void;
-  /** Questions within the stream, which are answered in their order. */
+  /** Requests within the stream, which are answered in their order. */
   #questions: { resolve: (answer: Buffer) => void; reject: (error: Error) => void }[] = [];
   #onStarted!: (payload: Buffer) => void;
   #onRefused!: (error: Error) => void;
@@ -106,7 +106,7 @@ export class GuestStream {
     return true;
   }
 
-  /** Ends the stream because its link is gone. */
+  /** Ends the stream because its connection is gone. */
   fail(error: Error): void {
     if (this.isOver) return;
     this.#failure = error;
@@ -120,7 +120,7 @@ export class GuestStream {
     for (const { reject } of this.#questions.splice(0)) reject(error);
   }
 
-  /** Sends a question that belongs to the stream. */
+  /** Sends a request that belongs to the stream. */
   question(type: number, payload: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       if (this.isOver) return reject(this.#failure ?? new GuestError(0));
@@ -132,7 +132,7 @@ export class GuestStream {
   /**
    * Yields the output in order, until the stream ends.
    * @param window bytes that the agent may send before they are read
-   * @throws the link's failure
+   * @throws the connection's failure
    */
   async *output(window = WINDOW_BYTES): AsyncGenerator<Output, End> {
     this.#grant(window);
@@ -186,13 +186,13 @@ export class GuestStream {
 
   /**
    * Sends all input, and returns the result of `reading`, which reads this stream meanwhile.
-   * @throws the input's error, after dropping the stream; the link's failure
+   * @throws the input's error, after dropping the stream; the connection's failure
    */
   async feed<T>(
     input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
     reading: Promise<T>,
   ): Promise<T> {
-    // The link may fail while input is awaited, and an unhandled rejection ends the daemon.
+    // The connection may fail while input is awaited, and an unhandled rejection ends the daemon.
     reading.catch(() => undefined);
     try {
       for await (const part of input) if (!(await this.write(part))) break;
@@ -210,7 +210,7 @@ export class GuestStream {
     if (!this.isOver) this.#link.send(ASK.inputEnd, this.id, Buffer.alloc(0));
   }
 
-  /** Ends a file, socket or watch. The agent does not tell the end of one that nobody wants. */
+  /** Ends a file, socket or watch. The agent does not report the end of a dropped stream. */
   drop(): void {
     if (this.isOver) return;
     this.forget();
@@ -246,7 +246,7 @@ const partOf = (left: number): number => Math.min(PART_BYTES, left);
 export const numberAt = (payload: Buffer, at: number): number =>
   payload.length >= at + 4 ? payload.readUInt32LE(at) : 0;
 
-/** An error that the guest's kernel reported. `step` tells how far the start of a process came. */
+/** An error that the guest's kernel reported. `step` shows how far the start of a process came. */
 export class GuestError extends Error {
   readonly errno: number;
   readonly step: number;

@@ -9,7 +9,7 @@ import type { Duplex } from "node:stream";
 import type { Clock } from "../../../domain/index.ts";
 import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
 
-/** The answer to `restoreMessage`. */
+/** The response to `restoreMessage`. */
 const FORMER_DONE = "k";
 
 /**
@@ -29,7 +29,7 @@ export function restoreMessage(epochMs: number, entropy: Uint8Array): Buffer {
   return message;
 }
 
-/** Waits for the answer to `restoreMessage`. Resolves false when it does not come in time. */
+/** Waits for the response to `restoreMessage`. Resolves false when it does not come in time. */
 export function hearDone(channel: Duplex, clock: Clock, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const done = (heard: boolean) => {
@@ -49,15 +49,15 @@ export function hearDone(channel: Duplex, clock: Clock, timeoutMs: number): Prom
   });
 }
 
-/** Length of the agent's answer to a sync request. */
+/** Length of the agent's response to a sync request. */
 export const SYNC_WORD_BYTES = 4;
 
 /**
  * Builds the message that asks the agent to flush the guest's filesystems. Its time and its number
  * of entropy bits are invalid, so that an agent without support for it refuses the message.
- * @param token `SYNC_WORD_BYTES` random bytes, which distinguish the answer from a late one to an
+ * @param token `SYNC_WORD_BYTES` random bytes, which distinguish the response from a late one to an
  *   earlier request
- * @returns the message and the expected answer, no byte of which equals a one-byte answer
+ * @returns the message and the expected response, no byte of which equals a one-byte response
  */
 export function syncMessage(token: Uint8Array): { message: Buffer; answer: Buffer } {
   assert.equal(token.length, SYNC_WORD_BYTES, "a sync token has another length");

@@ -16,7 +16,7 @@ async function* outputOf(stream: GuestStream): AsyncGenerator<Uint8Array, void> 
   }
 }
 
-/** @throws AppError port_closed when nothing listens there; the link's failure */
+/** @throws AppError port_closed when nothing listens there; the connection's failure */
 export async function connectPort(link: AgentConnection, port: number): Promise<GuestConnection> {
   for (const family of FAMILIES) {
     const stream = link.open(ASK.dial, port, family);

@@ -1,4 +1,4 @@
-/** Asks a guest's port from inside, where an open port differs from a closed one. */
+/** Probes a guest's port from inside, where an open port differs from a closed one. */
 import { OPEN_PORT_MS, type Answer, type Ask } from "./readiness.ts";
 import { ASK } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
@@ -29,7 +29,7 @@ async function askOnce(
   }
 }
 
-/** Ready as soon as there is any answer, or a connection that stays open without one. */
+/** Ready as soon as there is any response, or a connection that stays open without one. */
 export const askGuestPort =
   (link: AgentConnection, port: number): Ask =>
   async ({ timeoutMs, signal }) => {

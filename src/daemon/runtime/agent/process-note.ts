@@ -10,10 +10,10 @@ export interface Note {
   readonly note?: unknown;
 }
 
-/** Room for the folder, the groups, and the variables that each command gets. */
+/** Space for the folder, the groups, and the variables that each command gets. */
 const OTHER_BYTES = 12_288;
 
-/** Describes a process as well as there is room beside its words and environment. */
+/** Describes a process as far as that fits beside its argv and environment. */
 export function noteFor({ words, env, notes = [] }: GuestCommand): string {
   const used = [...words, ...env].reduce((sum, text) => sum + Buffer.byteLength(text) + 1, 0);
   const first = words.slice(0, 1);

@@ -1,14 +1,14 @@
 /**
  * Checks whether a guest is ready. With a path, like a kubelet: by HTTP GET requests that must
- * succeed. Without one, any answer on the port is enough, or else that the port is open.
+ * succeed. Without one, any response on the port is enough, or else that the port is open.
  */
 import { request } from "node:http";
 import { connect } from "node:net";
 import { AppError, type Clock, type GuestProbe } from "../../../domain/index.ts";
 
-/** Longer than a usual period, because under emulation the first answer may take seconds. */
+/** Longer than a usual period, because under emulation the first response may take seconds. */
 const ASK_TIMEOUT_MS = 5_000;
-/** A server that has accepted a connection may still need this long for its first answer. */
+/** A server that has accepted a connection may still need this long for its first response. */
 export const OPEN_PORT_MS = 2_000;
 
 export interface ProbeTarget {
@@ -18,14 +18,14 @@ export interface ProbeTarget {
 
 export interface Answer {
   readonly isReady: boolean;
-  /** Describes the answer for users: "status 404". */
+  /** Describes the response for users: "status 404". */
   readonly said: string;
 }
 
-/** Asks once. Never throws. */
+/** Probes once. Never throws. */
 export type Ask = (options: { timeoutMs: number; signal: AbortSignal }) => Promise<Answer>;
 
-/** Asks for the probe's path. A status from 200 to 399 is a success. */
+/** Requests the probe's path. A status from 200 to 399 is a success. */
 export const askHttp =
   ({ host, port }: ProbeTarget, path: string): Ask =>
   ({ timeoutMs, signal }) =>
@@ -62,7 +62,7 @@ export const askPort =
     });
 
 /**
- * Asks every `periodMs` until `successThreshold` answers in a row are good.
+ * Probes every `periodMs` until `successThreshold` responses in a row are good.
  * @throws AppError guest_probe_failed after `timeoutMs`, or after `failureThreshold` failures in a
  *   row
  */

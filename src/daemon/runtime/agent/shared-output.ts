@@ -21,7 +21,7 @@ class Reader implements OutputReader {
     this.#onLeave = onLeave;
   }
 
-  /** Resolves when there is room for more. */
+  /** Resolves when there is capacity for more. */
   async take(part: ProcessOutput): Promise<void> {
     this.#waiting.push(part);
     this.#bytes += part.bytes.length;
@@ -72,7 +72,7 @@ export class SharedOutput {
   readonly #stream: GuestStream;
   readonly #readers = new Set<Reader>();
   #isReading = false;
-  /** Tells a reader how the process has ended. */
+  /** Reports to a reader how the process has ended. */
   #tellEnd: ((reader: Reader) => void) | undefined;
 
   constructor(stream: GuestStream) {

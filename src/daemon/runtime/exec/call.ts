@@ -43,7 +43,7 @@ export interface Outcome {
   readonly output: string;
   /** The last lines of standard error. */
   readonly said: readonly string[];
-  /** Why the call was ended early, or why its answer is invalid. */
+  /** Why the call was ended early, or why its response is invalid. */
   readonly ended?: string;
 }
 
@@ -100,7 +100,7 @@ export class Executable {
     return this.judge(verb, outcome);
   }
 
-  /** @throws AppError driver_failed unless the outcome is a valid answer to the verb */
+  /** @throws AppError driver_failed unless the outcome is a valid response to the verb */
   judge<V extends Verb>(verb: V, outcome: Outcome): Answer<V> {
     if (outcome.ended !== undefined) throw this.failure(outcome, outcome.ended);
     if (outcome.exitCode !== EXIT.done) throw this.#refusal(outcome);
@@ -131,7 +131,7 @@ export class Executable {
   }
 
   /**
-   * Runs the executable once, without interpreting its answer.
+   * Runs the executable once, without interpreting its response.
    * @param text standard input: a string is sent as it is, any other value as JSON
    * @throws AppError driver_unavailable when the executable cannot be started
    */

@@ -17,10 +17,10 @@ export const CAPABILITIES = [
 ] as const;
 export type Capability = (typeof CAPABILITIES)[number];
 
-/** Exit codes: an answer, an error answer, and a request unknown to the executable. */
+/** Exit codes: a response, an error response, and a request unknown to the executable. */
 export const EXIT = { done: 0, failed: 1, unknown: 2 } as const;
 
-/** Maximum size of an answer. A call that exceeds it is ended. */
+/** Maximum size of a response. A call that exceeds it is ended. */
 export const ANSWER_BYTES = 1024 * 1024;
 /** Maximum number of standard error lines read per call. Further lines are dropped. */
 export const LOG_LINES = 10_000;
@@ -58,7 +58,7 @@ const filesAnswer = answer({
 });
 
 /**
- * For each verb: the time limit, the capabilities of which it needs one, and the answer's schema.
+ * For each verb: the time limit, the capabilities of which it needs one, and the response's schema.
  */
 export const VERBS = {
   capabilities: {
@@ -121,7 +121,7 @@ export interface Instance {
   readonly dir: string;
 }
 
-/** An executable's error answer. failure.ts lists the codes with a meaning of their own. */
+/** An executable's error response. failure.ts lists the codes with a meaning of their own. */
 export const errorAnswerSchema = answer({
   error: z.object({
     code: z.string().max(64),

@@ -125,7 +125,7 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   /**
-   * Asks the executable for its name, version and capabilities.
+   * Queries the executable for its name, version and capabilities.
    * @throws AppError driver_unavailable, driver_failed
    */
   static async open(deps: ExecDeps): Promise<ExecDriver> {
@@ -162,7 +162,7 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   /**
-   * Returns the last known versions when the executable does not answer, because other nodes use
+   * Returns the last known versions when the executable does not respond, because other nodes use
    * them to judge compatibility.
    */
   async versions(): Promise<ComponentVersions> {

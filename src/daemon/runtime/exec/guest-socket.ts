@@ -1,5 +1,5 @@
 /**
- * The way into an instance whose executable provides one: a socket that leads to this project's
+ * Guest access for an instance whose executable provides it: a socket that leads to this project's
  * agent in the guest.
  */
 import { stat } from "node:fs/promises";
@@ -30,7 +30,7 @@ export class GuestSockets {
       () => false,
     );
     if (!isThere) {
-      const what = `the runtime driver gives no way into sandbox ${sandboxId}`;
+      const what = `the runtime driver offers no access to sandbox ${sandboxId}`;
       throw new AppError("driver_unsupported", what);
     }
     const channel = await connectUnix(path).catch((cause: unknown) => {

@@ -1,4 +1,4 @@
-/** Notices the end of instances whose executable has told their pid, between two lists. */
+/** Notices the end of instances whose executable has reported their pid, between two lists. */
 import type { Clock } from "../../../domain/index.ts";
 
 const LOOK_MS = 500;

@@ -67,7 +67,7 @@ export async function writeSandbox(dir: string, record: SandboxRecord): Promise<
 /** The instance that belongs to the folder of a sandbox, or of a template's boot. */
 export const instanceOf = (id: string, dir: string): Instance => ({ id, dir: join(dir, INSTANCE) });
 
-/** Updates the record with the executable's answer about the instance. */
+/** Updates the record with the executable's response about the instance. */
 export function runningAs(record: SandboxRecord, answer: InstanceAnswer): SandboxRecord {
   const { pid: _before, ...rest } = record;
   const { generation, ports, pid } = answer;

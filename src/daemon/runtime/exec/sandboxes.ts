@@ -329,7 +329,7 @@ export class ExecSandboxes {
 
   /**
    * Writes what the executable has done. That has happened even if the disk fails now: the record
-   * then stays busy, and the next `list` asks again.
+   * then stays busy, and the next `list` queries again.
    */
   async #keep(record: SandboxRecord): Promise<void> {
     const { sandbox_id } = record;

@@ -1,6 +1,6 @@
 /**
- * The agent that is process 1 of each guest. Its sources are in the folder `agent`, and `link` is
- * the host's end. It is shipped as a program, so that a host needs no compiler.
+ * The agent that is process 1 of each guest. Its sources are in ./agent, and the host's end is in
+ * ../agent. It is shipped as a program, so that a host needs no compiler.
  */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";

@@ -18,7 +18,7 @@ export function cpuModel(
   return accelerator === "tcg" ? `${cpu} of QEMU ${qemuVersion}` : hostCpu(cpuinfo);
 }
 
-/** Returns a blank, which stands for an unknown version, when the host does not tell its CPU. */
+/** Returns a blank, which stands for an unknown version, when the host does not report its CPU. */
 function hostCpu(cpuinfo: string): string {
   const [first = ""] = cpuinfo.split(/\n\s*\n/);
   const fields = new Map(

@@ -1,7 +1,7 @@
 /**
- * Asks QEMU which CPU a guest would see. The names of the features are QEMU's own, so an upgrade of
- * the host's kernel changes nothing, unlike with the flags in `/proc/cpuinfo`. A guest that was
- * frozen can only resume on a CPU with the same features.
+ * Queries QEMU for which CPU a guest would see. The names of the features are QEMU's own, so an
+ * upgrade of the host's kernel changes nothing, unlike with the flags in `/proc/cpuinfo`. A guest
+ * that was frozen can only resume on a CPU with the same features.
  */
 import { createHash } from "node:crypto";
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
@@ -26,7 +26,7 @@ export interface GuestCpuDeps {
 
 /**
  * @returns the model with a digest of its features
- * @throws AppError driver_unavailable when QEMU does not know the model or does not answer
+ * @throws AppError driver_unavailable when QEMU does not know the model or does not respond
  */
 export async function askGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Promise<string> {
   const { program, accelerator, cpu, clock } = deps;

@@ -144,7 +144,7 @@ async function connectFilter(qmp: Qmp): Promise<void> {
   await Promise.all(connected);
 }
 
-/** Answers "done" or "refused"; blank when there is no filter. */
+/** Returns "done" or "refused"; blank when there is no filter. */
 async function sendRules(dir: string, text: string): Promise<string> {
   const socket = await connectUnix(join(dir, SOCKETS.rules)).catch(() => undefined);
   if (socket === undefined) return "";

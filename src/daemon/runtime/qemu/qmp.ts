@@ -32,7 +32,9 @@ const COMMAND_TIMEOUT_MS = 10_000;
 /** Longer than any line that QEMU writes. More data without a line end is not QMP. */
 const LINE_LIMIT = 4 * 1_048_576;
 
-/** Creates the error for a broken control channel: the process ended, or did not answer in time. */
+/**
+ * Creates the error for a broken control channel: the process ended, or did not respond in time.
+ */
 const failed = (message: string, cause?: unknown): AppError =>
   new AppError("driver_unavailable", message, { cause });
 
@@ -123,7 +125,7 @@ export class Qmp {
     this.#end();
   }
 
-  /** Waits until an answer arrives, the channel closes, the caller aborts, or the time is over. */
+  /** Waits until a response arrives, the channel closes, the caller aborts, or the time is over. */
   #bounded(
     what: string,
     options: { timeoutMs?: number; signal?: AbortSignal },

@@ -90,7 +90,9 @@ export interface Hypervisor {
   find(folders: readonly string[]): Promise<readonly FoundVm[]>;
   /** Pids of the living VMs that this instance has launched. */
   ownPids(): readonly number[];
-  /** Whether this instance has launched the VM or uses it for a trial, so that it is no leftover. */
+  /**
+   * Whether this instance has launched the VM or uses it for a trial, so that it is no leftover.
+   */
   owns(vm: FoundVm): boolean;
   /** Creates an error that includes the hypervisor's own output from the VM's folder. */
   explain(

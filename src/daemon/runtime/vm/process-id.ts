@@ -36,7 +36,7 @@ let mark: Promise<string> | undefined;
 
 /**
  * Changes when the host has booted again, or the daemon's container was started again: no process
- * from before is alive then. Blank when the system does not tell.
+ * from before is alive then. Blank when the system does not report.
  */
 export const bootMark = (): Promise<string> =>
   (mark ??= Promise.all([

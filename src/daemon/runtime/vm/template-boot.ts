@@ -183,7 +183,9 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
     const what = `the guest's command ended ${how} before it was ready`;
     if (!stopped) failed.abort(new AppError("guest_boot_failed", what));
   }
-  /** The connection also fails when the guest has ended, which is reported below with more detail. */
+  /**
+   * The connection also fails when the guest has ended, which is reported below with more detail.
+   */
   function onRefused(error: unknown) {
     if (!isAppError(error, "sandbox_unavailable")) failed.abort(bootFailed(error));
   }
@@ -206,7 +208,7 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
   };
 }
 
-/** Resolves when the guest has answered its probe, or at once if it has none. */
+/** Resolves when the guest has responded to its probe, or at once if it has none. */
 async function awaitProbe(
   { guest, clock, onStep }: TemplateBoot,
   { connection, signal }: Pick<ReturnType<typeof follow>, "connection" | "signal">,

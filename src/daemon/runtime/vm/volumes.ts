@@ -75,7 +75,7 @@ export async function detachVolumes(
 }
 
 /**
- * Guards volumes even if a caller has not asked before it copies or replaces the memory.
+ * Guards volumes even if a caller has not checked before it copies or replaces the memory.
  * @throws AppError sandbox_has_volumes
  */
 export function refuseVolumes({ sandboxId, volumes = [] }: DriverSandbox): void {

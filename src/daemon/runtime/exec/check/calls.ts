@@ -21,7 +21,7 @@ function assertUnknown({ exitCode, output, ended }: Outcome): void {
 }
 
 /**
- * @throws Violation unless the call was refused with an error answer, with this code if one is
+ * @throws Violation unless the call was refused with an error response, with this code if one is
  *   given
  */
 export function assertRefused(outcome: Outcome, code?: string): void {
