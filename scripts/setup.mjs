@@ -26,7 +26,7 @@ const TEST = {
   umoci: "/usr/bin/umoci",
   skopeo: "/usr/bin/skopeo",
   "docker-registry": "/usr/bin/docker-registry",
-  chromium: "/usr/bin/chromium",
+  "chromium-headless-shell": "/usr/bin/chromium-headless-shell",
   "systemd-container": "/usr/bin/systemd-nspawn",
   attr: "/usr/bin/getfattr",
   "libcap2-bin": "/sbin/getcap",

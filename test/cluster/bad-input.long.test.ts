@@ -1,8 +1,5 @@
 /** Requests to join that a cluster refuses. Both sides say why. */
 import { createHash } from "node:crypto";
-import { cp, mkdtemp, readFile, rm, stat } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import {
   decodeJoinToken,
@@ -10,7 +7,7 @@ import {
   type JoinToken,
 } from "../../src/gossip/members/join-token.ts";
 import { TestCluster } from "../support/cluster.ts";
-import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
+import { waitFor, type Row } from "../support/daemon.ts";
 
 let cluster: TestCluster;
 let other: TestCluster;
@@ -151,34 +148,5 @@ describe("a node that was removed", () => {
     await cluster.until(loner, "it to be alone", (state) => !state.clustered);
     await cluster.join(loner);
     await cluster.inSync([0, 1, 2]);
-  });
-});
-
-describe("a data folder", () => {
-  it("is refused if it was copied from another node, with instructions", async () => {
-    const dir = await mkdtemp(join(tmpdir(), "tc-copied-"));
-    const copy = await TestDaemon.make("rootfs", ["--node-id", TestCluster.nodeId(1)]);
-    try {
-      await cluster.node(1).stop();
-      await cp(cluster.node(1).dataDir, copy.dataDir, {
-        recursive: true,
-        filter: (path) => !path.endsWith(".sock") && !path.endsWith("daemon.json"),
-      });
-      await cluster.node(1).start();
-      await expect(copy.start()).rejects.toThrow(/is a copy: process \d+ runs with it/);
-      await copy.says("with all its records and snapshots");
-    } finally {
-      await copy.remove();
-      await rm(dir, { recursive: true, force: true });
-    }
-  });
-
-  it("keeps its keys unreadable for other users", async () => {
-    for (const name of ["identity.key", "cluster.json"]) {
-      const path = join(cluster.node(0).dataDir, name);
-      expect((await stat(path)).mode & 0o777).toBe(0o600);
-    }
-    const file = await readFile(join(cluster.node(0).dataDir, "cluster.json"), "utf8");
-    expect(JSON.parse(file)).toMatchObject({ state: "member" });
   });
 });

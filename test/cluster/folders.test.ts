@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
-import { longTest } from "../support/long.ts";
 
 const WAIT_MS = 90_000;
 const ALL = [0, 1, 2];
@@ -49,20 +48,17 @@ describe("a member's data folder", () => {
     await expectVote(2);
   });
 
-  longTest(
-    "can be restored on another host: the other members confirm that no other daemon runs with it",
-    async () => {
-      await node(2).stop();
-      await comesFromElsewhere(node(2).dataDir);
-      await node(2).start();
-      await waitFor("a member to answer", () =>
-        node(2).output.includes("no other daemon uses this node's identity"),
-      );
-      await expectVote(2);
-      const stored = await readFile(join(node(2).dataDir, "identity.key"), "utf8");
-      expect(JSON.parse(stored)).toMatchObject({ folder: node(2).dataDir });
-    },
-  );
+  it("can be restored on another host: the other members confirm that no other daemon runs with it", async () => {
+    await node(2).stop();
+    await comesFromElsewhere(node(2).dataDir);
+    await node(2).start();
+    await waitFor("a member to answer", () =>
+      node(2).output.includes("no other daemon uses this node's identity"),
+    );
+    await expectVote(2);
+    const stored = await readFile(join(node(2).dataDir, "identity.key"), "utf8");
+    expect(JSON.parse(stored)).toMatchObject({ folder: node(2).dataDir });
+  });
 
   it("is refused on another host while its node runs, which continues", async () => {
     const folder = await mkdtemp(join(tmpdir(), "tc-clone-"));
@@ -86,22 +82,19 @@ describe("a member's data folder", () => {
     }
   });
 
-  longTest(
-    "keeps its records without cluster.json, and joins again as the log suggests",
-    async () => {
-      await cluster.inSync(ALL, WAIT_MS);
-      await node(1).stop();
-      const file = join(node(1).dataDir, "cluster.json");
-      await rename(file, `${file}.old`);
-      await node(1).start();
-      expect((await cluster.state(1)).clustered).toBe(false);
-      await node(1).says("this node starts alone, with all its records");
-      await node(1).says("templatecenter cluster remove node-1");
-      expect((await node(0).cli(["cluster", "remove", "node-1"])).code).toBe(0);
-      const token = await cluster.token(0);
-      expect(await node(1).cli(["cluster", "join", token])).toMatchObject({ code: 0 });
-      await cluster.until(1, "it to be a member", ({ clustered }) => clustered, WAIT_MS);
-      await cluster.inSync(ALL, WAIT_MS);
-    },
-  );
+  it("keeps its records without cluster.json, and joins again as the log suggests", async () => {
+    await cluster.inSync(ALL, WAIT_MS);
+    await node(1).stop();
+    const file = join(node(1).dataDir, "cluster.json");
+    await rename(file, `${file}.old`);
+    await node(1).start();
+    expect((await cluster.state(1)).clustered).toBe(false);
+    await node(1).says("this node starts alone, with all its records");
+    await node(1).says("templatecenter cluster remove node-1");
+    expect((await node(0).cli(["cluster", "remove", "node-1"])).code).toBe(0);
+    const token = await cluster.token(0);
+    expect(await node(1).cli(["cluster", "join", token])).toMatchObject({ code: 0 });
+    await cluster.until(1, "it to be a member", ({ clustered }) => clustered, WAIT_MS);
+    await cluster.inSync(ALL, WAIT_MS);
+  });
 });

@@ -1,9 +1,9 @@
-/**
- * Leaving a cluster and returning: a lone survivor, and a token that stays in the configuration.
- */
+/** Members that leave, return, or survive alone, and copies of their data folders. */
+import { cp, readFile, stat } from "node:fs/promises";
+import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import type { TestCluster } from "../support/cluster.ts";
-import { waitFor } from "../support/daemon.ts";
+import { TestCluster } from "../support/cluster.ts";
+import { TestDaemon, waitFor } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 const WAIT_MS = 90_000;
@@ -30,6 +30,34 @@ const resolve = (index: number, template_id: string) =>
   node(index).ask("POST", "/v1/resolve", { template_id });
 const alone = (index: number) =>
   cluster.until(index, `node ${index} to be alone`, (state) => !state.clustered, WAIT_MS);
+
+describe("a data folder", () => {
+  it("is refused if it was copied from another node, with instructions", async () => {
+    const copy = await TestDaemon.make("rootfs", ["--node-id", TestCluster.nodeId(1)]);
+    try {
+      await node(1).stop();
+      await cp(node(1).dataDir, copy.dataDir, {
+        recursive: true,
+        filter: (path) => !path.endsWith(".sock") && !path.endsWith("daemon.json"),
+      });
+      await node(1).start();
+      await expect(copy.start()).rejects.toThrow(/is a copy: process \d+ runs with it/);
+      await copy.says("with all its records and snapshots");
+      await cluster.inSync();
+    } finally {
+      await copy.remove();
+    }
+  });
+
+  it("keeps its keys unreadable for other users", async () => {
+    for (const name of ["identity.key", "cluster.json"]) {
+      const path = join(node(0).dataDir, name);
+      expect((await stat(path)).mode & 0o777).toBe(0o600);
+    }
+    const file = await readFile(join(node(0).dataDir, "cluster.json"), "utf8");
+    expect(JSON.parse(file)).toMatchObject({ state: "member" });
+  });
+});
 
 describe("members that join and leave", () => {
   it("stay outside after leaving, even with a join token in their configuration", async () => {

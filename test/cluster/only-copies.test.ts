@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
-import { longSuite, longTest } from "../support/long.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 const WAIT_MS = 90_000;
@@ -58,30 +57,27 @@ describe("a snapshot that only one member has", () => {
     expect((await cluster.state(0)).members).toHaveLength(3);
   });
 
-  longTest(
-    "is FAILED in the cluster that lost it, and READY again when the node returns",
-    async () => {
-      const args = ["cluster", "remove", "node-2", "--accept-data-loss"];
-      expect(await node(0).cli(args)).toMatchObject({ code: 0 });
-      const lost = await known(1, id, { status: "FAILED" });
-      expect(lost["last_error"]).toContain("its files are only on node-2");
-      const why = await node(1).cli(["why", "template", id]);
-      expect(why.stdout).toContain("when that node joins again");
+  it("is FAILED in the cluster that lost it, and READY again when the node returns", async () => {
+    const args = ["cluster", "remove", "node-2", "--accept-data-loss"];
+    expect(await node(0).cli(args)).toMatchObject({ code: 0 });
+    const lost = await known(1, id, { status: "FAILED" });
+    expect(lost["last_error"]).toContain("its files are only on node-2");
+    const why = await node(1).cli(["why", "template", id]);
+    expect(why.stdout).toContain("when that node joins again");
 
-      // The node leaves as it was told. It loses nothing.
-      expect((await node(2).cli(["cluster", "leave"])).code).toBe(0);
-      await cluster.until(2, "it to be alone", ({ clustered }) => !clustered, WAIT_MS);
-      await known(2, id, { status: "READY" });
-      await cluster.join(2);
-      await cluster.inSync([0, 1, 2], WAIT_MS);
-      const back = await known(0, id, { status: "READY" });
-      expect(back["last_error"]).toBe("");
-      expect((await own.start(2, id, "sb-again")).status).toBe(201);
-    },
-  );
+    // The node leaves as it was told. It loses nothing.
+    expect((await node(2).cli(["cluster", "leave"])).code).toBe(0);
+    await cluster.until(2, "it to be alone", ({ clustered }) => !clustered, WAIT_MS);
+    await known(2, id, { status: "READY" });
+    await cluster.join(2);
+    await cluster.inSync([0, 1, 2], WAIT_MS);
+    const back = await known(0, id, { status: "READY" });
+    expect(back["last_error"]).toBe("");
+    expect((await own.start(2, id, "sb-again")).status).toBe(201);
+  });
 });
 
-longSuite("a node with templates of its own", () => {
+describe("a node with templates of its own", () => {
   it("asks before it drops what no image can rebuild, and brings its snapshots along", async () => {
     const index = await cluster.addAlone();
     const id = await freezeAt(index, "sb-alone");

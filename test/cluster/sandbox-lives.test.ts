@@ -2,7 +2,6 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
-import { longTest } from "../support/long.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 let own: TemplateCluster;
@@ -100,7 +99,7 @@ describe("a sandbox of another node", () => {
   });
 });
 
-longTest("a node without memory for a sandbox names one that has some", async () => {
+it("a node without memory for a sandbox names one that has some", async () => {
   const full = await cluster.addAlone(["--memory-reserve", "100000000"]);
   await cluster.join(full);
   await cluster.inSync();

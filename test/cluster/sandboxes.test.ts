@@ -68,6 +68,14 @@ describe("a snapshot", () => {
     expect(refused.body).toMatchObject({ code: "template_has_no_ready_replica" });
   });
 
+  it("prevents the removal of the only member that has it", async () => {
+    const template_id = idOf(await create(1));
+    await cluster.inSync();
+    const { status, body } = await cluster.node(0).ask("DELETE", "/v1/nodes/node-1");
+    expect([status, body["code"]]).toEqual([409, "data_would_be_lost"]);
+    expect(body["only_copies"]).toContainEqual(expect.objectContaining({ template_id }));
+  });
+
   it("is made once if all nodes get the same request at the same time", async () => {
     const all = await Promise.all([0, 1, 2].map((index) => create(index, { request_id: "same" })));
     expect(new Set(all.map(idOf)).size).toBe(1);

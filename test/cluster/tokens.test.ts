@@ -8,7 +8,6 @@ import type { AuditEntry, AuditReport, CreatedAccessToken } from "../../src/doma
 import { openCatalog } from "../../src/storage/index.ts";
 import type { ClusterState } from "../support/cluster.ts";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
-import { longTest } from "../support/long.ts";
 import { realClock, recordedLog } from "../support/storage.ts";
 
 const NAMES = ["a", "b", "c"];
@@ -99,7 +98,7 @@ test("a trail that was cut at its end is found out by what other nodes have note
   expect((await node(0).cli(["audit", "verify"])).code).toBe(1);
 });
 
-longTest("a node that is cut off goes on with the tokens that it knows", async () => {
+test("a node that is cut off goes on with the tokens that it knows", async () => {
   const { token } = await make(0, "--role write --name kept");
   await everywhere("the token at all nodes", async (at) => (await status(at, token)) === 200);
   await Promise.all([node(1).kill(), node(2).kill()]);

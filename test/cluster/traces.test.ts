@@ -9,7 +9,6 @@ import type { ClusterState } from "../support/cluster.ts";
 import { Collector } from "../support/collector.ts";
 import { TestDaemon, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { gatedDriver } from "../support/exec-driver.ts";
-import { longTest } from "../support/long.ts";
 
 const NAMES = ["a", "b", "c"];
 const CALLER = "00f067aa0ba902b7";
@@ -159,7 +158,7 @@ describe("a sandbox's trace", () => {
   });
 });
 
-longTest("a job stays one trace when its leader is killed", async () => {
+it("a job stays one trace when its leader is killed", async () => {
   await writeFile(join(dir, "gate"), "");
   const { job_id, trace_id, template_id } = await node("a").submit(request());
   await collector.span(trace_id, "POST /v1/templates/from-image");

@@ -122,24 +122,28 @@ describe("a running sandbox", () => {
     expect((await daemon.cli(["snapshot", "info", id])).code).toBe(3);
   });
 
-  it("becomes a template with the data its guest has just written, in memory and on disk", async () => {
-    const origin = await start(templateId, "sb-origin");
-    expect(await note(origin, "fresh")).toBe("fresh");
-    const asked = await daemon.ask("POST", "/v1/templates/commit", { sandbox_id: "sb-origin" });
-    expect(asked.status).toBe(202);
-    const job = await daemon.ended(String(asked.body["job_id"]));
-    expect(job).toMatchObject({ status: "READY", ready_node_count: 1 });
-    expect(job).not.toHaveProperty("warning");
-    const committed = `/v1/templates/${job.template_id}`;
-    expect(await note(await start(job.template_id, "sb-frozen"))).toBe("fresh");
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-frozen");
-    const redo = await daemon.ask("POST", `${committed}/redo`, { memory_only: true });
-    const redone = await daemon.ended(String(redo.body["job_id"]));
-    expect(redone).toMatchObject({ status: "READY" });
-    expect(await note(await start(job.template_id, "sb-booted"))).toBe("fresh");
-    for (const id of ["sb-origin", "sb-booted"]) await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
-    expect((await daemon.ask("DELETE", committed)).status).toBe(200);
-  });
+  longTest(
+    "becomes a template with the data its guest has just written, in memory and on disk",
+    async () => {
+      const origin = await start(templateId, "sb-origin");
+      expect(await note(origin, "fresh")).toBe("fresh");
+      const asked = await daemon.ask("POST", "/v1/templates/commit", { sandbox_id: "sb-origin" });
+      expect(asked.status).toBe(202);
+      const job = await daemon.ended(String(asked.body["job_id"]));
+      expect(job).toMatchObject({ status: "READY", ready_node_count: 1 });
+      expect(job).not.toHaveProperty("warning");
+      const committed = `/v1/templates/${job.template_id}`;
+      expect(await note(await start(job.template_id, "sb-frozen"))).toBe("fresh");
+      await daemon.ask("DELETE", "/v1/sandboxes/sb-frozen");
+      const redo = await daemon.ask("POST", `${committed}/redo`, { memory_only: true });
+      const redone = await daemon.ended(String(redo.body["job_id"]));
+      expect(redone).toMatchObject({ status: "READY" });
+      expect(await note(await start(job.template_id, "sb-booted"))).toBe("fresh");
+      for (const id of ["sb-origin", "sb-booted"])
+        await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
+      expect((await daemon.ask("DELETE", committed)).status).toBe(200);
+    },
+  );
 
   longTest("is exported, and continues in another cluster", async () => {
     const sandbox = await start(templateId, "sb-carried");

@@ -18,6 +18,7 @@ import {
 import { openCatalog } from "../../src/storage/index.ts";
 import { HEADER, backupOf, piecesOf } from "../support/backup.ts";
 import { bundleOf, sparseFile, type TestFile } from "../support/bundle.ts";
+import { longTest } from "../support/long.ts";
 import { memoryRecords } from "../support/records.ts";
 import {
   memoryDatabase,
@@ -58,7 +59,7 @@ it("stores a shared root filesystem once, and its records for tar and zcat", asy
   expect(text.toString()).toContain('{"kind":"template","id":"tpl-2"');
 });
 
-it("refuses a file that is cut or changed anywhere, or goes on", async () => {
+longTest("refuses a file that is cut or changed anywhere, or goes on", async () => {
   const good = await backupOf(file, { header });
   const bad: Buffer[] = [Buffer.concat([good, Buffer.alloc(1)])];
   for (let at = 0; at < good.length; at += 7) {

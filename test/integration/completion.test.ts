@@ -11,6 +11,7 @@ import type { CliIo } from "../../src/daemon/cli/kit/io.ts";
 import { buildExecutable } from "../support/build.ts";
 import { openCliShell, type CliShell } from "../support/cli-shell.ts";
 import { aTemplate } from "../support/fake-http-service.ts";
+import { longTest } from "../support/long.ts";
 import { realClock } from "../support/real-clock.ts";
 
 const run = promisify(execFile);
@@ -76,7 +77,7 @@ describe.each(Object.keys(SHELLS))("%s completes", (name) => {
     ]);
     expect(await offered("templatecenter tpl list --la")).toEqual(["--label"]);
   });
-  test("names and ids that the daemon knows", async () => {
+  longTest("names and ids that the daemon knows", async () => {
     expect((await offered("templatecenter tpl info ")).sort()).toEqual(["web", "worker"]);
     expect(await offered("templatecenter tpl delete web wo")).toEqual(["worker"]);
     expect(await offered("templatecenter tpl info tpl-2")).toEqual(["tpl-2"]);

@@ -1,8 +1,11 @@
 import type { LaunchOptions, Page } from "playwright-core";
 
-/** Debian's Chromium with its own background requests to the network turned off. */
+/**
+ * Debian's Chromium with its own background requests to the network turned off. The headless shell
+ * needs half the processor time of the whole browser, which draws its own window for each context.
+ */
 export const CHROMIUM: LaunchOptions = {
-  executablePath: "/usr/bin/chromium",
+  executablePath: "/usr/bin/chromium-headless-shell",
   headless: true,
   args: [
     "--no-sandbox",

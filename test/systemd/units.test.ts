@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { encodeJoinToken } from "../../src/gossip/members/join-token.ts";
 import { TestDaemon } from "../support/daemon.ts";
+import { longCases } from "../support/long.ts";
 
 const shipped = join(import.meta.dirname, "../../systemd");
 const unit = join(shipped, "templatecenter.service");
@@ -77,8 +78,10 @@ describe("a daemon with a join token in its configuration", () => {
 
   test.each([
     { token: "tcj1.bad.token", what: "is mistyped", isTriedAgain: false },
-    { token: tokenUntil("2020-01-01T00:00:00Z"), what: "has expired", isTriedAgain: false },
-    { token: tokenUntil("2999-01-01T00:00:00Z"), what: "meets nobody yet", isTriedAgain: true },
+    ...longCases([
+      { token: tokenUntil("2020-01-01T00:00:00Z"), what: "has expired", isTriedAgain: false },
+      { token: tokenUntil("2999-01-01T00:00:00Z"), what: "meets nobody yet", isTriedAgain: true },
+    ]),
   ])("is restarted only if that can help: one that $what", async (given) => {
     const line = settings.find((one) => one.startsWith("RestartPreventExitStatus=")) ?? "";
     const flags = ["--join", given.token, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];

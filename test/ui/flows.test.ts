@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { chromium, type Browser, type BrowserContextOptions, type Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
+import { longTest } from "../support/long.ts";
 import { BUILDING_JOB, READY_JOB, serveUi, tplId, type UiSite } from "../support/ui-site.ts";
 
 let browser: Browser;
@@ -47,7 +48,7 @@ test("a running job's progress, phase and log update without a reload", async ()
   expect(problems).toEqual([]);
 });
 
-test("the end of a job changes the title, the icon and the actions", async () => {
+longTest("the end of a job changes the title, the icon and the actions", async () => {
   const page = await open(`/ui/jobs/${BUILDING_JOB}`);
   await live(page);
   site.service.updateJob(BUILDING_JOB, { status: "FAILED", error_message: "the disk is full" });
@@ -60,7 +61,7 @@ test("the end of a job changes the title, the icon and the actions", async () =>
     .waitFor();
 });
 
-test("a live update keeps the focus, typed text and opened details", async () => {
+longTest("a live update keeps the focus, typed text and opened details", async () => {
   const page = await open(`/ui/templates`);
   await live(page);
   const filter = page.locator("#filter");
@@ -95,7 +96,7 @@ test("a stream that is cut resumes where it stopped, without repeated lines", as
   expect(await page.locator("#log > li").count()).toBe(8);
 });
 
-test("the page loads its state again after the daemon restarts", async () => {
+longTest("the page loads its state again after the daemon restarts", async () => {
   const page = await open(`/ui/jobs/${BUILDING_JOB}`);
   await live(page);
   await page.evaluate(CUT);
@@ -104,7 +105,7 @@ test("the page loads its state again after the daemon restarts", async () => {
   await page.locator("progress[value='55']").waitFor();
 });
 
-test("sandboxes that use a template are loaded after the page, and stay listed", async () => {
+longTest("sandboxes that use a template are loaded after the page, and stay listed", async () => {
   const page = await open(`/ui/templates/${tplId("a")}`);
   await live(page);
   const refs = page.locator(`#refs-${tplId("a")}`);
@@ -123,7 +124,7 @@ test("sandboxes that use a template are loaded after the page, and stay listed",
   expect(problems).toEqual([]);
 });
 
-test("a dialog explains why a replica is not ready, and offers to redo it", async () => {
+longTest("a dialog explains why a replica is not ready, and offers to redo it", async () => {
   site.service.templates[2]!.replicas[1]!.node_id = "node-b";
   site.service.templates[2]!.desired_nodes = ["node-a", "node-b"];
   const page = await open(`/ui/templates/${tplId("c")}`);
@@ -156,7 +157,7 @@ test("deleting opens a dialog that says what will happen, and Escape changes not
   expect(problems).toEqual([]);
 });
 
-test("a template in use has no delete button, and its sandboxes are named", async () => {
+longTest("a template in use has no delete button, and its sandboxes are named", async () => {
   const page = await open(`/ui/templates/${tplId("a")}/delete`);
   await page.getByText("In use by 1 sandbox: sb-4c1f.").waitFor();
   expect(await page.locator("main form").count()).toBe(0);
@@ -183,32 +184,35 @@ test("without script, a visitor can cancel jobs, run sandboxes and create templa
   expect(names()).toEqual(["cancelJob", "runSandbox", "deleteSandbox", "createFromImage"]);
 });
 
-test("without script, a visitor can take, find, roll back to and delete snapshots", async () => {
-  const page = await open("/ui/nodes/node-a", { javaScriptEnabled: false });
-  await page.getByRole("link", { name: "Snapshot", exact: true }).click();
-  await page.getByLabel("Name, if you like").fill("from-a-form");
-  await page.getByRole("button", { name: "Take snapshot" }).click();
-  await page.waitForURL("**/ui/snapshots/snap-1?notice=snapshot-taken");
-  await page.goto(`${site.url}/ui/snapshots`);
-  await page.getByRole("searchbox", { name: "Sandbox id" }).fill("sb-4c1f");
-  await page.getByRole("button", { name: "Filter" }).click();
-  expect(await page.locator("#snapshots tbody tr").count()).toBe(3);
-  await page.getByRole("link", { name: "before-upgrade" }).click();
-  await page.getByRole("link", { name: "Roll back" }).click();
-  await page.getByText("Everything since then is lost").waitFor();
-  await page.getByRole("button", { name: "Roll back" }).click();
-  await page.getByText("The sandbox was rolled back.").waitFor();
-  await page.getByRole("link", { name: "Deliver", exact: true }).click();
-  await page.getByLabel("All compatible nodes").check();
-  await page.getByRole("button", { name: "Deliver", exact: true }).click();
-  await page.getByText("The snapshot was delivered").waitFor();
-  await page.getByRole("link", { name: "Delete" }).click();
-  await page.getByRole("button", { name: "Delete snapshot" }).click();
-  await page.getByText("The snapshot was deleted.").waitFor();
-  expect(names()).toEqual([
-    ...["createSnapshot", "rollbackSandbox", "deliverSnapshot", "deleteSnapshot"],
-  ]);
-});
+longTest(
+  "without script, a visitor can take, find, roll back to and delete snapshots",
+  async () => {
+    const page = await open("/ui/nodes/node-a", { javaScriptEnabled: false });
+    await page.getByRole("link", { name: "Snapshot", exact: true }).click();
+    await page.getByLabel("Name, if you like").fill("from-a-form");
+    await page.getByRole("button", { name: "Take snapshot" }).click();
+    await page.waitForURL("**/ui/snapshots/snap-1?notice=snapshot-taken");
+    await page.goto(`${site.url}/ui/snapshots`);
+    await page.getByRole("searchbox", { name: "Sandbox id" }).fill("sb-4c1f");
+    await page.getByRole("button", { name: "Filter" }).click();
+    expect(await page.locator("#snapshots tbody tr").count()).toBe(3);
+    await page.getByRole("link", { name: "before-upgrade" }).click();
+    await page.getByRole("link", { name: "Roll back" }).click();
+    await page.getByText("Everything since then is lost").waitFor();
+    await page.getByRole("button", { name: "Roll back" }).click();
+    await page.getByText("The sandbox was rolled back.").waitFor();
+    await page.getByRole("link", { name: "Deliver", exact: true }).click();
+    await page.getByLabel("All compatible nodes").check();
+    await page.getByRole("button", { name: "Deliver", exact: true }).click();
+    await page.getByText("The snapshot was delivered").waitFor();
+    await page.getByRole("link", { name: "Delete" }).click();
+    await page.getByRole("button", { name: "Delete snapshot" }).click();
+    await page.getByText("The snapshot was deleted.").waitFor();
+    expect(names()).toEqual([
+      ...["createSnapshot", "rollbackSandbox", "deliverSnapshot", "deleteSnapshot"],
+    ]);
+  },
+);
 
 test("a visitor can make changes after signing in, and the browser stores no token", async () => {
   const token = "a-token-of-the-api";
@@ -282,7 +286,7 @@ test("keyboard shortcuts lead through the pages, and can be turned off", async (
   expect(await page.locator("body").getAttribute("data-shortcuts")).toBe("off");
 });
 
-test("the first Tab stop is a link that skips to the content", async () => {
+longTest("the first Tab stop is a link that skips to the content", async () => {
   const page = await open(`/ui/jobs/${READY_JOB}`);
   await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
@@ -299,7 +303,7 @@ test("a new template appears in an open list, which keeps its filter", async () 
   expect(await page.locator("#templates tbody tr").count()).toBe(2);
 });
 
-test("without script, a visitor can create and revoke join tokens", async () => {
+longTest("without script, a visitor can create and revoke join tokens", async () => {
   const page = await open("/ui/cluster", { javaScriptEnabled: false });
   await page.getByRole("link", { name: "Make a join token" }).click();
   await page.getByLabel("Good for").selectOption("1 day");
@@ -352,7 +356,7 @@ test("download progress updates live, and disappears when all nodes are done", a
   expect(problems).toEqual([]);
 });
 
-test("an upgrade is previewed in place, and stale templates appear live", async () => {
+longTest("an upgrade is previewed in place, and stale templates appear live", async () => {
   const page = await open("/ui/compat");
   await live(page);
   const field = page.getByLabel("Guest image");

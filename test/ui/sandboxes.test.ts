@@ -156,7 +156,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     expect(await overflow(page)).toBeLessThanOrEqual(0);
   });
 
-  test("follows the log until its reader scrolls up", async () => {
+  longTest("follows the log until its reader scrolls up", async () => {
     const name = `log-${which.slice(0, 3)}`;
     await run(name);
     await page.goto(`${node().url}/ui/sandboxes/${name}`);
@@ -185,7 +185,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     await page.getByText("It was killed").waitFor();
   });
 
-  test("pauses, resumes and copies the sandbox, and gives it more time", async () => {
+  longTest("pauses, resumes and copies the sandbox, and gives it more time", async () => {
     const press = async (link: string, button: string) => {
       await page.getByRole("link", { name: link, exact: true }).click();
       await page.getByRole("dialog").getByRole("button", { name: button }).click();
@@ -261,27 +261,32 @@ longTest(
   },
 );
 
-test("the list has the sandboxes of all nodes, with addresses that work, and filters them", async () => {
-  const page = await browser.newPage({ viewport: WIDE });
-  await page.goto(`${b.url}/ui/sandboxes`);
-  const row = page.getByRole("row", { name: "one" });
-  const address = await row.getByRole("link", { name: /sandbox\.localhost/ }).getAttribute("href");
-  await page.goto(address ?? "");
-  await page.getByText("hello from a sandbox").waitFor();
-  await page.goto(`${b.url}/ui/sandboxes`);
-  await page.getByRole("searchbox", { name: /^Label/ }).fill("app=none");
-  await page.keyboard.press("Enter");
-  await page.getByText("Nothing matches").waitFor();
-  await page.getByRole("link", { name: "Clear the filter" }).click();
-  await run("two");
-  // The other node is asked again and again.
-  await page.getByRole("row", { name: "two" }).waitFor();
-  await a.ask("DELETE", "/v1/sandboxes/two");
-  await page.getByRole("row", { name: "two" }).waitFor({ state: "detached" });
-  await page.getByLabel("Ended ones too").check();
-  await page
-    .getByRole("row", { name: "two" })
-    .getByText(/^it was killed/)
-    .waitFor();
-  await page.close();
-});
+longTest(
+  "the list has the sandboxes of all nodes, with addresses that work, and filters them",
+  async () => {
+    const page = await browser.newPage({ viewport: WIDE });
+    await page.goto(`${b.url}/ui/sandboxes`);
+    const row = page.getByRole("row", { name: "one" });
+    const address = await row
+      .getByRole("link", { name: /sandbox\.localhost/ })
+      .getAttribute("href");
+    await page.goto(address ?? "");
+    await page.getByText("hello from a sandbox").waitFor();
+    await page.goto(`${b.url}/ui/sandboxes`);
+    await page.getByRole("searchbox", { name: /^Label/ }).fill("app=none");
+    await page.keyboard.press("Enter");
+    await page.getByText("Nothing matches").waitFor();
+    await page.getByRole("link", { name: "Clear the filter" }).click();
+    await run("two");
+    // The other node is asked again and again.
+    await page.getByRole("row", { name: "two" }).waitFor();
+    await a.ask("DELETE", "/v1/sandboxes/two");
+    await page.getByRole("row", { name: "two" }).waitFor({ state: "detached" });
+    await page.getByLabel("Ended ones too").check();
+    await page
+      .getByRole("row", { name: "two" })
+      .getByText(/^it was killed/)
+      .waitFor();
+    await page.close();
+  },
+);

@@ -1,6 +1,7 @@
 import { afterEach, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
 import type { Transport } from "../../../src/gossip/ports/ports.ts";
+import { longTest } from "../../support/long.ts";
 import { PeerWorld, addressBook, bytes, makeMembers, text, until } from "../../support/p2p.ts";
 
 const world = new PeerWorld();
@@ -113,7 +114,7 @@ test("many concurrent requests in both directions each get their own response", 
   expect(back).toEqual(asked);
 });
 
-test("fifty responses of one mebibyte arrive completely", async () => {
+longTest("fifty responses of one mebibyte arrive completely", async () => {
   const [one, two] = await pair();
   two.handle("swarm", (_from, body) => Promise.resolve(new Uint8Array(1 << 20).fill(body[0] ?? 0)));
   const answers = await Promise.all(
