@@ -22,10 +22,10 @@ const ISOLATED = [
 ];
 
 /**
- * The order of files. Those that take longest come first, because one that starts last is waited for
- * alone. `e2e/api` also makes the trial boot for all guests, while clusters use the other workers.
+ * The order of files. The longest come first, because a file that starts last is waited for alone.
+ * `e2e/api` also makes the trial boot for all guests, while clusters use the other workers.
  */
-const ORDER = ["/e2e/api.", ".long.", "/cluster/", "/ui/", "/e2e/", "/runtime/", "/simulation/"];
+const ORDER = ["/e2e/api.", ".long.", "/cluster/", "/ui/", "/e2e/", "/driver/", "/runtime/"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
