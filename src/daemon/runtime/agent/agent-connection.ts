@@ -73,7 +73,7 @@ export class AgentConnection implements Sender {
 
   /**
    * @param logFrom position up to which the log is known
-   * @param renewal for a guest that continues from a snapshot; it gets this before it runs
+   * @param identity for a guest that continues from a snapshot; it gets this before it runs
    */
   constructor(channel: Duplex, deps: LinkDeps, logFrom = 0, renewal?: Renewal) {
     this.#channel = channel;
@@ -264,7 +264,7 @@ export class AgentConnection implements Sender {
 const unfit = (): AppError =>
   new AppError(
     "sandbox_unavailable",
-    "the answer of the sandbox's agent does not fit the question",
+    "the response of the sandbox's agent does not fit the request",
   );
 
 const lost = (cause?: Error): AppError =>

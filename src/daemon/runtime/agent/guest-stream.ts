@@ -158,7 +158,7 @@ export class GuestStream {
       size += next.value.bytes.length;
       if (size > limit) {
         this.drop();
-        const what = `the sandbox's answer is over ${limit / 1_048_576} MiB: ask for less`;
+        const what = `the sandbox's response is over ${limit / 1_048_576} MiB: ask for less`;
         throw new AppError("payload_too_large", what);
       }
       parts.push(next.value.bytes);

@@ -20,7 +20,7 @@ const NO_DESCRIPTION = Buffer.from([SECTION.description, 0, 0, 0, 0]);
 const bad = (what: string): Error => new Error(`unexpected state: ${what}`);
 
 /**
- * @param origin the state that the guest was started from
+ * @param backing the state that the guest was started from
  * @param devices the device state that QEMU wrote
  * @throws Error when either does not have the format that this QEMU writes
  */

@@ -71,10 +71,11 @@ export class AgentConnections {
     const known = await this.#agents.get(sandboxId)?.catch(() => undefined);
     if (known?.connection.isOpen === true) return known;
     if (known !== undefined) await this.close(sandboxId);
-    const opening = this.#agents.get(sandboxId) ?? this.#open(sandboxId);
+    const isWanted = (): boolean => this.#agents.get(sandboxId) === opening;
+    const opening = this.#agents.get(sandboxId) ?? this.#open(sandboxId, isWanted);
     this.#agents.set(sandboxId, opening);
     opening.catch(() => {
-      if (this.#agents.get(sandboxId) === opening) this.#agents.delete(sandboxId);
+      if (isWanted()) this.#agents.delete(sandboxId);
     });
     const agent = await opening;
     await this.#within(agent.connection.ready, sandboxId);
@@ -118,7 +119,7 @@ export class AgentConnections {
     return log.read();
   }
 
-  async #open(sandboxId: string): Promise<ConnectedAgent> {
+  async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {
     const dir = this.#folder(sandboxId);
     const record = await readVmRecord(dir);
     if (record === undefined) {
@@ -131,6 +132,11 @@ export class AgentConnections {
         `sandbox ${sandboxId} has agent ${version || "of an unknown version"}, which cannot run ` +
           "commands or copy files; make its template again (`tpl redo`) for a newer one",
       );
+    }
+    // A rollback may have brought a new VM meanwhile. Another channel would cut off its connection.
+    if (!isWanted()) {
+      const what = `the VM of sandbox ${sandboxId} was replaced or stopped`;
+      throw new AppError("sandbox_unavailable", what);
     }
     const channel = await this.#deps.openChannel(sandboxId);
     const log = await CommandLog.open(dir).catch((cause: unknown) => {

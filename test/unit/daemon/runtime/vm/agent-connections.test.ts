@@ -1,0 +1,37 @@
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { PassThrough } from "node:stream";
+import { expect, onTestFinished, test } from "vitest";
+import { realRandom } from "../../../../../src/daemon/host/effects/random.ts";
+import { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
+import { CommandLog } from "../../../../../src/daemon/runtime/agent/command-log.ts";
+import { AgentConnections } from "../../../../../src/daemon/runtime/vm/agent-connections.ts";
+import { writeVmRecord } from "../../../../../src/daemon/runtime/vm/vm-folder.ts";
+import { realClock } from "../../../../support/real-clock.ts";
+
+test("a reconnection that a rollback overtakes opens no channel to the new VM", async () => {
+  const dir = mkdtempSync(join(tmpdir(), "tc-agents-"));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const versions = { guest_image_version: "", agent_version: "1.2.0+a", kernel_version: "" };
+  const machine = { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] };
+  await writeVmRecord(dir, {
+    process: { pid: 1, startTicks: "1" },
+    sandbox: { sandboxId: "one", templateId: "tpl", pid: 1, ports: {}, timings: {} },
+    origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
+  });
+  const deps = { clock: realClock, random: realRandom };
+  const connection = new AgentConnection(new PassThrough(), { ...deps, onLog: () => undefined });
+  const replacement = { connection, log: CommandLog.open(dir) };
+  const folder = () => {
+    // The rollback ends while the reconnection reads the sandbox's record.
+    queueMicrotask(() => agents.set("one", replacement));
+    return dir;
+  };
+  const openChannel = () => Promise.reject(new Error("a second channel was opened"));
+  const agents = new AgentConnections(folder, { ...deps, openChannel });
+
+  await expect(agents.get("one")).rejects.toMatchObject({ code: "sandbox_unavailable" });
+  expect(await agents.get("one")).toBe(replacement);
+  await agents.closeAll();
+});
