@@ -10,7 +10,7 @@ import {
   FRAME_BYTES,
   FrameReader,
   MARK,
-  SAY,
+  RESPONSE,
   encode,
   type Part,
 } from "../../../src/daemon/runtime/agent/frames.ts";
@@ -43,11 +43,19 @@ export function frame(type: number, stream: number, ...parts: Part[]): Buffer {
   return encode(payload.length, type, stream, payload);
 }
 
-export const WELCOME = encode(MARK, frame(SAY.welcome, 0, 0n));
+export const WELCOME = encode(MARK, frame(RESPONSE.welcome, 0, 0n));
 const SESSION = encode(
-  ...[MARK, frame(SAY.output, 9, "of a former host"), WELCOME],
-  ...[frame(SAY.process, 7, 42, 0, "{}"), frame(SAY.listed, 0), frame(SAY.log, 0, 0n, "line")],
-  ...[frame(SAY.time, 1, 1_700_000_000n, 5n), frame(SAY.taken, 7, 1), frame(SAY.exited, 7, 3, 0)],
+  ...[MARK, frame(RESPONSE.output, 9, "of a former host"), WELCOME],
+  ...[
+    frame(RESPONSE.process, 7, 42, 0, "{}"),
+    frame(RESPONSE.listed, 0),
+    frame(RESPONSE.log, 0, 0n, "line"),
+  ],
+  ...[
+    frame(RESPONSE.time, 1, 1_700_000_000n, 5n),
+    frame(RESPONSE.taken, 7, 1),
+    frame(RESPONSE.exited, 7, 3, 0),
+  ],
 );
 
 const openChannel = () =>
@@ -70,7 +78,10 @@ async function overLink<T>(answers: readonly Buffer[], ask: (link: AgentConnecti
 }
 
 const whole = (stream: number, bytes: Buffer): Buffer =>
-  encode(frame(SAY.output, stream, bytes.subarray(0, FRAME_BYTES)), frame(SAY.done, stream, 0, 0));
+  encode(
+    frame(RESPONSE.output, stream, bytes.subarray(0, FRAME_BYTES)),
+    frame(RESPONSE.done, stream, 0, 0),
+  );
 
 const COMMAND = { words: ["sh"], env: [], user: "", workingDir: "" };
 
@@ -96,14 +107,14 @@ const LINKED: Parsers = {
     mostBytes: FRAME_BYTES,
     read: ({ bytes }) =>
       overLink(
-        [WELCOME, ...[1, 2].map((id) => whole(id, Buffer.of())), frame(SAY.started, 3, bytes)],
+        [WELCOME, ...[1, 2].map((id) => whole(id, Buffer.of())), frame(RESPONSE.started, 3, bytes)],
         async (link) => (await startCommand(link, COMMAND)).pid || undefined,
       ),
   },
   watch: {
     samples: [encode(1, 0x100, 0, 4, "new", 1, 0x200, 0, 4, "old")],
     read: ({ bytes }) =>
-      overLink([WELCOME, frame(SAY.watched, 1, 0, 1), whole(1, bytes)], async (link) =>
+      overLink([WELCOME, frame(RESPONSE.watched, 1, 0, 1), whole(1, bytes)], async (link) =>
         some(await collect((await watchFolder(link, "/srv", false)).changes())),
       ),
   },
@@ -123,7 +134,7 @@ export const agent: Target = () => ({
     mostBytes: 4 * FRAME_BYTES,
     refuses: isPlainError,
     read({ pieces }) {
-      const reader = new FrameReader(({ type }) => type === SAY.welcome);
+      const reader = new FrameReader(({ type }) => type === RESPONSE.welcome);
       return some(pieces.flatMap((piece) => [...reader.read(piece)]));
     },
   },
@@ -155,7 +166,7 @@ const STATE = Buffer.from(
 );
 
 export const drivers: Target = () => ({
-  ...mapValues(VERBS, ({ answer }) => ({
+  ...mapValues(VERBS, ({ response: answer }) => ({
     samples: examplesOf(answer),
     read: ({ text }) => answer.safeParse(jsonOf(text)).data,
   })),

@@ -15,7 +15,7 @@ import {
   compilerVersion,
 } from "../../../scripts/lib/agent.mjs";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { ASK, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
+import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
 import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
 import { AgentClient } from "../../../src/daemon/runtime/agent/agent-client.ts";
@@ -50,7 +50,7 @@ const run = (
 ): GuestStream => {
   const numbers = [flags, process.getuid?.() ?? 0, process.getgid?.() ?? 0, 80, 24, 0];
   const payload: Part[] = [...numbers, dir, ...texts(words), ...texts([...env, "PATH=/bin"])];
-  return link.open(ASK.start, ...payload);
+  return link.open(REQUEST.start, ...payload);
 };
 const textOf = async (stream: GuestStream) => {
   const { bytes, end } = await stream.collect();
@@ -92,7 +92,7 @@ describe("a process", () => {
     const link = await openLink();
     const shell = run(link, ["sh", "-c", "stty size; read line; stty size; tty"], TERMINAL);
     await shell.started;
-    shell.ask(ASK.resize, 132, 43);
+    shell.control(REQUEST.resize, 132, 43);
     await shell.write(Buffer.from("go\n"));
     const { text } = await textOf(shell);
     expect(text).toMatch(/(24 80|43 132)\r\n(.*\r\n)?43 132\r\n\/dev\/pts\/\d+\r\n/);
@@ -139,21 +139,21 @@ describe("files and ports", () => {
     const path = join(dir, "ä file");
     const bytes = randomBytes(2_000_000);
     const ids = [process.getuid?.() ?? 0, process.getgid?.() ?? 0];
-    const written = link.open(ASK.open, OPEN_FOR_WRITING, 0o640, ...ids, 0n, path);
+    const written = link.open(REQUEST.open, OPEN_FOR_WRITING, 0o640, ...ids, 0n, path);
     await written.write(bytes);
     written.endInput();
     expect((await written.collect()).end.error).toBe(0);
-    const read = link.open(ASK.open, 0, 0, 0, 0, 1_000_000n, path);
+    const read = link.open(REQUEST.open, 0, 0, 0, 0, 1_000_000n, path);
     expect(Number((await read.started).readBigInt64LE(0))).toBe(bytes.length);
     expect((await read.collect()).bytes.equals(bytes.subarray(1_000_000))).toBe(true);
-    const missing = link.open(ASK.open, 0, 0, 0, 0, 0n, `${path}-`);
+    const missing = link.open(REQUEST.open, 0, 0, 0, 0, 0n, `${path}-`);
     await expect(missing.started).rejects.toMatchObject({ errno: 2 });
   });
 
   test("folders are made, listed and removed", async () => {
     const link = await openLink();
     const work = async (what: string, path: string, number = 0, ...rest: string[]) => {
-      const stream = link.open(ASK.fileWork, what.charCodeAt(0), number, 0, 0, path, ...rest);
+      const stream = link.open(REQUEST.fileWork, what.charCodeAt(0), number, 0, 0, path, ...rest);
       const { bytes, end } = await stream.collect();
       return { bytes, code: end.code };
     };
@@ -170,7 +170,7 @@ describe("files and ports", () => {
 
   test("a folder is watched", async () => {
     const link = await openLink();
-    const watching = link.open(ASK.watch, dir);
+    const watching = link.open(REQUEST.watch, dir);
     const output = watching.output();
     const first = output.next();
     await expect
@@ -188,9 +188,9 @@ describe("files and ports", () => {
     const server = createServer((socket) => socket.end("hello"));
     await new Promise<void>((done) => server.listen(0, "127.0.0.1", done));
     const { port } = server.address() as { port: number };
-    expect((await textOf(link.open(ASK.dial, port, 4))).text).toBe("hello");
+    expect((await textOf(link.open(REQUEST.dial, port, 4))).text).toBe("hello");
     await new Promise((done) => server.close(done));
-    await expect(link.open(ASK.dial, port, 4).started).rejects.toMatchObject({ errno: 111 });
+    await expect(link.open(REQUEST.dial, port, 4).started).rejects.toMatchObject({ errno: 111 });
   });
 });
 

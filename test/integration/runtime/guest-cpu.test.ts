@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { askGuestCpu } from "../../../src/daemon/runtime/qemu/guest-cpu.ts";
+import { queryGuestCpu } from "../../../src/daemon/runtime/qemu/guest-cpu.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { longTest } from "../../support/long.ts";
@@ -14,7 +14,7 @@ beforeAll(() => guestAssets());
 
 describe("the CPU of guests", () => {
   const deps = { program: "qemu-system-x86_64", accelerator: "tcg", clock: realClock } as const;
-  const ask = (cpu: string) => askGuestCpu({ ...deps, cpu, stateDir: join(work, "cpu") });
+  const ask = (cpu: string) => queryGuestCpu({ ...deps, cpu, stateDir: join(work, "cpu") });
 
   test("is described by its model and features, equally each time", async () => {
     const [first, again, other] = await Promise.all([ask("max"), ask("max"), ask("Nehalem-v1")]);

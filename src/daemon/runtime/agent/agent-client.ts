@@ -18,13 +18,13 @@ import {
 import { connectPort } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
 import { readEntries } from "./entries.ts";
-import { ASK } from "./frames.ts";
+import { REQUEST } from "./frames.ts";
 import { readAccounts } from "./guest-accounts.ts";
-import { LinkedFolders } from "./guest-files.ts";
-import { makeFolder, startCommand, userOf, workOn } from "./guest-commands.ts";
+import { AgentFolders } from "./guest-files.ts";
+import { makeFolder, startCommand, resolveUser, workOn } from "./guest-commands.ts";
 import type { Found, AgentConnection } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
-import { GuestError, type End, type GuestStream } from "./guest-stream.ts";
+import { GuestError, type StreamEnd, type GuestStream } from "./guest-stream.ts";
 import { noteFor, readNote, type Note } from "./process-note.ts";
 import { SharedOutput } from "./shared-output.ts";
 
@@ -40,16 +40,16 @@ const ERROR_BYTES = 2_000;
  * Resolves when the sandbox's command has ended. Undefined when the connection is lost before that,
  * or when the command was not running any more.
  */
-export async function mainEnd(link: AgentConnection): Promise<End | undefined> {
+export async function awaitMainExit(connection: AgentConnection): Promise<StreamEnd | undefined> {
   try {
-    const main = (await link.ready).find(({ flags }) => (flags & IS_MAIN) !== 0);
+    const main = (await connection.ready).find(({ flags }) => (flags & IS_MAIN) !== 0);
     return (await main?.stream.collect())?.end;
   } catch {
     return undefined;
   }
 }
 
-class LinkedProcess implements GuestProcess {
+class AgentProcess implements GuestProcess {
   readonly pid: number;
   readonly command: readonly string[];
   readonly note: unknown;
@@ -83,42 +83,42 @@ class LinkedProcess implements GuestProcess {
   }
 
   signal(number: number, { group = false } = {}): void {
-    this.#stream.ask(ASK.signal, number, group ? 1 : 0);
+    this.#stream.control(REQUEST.signal, number, group ? 1 : 0);
   }
 
   resize({ columns, rows }: TerminalSize): void {
-    this.#stream.ask(ASK.resize, columns, rows);
+    this.#stream.control(REQUEST.resize, columns, rows);
   }
 }
 
 export class AgentClient implements GuestAccess {
-  readonly #link: AgentConnection;
-  readonly #processes = new Map<GuestStream, LinkedProcess>();
-  readonly folders: LinkedFolders;
+  readonly #connection: AgentConnection;
+  readonly #processes = new Map<GuestStream, AgentProcess>();
+  readonly folders: AgentFolders;
 
-  private constructor(link: AgentConnection, found: readonly Found[]) {
-    this.#link = link;
-    this.folders = new LinkedFolders(link);
+  private constructor(connection: AgentConnection, found: readonly Found[]) {
+    this.#connection = connection;
+    this.folders = new AgentFolders(connection);
     for (const one of found) {
       if ((one.flags & IS_MAIN) !== 0) continue;
-      this.#processes.set(one.stream, new LinkedProcess(one.stream, one.pid, readNote(one.note)));
+      this.#processes.set(one.stream, new AgentProcess(one.stream, one.pid, readNote(one.note)));
     }
   }
 
   /** Resolves when the guest's agent has responded. */
-  static async of(link: AgentConnection): Promise<AgentClient> {
-    return new AgentClient(link, await link.ready);
+  static async of(connection: AgentConnection): Promise<AgentClient> {
+    return new AgentClient(connection, await connection.ready);
   }
 
   measure(): Promise<GuestUse> {
-    return measureGuest(this.#link);
+    return measureGuest(this.#connection);
   }
 
   async start(command: GuestCommand): Promise<GuestProcess> {
     if (command.words.length === 0) throw new AppError("invalid_request", "there is no command");
     const note = noteFor(command);
-    const { stream, pid } = await startCommand(this.#link, command, { note });
-    const process = new LinkedProcess(stream, pid, {
+    const { stream, pid } = await startCommand(this.#connection, command, { note });
+    const process = new AgentProcess(stream, pid, {
       command: command.words,
       note: command.notes?.[0],
     });
@@ -127,11 +127,11 @@ export class AgentClient implements GuestAccess {
   }
 
   accounts(): Promise<GuestAccounts> {
-    return readAccounts(this.#link);
+    return readAccounts(this.#connection);
   }
 
   connect(port: number): Promise<GuestConnection> {
-    return connectPort(this.#link, port);
+    return connectPort(this.#connection, port);
   }
 
   processes(): Promise<readonly GuestProcess[]> {
@@ -142,17 +142,17 @@ export class AgentClient implements GuestAccess {
   }
 
   async pack(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
-    const { error } = await workOn(this.#link, "e", path);
+    const { error } = await workOn(this.#connection, "e", path);
     if (error !== 0) throw fileError(path, error);
     const clean = posix.normalize(path).replace(/(.)\/$/, "$1");
     const name = posix.basename(clean) || ".";
-    const words = ["tar", "-c", "-f", "-", "-C", posix.dirname(clean), "--", name];
-    const stream = await this.#tool(words);
+    const argv = ["tar", "-c", "-f", "-", "-C", posix.dirname(clean), "--", name];
+    const stream = await this.#tool(argv);
     return outputOf(stream, path);
   }
 
   async stat(path: string): Promise<GuestFile> {
-    const { error, bytes } = await workOn(this.#link, "e", path);
+    const { error, bytes } = await workOn(this.#connection, "e", path);
     const [entry] = error === 0 ? readEntries(bytes, posix.dirname(path)) : [];
     if (entry === undefined) throw fileError(path, error || ENOENT);
     return { ...entry, name: posix.basename(path), path };
@@ -163,15 +163,15 @@ export class AgentClient implements GuestAccess {
     archive: AsyncIterable<Uint8Array>,
     { create = false, keepOwners = false } = {},
   ): Promise<void> {
-    if (create) await makeFolder(this.#link, folder);
+    if (create) await makeFolder(this.#connection, folder);
     else if ((await this.stat(folder)).type !== "folder") throw fileError(folder, ENOTDIR);
     const stream = await this.#tool(
       ["tar", "-x", ...(keepOwners ? [] : ["-o"]), "-f", "-", "-C", folder],
       true,
     );
-    const { end, said } = await stream.feed(archive, readEnd(stream));
+    const { end, said: output } = await stream.feed(archive, readResult(stream));
     if (end.code !== 0) {
-      throw new AppError("file_failed", `the archive was not unpacked in ${folder}: ${said}`);
+      throw new AppError("file_failed", `the archive was not unpacked in ${folder}: ${output}`);
     }
   }
 
@@ -180,7 +180,7 @@ export class AgentClient implements GuestAccess {
   }
 
   async open(path: string, { offset = 0 } = {}): Promise<GuestContent> {
-    const stream = this.#link.open(ASK.open, 0, 0, 0, 0, BigInt(offset), path);
+    const stream = this.#connection.open(REQUEST.open, 0, 0, 0, 0, BigInt(offset), path);
     try {
       const facts = await stream.started;
       const number = (at: number) =>
@@ -200,30 +200,30 @@ export class AgentClient implements GuestAccess {
     content: AsyncIterable<Uint8Array>,
     { user }: { user: string },
   ): Promise<void> {
-    const owner = await userOf(this.#link, user);
-    await makeFolder(this.#link, posix.dirname(path), owner);
-    const stream = this.#link.open(
-      ...[ASK.open, FOR_WRITING, FILE_MODE, owner.uid, owner.gid, 0n, path],
+    const owner = await resolveUser(this.#connection, user);
+    await makeFolder(this.#connection, posix.dirname(path), owner);
+    const stream = this.#connection.open(
+      ...[REQUEST.open, FOR_WRITING, FILE_MODE, owner.uid, owner.gid, 0n, path],
     );
     const { error } = (await stream.feed(content, stream.collect())).end;
     if (error !== 0) throw fileError(path, error);
   }
 
   /** Runs a part of busybox, which needs nothing of the image. */
-  async #tool(words: readonly string[], hasInput = false): Promise<GuestStream> {
-    const command = { words, env: [], user: "", workingDir: "/", hasInput };
-    return (await startCommand(this.#link, command, { tool: true })).stream;
+  async #tool(argv: readonly string[], hasInput = false): Promise<GuestStream> {
+    const command = { words: argv, env: [], user: "", workingDir: "/", hasInput };
+    return (await startCommand(this.#connection, command, { tool: true })).stream;
   }
 }
 
 /** Collects the end of what a tool reports. */
-async function readEnd(stream: GuestStream): Promise<{ end: End; said: string }> {
-  let said = "";
+async function readResult(stream: GuestStream): Promise<{ end: StreamEnd; said: string }> {
+  let detail = "";
   const output = stream.output();
   for (;;) {
     const next = await output.next();
-    if (next.done === true) return { end: next.value, said: said.trim() };
-    said = (said + next.value.bytes.toString()).slice(-ERROR_BYTES);
+    if (next.done === true) return { end: next.value, said: detail.trim() };
+    detail = (detail + next.value.bytes.toString()).slice(-ERROR_BYTES);
   }
 }
 
@@ -240,18 +240,18 @@ function outputOf(stream: GuestStream, path: string): AsyncGenerator<Uint8Array,
 
 async function* readOutput(stream: GuestStream, path: string): AsyncGenerator<Uint8Array, void> {
   const output = stream.output();
-  let said = "";
+  let detail = "";
   try {
     for (;;) {
       const next = await output.next();
       if (next.done === true) {
         const { error, code } = next.value;
         if (error !== 0) throw fileError(path, error);
-        if (code !== 0) throw new AppError("file_failed", `${path} was not read whole: ${said}`);
+        if (code !== 0) throw new AppError("file_failed", `${path} was not read whole: ${detail}`);
         return;
       }
       if (next.value.from === "output") yield next.value.bytes;
-      else said = (said + next.value.bytes.toString()).slice(-ERROR_BYTES);
+      else detail = (detail + next.value.bytes.toString()).slice(-ERROR_BYTES);
     }
   } finally {
     // The reader may leave before the end.

@@ -5,11 +5,11 @@
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type Random } from "../../../domain/index.ts";
 import {
-  ASK,
+  REQUEST,
   FRAME_BYTES,
   FrameReader,
   MARK,
-  SAY,
+  RESPONSE,
   encode,
   type Frame,
   type Part,
@@ -23,7 +23,7 @@ const LOG_BYTES = 1_048_576;
 /** Frames that are handled before other guests get their turn. */
 const FRAMES_PER_TURN = 2_000;
 
-export interface LinkDeps {
+export interface AgentConnectionDeps {
   readonly clock: Clock;
   readonly random: Random;
   /**
@@ -42,7 +42,7 @@ export interface Found {
 }
 
 /** Values that a guest gets when it continues from a snapshot. */
-export interface Renewal {
+export interface GuestIdentity {
   readonly epochMs: number;
   readonly entropy: Uint8Array;
   readonly hostName: string;
@@ -52,7 +52,7 @@ export interface Renewal {
 
 export class AgentConnection implements Sender {
   readonly #channel: Duplex;
-  readonly #deps: LinkDeps;
+  readonly #deps: AgentConnectionDeps;
   readonly #streams = new Map<number, GuestStream>();
   readonly #found: Found[] = [];
   readonly #session: Buffer;
@@ -75,12 +75,13 @@ export class AgentConnection implements Sender {
    * @param logFrom position up to which the log is known
    * @param identity for a guest that continues from a snapshot; it gets this before it runs
    */
-  constructor(channel: Duplex, deps: LinkDeps, logFrom = 0, renewal?: Renewal) {
+  constructor(channel: Duplex, deps: AgentConnectionDeps, logFrom = 0, identity?: GuestIdentity) {
     this.#channel = channel;
     this.#deps = deps;
     this.#session = Buffer.from(deps.random.bytes(8));
     this.#reader = new FrameReader(
-      ({ type, payload }) => type === SAY.welcome && payload.subarray(0, 8).equals(this.#session),
+      ({ type, payload }) =>
+        type === RESPONSE.welcome && payload.subarray(0, 8).equals(this.#session),
     );
     this.ready = new Promise((resolve, reject) => {
       this.#onReady = resolve;
@@ -94,8 +95,8 @@ export class AgentConnection implements Sender {
     channel.on("close", () => this.close());
     if (channel.destroyed) this.close(channel.errored ?? undefined);
     else channel.write(MARK);
-    this.send(ASK.hello, 0, encode(this.#session, BigInt(logFrom)));
-    if (renewal !== undefined) this.renew(renewal);
+    this.send(REQUEST.hello, 0, encode(this.#session, BigInt(logFrom)));
+    if (identity !== undefined) this.renew(identity);
   }
 
   get isOpen(): boolean {
@@ -107,7 +108,7 @@ export class AgentConnection implements Sender {
     if (payload.length > FRAME_BYTES) {
       throw new AppError("invalid_request", "arguments and environment are over 64 KiB");
     }
-    if (type !== ASK.input && Buffer.from(payload).includes(MARK)) {
+    if (type !== REQUEST.input && Buffer.from(payload).includes(MARK)) {
       throw new AppError("invalid_request", "a name or argument has forbidden bytes");
     }
     this.#channel.cork();
@@ -133,12 +134,12 @@ export class AgentConnection implements Sender {
     this.#streams.delete(stream);
   }
 
-  renew({ epochMs, entropy, hostName, files }: Renewal): void {
+  renew({ epochMs, entropy, hostName, files }: GuestIdentity): void {
     const seconds = Math.floor(epochMs / 1_000);
     const nanoseconds = Math.round((epochMs - seconds * 1_000) * 1e6);
     const pairs = Object.entries(files);
     this.send(
-      ASK.renew,
+      REQUEST.renew,
       0,
       encode(
         ...[BigInt(seconds), BigInt(nanoseconds), entropy.length, entropy, hostName],
@@ -171,7 +172,7 @@ export class AgentConnection implements Sender {
     const { clock } = this.#deps;
     const before = clock.now();
     const began = clock.monotonic();
-    const time = await this.open(ASK.clock).started;
+    const time = await this.open(REQUEST.clock).started;
     if (time.length < 16) throw unfit();
     const errorMs = (clock.monotonic() - began) / 2;
     const guest = Number(time.readBigInt64LE(0)) * 1_000 + Number(time.readBigInt64LE(8)) / 1e6;
@@ -181,7 +182,7 @@ export class AgentConnection implements Sender {
   /** Adds to the guest's time, at once or spread over a while. */
   adjustClock(byMs: number, isStep: boolean): void {
     const nanoseconds = BigInt(Math.round(byMs * 1e6));
-    this.send(ASK.adjust, 0, encode(nanoseconds, isStep ? 1 : 0));
+    this.send(REQUEST.adjust, 0, encode(nanoseconds, isStep ? 1 : 0));
   }
 
   close(cause?: Error): void {
@@ -216,16 +217,16 @@ export class AgentConnection implements Sender {
 
   #handle(frame: Frame): void {
     const { type, stream: id, payload } = frame;
-    if (type === SAY.process) this.#find(frame);
-    else if (type === SAY.listed) this.#onReady(this.#found);
-    else if (type === SAY.done && id === 0) this.#onRenewed();
-    else if (type === SAY.log && payload.length > 8) {
+    if (type === RESPONSE.process) this.#find(frame);
+    else if (type === RESPONSE.listed) this.#onReady(this.#found);
+    else if (type === RESPONSE.done && id === 0) this.#onRenewed();
+    else if (type === RESPONSE.log && payload.length > 8) {
       this.#log(Number(payload.readBigUInt64LE(0)), Buffer.from(payload.subarray(8)));
     } else {
       const stream = this.#streams.get(id);
       if (stream === undefined) return;
-      const isTime = type === SAY.time;
-      const isLast = stream.hear(isTime ? { ...frame, type: SAY.started } : frame);
+      const isTime = type === RESPONSE.time;
+      const isLast = stream.hear(isTime ? { ...frame, type: RESPONSE.started } : frame);
       // Ends the wait of a reader who expects more from this stream.
       if (isTime) stream.fail(unfit());
       if (isLast || isTime) this.#streams.delete(id);
@@ -245,7 +246,7 @@ export class AgentConnection implements Sender {
     } catch {
       // A log that can't be kept must not hold up the command.
     }
-    this.send(ASK.logTaken, 0, encode(BigInt(position + bytes.length)));
+    this.send(REQUEST.logTaken, 0, encode(BigInt(position + bytes.length)));
   }
 
   #find({ stream: id, payload }: Frame): void {

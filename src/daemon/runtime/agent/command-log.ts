@@ -8,7 +8,7 @@ import type { LogPart } from "../../../domain/index.ts";
 
 const PART_BYTES = 1_048_576;
 const NAME = /^command-(\d+)\.log$/;
-const nameOf = (position: number): string => `command-${position}.log`;
+const partName = (position: number): string => `command-${position}.log`;
 
 async function partsIn(dir: string): Promise<number[]> {
   const names = await readdir(dir).catch((): string[] => []);
@@ -20,7 +20,7 @@ async function partsIn(dir: string): Promise<number[]> {
 export async function readCommandLog(dir: string): Promise<LogPart> {
   const starts = await partsIn(dir);
   const parts = await Promise.all(
-    starts.map((start) => readFile(join(dir, nameOf(start))).catch(() => Buffer.alloc(0))),
+    starts.map((start) => readFile(join(dir, partName(start))).catch(() => Buffer.alloc(0))),
   );
   return { position: starts[0] ?? 0, bytes: Buffer.concat(parts) };
 }
@@ -44,7 +44,7 @@ export class CommandLog {
     const start = (await partsIn(dir)).at(-1);
     if (start === undefined) return log;
     try {
-      log.#file = await open(join(dir, nameOf(start)), "a", 0o640);
+      log.#file = await open(join(dir, partName(start)), "a", 0o640);
       log.#start = start;
       log.#end = start + (await log.#file.stat()).size;
       return log;
@@ -98,10 +98,10 @@ export class CommandLog {
     const isGap = this.#file === undefined || position - this.#start > PART_BYTES;
     if (isGap) {
       await this.#file?.close();
-      this.#file = await open(join(this.#path(), nameOf(position)), "a", 0o640);
+      this.#file = await open(join(this.#path(), partName(position)), "a", 0o640);
       this.#start = position;
       for (const old of (await partsIn(this.#path())).slice(0, -2)) {
-        await rm(join(this.#path(), nameOf(old)), { force: true });
+        await rm(join(this.#path(), partName(old)), { force: true });
       }
     }
     await this.#file?.write(bytes);

@@ -6,7 +6,7 @@ const HEAD_BYTES = 44;
 const PERMISSIONS = 0o7777;
 const KIND = { all: 0o170000, file: 0o100000, folder: 0o040000, link: 0o120000 } as const;
 
-function typeOf(mode: number): GuestFile["type"] {
+function parseType(mode: number): GuestFile["type"] {
   const kind = mode & KIND.all;
   return kind === KIND.file ? "file" : kind === KIND.folder ? "folder" : "other";
 }
@@ -20,7 +20,7 @@ function timeAt(bytes: Buffer, at: number): number {
 }
 
 /** Names and values take turns. The last text is blank. */
-function attributesOf(pairs: readonly string[]): Record<string, string> | undefined {
+function parseAttributes(pairs: readonly string[]): Record<string, string> | undefined {
   if (pairs.length < 2) return undefined;
   const names = pairs.filter((_, index) => index % 2 === 0 && index + 1 < pairs.length);
   return Object.fromEntries(names.map((name, index) => [name, pairs[2 * index + 1] ?? ""]));
@@ -37,11 +37,11 @@ export function readEntries(bytes: Buffer, folder: string): GuestFile[] {
     const texts = bytes.toString("utf8", at + HEAD_BYTES, at + size).split("\0");
     const [name = "", target = "", ...pairs] = texts;
     const targetMode = bytes.readUInt32LE(at + 16);
-    const attributes = attributesOf(pairs);
+    const attributes = parseAttributes(pairs);
     found.push({
       name: posix.basename(name),
       path: posix.join(folder, name),
-      type: typeOf(isLink ? targetMode : mode),
+      type: parseType(isLink ? targetMode : mode),
       sizeBytes: Number(bytes.readBigUInt64LE(at + 20)),
       mode: mode & PERMISSIONS,
       uid: bytes.readUInt32LE(at + 8),

@@ -18,13 +18,13 @@ const MESSAGES: Readonly<Record<number, string>> = {
   [errno.EAGAIN]: "it can start no more processes",
 };
 
-export const messageOf = (number: number): string => MESSAGES[number] ?? `error ${number}`;
+export const describeErrno = (number: number): string => MESSAGES[number] ?? `error ${number}`;
 
 /** @param number the guest's error number, which is not 0 */
 export function fileError(path: string, number: number): AppError {
   const isMissing = number === errno.ENOENT || number === errno.ENOTDIR;
   const code = isMissing ? "file_not_found" : "file_failed";
-  return new AppError(code, `${path}: ${messageOf(number)}`, { meta: { path, errno: number } });
+  return new AppError(code, `${path}: ${describeErrno(number)}`, { meta: { path, errno: number } });
 }
 
 /** Steps of a start that can fail, as the agent counts them. */
@@ -34,7 +34,7 @@ const STEP = { folder: 1, program: 2 } as const;
 export function startError(error: unknown, program: string, folder: string): unknown {
   if (!(error instanceof GuestError)) return error;
   const { errno: number, step } = error;
-  const why = messageOf(number);
+  const why = describeErrno(number);
   if (step === STEP.folder) return new AppError("invalid_request", `folder ${folder}: ${why}`);
   if (step !== STEP.program) {
     return new AppError("sandbox_unavailable", `the sandbox cannot start a process: ${why}`);

@@ -12,7 +12,7 @@ export const MARK = Buffer.from("\x9c\x1b\xe4agent\x8f\x02\xd7link\xf3", "latin1
 export const HEAD_BYTES = 12;
 export const FRAME_BYTES = 65_536;
 
-export const ASK = {
+export const REQUEST = {
   hello: 1,
   renew: 2,
   start: 3,
@@ -31,7 +31,7 @@ export const ASK = {
   logTaken: 16,
 } as const;
 
-export const SAY = {
+export const RESPONSE = {
   welcome: 32,
   process: 33,
   listed: 34,

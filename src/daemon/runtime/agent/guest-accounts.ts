@@ -5,7 +5,7 @@ import type { AgentConnection } from "./agent-connection.ts";
 import { findUser } from "./guest-users.ts";
 
 /** Names by number. Of several names the first one counts. */
-function namesOf(text: string): ReadonlyMap<string, string> {
+function parseNames(text: string): ReadonlyMap<string, string> {
   const names = new Map<string, string>();
   for (const line of text.split("\n")) {
     const [name = "", , number = ""] = line.trim().split(":");
@@ -14,12 +14,12 @@ function namesOf(text: string): ReadonlyMap<string, string> {
   return names;
 }
 
-export async function readAccounts(link: AgentConnection): Promise<GuestAccounts> {
+export async function readAccounts(connection: AgentConnection): Promise<GuestAccounts> {
   const [passwd, group] = await Promise.all([
-    readText(link, "/etc/passwd"),
-    readText(link, "/etc/group"),
+    readText(connection, "/etc/passwd"),
+    readText(connection, "/etc/group"),
   ]);
-  const [users, groups] = [namesOf(passwd), namesOf(group)];
+  const [users, groups] = [parseNames(passwd), parseNames(group)];
   return {
     find: (wanted) => findUser(wanted, passwd, group),
     userName: (uid) => users.get(String(uid)) ?? String(uid),

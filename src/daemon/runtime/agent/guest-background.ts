@@ -31,14 +31,14 @@ async function read(stream: GuestStream, onOutput: (bytes: Buffer) => void): Pro
  * @throws AppError guest_probe_failed; errors of a start
  */
 export async function startBeside(
-  link: AgentConnection,
+  connection: AgentConnection,
   { start = {}, env, user = "", workingDir }: GuestSpec,
   { clock, signal, onOutput, onStep }: BesideDeps,
 ): Promise<() => void> {
   const run = async (text: string) => {
-    const words = ["/bin/sh", "-c", text];
-    const command = { words, env: ["HOSTNAME=sandbox", ...env], user, workingDir };
-    return (await startCommand(link, command)).stream;
+    const argv = ["/bin/sh", "-c", text];
+    const command = { words: argv, env: ["HOSTNAME=sandbox", ...env], user, workingDir };
+    return (await startCommand(connection, command)).stream;
   };
   let ended = "";
   let leave: () => void = () => undefined;
@@ -58,16 +58,16 @@ export async function startBeside(
   onStep("waiting until the ready command succeeds");
   for (const until = clock.monotonic() + READY_MS; ;) {
     signal.throwIfAborted();
-    let said = "";
+    let output = "";
     const stream = await run(start.ready);
-    const note = (bytes: Buffer) => (said = (said + bytes.toString()).slice(-SAID_CHARACTERS));
+    const note = (bytes: Buffer) => (output = (output + bytes.toString()).slice(-SAID_CHARACTERS));
     const aborted = new Promise<never>((_, reject) =>
       signal.addEventListener("abort", () => reject(signal.reason as Error), { once: true }),
     );
     const how = await Promise.race([read(stream, note), aborted]);
     if (how === "with code 0") return leave;
     if (clock.monotonic() + PERIOD_MS > until) {
-      const last = said.trim() === "" ? "" : `: ${said.trim()}`;
+      const last = output.trim() === "" ? "" : `: ${output.trim()}`;
       const what = `the ready command did not succeed within 10 minutes; it ended ${how}${last}`;
       throw new AppError("guest_probe_failed", `${what}${ended}`);
     }

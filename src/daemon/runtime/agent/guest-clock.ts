@@ -14,21 +14,21 @@ const TRIES = 5;
 
 /** Measures the difference as well as a busy host allows. */
 export async function measureClock(
-  link: AgentConnection,
+  connection: AgentConnection,
 ): Promise<{ readonly offsetMs: number; readonly errorMs: number }> {
-  let best = await link.clockOffset();
+  let best = await connection.clockOffset();
   for (let tries = 1; tries < TRIES && best.errorMs > ERROR_MS; tries++) {
-    const next = await link.clockOffset();
+    const next = await connection.clockOffset();
     if (next.errorMs < best.errorMs) best = next;
   }
   return best;
 }
 
 /** @returns by how many milliseconds the guest was ahead of this host */
-export async function correctClock(link: AgentConnection): Promise<number> {
-  const { offsetMs, errorMs } = await measureClock(link);
+export async function correctClock(connection: AgentConnection): Promise<number> {
+  const { offsetMs, errorMs } = await measureClock(connection);
   if (Math.abs(offsetMs) <= errorMs + 1) return offsetMs;
   const isStep = offsetMs < 0 ? -offsetMs > STEP_MS : offsetMs > STEP_BACK_MS;
-  link.adjustClock(-offsetMs, isStep);
+  connection.adjustClock(-offsetMs, isStep);
   return offsetMs;
 }

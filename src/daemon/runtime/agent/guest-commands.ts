@@ -1,7 +1,7 @@
 /** Starts processes in a guest as container engines do: user, home, path and folder. */
 import type { GuestCommand } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
-import { ASK, texts, type Part } from "./frames.ts";
+import { REQUEST, texts, type Part } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { findUser, type User } from "./guest-users.ts";
@@ -12,28 +12,28 @@ const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 
 /** Reads a small file of the guest. Blank when there is none. */
-export async function readText(link: AgentConnection, path: string): Promise<string> {
-  const file = link.open(ASK.open, 0, 0, 0, 0, 0n, path);
+export async function readText(connection: AgentConnection, path: string): Promise<string> {
+  const file = connection.open(REQUEST.open, 0, 0, 0, 0, 0n, path);
   const { bytes, end } = await file.collect(4 * 1_048_576);
   return end.error === 0 ? bytes.toString() : "";
 }
 
-export async function userOf(link: AgentConnection, wanted: string): Promise<User> {
+export async function resolveUser(connection: AgentConnection, wanted: string): Promise<User> {
   const [passwd, group] = await Promise.all(
-    ["/etc/passwd", "/etc/group"].map((path) => readText(link, path)),
+    ["/etc/passwd", "/etc/group"].map((path) => readText(connection, path)),
   );
   return findUser(wanted, passwd ?? "", group ?? "");
 }
 
 /** Runs an operation on files. Returns the guest's error number, 0 for none, and its response. */
 export async function workOn(
-  link: AgentConnection,
+  connection: AgentConnection,
   what: string,
   path: string,
   { number = 0, uid = 0, gid = 0, rest = [] as readonly Part[] } = {},
 ): Promise<{ error: number; bytes: Buffer }> {
   const payload = [what.charCodeAt(0), number, uid, gid, path, ...rest];
-  const { bytes, end } = await link.open(ASK.fileWork, ...payload).collect();
+  const { bytes, end } = await connection.open(REQUEST.fileWork, ...payload).collect();
   return { error: end.error || end.code, bytes };
 }
 
@@ -43,18 +43,18 @@ export async function workOn(
  * @throws AppError file_failed
  */
 export async function makeFolder(
-  link: AgentConnection,
+  connection: AgentConnection,
   path: string,
   user?: User,
 ): Promise<boolean> {
   const ids = user === undefined ? {} : { uid: user.uid, gid: user.gid };
-  const { error } = await workOn(link, "f", path, { number: FOLDER_MODE, ...ids });
+  const { error } = await workOn(connection, "f", path, { number: FOLDER_MODE, ...ids });
   if (error !== 0 && error !== EXISTS) throw fileError(path, error);
   return error === 0;
 }
 
 /** Completes the environment; values of the command itself come last and win. */
-function environmentOf({ env, terminal }: GuestCommand, user: User): string[] {
+function buildEnvironment({ env, terminal }: GuestCommand, user: User): string[] {
   const all = new Map<string, string>();
   const own = [PATH, `HOME=${user.home}`, ...(terminal === undefined ? [] : ["TERM=xterm"])];
   for (const pair of [...own, ...env]) {
@@ -76,27 +76,27 @@ export interface Started {
  * @throws AppError command_not_found, command_not_executable, invalid_request
  */
 export async function startCommand(
-  link: AgentConnection,
+  connection: AgentConnection,
   command: GuestCommand,
   options: { main?: boolean; tool?: boolean; note?: string } = {},
 ): Promise<Started> {
-  const user = await userOf(link, command.user);
-  const { words, workingDir, terminal } = command;
+  const user = await resolveUser(connection, command.user);
+  const { words: argv, workingDir, terminal } = command;
   const flags =
     (command.hasInput === true ? FLAG.input : 0) |
     (terminal === undefined ? 0 : FLAG.terminal) |
     (options.main === true ? FLAG.main : 0) |
     (options.tool === true ? FLAG.tool : 0);
-  const stream = link.open(
-    ASK.start,
+  const stream = connection.open(
+    REQUEST.start,
     ...[flags, user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
     ...[user.groups.length, ...user.groups, workingDir || "/"],
-    ...[...texts(words), ...texts(environmentOf(command, user))],
-    Buffer.from(options.note ?? JSON.stringify({ command: words })),
+    ...[...texts(argv), ...texts(buildEnvironment(command, user))],
+    Buffer.from(options.note ?? JSON.stringify({ command: argv })),
   );
   try {
     return { stream, pid: numberAt(await stream.started, 0) };
   } catch (error) {
-    throw startError(error, words[0] ?? "", workingDir);
+    throw startError(error, argv[0] ?? "", workingDir);
   }
 }

@@ -3,41 +3,45 @@ import { posix } from "node:path";
 import type { FolderWatch, GuestFile, GuestFolders } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
-import { makeFolder, userOf, workOn } from "./guest-commands.ts";
+import { makeFolder, resolveUser, workOn } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { watchFolder } from "./guest-watch.ts";
 
-const pathOf = (path: string): string => posix.normalize(path).replace(/(.)\/$/, "$1");
+const normalizePath = (path: string): string => posix.normalize(path).replace(/(.)\/$/, "$1");
 
-export class LinkedFolders implements GuestFolders {
-  readonly #link: AgentConnection;
+export class AgentFolders implements GuestFolders {
+  readonly #connection: AgentConnection;
 
-  constructor(link: AgentConnection) {
-    this.#link = link;
+  constructor(connection: AgentConnection) {
+    this.#connection = connection;
   }
 
   async list(path: string, { depth = 1 } = {}): Promise<readonly GuestFile[]> {
-    const { error, bytes } = await workOn(this.#link, "l", path, { number: depth });
+    const { error, bytes } = await workOn(this.#connection, "l", path, { number: depth });
     if (error !== 0) throw fileError(path, error);
     return readEntries(bytes, path).sort((a, b) => (a.path < b.path ? -1 : 1));
   }
 
   async make(path: string, { user }: { user: string }): Promise<boolean> {
-    return makeFolder(this.#link, pathOf(path), await userOf(this.#link, user));
+    return makeFolder(
+      this.#connection,
+      normalizePath(path),
+      await resolveUser(this.#connection, user),
+    );
   }
 
   async move(from: string, to: string): Promise<void> {
-    const { error } = await workOn(this.#link, "m", from, { rest: [to] });
+    const { error } = await workOn(this.#connection, "m", from, { rest: [to] });
     if (error !== 0) throw fileError(from, error);
   }
 
   async remove(path: string): Promise<void> {
-    const { error } = await workOn(this.#link, "r", pathOf(path));
+    const { error } = await workOn(this.#connection, "r", normalizePath(path));
     if (error !== 0) throw fileError(path, error);
   }
 
   watch(path: string, { recursive = false } = {}): Promise<FolderWatch> {
-    return watchFolder(this.#link, pathOf(path), recursive);
+    return watchFolder(this.#connection, normalizePath(path), recursive);
   }
 
   async setAttributes(
@@ -47,7 +51,7 @@ export class LinkedFolders implements GuestFolders {
   ): Promise<void> {
     const pairs = Object.entries(attributes);
     const rest = [prefix, pairs.length, ...pairs.flat()];
-    const { error } = await workOn(this.#link, "a", path, { rest });
+    const { error } = await workOn(this.#connection, "a", path, { rest });
     if (error !== 0) throw fileError(path, error);
   }
 }

@@ -3,7 +3,7 @@ import { isPrompt, type Clock, type GuestSpec, type Random } from "../../../doma
 import { readEntries } from "./entries.ts";
 import { makeFolder, startCommand, workOn } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
-import { renewalFor } from "./identity.ts";
+import { createIdentity } from "./identity.ts";
 
 /** Started beside the command if the image has it. */
 const ENVD = "/usr/local/bin/envd";
@@ -19,12 +19,12 @@ const IDLE = ["sh", "-c", "while :; do sleep 2147483647 & wait; done"];
  * types there.
  */
 export function idles({ command, args }: Pick<GuestSpec, "command" | "args">): boolean {
-  const words = [...command, ...args];
-  return words.length === 0 || isPrompt(words);
+  const argv = [...command, ...args];
+  return argv.length === 0 || isPrompt(argv);
 }
 
-async function isProgram(link: AgentConnection, path: string): Promise<boolean> {
-  const { error, bytes } = await workOn(link, "e", path);
+async function isProgram(connection: AgentConnection, path: string): Promise<boolean> {
+  const { error, bytes } = await workOn(connection, "e", path);
   const [found] = error === 0 ? readEntries(bytes, "/") : [];
   return found?.type === "file" && (found.mode & MAY_RUN) !== 0;
 }
@@ -35,24 +35,24 @@ async function isProgram(link: AgentConnection, path: string): Promise<boolean> 
  * @throws AppError when the command cannot be started
  */
 export async function startGuest(
-  link: AgentConnection,
+  connection: AgentConnection,
   guest: GuestSpec,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<{ ended: Promise<string> }> {
-  await link.ready;
-  link.renew(renewalFor(undefined, deps));
-  await link.renewed;
+  await connection.ready;
+  connection.renew(createIdentity(undefined, deps));
+  await connection.renewed;
   const workingDir = guest.workingDir.startsWith("/") ? guest.workingDir : `/${guest.workingDir}`;
-  await makeFolder(link, workingDir);
+  await makeFolder(connection, workingDir);
   const isIdle = idles(guest);
-  const words = isIdle ? IDLE : [...guest.command, ...guest.args];
+  const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
   const user = guest.user ?? "";
   const hostName = "HOSTNAME=sandbox";
-  const command = { words, env: [hostName, ...guest.env], user, workingDir };
-  const { stream } = await startCommand(link, command, { main: true, tool: isIdle });
-  if (await isProgram(link, ENVD)) {
+  const command = { words: argv, env: [hostName, ...guest.env], user, workingDir };
+  const { stream } = await startCommand(connection, command, { main: true, tool: isIdle });
+  if (await isProgram(connection, ENVD)) {
     const envd = { words: [ENVD], env: [], user: "", workingDir: "/" };
-    (await startCommand(link, envd)).stream.forget();
+    (await startCommand(connection, envd)).stream.forget();
   }
   const ended = stream.collect().then(({ end }) => {
     return end.signal === 0 ? `with code ${end.code}` : `by signal ${end.signal}`;

@@ -3,7 +3,7 @@
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
 import { AppError } from "../../../domain/index.ts";
-import { ASK, FRAME_BYTES, MARK, SAY, encode, type Frame } from "./frames.ts";
+import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
 
 /** Output that the agent may send before it is read. */
 const WINDOW_BYTES = 262_144;
@@ -17,7 +17,7 @@ export interface Output {
 }
 
 /** How a stream ended. `error` is the guest's error number, 0 for none. */
-export interface End {
+export interface StreamEnd {
   readonly code: number;
   readonly signal: number;
   readonly error: number;
@@ -33,26 +33,26 @@ export interface Sender {
 
 export class GuestStream {
   readonly id: number;
-  readonly #link: Sender;
+  readonly #connection: Sender;
   readonly #queue: Output[] = [];
   #granted = 0;
   #untaken = 0;
-  #end: End | undefined;
+  #end: StreamEnd | undefined;
   #failure: Error | undefined;
   #wake: (() => void)[] = [];
   /** Resolves with the payload of the agent's first response, or rejects. */
   readonly started: Promise<Buffer>;
   /** Resolves with its end; undefined when the connection failed before. */
-  readonly over: Promise<End | undefined>;
-  #onOver!: (end: End | undefined) => void;
+  readonly over: Promise<StreamEnd | undefined>;
+  #onOver!: (end: StreamEnd | undefined) => void;
   /** Requests within the stream, which are answered in their order. */
-  #questions: { resolve: (answer: Buffer) => void; reject: (error: Error) => void }[] = [];
+  #requests: { resolve: (response: Buffer) => void; reject: (error: Error) => void }[] = [];
   #onStarted!: (payload: Buffer) => void;
   #onRefused!: (error: Error) => void;
 
-  constructor(id: number, link: Sender) {
+  constructor(id: number, connection: Sender) {
     this.id = id;
-    this.#link = link;
+    this.#connection = connection;
     this.started = new Promise((resolve, reject) => {
       this.#onStarted = resolve;
       this.#onRefused = reject;
@@ -68,32 +68,32 @@ export class GuestStream {
   /** Handles a frame. Returns true when it was the stream's last one. */
   hear({ type, payload }: Frame): boolean {
     switch (type) {
-      case SAY.started:
+      case RESPONSE.started:
         this.#onStarted(Buffer.from(payload));
         return false;
-      case SAY.watched: {
-        const asked = this.#questions.shift();
-        if (asked === undefined) this.#onStarted(Buffer.from(payload));
-        else asked.resolve(Buffer.from(payload));
+      case RESPONSE.watched: {
+        const requested = this.#requests.shift();
+        if (requested === undefined) this.#onStarted(Buffer.from(payload));
+        else requested.resolve(Buffer.from(payload));
         return false;
       }
-      case SAY.output:
-      case SAY.errors:
+      case RESPONSE.output:
+      case RESPONSE.errors:
         if (payload.length > this.#granted) throw new Error("the guest's agent ignores its limits");
         this.#granted -= payload.length;
         // A copy, because the payload would keep the whole received block in memory.
         this.#queue.push({
-          from: type === SAY.output ? "output" : "errors",
+          from: type === RESPONSE.output ? "output" : "errors",
           bytes: Buffer.from(payload),
         });
         break;
-      case SAY.taken:
+      case RESPONSE.taken:
         this.#untaken = Math.max(0, this.#untaken - numberAt(payload, 0));
         break;
-      case SAY.exited:
+      case RESPONSE.exited:
         this.#end = { code: numberAt(payload, 0), signal: numberAt(payload, 4), error: 0 };
         break;
-      case SAY.done:
+      case RESPONSE.done:
         this.#end = { code: numberAt(payload, 4), signal: 0, error: numberAt(payload, 0) };
         this.#onRefused(new GuestError(this.#end.error, this.#end.code));
         break;
@@ -117,15 +117,15 @@ export class GuestStream {
   #finish(error: Error): void {
     this.#onRefused(error);
     this.#onOver(this.#end);
-    for (const { reject } of this.#questions.splice(0)) reject(error);
+    for (const { reject } of this.#requests.splice(0)) reject(error);
   }
 
   /** Sends a request that belongs to the stream. */
-  question(type: number, payload: Uint8Array): Promise<Buffer> {
+  request(type: number, payload: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       if (this.isOver) return reject(this.#failure ?? new GuestError(0));
-      this.#link.send(type, this.id, payload);
-      this.#questions.push({ resolve, reject });
+      this.#connection.send(type, this.id, payload);
+      this.#requests.push({ resolve, reject });
     });
   }
 
@@ -134,7 +134,7 @@ export class GuestStream {
    * @param window bytes that the agent may send before they are read
    * @throws the connection's failure
    */
-  async *output(window = WINDOW_BYTES): AsyncGenerator<Output, End> {
+  async *output(window = WINDOW_BYTES): AsyncGenerator<Output, StreamEnd> {
     this.#grant(window);
     for (;;) {
       for (let next = this.#queue.shift(); next !== undefined; next = this.#queue.shift()) {
@@ -148,7 +148,7 @@ export class GuestStream {
   }
 
   /** Reads all output. @throws AppError payload_too_large when it is over `limit` bytes */
-  async collect(limit = 64 * 1_048_576): Promise<{ bytes: Buffer; end: End }> {
+  async collect(limit = 64 * 1_048_576): Promise<{ bytes: Buffer; end: StreamEnd }> {
     const parts: Buffer[] = [];
     let size = 0;
     const output = this.output();
@@ -173,13 +173,13 @@ export class GuestStream {
     for (let from = 0; from < bytes.length;) {
       while (!this.isOver && this.#untaken >= INPUT_BYTES) await this.#change();
       if (this.isOver) return false;
-      let part = Buffer.from(bytes.buffer, bytes.byteOffset + from, partOf(bytes.length - from));
+      let part = Buffer.from(bytes.buffer, bytes.byteOffset + from, partSize(bytes.length - from));
       const mark = part.indexOf(MARK);
       if (mark >= 0) part = part.subarray(0, mark + MARK.length / 2);
       this.#untaken += part.length;
       from += part.length;
-      this.#link.send(ASK.input, this.id, part);
-      await this.#link.drained();
+      this.#connection.send(REQUEST.input, this.id, part);
+      await this.#connection.drained();
     }
     return !this.isOver;
   }
@@ -207,29 +207,29 @@ export class GuestStream {
   }
 
   endInput(): void {
-    if (!this.isOver) this.#link.send(ASK.inputEnd, this.id, Buffer.alloc(0));
+    if (!this.isOver) this.#connection.send(REQUEST.inputEnd, this.id, Buffer.alloc(0));
   }
 
   /** Ends a file, socket or watch. The agent does not report the end of a dropped stream. */
   drop(): void {
     if (this.isOver) return;
     this.forget();
-    this.#link.remove(this.id);
+    this.#connection.remove(this.id);
     this.fail(new GuestError(0));
   }
 
   /** Throws further output away. A process continues, everything else ends: use `drop` there. */
   forget(): void {
-    if (!this.isOver) this.#link.send(ASK.forget, this.id, Buffer.alloc(0));
+    if (!this.isOver) this.#connection.send(REQUEST.forget, this.id, Buffer.alloc(0));
   }
 
-  ask(type: number, ...numbers: readonly number[]): void {
-    if (!this.isOver) this.#link.send(type, this.id, encode(...numbers));
+  control(type: number, ...numbers: readonly number[]): void {
+    if (!this.isOver) this.#connection.send(type, this.id, encode(...numbers));
   }
 
   #grant(bytes: number): void {
     this.#granted += bytes;
-    this.ask(ASK.credit, bytes);
+    this.control(REQUEST.credit, bytes);
   }
 
   #notify(): void {
@@ -241,7 +241,7 @@ export class GuestStream {
   }
 }
 
-const partOf = (left: number): number => Math.min(PART_BYTES, left);
+const partSize = (left: number): number => Math.min(PART_BYTES, left);
 
 export const numberAt = (payload: Buffer, at: number): number =>
   payload.length >= at + 4 ? payload.readUInt32LE(at) : 0;

@@ -15,14 +15,14 @@ export interface User {
 const MAX_ID = 2 ** 32 - 2;
 
 /** Lines of fields separated by colons. Lines without a valid number are skipped. */
-const rowsOf = (text: string): { name: string; id: number; fields: readonly string[] }[] =>
+const parseRows = (text: string): { name: string; id: number; fields: readonly string[] }[] =>
   text
     .split("\n")
     .map((line) => line.trim().split(":"))
-    .map((fields) => ({ name: fields[0] ?? "", id: numberOf(fields[2] ?? ""), fields }))
+    .map((fields) => ({ name: fields[0] ?? "", id: parseNumber(fields[2] ?? ""), fields }))
     .filter((row): row is typeof row & { id: number } => row.id !== undefined && row.name !== "");
 
-const numberOf = (text: string): number | undefined =>
+const parseNumber = (text: string): number | undefined =>
   /^\d{1,10}$/.test(text) && Number(text) <= MAX_ID ? Number(text) : undefined;
 
 /**
@@ -31,8 +31,8 @@ const numberOf = (text: string): number | undefined =>
  */
 export function findUser(wanted: string, passwd: string, group: string): User {
   const [userText = "", groupText = ""] = (wanted.trim() || "0").split(":");
-  const id = numberOf(userText);
-  const users = rowsOf(passwd);
+  const id = parseNumber(userText);
+  const users = parseRows(passwd);
   const user = users.find(({ name }) => name === userText) ?? users.find((row) => row.id === id);
   if (user === undefined && id === undefined) {
     throw new AppError("invalid_request", `the image has no user ${userText} in /etc/passwd`);
@@ -40,9 +40,9 @@ export function findUser(wanted: string, passwd: string, group: string): User {
   const uid = user?.id ?? id ?? 0;
   const name = user?.name ?? "";
   const home = user?.fields[5] || "/";
-  const all = rowsOf(group);
+  const all = parseRows(group);
   if (groupText !== "") {
-    const gid = all.find((row) => row.name === groupText)?.id ?? numberOf(groupText);
+    const gid = all.find((row) => row.name === groupText)?.id ?? parseNumber(groupText);
     if (gid === undefined) {
       throw new AppError("invalid_request", `the image has no group ${groupText} in /etc/group`);
     }
@@ -51,5 +51,5 @@ export function findUser(wanted: string, passwd: string, group: string): User {
   const groups = all
     .filter(({ fields }) => name !== "" && (fields[3] ?? "").split(",").includes(name))
     .map((row) => row.id);
-  return { uid, gid: numberOf(user?.fields[3] ?? "") ?? 0, groups, home, name };
+  return { uid, gid: parseNumber(user?.fields[3] ?? "") ?? 0, groups, home, name };
 }

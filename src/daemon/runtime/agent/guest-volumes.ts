@@ -1,22 +1,22 @@
 /** Mounts volumes in a guest. Their drives are in its machine from the start, without a driver. */
 import { AppError, type DriverVolume } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
-import { ASK } from "./frames.ts";
-import { makeFolder, readText, startCommand, userOf, workOn } from "./guest-commands.ts";
+import { REQUEST } from "./frames.ts";
+import { makeFolder, readText, startCommand, resolveUser, workOn } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
 const DEVICES = "/sys/bus/virtio/devices";
 const FOR_WRITING = 1;
 
-async function writeText(link: AgentConnection, path: string, text: string): Promise<void> {
-  const file = link.open(ASK.open, FOR_WRITING, 0o644, 0, 0, 0n, path);
+async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
+  const file = connection.open(REQUEST.open, FOR_WRITING, 0o644, 0, 0, 0n, path);
   const { error } = (await file.feed([Buffer.from(text)], file.collect())).end;
   if (error !== 0) throw new Error(`${path} refuses ${text}: error ${error}`);
 }
 
-const listNames = async (link: AgentConnection, folder: string) => {
-  const { bytes } = await workOn(link, "l", folder, { number: 1 });
+const listNames = async (connection: AgentConnection, folder: string) => {
+  const { bytes } = await workOn(connection, "l", folder, { number: 1 });
   return readEntries(bytes, folder);
 };
 
@@ -26,28 +26,28 @@ const listNames = async (link: AgentConnection, folder: string) => {
  * @returns for each drive the device's name, blank if the guest has none
  */
 export async function parkDrives(
-  link: AgentConnection,
+  connection: AgentConnection,
   serials: readonly string[],
 ): Promise<readonly string[]> {
   const found = new Map<string, string>();
-  for (const { name, target = "" } of await listNames(link, "/sys/block")) {
+  for (const { name, target = "" } of await listNames(connection, "/sys/block")) {
     const device = /\/(virtio\d+)\/block\//.exec(target)?.[1];
     if (device === undefined) continue;
-    const serial = (await readText(link, `/sys/block/${name}/serial`)).trim();
+    const serial = (await readText(connection, `/sys/block/${name}/serial`)).trim();
     if (!serials.includes(serial)) continue;
-    await writeText(link, `${DRIVER}/unbind`, device);
+    await writeText(connection, `${DRIVER}/unbind`, device);
     found.set(serial, device);
   }
   return serials.map((serial) => found.get(serial) ?? "");
 }
 
 /** Runs a part of busybox, which needs nothing of the image. @returns what it complained about */
-async function runTool(link: AgentConnection, ...words: string[]): Promise<string> {
-  const command = { words, env: [], user: "", workingDir: "/" };
-  const { stream } = await startCommand(link, command, { tool: true });
+async function runTool(connection: AgentConnection, ...argv: string[]): Promise<string> {
+  const command = { words: argv, env: [], user: "", workingDir: "/" };
+  const { stream } = await startCommand(connection, command, { tool: true });
   const { bytes, end } = await stream.collect();
   if (end.code === 0 && end.signal === 0) return "";
-  return bytes.toString().trim() || `${words[0] ?? ""} failed with code ${end.code}`;
+  return bytes.toString().trim() || `${argv[0] ?? ""} failed with code ${end.code}`;
 }
 
 /**
@@ -57,27 +57,27 @@ async function runTool(link: AgentConnection, ...words: string[]): Promise<strin
  * @throws AppError restore_failed
  */
 export async function mountVolumes(
-  link: AgentConnection,
+  connection: AgentConnection,
   volumes: readonly DriverVolume[],
   drives: readonly string[],
   user: string,
 ): Promise<void> {
-  const owner = await userOf(link, user);
+  const owner = await resolveUser(connection, user);
   const all = volumes.map((volume, slot) => ({ ...volume, drive: drives[slot] ?? "" }));
   for (const one of all.sort((a, b) => (a.mountPath < b.mountPath ? -1 : 1))) {
     const { name, mountPath, readOnly, drive } = one;
     try {
-      await writeText(link, `${DRIVER}/bind`, drive);
-      const [disk] = await listNames(link, `${DEVICES}/${drive}/block`);
+      await writeText(connection, `${DRIVER}/bind`, drive);
+      const [disk] = await listNames(connection, `${DEVICES}/${drive}/block`);
       if (disk === undefined) throw new Error(`the guest has no disk behind ${drive}`);
-      await makeFolder(link, mountPath, owner);
+      await makeFolder(connection, mountPath, owner);
       // A read-only drive's journal was played back before, if that was necessary.
       const options = readOnly ? "ro,noload" : "rw,noatime,discard";
-      const words = ["-t", "ext4", "-o", options, `/dev/${disk.name}`, mountPath];
-      const said = await runTool(link, "mount", ...words);
-      if (said !== "") throw new Error(said);
+      const argv = ["-t", "ext4", "-o", options, `/dev/${disk.name}`, mountPath];
+      const output = await runTool(connection, "mount", ...argv);
+      if (output !== "") throw new Error(output);
       const { uid, gid } = owner;
-      if (!readOnly && uid !== 0) await workOn(link, "o", mountPath, { uid, gid });
+      if (!readOnly && uid !== 0) await workOn(connection, "o", mountPath, { uid, gid });
     } catch (cause) {
       const what = `volume ${name} could not be mounted at ${mountPath}`;
       throw new AppError("restore_failed", what, { cause });
@@ -90,13 +90,13 @@ export async function mountVolumes(
  * The guest must end after this: its programs can't write there any more.
  */
 export async function closeVolumes(
-  link: AgentConnection,
+  connection: AgentConnection,
   volumes: readonly DriverVolume[],
 ): Promise<void> {
   for (const { mountPath, readOnly } of volumes) {
     if (readOnly) continue;
-    const said = await runTool(link, "fsfreeze", "--freeze", mountPath);
+    const output = await runTool(connection, "fsfreeze", "--freeze", mountPath);
     // Busybox may lack this part. Then the next mount plays the journal back.
-    if (said !== "") await workOn(link, "s", "/");
+    if (output !== "") await workOn(connection, "s", "/");
   }
 }

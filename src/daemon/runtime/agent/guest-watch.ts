@@ -12,7 +12,7 @@ import {
 } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
-import { ASK, encode } from "./frames.ts";
+import { REQUEST, encode } from "./frames.ts";
 import { workOn } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
@@ -54,7 +54,7 @@ function* reportsIn(bytes: Buffer): Generator<Report> {
   }
 }
 
-function typeOf(mask: number): FolderChange["type"] | undefined {
+function parseType(mask: number): FolderChange["type"] | undefined {
   if ((mask & MASK.created) !== 0) return "created";
   if ((mask & MASK.movedAway) !== 0) return "moved_away";
   if ((mask & MASK.removed) !== 0) return "removed";
@@ -62,8 +62,8 @@ function typeOf(mask: number): FolderChange["type"] | undefined {
   return (mask & MASK.changed) === 0 ? undefined : "changed";
 }
 
-class LinkedWatch implements FolderWatch {
-  readonly #link: AgentConnection;
+class AgentWatch implements FolderWatch {
+  readonly #connection: AgentConnection;
   readonly #stream: GuestStream;
   readonly #root: string;
   readonly #isRecursive: boolean;
@@ -75,11 +75,11 @@ class LinkedWatch implements FolderWatch {
   #wake: () => void = () => undefined;
 
   constructor(
-    link: AgentConnection,
+    connection: AgentConnection,
     stream: GuestStream,
     options: { readonly root: string; readonly first: number; readonly isRecursive: boolean },
   ) {
-    this.#link = link;
+    this.#connection = connection;
     this.#stream = stream;
     this.#root = options.root;
     this.#isRecursive = options.isRecursive;
@@ -108,7 +108,7 @@ class LinkedWatch implements FolderWatch {
     this.#wake();
   }
 
-  #tell(change: FolderChange): void {
+  #publish(change: FolderChange): void {
     if (this.#waiting.length < MAX_CHANGES) this.#waiting.push(change);
     this.#wake();
   }
@@ -135,17 +135,17 @@ class LinkedWatch implements FolderWatch {
       if (parent === "") this.close();
       return;
     }
-    const type = typeOf(mask);
+    const type = parseType(mask);
     // The folder's own attributes are reported where it lies.
     if (type === undefined || name === "") return;
     const path = posix.join(parent, name);
-    this.#tell({ type, path });
+    this.#publish({ type, path });
     if (!this.#isRecursive || (mask & MASK.isFolder) === 0) return;
     if (type === "moved_away") this.#forget(path);
     else if (type === "created") {
       // Files may have been made in it before it was watched.
       await this.#add(path);
-      for (const found of await this.#addAllIn(path)) this.#tell({ type, path: found });
+      for (const found of await this.#addAllIn(path)) this.#publish({ type, path: found });
     }
   }
 
@@ -161,15 +161,15 @@ class LinkedWatch implements FolderWatch {
       throw new AppError("too_many_requests", `${this.#root} has too many folders to watch`);
     }
     const folder = encode(posix.join(this.#root, path));
-    const answer = await this.#stream.question(ASK.watch, folder);
+    const response = await this.#stream.request(REQUEST.watch, folder);
     // It may be gone again.
-    if (numberAt(answer, 0) === 0) this.#folders.set(numberAt(answer, 4), path);
+    if (numberAt(response, 0) === 0) this.#folders.set(numberAt(response, 4), path);
   }
 
   /** Watches the folders below one. @returns the paths of everything in it */
   async #addAllIn(path: string): Promise<string[]> {
     const from = posix.join(this.#root, path);
-    const { error, bytes } = await workOn(this.#link, "l", from, { number: MAX_DEPTH });
+    const { error, bytes } = await workOn(this.#connection, "l", from, { number: MAX_DEPTH });
     if (error !== 0) return [];
     const found = readEntries(bytes, path);
     const isFolder = ({ type, target }: GuestFile) => type === "folder" && target === undefined;
@@ -183,20 +183,24 @@ const IS_FULL = new Set<number>([EBADF, EMFILE, ENOSPC]);
 
 /** @throws AppError file_not_found, file_failed, too_many_requests */
 export async function watchFolder(
-  link: AgentConnection,
+  connection: AgentConnection,
   root: string,
   isRecursive: boolean,
 ): Promise<FolderWatch> {
-  const stream = link.open(ASK.watch, root);
-  const answer = await stream.started;
-  const error = numberAt(answer, 0);
+  const stream = connection.open(REQUEST.watch, root);
+  const response = await stream.started;
+  const error = numberAt(response, 0);
   if (error !== 0) {
     stream.drop();
     // The guest's kernel has a limit for watches.
     if (!IS_FULL.has(error)) throw fileError(root, error);
     throw new AppError("too_many_requests", `the sandbox cannot watch ${root}: too many watches`);
   }
-  const watch = new LinkedWatch(link, stream, { root, first: numberAt(answer, 4), isRecursive });
+  const watch = new AgentWatch(connection, stream, {
+    root,
+    first: numberAt(response, 4),
+    isRecursive,
+  });
   try {
     await watch.begin();
   } catch (failure) {

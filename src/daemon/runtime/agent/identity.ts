@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import type { Clock, Random } from "../../../domain/index.ts";
 import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
-import type { Renewal } from "./agent-connection.ts";
+import type { GuestIdentity } from "./agent-connection.ts";
 
 /** Name of every guest in addition to its own, also while its template boots. */
 const COMMON_NAME = "sandbox";
@@ -12,7 +12,7 @@ const NAME_SERVER = "10.0.2.3";
 const NAME_LENGTH = 63;
 
 /** The files that `IDENTITY_FILES` of ../guest-init.ts names. */
-function filesOf(hostName: string, sandboxId: string): Record<string, string> {
+function identityFiles(hostName: string, sandboxId: string): Record<string, string> {
   const names = hostName === COMMON_NAME ? COMMON_NAME : `${hostName} ${COMMON_NAME}`;
   const machineId = createHash("sha256").update(`templatecenter ${sandboxId}`).digest("hex");
   return {
@@ -26,15 +26,15 @@ function filesOf(hostName: string, sandboxId: string): Record<string, string> {
 }
 
 /** @param sandboxId absent for a guest that boots for a template */
-export function renewalFor(
+export function createIdentity(
   sandboxId: string | undefined,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
-): Renewal {
+): GuestIdentity {
   const hostName = sandboxId?.slice(0, NAME_LENGTH).replace(/-+$/, "") || COMMON_NAME;
   return {
     epochMs: clock.now(),
     entropy: random.bytes(ENTROPY_BYTES),
     hostName,
-    files: filesOf(hostName, sandboxId ?? ""),
+    files: identityFiles(hostName, sandboxId ?? ""),
   };
 }

@@ -10,7 +10,7 @@ import type { Clock } from "../../../domain/index.ts";
 import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
 
 /** The response to `restoreMessage`. */
-const FORMER_DONE = "k";
+const LEGACY_DONE = "k";
 
 /**
  * Builds the message for a restored guest.
@@ -30,7 +30,11 @@ export function restoreMessage(epochMs: number, entropy: Uint8Array): Buffer {
 }
 
 /** Waits for the response to `restoreMessage`. Resolves false when it does not come in time. */
-export function hearDone(channel: Duplex, clock: Clock, timeoutMs: number): Promise<boolean> {
+export function awaitLegacyDone(
+  channel: Duplex,
+  clock: Clock,
+  timeoutMs: number,
+): Promise<boolean> {
   return new Promise((resolve) => {
     const done = (heard: boolean) => {
       timer.cancel();
@@ -39,7 +43,7 @@ export function hearDone(channel: Duplex, clock: Clock, timeoutMs: number): Prom
       resolve(heard);
     };
     const onData = (bytes: Buffer) => {
-      if (bytes.includes(FORMER_DONE)) done(true);
+      if (bytes.includes(LEGACY_DONE)) done(true);
     };
     const onClose = () => done(false);
     const timer = clock.after(timeoutMs, onClose);
@@ -59,12 +63,12 @@ export const SYNC_WORD_BYTES = 4;
  *   earlier request
  * @returns the message and the expected response, no byte of which equals a one-byte response
  */
-export function syncMessage(token: Uint8Array): { message: Buffer; answer: Buffer } {
+export function syncMessage(token: Uint8Array): { message: Buffer; response: Buffer } {
   assert.equal(token.length, SYNC_WORD_BYTES, "a sync token has another length");
-  const answer = Buffer.alloc(SYNC_WORD_BYTES);
-  for (let at = 0; at < SYNC_WORD_BYTES; at++) answer[at] = (token[at] ?? 0) | 0x80;
+  const response = Buffer.alloc(SYNC_WORD_BYTES);
+  for (let at = 0; at < SYNC_WORD_BYTES; at++) response[at] = (token[at] ?? 0) | 0x80;
   const message = Buffer.alloc(24 + ENTROPY_BYTES);
   message.writeBigInt64LE(-1n, 8);
-  message.set(answer, 16);
-  return { message, answer };
+  message.set(response, 16);
+  return { message, response };
 }

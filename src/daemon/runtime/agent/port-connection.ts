@@ -1,13 +1,13 @@
 /** Connections to ports of a guest, made by its agent. */
 import { AppError, type GuestConnection } from "../../../domain/index.ts";
-import { ASK } from "./frames.ts";
+import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
 
 /** Versions of the internet protocol, in the order of the attempts. */
 const FAMILIES = [4, 6] as const;
 
-async function* outputOf(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
+async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
   const output = stream.output();
   for (;;) {
     const next = await output.next();
@@ -17,9 +17,12 @@ async function* outputOf(stream: GuestStream): AsyncGenerator<Uint8Array, void> 
 }
 
 /** @throws AppError port_closed when nothing listens there; the connection's failure */
-export async function connectPort(link: AgentConnection, port: number): Promise<GuestConnection> {
+export async function connectPort(
+  connection: AgentConnection,
+  port: number,
+): Promise<GuestConnection> {
   for (const family of FAMILIES) {
-    const stream = link.open(ASK.dial, port, family);
+    const stream = connection.open(REQUEST.dial, port, family);
     try {
       await stream.started;
     } catch (error) {
@@ -27,7 +30,7 @@ export async function connectPort(link: AgentConnection, port: number): Promise<
       throw error;
     }
     return {
-      output: () => outputOf(stream),
+      output: () => readOutput(stream),
       write: (bytes) => stream.write(bytes),
       endInput: () => stream.endInput(),
       close: () => stream.drop(),

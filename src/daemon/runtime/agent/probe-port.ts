@@ -1,25 +1,25 @@
 /** Probes a guest's port from inside, where an open port differs from a closed one. */
-import { OPEN_PORT_MS, type Answer, type Ask } from "./readiness.ts";
-import { ASK } from "./frames.ts";
+import { OPEN_PORT_MS, type ProbeResult, type Probe } from "./readiness.ts";
+import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 
-const QUESTION = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+const HTTP_REQUEST = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 /** Versions of the internet protocol, in the order of the attempts. */
 const FAMILIES = [4, 6] as const;
 
-async function askOnce(
-  link: AgentConnection,
+async function probeOnce(
+  connection: AgentConnection,
   port: number,
   family: number,
-): Promise<Answer | undefined> {
-  const stream = link.open(ASK.dial, port, family);
+): Promise<ProbeResult | undefined> {
+  const stream = connection.open(REQUEST.dial, port, family);
   try {
     await stream.started;
   } catch {
     return undefined;
   }
   try {
-    await stream.write(Buffer.from(QUESTION));
+    await stream.write(Buffer.from(HTTP_REQUEST));
     const first = await stream.output().next();
     const text = first.done === true ? "" : first.value.bytes.toString("latin1");
     const status = /^HTTP\/\S+ (\d+)/.exec(text)?.[1];
@@ -30,17 +30,17 @@ async function askOnce(
 }
 
 /** Ready as soon as there is any response, or a connection that stays open without one. */
-export const askGuestPort =
-  (link: AgentConnection, port: number): Ask =>
+export const probeGuestPort =
+  (connection: AgentConnection, port: number): Probe =>
   async ({ timeoutMs, signal }) => {
     const limit = AbortSignal.any([signal, AbortSignal.timeout(Math.min(OPEN_PORT_MS, timeoutMs))]);
-    const late = new Promise<Answer>((resolve) => {
+    const late = new Promise<ProbeResult>((resolve) => {
       const onAbort = () => resolve({ isReady: !signal.aborted, said: "an open port" });
       limit.addEventListener("abort", onAbort, { once: true });
     });
     try {
       for (const family of FAMILIES) {
-        const found = await Promise.race([askOnce(link, port, family), late]);
+        const found = await Promise.race([probeOnce(connection, port, family), late]);
         if (found !== undefined) return found;
       }
       return { isReady: false, said: "nothing listens there" };

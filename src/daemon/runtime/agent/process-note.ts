@@ -14,19 +14,19 @@ export interface Note {
 const OTHER_BYTES = 12_288;
 
 /** Describes a process as far as that fits beside its argv and environment. */
-export function noteFor({ words, env, notes = [] }: GuestCommand): string {
-  const used = [...words, ...env].reduce((sum, text) => sum + Buffer.byteLength(text) + 1, 0);
-  const first = words.slice(0, 1);
+export function noteFor({ words: argv, env, notes = [] }: GuestCommand): string {
+  const used = [...argv, ...env].reduce((sum, text) => sum + Buffer.byteLength(text) + 1, 0);
+  const first = argv.slice(0, 1);
   const all: Note[] = [
     ...notes.flatMap((note) => [
-      { command: words, note },
+      { command: argv, note },
       { command: first, note },
     ]),
-    { command: words },
+    { command: argv },
     { command: first },
   ];
-  const room = FRAME_BYTES - OTHER_BYTES - used;
-  const fits = (text: string): boolean => Buffer.byteLength(text) <= room;
+  const capacity = FRAME_BYTES - OTHER_BYTES - used;
+  const fits = (text: string): boolean => Buffer.byteLength(text) <= capacity;
   return all.map((one) => JSON.stringify(one)).find(fits) ?? "";
 }
 

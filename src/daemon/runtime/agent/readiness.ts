@@ -7,7 +7,7 @@ import { connect } from "node:net";
 import { AppError, type Clock, type GuestProbe } from "../../../domain/index.ts";
 
 /** Longer than a usual period, because under emulation the first response may take seconds. */
-const ASK_TIMEOUT_MS = 5_000;
+const PROBE_TIMEOUT_MS = 5_000;
 /** A server that has accepted a connection may still need this long for its first response. */
 export const OPEN_PORT_MS = 2_000;
 
@@ -16,44 +16,44 @@ export interface ProbeTarget {
   readonly port: number;
 }
 
-export interface Answer {
+export interface ProbeResult {
   readonly isReady: boolean;
   /** Describes the response for users: "status 404". */
   readonly said: string;
 }
 
 /** Probes once. Never throws. */
-export type Ask = (options: { timeoutMs: number; signal: AbortSignal }) => Promise<Answer>;
+export type Probe = (options: { timeoutMs: number; signal: AbortSignal }) => Promise<ProbeResult>;
 
 /** Requests the probe's path. A status from 200 to 399 is a success. */
-export const askHttp =
-  ({ host, port }: ProbeTarget, path: string): Ask =>
+export const probeHttp =
+  ({ host, port }: ProbeTarget, path: string): Probe =>
   ({ timeoutMs, signal }) =>
     new Promise((resolve) => {
       const limit = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
       // A guest's server may end its lines with LF only, which other clients accept.
       const lenient = { agent: false, insecureHTTPParser: true, signal: limit } as const;
       const options = { host, port, path, ...lenient };
-      const asked = request(options, (answer) => {
-        const status = answer.statusCode ?? 0;
+      const requested = request(options, (response) => {
+        const status = response.statusCode ?? 0;
         resolve({ isReady: status >= 200 && status < 400, said: `status ${status}` });
-        answer.destroy();
+        response.destroy();
       });
-      asked.on("error", () => resolve({ isReady: false, said: "no HTTP answer" }));
-      asked.end();
+      requested.on("error", () => resolve({ isReady: false, said: "no HTTP answer" }));
+      requested.end();
     });
 
 /** Finds out whether something listens. The address must lead straight to the guest's port. */
-export const askPort =
-  ({ host, port }: ProbeTarget): Ask =>
+export const probePort =
+  ({ host, port }: ProbeTarget): Probe =>
   ({ timeoutMs, signal }) =>
     new Promise((resolve) => {
       const socket = connect({ host, port });
       const limit = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
-      const end = (answer: Answer) => {
+      const end = (response: ProbeResult) => {
         limit.removeEventListener("abort", onAbort);
         socket.destroy();
-        resolve(answer);
+        resolve(response);
       };
       const onAbort = () => end({ isReady: false, said: "no connection" });
       limit.addEventListener("abort", onAbort);
@@ -68,7 +68,7 @@ export const askPort =
  */
 export async function awaitReady(
   probe: GuestProbe,
-  ask: Ask,
+  check: Probe,
   options: { clock: Clock; signal: AbortSignal },
 ): Promise<void> {
   const { clock, signal } = options;
@@ -78,24 +78,25 @@ export async function awaitReady(
   for (;;) {
     signal.throwIfAborted();
     const left = Math.max(1, until - clock.monotonic());
-    const timeoutMs = Math.ceil(Math.min(ASK_TIMEOUT_MS, left));
-    const { isReady, said } = await ask({ timeoutMs, signal });
+    const timeoutMs = Math.ceil(Math.min(PROBE_TIMEOUT_MS, left));
+    const { isReady, said: output } = await check({ timeoutMs, signal });
     good = isReady ? good + 1 : 0;
     bad = isReady ? 0 : bad + 1;
     signal.throwIfAborted();
     if (good >= probe.successThreshold) return;
     const isLate = clock.monotonic() + probe.periodMs > until;
-    if (bad >= probe.failureThreshold || isLate) throw probeFailed(probe, { bad, isLate, said });
+    if (bad >= probe.failureThreshold || isLate)
+      throw probeFailed(probe, { bad, isLate, said: output });
     await clock.sleep(probe.periodMs, { signal });
   }
 }
 
-export const questionOf = ({ port, path }: GuestProbe): string =>
+export const describeProbe = ({ port, path }: GuestProbe): string =>
   path === undefined ? `port ${port}` : `GET :${port}${path}`;
 
 function probeFailed(
   probe: GuestProbe,
-  { bad, isLate, said }: { bad: number; isLate: boolean; said: string },
+  { bad, isLate, said: output }: { bad: number; isLate: boolean; said: string },
 ): AppError {
   const { port, path, timeoutMs } = probe;
   const limit = isLate ? `within ${timeoutMs} ms` : `${bad} times in a row`;
@@ -105,8 +106,8 @@ function probeFailed(
       : "--probe-path sets the path; without it any answer is enough";
   return new AppError(
     "guest_probe_failed",
-    `the guest did not answer ${questionOf(probe)} successfully ${limit}; ` +
-      `the last answer was: ${said} (${advice})`,
-    { meta: { port, ...(path === undefined ? {} : { path }), bad_answers: bad, said } },
+    `the guest did not answer ${describeProbe(probe)} successfully ${limit}; ` +
+      `the last answer was: ${output} (${advice})`,
+    { meta: { port, ...(path === undefined ? {} : { path }), bad_answers: bad, said: output } },
   );
 }

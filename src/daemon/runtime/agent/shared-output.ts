@@ -3,7 +3,7 @@
  * the output is thrown away.
  */
 import type { OutputReader, ProcessEnd, ProcessOutput } from "../../../domain/index.ts";
-import { ASK } from "./frames.ts";
+import { REQUEST } from "./frames.ts";
 import type { GuestStream } from "./guest-stream.ts";
 
 /** Output that may wait for one reader. */
@@ -73,7 +73,7 @@ export class SharedOutput {
   readonly #readers = new Set<Reader>();
   #isReading = false;
   /** Reports to a reader how the process has ended. */
-  #tellEnd: ((reader: Reader) => void) | undefined;
+  #reportExit: ((reader: Reader) => void) | undefined;
 
   constructor(stream: GuestStream) {
     this.#stream = stream;
@@ -81,14 +81,14 @@ export class SharedOutput {
 
   read(): OutputReader {
     const reader = new Reader((one) => this.#leave(one));
-    if (this.#tellEnd !== undefined) {
-      this.#tellEnd(reader);
+    if (this.#reportExit !== undefined) {
+      this.#reportExit(reader);
       return reader;
     }
     this.#readers.add(reader);
     if (!this.#isReading) void this.#pass();
     // The agent sends output again. It still has the credit that it had.
-    else if (this.#readers.size === 1) this.#stream.ask(ASK.credit, 0);
+    else if (this.#readers.size === 1) this.#stream.control(REQUEST.credit, 0);
     return reader;
   }
 
@@ -116,9 +116,9 @@ export class SharedOutput {
     }
   }
 
-  #finish(tell: (reader: Reader) => void): void {
-    this.#tellEnd = tell;
-    for (const reader of this.#readers) tell(reader);
+  #finish(report: (reader: Reader) => void): void {
+    this.#reportExit = report;
+    for (const reader of this.#readers) report(reader);
     this.#readers.clear();
   }
 }

@@ -67,7 +67,7 @@ export async function mergeOverlays(
       const tables = await Promise.all(opened.map((layer) => readL2(layer, index)));
       const table = Buffer.alloc(CLUSTER);
       const first = next;
-      for (const run of runsOf(tables, table, () => next++)) {
+      for (const run of findRuns(tables, table, () => next++)) {
         const bytes = await readAt(opened[run.layer]?.file, run.from, run.clusters * CLUSTER);
         await out.write(bytes, 0, bytes.length, run.to * CLUSTER);
       }
@@ -174,7 +174,7 @@ async function applyTable(
     const from = cluster * CLUSTER;
     await out.write(bytes, 0, Math.min(bytes.length, sizeBytes - from), from);
   };
-  for (const run of runsOf([found], table, (entry) => first + entry)) {
+  for (const run of findRuns([found], table, (entry) => first + entry)) {
     await write(run.to, await readAt(layer.file, run.from, run.clusters * CLUSTER));
   }
   for (let entry = 0; entry < L2_ENTRIES; entry++) {
@@ -237,7 +237,7 @@ interface Run {
  * Lists the clusters to copy, and fills the result's table. `allot` returns the target cluster of
  * an entry.
  */
-function runsOf(
+function findRuns(
   tables: readonly (Buffer | undefined)[],
   table: Buffer,
   allot: (entry: number) => number,

@@ -12,7 +12,7 @@ const recordSchema = z.object({ pid: z.int().positive(), start_ticks: z.string()
 /** How long a killed process may take to disappear. */
 const GONE_MS = 5_000;
 
-const pathOf = (instanceDir: string): string => join(dirname(instanceDir), "call.json");
+const callRecordPath = (instanceDir: string): string => join(dirname(instanceDir), "call.json");
 
 /**
  * Must run before the call receives its request. Fails silently when the folder is missing, because
@@ -20,18 +20,18 @@ const pathOf = (instanceDir: string): string => join(dirname(instanceDir), "call
  */
 export async function keepCall(instanceDir: string, pid: number): Promise<void> {
   const record = { pid, start_ticks: (await startTicks(pid)) ?? "" };
-  await writeFile(pathOf(instanceDir), JSON.stringify(record), { mode: 0o640 }).catch(
+  await writeFile(callRecordPath(instanceDir), JSON.stringify(record), { mode: 0o640 }).catch(
     () => undefined,
   );
 }
 
 /** Never fails: the call has had its effect, and the record of an ended process does no harm. */
 export const forgetCall = (instanceDir: string): Promise<void> =>
-  rm(pathOf(instanceDir), { force: true }).catch(() => undefined);
+  rm(callRecordPath(instanceDir), { force: true }).catch(() => undefined);
 
 /** Ends the process group of a call that an earlier run of the daemon left behind, if any. */
 export async function endLeftCall(instanceDir: string, clock: Clock): Promise<void> {
-  const text = await readFile(pathOf(instanceDir), "utf8").catch(() => undefined);
+  const text = await readFile(callRecordPath(instanceDir), "utf8").catch(() => undefined);
   if (text === undefined) return;
   const record = recordSchema.safeParse(safeJson(text));
   if (record.data !== undefined) await endGroup(record.data, clock);

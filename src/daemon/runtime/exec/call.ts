@@ -9,15 +9,15 @@ import { execa, type Options } from "execa";
 import { AppError, LIMITS, type Clock, type Log } from "../../../domain/index.ts";
 import { endLeftCall, forgetCall, keepCall, signalGroup } from "./call-record.ts";
 import {
-  ANSWER_BYTES,
+  MAX_RESPONSE_BYTES,
   CLOSE_GRACE_MS,
   EXIT,
   LOG_LINES,
   SCHEMA_VERSION,
   TERMINATE_GRACE_MS,
   VERBS,
-  errorAnswerSchema,
-  type Answer,
+  errorResponseSchema,
+  type VerbResponse,
   type Verb,
 } from "./contract.ts";
 
@@ -87,7 +87,7 @@ export class Executable {
     verb: V,
     request: Readonly<Record<string, unknown>>,
     options: CallOptions = {},
-  ): Promise<Answer<V>> {
+  ): Promise<VerbResponse<V>> {
     options.signal?.throwIfAborted();
     const { dir } = options;
     if (dir !== undefined) await endLeftCall(dir, this.#clock);
@@ -101,32 +101,32 @@ export class Executable {
   }
 
   /** @throws AppError driver_failed unless the outcome is a valid response to the verb */
-  judge<V extends Verb>(verb: V, outcome: Outcome): Answer<V> {
+  judge<V extends Verb>(verb: V, outcome: Outcome): VerbResponse<V> {
     if (outcome.ended !== undefined) throw this.failure(outcome, outcome.ended);
-    if (outcome.exitCode !== EXIT.done) throw this.#refusal(outcome);
-    const parsed = VERBS[verb].answer.safeParse(readJson(outcome.output));
-    if (parsed.success) return parsed.data as Answer<V>;
+    if (outcome.exitCode !== EXIT.done) throw this.#toError(outcome);
+    const parsed = VERBS[verb].response.safeParse(readJson(outcome.output));
+    if (parsed.success) return parsed.data as VerbResponse<V>;
     const [issue] = parsed.error.issues;
     const where = issue?.path.join(".") ?? "";
     const what = `its answer is not valid for ${verb}: ${where === "" ? "" : `${where}: `}`;
     throw this.failure(outcome, `${what}${issue?.message ?? "not JSON"}`);
   }
 
-  #refusal(outcome: Outcome): AppError {
+  #toError(outcome: Outcome): AppError {
     const { exitCode, signal } = outcome;
     const how = signal === undefined ? `exit code ${exitCode ?? "?"}` : `ended by ${signal}`;
-    const parsed = errorAnswerSchema.safeParse(readJson(outcome.output));
+    const parsed = errorResponseSchema.safeParse(readJson(outcome.output));
     if (!parsed.success) return this.failure(outcome, `${how}, without an error answer`);
     const { code, message } = parsed.data.error;
     return this.failure(outcome, `${message} (${code}, ${how})`, code);
   }
 
   failure(outcome: Outcome, what: string, driver_error?: string): AppError {
-    const { verb, said } = outcome;
-    const last = said.at(-1);
+    const { verb, said: output } = outcome;
+    const last = output.at(-1);
     const tail = driver_error !== undefined || last === undefined ? "" : `; it said: ${last}`;
     return new AppError("driver_failed", `${basename(this.path)} ${verb}: ${what}${tail}`, {
-      meta: { verb, said, ...(driver_error === undefined ? {} : { driver_error }) },
+      meta: { verb, said: output, ...(driver_error === undefined ? {} : { driver_error }) },
     });
   }
 
@@ -152,7 +152,7 @@ export class Executable {
     const closed = new Promise<true>((resolve) => child.once("close", () => resolve(true)));
     child.stdin.on("error", () => undefined);
     const end = new Ending(pid, this.#clock);
-    const said = readLines(child.stderr, onLine);
+    const detail = readLines(child.stderr, onLine);
     const output = readAll(child.stdout, () => end.now("its answer is longer than 1 MiB"));
     const limitMs = options.limitMs ?? VERBS[verb as Verb]?.limitMs ?? TERMINATE_GRACE_MS;
     const timer = this.#clock.after(limitMs, () => end.now(`it took longer than ${limitMs} ms`));
@@ -172,7 +172,7 @@ export class Executable {
     end.cancel();
     const { reason } = end;
     const ended = reason === undefined ? {} : { ended: reason };
-    return { verb, ...left, output: output(), said: said(), ...ended };
+    return { verb, ...left, output: output(), said: detail(), ...ended };
   }
 }
 
@@ -246,7 +246,7 @@ function readAll(stream: NodeJS.ReadableStream, onTooMuch: () => void): () => st
   stream.on("error", () => undefined);
   stream.on("data", (part: Buffer) => {
     bytes += part.length;
-    if (bytes > ANSWER_BYTES) onTooMuch();
+    if (bytes > MAX_RESPONSE_BYTES) onTooMuch();
     else parts.push(part);
   });
   return () => Buffer.concat(parts).toString();

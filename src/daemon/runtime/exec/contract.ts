@@ -21,7 +21,7 @@ export type Capability = (typeof CAPABILITIES)[number];
 export const EXIT = { done: 0, failed: 1, unknown: 2 } as const;
 
 /** Maximum size of a response. A call that exceeds it is ended. */
-export const ANSWER_BYTES = 1024 * 1024;
+export const MAX_RESPONSE_BYTES = 1024 * 1024;
 /** Maximum number of standard error lines read per call. Further lines are dropped. */
 export const LOG_LINES = 10_000;
 /** Time between SIGTERM and SIGKILL. */
@@ -46,12 +46,12 @@ const instanceSchema = z.object({
   pid: pid.exactOptional(),
   ports: portsSchema,
 });
-export type InstanceAnswer = z.output<typeof instanceSchema>;
+export type InstanceResponse = z.output<typeof instanceSchema>;
 
-const answer = <T extends z.ZodRawShape>(shape: T) =>
+const responseSchema = <T extends z.ZodRawShape>(shape: T) =>
   z.object({ schema_version: z.literal(SCHEMA_VERSION), ...shape });
-const running = answer({ instance: instanceSchema });
-const filesAnswer = answer({
+const running = responseSchema({ instance: instanceSchema });
+const filesResponse = responseSchema({
   files: z.array(z.string().regex(FILE_NAME)).min(1).max(64),
   description: numbers.default({}),
   timings: numbers.default({}),
@@ -63,7 +63,7 @@ const filesAnswer = answer({
 export const VERBS = {
   capabilities: {
     limitMs: 5_000,
-    answer: answer({
+    response: responseSchema({
       name: word,
       version: z.string().min(1).max(64),
       capabilities: z.array(z.string().max(64)).max(64),
@@ -71,7 +71,7 @@ export const VERBS = {
   },
   probe: {
     limitMs: 60_000,
-    answer: answer({
+    response: responseSchema({
       available: z.boolean(),
       detail: z.string().max(500),
       accelerator: z.enum(["kvm", "tcg"]).exactOptional(),
@@ -79,41 +79,41 @@ export const VERBS = {
   },
   versions: {
     limitMs: 10_000,
-    answer: answer({
+    response: responseSchema({
       guest_image_version: version,
       agent_version: version,
       kernel_version: version,
       extra: z.record(z.string().max(64), version).default({}),
     }),
   },
-  boot: { limitMs: 120_000, answer: running },
-  restore: { limitMs: 60_000, answer: running },
-  rollback: { limitMs: 120_000, needs: ["rollback"], answer: running },
+  boot: { limitMs: 120_000, response: running },
+  restore: { limitMs: 60_000, response: running },
+  rollback: { limitMs: 120_000, needs: ["rollback"], response: running },
   recover: {
     limitMs: 60_000,
     needs: ["live_snapshot", "rollback"],
-    answer: answer({ instance: instanceSchema.nullable() }),
+    response: responseSchema({ instance: instanceSchema.nullable() }),
   },
-  snapshot: { limitMs: 300_000, answer: filesAnswer },
-  stop: { limitMs: 60_000, answer: answer({ ended: z.array(pid).default([]) }) },
+  snapshot: { limitMs: 300_000, response: filesResponse },
+  stop: { limitMs: 60_000, response: responseSchema({ ended: z.array(pid).default([]) }) },
   list: {
     limitMs: 20_000,
-    answer: answer({ instances: z.array(instanceSchema.extend({ id: z.string() })) }),
+    response: responseSchema({ instances: z.array(instanceSchema.extend({ id: z.string() })) }),
   },
   usage: {
     limitMs: 20_000,
-    answer: answer({ processes: z.int().min(0), memory_bytes: z.int().min(0) }),
+    response: responseSchema({ processes: z.int().min(0), memory_bytes: z.int().min(0) }),
   },
-  export: { limitMs: 300_000, needs: ["transfer"], answer: filesAnswer },
-  import: { limitMs: 300_000, needs: ["transfer"], answer: filesAnswer },
-  network: { limitMs: 20_000, needs: ["network_rules"], answer: answer({}) },
-  remove: { limitMs: 60_000, needs: ["remove_snapshot"], answer: answer({}) },
+  export: { limitMs: 300_000, needs: ["transfer"], response: filesResponse },
+  import: { limitMs: 300_000, needs: ["transfer"], response: filesResponse },
+  network: { limitMs: 20_000, needs: ["network_rules"], response: responseSchema({}) },
+  remove: { limitMs: 60_000, needs: ["remove_snapshot"], response: responseSchema({}) },
 } as const satisfies Record<
   string,
-  { limitMs: number; needs?: readonly Capability[]; answer: z.ZodType }
+  { limitMs: number; needs?: readonly Capability[]; response: z.ZodType }
 >;
 export type Verb = keyof typeof VERBS;
-export type Answer<V extends Verb> = z.output<(typeof VERBS)[V]["answer"]>;
+export type VerbResponse<V extends Verb> = z.output<(typeof VERBS)[V]["response"]>;
 
 /** A running guest: its id, and a folder for all of its files. */
 export interface Instance {
@@ -122,7 +122,7 @@ export interface Instance {
 }
 
 /** An executable's error response. failure.ts lists the codes with a meaning of their own. */
-export const errorAnswerSchema = answer({
+export const errorResponseSchema = responseSchema({
   error: z.object({
     code: z.string().max(64),
     message: z.string().min(1).max(4_096),
@@ -132,7 +132,7 @@ export const errorAnswerSchema = answer({
 /**
  * Converts the guest for a request. The readiness probe is left out, because the daemon runs it.
  */
-export const guestOf = (guest: GuestSpec) => ({
+export const toGuestRequest = (guest: GuestSpec) => ({
   command: guest.command,
   args: guest.args,
   env: guest.env,

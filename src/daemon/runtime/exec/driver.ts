@@ -31,16 +31,16 @@ import { importError, snapshotIds, workFolder } from "../vm/snapshot-folders.ts"
 import { assertExecutable, Executable } from "./call.ts";
 import { CAPABILITIES, FILE_NAME, type Capability } from "./contract.ts";
 import { GuestSockets } from "./guest-socket.ts";
-import { meaningOf } from "./failure.ts";
+import { translateError } from "./failure.ts";
 import { PidWatch } from "./pid-watch.ts";
-import { instanceOf } from "./sandbox-folder.ts";
+import { toInstance } from "./sandbox-folder.ts";
 import { ExecSandboxes } from "./sandboxes.ts";
 import {
   verifySnapshot,
   measureFiles,
   publishSnapshot,
   readSnapshot,
-  snapshotOf,
+  toSnapshotRequest,
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
 import { bootTemplate } from "./template-boot.ts";
@@ -185,7 +185,7 @@ export class ExecDriver implements RuntimeDriver {
     return AbortSignal.any([this.#closing.signal, ...(signal === undefined ? [] : [signal])]);
   }
 
-  async #ask(): Promise<ComponentVersions> {
+  async #refreshVersions(): Promise<ComponentVersions> {
     this.#versions = { ...this.#versions, at: -Infinity };
     return this.versions();
   }
@@ -205,7 +205,7 @@ export class ExecDriver implements RuntimeDriver {
         clock,
         log,
         signal,
-        versions: await this.#ask(),
+        versions: await this.#refreshVersions(),
         onLog: options.onLog ?? (() => undefined),
         onStep: options.onStep ?? (() => undefined),
       }),
@@ -215,7 +215,7 @@ export class ExecDriver implements RuntimeDriver {
   async removeSnapshot({ dir }: DriverSnapshot): Promise<void> {
     const record = await readSnapshot(dir);
     if (record !== undefined && this.#offers.has("remove_snapshot")) {
-      await this.#executable.call("remove", { snapshot: snapshotOf(dir, record) });
+      await this.#executable.call("remove", { snapshot: toSnapshotRequest(dir, record) });
     }
     await rm(dir, { recursive: true, force: true });
   }
@@ -276,20 +276,20 @@ export class ExecDriver implements RuntimeDriver {
   async exportSnapshot({ dir }: DriverSnapshot, options: Waits = {}): Promise<SnapshotExport> {
     assertCapability(this, "transfer");
     const record = await this.#record(dir);
-    const snapshot = snapshotOf(dir, record);
+    const snapshot = toSnapshotRequest(dir, record);
     const signal = this.#until(options.signal);
-    const told = await this.#executable
+    const response = await this.#executable
       .call("export", { snapshot }, { signal })
       .catch((error: unknown) => {
         const meanings = { snapshot_unusable: "snapshot_not_found" } as const;
-        throw meaningOf(error, "snapshot_failed", `${dir} cannot be exported`, meanings);
+        throw translateError(error, "snapshot_failed", `${dir} cannot be exported`, meanings);
       });
     const files = [];
-    for (const name of told.files) {
+    for (const name of response.files) {
       const path = join(dir, name);
       files.push({ name, path, ...(await this.#deps.readManifest(path, { signal })) });
     }
-    return { description: { ...told.description, [ROOTFS_BYTES]: record.rootfs_bytes }, files };
+    return { description: { ...response.description, [ROOTFS_BYTES]: record.rootfs_bytes }, files };
   }
 
   async importSnapshot(input: ImportInput, options: Waits = {}): Promise<DriverSnapshot> {
@@ -325,14 +325,14 @@ export class ExecDriver implements RuntimeDriver {
     }
     const snapshot = { dir: from, files: input.files.map(({ name }) => name), description };
     const request = { snapshot, rootfs_path: rootfsPath };
-    const told = await this.#executable.call("import", request, { signal });
-    await measureFiles(from, told.files);
+    const response = await this.#executable.call("import", request, { signal });
+    await measureFiles(from, response.files);
     const bytes = await publishSnapshot(from, dir, {
       runtime: this.#runtime,
       rootfs_path: rootfsPath,
-      description: told.description,
+      description: response.description,
       versions,
-      files: told.files,
+      files: response.files,
     });
     await rm(work, { recursive: true, force: true });
     return { ...snapshotIds(input), driver: "exec", dir, versions, bytes, timings: {} };
@@ -364,8 +364,8 @@ export class ExecDriver implements RuntimeDriver {
   async usage() {
     const { length } = await this.list();
     const instances = await this.#sandboxes.instances();
-    const told = await this.#executable.call("usage", { instances });
-    return { sandboxes: length, processes: told.processes, memoryBytes: told.memory_bytes };
+    const response = await this.#executable.call("usage", { instances });
+    return { sandboxes: length, processes: response.processes, memoryBytes: response.memory_bytes };
   }
 
   /** The contract has no pre-started processes. */
@@ -380,7 +380,7 @@ export class ExecDriver implements RuntimeDriver {
 
   guest(sandboxId: string): Promise<GuestAccess> {
     const dir = join(this.#deps.sandboxesDir, sandboxId);
-    return this.#sockets.guest(sandboxId, instanceOf(sandboxId, dir).dir);
+    return this.#sockets.guest(sandboxId, toInstance(sandboxId, dir).dir);
   }
 
   async close(options: { keepSandboxes: boolean }): Promise<void> {

@@ -13,14 +13,14 @@ const MEANINGS: Readonly<Record<string, ErrorCode>> = {
  * stands for, or `code` otherwise. Errors that do not come from the executable, such as an abort's
  * reason, are returned unchanged.
  */
-export function meaningOf(
+export function translateError(
   thrown: unknown,
   code: ErrorCode,
   what: string,
   meanings: Readonly<Record<string, ErrorCode>> = {},
 ): unknown {
   if (!isAppError(thrown, "driver_failed")) return thrown;
-  const said = thrown.meta["driver_error"];
-  const meaning = typeof said === "string" ? (meanings[said] ?? MEANINGS[said]) : undefined;
+  const output = thrown.meta["driver_error"];
+  const meaning = typeof output === "string" ? (meanings[output] ?? MEANINGS[output]) : undefined;
   return new AppError(meaning ?? code, what, { cause: thrown, meta: thrown.meta });
 }

@@ -14,7 +14,10 @@ const SOCKET = "agent.sock";
 
 export class GuestSockets {
   readonly #deps: { readonly clock: Clock; readonly random: Random };
-  readonly #links = new Map<string, { link: AgentConnection; guest: Promise<AgentClient> }>();
+  readonly #connections = new Map<
+    string,
+    { connection: AgentConnection; guest: Promise<AgentClient> }
+  >();
 
   constructor(deps: { readonly clock: Clock; readonly random: Random }) {
     this.#deps = deps;
@@ -22,8 +25,8 @@ export class GuestSockets {
 
   /** @throws AppError driver_unsupported when there is no socket; sandbox_unavailable */
   async guest(sandboxId: string, instanceDir: string): Promise<GuestAccess> {
-    const known = this.#links.get(sandboxId);
-    if (known?.link.isOpen === true) return known.guest;
+    const known = this.#connections.get(sandboxId);
+    if (known?.connection.isOpen === true) return known.guest;
     const path = join(instanceDir, SOCKET);
     const isThere = await stat(path).then(
       (found) => found.isSocket(),
@@ -37,14 +40,14 @@ export class GuestSockets {
       const what = `the agent of sandbox ${sandboxId} cannot be reached`;
       throw new AppError("sandbox_unavailable", what, { cause });
     });
-    const link = new AgentConnection(channel, { ...this.#deps, onLog: () => undefined });
-    const guest = AgentClient.of(link);
-    this.#links.set(sandboxId, { link, guest });
+    const connection = new AgentConnection(channel, { ...this.#deps, onLog: () => undefined });
+    const guest = AgentClient.of(connection);
+    this.#connections.set(sandboxId, { connection, guest });
     return guest;
   }
 
   close(): void {
-    for (const { link } of this.#links.values()) link.close();
-    this.#links.clear();
+    for (const { connection } of this.#connections.values()) connection.close();
+    this.#connections.clear();
   }
 }

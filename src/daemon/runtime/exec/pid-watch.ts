@@ -1,7 +1,7 @@
 /** Notices the end of instances whose executable has reported their pid, between two lists. */
 import type { Clock } from "../../../domain/index.ts";
 
-const LOOK_MS = 500;
+const CHECK_MS = 500;
 
 const isThere = (pid: number): boolean => {
   try {
@@ -26,7 +26,7 @@ export class PidWatch {
   follow({ sandboxId, pid }: { readonly sandboxId: string; readonly pid?: number }): void {
     if (pid === undefined) return;
     this.#pids.set(sandboxId, pid);
-    this.#timer ??= this.#clock.after(LOOK_MS, () => this.#look());
+    this.#timer ??= this.#clock.after(CHECK_MS, () => this.#check());
   }
 
   forget(sandboxId: string): void {
@@ -38,13 +38,13 @@ export class PidWatch {
     this.#pids.clear();
   }
 
-  #look(): void {
+  #check(): void {
     this.#timer = undefined;
     for (const [sandboxId, pid] of this.#pids) {
       if (isThere(pid)) continue;
       this.#pids.delete(sandboxId);
       this.listener?.(sandboxId, pid);
     }
-    if (this.#pids.size > 0) this.#timer = this.#clock.after(LOOK_MS, () => this.#look());
+    if (this.#pids.size > 0) this.#timer = this.#clock.after(CHECK_MS, () => this.#check());
   }
 }

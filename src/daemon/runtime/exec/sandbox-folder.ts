@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import type { DriverSandbox } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
-import type { Instance, InstanceAnswer } from "./contract.ts";
+import type { Instance, InstanceResponse } from "./contract.ts";
 import { rootfsFrom } from "../vm/data-paths.ts";
 import { versionsSchema } from "../vm/snapshot-folders.ts";
 
@@ -65,12 +65,12 @@ export async function writeSandbox(dir: string, record: SandboxRecord): Promise<
 }
 
 /** The instance that belongs to the folder of a sandbox, or of a template's boot. */
-export const instanceOf = (id: string, dir: string): Instance => ({ id, dir: join(dir, INSTANCE) });
+export const toInstance = (id: string, dir: string): Instance => ({ id, dir: join(dir, INSTANCE) });
 
 /** Updates the record with the executable's response about the instance. */
-export function runningAs(record: SandboxRecord, answer: InstanceAnswer): SandboxRecord {
+export function runningAs(record: SandboxRecord, response: InstanceResponse): SandboxRecord {
   const { pid: _before, ...rest } = record;
-  const { generation, ports, pid } = answer;
+  const { generation, ports, pid } = response;
   const origin = record.origins[generation];
   const origins = origin === undefined ? record.origins : { [generation]: origin };
   return {
@@ -84,7 +84,7 @@ export function runningAs(record: SandboxRecord, answer: InstanceAnswer): Sandbo
 }
 
 /** Undefined until the sandbox has been started. */
-export function sandboxOf(record: SandboxRecord): DriverSandbox | undefined {
+export function toSandbox(record: SandboxRecord): DriverSandbox | undefined {
   const { sandbox_id: sandboxId, generation, origins, ports, pid, timings } = record;
   const origin = origins[generation];
   if (ports === undefined || origin === undefined) return undefined;

@@ -26,14 +26,14 @@ import {
 } from "../vm/sandbox-folders.ts";
 import { roundTiming, workFolder } from "../vm/snapshot-folders.ts";
 import type { Executable } from "./call.ts";
-import { guestOf, type Instance, type InstanceAnswer } from "./contract.ts";
-import { meaningOf } from "./failure.ts";
+import { toGuestRequest, type Instance, type InstanceResponse } from "./contract.ts";
+import { translateError } from "./failure.ts";
 import {
   SANDBOX_RECORD,
-  instanceOf,
+  toInstance,
   readSandbox,
   runningAs,
-  sandboxOf,
+  toSandbox,
   writeSandbox,
   type BackingSnapshot,
   type SandboxRecord,
@@ -42,7 +42,7 @@ import {
   verifySnapshot,
   publishSnapshot,
   readSnapshot,
-  snapshotOf,
+  toSnapshotRequest,
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
 
@@ -103,7 +103,7 @@ export class ExecSandboxes {
     const from = await this.#snapshot(snapshot, what);
     await createSandboxFolder(sandboxId, dir);
     this.#starting.add(sandboxId);
-    const instance = instanceOf(sandboxId, dir);
+    const instance = toInstance(sandboxId, dir);
     try {
       await mkdir(instance.dir, { mode: 0o750 });
       await markSandboxFolder(dir, "exec");
@@ -118,24 +118,24 @@ export class ExecSandboxes {
         origins: { [generation]: toBackingSnapshot(snapshot, from) },
       };
       await writeSandbox(dir, record);
-      const answer = await executable.call(
+      const response = await executable.call(
         "restore",
         {
           instance,
           generation,
-          snapshot: snapshotOf(snapshot.dir, from),
+          snapshot: toSnapshotRequest(snapshot.dir, from),
           rootfs_path: from.rootfs_path,
-          guest: guestOf(guest),
+          guest: toGuestRequest(guest),
         },
         { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) },
       );
       const timings = { running_ms: roundTiming(clock.monotonic() - began) };
-      const running = { ...runningAs(record, { ...answer.instance, generation }), timings };
+      const running = { ...runningAs(record, { ...response.instance, generation }), timings };
       await writeSandbox(dir, running);
-      return sandboxOf(running) as DriverSandbox;
+      return toSandbox(running) as DriverSandbox;
     } catch (error) {
       await this.#end(instance, dir);
-      throw meaningOf(error, "restore_failed", what, { not_running: "restore_failed" });
+      throw translateError(error, "restore_failed", what, { not_running: "restore_failed" });
     } finally {
       this.#starting.delete(sandboxId);
     }
@@ -163,7 +163,7 @@ export class ExecSandboxes {
   /** @throws AppError sandbox_not_found, sandbox_unavailable */
   async #running(sandboxId: string): Promise<SandboxRecord> {
     const record = await readSandbox(this.#folder(sandboxId));
-    if (record === undefined || sandboxOf(record) === undefined) {
+    if (record === undefined || toSandbox(record) === undefined) {
       throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not running`);
     }
     this.#assertOwn(sandboxId, record);
@@ -205,7 +205,7 @@ export class ExecSandboxes {
       const record = await this.#running(sandboxId);
       const origin = record.origins[record.generation] as BackingSnapshot;
       const own = this.#folder(sandboxId);
-      const instance = instanceOf(sandboxId, own);
+      const instance = toInstance(sandboxId, own);
       const work = workFolder(dir);
       const target = join(work, "snapshot");
       await rm(work, { recursive: true, force: true });
@@ -214,23 +214,23 @@ export class ExecSandboxes {
       try {
         const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
         const request = { instance, snapshot: { dir: target }, live: true };
-        const told = await executable.call("snapshot", request, options);
+        const response = await executable.call("snapshot", request, options);
         await writeSandbox(own, record);
         const { template_id: templateId, rootfs_path, versions } = origin;
-        const { files, description } = told;
+        const { files, description } = response;
         const about = { runtime, rootfs_path, description, versions, files };
         const bytes = await publishSnapshot(target, dir, about);
         const timings = {
           pause_ms: 0,
           live_ms: 0,
-          ...told.timings,
+          ...response.timings,
           total_ms: Math.round(clock.monotonic() - began),
         };
         return { templateId, snapshotId, driver: "exec", dir, versions, bytes, timings };
       } catch (error) {
         await this.#recover(record, until);
         const what = `sandbox ${sandboxId} could not be snapshotted`;
-        throw meaningOf(error, "snapshot_failed", what);
+        throw translateError(error, "snapshot_failed", what);
       } finally {
         await rm(work, { recursive: true, force: true });
       }
@@ -250,7 +250,7 @@ export class ExecSandboxes {
       const what = `sandbox ${sandboxId} could not be rolled back`;
       const from = await this.#snapshot(snapshot, what);
       const own = this.#folder(sandboxId);
-      const instance = instanceOf(sandboxId, own);
+      const instance = toInstance(sandboxId, own);
       const generation = record.generation + 1;
       const origins = { ...record.origins, [generation]: toBackingSnapshot(snapshot, from) };
       const between: SandboxRecord = { ...record, origins, busy: true };
@@ -258,28 +258,28 @@ export class ExecSandboxes {
       const request = {
         instance,
         generation,
-        snapshot: snapshotOf(snapshot.dir, from),
+        snapshot: toSnapshotRequest(snapshot.dir, from),
         rootfs_path: from.rootfs_path,
-        guest: guestOf(guest),
+        guest: toGuestRequest(guest),
         ports: record.ports ?? {},
       };
       const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
       let after: SandboxRecord;
       try {
-        const answer = await executable.call("rollback", request, options);
-        after = runningAs(between, { ...answer.instance, generation });
+        const response = await executable.call("rollback", request, options);
+        after = runningAs(between, { ...response.instance, generation });
       } catch (error) {
         const found = await this.#recover(between, until);
         // The call may have failed only after the rollback was complete.
         if (found?.generation !== generation) {
-          throw meaningOf(error, "restore_failed", what);
+          throw translateError(error, "restore_failed", what);
         }
         after = found;
       }
       const running_ms = roundTiming(clock.monotonic() - began);
       const rolled = { ...after, timings: { running_ms } };
       await this.#keep(rolled);
-      return sandboxOf(rolled) as DriverSandbox;
+      return toSandbox(rolled) as DriverSandbox;
     });
   }
 
@@ -287,14 +287,14 @@ export class ExecSandboxes {
   setNetwork(sandboxId: string, guest: GuestSpec, until: AbortSignal): Promise<void> {
     return this.#withLock(sandboxId, until, async (signal) => {
       await this.#running(sandboxId);
-      const instance = instanceOf(sandboxId, this.#folder(sandboxId));
+      const instance = toInstance(sandboxId, this.#folder(sandboxId));
       const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
-      const request = { instance, guest: guestOf(guest) };
+      const request = { instance, guest: toGuestRequest(guest) };
       try {
         await this.#deps.executable.call("network", request, options);
       } catch (error) {
         const what = `the network rules of sandbox ${sandboxId} could not be changed`;
-        throw meaningOf(error, "sandbox_unavailable", what);
+        throw translateError(error, "sandbox_unavailable", what);
       }
     });
   }
@@ -310,16 +310,16 @@ export class ExecSandboxes {
     const { executable, log } = this.#deps;
     const { sandbox_id: sandboxId } = record;
     const own = this.#folder(sandboxId);
-    const instance = instanceOf(sandboxId, own);
+    const instance = toInstance(sandboxId, own);
     try {
-      const told = await executable.call("recover", { instance }, { dir: instance.dir });
-      const isKnown = record.origins[told.instance?.generation ?? 0] !== undefined;
+      const response = await executable.call("recover", { instance }, { dir: instance.dir });
+      const isKnown = record.origins[response.instance?.generation ?? 0] !== undefined;
       const found =
-        told.instance !== null && isKnown
-          ? runningAs(record, told.instance)
+        response.instance !== null && isKnown
+          ? runningAs(record, response.instance)
           : { ...record, busy: false };
       await this.#keep(found);
-      return told.instance === null ? undefined : found;
+      return response.instance === null ? undefined : found;
     } catch (error) {
       const fields = { sandbox_id: sandboxId, reason: errorText(error) };
       log.error("a sandbox could not be repaired", fields);
@@ -346,7 +346,7 @@ export class ExecSandboxes {
     for (const name of await foldersIn(sandboxesDir)) {
       if (this.#starting.has(name)) continue;
       const record = await readSandbox(join(sandboxesDir, name));
-      if (record?.sandbox_id === name && sandboxOf(record) !== undefined) found.push(record);
+      if (record?.sandbox_id === name && toSandbox(record) !== undefined) found.push(record);
     }
     return found;
   }
@@ -354,37 +354,37 @@ export class ExecSandboxes {
   async instances(): Promise<Instance[]> {
     const all = await this.#records();
     const records = all.filter((record) => this.#explainForeign(record) === undefined);
-    return records.map(({ sandbox_id: id }) => instanceOf(id, this.#folder(id)));
+    return records.map(({ sandbox_id: id }) => toInstance(id, this.#folder(id)));
   }
 
   /** @throws AppError driver_failed when the executable does not report the running instances */
   async list(): Promise<readonly DriverSandbox[]> {
-    const asked = new Map<string, SandboxRecord>();
+    const requested = new Map<string, SandboxRecord>();
     const running: SandboxRecord[] = [];
     const unusable: DriverSandbox[] = [];
     for (const record of await this.#records()) {
       const note = this.#explainForeign(record);
-      const sandbox = sandboxOf(record);
+      const sandbox = toSandbox(record);
       if (note !== undefined && sandbox !== undefined) unusable.push({ ...sandbox, note });
       else if (this.#lock.isBusy(record.sandbox_id)) running.push(record);
       // A call was interrupted by a crash. If the instance cannot be repaired, it counts as
       // running.
       else if (record.busy) running.push((await this.#recover(record)) ?? record);
-      else asked.set(record.sandbox_id, record);
+      else requested.set(record.sandbox_id, record);
     }
     const unread = await this.#unread();
-    const ids = [...asked.keys(), ...unread];
+    const ids = [...requested.keys(), ...unread];
     if (ids.length > 0) {
-      const instances = ids.map((id) => instanceOf(id, this.#folder(id)));
-      const told = await this.#deps.executable.call("list", { instances });
-      for (const { id, ...instance } of told.instances) {
-        const record = asked.get(id);
+      const instances = ids.map((id) => toInstance(id, this.#folder(id)));
+      const response = await this.#deps.executable.call("list", { instances });
+      for (const { id, ...instance } of response.instances) {
+        const record = requested.get(id);
         if (unread.includes(id)) unusable.push(toUnreadSandbox(id, instance));
         if (record?.origins[instance.generation] === undefined) continue;
         running.push({ ...runningAs(record, instance), timings: record.timings });
       }
     }
-    return [...running.flatMap((record) => sandboxOf(record) ?? []), ...unusable];
+    return [...running.flatMap((record) => toSandbox(record) ?? []), ...unusable];
   }
 
   /** Ids of sandboxes whose record is unreadable. Their instances may still be running. */
@@ -410,9 +410,9 @@ export class ExecSandboxes {
     const found: DriverSandbox[] = [];
     for (const record of await this.#records()) {
       const { sandbox_id: id } = record;
-      const sandbox = sandboxOf(record);
+      const sandbox = toSandbox(record);
       if (running.has(id) || sandbox === undefined) continue;
-      const left = await namesIn(instanceOf(id, this.#folder(id)).dir);
+      const left = await namesIn(toInstance(id, this.#folder(id)).dir);
       if (left.length > 0) found.push(sandbox);
     }
     return found;
@@ -428,7 +428,7 @@ export class ExecSandboxes {
     await this.#lock.interrupt(sandboxId, beingStopped(sandboxId));
     if ((await stat(dir).catch(() => undefined)) === undefined) return;
     this.#assertOwn(sandboxId, await readSandbox(dir));
-    const instance = instanceOf(sandboxId, dir);
+    const instance = toInstance(sandboxId, dir);
     await executable.call("stop", { instance }, { dir: instance.dir });
     await rm(dir, { recursive: true, force: true });
   }
@@ -445,7 +445,7 @@ export class ExecSandboxes {
       if (names.has(name) || this.#starting.has(name)) continue;
       const dir = this.#folder(name);
       if (await isForeignFolder(dir, "exec")) continue;
-      ended.push(...(await this.#end(instanceOf(basename(dir), dir), dir)));
+      ended.push(...(await this.#end(toInstance(basename(dir), dir), dir)));
     }
     return ended;
   }
@@ -453,7 +453,7 @@ export class ExecSandboxes {
 
 const toUnreadSandbox = (
   sandboxId: string,
-  { ports, pid }: Pick<InstanceAnswer, "ports" | "pid">,
+  { ports, pid }: Pick<InstanceResponse, "ports" | "pid">,
 ): DriverSandbox => ({
   ...withoutRecord(sandboxId, SANDBOX_RECORD),
   ports,

@@ -115,7 +115,7 @@ export async function verifySnapshot(
 }
 
 /** Converts the snapshot for a request. */
-export const snapshotOf = (dir: string, { sizes, description }: SnapshotRecord) => ({
+export const toSnapshotRequest = (dir: string, { sizes, description }: SnapshotRecord) => ({
   dir,
   files: Object.keys(sizes),
   description,

@@ -11,11 +11,11 @@ import {
   type GuestSpec,
   type Log,
 } from "../../../domain/index.ts";
-import { askHttp, askPort, awaitReady, questionOf } from "../agent/readiness.ts";
+import { probeHttp, probePort, awaitReady, describeProbe } from "../agent/readiness.ts";
 import type { Executable } from "./call.ts";
-import { guestOf } from "./contract.ts";
-import { meaningOf } from "./failure.ts";
-import { instanceOf } from "./sandbox-folder.ts";
+import { toGuestRequest } from "./contract.ts";
+import { translateError } from "./failure.ts";
+import { toInstance } from "./sandbox-folder.ts";
 import { workFolder } from "../vm/snapshot-folders.ts";
 import { publishSnapshot } from "./snapshot-folder.ts";
 
@@ -46,7 +46,7 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
     throw new AppError("driver_unsupported", what);
   }
   const work = workFolder(boot.dir);
-  const instance = instanceOf(`boot-${basename(boot.dir)}`, work);
+  const instance = toInstance(`boot-${basename(boot.dir)}`, work);
   await clearAway(boot, work);
   await mkdir(instance.dir, { recursive: true, mode: 0o750 });
   const stop = () => executable.call("stop", { instance }, { dir: instance.dir });
@@ -73,14 +73,14 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
 /** Removes the leftovers of an earlier attempt, whose instance may still be running. */
 async function clearAway({ executable, dir }: TemplateBoot, work: string): Promise<void> {
   if ((await stat(work).catch(() => undefined)) === undefined) return;
-  const instance = instanceOf(`boot-${basename(dir)}`, work);
+  const instance = toInstance(`boot-${basename(dir)}`, work);
   await executable.call("stop", { instance }, { dir: instance.dir });
   await rm(work, { recursive: true, force: true });
 }
 
 async function bootAndFreeze(boot: TemplateBoot, work: string): Promise<DriverSnapshot> {
   const { executable, clock, signal, guest, templateId, rootfsPath, versions } = boot;
-  const instance = instanceOf(`boot-${basename(boot.dir)}`, work);
+  const instance = toInstance(`boot-${basename(boot.dir)}`, work);
   const console_tail: string[] = [];
   const onLine = (line: string) => {
     console_tail.push(line);
@@ -95,7 +95,7 @@ async function bootAndFreeze(boot: TemplateBoot, work: string): Promise<DriverSn
   const began = clock.monotonic();
   const wrap =
     (code: "guest_boot_failed" | "snapshot_failed", what: string) => (error: unknown) => {
-      const meant = meaningOf(error, code, what);
+      const meant = translateError(error, code, what);
       if (!(meant instanceof AppError)) throw meant;
       throw new AppError(meant.code, meant.message, {
         cause: meant.cause,
@@ -111,15 +111,15 @@ async function bootAndFreeze(boot: TemplateBoot, work: string): Promise<DriverSn
         generation: 1,
         template_id: templateId,
         rootfs_path: rootfsPath,
-        guest: guestOf(guest),
+        guest: toGuestRequest(guest),
       },
       options,
     )
     .catch(wrap("guest_boot_failed", "the guest did not start"));
   const booted = clock.monotonic();
   await ready(boot, started.instance.ports);
-  const answered = clock.monotonic();
-  boot.onStep(`ready ${Math.round(answered - began)} ms after the boot; taking the snapshot`);
+  const responded = clock.monotonic();
+  boot.onStep(`ready ${Math.round(responded - began)} ms after the boot; taking the snapshot`);
   const target = join(work, "snapshot");
   await mkdir(target, { mode: 0o750 });
   const frozen = await executable
@@ -141,8 +141,8 @@ async function bootAndFreeze(boot: TemplateBoot, work: string): Promise<DriverSn
   const timings = {
     ...frozen.timings,
     booted_ms: Math.round(booted - began),
-    first_answer_ms: Math.round(answered - began),
-    snapshot_ms: Math.round(saved - answered),
+    first_answer_ms: Math.round(responded - began),
+    snapshot_ms: Math.round(saved - responded),
     flush_ms: Math.round(clock.monotonic() - saved),
   };
   return { templateId, driver: "exec", dir: boot.dir, versions, bytes, timings };
@@ -163,7 +163,7 @@ async function ready(
   const { probe } = guest;
   const target = probe === undefined ? undefined : ports[probe.port];
   if (probe === undefined || target === undefined) return;
-  onStep(`started; asking ${questionOf(probe)}`);
-  const ask = probe.path === undefined ? askPort(target) : askHttp(target, probe.path);
-  await awaitReady(probe, ask, { clock, signal });
+  onStep(`started; asking ${describeProbe(probe)}`);
+  const check = probe.path === undefined ? probePort(target) : probeHttp(target, probe.path);
+  await awaitReady(probe, check, { clock, signal });
 }

@@ -4,7 +4,7 @@ import { basename, join } from "node:path";
 import { errorText, type Clock, type Log } from "../../../domain/index.ts";
 import { foldersIn } from "../vm/sandbox-folders.ts";
 import type { Executable } from "./call.ts";
-import { instanceOf } from "./sandbox-folder.ts";
+import { toInstance } from "./sandbox-folder.ts";
 import { isWorkFolder } from "../vm/snapshot-folders.ts";
 
 /** Far below the age at which an orphaned folder goes, the only trace of its instance. */
@@ -64,7 +64,7 @@ export class WorkFolders {
 
   async #clear(dir: string): Promise<readonly number[]> {
     const { executable, log } = this.#deps;
-    const instance = instanceOf(`boot-${basename(dir, ".new")}`, dir);
+    const instance = toInstance(`boot-${basename(dir, ".new")}`, dir);
     try {
       const { ended } = await executable.call("stop", { instance }, { dir: instance.dir });
       await rm(dir, { recursive: true, force: true });

@@ -29,13 +29,13 @@ async function run(program: string, args: string[], cwd: string, signal: AbortSi
 }
 
 /** Reads the dependencies of the version that apt would install. Blank for an unknown package. */
-async function dependsOf(name: string, { scratch, signal }: Packages): Promise<string> {
+async function readDepends(name: string, { scratch, signal }: Packages): Promise<string> {
   const args = ["--no-all-versions", "show", name];
-  const shown = await run("apt-cache", args, scratch, signal).catch((error: unknown) => {
+  const output = await run("apt-cache", args, scratch, signal).catch((error: unknown) => {
     if (signal?.aborted === true || (error as NodeJS.ErrnoException).code === "ENOENT") throw error;
     return "";
   });
-  return /^Depends:(.*)/m.exec(shown)?.[1] ?? "";
+  return /^Depends:(.*)/m.exec(output)?.[1] ?? "";
 }
 
 /**
@@ -45,10 +45,10 @@ async function dependsOf(name: string, { scratch, signal }: Packages): Promise<s
  */
 export async function kernelPackages(packages: Packages): Promise<string[]> {
   for (const name of KERNEL_PACKAGES) {
-    const wanted = (await dependsOf(name, packages)).match(KERNEL_PART) ?? [];
+    const wanted = (await readDepends(name, packages)).match(KERNEL_PART) ?? [];
     const found = new Set(wanted);
     for (const part of found) {
-      for (const more of (await dependsOf(part, packages)).match(KERNEL_PART) ?? []) {
+      for (const more of (await readDepends(part, packages)).match(KERNEL_PART) ?? []) {
         found.add(more);
       }
     }

@@ -63,7 +63,7 @@ const namesIn = (folder: string): Promise<string[]> =>
 /** @throws Error when a file cannot be read, is not a kernel, or a module is missing */
 export async function readKernel(files: KernelFiles, busybox: string): Promise<Kernel> {
   const image = await readFile(files.image);
-  const release = releaseOf(image);
+  const release = parseRelease(image);
   if (release === undefined) throw new Error(`${files.image} is not an x86 Linux kernel`);
   const folder = basename(files.modules);
   if (/^\d/.test(folder) && folder !== release) {
@@ -88,7 +88,7 @@ export async function readKernel(files: KernelFiles, busybox: string): Promise<K
 }
 
 /** Reads the release from the header of an x86 image. Undefined if it is not one. */
-function releaseOf(image: Buffer): string | undefined {
+function parseRelease(image: Buffer): string | undefined {
   const HEADER = 0x202;
   if (image.toString("latin1", HEADER, HEADER + 4) !== "HdrS") return undefined;
   const at = image.readUInt16LE(0x20e) + 0x200;

@@ -36,14 +36,14 @@ export function filterText(
   const isHostOpen =
     allow.some(isHost) ||
     (isOpen && !deny.some((one) => isHost(one) || HOST_V4.some((host) => isWithin(host, one))));
-  const canAskNames =
+  const canResolveNames =
     allow.some(isNameServer) || (!deny.some(isNameServer) && (isOpen || allowOut.length > 0));
   const netLine = (verb: string) => (one: Network) =>
     `${verb} ${Buffer.from(one.address).toString("hex")}${one.bits}`;
   return [
     `open ${Number(isOpen)}`,
     `host ${Number(isHostOpen)}`,
-    `names ${Number(canAskNames)}`,
+    `names ${Number(canResolveNames)}`,
     ...allow.map(netLine("allow")),
     ...deny.map(netLine("deny")),
     ...domains.map((name) => `domain ${name.toLowerCase()}`),

@@ -24,12 +24,12 @@ const bad = (what: string): Error => new Error(`unexpected state: ${what}`);
  * @param devices the device state that QEMU wrote
  * @throws Error when either does not have the format that this QEMU writes
  */
-export function joinStates(origin: Buffer, devices: Buffer): Buffer {
-  const head = origin.subarray(0, HEADER_BYTES);
+export function joinStates(backing: Buffer, devices: Buffer): Buffer {
+  const head = backing.subarray(0, HEADER_BYTES);
   if (!devices.subarray(0, HEADER_BYTES).equals(head)) throw bad("the two have different formats");
-  const memoryEnd = findMemoryEnd(origin);
+  const memoryEnd = findMemoryEnd(backing);
   return Buffer.concat([
-    origin.subarray(0, memoryEnd),
+    backing.subarray(0, memoryEnd),
     devices.subarray(HEADER_BYTES),
     NO_DESCRIPTION,
   ]);

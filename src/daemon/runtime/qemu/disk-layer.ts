@@ -72,7 +72,7 @@ async function fold(qmp: Qmp): Promise<void> {
   const nodes = { device: LAYER_NODE, "base-node": DISK_NODE };
   await qmp.execute("block-commit", { "job-id": FOLD_JOB, ...nodes });
   const { event, data } = await ended;
-  if (event !== "BLOCK_JOB_READY") throw new Error(`the layer was not merged: ${said(data)}`);
+  if (event !== "BLOCK_JOB_READY") throw new Error(`the layer was not merged: ${output(data)}`);
   const done = qmp.waitFor(
     (one) => one.event === "BLOCK_JOB_COMPLETED" && one.data["device"] === FOLD_JOB,
     options,
@@ -81,11 +81,11 @@ async function fold(qmp: Qmp): Promise<void> {
   await qmp.execute("block-job-complete", { device: FOLD_JOB });
   const completed = await done;
   if (completed.data["error"] !== undefined) {
-    throw new Error(`the layer was not merged: ${said(completed.data)}`);
+    throw new Error(`the layer was not merged: ${output(completed.data)}`);
   }
 }
 
-const said = (data: Readonly<Record<string, unknown>>): string =>
+const output = (data: Readonly<Record<string, unknown>>): string =>
   JSON.stringify(data["error"] ?? "no reason given");
 
 /** Cancels jobs of a daemon that died; they may be finished and waiting for completion. */

@@ -28,7 +28,7 @@ export interface GuestCpuDeps {
  * @returns the model with a digest of its features
  * @throws AppError driver_unavailable when QEMU does not know the model or does not respond
  */
-export async function askGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Promise<string> {
+export async function queryGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Promise<string> {
   const { program, accelerator, cpu, clock } = deps;
   await mkdir(join(deps.stateDir, "work"), { recursive: true });
   const dir = await mkdtemp(join(deps.stateDir, "work/cpu-"));
@@ -42,9 +42,9 @@ export async function askGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): Pro
       const options = signal === undefined ? {} : { signal };
       const qmp = new Qmp(vm.qmp, clock);
       await qmp.execute("qmp_capabilities", {}, options);
-      const asked = { type: "static", model: { name: cpu } };
-      const answer = await qmp.execute("query-cpu-model-expansion", asked, options);
-      const { props = {} } = (answer as { model: { props?: Record<string, unknown> } }).model;
+      const requested = { type: "static", model: { name: cpu } };
+      const response = await qmp.execute("query-cpu-model-expansion", requested, options);
+      const { props = {} } = (response as { model: { props?: Record<string, unknown> } }).model;
       return describeCpu(cpu, props);
     } finally {
       await endProcess(vm.id, clock);

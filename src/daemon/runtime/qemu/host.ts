@@ -39,9 +39,9 @@ export async function findQemu(guestDir: string): Promise<FoundQemu> {
     throw new AppError("driver_unavailable", `sandboxes need an x86-64 host, not ${process.arch}`);
   }
   const assets = await readGuestAssets(guestDir);
-  const asked = await execa(program, ["--version"], { reject: false, timeout: 10_000 });
-  const qemuVersion = /version (\S+)/.exec(asked.stdout)?.[1];
-  if (asked.failed || qemuVersion === undefined) {
+  const requested = await execa(program, ["--version"], { reject: false, timeout: 10_000 });
+  const qemuVersion = /version (\S+)/.exec(requested.stdout)?.[1];
+  if (requested.failed || qemuVersion === undefined) {
     throw new AppError("driver_unavailable", `${program} cannot be run: install qemu-system-x86`);
   }
   const cpuinfo = await readFile("/proc/cpuinfo", "utf8");

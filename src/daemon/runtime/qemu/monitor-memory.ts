@@ -41,9 +41,9 @@ export class MonitorMemory implements MemoryReader {
   async prepare(): Promise<void> {
     await this.close();
     await mkdir(this.#folder, { mode: 0o700 });
-    const first = await this.#offsetOf(0);
+    const first = await this.#findOffset(0);
     if (first !== 0) throw new Error("the guest's memory does not begin as expected");
-    this.#split = (await this.#offsetOf(UPPER)) ?? Number.POSITIVE_INFINITY;
+    this.#split = (await this.#findOffset(UPPER)) ?? Number.POSITIVE_INFINITY;
   }
 
   async take(file: FileHandle): Promise<() => Promise<void>> {
@@ -65,7 +65,7 @@ export class MonitorMemory implements MemoryReader {
   }
 
   /** Returns the offset in the memory file of a guest's address. Undefined if it has no memory. */
-  async #offsetOf(guestAddress: number): Promise<number | undefined> {
+  async #findOffset(guestAddress: number): Promise<number | undefined> {
     const text = await this.#qmp.monitor(`gpa2hva 0x${guestAddress.toString(16)}`);
     const address = Number(/ is (0x[0-9a-f]+)$/i.exec(text)?.[1]);
     const mapping = this.#pages.mappings.find(

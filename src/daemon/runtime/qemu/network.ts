@@ -149,13 +149,13 @@ async function sendRules(dir: string, text: string): Promise<string> {
   const socket = await connectUnix(join(dir, SOCKETS.rules)).catch(() => undefined);
   if (socket === undefined) return "";
   socket.write(text);
-  let answer = "";
+  let response = "";
   try {
-    for await (const part of socket) answer += String(part);
+    for await (const part of socket) response += String(part);
   } catch {
     // The filter has ended.
   }
-  return answer.trim();
+  return response.trim();
 }
 
 /**

@@ -77,7 +77,7 @@ export class Qmp {
     options: { timeoutMs?: number; signal?: AbortSignal } = {},
   ): Promise<unknown> {
     const id = this.#next++;
-    const answer = this.#bounded(`QEMU did not answer ${command}`, options, (settle) => {
+    const response = this.#bounded(`QEMU did not answer ${command}`, options, (settle) => {
       this.#pending.set(id, {
         resolve: settle.resolve,
         reject: (cause) => settle.reject(failed(`QEMU refused ${command}`, cause)),
@@ -85,14 +85,14 @@ export class Qmp {
       this.#stream.write(`${JSON.stringify({ execute: command, arguments: args, id })}\n`);
       return () => this.#pending.delete(id);
     });
-    return answer;
+    return response;
   }
 
   /** Runs a command of the human monitor and returns its output, which may be blank. */
   async monitor(line: string, options: { signal?: AbortSignal } = {}): Promise<string> {
     const args = { "command-line": line };
-    const answer = await this.execute("human-monitor-command", args, options);
-    return typeof answer === "string" ? answer.trim() : "";
+    const response = await this.execute("human-monitor-command", args, options);
+    return typeof response === "string" ? response.trim() : "";
   }
 
   /** Resolves with the first matching event. Call this before triggering the event. */

@@ -22,7 +22,7 @@ import {
   type Accelerator,
 } from "./command.ts";
 import { readConsole } from "../vm/console.ts";
-import { askGuestCpu } from "./guest-cpu.ts";
+import { queryGuestCpu } from "./guest-cpu.ts";
 import { spawnVm } from "./vm-process.ts";
 
 /**
@@ -116,7 +116,7 @@ async function tryHost(
     const { matched, ended, log } = await boot(deps, "kvm", [TRIAL_MARK], signal);
     if (matched !== undefined) {
       const detail = "kvm: a trial guest booted with it";
-      const guestCpu = await askGuestCpu({ ...deps, accelerator: "kvm" }, signal);
+      const guestCpu = await queryGuestCpu({ ...deps, accelerator: "kvm" }, signal);
       return { accelerator: "kvm", tscKhz: undefined, detail, hasKvm, guestCpu };
     }
     why = ended

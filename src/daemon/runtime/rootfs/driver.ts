@@ -93,7 +93,7 @@ const isUnreadable = (path: string): Promise<boolean> =>
   );
 
 /** Returns -1 when the file does not exist. */
-const sizeOf = (path: string): Promise<number> =>
+const fileSize = (path: string): Promise<number> =>
   stat(path).then(
     ({ size }) => size,
     () => -1,
@@ -210,7 +210,7 @@ export function createRootfsDriver(options: {
     async importSnapshot({ description, files, rootfsPath, versions, ...input }) {
       const rootfs_bytes = descriptionSchema.safeParse(description).data?.rootfs_bytes;
       const state = files.find(({ name }) => name === STATE);
-      if (state === undefined || (await sizeOf(rootfsPath)) !== rootfs_bytes) {
+      if (state === undefined || (await fileSize(rootfsPath)) !== rootfs_bytes) {
         const id = input.snapshotId ?? input.templateId;
         throw new AppError("snapshot_failed", `${id} lacks its state or its root filesystem`);
       }
@@ -275,7 +275,7 @@ async function publish(
   writeState: (path: string) => Promise<void>,
 ): Promise<DriverSnapshot> {
   const { rootfsPath, dir } = input;
-  const bytes = await sizeOf(rootfsPath);
+  const bytes = await fileSize(rootfsPath);
   if (bytes <= 0) throw new AppError("snapshot_failed", "the root filesystem is missing");
   await mkdir(dir, { recursive: true, mode: 0o750 });
   try {
@@ -286,7 +286,7 @@ async function publish(
     throw error;
   }
   const timings = { pause_ms: 0, live_ms: 0, total_ms: 0 };
-  const size = await sizeOf(join(dir, STATE));
+  const size = await fileSize(join(dir, STATE));
   return { ...snapshotIds(input), driver: "rootfs", dir, versions, bytes: size, timings };
 }
 
@@ -313,7 +313,7 @@ const exportWith =
   (readManifest: ReadManifest): RuntimeDriver["exportSnapshot"] =>
   async ({ dir }, { signal } = {}) => {
     const record = await readSnapshot(dir);
-    if (record === undefined || (await sizeOf(join(dir, STATE))) < 0) {
+    if (record === undefined || (await fileSize(join(dir, STATE))) < 0) {
       throw new AppError("snapshot_not_found", `${dir} holds no complete snapshot of a sandbox`);
     }
     const path = join(dir, STATE);
@@ -326,7 +326,7 @@ const makeSnapshot: RuntimeDriver["makeSnapshot"] = async (
   { signal, onStep } = {},
 ) => {
   signal?.throwIfAborted();
-  const bytes = await sizeOf(rootfsPath);
+  const bytes = await fileSize(rootfsPath);
   if (bytes <= 0) throw new AppError("snapshot_failed", "the root filesystem is missing");
   onStep?.("the root filesystem is in place; this driver boots nothing");
   // The folder may hold another driver's replica, which this driver cannot use.

@@ -4,8 +4,8 @@
  */
 import type { Clock, DriverEnd } from "../../../domain/index.ts";
 import { readCommandLog } from "../agent/command-log.ts";
-import { mainEnd } from "../agent/agent-client.ts";
-import type { End } from "../agent/guest-stream.ts";
+import { awaitMainExit } from "../agent/agent-client.ts";
+import type { StreamEnd } from "../agent/guest-stream.ts";
 import { bootMark, isAlive, type ProcessId } from "./process-id.ts";
 import type { ConnectedAgent } from "./initialization.ts";
 import type { Vm } from "./hypervisor.ts";
@@ -31,7 +31,7 @@ const KILLED_CODE = 128 + SIGKILL;
 
 export interface ExitEvidence {
   /** How the sandbox's command ended. Absent when the agent did not report it. */
-  readonly main: End | undefined;
+  readonly main: StreamEnd | undefined;
   /** Whether the hypervisor has reported a shutdown that the guest caused. */
   readonly isGuestShutdown: boolean;
   /** The end of the log. */
@@ -62,7 +62,7 @@ interface Watched {
 interface Listening {
   readonly agent: ConnectedAgent;
   /** Undefined when the connection was lost before the command's exit. */
-  readonly main: Promise<End | undefined>;
+  readonly main: Promise<StreamEnd | undefined>;
 }
 
 export class SandboxExits {
@@ -114,7 +114,7 @@ export class SandboxExits {
 
   /** Listens to the guest's agent for the end of the sandbox's command. */
   listenTo(sandboxId: string, agent: ConnectedAgent): void {
-    this.#listening.set(sandboxId, { agent, main: mainEnd(agent.connection) });
+    this.#listening.set(sandboxId, { agent, main: awaitMainExit(agent.connection) });
   }
 
   forget(sandboxId: string): void {
@@ -133,7 +133,7 @@ export class SandboxExits {
 
   async #conclude(sandboxId: string, { isGuestShutdown }: Watched): Promise<DriverEnd> {
     const listening = this.#listening.get(sandboxId);
-    let main: End | undefined;
+    let main: StreamEnd | undefined;
     if (listening !== undefined) {
       const late = this.#clock.sleep(LAST_MESSAGES_MS).then(() => undefined);
       main = await Promise.race([listening.main, late]);

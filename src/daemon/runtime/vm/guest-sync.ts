@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
 import { errorText, type Clock, type Random } from "../../../domain/index.ts";
 import { SYNC_WORD_BYTES, syncMessage } from "../agent/legacy-agent.ts";
 import { canSync } from "../guest/guest-agent.ts";
-import { messageOf } from "../agent/errors.ts";
+import { describeErrno } from "../agent/errors.ts";
 import { workOn } from "../agent/guest-commands.ts";
 import type { AgentConnection } from "../agent/agent-connection.ts";
 import type { Vm } from "./hypervisor.ts";
@@ -64,7 +64,7 @@ export async function syncGuest({
   late.catch(() => undefined);
   const flush = async () => {
     const { error } = await workOn(await connect(), "s", "/");
-    return error === 0 ? "" : `the guest could not flush: ${messageOf(error)}`;
+    return error === 0 ? "" : `the guest could not flush: ${describeErrno(error)}`;
   };
   try {
     return await Promise.race([flush(), late]);
@@ -75,7 +75,7 @@ export async function syncGuest({
 }
 
 function requestSync({ clock, random, signal }: GuestSync, channel: Duplex): Promise<string> {
-  const { message, answer } = syncMessage(random.bytes(SYNC_WORD_BYTES));
+  const { message, response } = syncMessage(random.bytes(SYNC_WORD_BYTES));
   return new Promise((resolve, reject) => {
     let received = Buffer.alloc(0);
     const end = (settle: () => void) => {
@@ -87,7 +87,7 @@ function requestSync({ clock, random, signal }: GuestSync, channel: Duplex): Pro
     };
     const onData = (bytes: Buffer) => {
       received = Buffer.concat([received, bytes]);
-      if (received.includes(answer)) end(() => resolve(""));
+      if (received.includes(response)) end(() => resolve(""));
     };
     const onClose = () => end(() => resolve("the connection to the guest's agent was closed"));
     const onAbort = () => end(() => reject(signal.reason as Error));

@@ -1,10 +1,10 @@
 /** Initializes a guest after a restore: gives it its own time, randomness and names. */
 import type { Clock, Log, Random } from "../../../domain/index.ts";
-import { hearDone, restoreMessage } from "../agent/legacy-agent.ts";
+import { awaitLegacyDone, restoreMessage } from "../agent/legacy-agent.ts";
 import { ENTROPY_BYTES, supportsConnections } from "../guest/guest-agent.ts";
 import { CommandLog } from "../agent/command-log.ts";
 import { AgentConnection } from "../agent/agent-connection.ts";
-import { renewalFor } from "../agent/identity.ts";
+import { createIdentity } from "../agent/identity.ts";
 import type { OwnVm } from "./hypervisor.ts";
 
 /**
@@ -47,7 +47,7 @@ export function initializeGuest(
   const { clock, random } = deps;
   const { agent: channel } = vm.process;
   if (!supportsConnections(agentVersion)) {
-    const confirmed = hearDone(channel, clock, LEGACY_TIMEOUT_MS);
+    const confirmed = awaitLegacyDone(channel, clock, LEGACY_TIMEOUT_MS);
     channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
     return { confirmed };
   }
@@ -58,7 +58,7 @@ export function initializeGuest(
     channel,
     { clock, random, onLog },
     0,
-    renewalFor(sandboxId, deps),
+    createIdentity(sandboxId, deps),
   );
   void connection.closed.then(async () => (await log).close()).catch(() => undefined);
   const confirmed = new Promise<boolean>((resolve) => {

@@ -14,12 +14,12 @@ import {
   type Random,
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
-import { askGuestPort } from "../agent/probe-port.ts";
+import { probeGuestPort } from "../agent/probe-port.ts";
 import { AgentConnection } from "../agent/agent-connection.ts";
 import { startBeside } from "../agent/guest-background.ts";
 import { idles, startGuest } from "../agent/guest-start.ts";
 import { parkDrives } from "../agent/guest-volumes.ts";
-import { askHttp, awaitReady, questionOf } from "../agent/readiness.ts";
+import { probeHttp, awaitReady, describeProbe } from "../agent/readiness.ts";
 import { readConsole } from "./console.ts";
 import type { BootedVm, Hypervisor, PortMap, VmLauncher } from "./hypervisor.ts";
 import { awaitIdle } from "./idle.ts";
@@ -217,11 +217,11 @@ async function awaitProbe(
   const { probe, start: beside } = guest;
   const target = probe === undefined ? undefined : ports[probe.port];
   if (probe === undefined || target === undefined) return;
-  onStep(`command started; asking ${questionOf(probe)}`);
+  onStep(`command started; asking ${describeProbe(probe)}`);
   const { port, path } = probe;
-  const ask = path === undefined ? askGuestPort(connection, port) : askHttp(target, path);
+  const check = path === undefined ? probeGuestPort(connection, port) : probeHttp(target, path);
   try {
-    await awaitReady(probe, ask, { clock, signal });
+    await awaitReady(probe, check, { clock, signal });
   } catch (error) {
     const isSilent = idles(guest) && beside?.command === undefined;
     if (!isSilent || !isAppError(error, "guest_probe_failed")) throw error;

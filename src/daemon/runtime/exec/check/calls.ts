@@ -1,5 +1,5 @@
 /** Conformance checks that apply to every call. */
-import { EXIT, SCHEMA_VERSION, errorAnswerSchema, type Verb } from "../contract.ts";
+import { EXIT, SCHEMA_VERSION, errorResponseSchema, type Verb } from "../contract.ts";
 import type { Outcome } from "../call.ts";
 import { Violation, type Check, type CheckContext } from "./context.ts";
 
@@ -15,7 +15,7 @@ function parse(text: string): unknown {
 function assertUnknown({ exitCode, output, ended }: Outcome): void {
   if (ended !== undefined) throw new Violation(ended);
   if (exitCode !== EXIT.unknown) throw new Violation(`exit code ${exitCode ?? "?"}, not 2`);
-  if (!errorAnswerSchema.safeParse(parse(output)).success) {
+  if (!errorResponseSchema.safeParse(parse(output)).success) {
     throw new Violation("standard output has no error answer");
   }
 }
@@ -29,14 +29,15 @@ export function assertRefused(outcome: Outcome, code?: string): void {
   if (outcome.exitCode !== EXIT.failed) {
     throw new Violation(`exit code ${outcome.exitCode ?? "?"}, not 1`);
   }
-  const answer = errorAnswerSchema.safeParse(parse(outcome.output));
-  if (!answer.success) throw new Violation("standard output has no error answer");
-  const said = answer.data.error.code;
-  if (code !== undefined && said !== code) throw new Violation(`the error is ${said}, not ${code}`);
+  const response = errorResponseSchema.safeParse(parse(outcome.output));
+  if (!response.success) throw new Violation("standard output has no error answer");
+  const output = response.data.error.code;
+  if (code !== undefined && output !== code)
+    throw new Violation(`the error is ${output}, not ${code}`);
 }
 
 /** Makes a call that the executable should refuse. */
-export const refusalOf = (
+export const callExpectingError = (
   on: CheckContext,
   verb: Verb,
   request: Readonly<Record<string, unknown>>,

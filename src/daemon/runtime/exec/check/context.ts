@@ -9,10 +9,10 @@ import { get } from "node:http";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { AppError, errorText, type Clock, type GuestSpec } from "../../../../domain/index.ts";
-import { askHttp, awaitReady } from "../../agent/readiness.ts";
+import { probeHttp, awaitReady } from "../../agent/readiness.ts";
 import type { Executable } from "../call.ts";
-import { guestOf, type Answer, type Capability, type Instance } from "../contract.ts";
-import { instanceOf } from "../sandbox-folder.ts";
+import { toGuestRequest, type VerbResponse, type Capability, type Instance } from "../contract.ts";
+import { toInstance } from "../sandbox-folder.ts";
 import { measureFiles } from "../snapshot-folder.ts";
 
 export interface CheckGuest extends GuestSpec {
@@ -30,7 +30,7 @@ export interface CheckDeps {
   readonly guest: CheckGuest;
 }
 
-type Ports = Answer<"boot">["instance"]["ports"];
+type Ports = VerbResponse<"boot">["instance"]["ports"];
 export interface Running {
   readonly instance: Instance;
   readonly ports: Ports;
@@ -87,7 +87,7 @@ export class CheckContext {
   }
 
   async remember(): Promise<void> {
-    this.rootfsHash = await this.hashOf(this.rootfsPath);
+    this.rootfsHash = await this.hashFiles(this.rootfsPath);
   }
 
   /**
@@ -108,8 +108,8 @@ export class CheckContext {
 
   capabilities = (): Promise<readonly string[]> =>
     this.#once("answer to capabilities", async () => {
-      const told = await this.executable.call("capabilities", {});
-      return told.capabilities;
+      const response = await this.executable.call("capabilities", {});
+      return response.capabilities;
     });
 
   offers = async (capability: Capability): Promise<boolean> =>
@@ -118,7 +118,7 @@ export class CheckContext {
   /** Creates an instance with an empty folder. */
   async instance(): Promise<Instance> {
     const id = `check-${++this.#count}`;
-    const instance = instanceOf(id, join(this.dir, "instances", id));
+    const instance = toInstance(id, join(this.dir, "instances", id));
     await mkdir(instance.dir, { recursive: true, mode: 0o750 });
     this.#instances.push(instance);
     return instance;
@@ -129,7 +129,7 @@ export class CheckContext {
     generation: 1,
     template_id: "tpl-check",
     rootfs_path: this.rootfsPath,
-    guest: guestOf(this.guest),
+    guest: toGuestRequest(this.guest),
   });
 
   booted = (): Promise<Running> =>
@@ -137,10 +137,10 @@ export class CheckContext {
       const instance = await this.instance();
       const began = this.clock.monotonic();
       const request = this.bootRequest(instance);
-      const told = await this.executable.call("boot", request, { dir: instance.dir });
+      const response = await this.executable.call("boot", request, { dir: instance.dir });
       this.bootMs = this.clock.monotonic() - began;
-      this.assertPorts(told.instance.ports);
-      return { instance, ...told.instance };
+      this.assertPorts(response.instance.ports);
+      return { instance, ...response.instance };
     });
 
   assertPorts(ports: Ports): void {
@@ -154,7 +154,7 @@ export class CheckContext {
     const target = ports[probe.port];
     if (target === undefined) throw new Violation(`ports has no entry for port ${probe.port}`);
     const signal = AbortSignal.timeout(probe.timeoutMs + HTTP_MS);
-    await awaitReady(probe, askHttp(target, probe.path ?? "/"), { clock: this.clock, signal });
+    await awaitReady(probe, probeHttp(target, probe.path ?? "/"), { clock: this.clock, signal });
   }
 
   /**
@@ -176,10 +176,10 @@ export class CheckContext {
     const dir = join(this.dir, "snapshots", `${++this.#count}`);
     await mkdir(`${dir}.new`, { recursive: true, mode: 0o750 });
     const request = { instance, snapshot: { dir: `${dir}.new` }, live };
-    const told = await this.executable.call("snapshot", request, { dir: instance.dir });
-    await measureFiles(`${dir}.new`, told.files);
+    const response = await this.executable.call("snapshot", request, { dir: instance.dir });
+    await measureFiles(`${dir}.new`, response.files);
     await rename(`${dir}.new`, dir);
-    return { dir, files: told.files, description: told.description };
+    return { dir, files: response.files, description: response.description };
   }
 
   restoreRequest = (instance: Instance, snapshot: Frozen, generation = 1) => ({
@@ -187,15 +187,15 @@ export class CheckContext {
     generation,
     snapshot,
     rootfs_path: this.rootfsPath,
-    guest: guestOf(this.guest),
+    guest: toGuestRequest(this.guest),
   });
 
   async restore(snapshot: Frozen): Promise<Running> {
     const instance = await this.instance();
     const request = this.restoreRequest(instance, snapshot);
-    const told = await this.executable.call("restore", request, { dir: instance.dir });
-    this.assertPorts(told.instance.ports);
-    return { instance, ...told.instance };
+    const response = await this.executable.call("restore", request, { dir: instance.dir });
+    this.assertPorts(response.instance.ports);
+    return { instance, ...response.instance };
   }
 
   /** Starts an instance from the template's snapshot. */
@@ -243,7 +243,7 @@ export class CheckContext {
    * Finds processes whose working directory, command line or environment contains the folder's
    * path.
    */
-  async processesOf(dir: string): Promise<number[]> {
+  async findProcesses(dir: string): Promise<number[]> {
     const found: number[] = [];
     for (const name of await readdir("/proc")) {
       if (!/^\d+$/.test(name) || Number(name) === process.pid) continue;
@@ -260,16 +260,16 @@ export class CheckContext {
    * moment to go.
    */
   async assertNoProcess(dir: string, when: string): Promise<void> {
-    let left = await this.processesOf(dir);
+    let left = await this.findProcesses(dir);
     for (let tries = 150; left.length > 0 && tries > 0; tries--) {
       await this.clock.sleep(20);
-      left = await this.processesOf(dir);
+      left = await this.findProcesses(dir);
     }
     if (left.length > 0) throw new Violation(`${when} processes are left: ${left.join(", ")}`);
   }
 
   /** SHA-256 of a file, or of several files in order. */
-  async hashOf(...paths: string[]): Promise<string> {
+  async hashFiles(...paths: string[]): Promise<string> {
     const hash = createHash("sha256");
     for (const path of paths) {
       for await (const part of createReadStream(path)) hash.update(part as Buffer);
@@ -286,7 +286,7 @@ export class CheckContext {
    * Kills processes that remain even after `clear`, so that a faulty executable leaves none behind.
    */
   async killLeft(): Promise<void> {
-    for (const pid of await this.processesOf(this.dir)) {
+    for (const pid of await this.findProcesses(this.dir)) {
       try {
         process.kill(pid, "SIGKILL");
       } catch {
@@ -300,9 +300,9 @@ function getText(at: { host: string; port: number; path: string }): Promise<stri
   return new Promise((resolve, reject) => {
     // A guest's server may end its lines with LF only.
     const options = { ...at, agent: false, insecureHTTPParser: true, timeout: HTTP_MS };
-    const asked = get(options, (answer) => void text(answer).then(resolve, reject));
-    asked.once("timeout", () => asked.destroy(new Error("the guest does not answer")));
-    asked.once("error", (cause) =>
+    const requested = get(options, (response) => void text(response).then(resolve, reject));
+    requested.once("timeout", () => requested.destroy(new Error("the guest does not answer")));
+    requested.once("error", (cause) =>
       reject(new AppError("guest_probe_failed", "the guest does not return its note", { cause })),
     );
   });

@@ -1,7 +1,7 @@
 /** Conformance checks of booting, snapshotting, restoring and stopping guests. */
 import { join } from "node:path";
 import { SCHEMA_VERSION } from "../contract.ts";
-import { assertRefused, refusalOf } from "./calls.ts";
+import { assertRefused, callExpectingError } from "./calls.ts";
 import {
   FROZEN,
   Violation,
@@ -39,8 +39,8 @@ async function assertNotListed(on: CheckContext, running: Running, when: string)
   throw new Violation(`list still reports an instance that was ${when}`);
 }
 
-const hashOf = (on: CheckContext, { dir, files }: Frozen) =>
-  on.hashOf(...files.map((name) => join(dir, name)));
+const hashSnapshot = (on: CheckContext, { dir, files }: Frozen) =>
+  on.hashFiles(...files.map((name) => join(dir, name)));
 
 const BOOT_CHECKS: readonly Check[] = [
   {
@@ -63,9 +63,9 @@ const BOOT_CHECKS: readonly Check[] = [
     rule: "usage counts processes and memory",
     async run(on) {
       const { instance } = await on.booted();
-      const told = await on.executable.call("usage", { instances: [instance] });
-      if (told.processes > 0 && told.memory_bytes > 0) return;
-      throw new Violation(`${told.processes} processes with ${told.memory_bytes} bytes`);
+      const response = await on.executable.call("usage", { instances: [instance] });
+      if (response.processes > 0 && response.memory_bytes > 0) return;
+      throw new Violation(`${response.processes} processes with ${response.memory_bytes} bytes`);
     },
   },
   {
@@ -97,7 +97,7 @@ const BOOT_CHECKS: readonly Check[] = [
       const instance = await on.instance();
       const snapshot = { dir: join(instance.dir, "..") };
       const request = { instance, snapshot, live: false };
-      assertRefused(await refusalOf(on, "snapshot", request, instance.dir), "not_running");
+      assertRefused(await callExpectingError(on, "snapshot", request, instance.dir), "not_running");
     },
   },
 ];
@@ -131,12 +131,12 @@ const RESTORE_CHECKS: readonly Check[] = [
     rule: "guests do not change the snapshot they were started from",
     async run(on) {
       const from = await on.template();
-      const before = await hashOf(on, from);
+      const before = await hashSnapshot(on, from);
       const one = await on.running();
       await on.ready(one);
       await on.note(one, "changed");
       await on.stop(one.instance);
-      if ((await hashOf(on, from)) !== before) throw new Violation("its files have changed");
+      if ((await hashSnapshot(on, from)) !== before) throw new Violation("its files have changed");
     },
   },
   {
@@ -156,7 +156,10 @@ const RESTORE_CHECKS: readonly Check[] = [
     async run(on) {
       const instance = await on.instance();
       const request = on.restoreRequest(instance, await on.damaged(await on.template()));
-      assertRefused(await refusalOf(on, "restore", request, instance.dir), "snapshot_unusable");
+      assertRefused(
+        await callExpectingError(on, "restore", request, instance.dir),
+        "snapshot_unusable",
+      );
       await on.assertNoProcess(instance.dir, "after the refusal");
     },
   },

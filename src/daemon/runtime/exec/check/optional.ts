@@ -1,6 +1,6 @@
 /** Conformance checks of the optional capabilities: live snapshots, rollback, transfer, remove. */
 import { SCHEMA_VERSION } from "../contract.ts";
-import { assertRefused, refusalOf } from "./calls.ts";
+import { assertRefused, callExpectingError } from "./calls.ts";
 import {
   FROZEN,
   Violation,
@@ -55,10 +55,10 @@ const LIVE_CHECKS: readonly Check[] = [
 ];
 
 async function recover(on: CheckContext, { instance }: Running) {
-  const told = await on.executable.call("recover", { instance }, { dir: instance.dir });
-  if (told.instance === null)
+  const response = await on.executable.call("recover", { instance }, { dir: instance.dir });
+  if (response.instance === null)
     throw new Violation("recover reports that the instance is not running");
-  return told.instance;
+  return response.instance;
 }
 
 const rollbackRequest = (on: CheckContext, one: Running, from: Frozen, generation: number) => ({
@@ -69,9 +69,9 @@ const rollbackRequest = (on: CheckContext, one: Running, from: Frozen, generatio
 async function rollBack(on: CheckContext, one: Running, generation: number): Promise<Running> {
   const request = rollbackRequest(on, one, await on.template(), generation);
   const began = on.clock.monotonic();
-  const told = await on.executable.call("rollback", request, { dir: one.instance.dir });
+  const response = await on.executable.call("rollback", request, { dir: one.instance.dir });
   on.rollbackMs = on.clock.monotonic() - began;
-  return { instance: one.instance, ...told.instance };
+  return { instance: one.instance, ...response.instance };
 }
 
 /** Starts an instance and changes its state after the snapshot. */
@@ -103,7 +103,7 @@ const ROLLBACK_CHECKS: readonly Check[] = [
       const one = await movedOn(on);
       const from = await on.damaged(await on.template());
       const request = rollbackRequest(on, one, from, 2);
-      const outcome = await refusalOf(on, "rollback", request, one.instance.dir);
+      const outcome = await callExpectingError(on, "rollback", request, one.instance.dir);
       assertRefused(outcome, "snapshot_unusable");
       await assertListed(on, one, 1);
       await on.assertNote(one, "later", "after the refusal");
@@ -151,8 +151,8 @@ const TRANSFER_CHECKS: readonly Check[] = [
       const { files, description } = await on.executable.call("export", { snapshot: made });
       const there = await on.copied({ ...made, files, description });
       const request = { snapshot: there, rootfs_path: on.rootfsPath };
-      const told = await on.executable.call("import", request);
-      const one = await on.restore({ dir: there.dir, ...told });
+      const response = await on.executable.call("import", request);
+      const one = await on.restore({ dir: there.dir, ...response });
       await on.assertNote(one, FROZEN, "in the imported snapshot");
       await on.stop(one.instance);
     },
@@ -164,7 +164,7 @@ const TRANSFER_CHECKS: readonly Check[] = [
     async run(on) {
       const snapshot = await on.damaged(await on.template());
       const request = { snapshot, rootfs_path: on.rootfsPath };
-      assertRefused(await refusalOf(on, "import", request, on.dir), "snapshot_unusable");
+      assertRefused(await callExpectingError(on, "import", request, on.dir), "snapshot_unusable");
     },
   },
 ];

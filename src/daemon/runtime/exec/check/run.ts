@@ -32,7 +32,7 @@ const LAST_CHECKS: readonly Check[] = [
     rule: "the root filesystem is never written to",
     async run(on) {
       await on.template();
-      const hash = await on.hashOf(on.rootfsPath);
+      const hash = await on.hashFiles(on.rootfsPath);
       if (hash !== on.rootfsHash) throw new Violation("its bytes have changed");
     },
   },

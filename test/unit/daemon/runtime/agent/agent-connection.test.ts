@@ -1,7 +1,7 @@
 /** The host's end of the link, against an agent that somebody has replaced. */
 import { Duplex } from "node:stream";
 import { expect, test } from "vitest";
-import { ASK, MARK, SAY, encode } from "../../../../../src/daemon/runtime/agent/frames.ts";
+import { REQUEST, MARK, RESPONSE, encode } from "../../../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
@@ -9,17 +9,23 @@ const SESSION = Buffer.alloc(8, 7);
 const random = { bytes: (length: number) => new Uint8Array(length).fill(7), uuid: () => "" };
 const frame = (type: number, stream: number, payload: Buffer): Buffer =>
   Buffer.concat([encode(payload.length, type, stream), payload]);
-const WELCOME = [MARK, frame(SAY.welcome, 0, SESSION), frame(SAY.listed, 0, Buffer.alloc(0))];
+const WELCOME = [
+  MARK,
+  frame(RESPONSE.welcome, 0, SESSION),
+  frame(RESPONSE.listed, 0, Buffer.alloc(0)),
+];
 
 /** Opens a link on which the guest then says these bytes. */
 async function linkTo(...said: readonly Buffer[]) {
   const guest = new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
   const link = new AgentConnection(guest, { clock: realClock, random, onLog: () => undefined });
   // Remains of the time before the restore.
-  guest.push(Buffer.concat([Buffer.alloc(3, 1), MARK, frame(SAY.welcome, 0, Buffer.alloc(8))]));
+  guest.push(
+    Buffer.concat([Buffer.alloc(3, 1), MARK, frame(RESPONSE.welcome, 0, Buffer.alloc(8))]),
+  );
   guest.push(Buffer.concat(WELCOME));
   await link.ready;
-  const stream = link.open(ASK.start, 0);
+  const stream = link.open(REQUEST.start, 0);
   const output = stream.output();
   const first = output.next();
   for (const bytes of said) guest.push(bytes);
@@ -27,25 +33,25 @@ async function linkTo(...said: readonly Buffer[]) {
 }
 
 test("frames that arrive in single bytes are read", async () => {
-  const whole = frame(SAY.output, 1, Buffer.from("hello"));
+  const whole = frame(RESPONSE.output, 1, Buffer.from("hello"));
   const { first } = await linkTo(...[...whole].map((byte) => Buffer.from([byte])));
   expect(await first).toMatchObject({ value: { from: "output", bytes: Buffer.from("hello") } });
 });
 
 test.each([
-  ["a frame over the limit", encode(2 ** 31, SAY.output, 1)],
-  ["more output than was granted", frame(SAY.output, 1, Buffer.alloc(65_000))],
+  ["a frame over the limit", encode(2 ** 31, RESPONSE.output, 1)],
+  ["more output than was granted", frame(RESPONSE.output, 1, Buffer.alloc(65_000))],
 ])("%s closes the link, and ends its streams", async (_what, bytes) => {
   const { link, first } = await linkTo(...Array.from({ length: 5 }, () => bytes));
   await first.catch(() => undefined);
   await link.closed;
   expect(link.isOpen).toBe(false);
-  expect(() => link.open(ASK.start, 0)).toThrow("connection to the sandbox was lost");
+  expect(() => link.open(REQUEST.start, 0)).toThrow("connection to the sandbox was lost");
 });
 
 test("frames of unknown types and streams are ignored", async () => {
-  const odd = [frame(999, 1, Buffer.alloc(9)), frame(SAY.exited, 77, Buffer.alloc(0))];
-  const { link, first } = await linkTo(...odd, frame(SAY.exited, 1, encode(3, 0)));
+  const odd = [frame(999, 1, Buffer.alloc(9)), frame(RESPONSE.exited, 77, Buffer.alloc(0))];
+  const { link, first } = await linkTo(...odd, frame(RESPONSE.exited, 1, encode(3, 0)));
   expect(await first).toEqual({ done: true, value: { code: 3, signal: 0, error: 0 } });
   expect(link.isOpen).toBe(true);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { awaitReady, type Ask } from "../../../../../src/daemon/runtime/agent/readiness.ts";
+import { awaitReady, type Probe } from "../../../../../src/daemon/runtime/agent/readiness.ts";
 import type { GuestProbe } from "../../../../../src/domain/index.ts";
 import { fakeClock } from "../../../../support/source-ports.ts";
 
@@ -17,7 +17,7 @@ function run(change: Partial<GuestProbe>, answers: boolean[], costMs = 0) {
   const clock = fakeClock();
   const abort = new AbortController();
   let asked = 0;
-  const ask: Ask = async () => {
+  const ask: Probe = async () => {
     clock.advance(costMs);
     const isReady = answers[Math.min(asked++, answers.length - 1)] ?? false;
     return { isReady, said: isReady ? "status 200" : "status 404" };

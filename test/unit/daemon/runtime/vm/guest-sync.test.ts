@@ -101,7 +101,7 @@ describe("the message that asks for a flush", () => {
 
   test("has an answer that shares no byte with other messages", () => {
     for (const token of [new Uint8Array(4), Buffer.from("krkr")]) {
-      expect([...syncMessage(token).answer].every((byte) => byte >= 0x80)).toBe(true);
+      expect([...syncMessage(token).response].every((byte) => byte >= 0x80)).toBe(true);
     }
   });
 
