@@ -1,4 +1,4 @@
-/** Tests the arguments of every command: the forms of durations, and messages for invalid values. */
+/** Tests the arguments of every command: forms of durations, and messages for invalid values. */
 import type { Argument, Command, Option } from "commander";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { createCubeProgram } from "../../../src/daemon/cli/cubemastercli/program.ts";
