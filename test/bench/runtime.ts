@@ -9,11 +9,11 @@ import { ask, guestAssets, makeGuestRootfs, openDriver, webGuest } from "../supp
 
 export interface RuntimeFigures {
   readonly accelerator: string;
-  /** From the start of QEMU to the first successful HTTP answer, probed every 10 ms. */
+  /** From the start of QEMU to the first successful HTTP response, probed every 10 ms. */
   readonly coldFirstAnswerMs: number;
   readonly snapshotMs: number;
   readonly flushMs: number;
-  /** Medians of `runs` restores: until the guest runs, and until its first HTTP answer. */
+  /** Medians of `runs` restores: until the guest runs, and until its first HTTP response. */
   readonly restoreRunningMs: number;
   readonly restoreFirstAnswerMs: number;
   readonly pooledRunningMs: number;

@@ -1,6 +1,6 @@
 /**
  * Measures snapshots of running sandboxes on the filesystem of the given folder: pauses, the time
- * from a rollback to the first HTTP answer, and what many cycles of both leave behind. The last
+ * from a rollback to the first HTTP response, and what many cycles of both leave behind. The last
  * line of output is JSON.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";

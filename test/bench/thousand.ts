@@ -111,7 +111,7 @@ function metered(transport: Transport, world: World, isOpen: () => boolean): Tra
       }),
     request: async (to, protocol, body, options) => {
       const answer = await transport.request(to, protocol, body, options);
-      // The peer received the question; this node receives the answer.
+      // The peer received the request; this node receives the response.
       const kind = protocol === "feed" || protocol === "probe" ? protocol : "register";
       received[kind] += body.length + answer.length;
       return answer;

@@ -49,7 +49,9 @@ const refusals = (code: string): string[] =>
     .flatMap((node) => node.output.split("\n"))
     .filter((line) => line.includes("was refused admission") && line.includes(code));
 
-/** Expects the code in the answer to the joining node, and in the log of the member it asked. */
+/**
+ * Expects the code in the response to the joining node, and in the log of the member it contacted.
+ */
 async function expectRefused(token: string, code: string, index = loner): Promise<void> {
   const { status, body } = await join_(token, index);
   expect(body).toMatchObject({ code, status });

@@ -33,7 +33,7 @@ afterEach(async () => {
 });
 
 async function expectOnlyTheOriginal(): Promise<void> {
-  await clone.says("this daemon must not run on", 90_000);
+  await clone.says("this daemon must stop", 90_000);
   expect(await clone.exited).toBe(78);
   await clone.says("another daemon runs with this node's identity");
   await waitFor("a member to log it", () =>
@@ -44,7 +44,9 @@ async function expectOnlyTheOriginal(): Promise<void> {
   expect((await original.ask("GET", "/readyz")).status).toBe(200);
 }
 
-/** Returns when each of the other members has answered a hello of the clone without a complaint. */
+/**
+ * Returns when each of the other members has responded to a hello of the clone without a complaint.
+ */
 async function passUnnoticed(): Promise<void> {
   for (const index of OTHERS) {
     await waitFor(`the clone to reach node ${index}`, async () => {

@@ -45,7 +45,7 @@ it("a request that is repeated at the other node gets the same job", async () =>
   await own.cluster.inSync();
 });
 
-it("a node answers with the bytes that it lacks, and with their sum", async () => {
+it("a node responds with the bytes that it lacks, and with their sum", async () => {
   const held = await Promise.all([0, 1, 2].map((one) => own.node(one).names("artifacts/sha256")));
   const index = held.findIndex((names) => names.length === 0);
   const node = own.node(index);
@@ -60,7 +60,7 @@ it("a node answers with the bytes that it lacks, and with their sum", async () =
   expect((await clientOf(index)(`GET ${path}wrong`)).status).toBe(401);
 });
 
-it("the other node's answer is about a sandbox of this one", async () => {
+it("the other node's response is about a sandbox of this one", async () => {
   expect((await own.start(0, template, "sb-1")).status).toBe(201);
   const request = { request_id: "freeze", sandbox_id: "sb-1" };
   const taken = await askOther("POST /cube/snapshot", request);

@@ -166,7 +166,7 @@ describe("a wrong clock", () => {
   });
 });
 
-describe("a peer that does not answer", () => {
+describe("a peer that does not respond", () => {
   it("is declared dead, delays nobody, and logs that it was stopped", async () => {
     const token = await cluster.token(CLOCK);
     node(CLOCK).signal("SIGSTOP");

@@ -18,7 +18,7 @@ afterAll(() => cluster.remove());
 
 const node = (index: number) => cluster.node(index);
 
-/** Marks the folder as one from another machine, or from a release that records no place. */
+/** Marks the folder as one from another machine, or from a release that records no location. */
 async function comesFromElsewhere(folder: string): Promise<void> {
   const path = join(folder, "identity.key");
   const { machine, folder: _at, ...stored } = JSON.parse(await readFile(path, "utf8")) as Row;

@@ -68,13 +68,13 @@ describe("members that join and leave", () => {
     await node(index).stop();
     await node(index).start();
     expect((await cluster.state(index)).clustered).toBe(false);
-    await node(index).says("it stays alone now");
+    await node(index).says("it stays standalone");
     await cluster.join(index);
     expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
     await alone(index);
   });
 
-  it("continue alone with all data when the others are lost for good", async () => {
+  it("continue standalone with all data when the others are lost for good", async () => {
     const template = await makeTemplate(0);
     await Promise.all([node(1).kill(), node(2).kill()]);
     const refused = await node(0).cli(["cluster", "leave"]);

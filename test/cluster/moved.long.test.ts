@@ -68,7 +68,7 @@ it("find each other again after one connect each, without a quorum and without a
   );
 });
 
-it("reports which node answers at an address instead of a member", async () => {
+it("reports which node responds at an address instead of a member", async () => {
   const connect = (node: TestDaemon | undefined, address: string) =>
     node?.ask("POST", "/v1/cluster/connect", { address });
   const [node] = nodes as [TestDaemon];

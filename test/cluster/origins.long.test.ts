@@ -73,11 +73,11 @@ it("a member refuses an artifact whose provenance was changed, and takes the oth
   });
   const listed = await second.get(`/v1/artifacts/${good.artifact_id}/packages`);
   expect(listed["packages"]).toContainEqual(expect.objectContaining({ name: "good" }));
-  // A list that is not here is asked for.
+  // A missing list is fetched from another node.
   const other = await second.get(`/v1/artifacts/${bad.artifact_id}/packages`);
   expect(other["packages"]).toContainEqual(expect.objectContaining({ name: "bad" }));
 
-  // As the refusal says, the image makes it good.
+  // As the error says, a rebuild from the image repairs it.
   await own.heldBy(0, (await own.build(0, "bad")).template_id, [0, 1]);
   expect(await shown(bad.artifact_id)).toBe("member");
   expect(await shown(good.artifact_id)).toBe("member");

@@ -39,7 +39,9 @@ const sees = (node: TestDaemon, alive: number) =>
 const addressOf = async (node: TestDaemon) =>
   String(((await node.get("/v1/cluster")) as ClusterState)["addresses"]);
 
-/** Restarts the node as a voter that has accepted a tag, whose proposer died and told nobody. */
+/**
+ * Restarts the node as a voter that has accepted a tag, whose proposer died before publishing it.
+ */
 async function withVote(node: TestDaemon, name: string): Promise<void> {
   await node.stop();
   const dir = join(node.dataDir, "catalog");

@@ -34,7 +34,7 @@ it("refs of both kinds survive a restart, and another runtime's report releases 
   expect(await own.usersOf(templateId, 0)).toEqual(["sb-driven@node-1"]);
 });
 
-it("reports the node that does not answer; its refs disappear when it is removed", async () => {
+it("reports the node that does not respond; its refs disappear when it is removed", async () => {
   await cluster.node(1).kill();
   const found = await own.refs(templateId, 0);
   expect(found["unanswered"]).toMatchObject([{ node_id: "node-1" }]);

@@ -41,7 +41,8 @@ it("acknowledged changes are kept; until then, the nodes that must be up are lis
   await node(2).stop();
   await cp(node(2).dataDir, backup, { ...copy, filter: isKept });
   await node(2).start();
-  // Only a voter that has heard of this start can tell the copy. A shared vote proves that it has.
+  // Only a voter that has heard of this start can detect the copy. A shared vote proves that it
+  // has.
   await node(0).stop();
   await madeToken(1);
   await node(0).start();

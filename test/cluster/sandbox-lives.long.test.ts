@@ -31,7 +31,7 @@ const codeOf = async (index: number, method: string, path: string, body?: unknow
 };
 
 describe("a sandbox of another node", () => {
-  it("is found at once by its id or name, and lives by requests to any node", async () => {
+  it("is found at once by its id or name, and is controlled through any node", async () => {
     const id = await run(1, { name: "web", timeout_s: 600 });
     for (const path of [`/v1/sandboxes/${id}`, "/v1/sandboxes/web"]) {
       const [a, c] = await Promise.all([0, 2].map((index) => cluster.node(index).get(path)));

@@ -118,7 +118,7 @@ describe("a snapshot", () => {
     });
   });
 
-  it("reports that the sandbox does not exist, or which node did not answer", async () => {
+  it("reports that the sandbox does not exist, or which node did not respond", async () => {
     const missing = await cluster.node(0).ask("POST", "/v1/sandboxes/sb-none/snapshots", {});
     expect(missing).toMatchObject({ status: 404, body: { code: "sandbox_not_found" } });
   });

@@ -118,7 +118,7 @@ describe("a sandbox's trace", () => {
     return answer.status;
   }
 
-  it("ends with its first answer, which a refusal is not", async () => {
+  it("ends with its first response, and a rejected request does not count", async () => {
     const wanted = { template_id, env: { KEY: SECRET } };
     const { body } = await node("b").ask("POST", "/v1/sandboxes", wanted);
     const { sandbox_id: id, trace_id: traceId } = body;
@@ -130,7 +130,7 @@ describe("a sandbox's trace", () => {
     const snapshot = await ask("a", "POST", `/v1/sandboxes/${String(id)}/snapshots`, {});
     const taken = "POST /v1/sandboxes/{id}/snapshots > job SNAPSHOT_CREATE @b";
     await expectSpans(snapshot.traceId, [taken]);
-    // A node sends its spans in order, so a second answer would have arrived by now.
+    // A node sends its spans in order, so a second response would have arrived by now.
     expect(collector.paths(traceId)).toEqual([
       "POST /v1/sandboxes > sandbox start > first answer @b",
       "POST /v1/sandboxes > sandbox start > restore @b",

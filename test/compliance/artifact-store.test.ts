@@ -303,7 +303,7 @@ describe("the artifact store", () => {
       await store.verify(digest);
     }));
 
-  it("sets damaged files aside when it opens, logs them, and keeps the rest", () =>
+  it("quarantines damaged files when it opens, logs them, and keeps the rest", () =>
     withStore(async ({ root, publish, reopen }) => {
       const good = await publish("rfs-good", imageBytes(1, 2));
       const cut = await publish("rfs-cut", imageBytes(2, 2));

@@ -1,5 +1,5 @@
 /**
- * A client that knows only openapi.json uses every operation of real daemons, and each answer is
+ * A client that knows only openapi.json uses every operation of real daemons, and each response is
  * what the document says.
  */
 import { mkdtemp, rm } from "node:fs/promises";
@@ -35,7 +35,7 @@ afterAll(async () => {
 type Send = (url: string, options: object) => Promise<{ data?: unknown; error?: unknown }>;
 type Answer = Received & { readonly bytes: Buffer; readonly data: unknown };
 
-/** Reads an answer, or the first part of one that does not end. */
+/** Reads a response, or the first part of one that does not end. */
 async function read(response: Response, isEndless: boolean): Promise<Buffer> {
   if (!isEndless) return Buffer.from(await response.arrayBuffer());
   const reader = response.body!.getReader();
@@ -123,7 +123,7 @@ it("reads names in paths as the client writes them", async () => {
   }
 });
 
-it("answers every operation as the document says", async () => {
+it("responds to every operation as the document says", async () => {
   for (const call of apiCalls(`oci:${join(dir, "image")}:demo`)) {
     if (call.url === "/v1/cluster/connect") await joined();
     const asked = filled(call);

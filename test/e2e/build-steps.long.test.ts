@@ -221,7 +221,7 @@ describe("a build", () => {
     expect(await inSandbox("lost", "cat /made")).toBe("made\n");
   });
 
-  it("fails with the place, the exit code and the last lines of a step", async () => {
+  it("fails with the location, the exit code and the last lines of a step", async () => {
     const steps = [sh("echo one; echo two >&2; exit 7", "Dockerfile:9")];
     const job = await build({ stages: [{ image, steps }] });
     expect(job).toMatchObject({ status: "FAILED", error_code: "build_step_failed" });

@@ -81,7 +81,7 @@ describe("import cubesandbox", () => {
     expect(await daemon.items("/v1/templates")).toEqual([]);
   });
 
-  it("takes them with their names, over broken connections, and their guests have room", async () => {
+  it("takes them with their names, over broken connections, and their guests have free space", async () => {
     service.downloads.length = 0;
     // The first byte was for the plan. Then the connection breaks twice.
     service.breaks.push(rootfs.bytes.length, rootfs.bytes.length, 10_000_000, 20_000_000);

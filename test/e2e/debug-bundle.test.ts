@@ -222,7 +222,7 @@ longSuite("the debug bundle of a daemon that is down", () => {
   it.each([
     [`listen = "${plant("misplaced value")}"`, "listen = (hidden): must be HOST:PORT"],
     [`password = "${plant("misplaced value")}`, "not valid TOML"],
-  ])("tells why it cannot start, without quoting the file (%#)", async (line, problem) => {
+  ])("explains why it cannot start, without quoting the file (%#)", async (line, problem) => {
     await file("config.toml", `${config}\n${line}\n`);
     const { stderr } = await daemon.cli(["daemon", "--config", join(dir, "config.toml")]);
     await file("log", stderr);

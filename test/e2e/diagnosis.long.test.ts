@@ -36,7 +36,7 @@ async function build(steps: readonly Row[]) {
   return daemon.ended(String(body["job_id"]));
 }
 
-it("the start of a command is the first answer of a sandbox, and of its fork", async () => {
+it("the start of a command is the first response of a sandbox, and of its fork", async () => {
   const { template_id, trace_id } = await build([]);
   await collector.span(trace_id, "snapshot");
   const { body: first } = await daemon.ask("POST", "/v1/sandboxes", { template_id });

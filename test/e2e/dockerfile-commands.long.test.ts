@@ -60,7 +60,7 @@ ENTRYPOINT ["/httpd", "-f", "-p", "8080", "-h", "/www"]
   expect(await served("static", "/index.html")).toEqual(["hello static\n"]);
 });
 
-it("an image without a command idles, and runs what it is told", async () => {
+it("an image without a command idles, and runs commands on request", async () => {
   const files = { Dockerfile: "FROM scratch\nCOPY echo /\n" };
   writeFiles(join(dir, "bare"), files);
   copyFileSync("/bin/busybox", join(dir, "bare/echo"));
@@ -119,7 +119,7 @@ CMD ["httpd", "-f", "-p", "8080"]
   expect(said.trim().split("\n")).toEqual(["1500", "web", ...found, "web:web", "1"]);
 });
 
-it("an entrypoint script starts in the working folder, with the words of CMD", async () => {
+it("an entrypoint script starts in the working folder, with the arguments of CMD", async () => {
   const Dockerfile = `FROM ${base}
 WORKDIR /srv
 WORKDIR app

@@ -113,7 +113,7 @@ it("snapshots a started server when it is ready, and gives the template its tags
   const tagged = await Promise.all(["up-1", "up"].map((tag) => daemon.get(`/v1/templates/${tag}`)));
   expect(tagged).toMatchObject([{ template_id }, { template_id }]);
   const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id: "up" });
-  // The server runs from the beginning, and was asked before the snapshot.
+  // The server runs from the beginning, and was requested before the snapshot.
   expect(await askSandbox(body, "/asked")).toBe("up\n");
   await daemon.ask("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
 });

@@ -1,6 +1,6 @@
 /**
  * E2B's REST API with real guests, by the requests of its Python SDK and of older clients. Each is
- * asked of the node that has the sandbox, and of the other one.
+ * sent to the node that has the sandbox, and to the other one.
  */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { waitFor, type Row } from "../support/daemon.ts";
@@ -297,7 +297,7 @@ describe("a request", () => {
     expect(body).toMatchObject({ code: 400, message: expect.stringContaining(field) });
   });
 
-  it("for a missing template, sandbox or route is answered 404 in E2B's form", async () => {
+  it("for a missing template, sandbox or route gets 404 in E2B's form", async () => {
     const unknown = await ask(0, "POST /sandboxes", { templateID: "nothing" });
     expect(unknown).toMatchObject({ status: 404, body: { code: 404 } });
     const gone = await ask(1, "POST /sandboxes/sb-none/connect", { timeout: 5 });
@@ -323,7 +323,7 @@ describe("a request", () => {
 });
 
 describe("a sandbox starts", () => {
-  it("where its template is, whichever node is asked", async () => {
+  it("where its template is, whichever node is called", async () => {
     await pair.template("only", [0]);
     const made = await create(1, { templateID: "only" });
     expect(made["clientID"]).toBe("pair-0");
@@ -331,7 +331,7 @@ describe("a sandbox starts", () => {
     await kill(made["sandboxID"]);
   });
 
-  it("at another node when the one that is asked has no memory for it", async () => {
+  it("at another node when the called node has no memory for it", async () => {
     await pair.node(1).stop();
     settings["TEMPLATECENTER_MEMORY_RESERVE"] = "100000000";
     await pair.node(1).start();

@@ -53,7 +53,7 @@ const create = async (mode: Mode): Promise<string> =>
 describe.each<Mode>(["address", ...longCases(["domain"])])("by %s", (mode) => {
   const other = mode === "address" ? "domain" : "address";
 
-  it("Sandbox.create gives a sandbox with what was asked for", async () => {
+  it("Sandbox.create gives a sandbox with the requested settings", async () => {
     const found = (await sdk(
       mode,
       `const one = await Sandbox.create("web:default", {

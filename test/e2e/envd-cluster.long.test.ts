@@ -1,4 +1,4 @@
-/** Envd's protocol from any node, over the life of a sandbox, and who may use what. */
+/** Envd's protocol from any node, over the lifecycle of a sandbox, and who may use what. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { request, type IncomingMessage } from "node:http";
@@ -117,7 +117,7 @@ it("calls as Python makes them watch a folder", async () => {
   expect(gone).toMatchObject({ status: 404, body: { code: "not_found" } });
 });
 
-it("envd tells what the sandbox uses, and its environment", async () => {
+it("envd reports what the sandbox uses, and its environment", async () => {
   const calls = new EnvdCalls(b.url, one);
   const metrics = (await (await calls.get("/metrics")).json()) as Record<string, number>;
   expect(metrics).toMatchObject({ cpu_count: 1 });
@@ -202,7 +202,7 @@ it("a copy has tokens of its own", async () => {
   await a.daemon.ask("DELETE", `/v1/sandboxes/${copy.id}`);
 });
 
-/** Asks with a Host header, which fetch does not allow. */
+/** Sends a request with a Host header, which fetch does not allow. */
 async function askPort(node: TestDaemon, id: string, headers: Record<string, string> = {}) {
   const host = `8080-${id}.sandbox.example`;
   const ask = node.url.startsWith("https") ? secureRequest : request;

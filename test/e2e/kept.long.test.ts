@@ -91,7 +91,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     expect(await found()).toMatchObject(isAsBefore());
   });
 
-  it("while its QEMU does not answer", async () => {
+  it("while its QEMU does not respond", async () => {
     const pid = Number(sandbox["pid"]);
     process.kill(pid, "SIGSTOP");
     await restart();

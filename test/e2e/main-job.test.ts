@@ -130,7 +130,7 @@ describe("an image from a registry", () => {
     expect(compared).toEqual({ stdout: "", stderr: "200" });
   });
 
-  it("starts sandboxes that answer, each with its own randomness and the right time", async () => {
+  it("starts sandboxes that respond, each with its own randomness and the right time", async () => {
     const one = await startSandbox(first.template_id);
     const two = await startSandbox(first.template_id);
     expect(await askSandbox(one, "/")).toContain("hello from a sandbox");

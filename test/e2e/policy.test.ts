@@ -72,7 +72,7 @@ const request = (source_image_ref: string): Row => ({
 const ask = (reference: string) =>
   daemon.ask("POST", "/v1/templates/from-image", request(reference));
 
-it("refuses at once what needs no look at the registry", async () => {
+it("refuses at once what needs no request to the registry", async () => {
   for (const reference of ["docker.io/library/debian:12", `${registry.host}/other/app:1`]) {
     const { status, body } = await ask(reference);
     expect([status, body["code"], body["rule"]]).toEqual([

@@ -51,14 +51,14 @@ function cli(node: TestDaemon, args: string[], input: Buffer | string = "") {
   );
 }
 
-/** Asks with a Host header, which fetch does not allow. */
+/** Sends a request with a Host header, which fetch does not allow. */
 async function askPort(node: TestDaemon, headers: Record<string, string>) {
   const asked = request(node.url, { headers }).end();
   const [answer] = (await once(asked, "response")) as [IncomingMessage];
   return { status: answer.statusCode, text: await text(answer) };
 }
 
-/** Greets a WebSocket, and tells how many bytes its client has sent. */
+/** Accepts a WebSocket, and reports how many bytes its client has sent. */
 const SOCKET_SERVER = `#!/bin/sh
 end=$(printf '\\r')
 while read -r name value && [ "$name" != "$end" ]; do
@@ -112,7 +112,7 @@ describe.each(NODES)("a sandbox, from %s", (which) => {
     expect(readFileSync(to, "utf8")).toBe(address);
   });
 
-  it("answers on any port, by host name and by headers", async () => {
+  it("responds on any port, by host name and by headers", async () => {
     const ask = (headers: Record<string, string>) => askPort(node(), headers);
     const byName = await ask({ host: "8080-one.sandbox.example:1234" });
     expect(byName).toMatchObject({ status: 200, text: "hello from a sandbox\n" });

@@ -1,4 +1,4 @@
-/** The life of a real sandbox, by the command line and over restarts of its daemon. */
+/** The lifecycle of a real sandbox, by the command line and over restarts of its daemon. */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { askSandbox } from "../support/ask-sandbox.ts";

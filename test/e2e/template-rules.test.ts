@@ -161,7 +161,7 @@ describe("ids and normalisation", () => {
     expect(await refused({ source_image_ref: " " })).toEqual(blank);
   });
 
-  it("a password appears in no answer, no log and no stored request", async () => {
+  it("a password appears in no response, no log and no stored request", async () => {
     const job = await made({ registry_username: "user", registry_password: "hunter2-secret" });
     const template = await daemon.get(`/v1/templates/${job.template_id}?include_request=true`);
     const lines = await daemon.log(job.job_id);

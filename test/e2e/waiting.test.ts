@@ -31,7 +31,7 @@ async function sandbox(...args: string[]): Promise<string> {
   return done.stdout;
 }
 
-it("a sandbox with a waiting process is like any other, also after a crash", async () => {
+it("a sandbox from the warm pool is like any other, also after a crash", async () => {
   const started = await inDemand("quick");
   await askSandbox(started, "/health");
   await sandbox("exec", "quick", "--", "sh", "-c", "cat /etc/hostname > /note");
@@ -45,7 +45,7 @@ it("a sandbox with a waiting process is like any other, also after a crash", asy
   await daemon.ask("DELETE", "/v1/sandboxes/quick");
 });
 
-it("waiting processes don't keep their template from being deleted", async () => {
+it("warm VMs don't keep their template from being deleted", async () => {
   await inDemand("last");
   await daemon.ask("DELETE", "/v1/sandboxes/last");
   expect(await daemon.cli(["tpl", "delete", template_id])).toMatchObject({ code: 0 });

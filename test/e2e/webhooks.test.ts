@@ -69,7 +69,7 @@ afterAll(async () => {
 });
 
 describe("a webhook", () => {
-  it("hears the life of a template, as far as its filters ask", async () => {
+  it("receives the lifecycle events of a template that match its filters", async () => {
     const some = await another("some", { events: ["template.deleted", "snapshot.*"] });
     const id = await build();
     await must("PUT", `/v1/templates/${id}/labels`, { labels: { team: "a" } });
@@ -89,7 +89,7 @@ describe("a webhook", () => {
     expect(all.taken(id).at(-1)?.data).toMatchObject({ error_code: "image_not_found" });
   });
 
-  it("hears the lives of a sandbox and its snapshot", async () => {
+  it("receives the lifecycle events of a sandbox and its snapshot", async () => {
     await run("sb-one");
     const { snapshot_id } = await must("POST", "/v1/sandboxes/sb-one/snapshots", {});
     await must("POST", "/v1/sandboxes/sb-one/rollback", { snapshot_id });
@@ -133,7 +133,7 @@ describe("a webhook", () => {
     await daemon.start();
     await picky.until("sb-free", "sandbox.deleted");
     const { stdout } = await daemon.cli(["webhook", "list"]);
-    expect(stdout).toMatch(/picky .* FAILING .* the receiver answered 503/);
+    expect(stdout).toMatch(/picky .* FAILING .* the receiver responded with 503/);
     picky.answer = () => 200;
     await daemon.cli(["webhook", "retry", "picky"]);
     expect(await picky.until("sb-held", "sandbox.deleted")).toEqual([
@@ -153,13 +153,13 @@ describe("a webhook", () => {
     await must("PUT", `/v1/templates/${base}/labels`, { labels: { lost: "yes" } });
     await waitFor("the drop", async () => (await info("broken")).dropped === 1);
     const { stdout } = await daemon.cli(["webhook", "info", "broken"]);
-    expect(stdout).toMatch(/template.updated .* 2 +DROPPED +the receiver answered 500/);
+    expect(stdout).toMatch(/template.updated .* 2 +DROPPED +the receiver responded with 500/);
     expect(await textOf("/metrics")).toContain(
       'dropped_total{webhook="broken",reason="attempts"} 1',
     );
     expect(await daemon.cli(["webhook", "test", "broken"])).toMatchObject({
       code: 1,
-      stderr: "error: the test event was not delivered: the receiver answered 500\n",
+      stderr: "error: the test event was not delivered: the receiver responded with 500\n",
     });
   });
 
@@ -189,7 +189,7 @@ describe("a webhook", () => {
     expect(JSON.stringify(body)).not.toContain("private-");
   });
 
-  it("is audited, and has no secret in events, answers or the log", async () => {
+  it("is audited, and has no secret in events, responses or the log", async () => {
     await must("POST", "/v1/webhooks/all/test");
     const rows = await daemon.items("/v1/audit?subject=all");
     expect(rows.map(({ action }) => action)).toEqual(

@@ -6,7 +6,7 @@ import type { Parser } from "./target.ts";
 /** A thousand times the longest usual input. */
 const BUFFER_BYTES = 64 * 1024 ** 2;
 
-/** Cuts at places that follow from the bytes, so that a saved input is cut the same way again. */
+/** Cuts at offsets that follow from the bytes, so that a saved input is cut the same way again. */
 function cut(bytes: Buffer): Buffer[] {
   const draw = drawFrom(bytes);
   const longest = Math.max(2 ** draw(10), bytes.length >> 5);

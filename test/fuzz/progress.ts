@@ -1,4 +1,6 @@
-/** Memory that both threads share. It still tells the input after the worker has hung or died. */
+/**
+ * Memory that both threads share. It still identifies the input after the worker has hung or died.
+ */
 const COUNTERS = ["begun", "accepted", "refused", "nameBytes", "inputBytes"] as const;
 const NAME_AT = 4 * COUNTERS.length;
 const INPUT_AT = 256;

@@ -17,7 +17,9 @@ export interface Input {
 export interface Parser {
   /** Valid inputs, which are the same in every run. */
   readonly samples: readonly Sample[];
-  /** Returns the result, or undefined for a refusal. May assert what holds for every result. */
+  /**
+   * Returns the result, or undefined for rejected input. May assert what holds for every result.
+   */
   readonly read: (input: Input) => unknown;
   /** Recognises the errors that the parser's callers expect. Any other one is a finding. */
   readonly refuses?: (error: unknown) => boolean;

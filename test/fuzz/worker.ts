@@ -77,7 +77,7 @@ async function run(batch: Batch, all: readonly Prepared[], progress: Progress): 
   }
 }
 
-/** Runs each batch that arrives. Answers with its findings, and then with null. */
+/** Runs each batch that arrives. Responds with its findings, and then with null. */
 export function serve(targets: Readonly<Record<string, Target>>): void {
   const progress = new Progress((workerData as { memory: SharedArrayBuffer }).memory);
   const prepared = new Map<string, Prepared[]>();

@@ -96,7 +96,7 @@ it("has the records of one moment, whatever changes while it is written", async 
   );
 });
 
-it("ends the work that was in progress, and forgets the former leaders", async () => {
+it("ends the work that was in progress, and forgets the previous leaders", async () => {
   const node = await emptyNode();
   const saved = emptyBackup();
   for (const status of ["PENDING", "CREATING", "DELETING", "FAILED"] as const) {

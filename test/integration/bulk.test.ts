@@ -87,7 +87,7 @@ describe("files are read and hashed in a separate thread", () => {
     expect(hashed).toBeLessThanOrEqual(4 * encodedBytes);
   });
 
-  it("until it is told to stop, without an effect on other work", async () => {
+  it("until it is aborted, without an effect on other work", async () => {
     const stop = new AbortController();
     const stopped = bulk.readManifest(path, { signal: stop.signal });
     const other = bulk.readManifest(path);

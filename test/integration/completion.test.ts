@@ -1,4 +1,4 @@
-/** Completes command lines in real shells, with the built executable and a daemon's answers. */
+/** Completes command lines in real shells, with the built executable and a daemon's responses. */
 import { execFile, spawn } from "node:child_process";
 import { chmod, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

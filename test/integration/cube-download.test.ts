@@ -1,4 +1,4 @@
-/** Downloads root filesystems from a CubeSandbox service, and gives them room. */
+/** Downloads root filesystems from a CubeSandbox service, and enlarges them. */
 import { execFileSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";

@@ -14,7 +14,7 @@ import { withFolder } from "../support/storage.ts";
 const fullDisk = () => writeFile("/dev/full", "x").catch((error: unknown) => error);
 
 describe("an error of the disk", () => {
-  it("is answered as such, with the advice to try again", async () => {
+  it("is reported as such, with the advice to try again", async () => {
     const answer = problem(await fullDisk(), "request-1");
     expect(await answer.json()).toMatchObject({ code: "disk_space_low", retryable: true });
   });

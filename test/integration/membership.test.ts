@@ -68,7 +68,7 @@ test.each([{ members: ["a"] }, { members: ["a", "b", "c"] }])(
     }),
 );
 
-test("a cluster.json that is restored later does not make the node its former voter again", () =>
+test("a cluster.json that is restored later does not make the node its previous voter again", () =>
   withFolder(async (dir) => {
     const first = await open(dir);
     const file: ClusterFile = {

@@ -82,7 +82,7 @@ beforeEach(async () => {
 });
 afterEach(() => world.end());
 
-test("names builder, node, time and options, and tells by whom it is signed", async () => {
+test("names builder, node, time and options, and reports who signed it", async () => {
   expect(artifact.provenance).toMatchObject({
     builder: "templatecenter 1.2.3",
     node_id: "n1",

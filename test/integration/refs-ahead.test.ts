@@ -73,7 +73,7 @@ it("a thread reads all refs, and they can be changed afterwards", async () => {
   await expect.poll(() => catalog.get("a", "refs", "snap-0")?.value?.sandboxes).toEqual(named);
 });
 
-it("a damaged row is left to the main thread, which sets it aside", async () => {
+it("a damaged row is left to the main thread, which quarantines it", async () => {
   const level = new Level(dir);
   await level.put("18!0000000000000005", "1:{damaged");
   await level.close();

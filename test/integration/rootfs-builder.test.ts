@@ -101,7 +101,7 @@ describe("the root filesystem builder", () => {
     expect(digest).toBe("sha256:af38c9b69e630edd61b14e09dd71c5208634953e2ed3ce3957a7360852834ae3");
   });
 
-  it("gives the filesystem another uuid if baked-in files or the image's digest differ", async () => {
+  it("gives the filesystem another uuid if injected files or the image's digest differ", async () => {
     const uuid = async (digest: string, inputs: BakeInputs) => {
       await build(here, imageOf(layers, digest).image, { bake: inputs });
       const text = execFileSync("dumpe2fs", ["-h", output], { encoding: "utf8", stdio: "pipe" });
@@ -137,7 +137,7 @@ describe("the root filesystem builder", () => {
     expect(opened).toEqual([0, 1, 2, 3]);
   });
 
-  it("reports the reason of a refusal from the thread, and leaves nothing behind", async () => {
+  it("reports the reason of an error from the thread, and leaves nothing behind", async () => {
     const layer = new TarBuilder().hardlink("usr/b", "nowhere").build();
     const broken = imageOf([...layers, { blob: layer }]).image;
     for (const builder of [threaded, here]) {

@@ -34,10 +34,10 @@ describe("the request of a webhook", () => {
     expect(receiver.requests).toHaveLength(1);
   });
 
-  it("ends when no answer comes, and does not wait for the end of a body", async () => {
+  it("ends when no response comes, and does not wait for the end of a body", async () => {
     const [receiver, clock] = [await serve(), manualClock()];
     receiver.answer = () => void clock.fire();
-    expect(await post(receiver.url, { clock })).toEqual({ error: "no answer within 10 s" });
+    expect(await post(receiver.url, { clock })).toEqual({ error: "no response within 10 s" });
     receiver.answer = (_event, response) => void response.writeHead(202).write("and so on");
     expect(await post(receiver.url)).toEqual({});
   });

@@ -1,7 +1,7 @@
 /**
  * At least one call of every operation of the API, in an order in which each can succeed. `$name`
- * stands for a value of an earlier answer. The calls are compiled against openapi.json, and sent to
- * a daemon.
+ * stands for a value of an earlier response. The calls are compiled against openapi.json, and sent
+ * to a daemon.
  */
 type Values = Readonly<Record<string, unknown>>;
 
@@ -13,11 +13,11 @@ export interface ApiCall {
   readonly query?: Values;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: unknown;
-  /** Names of values to keep, with the fields of the answer that have them. */
+  /** Names of values to keep, with the fields of the response that have them. */
   readonly keep?: Readonly<Record<string, string>>;
-  /** The daemon that is asked: `b` joins the cluster of `a`. */
+  /** The daemon that gets the request: `b` joins the cluster of `a`. */
   readonly of?: "b";
-  /** The answer does not end by itself. */
+  /** The response does not end by itself. */
   readonly isEndless?: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** Checks answers of a daemon against openapi.json. */
+/** Checks responses of a daemon against openapi.json. */
 import { Ajv2020 } from "ajv/dist/2020.js";
 import formats from "ajv-formats";
 import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
@@ -70,7 +70,7 @@ export interface Received {
   readonly text: string;
 }
 
-/** Lists what the document does not say about the answer. */
+/** Lists what the document does not say about the response. */
 export function untruths({ method, url, status, type, text }: Received): string[] {
   const operation = document.paths[url]?.[method.toLowerCase()];
   if (operation === undefined) return ["the operation"];

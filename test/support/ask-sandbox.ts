@@ -3,11 +3,11 @@ import { get } from "node:http";
 import { text } from "node:stream/consumers";
 import { waitFor, type Row } from "./daemon.ts";
 
-/** Waits until the sandbox's own server on port 8080 answers, and returns the body. */
+/** Waits until the sandbox's own server on port 8080 responds, and returns the body. */
 export function askSandbox(sandbox: Row, path: string): Promise<string> {
   const ports = sandbox["ports"] as Record<string, { host: string; port: number }>;
   const at = ports["8080"];
-  return waitFor(`the sandbox to answer ${path}`, async () => {
+  return waitFor(`the sandbox to respond to ${path}`, async () => {
     const url = `http://${at?.host}:${at?.port}${path}`;
     return getLenient(url).catch(() => undefined);
   });

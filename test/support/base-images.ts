@@ -10,7 +10,7 @@ const GROUP = "root:x:0:\napp:x:1000:\n";
 export interface BaseImage {
   /** Programs of this host. The libraries that they need come with them. */
   readonly programs?: readonly string[];
-  /** Files and folders of this host, which lie at the same place in the image. */
+  /** Files and folders of this host, which lie at the same path in the image. */
   readonly paths?: readonly string[];
   /** Changes the tree before it is packed. */
   readonly prepare?: (tree: string) => void;

@@ -39,7 +39,7 @@ const spansOf = ({ resourceSpans }: Sent): Span[] =>
 export class Collector {
   readonly spans: Span[] = [];
   readonly requests: { path: string; headers: IncomingHttpHeaders; body: Buffer }[] = [];
-  /** Status of its answers, or another way to treat requests. */
+  /** Status of its responses, or another way to treat requests. */
   manner: number | "hang" | "cut" = 200;
   url = "";
   readonly #server = createServer((request, response) => {

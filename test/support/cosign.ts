@@ -108,7 +108,7 @@ export function signatureBundle(
   return { manifest: Buffer.from(JSON.stringify(manifest)), blobs: [empty, bundle] };
 }
 
-/** The index that lists such manifests, as the registry answers it or cosign tags it. */
+/** The index that lists such manifests, as the registry returns it or cosign tags it. */
 export const referrersOf = (manifests: readonly Buffer[]): Buffer =>
   Buffer.from(
     JSON.stringify({

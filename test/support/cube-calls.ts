@@ -1,4 +1,4 @@
-/** Requests as clients of CubeMaster send them, and their answers. */
+/** Requests as clients of CubeMaster send them, and their responses. */
 import type { Row } from "./daemon.ts";
 
 export interface CubeAnswer {

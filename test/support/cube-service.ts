@@ -1,6 +1,6 @@
 /**
- * A CubeSandbox service on loopback, as far as it tells about templates. It answers everything with
- * status 200, errors too, and leaves out empty fields.
+ * A CubeSandbox service on loopback, limited to its template routes. It always responds with status
+ * 200, errors too, and leaves out empty fields.
  */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";

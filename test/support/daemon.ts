@@ -110,7 +110,7 @@ export class TestDaemon {
     const all = ["--driver", driver, "--guest-dir", guestDir, "--log-level", "info"];
     // Most tests check that deleted artifacts are gone, so there is no grace period.
     all.push("--artifact-grace", "0s");
-    // Waiting VMs come with the pace of a test, and would look like leftovers.
+    // Warm VMs appear depending on a test's pace, and would look like leftovers.
     all.push("--sandbox-pool-size", "0");
     // The tests must not depend on how full the host's disk is.
     all.push("--storage-thresholds", "100,100,100", ...flags);
@@ -139,7 +139,7 @@ export class TestDaemon {
     return this.#output;
   }
 
-  /** Waits until the log contains the text. An HTTP answer can arrive before its log line. */
+  /** Waits until the log contains the text. An HTTP response can arrive before its log line. */
   async says(text: string, timeoutMs = 30_000): Promise<void> {
     await waitFor(`"${text}" in its log`, () => this.#output.includes(text), timeoutMs).catch(
       (error: unknown) => {
@@ -195,7 +195,7 @@ export class TestDaemon {
     try {
       return await fetch(`${url}${path}`, all);
     } catch (error) {
-      // "fetch failed" does not tell why a daemon has crashed.
+      // "fetch failed" does not say why a daemon has crashed.
       if (error instanceof TypeError)
         error.message += `; its log ends:\n${this.#output.slice(-3_000)}`;
       throw error;

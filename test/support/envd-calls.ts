@@ -41,7 +41,7 @@ export class EnvdCalls {
     return { status: answer.status, body: (await answer.json()) as Message };
   }
 
-  /** Yields the messages of the answer; the last one is `{}` or has an error. */
+  /** Yields the messages of the response; the last one is `{}` or has an error. */
   async *stream(
     name: string,
     messages: readonly Message[],

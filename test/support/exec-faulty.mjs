@@ -25,7 +25,7 @@ const CUT_MS = 5_000;
 const startWith = (options) => async (request) => ({
   instance: await start(request.instance, request.generation, guestPortsOf(request), options),
 });
-/** Runs the reference's verb, then changes its answer. */
+/** Runs the reference's verb, then changes its response. */
 const after = (verb, change) => async (request) => {
   const answer = await VERBS[verb](request);
   return (await change(answer, request)) ?? answer;

@@ -200,7 +200,7 @@ async function finishSwitch(instance, record) {
   return running;
 }
 
-/** The guest process: any path answers; `/note` returns the note and `/note?word` sets it. */
+/** The guest process: any path responds; `/note` returns the note and `/note?word` sets it. */
 function serve(dir, port) {
   const server = createServer((request, response) => {
     const [path, word] = (request.url ?? "/").split("?");

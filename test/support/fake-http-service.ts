@@ -1,6 +1,6 @@
 /**
- * The services over plain arrays, with a real event ring, for tests of the HTTP side. They
- * show what a route does with an answer or an error, without the work behind it.
+ * The services over plain arrays, with a real event ring, for tests of the HTTP side. They show
+ * what a route does with a response or an error, without the work behind it.
  */
 import { fakeVolumes } from "./fake-volumes.ts";
 import {
@@ -344,7 +344,7 @@ export interface FakeService {
   readonly templates: TemplateInfo[];
   readonly jobs: JobInfo[];
   readonly logs: Map<string, JobLogLine[]>;
-  /** Nodes that keep a part of each job log and do not answer. */
+  /** Nodes that keep a part of each job log and do not respond. */
   readonly silentNodes: string[];
   readonly artifacts: ArtifactInfo[];
   readonly sandboxes: SandboxInfo[];
@@ -432,7 +432,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       (one) => one.job_id === id,
       () => new AppError("job_not_found", `job ${id} not found`),
     );
-  // Changes at each call, so that no cached answer survives between the steps of a test.
+  // Changes at each call, so that no cached response survives between the steps of a test.
   let revision = 0;
   const services: Services = {
     nodeId: "node-a",

@@ -13,7 +13,7 @@ export interface FakeRegistry {
   readonly manifests: Map<string, { bytes: Buffer; type: string }>;
   /** Path, range and authorization of every request, in order. */
   readonly seen: { path: string; range?: string; authorization?: string }[];
-  /** Called before the normal answer; returns true if it has answered the request itself. */
+  /** Called before the normal response; returns true if it has handled the request itself. */
   misbehave: Handler;
   stop(): Promise<void>;
 }

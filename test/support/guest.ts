@@ -63,7 +63,7 @@ const MORE_PAGES = {
 printf 'Content-Type: text/plain\\r\\n\\r\\n'
 echo "$QUERY_STRING" > "/srv/new-$QUERY_STRING"
 `,
-  /** Answers when 8 MiB have reached the guest's disk. */
+  /** Responds when 8 MiB have reached the guest's disk. */
   fill: `#!/bin/sh
 head -c 8388608 /dev/urandom > /srv/filled
 /bin/busybox sync
@@ -148,14 +148,14 @@ export async function openDriver(
     ...(options.hasSnapshotsOf === undefined ? {} : { hasSnapshotsOf: options.hasSnapshotsOf }),
   });
   if (options.ownTrial !== true && selected.driver.name === "qemu") {
-    // The result of the trial is written before the probe answers.
+    // The result of the trial is written before the probe returns.
     await selected.driver.probe();
     await keepTrial(dataDir);
   }
   return selected;
 }
 
-/** Sends a GET to the sandbox and retries until the answer is OK or the time is up. */
+/** Sends a GET to the sandbox and retries until the response is OK or the time is up. */
 export async function ask(
   sandbox: DriverSandbox,
   path: string,

@@ -142,7 +142,9 @@ export class MemberNet extends Net {
     return member;
   }
 
-  /** Has the cluster admit a node that wants to join. `enter` makes the node act on the answer. */
+  /**
+   * Has the cluster admit a node that wants to join. `enter` makes the node act on the response.
+   */
   async admit(at: Member, name: string) {
     const { token } = await this.run(
       at.cluster.admission.createToken({ ttlSeconds: 600, uses: 1 }),

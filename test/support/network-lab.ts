@@ -8,7 +8,7 @@ import { compileProgram } from "../../scripts/lib/program.mjs";
 import type { NetworkConfig } from "../../src/domain/index.ts";
 import { guestAssets } from "./guest.ts";
 
-/** Addresses for documentation; each answers on port 80 with itself. */
+/** Addresses for documentation; each responds on port 80 with itself. */
 export const HOSTS = [
   ...["127.0.0.1", "198.51.100.7", "198.51.100.8", "203.0.113.9"],
   ...["2001:db8::7", "2001:db8:1::8"],
@@ -27,7 +27,7 @@ export interface Calls {
   /** Returns the milliseconds until the guest ran. */
   start(sandboxId: string, rules: Rules | "isolated", from?: string): Promise<number>;
   run(sandboxId: string, script: string): Promise<{ text: string; code: number }>;
-  /** Asks the guest's own server through its forwarded port. */
+  /** Calls the guest's own server through its forwarded port. */
   ask(sandboxId: string): Promise<string>;
   change(sandboxId: string, rules: Rules | "isolated"): Promise<void>;
   snapshot(sandboxId: string, snapshotId: string): Promise<void>;

@@ -23,7 +23,7 @@ export interface RawPeer {
   close(): Promise<void>;
 }
 
-/** @param member keys of a member to speak as; without them the peer is a stranger */
+/** @param member keys of a member to speak as; without them the peer is unauthenticated */
 export async function rawPeer(member?: {
   key: PrivateKey;
   presharedKey: string;

@@ -13,7 +13,9 @@ import { startLayoutRegistry } from "./layout-registry.ts";
 const page = readFileSync(new URL("../../docs/recovery.md", import.meta.url), "utf8");
 const COMMANDS = [...page.matchAll(/^ *templatecenter ([^#\n]+)/gm)].map((line) => line[1]?.trim());
 
-/** Runs a command of the page, with `values` for its words in capitals. Checks its exit code. */
+/**
+ * Runs a command of the page, with `values` for its placeholders in capitals. Checks its exit code.
+ */
 export async function documented(
   node: TestDaemon,
   command: string,
@@ -26,7 +28,7 @@ export async function documented(
   return done;
 }
 
-/** Makes a change that must succeed, and returns the answer. */
+/** Makes a change that must succeed, and returns the response. */
 export async function change(node: TestDaemon, method: string, path: string, body?: Row) {
   const answer = await node.ask(method, path, body);
   expect(answer.status, JSON.stringify(answer.body)).toBeLessThan(300);

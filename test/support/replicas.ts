@@ -31,7 +31,7 @@ interface ReplicaOptions {
   /** The node's disk from an earlier run. */
   readonly database?: ReturnType<typeof memoryDatabase>;
   readonly purge?: PurgeTimes;
-  /** False: the node compares catalogs only when told to, never by itself. */
+  /** False: the node compares catalogs only on request, never by itself. */
   readonly rounds?: boolean;
 }
 
@@ -95,7 +95,7 @@ export class Replica {
   readonly replication: ReturnType<typeof createReplication>;
   readonly database: ReturnType<typeof memoryDatabase>;
   readonly log: Log & { readonly lines: ReturnType<typeof recordedLog>["lines"] };
-  /** Batches that this node has published, and questions it has asked; tests empty these lists. */
+  /** Batches that this node has published, and requests it has sent; tests empty these lists. */
   readonly batches: Batch[] = [];
   readonly questions: { readonly to: string; readonly question: Question; atMs: number }[] = [];
   readonly #net: ReplicaNet;
@@ -128,7 +128,7 @@ export class Replica {
   }
 
   /**
-   * Exchanges a liveness probe and its answer, by which each node learns the state of the other's
+   * Exchanges a liveness probe and its response, by which each node learns the state of the other's
    * catalog.
    */
   probe(other: Replica): void {
@@ -138,7 +138,7 @@ export class Replica {
     if (answer !== undefined) this.#load?.hear(`p${other.name}`, answer);
   }
 
-  /** Questions of one kind asked since `forgetQuestions`. */
+  /** Requests of one kind sent since `forgetQuestions`. */
   asked<Q extends Question["q"]>(kind: Q): Extract<Question, { q: Q }>[] {
     return this.questions.flatMap(({ question }) =>
       question.q === kind ? [question as Extract<Question, { q: Q }>] : [],

@@ -59,7 +59,7 @@ export class FakeDriver {
   readonly paused = new Map<string, DriverSandbox>();
   /** Index of a copy that a fork fails to start. */
   failingCopy = -1;
-  /** The sandboxes that each call of `reap` was told to keep. */
+  /** The sandboxes that each call of `reap` had to keep. */
   readonly reaped: ReadonlySet<string>[] = [];
   readonly files = new Set<string>();
   /** Logs of the sandboxes' commands. */

@@ -18,7 +18,7 @@ import { realClock } from "./real-clock.ts";
 
 type Handler = (from: string, body: Uint8Array) => Promise<Uint8Array>;
 
-/** Changes a node's answer, or drops it by returning undefined. */
+/** Changes a node's response, or drops it by returning undefined. */
 export type Tamper = (from: string, to: string, answer: Uint8Array) => Uint8Array | undefined;
 
 export interface SwarmNode {
@@ -41,7 +41,7 @@ export class SwarmNet {
   readonly removed = new Set<string>();
   readonly #listeners = new Set<() => void>();
   tamper: Tamper = (_from, _to, answer) => answer;
-  /** False: a request whose answer never comes waits forever. */
+  /** False: a request whose response never comes waits forever. */
   timeouts = true;
 
   constructor(root: string, clock: Clock = realClock) {

@@ -1,6 +1,6 @@
 /**
  * Sets the wall clock of a process with Debian's faketime library, which reads the offset from a
- * file at every look at the clock. Monotonic clocks and file times stay true, as on a host whose
+ * file at every reading of the clock. Monotonic clocks and file times stay true, as on a host whose
  * clock is set.
  */
 import { mkdtemp, readdir, rename, rm, writeFile } from "node:fs/promises";

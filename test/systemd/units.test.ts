@@ -67,7 +67,7 @@ describe("a daemon with a join token in its configuration", () => {
         psk: "a".repeat(43),
         token_id: "t1",
         secret: "s".repeat(32),
-        // No node answers at this address.
+        // No node listens at this address.
         addresses: [
           "/ip4/127.0.0.1/tcp/1/p2p/12D3KooWLZ5dYqsLCVSRLTcNzCDVkgRGxbxsuXXjRmZPnZ5QCPkS",
         ],

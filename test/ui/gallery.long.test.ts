@@ -143,7 +143,7 @@ test.each(PAGES)("%s (%s) is accessible, fits and violates no policy", async (na
   expect(await violations(page)).toEqual([]);
   expect(await overflow()).toBeLessThanOrEqual(0);
 
-  // The elements and their places are the same, so only the rules about colours can find more.
+  // The elements and their positions are the same, so only the rules about colours can find more.
   await page.emulateMedia({ colorScheme: "dark" });
   await shoot(`${name}-dark`);
   expect(await violations(page, COLOUR_RULES)).toEqual([]);

@@ -49,7 +49,7 @@ afterAll(async () => {
 
 const text = (selector: string): Promise<string> => page.locator(selector).innerText();
 
-test("the overview lists the failure that nobody has mended, and folds the other away", async () => {
+test("the overview lists the failure that nobody has fixed, and folds the other away", async () => {
   await page.goto(`${daemon.url}/ui/`);
   expect(await text("#attention > ul")).toContain("broken");
   expect(await text("#attention > ul")).not.toContain("web");

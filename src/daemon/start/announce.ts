@@ -1,4 +1,4 @@
-/** Tells open pages and event streams that something about the cluster or its transfers changed. */
+/** Notifies open pages and event streams of changes in the cluster or its transfers. */
 import type { Clock } from "../../domain/index.ts";
 import type { State } from "./state.ts";
 
@@ -7,7 +7,7 @@ const CLUSTER_EVENT_MS = 1_000;
 
 type AnnounceState = Pick<State, "catalog" | "cluster" | "hub">;
 
-/** Publishes one event for any change of the cluster: readers then ask for the view. */
+/** Publishes one event for any change of the cluster: readers then fetch the view. */
 export function announceCluster(state: AnnounceState, clock: Clock): () => Promise<void> {
   const { catalog, cluster, hub } = state;
   let timer: { cancel(): void } | undefined;

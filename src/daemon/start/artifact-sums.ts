@@ -1,9 +1,9 @@
-/** Knows the SHA-256 of stored artifacts, which other programs check their downloads against. */
+/** Computes the SHA-256 of stored artifacts, which other programs check their downloads against. */
 import type { ArtifactStore } from "../../domain/index.ts";
 import type { SumFile } from "../host/bulk/file-sum.ts";
 import type { ArtifactSums } from "../http/kit/ports.ts";
 
-/** Each file is read once, when somebody asks: its bytes never change. */
+/** Each file is read once, on demand: its bytes never change. */
 export function createArtifactSums(deps: {
   readonly store: Pick<ArtifactStore, "findDigest">;
   readonly sumFile: SumFile;
@@ -30,7 +30,7 @@ export function createArtifactSums(deps: {
   return {
     sumOf,
     known(digest) {
-      // The caller asks again: it polls a job until that has ended.
+      // The caller gets the sum later: it polls until its job has ended.
       if (!known.has(digest)) void sumOf(digest).catch(() => undefined);
       return known.get(digest) ?? "";
     },

@@ -105,7 +105,7 @@ interface SourceDeps extends Pick<
   readonly uploads?: Uploads;
 }
 
-/** Creates the same over any image source and any builder. */
+/** Creates the build workers over any image source and any builder. */
 export function createBuilds(
   deps: DaemonDeps,
   state: State,

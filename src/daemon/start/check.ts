@@ -19,7 +19,7 @@ async function checkDataDir({ data_dir: path }: Config): Promise<void> {
   throw new AppError("config_invalid", `data_dir: ${path} is a file, not a folder`);
 }
 
-/** The token counts only until the node is a member for the first time. */
+/** The token is used only until the node is a member for the first time. */
 async function checkJoin({ join: token, data_dir }: Config): Promise<void> {
   if (token === "" || (await readClusterFile(data_dir)) !== undefined) return;
   decodeJoinToken(token, (text) => createHash("sha256").update(text).digest("hex"));

@@ -140,8 +140,8 @@ export function every(
 }
 
 /**
- * True when this node is in sync with the cluster, or alone, and every template that it should hold
- * is ready here.
+ * True when this node is in sync with the cluster, or standalone, and every template that it should
+ * hold is ready here.
  */
 function isFilled({ coverage, nodes, cluster }: State): boolean {
   if (!isInSync({ cluster }) || !nodes.all().some((node) => node.node_id === nodes.self))

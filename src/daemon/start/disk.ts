@@ -55,7 +55,7 @@ export function createDisk(
     orphans,
     async reclaimCache(bytes) {
       const freed = (await stepCache?.reclaim(bytes)) ?? 0;
-      // The root filesystems below the results may go as well.
+      // The root filesystems below the cached results can now be removed too.
       if (freed > 0) await keeps.refresh();
       return freed;
     },

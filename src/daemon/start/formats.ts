@@ -1,6 +1,6 @@
 /**
- * Files in the data folder that a newer release has written, found before anything is changed: what
- * does not read would be taken for something that is not there. The catalog looks at its own rows.
+ * Detects files in the data folder that a newer release has written, before anything is changed: a
+ * file that cannot be parsed would be treated as missing. The catalog checks its own rows.
  */
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -8,14 +8,14 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { slices } from "../../domain/index.ts";
 import { sidecarCodec, storedVersion, tooNew } from "../../storage/index.ts";
 
-/** The newest known here; raised with the schema of the file. */
+/** Newest known format of each file. Raise it when the file's schema changes. */
 const FILES = {
   "cluster.json": 1,
   "identity.key": 1,
   "guest/guest.json": 1,
 } as const;
 
-/** The same, of files in each folder of a snapshot or sandbox. */
+/** Newest known format of the files in each folder of a snapshot or sandbox. */
 const RECORDS = {
   "snapshot.json": 1,
   ".templatecenter.json": 1,
@@ -28,7 +28,7 @@ const FOLDERS = ["templates", "snapshots", "sandboxes"] as const;
 /** Nothing is served yet, and reading small files synchronously takes a fifth of the time. */
 const FOLDERS_PER_TURN = 200;
 
-/** Returns undefined for what cannot be read: others see to that. */
+/** Returns undefined if the read fails: the module that owns the file handles that. */
 function attempt<T>(read: () => T): T | undefined {
   try {
     return read();

@@ -8,26 +8,26 @@ import {
 } from "../../domain/index.ts";
 import type { HealthPort } from "../http/kit/ports.ts";
 
-/** A loop that stood still this long serves nobody. */
+/** The liveness probe fails after a stall of the event loop that is this long. */
 const MAX_LAG_MS = 5_000;
 
-/** A stall is reported for one to two of these, however often somebody asks. */
+/** A stall is reported for one to two windows, regardless of how often probes arrive. */
 const LAG_WINDOW_MS = 10_000;
 
 /**
- * A stall is seen shorter than it was by up to one of these: an idle loop is looked at seldom, and
- * often from when it was found late. Node's own monitor is finer and wakes the process so often
+ * Sampling periods. A stall is underestimated by up to one period. An idle loop is sampled rarely,
+ * and more often once a sample was late. Node's own monitor is finer and wakes the process so often
  * that it takes more of the processor than all else in an idle cluster.
  */
 const LAG_SAMPLE_MS = { idle: 1_000, late: 100 } as const;
-/** More than a timer is late by in a process that has little to do. */
+/** Exceeds the usual timer delay of a nearly idle process. */
 const LATE_MS = 50;
 /** Number of samples on time after which the loop counts as idle again. */
 const CALM_SAMPLES = 50;
 
 /**
- * Reads the longest stall of the event loop of late, in milliseconds.
- * @param observe is told of each sample
+ * Reads the longest recent stall of the event loop, in milliseconds.
+ * @param observe called with each sample
  */
 export function watchLoopLag(clock: Clock, observe: (lagMs: number) => void): () => number {
   let previous = 0;
@@ -57,7 +57,7 @@ export function watchLoopLag(clock: Clock, observe: (lagMs: number) => void): ()
 }
 
 export interface Health extends HealthPort {
-  /** From now on the catalog's state counts, and what was last seen of the disk. */
+  /** From now on, readiness includes the catalog's state and the disk's latest measurement. */
   opened(catalog: Catalog, storage: () => NodeStorage | undefined): void;
   drain(): void;
 }
@@ -93,9 +93,9 @@ export function createHealth(loopLagMs: () => number): Health {
         },
         {
           name: "storage",
-          // A full disk that still takes files serves; what is free says `GET /v1/storage`.
+          // A full but writable disk counts as ready. `GET /v1/storage` has the free space.
           ok: disk?.write_error === undefined,
-          detail: disk === undefined ? "not looked at yet" : `${disk.mode}: ${storageState(disk)}`,
+          detail: disk === undefined ? "not measured yet" : `${disk.mode}: ${storageState(disk)}`,
         },
         { name: "drain", ok: !draining, detail: draining ? "the daemon is stopping" : "serving" },
       ]);

@@ -39,10 +39,10 @@ import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
 import type { DaemonDeps } from "./deps.ts";
 
-/** Period in which expired answers to earlier requests are deleted. */
+/** Period in which expired responses to idempotent requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
 
-/** Files that other programs ask for. */
+/** Checksums of artifacts and the egress CA, which other programs download. */
 const filesOf = ({ config, bulk }: DaemonDeps, store: Pick<ArtifactStore, "findDigest">) => ({
   artifactSums: createArtifactSums({ store, sumFile: bulk.sumFile }),
   egressCa: () => readEgressCa(config.ca_file),
@@ -63,7 +63,7 @@ type ListenerDeps = RelayDeps & {
   uploads?: Uploads;
 };
 
-/** The page and the API on their listeners; streams end before connections do. */
+/** Serves the page and the API. At shutdown, streams end before connections do. */
 export async function openDoor(
   deps: DaemonDeps,
   core: ListenerDeps,

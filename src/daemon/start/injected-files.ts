@@ -1,4 +1,6 @@
-/** Reads what is baked into a root filesystem: the CubeEgress root CA and the in-guest agent. */
+/**
+ * Reads the files to inject into a root filesystem: the CubeEgress root CA and the in-guest agent.
+ */
 import { createHash } from "node:crypto";
 import { access, readFile } from "node:fs/promises";
 import { basename } from "node:path";
@@ -9,8 +11,8 @@ import { readBytes } from "../host/text-file.ts";
 import { caFingerprint } from "../images/layers/ca.ts";
 
 /**
- * The plan of a request. `with_cube_ca` true needs the certificate; absent, it is baked where the
- * operator has put one; false never bakes.
+ * Reads the files that a request injects. If `with_cube_ca` is true, the certificate is required;
+ * if absent, it is injected when the file exists; if false, it is never injected.
  * @throws AppError ca_invalid, envd_missing
  */
 export async function readBakePlan(
@@ -38,7 +40,7 @@ const exists = (path: string): Promise<boolean> =>
     () => false,
   );
 
-/** Reads the CA for those who ask for it; undefined where the operator has put none. */
+/** Reads the CA for download. Undefined if the file does not exist. */
 export async function readEgressCa(
   path: string,
 ): Promise<{ readonly name: string; readonly pem: string } | undefined> {

@@ -1,6 +1,6 @@
 /**
  * Reads a large table of runtime refs on a second core while the catalog loads. Without a result
- * the main thread reads the table, and sets damaged rows aside.
+ * the main thread reads the table, and quarantines damaged rows.
  */
 import { Worker } from "node:worker_threads";
 import { errorText, type Log } from "../../domain/index.ts";

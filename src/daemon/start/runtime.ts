@@ -32,7 +32,7 @@ interface DriverDeps {
   readonly driver: RuntimeDriver;
   /** Why this driver was chosen. */
   readonly detail: () => string;
-  /** Why the driver does not answer; undefined while it does. */
+  /** Why the driver does not respond; undefined while it does. */
   readonly failure?: () => string | undefined;
   readonly nodeIp: string;
   /** Bytes of memory that new processes can use. Absent when there is enough. */
@@ -45,10 +45,10 @@ export interface OpenedRuntime extends DriverDeps {
   readonly replicas: ReplicasWorker;
   /** References of this node's sandboxes to templates. */
   readonly refs: RuntimeRefs;
-  /** Questions about other nodes' sandboxes. */
+  /** Requests about other nodes' sandboxes. */
   readonly sandboxRpc: SandboxRpc;
   readonly volumeService: NodeVolumes;
-  /** The same of all members. */
+  /** Runtime refs of all members. */
   readonly clusterRefs: ClusterRefs;
   readonly compatScan: CompatScanWorker;
   readonly memory: MemoryRoom;
@@ -131,7 +131,7 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
   return { hasSnapshotsOf, last: { driver: last.driver, versions } };
 }
 
-/** Creates the same over any driver. */
+/** Creates the runtime over any driver. */
 export async function createRuntime(
   deps: DaemonDeps,
   state: State,
@@ -209,7 +209,7 @@ export async function createRuntime(
   return { ...driverDeps, ...asks, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
 }
 
-/** Creates the questions to other nodes about sandboxes and volumes, and this node's answers. */
+/** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */
 function createQuestions(
   { config }: DaemonDeps,
   { cluster, nodes, space, volumes }: State,

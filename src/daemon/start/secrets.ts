@@ -14,7 +14,7 @@ const isLoopback = (host: string): boolean =>
   host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
 
 /**
- * The token of the API, hashed. None: TCP is open, which is only allowed on loopback.
+ * Reads and hashes the API token. Without a token the API is open, which only loopback allows.
  * @throws AppError config_invalid
  */
 export async function readTokens(config: Config): Promise<AuthToken[]> {
@@ -35,7 +35,7 @@ export async function readTokens(config: Config): Promise<AuthToken[]> {
 }
 
 /**
- * Places of registries' logins and certificates, registries that need none, and the image policy.
+ * Returns the paths of registry logins and certificates, insecure registries and the image policy.
  * The files are read at each pull, so that a new login needs no restart.
  * @throws AppError config_invalid if `registry_ca_file` has no certificate
  */

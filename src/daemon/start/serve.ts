@@ -32,8 +32,8 @@ export interface ProcessPorts {
 }
 
 /**
- * Runs the daemon until a signal ends it, and anew when its place in a cluster changes.
- * @param readAgain the configuration, at the start and at each reload
+ * Runs the daemon until a signal ends it, and restarts it when its cluster membership changes.
+ * @param readAgain reads the configuration, at the start and at each reload
  */
 export async function serve(
   readAgain: () => Promise<LoadedConfig>,
@@ -46,7 +46,7 @@ export async function serve(
   const output = createLogOutput({
     sink: standardSink(2),
     clock,
-    // An error, so that it shows at every level: nobody knows what was in them.
+    // Logged as an error so that it shows at every level: the lost lines may have been errors.
     onLost: (lines, reason) => log.error("log lines could not be written", { lines, reason }),
   });
   const recent = createRecentLog();
@@ -105,12 +105,12 @@ export async function serve(
       return end(daemon, log, clock).finally(() => tracer?.close());
     }
     if ("error" in ended) {
-      log.error("this daemon must not run on", { code: ended.error.code, status: text });
+      log.error("this daemon must stop", { code: ended.error.code, status: text });
       await notifier.stopping();
       await end(daemon, log, clock).finally(() => tracer?.close());
       throw ended.error;
     }
-    log.info("starting anew", { reason: ended.reason });
+    log.info("restarting", { reason: ended.reason });
     const { port } = daemon.listening;
     await end(daemon, log, clock);
     // Clients know the port by now, also when it was a free one at first.
@@ -129,12 +129,12 @@ async function end(daemon: Daemon, log: LevelledLog, clock: Clock): Promise<void
   }
 }
 
-/** The token of the configuration with which this node has become a member, by its hash. */
+/** Key of the setting with the hash of the configured token that this node has joined with. */
 const JOINED_WITH = "joined-with";
 
 /**
- * Refusals of a join that stand until somebody changes this node's configuration. A taken name does
- * not: it is free when the node that had it, perhaps this very host, is out and no voter any more.
+ * Join errors that persist until this node's configuration changes. A taken name is not among them:
+ * it becomes free when its previous owner, perhaps this host, is neither member nor voter.
  */
 const REFUSED_FOR_GOOD: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "join_token_invalid",
@@ -150,14 +150,15 @@ function asConfiguration(error: unknown): unknown {
   if (!isAppError(error) || !REFUSED_FOR_GOOD.has(error.code)) return error;
   const hint =
     "make another token on a member (`templatecenter cluster token`), correct join in the " +
-    "configuration, or leave it out to start alone";
+    "configuration, or leave it out to start standalone";
   const text = "this node cannot join with the token of its configuration";
   return new AppError("config_invalid", text, { cause: error, meta: { hint } });
 }
 
 /**
- * A unit file or a container may carry the token for good: it counts until this node is a member
- * for the first time. One that has left is not to come back, or to end for it, at its next start.
+ * A unit file or a container may keep the token forever, so it is used only until this node first
+ * becomes a member. A node that has left must not rejoin, or exit because of the token, at its next
+ * start.
  */
 async function joinAtFirstStart(daemon: Daemon, token: string, log: Log): Promise<void> {
   if (token === "") return;
@@ -166,7 +167,7 @@ async function joinAtFirstStart(daemon: Daemon, token: string, log: Log): Promis
   const isUsed = (await settings.get(JOINED_WITH)) === mark;
   if (!daemon.services.cluster.view().clustered) {
     if (isUsed) {
-      log.info("this node was a member with the configured join token before: it stays alone now");
+      log.info("this node was a member with the configured join token before: it stays standalone");
       return;
     }
     log.info("joining the cluster of the token");
@@ -179,7 +180,7 @@ async function joinAtFirstStart(daemon: Daemon, token: string, log: Log): Promis
   if (!isUsed) await settings.put(JOINED_WITH, mark);
 }
 
-/** Puts into force what can change at run time, and says what needs a restart. */
+/** Applies the settings that can change at run time, and logs those that need a restart. */
 function applyChanges(running: Config, next: Config, log: LevelledLog): void {
   const isSame = (key: keyof Config) => JSON.stringify(running[key]) === JSON.stringify(next[key]);
   const fixed = (Object.keys(next) as (keyof Config)[]).filter(

@@ -273,8 +273,8 @@ export function createControl(
 }
 
 /**
- * Accepts connections from non-members while there are tokens, expired ones included. This tells a
- * node that joins with an expired token why it was refused.
+ * Accepts connections from non-members while there are tokens, expired ones included. A node that
+ * joins with an expired token then learns why it was refused.
  */
 const admitsStrangers = (config: ClusterConfig | undefined): boolean =>
   Object.keys(config?.tokens ?? {}).length > 0;

@@ -1,6 +1,4 @@
-/**
- * Opens what a daemon keeps, in order: folders, catalog, artifacts, and its side of the cluster.
- */
+/** Opens a daemon's state, in order: folders, catalog, artifacts, and its side of the cluster. */
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
@@ -100,21 +98,21 @@ export interface DiskState {
   readonly buildCache: BuildCacheSize;
 }
 
-/** Tells how large the results of build steps are, once there can be some. */
+/** Reports the size of the cached results of build steps, once the cache exists. */
 export interface BuildCacheSize {
   bytes: () => number;
 }
 
-/** Lists, and on request removes, data that this node can do without. */
+/** Lists, and on request removes, this node's reclaimable data. */
 export interface WasteSource {
-  /** Set once the reconcilers exist; until then the node reports no waste. */
+  /** Set once the reconcilers exist; until then the node reports no reclaimable space. */
   answer: (sweep: boolean, remove?: string) => Promise<Waste>;
 }
 
 /** This node's side of the cluster, and what it knows of the other members. */
 export interface ClusterState {
   readonly cluster: Cluster;
-  /** Takes artifacts from other nodes, after it has checked where they come from. */
+  /** Fetches artifacts from other nodes after verifying their provenance. */
   readonly swarm: Pick<Swarm, "fetch" | "onDamaged">;
   readonly provenances: Provenances;
   readonly packageLists: PackageLists;
@@ -344,7 +342,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   };
 }
 
-/** Creates what knows where artifacts come from, and what is in them. */
+/** Creates the provenance and package-list services, and a swarm that uses them. */
 function createOrigins(
   { config, clock, log, metrics, version }: DaemonDeps,
   { catalog, cluster, diskRpc, membership, store }: HostDeps & Pick<State, "cluster" | "diskRpc">,

@@ -1,6 +1,6 @@
 /**
  * Sends webhooks' requests with the proxies and the CAs of pulls. Follows no redirect, always
- * checks certificates, and keeps nothing of an answer but its status and `Retry-After`.
+ * checks certificates, and keeps nothing of a response but its status and `Retry-After`.
  */
 import type { SecureContext } from "node:tls";
 import { WEBHOOK_LIMITS, errorText, type Clock, type Log } from "../../domain/index.ts";
@@ -72,7 +72,7 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
     if (status >= 200 && status < 300) return {};
     const [asked] = [answer.headers["retry-after"]].flat();
     const note = status >= 300 && status < 400 ? ", and redirects are not followed" : "";
-    const error = `the receiver answered ${status}${note}`;
+    const error = `the receiver responded with ${status}${note}`;
     return { error, retryAfterMs: parseRetryAfter(asked, clock.now()) };
   };
   return {
@@ -81,7 +81,7 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
         const late = new AbortController();
         // Resolves by itself, because a request ignores its signal until it is connected.
         const timer = clock.after(answerMs, () => {
-          resolve({ error: `no answer within ${answerMs / 1_000} s` });
+          resolve({ error: `no response within ${answerMs / 1_000} s` });
           late.abort();
         });
         void send(request, late.signal)

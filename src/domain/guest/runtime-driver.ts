@@ -172,7 +172,7 @@ export interface RuntimeDriver {
   lackOf(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined>;
   /**
    * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
-   * caller sees to it that a volume has one user that writes, or only some that read.
+   * caller ensures that a volume has either one writer or only readers.
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
    *   template_stale_needs_redo, driver_unsupported
    */
@@ -232,7 +232,7 @@ export interface RuntimeDriver {
    */
   pause(input: { sandboxId: string }, options?: { signal?: AbortSignal }): Promise<DriverSandbox>;
   /**
-   * Lets a paused sandbox continue where it stood still, with its host ports if they are free.
+   * Lets a paused sandbox continue where it was paused, with its host ports if they are free.
    * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
    */
   resume(
@@ -240,7 +240,7 @@ export interface RuntimeDriver {
     options?: { signal?: AbortSignal },
   ): Promise<DriverSandbox>;
   /**
-   * Starts copies of a running sandbox, which stands still for a moment. Each begins with its
+   * Starts copies of a running sandbox, which is suspended for a moment. Each begins with its
    * memory and disk, and gets its own names, randomness and time, like a restored one.
    * @returns for each copy the sandbox, or why it did not start
    * @throws AppError as `snapshotSandbox`, when none could be started
@@ -351,8 +351,8 @@ export interface RuntimeDriver {
    */
   ended(): Promise<readonly DriverSandbox[]>;
   /**
-   * Ends the processes and removes the folders that are in this driver's places but belong to no
-   * sandbox. Returns the pids.
+   * Ends the processes and removes the folders that are in this driver's directories but belong to
+   * no sandbox. Returns the pids.
    * @param known ids of sandboxes whose processes and folders are left alone in any case
    */
   reap(known?: ReadonlySet<string>): Promise<readonly number[]>;

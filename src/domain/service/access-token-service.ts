@@ -10,7 +10,7 @@ export interface AccessTokenService {
   /** Access tokens, newest first, without their secrets. */
   list(): AccessTokenList;
   /**
-   * Creates an access token, whose secret is only in the answer.
+   * Creates an access token, whose secret is only in the response.
    * @throws AppError access_token_name_taken, no_quorum
    */
   create(request: CreateAccessTokenRequest, context: CallContext): Promise<CreatedAccessToken>;

@@ -12,7 +12,7 @@ export interface ArtifactService {
   list(page?: PageRequest): Page<ArtifactInfo>;
   /** @throws AppError artifact_not_found */
   get(id: string): ArtifactInfo;
-  /** Tells who signed where the artifact comes from. @throws AppError artifact_not_found */
+  /** Reports who signed the artifact's provenance. @throws AppError artifact_not_found */
   provenanceStatus(id: string): Promise<ProvenanceStatus>;
   /**
    * Lists the packages in the artifact.

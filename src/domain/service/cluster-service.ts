@@ -20,7 +20,7 @@ export interface ClusterService {
   onlyCopies(nodeId: string): readonly OnlyCopy[];
   /** The last malformed messages that this node refused, newest first. */
   refusedMessages(): readonly RefusedMessage[];
-  /** Turns a lone node into a cluster of one first. @throws AppError no_quorum */
+  /** Turns a standalone node into a cluster of one first. @throws AppError no_quorum */
   createJoinToken(request: CreateTokenRequest, context: CallContext): Promise<CreatedToken>;
   /** @throws AppError join_token_not_found, no_quorum, not_clustered */
   revokeJoinToken(tokenId: string, context: CallContext): Promise<void>;
@@ -39,8 +39,8 @@ export interface ClusterService {
    */
   connectMember(request: ConnectRequest, context: CallContext): Promise<Connected>;
   /**
-   * Hands over this node's duties and leaves. Afterwards it is a lone node that keeps only its
-   * snapshots of sandboxes. The last member keeps the records and everything it holds.
+   * Hands over this node's duties and leaves. Afterwards it is a standalone node that keeps only
+   * its snapshots of sandboxes. The last member keeps the records and everything it holds.
    * @param options.force also without a quorum, if the others are gone for good; keeps all data
    * @param options.accept_data_loss the others may lose data that only this node has
    * @throws AppError not_clustered, no_quorum, data_would_be_lost

@@ -5,7 +5,7 @@ import type { AcquireRefRequest, ObservedRefs, RuntimeRef } from "../records/run
 
 export interface RefService {
   /**
-   * ACTIVE refs of a snapshot or template. Asks every node.
+   * ACTIVE refs of a snapshot or template. Queries every node.
    * @throws AppError template_not_found
    */
   list(snapshotId: string): Promise<RuntimeRefList>;
@@ -19,6 +19,6 @@ export interface RefService {
   acquire(request: AcquireRefRequest, context: CallContext): Promise<RuntimeRef>;
   /** @throws AppError peer_unreachable */
   release(sandboxId: string, reason: string, context: CallContext): Promise<number>;
-  /** Reports all sandboxes that such a runtime found on this node, or why it could not look. */
+  /** Reports all sandboxes that such a runtime found on this node, or why its scan failed. */
   observe(observed: ObservedRefs, context: CallContext): Promise<void>;
 }

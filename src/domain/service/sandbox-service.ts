@@ -13,7 +13,7 @@ import type {
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
 export interface SandboxService {
-  /** Those of this node, without deleted ones. */
+  /** This node's sandboxes, without deleted ones. */
   listLocal(): readonly SandboxInfo[];
   /** Newest first. @throws AppError invalid_request */
   list(filter?: SandboxFilter): Promise<SandboxPage>;
@@ -39,13 +39,13 @@ export interface SandboxService {
    */
   pause(id: string, context: CallContext): Promise<SandboxInfo>;
   /**
-   * Lets a paused sandbox continue. Of a running one it only changes the end, to a later time.
+   * Resumes a paused sandbox. For a running sandbox it only extends the timeout.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, restore_failed,
    *   driver_unsupported
    */
   resume(id: string, request: ResumeSandboxRequest, context: CallContext): Promise<ResumedSandbox>;
   /**
-   * Starts copies of a running sandbox on its node. One may fail alone.
+   * Starts copies of a running sandbox on its node. Each copy can fail independently.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,
    *   driver_unsupported
    */

@@ -15,8 +15,8 @@ import type {
 
 export interface SnapshotService {
   /**
-   * Snapshots of sandboxes, newest first. Those in deletion are only listed when the
-   * filter asks for their status. @throws AppError invalid_request
+   * Snapshots of sandboxes, newest first. Those in deletion are only listed when the filter names
+   * their status. @throws AppError invalid_request
    */
   list(filter?: SnapshotFilter): Page<SnapshotInfo>;
   /** @throws AppError snapshot_not_found, also for the id of a template */

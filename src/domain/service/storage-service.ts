@@ -4,6 +4,6 @@ import type { StorageList } from "../node/storage-status.ts";
 export interface StorageService {
   /** Every node's storage as this node knows it. */
   list(): StorageList;
-  /** The same after asking the nodes whose state is old or unknown, or all of them with `force`. */
+  /** Like `list`, after querying the nodes whose state is old or unknown, or all with `force`. */
   refresh(options: { force: boolean }): Promise<StorageList>;
 }

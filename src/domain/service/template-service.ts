@@ -32,7 +32,7 @@ export interface TemplateService {
   storedRequest(id: string): SandboxRequest;
   /**
    * Values of environment variables and annotations that were given for the template, also if its
-   * build failed. They are removed from what callers see who may not know them.
+   * build failed. They are redacted for callers that may not see them.
    */
   givenValues(id: string): readonly string[];
   /**
@@ -54,7 +54,7 @@ export interface TemplateService {
    * depends.
    */
   resolveRevision(): number;
-  /** Chooses the replica for a sandbox. Answered from memory, because every start waits for it. */
+  /** Chooses the replica for a sandbox. Served from memory, because every start waits for it. */
   resolve(request: SandboxRequest): ResolveResult;
   /**
    * Creates a template from a prepared request and an existing root filesystem. Resolves when its

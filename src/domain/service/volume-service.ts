@@ -3,7 +3,7 @@ import type { CallContext } from "../access/call-context.ts";
 import type { CreateVolumeRequest, VolumeInfo, VolumeList } from "../guest/volume.ts";
 
 export interface VolumeService {
-  /** Those of all nodes, ordered by name. */
+  /** The volumes of all nodes, ordered by name. */
   list(): Promise<VolumeList>;
   /** A volume of any node. @throws AppError volume_not_found */
   get(name: string): Promise<VolumeInfo>;

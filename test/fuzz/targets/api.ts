@@ -85,7 +85,7 @@ function createAsk() {
   let fixture = httpFixture(GUESTS);
   let asked = 0;
   return async (method: string, path: string, body?: Buffer, headers = {}) => {
-    // The fixture keeps all that it is told.
+    // The fixture records every call.
     if (++asked % 1_000 === 0) fixture = httpFixture(GUESTS);
     const options = { method, body, headers: { ...HEADERS, ...headers } };
     const answer = await fixture.app.fetch(

@@ -1,4 +1,4 @@
-/** The address and the answers of the service in `import cubesandbox`. */
+/** The address and the responses of the service in `import cubesandbox`. */
 import assert from "node:assert/strict";
 import type { Client } from "../../../src/daemon/cli/kit/client.ts";
 import { planFor, rebuildRequestOf } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
@@ -44,7 +44,7 @@ const client = {
       : Promise.reject(new AppError("template_not_found")),
 } as unknown as Client;
 
-/** Lets `use` ask a service that lies in this thread. */
+/** Lets `use` call a service that runs in this thread. */
 async function served<T>(answer: (url: URL) => Response, use: () => Promise<T>): Promise<T> {
   const real = globalThis.fetch;
   globalThis.fetch = (url) => Promise.resolve(answer(new URL(url as string)));

@@ -61,7 +61,7 @@ const SESSION = encode(
 const openChannel = () =>
   new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
 
-/** Lets `ask` use a link on which the answers arrive, one in each turn, before it closes. */
+/** Runs the callback with a connection that delivers one response a turn, and then closes. */
 async function overLink<T>(answers: readonly Buffer[], ask: (link: AgentConnection) => Promise<T>) {
   const channel = openChannel();
   const random = { bytes: (length: number) => new Uint8Array(length), uuid: () => "" };

@@ -44,7 +44,7 @@ function nextOf(text: string): unknown {
   return readNext(text) === text || undefined;
 }
 
-/** `Retry-After` is all that is read of a webhook's answer, beside its status. */
+/** `Retry-After` is all that is read of a webhook's response, beside its status. */
 function pauseOf(text: string): unknown {
   const askedMs = parseRetryAfter(text, 0);
   const pauseMs = retryPauseMs(1, 0.5, askedMs);

@@ -22,7 +22,7 @@ const DISK_BYTES = 4 * CLUSTER + 512;
 /** An input has only the start of each cluster, so that changes hit the header and the tables. */
 const START_BYTES = 128;
 
-/** Gives the input of an overlay with data and zeros, and with the numbers at these places. */
+/** Gives the input of an overlay with data and zeros, and with the numbers at these offsets. */
 export function overlayWith(numbers: Readonly<Record<number, bigint>> = {}): Buffer {
   const bytes = Buffer.alloc(7 * START_BYTES).fill("data", 5 * START_BYTES);
   emptyOverlay(DISK_BYTES, ROOTFS_BACKING).copy(bytes, 0, 0, START_BYTES);

@@ -84,7 +84,7 @@ it("ends with the holder's error", async () => {
   await waitFor(() => closed === 1);
 });
 
-it("is refused with the first reason and the answer of each holder", async () => {
+it("is refused with the first reason and the response of each holder", async () => {
   holder = () => Promise.reject(missing(["n0"]));
   const refused = await relay.open("tpl-1").catch((error: unknown) => error);
   expect(isAppError(refused, "artifact_source_missing")).toBe(true);

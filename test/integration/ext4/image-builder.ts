@@ -115,7 +115,7 @@ export const areSame = (one: string, other: string): boolean =>
   statSync(one).size === statSync(other).size &&
   spawnSync("qemu-img", ["compare", "-f", "raw", "-F", "raw", one, other]).status === 0;
 
-/** Returns debugfs's answer to one request. */
+/** Returns debugfs's response to one request. */
 export const debugfs = (path: string, request: string): Buffer =>
   spawnSync("debugfs", ["-R", request, path]).stdout;
 

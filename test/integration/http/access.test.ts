@@ -158,7 +158,7 @@ describe("a request over TCP", () => {
     }
     expect((await ask("/v1/templates", "tct_write")).status).toBe(429);
     expect((await ask("/v1/templates", "tct_read")).status).toBe(200);
-    // Equal refusals share one row.
+    // Equal denials share one row.
     expect(rows()).toEqual([
       ["anonymous", "GET /v1/templates", "unauthorized"],
       ["anonymous", "GET /v1/templates", "too_many_requests"],
@@ -191,7 +191,7 @@ it("a token for running sandboxes works only in those that it has started", asyn
   expect(fixture.audit.at(-1)?.details).toMatchObject({ token_id: "use", from: "127.0.0.1" });
 });
 
-it("looks into sandboxes are in the audit trail, with the file", async () => {
+it("reads inside sandboxes are in the audit trail, with the file", async () => {
   await ask("/v1/sandboxes/sb-1/files?path=/etc/shadow", "tct_write");
   expect(fixture.audit.at(-1)).toMatchObject({
     actor: "token:write",

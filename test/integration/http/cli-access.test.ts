@@ -53,7 +53,7 @@ test("the audit trail is shown oldest first, with what is missing", async () => 
   expect((await shell.run("audit --node none")).code).toBe(3);
 });
 
-test("a broken trail ends the check with 1, and names the place", async () => {
+test("a broken trail ends the check with 1, and names the position", async () => {
   const { code, out } = await shell.run("audit verify");
   expect(code).toBe(1);
   expect(out).toMatch(/^node-a +INTACT +7 /m);

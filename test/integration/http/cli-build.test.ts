@@ -83,7 +83,7 @@ describe("tpl build", () => {
     ["--start serve", { command: "serve" }, { port: 3000, path: "/up" }],
     ["--start serve --no-probe --ready true", { command: "serve", ready: "true" }, undefined],
     ["--ready true", { ready: "true" }, undefined],
-  ])("with %j waits for what can answer", async (options, start, probe) => {
+  ])("with %j waits for what can respond", async (options, start, probe) => {
     const done = await build(WEB, options);
     const isFromCheck = probe !== undefined && probe.port === 3000;
     const told = "Dockerfile:4: HEALTHCHECK is the readiness probe: port 3000/up must respond;";

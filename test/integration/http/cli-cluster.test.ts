@@ -72,7 +72,7 @@ describe("joining", () => {
     expect([code, err]).toEqual([8, expect.stringContaining("standard input is empty")]);
   });
 
-  test("the second daemon of a host is told how to use a port of its own", async () => {
+  test("the second daemon of a host gets a hint to use a port of its own", async () => {
     const message = "p2p_listen = /ip4/0.0.0.0/tcp/7331: this node cannot listen there";
     service().failWith = new AppError("config_invalid", message);
     const { code, err } = await shell.run("cluster join tcj1.x");

@@ -1,4 +1,4 @@
-/** Tests what the command line says: errors without stacks, ports, sizes, and templates alone. */
+/** Tests the command line's messages: errors without stacks, ports, sizes, and template lists. */
 import { createServer, type Server } from "node:http";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import type { AddressInfo } from "node:net";
@@ -14,7 +14,7 @@ import { realClock } from "../../support/real-clock.ts";
 
 let shell: CliShell;
 let dir: string;
-/** Answers with a web page, and never answers below /v1/nodes. */
+/** Responds with a web page, and never responds below /v1/nodes. */
 let stranger: Server;
 let url: string;
 
@@ -65,7 +65,7 @@ describe("errors", () => {
     );
     expect(unexpectedText("only text")).toBe("only text");
   });
-  test("are not shown after Ctrl-C, which ends a command whose daemon does not answer", async () => {
+  test("are not shown after Ctrl-C, which ends a command whose daemon does not respond", async () => {
     const interrupt = new AbortController();
     let err = "";
     const run = runCli(

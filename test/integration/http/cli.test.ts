@@ -540,7 +540,7 @@ describe("artifact, sandbox, node, resolve", () => {
 });
 
 describe("the program", () => {
-  it("exits 5 and says how to start the daemon when none answers", async () => {
+  it("exits 5 and says how to start the daemon when none responds", async () => {
     await server.close(0);
     const { code, err } = await run("tpl list");
     expect(code).toBe(5);

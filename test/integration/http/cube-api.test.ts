@@ -74,7 +74,7 @@ describe("POST /templates with an image", () => {
     enableIvshmem: false,
     withCubeCA: false,
   };
-  it("creates a template, and answers with the job at once", async () => {
+  it("creates a template, and responds with the job at once", async () => {
     const { status, body } = await ask("POST /templates", whole);
     expect(status).toBe(202);
     expect(body).toEqual({
@@ -220,7 +220,7 @@ describe("templates", () => {
       body: { templateID: "snap-1", status: "READY" },
     });
   });
-  it("cannot be patched, and the answer says what can be done", async () => {
+  it("cannot be patched, and the response says what can be done", async () => {
     const { status, body } = await ask(`PATCH /templates/${TPL}`, { public: true });
     expect([status, body]).toMatchObject([501, { code: 501 }]);
     expect((body as { message: string }).message).toContain("POST /templates/{id}");
@@ -273,7 +273,7 @@ describe("compat", () => {
       ],
     });
   });
-  it("takes over the versions of the nodes, and answers with the number of replicas", async () => {
+  it("takes over the versions of the nodes, and responds with the number of replicas", async () => {
     const done = await ask("POST /templates/compat/web/adopt-baseline");
     expect([done.status, done.body]).toEqual([200, { updated: 1 }]);
     expect(lastCall()).toMatchObject({ name: "adoptCompatBaseline", argument: TPL });

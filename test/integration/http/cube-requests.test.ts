@@ -186,7 +186,7 @@ describe("a request for a template of an image", () => {
   });
 });
 
-it("has its id in the answer as it was sent, also in a query", async () => {
+it("has its id in the response as it was sent, also in a query", async () => {
   const made = await ask("POST /cube/template/from-image", { ...image, requestID: "my build #1" });
   expect(made.body["requestID"]).toBe("my build #1");
   expect(called()?.argument).toMatchObject({ request_id: "my build #1" });
@@ -259,7 +259,7 @@ describe("a request for a sandbox", () => {
     expect([nameless.code, nameless.message]).toEqual([130_400, "requestID is required"]);
   });
 
-  it("comes with a commit, which answers with the new template and its build", async () => {
+  it("comes with a commit, which responds with the new template and its build", async () => {
     const create_request = { ...sandbox, requestID: "other" };
     const body = { requestID: "r-3", sandbox_id: "sb-1", template_id: "tpl-x", create_request };
     const made = await ask("POST /cube/sandbox/commit", body);

@@ -1,4 +1,4 @@
-/** Every route of `/cube/`, asked of a real daemon whose sandboxes are processes of this host. */
+/** Every route of `/cube/`, called on a real daemon whose sandboxes are processes of this host. */
 import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -464,7 +464,7 @@ describe("a snapshot", () => {
     expect((data as Row[]).map(({ template_id }) => template_id).slice(0, 1)).toEqual([snapshot]);
   });
 
-  it("tells which nodes can run it, and how full they are", async () => {
+  it("reports which nodes can run it, and how full they are", async () => {
     const fits = await right(`GET /cube/snapshot/${snapshot}/compatible-nodes`);
     expect(fits).toMatchObject({
       snapshot_id: snapshot,
@@ -501,7 +501,7 @@ describe("a snapshot", () => {
     const used = await ask(`DELETE /cube/snapshot/${snapshot}`, { request_id: "early" });
     const refused = [130_409, expect.stringContaining("active runtime ref of sb-1@")];
     expect([used.code, used.message]).toEqual(refused);
-    // The rules are those for snapshots, whichever route is asked to delete one.
+    // The rules are those for snapshots, whichever route is used to delete one.
     const asTemplate = await ask("DELETE /cube/template", { template_id: snapshot });
     expect([asTemplate.code, asTemplate.message]).toEqual(refused);
   });

@@ -1,6 +1,6 @@
 /**
  * Every command of CubeSandbox's `cubemastercli`, line by line, against a daemon's API, and the
- * same words typed for this program.
+ * same arguments typed for this program.
  */
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -136,7 +136,7 @@ describe("jobs", () => {
     expect([code, errors]).toEqual([1, ["cubemastercli run fail: no space"]]);
     expect(JSON.parse(out)).toMatchObject({ job: { status: "FAILED" } });
   });
-  test("tpl build-status and build-watch have the words of commits", async () => {
+  test("tpl build-status and build-watch have the wording of commits", async () => {
     const job = { job_id: "job-9", operation: "COMMIT", progress: 100 } as const;
     shell.fixture.service.jobs.push(aJob({ ...job, status: "FAILED", error_message: "gone" }));
     const lines = [
@@ -366,7 +366,7 @@ describe("making templates", () => {
     const open = await old("tpl commit --sandbox-id sb-1 --allow-internet-access");
     expect(open.errors[0]).toContain("need --file");
   });
-  test("redo prints the job, and waits when it is told to", async () => {
+  test("redo prints the job, and waits on request", async () => {
     const { code, details } = await old("tpl redo --template-id web --node a --failed-only");
     expect([code, details[0], details[3]]).toEqual([0, "job_id: job-2", "operation: REDO"]);
     expect(lastCall()?.argument).toMatchObject({ distribution_scope: ["a"], failed_only: true });
@@ -428,11 +428,11 @@ describe("snapshots", () => {
 
 describe("under its own name, the program", () => {
   const own = (line: string) => shell.run(line);
-  test("takes the same words, and answers in its own way", async () => {
+  test("takes the same arguments, and prints its own output", async () => {
     shell.fixture.service.jobs.push(whole());
     const status = (await own("tpl status --job-id job-9")).out.split("\n");
     for (const line of WHOLE) {
-      // Its percent tells how far the job came.
+      // Its percent shows how far the job came.
       if (!line.startsWith("progress")) expect(status).toContain(line);
     }
     expect((await own("tpl info --template-id web")).out).toContain("instance_type: cubebox\n");
@@ -482,7 +482,7 @@ describe("the address", () => {
     const wrong = await old("--address 127.0.0.1 --port x tpl list");
     expect([wrong.code, wrong.errors[0]]).toEqual([1, expect.stringContaining("not an address")]);
   });
-  test("stands before the command: later, the words belong to that", () => {
+  test("stands before the command: later arguments belong to the command", () => {
     expect(takeAddress(["--data-dir", "/d", "-p", "1", "runtime", "--port", "2"])).toEqual({
       addressed: { port: "1" },
       words: ["--data-dir", "/d", "runtime", "--port", "2"],

@@ -23,7 +23,7 @@ let release = (): void => undefined;
 beforeEach(async () => {
   [clock, agent, started] = [steppedClock(), new Agent(), 0];
   const released = new Promise<void>((resolve) => (release = resolve));
-  // A change is answered once its audit row is written, as if the disk stood still.
+  // A change gets its response once its audit row is written, as if the disk stood still.
   const append = async ({ request_id }: { request_id: string }) => {
     if (request_id !== "held") return;
     started++;

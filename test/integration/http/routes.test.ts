@@ -148,7 +148,7 @@ describe("templates", () => {
     });
   });
 
-  it("answers 404 with its own code for an unknown template", async () => {
+  it("returns 404 with its own code for an unknown template", async () => {
     for (const path of ["", "/request", "/replicas", "/kind"]) {
       expect(problemOf(await ask(`/v1/templates/tpl-none${path}`))).toEqual([
         404,
@@ -203,7 +203,7 @@ describe("artifacts", () => {
     });
   });
 
-  it("answers HEAD with the same headers, without opening the file", async () => {
+  it("responds to HEAD with the same headers, without opening the file", async () => {
     const before = fixture.service.calls.length;
     const answer = await ask(content, { method: "HEAD", headers: token });
     expect([answer.status, answer.headers["content-length"], answer.text]).toEqual([
@@ -243,7 +243,7 @@ describe("artifacts", () => {
     expect((await ask(content, { headers: same })).status).toBe(206);
   });
 
-  it("answers 304 to a client that has the bytes", async () => {
+  it("returns 304 to a client that has the bytes", async () => {
     const answer = await ask(content, { headers: { ...token, "if-none-match": `"${SHA}"` } });
     expect([answer.status, answer.text]).toEqual([304, ""]);
   });
@@ -281,7 +281,7 @@ describe("resolve, sandboxes, nodes", () => {
     });
   });
 
-  it("answers resolve's errors as problems with the request id", async () => {
+  it("returns resolve's errors as problems with the request id", async () => {
     expect(problemOf(await ask("/v1/resolve", { body: { template_id: "x" } }))).toEqual([
       404,
       "template_not_found",
@@ -329,7 +329,7 @@ describe("resolve, sandboxes, nodes", () => {
     ]);
   });
 
-  it("accepts a runtime's report, or why it could not look, and nothing else", async () => {
+  it("accepts a runtime's report, or why its scan failed, and nothing else", async () => {
     const path = "/v1/nodes/self/runtime-refs";
     const observed = { observed: [{ snapshot_id: TPL, sandbox_id: "outside-2" }] };
     expect((await ask(path, { method: "PUT", body: observed })).status).toBe(204);
@@ -353,7 +353,7 @@ describe("resolve, sandboxes, nodes", () => {
 });
 
 describe("operations", () => {
-  it("answers probes with one word, and with lines on request", async () => {
+  it("responds to probes with one word, and with lines on request", async () => {
     expect((await ask("/healthz")).json).toEqual({ status: "ok" });
     expect((await ask("/readyz?verbose")).text).toBe("[+]catalog ok\nok\n");
   });
@@ -379,7 +379,7 @@ describe("operations", () => {
     expect(answer.json).toEqual(JSON.parse(JSON.stringify(openApiDocument("0.1.0"))));
   });
 
-  it("answers an unknown path with 404 and a wrong method with 405 and Allow", async () => {
+  it("responds to an unknown path with 404 and a wrong method with 405 and Allow", async () => {
     expect(problemOf(await ask("/v1/nothing"))).toEqual([404, "not_found"]);
     const wrong = await ask("/v1/templates/x", { method: "PUT" });
     expect(problemOf(wrong)).toEqual([405, "method_not_allowed"]);
@@ -431,7 +431,7 @@ describe("bodies", () => {
     await answer.body.dump();
   });
 
-  it("keeps a registry password out of logs, audit rows and answers", async () => {
+  it("keeps a registry password out of logs, audit rows and responses", async () => {
     fixture.service.failWith = new Error("boom");
     const body = { ...createBody, registry_username: "u", registry_password: "s3cr3t-pw" };
     const answer = await ask("/v1/templates/from-image", {
@@ -514,7 +514,7 @@ describe("Idempotency-Key", () => {
     ask("/v1/templates/from-image", { body, headers: { "idempotency-key": key } });
   const made = () => fixture.service.calls.filter((call) => call.name === "createFromImage").length;
 
-  it("replays the first answer, and the command runs once", async () => {
+  it("replays the first response, and the command runs once", async () => {
     const before = made();
     const first = await post("k1", createBody);
     const reordered = { writable_layer_size: "1Gi", source_image_ref: createBody.source_image_ref };
@@ -552,7 +552,7 @@ describe("Idempotency-Key", () => {
 });
 
 describe("Prefer: wait", () => {
-  it("holds the answer until the job ends", async () => {
+  it("delays the response until the job ends", async () => {
     const before = fixture.service.jobs.length;
     const held = ask("/v1/templates/from-image", {
       body: createBody,
@@ -568,7 +568,7 @@ describe("Prefer: wait", () => {
     expect(fixture.service.listeners()).toBe(0);
   });
 
-  it("answers 202 after the timeout", async () => {
+  it("returns 202 after the timeout", async () => {
     const answer = await ask("/v1/templates/from-image", {
       body: createBody,
       headers: { prefer: "respond-async, wait=0" },

@@ -93,7 +93,7 @@ describe("JSON with 5,000 levels", () => {
     spec.path.replaceAll(/\{\w+\}/g, "1"),
   ]);
 
-  it.each(routes)("%s %s answers 400", async (method, path) => {
+  it.each(routes)("%s %s returns 400", async (method, path) => {
     const { status, answer } = await send(path, deep, { method });
     expect(status, answer).toBe(400);
     expect(answer).toContain("levels");

@@ -263,7 +263,7 @@ describe("listening", () => {
     await gone;
   });
 
-  it("answers an invalid request line with a problem document", async () => {
+  it("responds to an invalid request line with a problem document", async () => {
     const server = await serve();
     const socket = createConnection({ host: server.address, port: server.port });
     const text = await new Promise<string>((resolve) => {

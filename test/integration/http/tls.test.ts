@@ -64,7 +64,7 @@ async function overHttp2(): Promise<unknown> {
 }
 
 describe("with a certificate", () => {
-  it("HTTP/1.1 and HTTP/2 give the same answers, also when another protocol is offered", async () => {
+  it("HTTP/1.1 and HTTP/2 give the same responses, also when another protocol is offered", async () => {
     expect(server.url).toBe(`https://127.0.0.1:${server.port}`);
     const answer = await overHttp1();
     expect(answer).toHaveProperty("items");

@@ -41,7 +41,7 @@ describe("a direct connection to a registry", () => {
     expect(sent).not.toMatch(/authorization|secret/i);
   });
 
-  it("fails for an answer that is not HTTP", async () => {
+  it("fails for a response that is not HTTP", async () => {
     await expect(ask((socket) => socket.write("SSH-2.0\r\n"))).rejects.toThrow("Parse Error");
   });
 

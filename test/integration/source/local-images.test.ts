@@ -89,7 +89,7 @@ describe("an archive of docker save", () => {
     expect((await resolve(`docker-archive:${dir}/both:x:1`)).digest).toBe(digest);
   });
 
-  it("is named in a refusal, with the cause", async () => {
+  it("is named in an error, with the cause", async () => {
     const text = Buffer.from("\ufeffmanifest.json", "utf16le");
     writeFileSync(join(dir, "text.tar"), text);
     await expect(resolve(`docker-archive:${dir}/text.tar`)).rejects.toThrow(/use docker save -o/);
@@ -146,7 +146,7 @@ describe("an image layout", () => {
     expect((await resolve(await layoutOf(image, attestation()))).digest).toBe(image.digest);
   });
 
-  it("must be told which of several images is meant, by docker's name", async () => {
+  it("needs docker's name to choose among several images", async () => {
     const [x, y] = ["docker.io/library/x:1", "docker.io/library/y:1"];
     const layout = await layoutOf(named(image, "1", x), named(other, "1", y));
     for (const unclear of [layout, `${layout}:1`]) {

@@ -155,7 +155,7 @@ describe("a credential helper", () => {
     expect(await withFile({ credsStore: "own", auths: { [registry.host]: {} } })).toBe(digest);
   });
 
-  it("may know no login, so that the next place is asked", async () => {
+  it("may know no login, so that the next source is tried", async () => {
     await script("none", 'echo "credentials not found in native keychain"; exit 1');
     expect(await withFile({ credsStore: "none", auths: { [registry.host]: entry } })).toBe(digest);
     expect(pulls.log.lines).toEqual([]);
@@ -163,7 +163,7 @@ describe("a credential helper", () => {
     await expect(nothing).rejects.toThrow(/needs a login, or there is no such image$/);
   });
 
-  it("is named with the reason when it gives no answer", async () => {
+  it("is named with the reason when it gives no response", async () => {
     await script("failing", "echo no connection to the vault >&2; exit 2");
     await script("chatty", `echo '{"Secret":"${SECRET}"}'; exit 1`);
     await script("odd", "echo hello");

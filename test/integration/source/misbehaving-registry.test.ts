@@ -198,7 +198,7 @@ describe("content that differs from its description", () => {
 });
 
 describe("a registry that is busy or broken", () => {
-  it("is asked again after the requested time, and after a 500", async () => {
+  it("is retried after the requested time, and after a 500", async () => {
     putImage(registry, layersOf(1));
     const answers = [429, 500, 503];
     registry.misbehave = (_request, response, path) => {
@@ -320,7 +320,7 @@ describe("credentials", () => {
     await expect(anonymous).rejects.toMatchObject({ code: "registry_unauthorized" });
   });
 
-  it("are not sent to the host that a blob is redirected to, even if it asks", async () => {
+  it("are not sent to the host that a blob is redirected to, even if it demands them", async () => {
     const { layers } = putImage(registry, layersOf(1));
     const other = await startFakeRegistry();
     const blob = blobAt(layers[0]);

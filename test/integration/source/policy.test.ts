@@ -98,7 +98,7 @@ describe("image_registries", () => {
       }).catch((thrown: unknown) => thrown);
       return (error as { code: string }).code;
     };
-    // The second rule answers for images that the first one allows, so nothing is pulled.
+    // The second rule rejects images that the first one allows, so nothing is pulled.
     expect(await refused("nginx", "nginx:1")).toBe("image_digest_required");
     expect(await refused("docker.io/nginx", "docker.io/library/nginx")).toBe(
       "image_digest_required",

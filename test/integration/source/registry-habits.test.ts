@@ -23,7 +23,7 @@ afterEach(async () => {
 const pull = () => pulls.pull(`http://${registry.host}/a/b`);
 const realm = () => `realm="http://${registry.host}/token",service="s"`;
 
-/** Wants the token `T`, which the token server gives in the answer `token`. */
+/** Wants the token `T`, which the token server gives in the response `token`. */
 function demandToken(token: string, challenges: readonly string[]): void {
   registry.misbehave = (request, response, path) => {
     if (path.startsWith("/token")) return (response.end(token), true);
@@ -32,7 +32,7 @@ function demandToken(token: string, challenges: readonly string[]): void {
   };
 }
 
-describe("the answer of a token server", () => {
+describe("the response of a token server", () => {
   it.each([
     '{"access_token":"T"}',
     '{"token":"","access_token":"T"}',
@@ -138,7 +138,7 @@ describe("the digest header of a manifest", () => {
 it.each([
   { what: "seconds", header: () => "20" },
   { what: "a date", header: () => new Date(pulls.clock.now() + 20_000).toUTCString() },
-])("a busy registry is asked again after its time in $what", async ({ header }) => {
+])("a busy registry is retried after its time in $what", async ({ header }) => {
   const answers = [429, 503];
   registry.misbehave = (_request, response, path) => {
     const status = path.includes("/manifests/") ? answers.shift() : undefined;

@@ -50,7 +50,7 @@ test.each([
   });
 });
 
-test("the system's and docker's places are used, also for the client's own certificate", async () => {
+test("the system's and docker's paths are used, also for the client's own certificate", async () => {
   const file = await pulls.file("bundle.crt", cert);
   const system = trustPlaces({ SSL_CERT_FILE: file, HOME: pulls.dir }, "");
   expect(await pulls.pull(reference(), { trust: system })).toBe(digest);

@@ -40,7 +40,7 @@ let catalog: Catalog;
 let records: Records;
 let sent: (HookEvent & { from: string; at: number })[];
 let answer: (event: HookEvent, from: string) => PostResult | Promise<PostResult>;
-/** Decides whether a write fails. It is asked before the write and after it. */
+/** Decides whether a write fails. It is called before the write and after it. */
 let isCut: () => boolean;
 
 let writes = 0;

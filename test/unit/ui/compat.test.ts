@@ -1,4 +1,4 @@
-/** Tests the compat pages: the text of cells, the actions of forms, and refusals. */
+/** Tests the compat pages: the text of cells, the actions of forms, and errors. */
 import { describe, expect, test } from "vitest";
 import {
   MEANINGS,

@@ -1,4 +1,4 @@
-/** Tests the markup and the answers of every page, without a socket. */
+/** Tests the markup and the responses of every page, without a socket. */
 import { gunzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import {
@@ -131,7 +131,7 @@ describe("markup", () => {
   });
 });
 
-describe("answers", () => {
+describe("responses", () => {
   test("have the whole security policy and are never stored; assets are immutable", async () => {
     const { app } = createUiApp();
     const page = await app.request("/ui/", HTML);

@@ -43,7 +43,7 @@ describe("the texts", () => {
     const pulled = redoEffects(form("ALL"), { ...preview, resume_phase: "BUILDING_EXT4" });
     expect(pulled[1]).toContain("built again");
   });
-  test("show a refusal as a sentence, while other errors are thrown", () => {
+  test("show an error as a sentence, while other errors are thrown", () => {
     const refuse = (error: Error) =>
       tryPreview(() => {
         throw error;

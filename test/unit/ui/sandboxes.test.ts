@@ -105,8 +105,8 @@ describe("pages about a sandbox", () => {
     expect(one.headers.get("content-security-policy")).not.toContain("unsafe");
     expect((await textOfPage("/ui/sandboxes", app)).text).not.toContain("assets/terminal");
   });
-  test("name nodes that are silent, and answer 404 for an unknown sandbox", async () => {
-    const unanswered = [{ node_id: "node-x", reason: "no answer within 3 s" }];
+  test("name nodes that are silent, and return 404 for an unknown sandbox", async () => {
+    const unanswered = [{ node_id: "node-x", reason: "no response within 3 s" }];
     const list = sandboxesPage({
       page: { items: [], unanswered },
       query: readSandboxQuery(
@@ -122,7 +122,7 @@ describe("pages about a sandbox", () => {
       path: "/ui/sandboxes",
       hasOthers: true,
     });
-    expect(String(await list)).toContain("No response from node-x: no answer within 3 s.");
+    expect(String(await list)).toContain("No response from node-x: no response within 3 s.");
     expect((await textOfPage("/ui/sandboxes/none")).status).toBe(404);
   });
   test("ask for a sign-in where tokens exist, and show nothing from inside", async () => {

@@ -161,7 +161,7 @@ describe("the forms", () => {
     expect(gone).toContain("Sandbox sb-gone is no longer running.");
     expect(await pageOf(`/ui/snapshots/${FAILED_SNAP}/rollback`)).toContain("failed, not ready");
   });
-  test("name nodes that did not answer", () => {
+  test("name nodes that did not respond", () => {
     const { services } = createUiApp().service;
     const refs = { items: [], count: 0, unanswered: [{ node_id: "n9", reason: "away" }] };
     expect(deletionPlan(services.snapshots.get("snap-1"), refs, []).effects.at(-1)).toMatch(

@@ -52,7 +52,7 @@ test("lines that another node keeps arrive when its job makes progress", async (
   await expect.poll(() => seen.text).toContain("phase UNPACKING");
 });
 
-test("a node that does not answer does not delay the rest of the page", async () => {
+test("a node that does not respond does not delay the rest of the page", async () => {
   const service = createFakeService();
   const seen = follow(service, () => new Promise<JobLogPage>(() => undefined));
   service.updateJob("job-1", { progress: 43 });

@@ -1,4 +1,4 @@
-/** Tests tags, labels and protection on the page: texts, requests and refusals. */
+/** Tests tags, labels and protection on the page: texts, requests and errors. */
 import { describe, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
 import { commandLines } from "../../../src/ui/models/command-lines.ts";

@@ -1,4 +1,4 @@
-/** Tests how the page shows the answers of `why` and the list of users. */
+/** Tests how the page shows the reports of `why` and the list of users. */
 import type { Hono } from "hono";
 import { expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
@@ -68,7 +68,7 @@ test("the users of a template are listed with node, status and generation", asyn
   expect(await textOf(app, `/ui/templates/${tplId("c")}/refs`)).toContain("No sandbox uses it.");
 });
 
-test("nodes that do not answer are named, and a refusal replaces the answer", async () => {
+test("nodes that do not respond are named, and an error replaces the report", async () => {
   const { service } = createUiApp();
   const refs = service.refs.slice(0, 1);
   const services = withMethods(service.services, {
@@ -76,7 +76,7 @@ test("nodes that do not answer are named, and a refusal replaces the answer", as
       list: async () => ({
         items: refs,
         count: 6_000,
-        unanswered: [{ node_id: "node-x", reason: "no answer within 5 s" }],
+        unanswered: [{ node_id: "node-x", reason: "no response within 5 s" }],
       }),
     },
     templates: {
@@ -98,7 +98,7 @@ test("nodes that do not answer are named, and a refusal replaces the answer", as
   const text = await textOf(app, `/templates/${tplId("a")}/refs`);
   expect(text).toContain("6000 sandboxes run on it; the first 1 are shown.");
   expect(text).toContain(
-    "No response from node-x: no answer within 5 s. Its references still count.",
+    "No response from node-x: no response within 5 s. Its references still count.",
   );
   const refused = await app.request(`/templates/${tplId("a")}/why`, HTML);
   expect(refused.status).toBe(200);

@@ -21,7 +21,7 @@ function watched(reload: () => Promise<void> = () => Promise.resolve()) {
 }
 
 describe("signals", () => {
-  test.each(["SIGTERM", "SIGINT"])("%s asks for an orderly end", async (name) => {
+  test.each(["SIGTERM", "SIGINT"])("%s requests a graceful shutdown", async (name) => {
     const { stopped, exits, emit } = watched();
     emit(name);
     expect(await stopped).toBe(name);

@@ -86,7 +86,7 @@ describe("another file of that name", () => {
     if (kind === "broken link") expect(readlinkSync(link)).toBe(other);
     else expect(readFileSync(link, "utf8")).toBe("theirs");
   });
-  test("is not needed for a refusal: a folder that is gone is named", async () => {
+  test("is not needed to report a folder that is gone", async () => {
     const program = { called: join(dir, "none/templatecenter"), path: "" };
     await expect(linkOldName(program)).rejects.toThrow("none/cubemastercli cannot be written");
   });

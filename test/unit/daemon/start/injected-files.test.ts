@@ -17,7 +17,7 @@ const inject = (value: string) => ({
   container_overrides: { annotations: { "cube.master.inject_envd": value } },
 });
 
-describe("the plan of what is baked into a root filesystem", () => {
+describe("the plan of what is injected into a root filesystem", () => {
   test("fails with the name of the CA file when the CA is requested but missing", async () => {
     await expect(readBakePlan({ with_cube_ca: true }, files)).rejects.toMatchObject({
       code: "ca_invalid",

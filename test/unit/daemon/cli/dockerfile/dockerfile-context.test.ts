@@ -114,7 +114,7 @@ test.each([
   expect(await copy("COPY . /")).toEqual(["b | . -> /"]);
 });
 
-test("everything that is missing is told at once, by line", async () => {
+test("everything that is missing is reported at once, by line", async () => {
   write({ ".dockerignore": "secret", secret: "", b: "" });
   symlinkSync("/etc/passwd", join(dir, "out"));
   const steps = "COPY a* /\nCOPY ../x /\nCOPY b secret /\nCOPY out /\nCOPY b /";

@@ -235,7 +235,7 @@ RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod \\
   });
 });
 
-test("everything that can't be done is told at once, by line", () => {
+test("everything that can't be done is reported at once, by line", () => {
   const text = `MAINTAINER me
 FROM ubuntu
 ONBUILD RUN x

@@ -56,9 +56,9 @@ let removed: Set<string>;
 let apart: Set<string>;
 /** Reasons to keep artifacts that no record mentions. */
 let kept: Map<string, string>;
-/** Artifacts whose reason to stay ended after the last look at the folders. */
+/** Artifacts whose reason to stay ended after the last scan of the folders. */
 let gone: Set<string>;
-/** The disk's answer to a removal. */
+/** The result of a removal. */
 let removal: (artifactId: string) => Promise<void>;
 let version = 0;
 

@@ -48,7 +48,7 @@ describe("the storage of all nodes", () => {
     return { ...made, asked, clock };
   };
 
-  test("asks again for values that are unknown or outdated, and only for those", async () => {
+  test("requests values again that are unknown or outdated, and only for those", async () => {
     const facts = { b: disk(10, 100), a: unknownStorage("io error", NOW) };
     const one = view(facts, { a: disk(20, 100), b: disk(90, 100) });
     expect(one.list().items.map(({ node_id, mode }) => [node_id, mode])).toEqual([
@@ -67,14 +67,14 @@ describe("the storage of all nodes", () => {
     expect(later.items[1]).toMatchObject({ mode: "reject", writable: false });
   });
 
-  test("a refresh asks all nodes, and returns the data together with the first error", async () => {
+  test("a refresh queries all nodes, and returns the data together with the first error", async () => {
     const one = view({ a: disk(10, 100), b: disk(10, 100) }, { a: disk(30, 100) });
     const { items, error } = await one.refresh({ force: true });
     expect(one.asked).toEqual(["a", "b"]);
     expect(items.map(({ mode }) => mode)).toEqual(["healthy", "unknown"]);
     expect(items[1]).toMatchObject({ usage_pct: 10, last_error: "no answer", writable: false });
     expect(error).toBe("b: no answer");
-    // The node counts as unknown, so it is asked again although its fact is fresh.
+    // The node counts as unknown, so it is queried again although its fact is fresh.
     await one.refresh({ force: false });
     expect(one.asked).toEqual(["a", "b", "b"]);
   });
@@ -88,7 +88,7 @@ describe("the storage of all nodes", () => {
     expect(items[1]).toMatchObject({ mode: "healthy", healthy: true, writable: true });
   });
 
-  test("concurrent requests share one answer, and a newer fact replaces it", async () => {
+  test("concurrent requests share one response, and a newer fact replaces it", async () => {
     const facts: Record<string, NodeStorage> = { a: unknownStorage("x", NOW) };
     const one = view(facts, { a: disk(30, 100) });
     await Promise.all([one.refresh({ force: true }), one.refresh({ force: true })]);

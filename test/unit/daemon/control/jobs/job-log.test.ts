@@ -104,7 +104,7 @@ describe("the log of a job, kept by three nodes", () => {
     expect(texts(await readAt("host-1", { after }))).toEqual(["replica is READY"]);
   });
 
-  test("continues with the lines of a node that did not answer before", async () => {
+  test("continues with the lines of a node that did not respond before", async () => {
     const { say, readAt } = await threeNodes();
     say("host-2", "phase PULLING");
     say("host-1", "replica is READY");
@@ -113,7 +113,7 @@ describe("the log of a job, kept by three nodes", () => {
     expect(texts(await readAt("host-1", { after: "a=b&%" }))).toHaveLength(2);
   });
 
-  test("names nodes that do not answer, and can return the lines of one node", async () => {
+  test("names nodes that do not respond, and can return the lines of one node", async () => {
     const { say, readAt } = await threeNodes();
     say("host-1", "asked for");
     say("host-2", "phase PULLING");
@@ -134,7 +134,7 @@ describe("the log of a job, kept by three nodes", () => {
   });
 });
 
-test("another node answers a request for more lines than one answer holds", async () => {
+test("another node serves a request for more lines than one response holds", async () => {
   const jobLog = await aLog();
   jobLog.append("job-1", "info", "phase PULLING");
   let answer: (from: string, body: Uint8Array) => Promise<Uint8Array> = () =>

@@ -40,13 +40,13 @@ const why = () =>
   } as unknown as AgreementDeps);
 
 describe("a node deletes data only when", () => {
-  it("it is alone, or agrees with every member that it reaches", () => {
+  it("it is standalone, or agrees with every member that it reaches", () => {
     expect(why()).toBe("");
     peers = {};
     expect(why()).toBe("");
   });
 
-  it("its folders are still the same as at its start, even when it is alone", () => {
+  it("its folders are still the same as at its start, even when it is standalone", () => {
     peers = {};
     moved = "templates does not exist any more";
     expect(why()).toBe(moved);

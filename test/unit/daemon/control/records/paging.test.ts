@@ -143,7 +143,7 @@ const small: [string, string, Methods][] = [
   ],
 ];
 
-it.each(small)("%s has pages for those who ask, and is whole otherwise", async (path, id, over) => {
+it.each(small)("%s has pages on request, and is whole otherwise", async (path, id, over) => {
   api = node.api({ services: withMethods(node.services, over) }).app;
   const answer = await get(path);
   const whole = (await answer.json()) as Page<Record<string, unknown>>;
@@ -154,7 +154,7 @@ it.each(small)("%s has pages for those who ask, and is whole otherwise", async (
 });
 
 describe("a template that is being built", () => {
-  it("keeps its place when it gets its record", async () => {
+  it("keeps its position when it gets its record", async () => {
     for (const [index, key] of IDS.entries()) {
       const job = { template_id: key, created_at: at(index), status: "RUNNING" as const };
       await node.records.update("job", `job-${key}`, () => jobRecord(`job-${key}`, job));

@@ -36,7 +36,7 @@ const step = fc.tuple(
   }),
 );
 
-it("answers like a plain list of refs after any changes", () => {
+it("behaves like a plain list of refs after any changes", () => {
   const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const refs = new ActiveRefs();
     let plain: RuntimeRef[] = [];

@@ -1,4 +1,4 @@
-/** A node may have more refs than fit into one answer. */
+/** A node may have more refs than fit into one response. */
 import { expect, it } from "vitest";
 import { createClusterRefs } from "../../../../../src/daemon/control/refs/ref-rpc.ts";
 import { AppError, type RuntimeRef } from "../../../../../src/domain/index.ts";
@@ -10,7 +10,7 @@ const MANY = 12_345;
 const held = (node_id: string): RuntimeRef[] =>
   Array.from({ length: MANY }, (_, index) => aRef({ id: index * 2 + 1, node_id }));
 
-/** @param change edits each question on its way to the other node */
+/** @param change edits each request on its way to the other node */
 function refsOfTwo(change: (question: Record<string, unknown>) => void) {
   const handlers = new Map<string, Handler>();
   const open = (self: string) =>

@@ -101,7 +101,7 @@ it("the first healthy node takes each step, and the next one when it is down", a
   expect(asked).toEqual([`${SECOND}: t1 on ${SECOND} as resnapshot-1-${SECOND}`]);
 });
 
-it("a permanent refusal stops the queue, and a temporary one is retried", async () => {
+it("a permanent error stops the queue, and a temporary one is retried", async () => {
   await look(FIRST);
   refuse = new AppError("template_attempt_in_progress", "another job has it");
   await look(FIRST);

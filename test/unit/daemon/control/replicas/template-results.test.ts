@@ -117,7 +117,7 @@ it("keeps totals equal to those computed from everything, after any changes", as
   await fc.assert(property, { seed: 1, numRuns: 60 });
 });
 
-it("works off a backlog in the background, and tells readers when it is done", async () => {
+it("works off a backlog in the background, and notifies readers when it is done", async () => {
   const deps = await open();
   let evaluated = 0;
   const { read, isBehind, caughtUp } = trackTemplates(deps, {

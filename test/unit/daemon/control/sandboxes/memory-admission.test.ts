@@ -24,7 +24,7 @@ function roomOf(freeMib: number, reserveMib = 0) {
 const accepted = (results: PromiseSettledResult<unknown>[]) =>
   results.filter(({ status }) => status === "fulfilled").length;
 
-it("as many sandboxes start at once as have room together", async () => {
+it("as many sandboxes start at once as fit into memory together", async () => {
   const need = LIMITS.sandboxMemoryBytes / MEBIBYTE;
   const { room, host, settle } = roomOf(3.5 * need + 100, 100);
   const holds = await Promise.allSettled(Array.from({ length: 20 }, () => room.hold("tpl-1")));
@@ -44,7 +44,7 @@ it("as many sandboxes start at once as have room together", async () => {
   expect(accepted(await Promise.allSettled(more))).toBe(Math.floor(3.5 * need - 3));
 });
 
-it("copies have room together or not at all, and a failed start gives its room back", async () => {
+it("copies are admitted together or not at all, and a failed start releases its reservation", async () => {
   const { room } = roomOf(100);
   await expect(room.hold("tpl-1", 3)).rejects.toThrow("no memory for 3 more sandboxes");
   (await room.hold("tpl-1", 2)).release();

@@ -1,4 +1,4 @@
-/** Tests how many VM processes a node asks its driver to keep waiting. */
+/** Tests the size of the warm pool that a node requests from its driver. */
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { PoolDemand } from "../../../../../src/daemon/control/sandboxes/pool-demand.ts";

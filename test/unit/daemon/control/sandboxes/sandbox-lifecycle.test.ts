@@ -112,7 +112,7 @@ describe("a paused sandbox", () => {
     expect(Date.parse(end_at) - Date.now()).toBeGreaterThan(590_000);
     const longer = await sandboxes.lifecycle.resume("short", { timeout_s: 5 });
     expect(longer.sandbox.end_at).toBe(end_at);
-    // A request to end it now does not shorten its next life.
+    // A request to end it now does not shorten its next run.
     await sandboxes.lifecycle.setTimeout("short", { timeout_s: 0 });
     await expect.poll(() => statusOf(setup.node, "short")).toBe("PAUSED");
     await sandboxes.wake("short");
@@ -192,7 +192,7 @@ it("an id and a name are given out once, also to requests at the same moment", a
 });
 
 describe("copies of a sandbox", () => {
-  it("have their own ids and time, and one may fail alone", async () => {
+  it("have their own ids and time, and each can fail independently", async () => {
     const { sandboxes, refs } = setup.node;
     await run({ sandbox_id: "origin", name: "first", labels: { a: "1" } });
     setup.fake.failingCopy = 1;

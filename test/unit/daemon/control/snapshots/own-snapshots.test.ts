@@ -84,7 +84,7 @@ describe("a sandbox's snapshot", () => {
     expect(node.replicas.snapshot(id)?.dir).toBe(dir);
   });
 
-  it("gets its record back from the card in its folder when the catalog is lost", async () => {
+  it("gets its record back from the sidecar in its folder when the catalog is lost", async () => {
     const before = record();
     await restart(() => undefined, await openMemoryCatalog());
     expect(record()).toMatchObject({
@@ -125,7 +125,7 @@ describe("a sandbox's snapshot", () => {
     expect(record()).toBeUndefined();
   });
 
-  it("is kept even without a card, with a warning", async () => {
+  it("is kept even without a sidecar, with a warning", async () => {
     await restart(() => rm(join(dir, ".record.json")), await openMemoryCatalog());
     expect(record()).toBeUndefined();
     expect(existsSync(dir)).toBe(true);
@@ -133,7 +133,7 @@ describe("a sandbox's snapshot", () => {
     expect(warned).toContainEqual(expect.objectContaining({ fields: { dir } }));
   });
 
-  it("keeps its card up to date, and replaces a damaged one", async () => {
+  it("keeps its sidecar up to date, and replaces a damaged one", async () => {
     const card = join(dir, ".record.json");
     const status = async () =>
       (JSON.parse(await readFile(card, "utf8")) as { record: { status: string } }).record.status;

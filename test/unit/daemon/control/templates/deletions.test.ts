@@ -375,7 +375,7 @@ it("never deletes a protected template, even when forced or protected meanwhile"
     await expect(remove(force)).rejects.toMatchObject({ code: "template_protected" });
   }
   expect(template()).toMatchObject({ status: "READY", protected: true });
-  // The refusal comes before jobs are cancelled.
+  // The deletion is rejected before jobs are cancelled.
   expect(cancelled).toEqual([]);
   await put({});
   await putJob({ status: "READY" });

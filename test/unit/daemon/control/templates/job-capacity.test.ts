@@ -24,7 +24,7 @@ function nodes(free: Record<string, number>, change: Record<string, object> = {}
   return { self: "a", all: () => all } as unknown as Nodes;
 }
 
-test("a build without room is left to other nodes while one of them has enough", () => {
+test("a build without capacity is left to other nodes while one of them has enough", () => {
   expect(leftToOthers(job(), tooSmall, nodes({ b: 200 }))).toMatchObject({ no_room_on: ["a"] });
   const tried = job({ no_room_on: ["b"] });
   expect(leftToOthers(tried, tooSmall, nodes({ b: 200, c: 200 }))).toMatchObject({
@@ -41,7 +41,7 @@ test.each([
 ])("a build is not left to a node that %s", (_why, state) => {
   const known = nodes({ b: 200 }, { b: state });
   expect(leftToOthers(job(), tooSmall, known)).toBeUndefined();
-  // Then the node without room tries again, so that some node works on the job.
+  // Then the node without capacity tries again, so that some node works on the job.
   expect(isLeftToOthers(job({ no_room_on: ["a"] }), known)).toBe(false);
   expect(isLeftToOthers(job({ no_room_on: ["a"] }), nodes({ b: 200 }))).toBe(true);
 });
@@ -56,7 +56,7 @@ test("any other error, and any error after the build, ends the job", () => {
   expect(endWith(job(), error, others)).toBe(error);
 });
 
-test("the error says when no node has room, and a single node's error stays as it is", () => {
+test("the error says when no node has capacity, and a single node's error stays as it is", () => {
   expect(endWith(job(), tooSmall, nodes({ b: 50 }))).toMatchObject({
     code: "disk_space_low",
     message: "no node has capacity for the build; 100 are needed",

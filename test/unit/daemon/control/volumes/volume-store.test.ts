@@ -83,7 +83,7 @@ describe("the volumes of a node", () => {
     expect(await readdir(dir)).toEqual([]);
   });
 
-  test("are not there when the disk had no room for them", async () => {
+  test("are not there when the disk had no space for them", async () => {
     const make = () => Promise.reject(new Error("ENOSPC"));
     const volumes = await open({ images: { ...images, make } });
     await expect(volumes.create("a", 100, "socket")).rejects.toThrow("ENOSPC");
@@ -116,7 +116,7 @@ describe("a request about a volume", () => {
     await service.assertHere([]);
   });
 
-  test("names the nodes that did not answer", async () => {
+  test("names the nodes that did not respond", async () => {
     const service = await serve({ ask: () => Promise.reject(new Error("it is down")) });
     await service.create({ name: "data" }, context);
     const unanswered = [{ node_id: "b", reason: "it is down" }];

@@ -36,7 +36,7 @@ test("half MD4 matches dx_hash of debugfs", () => {
   expect(of("long".repeat(50))).toBe(0x2293eefe);
 });
 
-test("has the free space that was asked for, in steps of 16 MiB", () => {
+test("has the requested free space, in steps of 16 MiB", () => {
   const size = (used: number, free: number) =>
     imageBytes({ usedBytes: used * MIB, freeBytes: free * MIB, inodes: 10 }) / MIB;
   expect(size(100, 256)).toBe(368);

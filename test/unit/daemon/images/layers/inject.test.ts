@@ -58,7 +58,7 @@ describe("the CubeEgress CA in a root filesystem", () => {
     expect(await text(tree, bundlePath)).toBe(other + ours);
   });
 
-  it("counts as baked when the image already has it, however its lines are wrapped", async () => {
+  it("counts as injected when the image already has it, however its lines are wrapped", async () => {
     const body = ours.replace(/-----[A-Z ]+-----|\s/g, "");
     const oneLine = `-----BEGIN CERTIFICATE-----\r\n${body}\r\n-----END CERTIFICATE-----\r\n`;
     const { result } = await bakeInto(tar().file(bundlePath, other + oneLine), { caPem });

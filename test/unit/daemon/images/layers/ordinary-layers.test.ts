@@ -245,7 +245,7 @@ describe("whiteouts and files of aufs", () => {
     ]);
   });
 
-  it("keeps a file that GNU tar was told twice, and so links to itself", async () => {
+  it("keeps a file that GNU tar was given twice, and so links to itself", async () => {
     expect(await tree(tar().file("a", "1").hardlink("a", "./a"))).toEqual(["a=1"]);
     const again = tarHeader({ name: "d/a", type: "1", linkName: "d/a" });
     expect(await tree(tar().file("d/a", "1"), tar().raw(again))).toEqual(["d/", "d/a=1"]);

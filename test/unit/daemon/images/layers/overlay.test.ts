@@ -132,7 +132,7 @@ describe("applying layers on top of one another", () => {
     expect(await refusalOf([layer.build()])).toBe(reason);
   });
 
-  it("names the layer and the entry in the refusal", async () => {
+  it("names the layer and the entry in the error", async () => {
     const broken = tar().file("a").hardlink("b", "nowhere").build();
     await expect(applyLayers([tar().build(), broken])).rejects.toMatchObject({
       code: "image_refused",
