@@ -90,7 +90,7 @@ export class SchemaChange {
 
   /** Lists what a client could read from a response before and no longer can. */
   answer(then: Schema, now: Schema, where: string): string[] {
-    if (this.#isSeen("answer", then, now)) return [];
+    if (this.#isSeen("response", then, now)) return [];
     const had = merged(this.#then, then);
     const has = merged(this.#now, now);
     if (!isWithin(has.type, had.type)) {
