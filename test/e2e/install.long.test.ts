@@ -110,4 +110,4 @@ test("a git repository is installed globally, also over an earlier installation"
     commit("--allow-empty", "--message", "Next version");
   }
   await mainJob(folder);
-});
+}, 900_000);
