@@ -15,7 +15,7 @@ beforeEach(({ onTestFailed }) => {
   onTestFailed(() => print(logs()));
 });
 
-// eslint-disable-next-line no-empty-pattern -- Vitest reads the fixtures from this pattern.
+// The second parameter must be a pattern, from which Vitest reads the fixtures.
 aroundAll(async (runFile, {}, file) => {
   const logs = watchDaemons();
   await runFile();
