@@ -115,11 +115,13 @@ async function work(): Promise<void> {
     registry_password: plant("registry password"),
   });
   note("registry login", btoa(`${plant("registry user")}:${plant("registry password")}`));
-  const steps = [
-    { type: "arguments", values: [["C", plant("build argument")]] },
-    { type: "run", words: ["login", plant("word of a command")] },
-  ];
-  await daemon.ended((await post("/v1/templates/build", { stages: [{ image, steps }] })).job_id);
+  const steps = [{ type: "arguments", values: [["C", plant("build argument")]] }];
+  const build = { stages: [{ image, steps }], start: { command: `login ${plant("start word")}` } };
+  await daemon.ended((await post("/v1/templates/build", build)).job_id);
+  // This driver cannot run commands, so the request is refused before it becomes a job.
+  const run = { type: "run", words: ["login", plant("word of a command")] };
+  const refused = post("/v1/templates/build", { stages: [{ image, steps: [run] }] });
+  await expect(refused).rejects.toThrow("driver_unsupported");
 }
 
 beforeAll(async () => {

@@ -104,7 +104,7 @@ describe("files that cannot be used are refused by name", () => {
   it("a key as the certificate, and one file without the other", async () => {
     const swapped = { tls_cert_file: files.tls_key_file, tls_key_file: files.tls_cert_file };
     await expect(readCertificate(swapped)).rejects.toThrow("holds no PEM certificate");
-    await expect(readCertificate({ ...files, tls_key_file: "" })).rejects.toThrow("each other");
+    await expect(readCertificate({ ...files, tls_key_file: "" })).rejects.toThrow("set together");
   });
 
   const lock = (path: string): void => {
