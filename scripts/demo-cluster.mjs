@@ -38,22 +38,22 @@ class Node {
       const path = join(this.dataDir, "daemon.json");
       if (!existsSync(path)) return undefined;
       const said = JSON.parse(readFileSync(path, "utf8"));
-      const answer =
+      const response =
         said.pid === pid ? await fetch(`${said.url}/readyz`).catch(() => {}) : undefined;
-      return answer?.ok ? said.url : undefined;
+      return response?.ok ? said.url : undefined;
     });
   }
 
   async call(method, path, body) {
-    const answer = await fetch(`${this.url}${path}`, {
+    const response = await fetch(`${this.url}${path}`, {
       method,
       ...(body === undefined
         ? {}
         : { body: JSON.stringify(body), headers: { "content-type": "application/json" } }),
     });
-    const text = await answer.text();
+    const text = await response.text();
     const value = text === "" ? {} : JSON.parse(text);
-    if (!answer.ok) throw new Error(`${method} ${path} at ${this.name}: ${text}`);
+    if (!response.ok) throw new Error(`${method} ${path} at ${this.name}: ${text}`);
     return value;
   }
 

@@ -81,8 +81,8 @@ async function startDaemon() {
     for (;;) {
       if (existsSync(join(dataDir, "daemon.json"))) {
         const { url } = JSON.parse(readFileSync(join(dataDir, "daemon.json"), "utf8"));
-        const answer = await fetch(`${url}/readyz`).catch(() => undefined);
-        if (answer?.ok) return url;
+        const response = await fetch(`${url}/readyz`).catch(() => undefined);
+        if (response?.ok) return url;
       }
       await sleep(20);
     }
@@ -101,12 +101,13 @@ async function stopDaemon() {
 }
 
 /** Returns the sandbox's response, and the time since the request to start it. */
-async function askSandbox(sandbox, began) {
+async function fetchFromSandbox(sandbox, began) {
   const address = sandbox.ports["8080"];
   if (address === undefined) return undefined;
   for (;;) {
-    const answer = await fetch(`http://${address.host}:${address.port}/`).catch(() => undefined);
-    if (answer?.ok) return { text: (await answer.text()).trim(), after: performance.now() - began };
+    const response = await fetch(`http://${address.host}:${address.port}/`).catch(() => undefined);
+    if (response?.ok)
+      return { text: (await response.text()).trim(), after: performance.now() - began };
     if (performance.now() - began > 30_000) throw new Error("the sandbox did not respond in 30 s");
     await sleep(2);
   }
@@ -137,27 +138,29 @@ async function run() {
 
   step("A sandbox from its snapshot");
   const began = performance.now();
-  const answer = await fetch(`${url}/v1/sandboxes`, {
+  const response = await fetch(`${url}/v1/sandboxes`, {
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ template_id: template.template_id }),
   });
-  const sandbox = await answer.json();
-  if (!answer.ok) throw new Error(`the sandbox did not start: ${JSON.stringify(sandbox)}`);
+  const sandbox = await response.json();
+  if (!response.ok) throw new Error(`the sandbox did not start: ${JSON.stringify(sandbox)}`);
   const running = performance.now() - began;
-  const asked = await askSandbox(sandbox, began);
+  const firstResponse = await fetchFromSandbox(sandbox, began);
   const [replica] = template.replicas;
   const cold = replica.timings?.first_answer_ms;
   console.log(`  sandbox ${sandbox.sandbox_id} running ${ms(running)} after the request`);
-  if (asked === undefined) {
+  if (firstResponse === undefined) {
     console.log("  the rootfs driver runs no VM, so there is no HTTP server to query");
   } else {
-    console.log(`  GET / responded ${ms(asked.after)} after the request: ${asked.text}`);
-    if (!asked.text.includes("hello from a sandbox"))
+    console.log(
+      `  GET / responded ${ms(firstResponse.after)} after the request: ${firstResponse.text}`,
+    );
+    if (!firstResponse.text.includes("hello from a sandbox"))
       throw new Error("the sandbox sent an unexpected response");
     if (cold) {
       console.log(
-        `  cold boot to first response: ${ms(cold)}, ${(cold / asked.after).toFixed(1)} times as long`,
+        `  cold boot to first response: ${ms(cold)}, ${(cold / firstResponse.after).toFixed(1)} times as long`,
       );
     }
   }

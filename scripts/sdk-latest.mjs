@@ -20,9 +20,9 @@ try {
   const quiet = ["--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"];
   const newest = [...SDKS, CLI].map((name) => `${name}@latest`);
   execFileSync("npm", ["install", ...quiet, ...newest], { cwd: dir, stdio: "inherit" });
-  const versionOf = (name) =>
+  const installedVersion = (name) =>
     JSON.parse(readFileSync(join(dir, "node_modules", name, "package.json"), "utf8")).version;
-  for (const name of [...SDKS, CLI]) console.log(`${name} ${versionOf(name)}`);
+  for (const name of [...SDKS, CLI]) console.log(`${name} ${installedVersion(name)}`);
 
   // The tests' scripts import the SDK by its name: it is resolved here instead.
   const parentURL = pathToFileURL(join(dir, "index.mjs")).href;
@@ -37,11 +37,11 @@ try {
   );
   const env = {
     ...process.env,
-    E2B_CLI_VERSION: versionOf(CLI),
+    E2B_CLI_VERSION: installedVersion(CLI),
     NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ""} --import ${pathToFileURL(hook).href}`,
   };
-  const words = ["vitest", "run", ...TESTS, ...process.argv.slice(2)];
-  process.exitCode = spawnSync("npx", words, { env, stdio: "inherit" }).status ?? 1;
+  const argv = ["vitest", "run", ...TESTS, ...process.argv.slice(2)];
+  process.exitCode = spawnSync("npx", argv, { env, stdio: "inherit" }).status ?? 1;
 } finally {
   rmSync(dir, { recursive: true, force: true });
 }

@@ -63,13 +63,13 @@ function report({ scenario, seed, violation, trace }) {
 async function pool(jobs, work) {
   const results = [];
   let next = 0;
-  const lane = async () => {
+  const worker = async () => {
     while (next < work.length) {
       const index = next++;
       results[index] = await work[index]();
     }
   };
-  await Promise.all(Array.from({ length: jobs }, lane));
+  await Promise.all(Array.from({ length: jobs }, worker));
   return results;
 }
 
@@ -101,7 +101,7 @@ export async function runFresh(scenarios, options, jobs) {
   const ran = Object.fromEntries(scenarios.map((name) => [name, 0]));
   let failed;
   let chunk = 0;
-  const lane = async () => {
+  const worker = async () => {
     for (;;) {
       const index = chunk++;
       const scenario = scenarios[index % scenarios.length];
@@ -117,7 +117,7 @@ export async function runFresh(scenarios, options, jobs) {
       failed ??= result.found;
     }
   };
-  await Promise.all(Array.from({ length: jobs }, lane));
+  await Promise.all(Array.from({ length: jobs }, worker));
   const sum = Object.values(ran).reduce((a, b) => a + b, 0);
   console.log(`${sum} seeds from ${first} on: ${JSON.stringify(ran)}`);
   console.log(`events in them: ${JSON.stringify(totals)}`);
@@ -130,7 +130,7 @@ async function runModel(first, count, jobs) {
   const totals = {};
   let begun = 0;
   let failed;
-  const lane = async () => {
+  const worker = async () => {
     while (failed === undefined && begun < count) {
       const from = first + begun;
       const size = Math.min(chunk, count - begun);
@@ -142,7 +142,7 @@ async function runModel(first, count, jobs) {
       failed ??= found;
     }
   };
-  await Promise.all(Array.from({ length: jobs }, lane));
+  await Promise.all(Array.from({ length: jobs }, worker));
   console.log(`sequences from seed ${first} on: ${JSON.stringify(totals)}`);
   if (failed === undefined) return 0;
   for (const line of failed.trace) console.log(`  ${line}`);

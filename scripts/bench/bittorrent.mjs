@@ -15,13 +15,13 @@ const LIMIT_MS = 180_000;
 const TRACKER = fileURLToPath(new URL("bittorrent-tracker.mjs", import.meta.url));
 const QUIET = ["--no-conf", "--quiet", "--disable-ipv6", "--file-allocation=none"];
 /** Limits peer discovery to the tracker. */
-const ALONE = ["--enable-dht=false", "--enable-dht6=false", "--bt-enable-lpd=false"];
+const TRACKER_ONLY = ["--enable-dht=false", "--enable-dht6=false", "--bt-enable-lpd=false"];
 
 const text = (value) => Buffer.concat([Buffer.from(`${Buffer.byteLength(value)}:`), value]);
 const word = (value) => text(Buffer.from(value));
 
 /** Encodes a torrent file. The format requires sorted keys. */
-function torrentOf(bytes, name, announce) {
+function encodeTorrent(bytes, name, announce) {
   const digests = [];
   for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
     digests.push(
@@ -63,13 +63,13 @@ export async function bittorrentTimes(mebibytes, receivers, limitMib) {
     const bytes = randomBytes(mebibytes * MIB);
     const torrent = join(work, "artifact.torrent");
     const announce = `http://${network.hub.address}:6969/announce`;
-    writeFileSync(torrent, torrentOf(bytes, "artifact", announce));
+    writeFileSync(torrent, encodeTorrent(bytes, "artifact", announce));
     const start = (host, index, more) => {
       const dir = join(work, String(index));
       mkdirSync(dir);
       if (index === 0) writeFileSync(join(dir, "artifact"), bytes);
       const limit = [`--max-overall-upload-limit=${limitMib}M`, "--seed-ratio=0.0"];
-      run(host, ["aria2c", ...QUIET, ...ALONE, ...limit, `--dir=${dir}`, ...more, torrent]);
+      run(host, ["aria2c", ...QUIET, ...TRACKER_ONLY, ...limit, `--dir=${dir}`, ...more, torrent]);
     };
     run(network.hub, [process.execPath, TRACKER, network.hub.address]);
     const [seeder, ...others] = network.hosts;

@@ -6,11 +6,11 @@ import { assembleOciLayout } from "../lib/oci-layout.mjs";
 const MEBIBYTE = 1024 * 1024;
 const FILES = 25;
 
-const fileOf = (content, index) => ({ path: `data-${index}`, type: "file", content });
+const toFileEntry = (content, index) => ({ path: `data-${index}`, type: "file", content });
 
 async function write(dir, contents) {
   // Random bytes don't compress; trying would take seconds.
-  const layer = { entries: contents.map(fileOf), compression: "none" };
+  const layer = { entries: contents.map(toFileEntry), compression: "none" };
   await assembleOciLayout(dir, { layers: [layer], tag: "large" });
   return `oci:${dir}:large`;
 }

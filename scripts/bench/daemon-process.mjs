@@ -52,17 +52,17 @@ async function readyUrl(child, dataDir, dispatcher) {
 
 /** Calls the API. Throws errors of the daemon with their `code`. */
 async function callApi(url, dispatcher, method, path, body) {
-  const answer = await fetch(`${url}${path}`, {
+  const response = await fetch(`${url}${path}`, {
     method,
     dispatcher,
     ...(body === undefined
       ? {}
       : { body: JSON.stringify(body), headers: { "content-type": "application/json" } }),
   });
-  const text = await answer.text();
-  if (answer.ok) return text === "" ? undefined : JSON.parse(text);
-  const error = new Error(`${method} ${path}: ${answer.status} ${text}`);
-  const isProblem = answer.headers.get("content-type") === "application/problem+json";
+  const text = await response.text();
+  if (response.ok) return text === "" ? undefined : JSON.parse(text);
+  const error = new Error(`${method} ${path}: ${response.status} ${text}`);
+  const isProblem = response.headers.get("content-type") === "application/problem+json";
   throw Object.assign(error, { code: isProblem ? JSON.parse(text).code : undefined });
 }
 

@@ -10,13 +10,13 @@ import { runTypeScript } from "./typescript.mjs";
 const RUNS = 15;
 const TOGETHER = 20;
 
-const row = (name, ms, most) =>
+const row = (name, ms, max) =>
   printRow({
     name,
     ours: `${Math.round(ms)} ms`,
     ratio: `${Math.round(ms)} ms`,
-    target: `at most ${most} ms`,
-    met: ms <= most,
+    target: `at most ${max} ms`,
+    met: ms <= max,
   });
 
 export async function benchE2b() {

@@ -14,11 +14,11 @@ function post(agent, port, path, body, timeoutMs = 2_000) {
   return new Promise((resolve, reject) => {
     const call = request(
       { agent, host: "127.0.0.1", port, path, method: "POST", timeout: timeoutMs },
-      (answer) => {
+      (response) => {
         let text = "";
-        answer.on("data", (bytes) => (text += bytes));
-        answer.on("end", () =>
-          answer.statusCode === 200 ? resolve(JSON.parse(text)) : reject(new Error(text)),
+        response.on("data", (bytes) => (text += bytes));
+        response.on("end", () =>
+          response.statusCode === 200 ? resolve(JSON.parse(text)) : reject(new Error(text)),
         );
       },
     );
@@ -52,7 +52,7 @@ export async function startEtcd() {
       { key: base64(key), value: base64(value) },
       timeoutMs,
     );
-  const leaderOf = async (index) => {
+  const findLeader = async (index) => {
     const status = await post(agent, clients[index], "/v3/maintenance/status", {});
     return status.leader === undefined
       ? undefined
@@ -67,7 +67,7 @@ export async function startEtcd() {
     /** Index of the leading member. */
     async leader() {
       for (let index = 0; index < 3; index++) {
-        const found = await leaderOf(index).catch(() => undefined);
+        const found = await findLeader(index).catch(() => undefined);
         if (found !== undefined && found.leader === found.id) return index;
       }
       throw new Error("etcd has no leader");

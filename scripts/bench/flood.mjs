@@ -19,8 +19,8 @@ function open(port) {
     missing -= bytes.length;
     const isChunked = /transfer-encoding: chunked/i.test(head);
     if (isChunked ? !bytes.subarray(-5).includes("0\r\n\r\n") : missing > 0) return;
-    const isRefusal = /^HTTP\S+ (?:429|503) [^]*retry-after: \d/i.test(head);
-    settle(head[9] === "2" ? "served" : isRefusal ? "refused" : "failed");
+    const isShed = /^HTTP\S+ (?:429|503) [^]*retry-after: \d/i.test(head);
+    settle(head[9] === "2" ? "served" : isShed ? "refused" : "failed");
   });
   socket.on("error", () => undefined).on("close", () => settle("failed"));
   const sendRequest = (text) =>
@@ -34,7 +34,7 @@ function open(port) {
 /** Sends `rate` requests a second whatever comes back; without a rate, as many as are served. */
 async function flood({ port, method, path, body = "", reconnects, rate, seconds }) {
   const counts = { sent: 0, served: 0, refused: 0, failed: 0 };
-  const unanswered = () => counts.sent - counts.served - counts.refused - counts.failed;
+  const pendingCount = () => counts.sent - counts.served - counts.refused - counts.failed;
   const idle = [];
   const send = async () => {
     const number = counts.sent++;
@@ -56,10 +56,10 @@ async function flood({ port, method, path, body = "", reconnects, rate, seconds 
   if (rate === undefined) await Promise.all(Array.from({ length: CLIENTS }, client));
   for (; passed() < seconds; await sleep(2)) {
     const due = passed() * rate;
-    while (counts.sent < due && unanswered() < MAX_OPEN) void send();
+    while (counts.sent < due && pendingCount() < MAX_OPEN) void send();
   }
-  while (unanswered() > 0 && passed() < seconds + 30) await sleep(5);
-  return { ...counts, failed: counts.failed + unanswered(), drainS: passed() - seconds };
+  while (pendingCount() > 0 && passed() < seconds + 30) await sleep(5);
+  return { ...counts, failed: counts.failed + pendingCount(), drainS: passed() - seconds };
 }
 
 process.once("message", async (load) => process.send(await flood(load), () => process.exit(0)));

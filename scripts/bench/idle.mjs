@@ -68,7 +68,7 @@ async function idleCost(daemons) {
   };
 }
 
-const rowOf = ({ count, cpuPct, cpuMaxPct, bytesPerSecond, memory }) =>
+const printIdleRow = ({ count, cpuPct, cpuMaxPct, bytesPerSecond, memory }) =>
   printRow({
     name: `Idle daemon in a cluster of ${count}, a node: processor and bytes received`,
     ours:
@@ -87,7 +87,7 @@ export async function benchIdle(sizes = SIZES) {
   const rows = [];
   const measure = async () => {
     costs.push(await idleCost(cluster.daemons));
-    rows.push(rowOf(costs.at(-1)));
+    rows.push(printIdleRow(costs.at(-1)));
   };
   try {
     await measure();
@@ -98,12 +98,12 @@ export async function benchIdle(sizes = SIZES) {
   } finally {
     await cluster.stop();
   }
-  const [least, most] = [costs[0], costs.at(-1)];
-  const growth = most.cpuPct / least.cpuPct;
-  const traffic = most.bytesPerSecond / least.bytesPerSecond;
+  const [least, largest] = [costs[0], costs.at(-1)];
+  const growth = largest.cpuPct / least.cpuPct;
+  const traffic = largest.bytesPerSecond / least.bytesPerSecond;
   rows.push(
     printRow({
-      name: `A node of ${most.count} against a node of ${least.count}: processor, bytes`,
+      name: `A node of ${largest.count} against a node of ${least.count}: processor, bytes`,
       ours: `${growth.toFixed(2)} times, ${traffic.toFixed(2)} times`,
       ratio: `${Math.max(growth, traffic).toFixed(2)}`,
       target: `flat: at most ${FLAT}`,

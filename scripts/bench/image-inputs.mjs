@@ -30,7 +30,7 @@ async function gzipTar(folder, file) {
 
 const sha256 = () => createHash("sha256");
 
-async function digestOf(stream) {
+async function hashStream(stream) {
   const hash = sha256();
   for await (const bytes of stream) hash.update(bytes);
   return hash.digest("hex");
@@ -65,15 +65,15 @@ export async function debianImages() {
   await gzipTar(tree, blobs.v2);
   rmSync(tree, { recursive: true, force: true });
   for (const [version, blob] of Object.entries(blobs)) {
-    const digest = await digestOf(createReadStream(blob));
-    const diffId = await digestOf(createReadStream(blob).pipe(createGunzip()));
+    const digest = await hashStream(createReadStream(blob));
+    const diffId = await hashStream(createReadStream(blob).pipe(createGunzip()));
     await writeLayout(join(dir, version), [{ blob, digest, diffId }]);
   }
   writeFileSync(join(dir, "done"), "");
   return { dir, references };
 }
 
-export const layerOf = (layout) => {
+export const findLayer = (layout) => {
   const read = (digest) => join(layout, "blobs/sha256", digest.slice(7));
   const [manifest] = JSON.parse(readFileSync(join(layout, "index.json"))).manifests;
   return read(JSON.parse(readFileSync(read(manifest.digest))).layers[0].digest);
@@ -83,7 +83,7 @@ export const layerOf = (layout) => {
 export async function eightLayers(dir) {
   const layout = join(dir, "eight");
   if (existsSync(join(layout, "index.json"))) return `oci:${layout}:bench`;
-  const tar = gunzipSync(readFileSync(layerOf(join(dir, "v1"))));
+  const tar = gunzipSync(readFileSync(findLayer(join(dir, "v1"))));
   const cuts = [0];
   for (let at = 0; cuts.length < 8;) {
     const isLongName = "LK".includes(String.fromCharCode(tar[at + 156]));
@@ -96,8 +96,8 @@ export async function eightLayers(dir) {
     const content = Buffer.concat([tar.subarray(start, cuts[index + 1]), Buffer.alloc(1024)]);
     const blob = join(dir, `eight-${index}.tar.gz`);
     writeFileSync(blob, gzipSync(content));
-    const digest = await digestOf(createReadStream(blob));
-    layers.push({ blob, digest, diffId: await digestOf([content]) });
+    const digest = await hashStream(createReadStream(blob));
+    layers.push({ blob, digest, diffId: await hashStream([content]) });
   }
   return writeLayout(layout, layers);
 }

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createGunzip } from "node:zlib";
 import { compileProgram } from "../lib/program.mjs";
-import { debianImages, eightLayers, layerOf, run } from "./image-inputs.mjs";
+import { debianImages, eightLayers, findLayer, run } from "./image-inputs.mjs";
 import { build, buildInside } from "./image-process.mjs";
 import { median, printRow } from "./table.mjs";
 
@@ -39,7 +39,7 @@ function baselineMs(layout, work) {
 }
 
 /** Interleaves the measurements, so that all run under equal load. */
-async function inTurns(count, ...measurements) {
+async function interleave(count, ...measurements) {
   const results = measurements.map(() => []);
   for (let i = 0; i < count; i++) {
     for (const [index, measure] of measurements.entries()) results[index].push(await measure());
@@ -56,9 +56,9 @@ export async function benchImageSpeed() {
   const output = join(work, "ours.ext4");
   try {
     await registry.push(references.v1, "debian:bench");
-    const [gunzip, local, remote] = await inTurns(
+    const [gunzip, local, remote] = await interleave(
       RUNS,
-      () => gunzipMs(layerOf(join(dir, "v1"))),
+      () => gunzipMs(findLayer(join(dir, "v1"))),
       () => buildInside(references.v1, output),
       () => buildInside(`http://${registry.host}/debian:bench`, output),
     );
@@ -74,7 +74,7 @@ export async function benchImageSpeed() {
   }
 }
 
-const shown = (runs) =>
+const formatRuns = (runs) =>
   `${ms(middle(runs, "insideMs"))} (${ms(middle(runs, "cpuMs"))} of processor time)`;
 
 function gunzipRow(local, gunzip) {
@@ -82,7 +82,7 @@ function gunzipRow(local, gunzip) {
   const phase = (name) => ms(median(local.map(({ timings }) => timings[name])));
   return printRow({
     name: "Debian image to verified ext4 in process, median",
-    ours: `${shown(local)}, with ${phase("pulling_ms")} before the first byte and ${phase("building_ext4_ms")} after the last,`,
+    ours: `${formatRuns(local)}, with ${phase("pulling_ms")} before the first byte and ${phase("building_ext4_ms")} after the last,`,
     reference: `${ms(middle(gunzip, "ms"))} of Node's gunzip alone`,
     ratio: ratio.toFixed(2),
     target: "at most 1.6",
@@ -99,8 +99,8 @@ function registryRow(local, remote) {
   const ratio = middle(remote, "insideMs") / middle(local, "insideMs");
   return printRow({
     name: "The same from docker-registry on loopback, which shares the cores, median",
-    ours: shown(remote),
-    reference: `${shown(local)} from the local file`,
+    ours: formatRuns(remote),
+    reference: `${formatRuns(local)} from the local file`,
     ratio: ratio.toFixed(2),
     target: "at most 1.1",
     met: ratio <= 1.1,
@@ -109,7 +109,7 @@ function registryRow(local, remote) {
 
 async function layersRow(reference, output) {
   const on = (cores) => () => buildInside(reference, output, { cores });
-  const [one, two] = await inTurns(FEW_RUNS, on(1), on(2));
+  const [one, two] = await interleave(FEW_RUNS, on(1), on(2));
   assertSame([...one, ...two]);
   const { threadsMs, cpuMs } = await buildInside(reference, output, { cores: 2, watched: true });
   // The tree thread is the last one that a build starts.
@@ -117,8 +117,8 @@ async function layersRow(reference, output) {
   const ratio = middle(one, "insideMs") / middle(two, "insideMs");
   const row = printRow({
     name: "The same files in eight layers, speed-up from one core to two, median",
-    ours: shown(two),
-    reference: shown(one),
+    ours: formatRuns(two),
+    reference: formatRuns(one),
     ratio: ratio.toFixed(2),
     target: "at least 1.6",
     met: ratio >= 1.6,
@@ -131,7 +131,7 @@ async function layersRow(reference, output) {
 }
 
 async function toolsRow(reference, output, baseline) {
-  const [ours, tools] = await inTurns(FEW_RUNS, () => build(reference, output), baseline);
+  const [ours, tools] = await interleave(FEW_RUNS, () => build(reference, output), baseline);
   const what = `${Math.round(ours[0].data_bytes / 1e6)} MB, ${ours[0].entries} entries`;
   const ratio = median(tools) / middle(ours, "ms");
   return printRow({

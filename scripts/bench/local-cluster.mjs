@@ -106,8 +106,8 @@ export async function startCluster(count, flags = [], hosts = undefined) {
 
 /** Calls `onEvent` for every event of the daemon. Resolves when the stream is open. */
 export async function follow(daemon, types, onEvent, signal) {
-  const answer = await fetch(`${daemon.url}/v1/events?types=${types}`, { signal });
-  const reader = answer.body.getReader();
+  const response = await fetch(`${daemon.url}/v1/events?types=${types}`, { signal });
+  const reader = response.body.getReader();
   const decoder = new TextDecoder();
   let buffer = "";
   const pump = async () => {

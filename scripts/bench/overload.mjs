@@ -31,8 +31,8 @@ async function flood(load) {
 const succeeds = (url, agent, body) =>
   new Promise((resolve) => {
     const method = body === undefined ? "GET" : "POST";
-    request(url, { method, agent, headers: { "content-type": "application/json" } }, (answer) =>
-      answer.resume().once("close", () => resolve(answer.statusCode === 200)),
+    request(url, { method, agent, headers: { "content-type": "application/json" } }, (response) =>
+      response.resume().once("close", () => resolve(response.statusCode === 200)),
     )
       .on("error", () => resolve(false))
       .end(body);
@@ -53,7 +53,7 @@ async function sample(everyMs, check) {
 }
 
 /** Starts a job that waits for a silent registry, so that its leader has a lease to lose. */
-async function holdLease(daemons, registry) {
+async function startLeasedJob(daemons, registry) {
   const job = await daemons[0].call("POST", "/v1/templates/from-image", {
     source_image_ref: `127.0.0.1:${registry.address().port}/silent`,
     writable_layer_size: "1Gi",
@@ -71,7 +71,7 @@ async function holdLease(daemons, registry) {
 }
 
 async function measure(name, load, { daemons, registry, resolve }) {
-  const { daemon, isUndisturbed } = await holdLease(daemons, registry);
+  const { daemon, isUndisturbed } = await startLeasedJob(daemons, registry);
   const port = Number(new URL(daemon.url).port);
   const calm = await flood({ ...load, port, seconds: 2 });
   const capacity = calm.served / (2 + calm.drainS);

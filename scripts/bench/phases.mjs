@@ -38,7 +38,7 @@ export async function benchPhases() {
   try {
     // A daemon's first template also waits for the trial of the host.
     await makeDemoTemplate(daemon, (await assembleDemoImage(join(work, "image"))).reference);
-    const asked = await daemon.call("POST", "/v1/templates/from-image", {
+    const submitted = await daemon.call("POST", "/v1/templates/from-image", {
       source_image_ref: references.v1,
       writable_layer_size: "1Gi",
       exposed_ports: [8080],
@@ -49,7 +49,7 @@ export async function benchPhases() {
         probe: { port: 8080, path: "/" },
       },
     });
-    const job = await daemon.finish(asked);
+    const job = await daemon.finish(submitted);
     const { replicas } = await daemon.call("GET", `/v1/templates/${job.template_id}`);
     printPhases(job, replicas[0].timings);
     return [];

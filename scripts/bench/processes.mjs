@@ -72,7 +72,7 @@ async function timed(work) {
   return performance.now() - began;
 }
 
-async function medianOf(work) {
+async function medianTime(work) {
   const times = [];
   for (let run = 0; run <= RUNS; run++) times.push(await timed(work));
   return median(times.slice(1));
@@ -83,11 +83,11 @@ async function compare(daemon, sandbox, ssh) {
   const headers = { "content-type": "application/json" };
   const body = JSON.stringify({ command: ["true"] });
   const run = async () => {
-    const answer = await fetch(`${url}/processes`, { method: "POST", headers, body });
-    if (!(await answer.text()).includes('"exited":{"code":0')) throw new Error("it failed");
+    const response = await fetch(`${url}/processes`, { method: "POST", headers, body });
+    if (!(await response.text()).includes('"exited":{"code":0')) throw new Error("it failed");
   };
-  const ours = await medianOf(run);
-  const theirs = await medianOf(() => Promise.resolve(ssh(["true"])));
+  const ours = await medianTime(run);
+  const theirs = await medianTime(() => Promise.resolve(ssh(["true"])));
   const bytes = randomBytes(FILE_BYTES);
   const put = () => fetch(`${url}/files?path=/tmp/a`, { method: "PUT", body: bytes });
   const get = async () => (await fetch(`${url}/files?path=/tmp/a`)).arrayBuffer();
@@ -151,9 +151,9 @@ export async function benchProcesses() {
     const options = ["StrictHostKeyChecking=no", "UserKnownHostsFile=/dev/null", "LogLevel=ERROR"];
     options.push("ControlMaster=auto", "ControlPersist=60", `ControlPath=${join(work, "control")}`);
     const { host, port } = sandbox.ports["22"];
-    const ssh = (words, input) => {
+    const ssh = (argv, input) => {
       const set = options.flatMap((option) => ["-o", option]);
-      const args = [...set, "-i", key, "-p", String(port), `root@${host}`, ...words];
+      const args = [...set, "-i", key, "-p", String(port), `root@${host}`, ...argv];
       const done = spawnSync("ssh", args, { input, maxBuffer: 2 * FILE_BYTES });
       if (done.status !== 0) throw new Error(`ssh: ${String(done.stderr)}`);
     };

@@ -3,18 +3,18 @@ import { get } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { median } from "./table.mjs";
 
-const ANSWER_MS = 60_000;
+const RESPONSE_TIMEOUT_MS = 60_000;
 
-const answers = (port) =>
+const responds = (port) =>
   new Promise((resolve) => {
-    const onAnswer = (answer) => resolve(answer.resume().statusCode === 200);
-    get({ host: "127.0.0.1", port, agent: false }, onAnswer).on("error", () => resolve(false));
+    const onResponse = (response) => resolve(response.resume().statusCode === 200);
+    get({ host: "127.0.0.1", port, agent: false }, onResponse).on("error", () => resolve(false));
   });
 
 /** Resolves with the time of the guest's first HTTP response. */
-export async function firstAnswer(port) {
-  const until = performance.now() + ANSWER_MS;
-  while (!(await answers(port))) {
+export async function firstResponse(port) {
+  const until = performance.now() + RESPONSE_TIMEOUT_MS;
+  while (!(await responds(port))) {
     if (performance.now() > until) throw new Error(`the guest at port ${port} does not respond`);
     await sleep(1);
   }
@@ -25,7 +25,7 @@ export async function firstAnswer(port) {
  * Gives sandboxes the form of the VMs of `bareQemu`. A sandbox counts as running when the API has
  * responded, which includes its durable record.
  */
-export const sandboxesOf =
+export const sandboxStarter =
   (daemon, { template_id }) =>
   () => {
     let sandbox;
@@ -57,20 +57,20 @@ export const timeOne = (prepare) =>
   withVms(prepare, 1, async ([{ runningAt, driverMs, port }], began) => ({
     running: driverMs ?? runningAt - began,
     returned: runningAt - began,
-    respondedMs: (await firstAnswer(port)) - began,
+    respondedMs: (await firstResponse(port)) - began,
   }));
 
 export const timeMany = (count) => (prepare) =>
   withVms(prepare, count, async (started, began) => ({
     running: Math.max(...started.map((one) => one.runningAt)) - began,
     respondedMs:
-      Math.max(...(await Promise.all(started.map((one) => firstAnswer(one.port))))) - began,
+      Math.max(...(await Promise.all(started.map((one) => firstResponse(one.port))))) - began,
   }));
 
 /**
  * Returns the medians of each kind of VM. Interleaving spreads the host's changing speed over all.
  */
-export async function inTurns(kinds, rounds, time) {
+export async function interleave(kinds, rounds, time) {
   const runs = kinds.map(() => []);
   for (let round = 0; round < rounds; round++) {
     for (const [index, prepare] of kinds.entries()) runs[index].push(await time(prepare));

@@ -6,7 +6,14 @@ import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { bareQemu } from "./bare-qemu.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
-import { firstAnswer, inTurns, sandboxesOf, timeMany, timeOne, withVms } from "./restores.mjs";
+import {
+  firstResponse,
+  interleave,
+  sandboxStarter,
+  timeMany,
+  timeOne,
+  withVms,
+} from "./restores.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 21;
@@ -33,7 +40,7 @@ function shared(sandboxes) {
 
 const sharedRow = (sandboxes) =>
   withVms(sandboxes, 20, async (started) => {
-    await Promise.all(started.map(({ port }) => firstAnswer(port)));
+    await Promise.all(started.map(({ port }) => firstResponse(port)));
     const { files, resident, proportional } = shared(started);
     return printRow({
       name: "20 sandboxes of one snapshot: guest memory they use, against as if each had its own",
@@ -63,9 +70,11 @@ async function compare(work, reference, daemons) {
   const templates = [];
   for (const daemon of daemons) templates.push(await makeDemoTemplate(daemon, reference));
   const cold = median(templates.map(({ replicas }) => replicas[0].timings.first_answer_ms));
-  const [usual, unpooled] = daemons.map((daemon, index) => sandboxesOf(daemon, templates[index]));
+  const [usual, unpooled] = daemons.map((daemon, index) =>
+    sandboxStarter(daemon, templates[index]),
+  );
   const qemu = await withVms(unpooled, 1, ([{ pid }]) => bareQemu(pid, work));
-  const [ours, fresh, bare] = await inTurns([usual, unpooled, qemu], RUNS, timeOne);
+  const [ours, fresh, bare] = await interleave([usual, unpooled, qemu], RUNS, timeOne);
   return [
     againstBare("Sandbox of a template in demand: guest running, median", ours, bare),
     againstBare("Sandbox restored without the warm pool", fresh, bare),
@@ -79,7 +88,7 @@ async function compare(work, reference, daemons) {
     }),
     againstBare(
       `${AT_ONCE} sandboxes of one snapshot at once: the API's last response, median`,
-      ...(await inTurns([usual, qemu], 3, timeMany(AT_ONCE))),
+      ...(await interleave([usual, qemu], 3, timeMany(AT_ONCE))),
     ),
     await sharedRow(unpooled),
   ];

@@ -5,41 +5,41 @@ import { promisify } from "node:util";
 import { request } from "undici";
 import { root } from "./daemon-process.mjs";
 
-const templateOf = (round) => `tpl-${String(1 + ((round * 37) % 999)).padStart(24, "0")}`;
+const templateForRound = (round) => `tpl-${String(1 + ((round * 37) % 999)).padStart(24, "0")}`;
 
 async function send(daemon, method, path, body) {
   const headers = { "content-type": "application/json" };
   const content = body === undefined ? {} : { headers, body: JSON.stringify(body) };
-  const answer = await request(`${daemon.url}${path}`, { method, ...content });
-  const text = await answer.body.text();
+  const response = await request(`${daemon.url}${path}`, { method, ...content });
+  const text = await response.body.text();
   // CubeMaster's API has its errors in the body.
-  if (answer.statusCode >= 300 || /"ret":\{[^}]*"error_code"/.test(text.slice(0, 1_000))) {
-    throw new Error(`${method} ${path}: ${answer.statusCode} ${text.slice(0, 300)}`);
+  if (response.statusCode >= 300 || /"ret":\{[^}]*"error_code"/.test(text.slice(0, 1_000))) {
+    throw new Error(`${method} ${path}: ${response.statusCode} ${text.slice(0, 300)}`);
   }
 }
 
 /** Each round requests another template, so that no response comes from a cache. */
-const call = (method, path, bodyOf) => ({
+const call = (method, path, makeBody) => ({
   name: `${method} ${path}`,
   run: (daemon, round) =>
     send(
       daemon,
       method,
-      path.replace("ID", templateOf(round)).replace("ARTIFACT", daemon.artifactId),
-      bodyOf?.(templateOf(round)),
+      path.replace("ID", templateForRound(round)).replace("ARTIFACT", daemon.artifactId),
+      makeBody?.(templateForRound(round)),
     ),
 });
 const get = (path) => call("GET", path);
 
-const command = (...words) => ({
-  name: words.join(" "),
+const command = (...argv) => ({
+  name: argv.join(" "),
   async run({ url, dataDir }) {
     const env = { ...process.env, TEMPLATECENTER_SERVER: url, TEMPLATECENTER_DATA_DIR: dataDir };
-    const args = [join(root, "dist/daemon/main.js"), ...words];
+    const args = [join(root, "dist/daemon/main.js"), ...argv];
     await promisify(execFile)(process.execPath, args, { env, maxBuffer: 2 ** 26 }).catch(
       (error) => {
         // The doctor fails because of the members that are down, and names them.
-        if (words[0] !== "doctor" || !error.stdout.includes("scale-1")) throw error;
+        if (argv[0] !== "doctor" || !error.stdout.includes("scale-1")) throw error;
       },
     );
   },

@@ -74,7 +74,7 @@ async function measure(daemon, { run, isConstant, rounds = ROUNDS, key = timeKey
   };
 }
 
-async function p99Of(daemon, { run }) {
+async function measureP99(daemon, { run }) {
   const read = async () =>
     timeKey === "wallMs" ? performance.now() : (await probe(daemon)).now.workMs;
   const times = [];
@@ -87,7 +87,7 @@ async function p99Of(daemon, { run }) {
 }
 
 /** Adds up the series of a gauge. */
-async function totalOf({ dataDir }, gauge) {
+async function sumGauge({ dataDir }, gauge) {
   // Joining restarts a daemon, which may give it another port.
   const { url } = JSON.parse(readFileSync(join(dataDir, "daemon.json"), "utf8"));
   const text = await (await fetch(`${url}/metrics`)).text();
@@ -102,13 +102,13 @@ async function totalOf({ dataDir }, gauge) {
 async function measureSync(daemon, name) {
   const member = await start(name);
   try {
-    const entries = await totalOf(daemon, "catalog_entries");
-    const templates = await totalOf(daemon, "templates");
+    const entries = await sumGauge(daemon, "catalog_entries");
+    const templates = await sumGauge(daemon, "templates");
     const { token } = await daemon.call("POST", "/v1/cluster/join-tokens", {});
     await member.call("POST", "/v1/cluster/join", { token });
     const end = performance.now() + SYNC_LIMIT_MS;
     const reaches = async (gauge, count) => {
-      while ((await totalOf(member, gauge).catch(() => 0)) < count) {
+      while ((await sumGauge(member, gauge).catch(() => 0)) < count) {
         if (performance.now() > end) throw new Error("the new member did not get the catalog");
         await sleep(250);
       }
@@ -135,7 +135,7 @@ async function measureSync(daemon, name) {
 
 /** Compares a join at both sizes: time, stalls and the highest memory so far, on both sides. */
 async function compareSync(daemons, member, title) {
-  const syncs = await inTurn(daemons, (daemon) => measureSync(daemon, member));
+  const syncs = await mapSerially(daemons, (daemon) => measureSync(daemon, member));
   const of = (field, side) => syncs.map((sync) => sync[field][side]);
   return [
     compare({ name: title }, of("sides", 0)),
@@ -150,25 +150,25 @@ const printLine = (name, ...cells) =>
 
 function compare({ name, isConstant }, [small, large]) {
   const growth = Math.max(large.ms, NOISE_MS) / Math.max(small.ms, NOISE_MS);
-  const most = isConstant ? GROWTH.constant : GROWTH.linear;
-  const met = growth <= most && large.stallMs <= TARGET.stallMs;
+  const maxGrowth = isConstant ? GROWTH.constant : GROWTH.linear;
+  const met = growth <= maxGrowth && large.stallMs <= TARGET.stallMs;
   const times = [small.ms, large.ms, growth].map((value) => value.toFixed(1));
   const stalls = [small.stallMs, large.stallMs, large.clockMs].map(Math.round);
-  printLine(name, ...times, most, ...stalls, met ? "met" : "NOT MET");
+  printLine(name, ...times, maxGrowth, ...stalls, met ? "met" : "NOT MET");
   return { name, met };
 }
 
-const limitRow = (name, [small, large], most, unit) =>
+const limitRow = (name, [small, large], maxGrowth, unit) =>
   printRow({
     name,
     ours: `${large} ${unit}`,
     reference: `${small} ${unit} at a tenth of the size`,
     ratio: `${(large / small).toFixed(1)} times`,
-    target: `under ${most} ${unit}`,
-    met: large < most,
+    target: `under ${maxGrowth} ${unit}`,
+    met: large < maxGrowth,
   });
 
-async function inTurn(items, work) {
+async function mapSerially(items, work) {
   const results = [];
   for (const item of items) results.push(await work(item));
   return results;
@@ -186,8 +186,8 @@ async function startMs(daemon) {
 }
 
 async function compareAll(daemons) {
-  const starts = await inTurn(daemons, startMs);
-  await inTurn(daemons, (daemon) => daemon.restart());
+  const starts = await mapSerially(daemons, startMs);
+  await mapSerially(daemons, (daemon) => daemon.restart());
   const rows = [limitRow("Start until ready", starts, TARGET.startMs, "ms")];
   printLine("", "time, ms", "", "growth", "", "stall, ms");
   printLine("templates", ...SIZES, "", "at most", ...SIZES, "clock");
@@ -198,9 +198,13 @@ async function compareAll(daemons) {
   };
   rows.push(compare(idle, await Promise.all(daemons.map((daemon) => measure(daemon, idle)))));
   for (const operation of OPERATIONS) {
-    rows.push(compare(operation, await inTurn(daemons, (daemon) => measure(daemon, operation))));
+    rows.push(
+      compare(operation, await mapSerially(daemons, (daemon) => measure(daemon, operation))),
+    );
   }
-  const p99s = await inTurn(FREQUENT, (one) => inTurn(daemons, (daemon) => p99Of(daemon, one)));
+  const p99s = await mapSerially(FREQUENT, (one) =>
+    mapSerially(daemons, (daemon) => measureP99(daemon, one)),
+  );
   rows.push(...(await compareSync(daemons, "new", "sync with a new member")));
   const [own, mapped] = ["RssAnon", "RssFile"].map((field) => memoryMb(daemons[1], field));
   console.log(`  the daemon now has ${own} MB of its own and ${mapped} MB of mapped files`);

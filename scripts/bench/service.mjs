@@ -24,12 +24,12 @@ export async function benchService() {
     const { reference } = await assembleDemoImage(join(work, "image"));
     const template = await makeDemoTemplate(daemon, reference);
     const body = JSON.stringify({ template_id: template.template_id });
-    const answer = await fetch(`${daemon.url}/v1/resolve`, {
+    const response = await fetch(`${daemon.url}/v1/resolve`, {
       method: "POST",
       body,
       headers: { "content-type": "application/json" },
     });
-    const bytes = await answer.text();
+    const bytes = await response.text();
     const script = join(work, "post.lua");
     writeFileSync(
       script,

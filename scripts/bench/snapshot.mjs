@@ -30,12 +30,12 @@ async function onImage(work, name, makeFilesystem, use) {
 
 function rows(name, figures, limits) {
   const pause = median(figures.pauses);
-  const answer = median(figures.answers);
+  const responseMs = median(figures.answers);
   const { before, after } = figures;
   const grown = Object.keys(after).filter((key) => after[key] > before[key]);
   // A guest's memory may grow a little, but not from cycle to cycle.
   const leaked = grown.filter((key) => key !== "memoryMib" || after[key] > before[key] + 32);
-  const told = (counts) =>
+  const describeCounts = (counts) =>
     `${counts.processes} process, ${counts.files} files, ${counts.descriptors} descriptors, ` +
     `${counts.memoryMib} MiB`;
   return [
@@ -48,15 +48,15 @@ function rows(name, figures, limits) {
     }),
     printRow({
       name: `Rollback to the first HTTP response, ${name}, median of ${CYCLES}`,
-      ours: `${answer.toFixed(0)} ms (max ${Math.max(...figures.answers).toFixed(0)} ms)`,
-      ratio: `${answer.toFixed(0)} ms`,
+      ours: `${responseMs.toFixed(0)} ms (max ${Math.max(...figures.answers).toFixed(0)} ms)`,
+      ratio: `${responseMs.toFixed(0)} ms`,
       target: "at most 400 ms",
-      met: answer <= 400,
+      met: responseMs <= 400,
     }),
     printRow({
       name: `What there is after ${CYCLES} snapshots and rollbacks, ${name}`,
-      ours: told(after),
-      reference: told(before),
+      ours: describeCounts(after),
+      reference: describeCounts(before),
       ratio: leaked.length === 0 ? "nothing more" : `more ${leaked.join(", ")}`,
       target: "nothing leaks",
       met: leaked.length === 0,

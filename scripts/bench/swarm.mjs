@@ -77,13 +77,13 @@ export async function benchSwarm(setup = SETUP) {
     const [streams] = await distributeAll([first], setup, ["--swarm-port", "off"]);
     const order = [artifactMib, nodes - 1, limitMib];
     const aria2 = await bittorrentTimes(...order);
-    return rowsOf(setup, [...found, streams], aria2, await runTypeScript("swarm.ts", order));
+    return printRows(setup, [...found, streams], aria2, await runTypeScript("swarm.ts", order));
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
 }
 
-function rowsOf({ nodes, artifactMib, limitMib }, [first, second, streams], aria2, schedule) {
+function printRows({ nodes, artifactMib, limitMib }, [first, second, streams], aria2, schedule) {
   const receivers = nodes - 1;
   const ideal = (artifactMib / limitMib).toFixed(0);
   const star = (artifactMib * receivers) / limitMib;

@@ -97,7 +97,7 @@ async function takeover(term, image) {
   }
 }
 
-const timesOf = (rounds) => rounds.map(({ milliseconds }) => milliseconds);
+const roundTimes = (rounds) => rounds.map(({ milliseconds }) => milliseconds);
 const spread = (times) => times.map((time) => time.toFixed(0)).join(", ");
 
 export async function benchTakeover() {
@@ -112,17 +112,17 @@ export async function benchTakeover() {
     }
     const long = [];
     for (let round = 0; round < LONG_ROUNDS; round++) long.push(await takeover(LONG_TERM_S, image));
-    console.log(`rounds, ms: ${spread(timesOf(quick))}; etcd ${spread(etcd)}`);
-    console.log(`rounds at ${LONG_TERM_S} s, ms: ${spread(timesOf(long))}`);
-    return rowsOf(quick, etcd, long);
+    console.log(`rounds, ms: ${spread(roundTimes(quick))}; etcd ${spread(etcd)}`);
+    console.log(`rounds at ${LONG_TERM_S} s, ms: ${spread(roundTimes(long))}`);
+    return printRows(quick, etcd, long);
   } finally {
     rmSync(work, { recursive: true, force: true });
   }
 }
 
-function rowsOf(quick, etcd, long) {
-  const [ours, theirs] = [median(timesOf(quick)), median(etcd)];
-  const slowest = Math.max(...timesOf(long));
+function printRows(quick, etcd, long) {
+  const [ours, theirs] = [median(roundTimes(quick)), median(etcd)];
+  const slowest = Math.max(...roundTimes(long));
   const limitMs = (LONG_TERM_S + 2) * 1_000;
   const rounds = [...quick, ...long];
   const doubled = rounds.reduce((sum, round) => sum + round.doubled, 0);
@@ -137,7 +137,7 @@ function rowsOf(quick, etcd, long) {
     }),
     printRow({
       name: `The same with the default term of ${LONG_TERM_S} s, median and slowest of ${LONG_ROUNDS}`,
-      ours: `${median(timesOf(long)).toFixed(0)} ms, ${slowest.toFixed(0)} ms`,
+      ours: `${median(roundTimes(long)).toFixed(0)} ms, ${slowest.toFixed(0)} ms`,
       ratio: `${(slowest / 1_000).toFixed(1)} s`,
       target: `at most ${limitMs / 1_000} s in each`,
       met: slowest <= limitMs,

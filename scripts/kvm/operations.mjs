@@ -36,8 +36,8 @@ async function startDaemon() {
     assert.equal(daemon.exitCode, null, "the daemon has ended");
     assert.ok(tries < 600, "the daemon is not ready");
     const signal = AbortSignal.timeout(10_000);
-    const answer = await fetch(`${URL}/readyz`, { signal }).catch(() => undefined);
-    if (answer?.ok) return;
+    const response = await fetch(`${URL}/readyz`, { signal }).catch(() => undefined);
+    if (response?.ok) return;
     await sleep(500);
   }
 }
@@ -48,12 +48,12 @@ async function stopDaemon() {
   assert.equal(await ended, 0);
 }
 
-async function ask(method, path, body) {
+async function callApi(method, path, body) {
   const headers = { "content-type": "application/json" };
   const options = body === undefined ? {} : { headers, body: JSON.stringify(body) };
-  const answer = await fetch(URL + path, { method, ...options });
-  const text = await answer.text();
-  assert.ok(answer.ok, `${method} ${path}: ${text}`);
+  const response = await fetch(URL + path, { method, ...options });
+  const text = await response.text();
+  assert.ok(response.ok, `${method} ${path}: ${text}`);
   return text === "" ? undefined : JSON.parse(text);
 }
 
@@ -62,17 +62,19 @@ async function page(sandbox, path) {
   const { host, port } = sandbox.ports["8080"];
   for (let tries = 0; ; tries++) {
     const signal = AbortSignal.timeout(20_000);
-    const answer = await fetch(`http://${host}:${port}${path}`, { signal }).catch((error) => error);
-    if (answer.ok) return (await answer.text()).trim();
-    if (tries > 40) throw new Error(`no response from ${path}`, { cause: answer });
+    const response = await fetch(`http://${host}:${port}${path}`, { signal }).catch(
+      (error) => error,
+    );
+    if (response.ok) return (await response.text()).trim();
+    if (tries > 40) throw new Error(`no response from ${path}`, { cause: response });
     await sleep(250);
   }
 }
 const start = (template_id, sandbox_id) =>
-  ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
-const end = (sandbox_id) => ask("DELETE", `/v1/sandboxes/${sandbox_id}`);
+  callApi("POST", "/v1/sandboxes", { template_id, sandbox_id });
+const end = (sandbox_id) => callApi("DELETE", `/v1/sandboxes/${sandbox_id}`);
 const snapshot = async (sandbox_id) =>
-  (await ask("POST", `/v1/sandboxes/${sandbox_id}/snapshots`, {})).snapshot_id;
+  (await callApi("POST", `/v1/sandboxes/${sandbox_id}/snapshots`, {})).snapshot_id;
 
 async function operations() {
   console.log(await cli("guest", "install"));
@@ -91,7 +93,7 @@ async function operations() {
   await cli("tpl", "create-from-image", ...image, ...probe, "--memory", "128", "--wait");
   const trial = JSON.parse(readFileSync(join(DATA, "qemu-trial.json"), "utf8"));
   assert.equal(trial.accelerator, "kvm", trial.detail);
-  const template = await ask("GET", "/v1/templates/demo");
+  const template = await callApi("GET", "/v1/templates/demo");
   assert.equal(template.status, "READY");
   const { template_id: id } = template;
   done("boot");
@@ -107,7 +109,7 @@ async function operations() {
   assert.equal(await page(first, "/cgi-bin/note?one"), "one");
   const before = await snapshot("sb-first");
   assert.equal(await page(first, "/cgi-bin/note?two"), "two");
-  await ask("POST", "/v1/sandboxes/sb-first/rollback", { snapshot_id: before });
+  await callApi("POST", "/v1/sandboxes/sb-first/rollback", { snapshot_id: before });
   assert.equal(await page(first, "/cgi-bin/note"), "one");
   done("live snapshot and rollback");
 
@@ -123,9 +125,9 @@ async function operations() {
   await cli("snapshot", "export", later, "-o", "/tmp/snapshot.tpl");
   done("flatten");
 
-  const { job_id: job } = await ask("POST", "/v1/templates/commit", { sandbox_id: "sb-first" });
+  const { job_id: job } = await callApi("POST", "/v1/templates/commit", { sandbox_id: "sb-first" });
   for (;;) {
-    const { status, error, template_id: made } = await ask("GET", `/v1/jobs/${job}`);
+    const { status, error, template_id: made } = await callApi("GET", `/v1/jobs/${job}`);
     if (status === "READY") {
       assert.equal(await page(await start(made, "sb-made"), "/cgi-bin/note"), "three");
       break;

@@ -40,7 +40,7 @@ export interface WrittenImage {
   diffIds: string[];
 }
 export function ociArchitecture(arch?: string): string;
-export function digestOf(bytes: Uint8Array): string;
+export function sha256Digest(bytes: Uint8Array): string;
 export function makeTar(entries: LayerEntry[]): Promise<Buffer>;
 export function writeImage(dir: string, image: Image): Promise<WrittenImage>;
 export function writeIndex(dir: string, manifests: object[]): Promise<void>;

@@ -73,7 +73,7 @@ const MEDIA = {
 export const ociArchitecture = (arch = process.arch) => ARCHITECTURES[arch] ?? arch;
 
 /** @param {Uint8Array} bytes */
-export const digestOf = (bytes) => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
+export const sha256Digest = (bytes) => `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
 
 /** @param {string} key @param {Buffer} value */
 function paxRecord(key, value) {
@@ -158,7 +158,7 @@ export async function makeTar(entries) {
 
 /** @param {string} dir */
 async function writeBlob(dir, bytes, mediaType) {
-  const digest = digestOf(bytes);
+  const digest = sha256Digest(bytes);
   await writeFile(join(dir, "blobs", "sha256", digest.slice(7)), bytes);
   return { mediaType, digest, size: bytes.length };
 }
@@ -184,7 +184,7 @@ export async function writeImage(dir, image) {
     if (compression === "zstd" && !layer.blob) throw new Error("a zstd layer needs its blob");
     const mediaType = layer.mediaType ?? media.layer[compression];
     layers.push(await writeBlob(dir, layer.blob ?? packed(), mediaType));
-    diffIds.push(digestOf(tar));
+    diffIds.push(sha256Digest(tar));
   }
   const architecture = image.architecture ?? ociArchitecture();
   const variant = image.variant === undefined ? {} : { variant: image.variant };

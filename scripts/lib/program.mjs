@@ -27,7 +27,7 @@ const sourceUrls = {
 };
 
 /** @param mutant an entry of test/simulation/mutants.mjs, which changes a file's text */
-const slip = (mutant) => ({
+const applyMutant = (mutant) => ({
   name: "mutant",
   transform: {
     filter: { id: /\.ts$/ },
@@ -71,7 +71,7 @@ async function compile(path, mutant) {
     external: [COMPILER.external, join(root, "scripts/lib/bundle.mjs")],
     makeAbsoluteExternalsRelative: false,
     input: path,
-    plugins: [...(mutant === undefined ? [] : [slip(mutant)]), sourceUrls],
+    plugins: [...(mutant === undefined ? [] : [applyMutant(mutant)]), sourceUrls],
   });
   const { output } = await build.generate({ format: "esm", codeSplitting: false });
   await build.close();

@@ -7,7 +7,7 @@ import { buffer } from "node:stream/consumers";
 import { decodeText } from "../domain/core.ts";
 import { CUBE_NAME } from "./cli/cubemastercli/arguments.ts";
 import type { CliIo } from "./cli/kit/io.ts";
-import { shownError } from "./cli/kit/error-text.ts";
+import { formatError } from "./cli/kit/error-text.ts";
 import { openTerminal } from "./cli/kit/terminal.ts";
 import { registerLocal } from "./cli/host/local.ts";
 import { runCli } from "./cli/run.ts";
@@ -36,7 +36,7 @@ process.stderr.on("error", () => undefined);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (argv[0] === "daemon") return;
   if (error.code === "EPIPE") process.exit(EXIT_NO_READER);
-  process.stderr.write(`error: the output cannot be written: ${shownError(error)}\n`);
+  process.stderr.write(`error: the output cannot be written: ${formatError(error)}\n`);
   process.exit(EXIT_OUTPUT);
 });
 // A command's rejected promise that nobody waits for. The service handles its own.

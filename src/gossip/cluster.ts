@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import type { AppError, Catalog, Clock, Entry, Holding, Log, Random } from "../domain/index.ts";
 import { createAdmission, type Admission } from "./members/admission.ts";
-import { createChores } from "./maintenance.ts";
+import { createMaintenance } from "./maintenance.ts";
 import { createLeadership } from "./leaders/leaders.ts";
 import { createLiveness } from "./members/liveness.ts";
 import { createMembers } from "./members/members.ts";
@@ -19,16 +19,16 @@ import type {
   Swarm,
   Transport,
 } from "./ports/ports.ts";
-import { heldUntilProven } from "./identity-check.ts";
+import { suspendUntilVerified } from "./identity-check.ts";
 import type { VoteGate } from "./registers/gate.ts";
 import { createRegisters } from "./registers/registers.ts";
 import { recoveryNeeds } from "./registers/restored.ts";
 import { createReplication } from "./sync/index.ts";
-import type { Lanes } from "./channels/data-channels.ts";
+import type { DataChannels } from "./channels/data-channels.ts";
 import { createSwarm, type Compressor, type SwarmStore } from "./swarm/swarm.ts";
 import { createTransportSwitch, type TransportSwitch } from "./switch.ts";
 import { createWarnings, type Warnings } from "./members/warnings.ts";
-import { createWelcome, type IdentityProof } from "./members/welcome.ts";
+import { createWelcome, type IdentityCheck } from "./members/welcome.ts";
 
 export interface ClusterOptions {
   readonly nodeId: string;
@@ -41,13 +41,13 @@ export interface ClusterOptions {
   /** If absent, chunks are sent uncompressed. */
   readonly compress?: Compressor;
   /** If absent, chunks are sent over the transport. */
-  readonly lanes?: Lanes;
+  readonly dataChannels?: DataChannels;
   /** Returns the members' shared key in hex, for new join tokens. */
   readonly presharedKey: () => string;
   /** Upload limit for artifacts in bytes per second; 0 means no limit. */
   readonly uploadLimitBps: number;
   /** If absent, this node's identity counts as verified: no other daemon can run with it. */
-  readonly identity?: IdentityProof;
+  readonly identity?: IdentityCheck;
   /**
    * Called when others have a later version of one of this node's facts. The fact must then be
    * written above that version.
@@ -69,7 +69,7 @@ export interface Cluster {
   readonly swarm: Swarm;
   readonly warnings: Warnings;
   /** Addresses of this node that are not in the cluster's record yet. Its fact contains them. */
-  untoldAddresses(): readonly string[];
+  unpublishedAddresses(): readonly string[];
   /** Resolves when another daemon is found that ran with this identity before this one started. */
   readonly copied: Promise<AppError>;
   /** Gives the node its connections. The node is a member, or about to become one. */
@@ -79,7 +79,10 @@ export interface Cluster {
   stop(): Promise<void>;
 }
 
-const PROVEN: IdentityProof = { isProven: () => true, prove: () => Promise.resolve() };
+const ALWAYS_VERIFIED: IdentityCheck = {
+  isVerified: () => true,
+  markVerified: () => Promise.resolve(),
+};
 
 export function createCluster(options: ClusterOptions): Cluster {
   const { nodeId, catalog, clock, random, log } = options;
@@ -87,7 +90,10 @@ export function createCluster(options: ClusterOptions): Cluster {
   const members = createMembers(catalog, nodeId);
   const deps = { transport, members, catalog, clock, random, log };
   const liveness = createLiveness(deps);
-  const held = heldUntilProven(createRegisters({ ...deps, liveness }), options.identity ?? PROVEN);
+  const held = suspendUntilVerified(
+    createRegisters({ ...deps, liveness }),
+    options.identity ?? ALWAYS_VERIFIED,
+  );
   const { registers, identity } = held;
   const leadership = createLeadership({
     ...deps,
@@ -102,7 +108,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     registers,
     sha256Hex: (text) => createHash("sha256").update(text).digest("hex"),
     bootId: random.uuid(),
-    isInDoubt: () => !identity.isProven(),
+    isInDoubt: () => !identity.isVerified(),
     psk: () => Buffer.from(options.presharedKey(), "hex").toString("base64url"),
   });
   const swarm = createSwarm({
@@ -110,11 +116,11 @@ export function createCluster(options: ClusterOptions): Cluster {
     liveness,
     store: options.store,
     ...(options.compress === undefined ? {} : { compress: options.compress }),
-    ...(options.lanes === undefined ? {} : { lanes: options.lanes }),
+    ...(options.dataChannels === undefined ? {} : { dataChannels: options.dataChannels }),
     uploadLimitBps: options.uploadLimitBps,
     publishHolding: options.publishHolding,
   });
-  const chores = createChores({ ...deps, registers, leadership, liveness });
+  const maintenance = createMaintenance({ ...deps, registers, leadership, liveness });
   const warnings = createWarnings(deps);
   let onCopy: (error: AppError) => void = () => undefined;
   const copied = new Promise<AppError>((resolve) => (onCopy = resolve));
@@ -131,7 +137,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     });
   });
 
-  const tellTransport = () => {
+  const updateTransport = () => {
     const config = members.config();
     const peers = Object.values(config?.members ?? {}).map(({ node_id, peer_id, addresses }) => {
       // If most voters have moved, the record can't be updated before they are connected again.
@@ -144,12 +150,12 @@ export function createCluster(options: ClusterOptions): Cluster {
     transport.setMembers(new Map(peers), new Map(removed));
   };
   const off = [
-    members.onChange(tellTransport),
+    members.onChange(updateTransport),
     catalog.subscribe(({ kind, value }) => {
-      if (kind === "node" && value?.p2p_addresses !== undefined) tellTransport();
+      if (kind === "node" && value?.p2p_addresses !== undefined) updateTransport();
     }),
     liveness.onChange((nodeId, state) => {
-      const peer = members.peerOf(nodeId);
+      const peer = members.findPeer(nodeId);
       if (state === "dead" && peer !== undefined) transport.hangUp(peer);
     }),
   ];
@@ -165,25 +171,25 @@ export function createCluster(options: ClusterOptions): Cluster {
     admission,
     swarm,
     warnings,
-    untoldAddresses: () => welcome.untold(),
+    unpublishedAddresses: () => welcome.unpublished(),
     copied,
     attach(real) {
-      held.hold();
+      held.suspend();
       transport.attach(real);
-      tellTransport();
+      updateTransport();
     },
     async start() {
-      tellTransport();
+      updateTransport();
       await registers.start();
       liveness.start();
       leadership.start();
       replication.start();
       swarm.start();
       welcome.start();
-      chores.start();
+      maintenance.start();
     },
     async stop() {
-      chores.stop();
+      maintenance.stop();
       welcome.stop();
       await leadership.stop();
       await swarm.stop();

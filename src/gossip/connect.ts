@@ -8,7 +8,7 @@ export interface PeerOptions extends IdentityInput {
   readonly presharedKey: string;
   readonly listen: readonly string[];
   readonly announce: readonly string[];
-  readonly admitStrangers: () => boolean;
+  readonly admitUnauthenticated: () => boolean;
   readonly log: Log;
   readonly clock: Clock;
   readonly random: Random;

@@ -3,42 +3,45 @@
  * identity, until a member has confirmed that there is none.
  */
 import { AppError } from "../domain/index.ts";
-import type { IdentityProof } from "./members/welcome.ts";
+import type { IdentityCheck } from "./members/welcome.ts";
 import type { OpenedRegisters } from "./registers/registers.ts";
 
 const WHY = "another daemon may run with this node's identity, and no member has confirmed yet";
 
-export interface HeldRegisters {
+export interface GuardedRegisters {
   readonly registers: OpenedRegisters;
-  readonly identity: IdentityProof;
+  readonly identity: IdentityCheck;
   /**
    * Suspends voting while the identity is unverified. Call this once that is known, before the
    * registers start.
    */
-  readonly hold: () => void;
+  readonly suspend: () => void;
 }
 
-export function heldUntilProven(opened: OpenedRegisters, identity: IdentityProof): HeldRegisters {
+export function suspendUntilVerified(
+  opened: OpenedRegisters,
+  identity: IdentityCheck,
+): GuardedRegisters {
   let release: () => void = () => undefined;
   return {
     identity: {
-      isProven: () => identity.isProven(),
-      async prove() {
+      isVerified: () => identity.isVerified(),
+      async markVerified() {
         try {
-          await identity.prove();
+          await identity.markVerified();
         } finally {
-          if (identity.isProven()) release();
+          if (identity.isVerified()) release();
         }
       },
     },
-    hold() {
-      if (!identity.isProven()) release = opened.gate.hold(WHY);
+    suspend() {
+      if (!identity.isVerified()) release = opened.gate.close(WHY);
     },
     registers: {
       gate: opened.gate,
       restored: opened.restored,
       async update(kind, id, change, options) {
-        if (!identity.isProven()) throw new AppError("no_quorum", WHY);
+        if (!identity.isVerified()) throw new AppError("no_quorum", WHY);
         return opened.update(kind, id, change, options);
       },
       read: (kind, id, options) => opened.read(kind, id, options),

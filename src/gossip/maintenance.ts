@@ -4,7 +4,7 @@
  * work.
  */
 import {
-  CLUSTER_CHORES,
+  CLUSTER_MAINTENANCE,
   CONFIG_ID,
   LIMITS,
   errorText,
@@ -17,7 +17,7 @@ import { keptTokens } from "./members/admit.ts";
 import { Leftovers } from "./leaders/leftovers.ts";
 import type { Leadership, Lease, Liveness, Deps, Registers } from "./ports/ports.ts";
 
-export interface ChoresDeps extends Deps {
+export interface MaintenanceDeps extends Deps {
   readonly registers: Registers;
   readonly leadership: Leadership;
   readonly liveness: Liveness;
@@ -27,7 +27,7 @@ const ROUND_MS = 5_000;
 /** Delay after a change of the members or their health. */
 const SETTLE_MS = 300;
 
-export function createChores(deps: ChoresDeps): { start(): void; stop(): void } {
+export function createMaintenance(deps: MaintenanceDeps): { start(): void; stop(): void } {
   const { catalog, members, liveness, leadership, registers, clock, log } = deps;
   const leftovers = new Leftovers(deps);
   const off: (() => void)[] = [];
@@ -55,14 +55,15 @@ export function createChores(deps: ChoresDeps): { start(): void; stop(): void } 
 
   /** After a start all members count as alive, and a dead one as a voter may cost the quorum. */
   const isConnected = (nodeId: string): boolean =>
-    nodeId === members.self || deps.transport.connections().includes(members.peerOf(nodeId) ?? "");
+    nodeId === members.self ||
+    deps.transport.connections().includes(members.findPeer(nodeId) ?? "");
 
   const candidates = (config: ClusterConfig): VoterCandidate[] =>
     Object.values(config.members).map(({ node_id: nodeId, drained }) => ({
       nodeId,
       isUp: hasArrived(nodeId) && liveness.isUp(nodeId) && isConnected(nodeId),
       isLost:
-        liveness.stateOf(nodeId) === "dead" &&
+        liveness.getState(nodeId) === "dead" &&
         clock.monotonic() - (deadAt.get(nodeId) ?? Infinity) > LIMITS.voterReplacedAfterMs,
       isDrained: drained,
     }));
@@ -99,11 +100,11 @@ export function createChores(deps: ChoresDeps): { start(): void; stop(): void } 
     if (isWorking || stopped || (isSettled && !leftovers.isAny())) return;
     isWorking = true;
     try {
-      const lease = await leadership.acquire(CLUSTER_CHORES);
+      const lease = await leadership.acquire(CLUSTER_MAINTENANCE);
       if (lease === undefined) return;
       await work(lease);
       await leftovers.drop();
-      await leadership.release(CLUSTER_CHORES);
+      await leadership.release(CLUSTER_MAINTENANCE);
     } catch (error) {
       log.debug("cluster maintenance has to wait", { reason: errorText(error) });
     } finally {
@@ -137,7 +138,7 @@ export function createChores(deps: ChoresDeps): { start(): void; stop(): void } 
       );
       off.push(
         leadership.onOpportunity((templateId) => {
-          if (templateId === CLUSTER_CHORES) plan(0);
+          if (templateId === CLUSTER_MAINTENANCE) plan(0);
         }),
       );
       plan(SETTLE_MS);

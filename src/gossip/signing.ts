@@ -13,16 +13,16 @@ export interface Signer {
 
 /** @throws AppError identity_copied, config_invalid */
 export async function openSigner(options: IdentityInput): Promise<Signer> {
-  const { openIdentity, peerIdOf } = await import("./libp2p/identity.ts");
+  const { openIdentity, toPeerId } = await import("./libp2p/identity.ts");
   const key = await openIdentity(options);
-  return { key: peerIdOf(key), sign: async (bytes) => key.sign(bytes) };
+  return { key: toPeerId(key), sign: async (bytes) => key.sign(bytes) };
 }
 
 /** Creates a key that is never stored, for what a command signs once. */
 export async function newSigner(): Promise<Signer> {
-  const { newIdentity, peerIdOf } = await import("./libp2p/identity.ts");
+  const { newIdentity, toPeerId } = await import("./libp2p/identity.ts");
   const key = await newIdentity();
-  return { key: peerIdOf(key), sign: async (bytes) => key.sign(bytes) };
+  return { key: toPeerId(key), sign: async (bytes) => key.sign(bytes) };
 }
 
 /** Stores that the identity belongs to its current location. */
@@ -40,6 +40,6 @@ export async function verifySigned(
   signature: Uint8Array,
 ): Promise<boolean> {
   if (signature.length !== SIGNATURE_BYTES) return false;
-  const { publicKeyOf } = await import("./libp2p/identity.ts");
-  return (await publicKeyOf(key)?.verify(bytes, signature)) === true;
+  const { parsePublicKey } = await import("./libp2p/identity.ts");
+  return (await parsePublicKey(key)?.verify(bytes, signature)) === true;
 }

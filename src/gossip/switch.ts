@@ -22,7 +22,7 @@ export function createTransportSwitch(): TransportSwitch {
   const protocols = new Map<Protocol, RequestHandler>();
   const listeners = new Set<(peer: PeerId, connected: boolean) => void>();
   let onPipe: Parameters<Pipes["accept"]>[0] | undefined;
-  const alone = () => new AppError("peer_unreachable", "this node is not in a cluster");
+  const notClustered = () => new AppError("peer_unreachable", "this node is not in a cluster");
 
   return {
     get peerId() {
@@ -30,7 +30,7 @@ export function createTransportSwitch(): TransportSwitch {
     },
     pipes: {
       async connect(to) {
-        if (real?.pipes === undefined) throw alone();
+        if (real?.pipes === undefined) throw notClustered();
         return real.pipes.connect(to);
       },
       accept(handler) {
@@ -63,7 +63,7 @@ export function createTransportSwitch(): TransportSwitch {
       real?.subscribe(topic, handler);
     },
     async request(to, protocol, body, options) {
-      if (real === undefined) throw alone();
+      if (real === undefined) throw notClustered();
       return real.request(to, protocol, body, options);
     },
     handle(protocol, handler) {
@@ -72,7 +72,7 @@ export function createTransportSwitch(): TransportSwitch {
     },
     setMembers: (members, removed) => real?.setMembers(members, removed),
     async dial(addresses, options) {
-      if (real === undefined) throw alone();
+      if (real === undefined) throw notClustered();
       return real.dial(addresses, options);
     },
     hangUp: (peer) => real?.hangUp(peer),
@@ -82,8 +82,8 @@ export function createTransportSwitch(): TransportSwitch {
       listeners.add(listener);
       return () => listeners.delete(listener);
     },
-    refuse: (from, protocol, answer, why) => real?.refuse(from, protocol, answer, why),
-    refusals: () => real?.refusals() ?? [],
+    refuse: (from, protocol, response, why) => real?.refuse(from, protocol, response, why),
+    quarantinedMessages: () => real?.quarantinedMessages() ?? [],
     counters: () => real?.counters() ?? {},
     traffic: () => real?.traffic() ?? [],
     close: async () => real?.close(),

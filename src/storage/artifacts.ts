@@ -30,8 +30,8 @@ import {
   type ReadManifest,
   type StoredArtifact,
 } from "../domain/index.ts";
-import { DIGEST, digestHex, hexOf } from "./digest.ts";
-import { Flaws, isLost } from "./corruption.ts";
+import { DIGEST, digestHex, parseDigestHex } from "./digest.ts";
+import { CorruptionTracker, isLost } from "./corruption.ts";
 import { dropFolder, replaceFile, syncFile, syncFolder } from "./durable.ts";
 import {
   CHUNKS,
@@ -40,13 +40,13 @@ import {
   prepareFolders,
   readInventory,
   sidecarCodec,
-  spaceOf,
+  measureDiskBytes,
   type ArtifactFolders,
   type HeldBytes,
 } from "./inventory.ts";
 import { Partials, readChunksAt } from "./partial.ts";
 import { repairFile } from "./repair.ts";
-import { revealFolder } from "./publish-folder.ts";
+import { publishFolder } from "./publish-folder.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 const FILE_MODE = 0o640;
@@ -92,7 +92,7 @@ class FileArtifactStore implements ArtifactStore {
   readonly #log: Log;
   readonly #readManifest: ReadManifest;
   readonly #whyKept: NonNullable<ArtifactStoreOptions["whyKept"]>;
-  readonly #flaws: Flaws;
+  readonly #corruption: CorruptionTracker;
   /** Maps an artifact id to the hex digest of its bytes. */
   readonly #names = new Map<string, string>();
   /** Bytes that failed `verify`: the next publish of the same digest replaces them. */
@@ -111,7 +111,7 @@ class FileArtifactStore implements ArtifactStore {
     this.#partials = partials;
     this.#log = options.log;
     this.#readManifest = options.readManifest;
-    this.#flaws = new Flaws(options);
+    this.#corruption = new CorruptionTracker(options);
     this.#whyKept = options.whyKept ?? (() => Promise.resolve(undefined));
   }
 
@@ -129,24 +129,24 @@ class FileArtifactStore implements ArtifactStore {
       else this.#names.set(id, hex);
       settled.add(id);
     }
-    this.#flaws.tell(this.#held.values());
+    this.#corruption.logChanges(this.#held.values());
   }
 
   unusable(): readonly { digest: string; reason: string }[] {
-    return this.#flaws.list(this.#held.values());
+    return this.#corruption.list(this.#held.values());
   }
 
-  async lookAgain(): Promise<void> {
+  async recheck(): Promise<void> {
     const isKnown = (name: string) => {
       const held = this.#held.get(name);
-      return held !== undefined && held.flaw === undefined;
+      return held !== undefined && held.unusableReason === undefined;
     };
     const names = await readdir(this.#folders.bytes);
     const unknown = names.filter((name) => !isKnown(name));
     if (unknown.length === 0) return;
-    for (const { hex, flaw } of [...this.#held.values()]) {
-      if (flaw === undefined) continue;
-      await this.#flaws.remakeManifest(this.#path(hex), hex, this.#stagingPath(), FILE_MODE);
+    for (const { hex, unusableReason } of [...this.#held.values()]) {
+      if (unusableReason === undefined) continue;
+      await this.#corruption.remakeManifest(this.#path(hex), hex, this.#stagingPath(), FILE_MODE);
     }
     await this.#withLock(async () => {
       const still = unknown.filter((name) => !isKnown(name));
@@ -168,7 +168,7 @@ class FileArtifactStore implements ArtifactStore {
     sidecar: ArtifactSidecar,
     packages?: Uint8Array,
   ): Promise<StoredArtifact> {
-    const hex = hexOf(sidecar.artifact.digest);
+    const hex = parseDigestHex(sidecar.artifact.digest);
     assertSafe(sidecar.artifact.artifact_id, "artifact id");
     const chunks = encodeChunkManifest(manifest);
     const { size } = await stat(scratchPath);
@@ -192,7 +192,7 @@ class FileArtifactStore implements ArtifactStore {
       const name = `${sidecar.artifact.artifact_id}.json`;
       const files = { [CHUNKS]: chunks, [name]: text, [PACKAGES]: packages };
       if (this.#held.has(hex)) await this.#adopt(hex, manifest, scratchPath, chunks);
-      else await this.#reveal(hex, scratchPath, sidecar, files);
+      else await this.#publishFolder(hex, scratchPath, sidecar, files);
       if (packages !== undefined) await this.#keepPackages(hex, packages);
       return this.#name(hex, sidecar, text);
     });
@@ -200,7 +200,7 @@ class FileArtifactStore implements ArtifactStore {
 
   async packages(digest: string): Promise<Uint8Array | undefined> {
     try {
-      return await readFile(this.#path(hexOf(digest), PACKAGES));
+      return await readFile(this.#path(parseDigestHex(digest), PACKAGES));
     } catch (error) {
       if (isNoFile(error)) return undefined;
       throw error;
@@ -208,7 +208,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   keepPackages(digest: string, packages: Uint8Array): Promise<void> {
-    return this.#withLock(() => this.#keepPackages(hexOf(digest), packages));
+    return this.#withLock(() => this.#keepPackages(parseDigestHex(digest), packages));
   }
 
   async #keepPackages(hex: string, packages: Uint8Array): Promise<void> {
@@ -222,7 +222,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   addSidecar(digest: string, sidecar: ArtifactSidecar): Promise<StoredArtifact> {
-    const hex = hexOf(digest);
+    const hex = parseDigestHex(digest);
     assertSafe(sidecar.artifact.artifact_id, "artifact id");
     return this.#withLock(async () => {
       const bytes = this.findDigest(digest);
@@ -258,7 +258,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   async manifest(digest: string): Promise<ChunkManifest> {
-    const hex = hexOf(digest);
+    const hex = parseDigestHex(digest);
     if (!this.#held.has(hex)) throw missing(digest);
     let bytes: Buffer;
     try {
@@ -292,7 +292,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   isSuspect(digest: string): boolean {
-    return this.#suspect.has(hexOf(digest));
+    return this.#suspect.has(parseDigestHex(digest));
   }
 
   async readChunks(digest: string, indexes: readonly number[]): Promise<readonly Uint8Array[]> {
@@ -314,13 +314,13 @@ class FileArtifactStore implements ArtifactStore {
 
   openPartial(artifact: ArtifactRecord, manifest: ChunkManifest): Promise<PartialArtifact> {
     assertSafe(artifact.artifact_id, "artifact id");
-    return this.#partials.open(hexOf(artifact.digest), manifest, (path) =>
+    return this.#partials.open(parseDigestHex(artifact.digest), manifest, (path) =>
       this.publish(path, manifest, { artifact }),
     );
   }
 
   partialManifest(digest: string): Promise<ChunkManifest | undefined> {
-    return this.#partials.manifest(hexOf(digest));
+    return this.#partials.manifest(parseDigestHex(digest));
   }
 
   partials(): Promise<readonly string[]> {
@@ -333,14 +333,14 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   discardPartial(digest: string): Promise<void> {
-    return this.#partials.discard(hexOf(digest));
+    return this.#partials.discard(parseDigestHex(digest));
   }
 
   async verify(
     digest: string,
     options: { signal?: AbortSignal; pace?: (bytes: number) => Promise<void> } = {},
   ): Promise<void> {
-    const hex = hexOf(digest);
+    const hex = parseDigestHex(digest);
     const bytes = this.findDigest(digest);
     if (bytes === undefined) throw missing(digest);
     const manifest = await this.manifest(digest);
@@ -361,7 +361,7 @@ class FileArtifactStore implements ArtifactStore {
   async remove(artifactId: string): Promise<void> {
     await this.#withLock(async () => {
       const hex = this.#names.get(artifactId);
-      await this.#dropFormer(artifactId);
+      await this.#dropPreviousNames(artifactId);
       if (hex === undefined) return;
       if (await this.#dropName(artifactId, hex)) this.#names.delete(artifactId);
     });
@@ -385,7 +385,7 @@ class FileArtifactStore implements ArtifactStore {
   }
 
   /** Publishes the bytes of a new digest, complete, by one rename. */
-  async #reveal(
+  async #publishFolder(
     hex: string,
     rootfs: string,
     sidecar: ArtifactSidecar,
@@ -393,14 +393,14 @@ class FileArtifactStore implements ArtifactStore {
   ): Promise<void> {
     const { artifact_id: id, ext4_size_bytes: sizeBytes } = sidecar.artifact;
     const dir = this.#path(hex);
-    await revealFolder(dir, { staging: this.#stagingPath(), rootfs, files, mode: FILE_MODE });
+    await publishFolder(dir, { staging: this.#stagingPath(), rootfs, files, mode: FILE_MODE });
     const sidecars = new Map([[id, sidecar]]);
     try {
       await syncFolder(this.#folders.bytes);
-      this.#held.set(hex, { hex, sizeBytes, diskBytes: await spaceOf(dir), sidecars });
+      this.#held.set(hex, { hex, sizeBytes, diskBytes: await measureDiskBytes(dir), sidecars });
     } catch (error) {
       // An untracked folder would block the next attempt.
-      this.#held.set(hex, { hex, sizeBytes: -1, sidecars, flaw: errorText(error) });
+      this.#held.set(hex, { hex, sizeBytes: -1, sidecars, unusableReason: errorText(error) });
       throw error;
     }
   }
@@ -432,7 +432,12 @@ class FileArtifactStore implements ArtifactStore {
     for (const folder of [this.#path(hex), this.#folders.bytes]) await syncFolder(folder);
     this.#suspect.delete(hex);
     const sidecars = this.#held.get(hex)?.sidecars ?? new Map<string, ArtifactSidecar>();
-    this.#held.set(hex, { hex, sizeBytes, diskBytes: await spaceOf(this.#path(hex)), sidecars });
+    this.#held.set(hex, {
+      hex,
+      sizeBytes,
+      diskBytes: await measureDiskBytes(this.#path(hex)),
+      sidecars,
+    });
     this.#log.info("an artifact's damaged bytes were replaced", { digest: `sha256:${hex}` });
   }
 
@@ -451,7 +456,7 @@ class FileArtifactStore implements ArtifactStore {
       held.sidecars.set(artifactId, sidecar);
     }
     this.#names.set(artifactId, hex);
-    await this.#dropFormer(artifactId);
+    await this.#dropPreviousNames(artifactId);
     return { artifactId, digest: `sha256:${hex}`, path: this.#path(hex, ROOTFS), sizeBytes };
   }
 
@@ -459,7 +464,7 @@ class FileArtifactStore implements ArtifactStore {
    * Removes an id from its earlier bytes, including bytes that were still needed or could not be
    * removed before.
    */
-  async #dropFormer(artifactId: string): Promise<void> {
+  async #dropPreviousNames(artifactId: string): Promise<void> {
     const present = this.#names.get(artifactId);
     for (const { hex, sidecars } of this.#held.values()) {
       if (hex !== present && sidecars.has(artifactId)) await this.#dropName(artifactId, hex);

@@ -87,9 +87,9 @@ const SEARCHED = 20_000;
 const OLDER = 1_000;
 const REMOVED_AT_ONCE = 1_000;
 const TRIM = "audit.trim";
-const keyOf = (sequence: number): string => String(sequence).padStart(16, "0");
+const rowKey = (sequence: number): string => String(sequence).padStart(16, "0");
 
-const hashOf = (row: Omit<AuditRow, "hash">): string =>
+const hashRow = (row: Omit<AuditRow, "hash">): string =>
   hash("sha256", JSON.stringify(sortKeys(row)), "hex");
 
 const isAuditRow = (row: unknown): row is AuditRow =>
@@ -140,12 +140,12 @@ export function createAudit(
         at: timestampNow(clock),
         previous,
       };
-      return { ...rest, hash: hashOf(rest) };
+      return { ...rest, hash: hashRow(rest) };
     });
     head = row;
     try {
       const made = await row;
-      await table.put(keyOf(made.sequence), made);
+      await table.put(rowKey(made.sequence), made);
       return made;
     } catch (error) {
       // The row may or may not be on disk, so the next append reads the head again. Rows chained
@@ -159,7 +159,7 @@ export function createAudit(
     append,
     async list({ after = 0, limit = PAGE } = {}) {
       const rows: AuditRow[] = [];
-      for await (const [, row] of table.range({ after: keyOf(after), limit })) {
+      for await (const [, row] of table.range({ after: rowKey(after), limit })) {
         if (isAuditRow(row)) rows.push(row);
       }
       return rows;
@@ -179,7 +179,7 @@ export function createAudit(
       let oldest = newest + 1;
       for await (const [key] of table.range({ limit: 1 })) oldest = Number(key);
       if (through - oldest + 1 < Math.max(1, kept / 100)) return 0;
-      const last = await table.get(keyOf(through));
+      const last = await table.get(rowKey(through));
       const details = { through, hash: isAuditRow(last) ? last.hash : START };
       // This row is durable first: without it, the missing rows would look like tampering.
       await append({
@@ -216,7 +216,7 @@ async function searchRows(
   let reached_at = "";
   let searched = 0;
   let older = 0;
-  const start = from === undefined ? {} : { after: keyOf(from) };
+  const start = from === undefined ? {} : { after: rowKey(from) };
   for await (const [key, row] of table.range({ reverse, ...start })) {
     if (rows.length === limit || searched++ === SEARCHED) {
       return { rows, reached, reached_at, more: true };
@@ -270,14 +270,14 @@ async function verifyRows(
     }
     const isFirst = first === undefined && unchained === 0;
     const sequence = isFirst && isAuditRow(row) ? row.sequence : last.sequence + 1;
-    if (!isAuditRow(row) || row.sequence !== sequence || key !== keyOf(sequence)) {
+    if (!isAuditRow(row) || row.sequence !== sequence || key !== rowKey(sequence)) {
       return broken(sequence, "the row is missing or unreadable");
     }
     const { hash: stated, ...rest } = row;
     if (rest.previous !== last.hash && (!isFirst || sequence === 1)) {
       return broken(sequence, "the row does not follow the previous one");
     }
-    if (hashOf(rest) !== stated) return broken(sequence, "the row was changed");
+    if (hashRow(rest) !== stated) return broken(sequence, "the row was changed");
     if ((heads.get(sequence) ?? stated) !== stated) {
       return broken(sequence, "other nodes have noted another row here");
     }

@@ -21,7 +21,7 @@ import {
   type LocalTableName,
   type LocalWrite,
   type Log,
-  type SetAside,
+  type QuarantinedRow,
 } from "../domain/index.ts";
 import { changeOperations, readChanges } from "./changes.ts";
 import { canonicalValue } from "./codec.ts";
@@ -125,7 +125,7 @@ class LevelCatalog implements OpenedCatalog {
   #held: HeldEntries;
   #sequence: number;
   /** The feed is complete up to here; `#sequence` runs ahead of it while a batch is written. */
-  #shown: number;
+  #visibleSequence: number;
   #ceiling: number;
   #closed: Promise<void> | undefined;
   /** Whether batches have been written without a flush since the last flushed one. */
@@ -144,7 +144,7 @@ class LevelCatalog implements OpenedCatalog {
     this.#options = options;
     this.#held = loaded.held;
     this.#sequence = loaded.sequence;
-    this.#shown = loaded.sequence;
+    this.#visibleSequence = loaded.sequence;
     this.#ceiling = loaded.ceiling;
     this.#degraded = new Degraded({
       clock: options.clock,
@@ -212,7 +212,7 @@ class LevelCatalog implements OpenedCatalog {
   }
 
   sequence(): number {
-    return this.#shown;
+    return this.#visibleSequence;
   }
 
   stateHash(): string {
@@ -226,7 +226,7 @@ class LevelCatalog implements OpenedCatalog {
         return this.#database;
       },
       write: (local) => this.merge([], { local }),
-      setAside: async (key, error) => {
+      quarantine: async (key, error) => {
         const operations = await this.#quarantine.operations(key, error);
         if (this.#degraded.reason === "") {
           await this.#writer.submit({ entries: [], operations, sync: true });
@@ -235,15 +235,15 @@ class LevelCatalog implements OpenedCatalog {
     });
   }
 
-  setAside(kind: EntryKind | LocalTableName, id: string): SetAside | undefined {
-    return this.allSetAside().find((row) => row.kind === kind && row.id === id);
+  quarantinedRow(kind: EntryKind | LocalTableName, id: string): QuarantinedRow | undefined {
+    return this.quarantinedRows().find((row) => row.kind === kind && row.id === id);
   }
 
-  allSetAside(): readonly SetAside[] {
+  quarantinedRows(): readonly QuarantinedRow[] {
     return [...this.#quarantine.open(this.#held)];
   }
 
-  async dropSetAside(kind: string, id: string): Promise<boolean> {
+  async dropQuarantined(kind: string, id: string): Promise<boolean> {
     this.#assertOpen();
     this.#degraded.assertWritable();
     const operations = this.#quarantine.drop(kind, id);
@@ -320,11 +320,11 @@ class LevelCatalog implements OpenedCatalog {
     );
     for (const held of changed.values()) {
       this.#held.set(held);
-      this.#shown = held.sequence;
+      this.#visibleSequence = held.sequence;
     }
     for (const address of purged) this.#held.delete(address);
     this.#writes += group.length;
-    for (const entry of results.flat()) this.#tell(entry);
+    for (const entry of results.flat()) this.#notify(entry);
     return results;
   }
 
@@ -361,7 +361,7 @@ class LevelCatalog implements OpenedCatalog {
     this.#unflushed = !flush;
   }
 
-  #tell(entry: Entry): void {
+  #notify(entry: Entry): void {
     for (const listener of this.#listeners) {
       try {
         listener(entry);
@@ -395,9 +395,9 @@ class LevelCatalog implements OpenedCatalog {
     await this.#database.batch([...operations, ceilingOperation(this.#ceiling)], { sync: true });
     for (const held of restored) loaded.held.set(held);
     this.#held = loaded.held;
-    this.#shown = this.#sequence;
+    this.#visibleSequence = this.#sequence;
     this.#unflushed = false;
-    for (const entry of gained) this.#tell(entry);
+    for (const entry of gained) this.#notify(entry);
   }
 
   /** Lists the entries of `one` that supersede the other's. Nothing is written meanwhile. */

@@ -6,7 +6,14 @@
 import { isEntryKind, type Codec, defineCodec } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
 import type { Held, HeldEntries } from "./held.ts";
-import { SPACES, changeKey, entryKey, restOf, spaceRange, type EntryAddress } from "./spaces.ts";
+import {
+  SPACES,
+  changeKey,
+  entryKey,
+  keyWithoutSpace,
+  spaceRange,
+  type EntryAddress,
+} from "./spaces.ts";
 import { encodeCanonicalRow } from "./codec.ts";
 
 const addressCodec: Codec<readonly string[]> = defineCodec("change", (value) => {
@@ -28,7 +35,7 @@ function decodeAddress(text: string): EntryAddress | undefined {
 /**
  * Operations of one change: writes the entry and its feed row, and deletes its previous feed row.
  */
-export function changeOperations(held: Held, formerSequence: number | undefined): Operation[] {
+export function changeOperations(held: Held, previousSequence: number | undefined): Operation[] {
   const { entry, sequence } = held;
   const { version, value } = entry;
   const row = { version, sequence, ...(value === undefined ? {} : { value }) };
@@ -36,8 +43,8 @@ export function changeOperations(held: Held, formerSequence: number | undefined)
     { type: "put", key: entryKey(entry), value: encodeCanonicalRow(entry.kind, row) },
     { type: "put", key: changeKey(sequence), value: encodeAddress(entry) },
   ];
-  if (formerSequence !== undefined && formerSequence !== sequence) {
-    operations.push({ type: "del", key: changeKey(formerSequence) });
+  if (previousSequence !== undefined && previousSequence !== sequence) {
+    operations.push({ type: "del", key: changeKey(previousSequence) });
   }
   return operations;
 }
@@ -60,7 +67,7 @@ export async function readChanges(
       if (found.length >= limit) return found;
       const address = decodeAddress(value);
       const current = address === undefined ? undefined : held.get(address);
-      if (current?.sequence === Number(restOf(key))) found.push(current);
+      if (current?.sequence === Number(keyWithoutSpace(key))) found.push(current);
     }
   }
   return found;
@@ -80,10 +87,10 @@ export async function repairOperations(
   }
   for await (const page of database.pages(spaceRange(SPACES.change))) {
     for (const [key, value] of page) {
-      const sequence = Number(restOf(key));
+      const sequence = Number(keyWithoutSpace(key));
       highest = Math.max(highest, sequence);
       const isRight =
-        isPlainly(value, unlisted.get(sequence)) || sequenceOf(value, held) === sequence;
+        isPlainly(value, unlisted.get(sequence)) || findSequence(value, held) === sequence;
       if (isRight) unlisted.delete(sequence);
       else operations.push({ type: "del", key });
     }
@@ -99,7 +106,7 @@ const isPlainly = (value: string, address: EntryAddress | undefined): boolean =>
   address !== undefined &&
   value === `${addressCodec.version}:["${address.kind}","${address.id}","${address.owner}"]`;
 
-function sequenceOf(value: string, held: HeldEntries): number | undefined {
+function findSequence(value: string, held: HeldEntries): number | undefined {
   try {
     const address = decodeAddress(value);
     return address === undefined ? undefined : held.get(address)?.sequence;

@@ -132,21 +132,25 @@ const parsers = new Map<EntryKind, { schema: z.ZodType<EntryValues[EntryKind]>; 
 const LARGE: ReadonlySet<EntryKind> = new Set(["template", "job", "artifact"]);
 
 /** @throws ZodError when the value does not fit the schema of its kind */
-function parseValueOf(kind: EntryKind, value: unknown, mayCompile = true): EntryValues[EntryKind] {
+function parseEntryValue(
+  kind: EntryKind,
+  value: unknown,
+  mayCompile = true,
+): EntryValues[EntryKind] {
   let parser = parsers.get(kind);
   if (parser === undefined) parsers.set(kind, (parser = { schema: ENTRY_SCHEMAS[kind], uses: 0 }));
   if (mayCompile && ++parser.uses === COMPILE_AFTER) parser.schema = z.compile(parser.schema);
   return parser.schema.parse(value);
 }
 
-const entryCodecOf = (
+const createEntryCodec = (
   kind: EntryKind,
-  parseValue = (value: unknown) => parseValueOf(kind, value),
+  parseValue = (value: unknown) => parseEntryValue(kind, value),
 ): Codec<EntryRow> =>
   defineCodec(`${kind} entry`, parseRow(parseValue), VALUE_MIGRATIONS[kind].map(migrateValue));
 
 const ENTRY_CODECS = Object.fromEntries(
-  Object.keys(ENTRY_SCHEMAS).map((kind) => [kind, entryCodecOf(kind as EntryKind)]),
+  Object.keys(ENTRY_SCHEMAS).map((kind) => [kind, createEntryCodec(kind as EntryKind)]),
 ) as Record<EntryKind, Codec<EntryRow>>;
 
 export const isEntryKind = (kind: string): kind is EntryKind => Object.hasOwn(ENTRY_SCHEMAS, kind);
@@ -156,9 +160,9 @@ export const entryCodec = (kind: EntryKind): Codec<EntryRow> => ENTRY_CODECS[kin
 /** Like `entryCodec(kind).decode`, but faster for many rows. Their values share equal parts. */
 export function entryDecoder(kind: EntryKind): (text: string) => EntryRow {
   const schema: z.ZodType<EntryValues[EntryKind]> = ENTRY_SCHEMAS[kind];
-  const codec = entryCodecOf(
+  const codec = createEntryCodec(
     kind,
-    parserOfSimilar(schema, (value) => parseValueOf(kind, value)),
+    parserOfSimilar(schema, (value) => parseEntryValue(kind, value)),
   );
   return (text) => codec.decode(text);
 }
@@ -170,7 +174,7 @@ export function entryDecoder(kind: EntryKind): (text: string) => EntryRow {
 export function canonicalValue<K extends EntryKind>(kind: K, value: unknown): EntryValues[K] {
   try {
     return JSON.parse(
-      JSON.stringify(parseValueOf(kind, value, !LARGE.has(kind))),
+      JSON.stringify(parseEntryValue(kind, value, !LARGE.has(kind))),
     ) as EntryValues[K];
   } catch (cause) {
     throw new AppError("internal", `the ${kind} to store does not fit its schema`, { cause });

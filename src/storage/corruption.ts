@@ -14,11 +14,11 @@ import {
 import { replaceFile } from "./durable.ts";
 import { CHUNKS, ROOTFS, type HeldBytes } from "./inventory.ts";
 
-export class Flaws {
+export class CorruptionTracker {
   readonly #log: Log;
   readonly #readManifest: ReadManifest;
   /** Logged reasons by digest. */
-  #told = new Map<string, string>();
+  #logged = new Map<string, string>();
   /**
    * Reasons found by hashing, by hex digest. Wrong bytes stay wrong, so they are hashed only once.
    */
@@ -30,24 +30,24 @@ export class Flaws {
   }
 
   list(held: Iterable<HeldBytes>): { digest: string; reason: string }[] {
-    return [...held].flatMap(({ hex, flaw }) =>
-      flaw === undefined
+    return [...held].flatMap(({ hex, unusableReason }) =>
+      unusableReason === undefined
         ? []
-        : [{ digest: `sha256:${hex}`, reason: this.#hashed.get(hex) ?? flaw }],
+        : [{ digest: `sha256:${hex}`, reason: this.#hashed.get(hex) ?? unusableReason }],
     );
   }
 
   /** Logs each reason once, and when the bytes become usable again. */
-  tell(held: Iterable<HeldBytes>): void {
+  logChanges(held: Iterable<HeldBytes>): void {
     const now = new Map(this.list(held).map(({ digest, reason }) => [digest, reason]));
     for (const [digest, reason] of now) {
-      if (this.#told.get(digest) === reason) continue;
+      if (this.#logged.get(digest) === reason) continue;
       this.#log.error("an artifact's bytes cannot be used now and are kept", { digest, reason });
     }
-    for (const digest of this.#told.keys()) {
+    for (const digest of this.#logged.keys()) {
       if (!now.has(digest)) this.#log.info("an artifact's bytes can be used again", { digest });
     }
-    this.#told = now;
+    this.#logged = now;
   }
 
   /** Rebuilds a missing chunk manifest from the bytes, if they match their digest. */

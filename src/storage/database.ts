@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import { Level } from "level";
 import { AppError, isAppError, type Log } from "../domain/index.ts";
 import { syncFolder } from "./durable.ts";
-import { mendFiles } from "./integrity/repair.ts";
+import { repairFiles } from "./integrity/repair.ts";
 import { findLockHolder } from "./lock.ts";
 
 export type Operation =
@@ -90,13 +90,13 @@ interface Compactable {
 /** Merges the files of a database in the background when enough was written. */
 class Compactor {
   readonly #level: Compactable;
-  readonly #mend: () => Promise<void>;
+  readonly #repair: () => Promise<void>;
   #written = 0;
   #alive = 0;
   #running: Promise<void> | undefined;
 
-  constructor(level: unknown, mend: () => Promise<void>) {
-    this.#mend = mend;
+  constructor(level: unknown, repair: () => Promise<void>) {
+    this.#repair = repair;
     this.#level = level as Compactable;
   }
 
@@ -114,7 +114,7 @@ class Compactor {
 
   async #compact(): Promise<void> {
     // Merging would give damaged rows a new, valid checksum.
-    await this.#mend();
+    await this.#repair();
     await this.#level.compactRange("", LAST_KEY);
     this.#alive = await this.#level.approximateSize("", LAST_KEY);
   }
@@ -146,11 +146,11 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
       if (openHere.has(path)) throw locked(path, "this process");
       openHere.add(path);
       try {
-        await mendFiles(path, log);
+        await repairFiles(path, log);
         const fresh = new Level<string, string>(path, { ...LEVEL_FILES, multithreading: true });
         await fresh.open();
         level = fresh;
-        compactor = new Compactor(fresh, () => mendFiles(path, log, true));
+        compactor = new Compactor(fresh, () => repairFiles(path, log, true));
       } catch (error) {
         openHere.delete(path);
         throw await openError(path, error);
@@ -227,13 +227,13 @@ async function writeProbe(path: string): Promise<void> {
 const locked = (dir: string, holder: string, cause?: unknown): AppError =>
   new AppError("catalog_locked", `the catalog ${dir} is held by ${holder}`, { cause });
 
-const codeOf = (error: unknown): string =>
+const getErrorCode = (error: unknown): string =>
   error instanceof Error && "code" in error && typeof error.code === "string" ? error.code : "";
 
 async function openError(dir: string, error: unknown): Promise<AppError> {
   if (isAppError(error)) return error;
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
-  const code = codeOf(cause);
+  const code = getErrorCode(cause);
   if (code === "LEVEL_LOCKED") {
     const holder = await findLockHolder(dir);
     if (holder === undefined) return locked(dir, "another process", cause);

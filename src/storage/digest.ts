@@ -18,7 +18,7 @@ export async function digestHex(bytes: Uint8Array): Promise<string> {
 }
 
 /** @throws AppError invalid_request */
-export function hexOf(digest: string): string {
+export function parseDigestHex(digest: string): string {
   const hex = DIGEST.exec(digest)?.[1];
   if (hex !== undefined) return hex;
   throw new AppError("invalid_request", `digest ${JSON.stringify(digest)} is not valid`);

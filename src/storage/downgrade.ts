@@ -76,7 +76,7 @@ const ADVICE = ": install the newer release again";
 /** Rows `obstacle/KEY` index the obstacles, so that a start need not search for them. */
 const INDEX = spaceRange(SPACES.meta, "obstacle/");
 
-function schemaOf(names: Iterable<string>): number | string {
+function formatSchemaMarker(names: Iterable<string>): number | string {
   const list = [...new Set(names)].sort().join(", ");
   return list === "" ? CATALOG_SCHEMA : `${WITH}${list}${ADVICE}`;
 }
@@ -85,7 +85,7 @@ function schemaOf(names: Iterable<string>): number | string {
 export function isKnownSchema(schema: unknown): boolean {
   if (typeof schema !== "string") return typeof schema === "number" && schema <= CATALOG_SCHEMA;
   const named = OBSTACLES.map(({ name }) => name).filter((name) => schema.includes(name));
-  return schema === schemaOf(named);
+  return schema === formatSchemaMarker(named);
 }
 
 function obstacleIn(operation: Operation): string | undefined {
@@ -135,7 +135,7 @@ export function guardDowngrade(database: Database): Database {
       marks.push(name === undefined ? { type: "del", key } : put(key, name));
     }
     if (marks.length === 0) return database.batch(operations, options);
-    marks.push(put(SCHEMA_KEY, schemaOf(index.values())));
+    marks.push(put(SCHEMA_KEY, formatSchemaMarker(index.values())));
     return database.batch([...operations, ...marks], options);
   };
   const open = (): Promise<void> => {

@@ -19,7 +19,7 @@ interface Shelf {
   latest: unknown;
 }
 
-const ownerOf = (held: Held): string => held.entry.owner;
+const getOwner = (held: Held): string => held.entry.owner;
 const itself = (id: string): string => id;
 
 /** Index of the first id that is greater. */
@@ -37,7 +37,7 @@ export class HeldEntries {
   get(address: EntryAddress): Held | undefined {
     const owners = this.#shelves.get(address.kind)?.byId.get(address.id);
     if (owners === undefined) return undefined;
-    const held = owners[lowerBound(owners, address.owner, ownerOf)];
+    const held = owners[lowerBound(owners, address.owner, getOwner)];
     return held?.entry.owner === address.owner ? held : undefined;
   }
 
@@ -56,7 +56,7 @@ export class HeldEntries {
     const shelf = this.#shelf(kind);
     const owners = shelf.byId.get(id) ?? [];
     if (owners.length === 0) shelf.ids.splice(lowerBound(shelf.ids, id, itself), 0, id);
-    const at = lowerBound(owners, owner, ownerOf);
+    const at = lowerBound(owners, owner, getOwner);
     const old = owners[at]?.entry.owner === owner ? owners[at] : undefined;
     if (old !== undefined) this.#uncount(old);
     shelf.byId.set(id, owners.toSpliced(at, old === undefined ? 0 : 1, held));
@@ -99,7 +99,7 @@ export class HeldEntries {
         for (const { entry } of owners) if (entry.value !== undefined) yield entry;
         continue;
       }
-      const entry = owners[owners.length === 1 ? 0 : lowerBound(owners, owner, ownerOf)]?.entry;
+      const entry = owners[owners.length === 1 ? 0 : lowerBound(owners, owner, getOwner)]?.entry;
       if (entry?.owner === owner && entry.value !== undefined) yield entry;
     }
   }

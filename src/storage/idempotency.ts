@@ -16,14 +16,14 @@ export interface IdempotencyStore {
    */
   begin(key: string, bodyHash: string): Promise<IdempotencyState>;
   /** Stores the response (any JSON value) for replays. Valid only after `begin` returned "new". */
-  finish(key: string, answer: unknown): Promise<void>;
+  finish(key: string, response: unknown): Promise<void>;
   /** Releases the key of a request that failed without effect. */
   abandon(key: string): void;
   /** Drops expired responses; returns how many. */
   sweep(): Promise<number>;
 }
 
-interface StoredAnswer {
+interface StoredResponse {
   readonly body_hash: string;
   readonly at: number;
   readonly answer: unknown;
@@ -34,7 +34,7 @@ interface StoredAnswer {
 /** Smaller responses are kept until they expire. */
 const LARGE_CHARACTERS = 16 * 1024;
 
-const isStoredAnswer = (row: unknown): row is StoredAnswer =>
+const isStoredResponse = (row: unknown): row is StoredResponse =>
   typeof row === "object" &&
   row !== null &&
   "body_hash" in row &&
@@ -51,8 +51,8 @@ function assertSame(a: string, b: string): void {
 export function createIdempotencyStore(catalog: Catalog, clock: Clock): IdempotencyStore {
   const table = catalog.table("idempotency");
   const running = new Map<string, string>();
-  const large = new LargeAnswers(table);
-  const isFresh = (row: StoredAnswer): boolean => clock.now() - row.at < LIMITS.idempotencyTtlMs;
+  const large = new LargeResponses(table);
+  const isFresh = (row: StoredResponse): boolean => clock.now() - row.at < LIMITS.idempotencyTtlMs;
 
   return {
     async begin(key, bodyHash) {
@@ -67,8 +67,8 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       let isNew = false;
       try {
         const row = await table.get(id);
-        isNew = !isStoredAnswer(row) || !isFresh(row);
-        if (!isStoredAnswer(row) || isNew) return { state: "new" };
+        isNew = !isStoredResponse(row) || !isFresh(row);
+        if (!isStoredResponse(row) || isNew) return { state: "new" };
         assertSame(row.body_hash, bodyHash);
         if (row.dropped === true) {
           const at = new Date(row.at).toISOString();
@@ -82,15 +82,15 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
         if (!isNew) running.delete(id);
       }
     },
-    async finish(key, answer) {
+    async finish(key, response) {
       const id = rowKey(key);
       const bodyHash = running.get(id);
       if (bodyHash === undefined) {
         throw new AppError("internal", "finish needs an idempotency key that is running");
       }
       try {
-        await table.put(id, { body_hash: bodyHash, at: clock.now(), answer: answer ?? null });
-        await large.added(id, JSON.stringify(answer ?? null).length);
+        await table.put(id, { body_hash: bodyHash, at: clock.now(), answer: response ?? null });
+        await large.added(id, JSON.stringify(response ?? null).length);
       } finally {
         running.delete(id);
       }
@@ -101,7 +101,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
     async sweep() {
       let dropped = 0;
       for await (const [id, row] of table.range()) {
-        if (isStoredAnswer(row) && isFresh(row)) continue;
+        if (isStoredResponse(row) && isFresh(row)) continue;
         await table.delete(id);
         dropped++;
       }
@@ -111,7 +111,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
 }
 
 /** Bounds the space of large responses: a client may send many large requests with a key each. */
-class LargeAnswers {
+class LargeResponses {
   readonly #table: LocalTable;
   /** Characters by row, oldest first. */
   #sizes: Promise<Map<string, number>> | undefined;
@@ -136,14 +136,15 @@ class LargeAnswers {
       sizes.delete(old);
       total -= bytes;
       const row = await this.#table.get(old);
-      if (isStoredAnswer(row)) await this.#table.put(old, { ...row, answer: null, dropped: true });
+      if (isStoredResponse(row))
+        await this.#table.put(old, { ...row, answer: null, dropped: true });
     }
   }
 
   async #read(): Promise<Map<string, number>> {
     const found: { id: string; at: number; size: number }[] = [];
     for await (const [id, row] of this.#table.range()) {
-      if (!isStoredAnswer(row)) continue;
+      if (!isStoredResponse(row)) continue;
       const size = JSON.stringify(row.answer).length;
       if (size >= LARGE_CHARACTERS) found.push({ id, at: row.at, size });
     }

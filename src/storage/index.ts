@@ -10,7 +10,7 @@ export {
 export { storedVersion, tooNew } from "./codec.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
 export { sidecarCodec } from "./inventory.ts";
-export { FORMER_FILES } from "./load.ts";
+export { PREEXISTING_FILES } from "./load.ts";
 export {
   createIdempotencyStore,
   type IdempotencyState,

@@ -35,14 +35,14 @@ export interface HeldBytes {
   readonly diskBytes?: number;
   readonly sidecars: Map<string, ArtifactSidecar>;
   /** Why the bytes cannot be used now. */
-  readonly flaw?: string;
+  readonly unusableReason?: string;
 }
 
 /** The unit in which `stat` counts, on every filesystem. */
 const STAT_BLOCK_BYTES = 512;
 
 /** Measures the files of one digest. */
-export async function spaceOf(dir: string): Promise<number> {
+export async function measureDiskBytes(dir: string): Promise<number> {
   const found = await Promise.all([ROOTFS, CHUNKS].map((name) => stat(join(dir, name))));
   return found.reduce((sum, { blocks }) => sum + blocks * STAT_BLOCK_BYTES, 0);
 }
@@ -96,28 +96,39 @@ async function readHeld(
   log: Log,
 ): Promise<HeldBytes | undefined> {
   const dir = join(folders.bytes, hex);
-  const flawed = (flaw: string): HeldBytes => ({ hex, sizeBytes: -1, sidecars: new Map(), flaw });
+  const unusable = (unusableReason: string): HeldBytes => ({
+    hex,
+    sizeBytes: -1,
+    sidecars: new Map(),
+    unusableReason,
+  });
   try {
     const file = await stat(join(dir, ROOTFS));
-    if (!file.isFile()) return flawed(`${ROOTFS} is not a regular file`);
+    if (!file.isFile()) return unusable(`${ROOTFS} is not a regular file`);
     const sidecars = await readSidecars(dir, hex, log);
     const isStated = ({ artifact }: ArtifactSidecar) => artifact.ext4_size_bytes === file.size;
     const right = [...sidecars].filter(([, sidecar]) => isStated(sidecar));
     if (sidecars.size > 0 && right.length === 0) {
       const [stated] = [...sidecars.values()].map(({ artifact }) => artifact.ext4_size_bytes);
-      await setAside(folders, hex, `the file has ${file.size} bytes, expected ${stated}`, log);
+      await quarantineFolder(
+        folders,
+        hex,
+        `the file has ${file.size} bytes, expected ${stated}`,
+        log,
+      );
       return undefined;
     }
-    if (!(await stat(join(dir, CHUNKS))).isFile()) return flawed(`${CHUNKS} is not a regular file`);
-    const diskBytes = await spaceOf(dir);
+    if (!(await stat(join(dir, CHUNKS))).isFile())
+      return unusable(`${CHUNKS} is not a regular file`);
+    const diskBytes = await measureDiskBytes(dir);
     return { hex, sizeBytes: file.size, diskBytes, sidecars: new Map(right) };
   } catch (error) {
     if (isAppError(error, "catalog_too_new")) throw error;
-    return flawed(errorText(error));
+    return unusable(errorText(error));
   }
 }
 
-async function setAside(
+async function quarantineFolder(
   folders: ArtifactFolders,
   hex: string,
   reason: string,

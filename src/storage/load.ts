@@ -6,7 +6,7 @@ import type { Database, Operation } from "./database.ts";
 import { CATALOG_SCHEMA, SCHEMA_KEY, isKnownSchema } from "./downgrade.ts";
 import { HeldEntries, type Held } from "./held.ts";
 import { assertKnownEntries, assertKnownEntry, assertKnownTables } from "./newer.ts";
-import { forgetSetAside, type Quarantine } from "./quarantine.ts";
+import { forgetQuarantined, type Quarantine } from "./quarantine.ts";
 import { SPACES, TABLE_SPACES, parseEntryKey, spaceKey, spaceRange } from "./spaces.ts";
 
 const CEILING_KEY = spaceKey(SPACES.meta, "sequence-ceiling");
@@ -36,16 +36,16 @@ export const nextCeiling = (sequence: number): number => sequence + SEQUENCE_BLO
  * Row of the `setting` table that a new catalog starts with. It means that files found in the data
  * folder have not been checked yet.
  */
-export const FORMER_FILES = "former-files";
+export const PREEXISTING_FILES = "former-files";
 
 /** @throws AppError catalog_too_new */
 async function checkSchema(database: Database): Promise<Operation[]> {
   const text = await database.get(SCHEMA_KEY);
   if (text === undefined) {
-    const formerFiles = spaceKey(TABLE_SPACES.setting, FORMER_FILES);
+    const preexistingFiles = spaceKey(TABLE_SPACES.setting, PREEXISTING_FILES);
     return [
       { type: "put", key: SCHEMA_KEY, value: jsonCodec.encode(CATALOG_SCHEMA) },
-      { type: "put", key: formerFiles, value: jsonCodec.encode(null) },
+      { type: "put", key: preexistingFiles, value: jsonCodec.encode(null) },
     ];
   }
   const schema = jsonCodec.decode(text);
@@ -63,7 +63,7 @@ async function readCeiling(database: Database): Promise<number> {
 async function readEntries(
   database: Database,
   quarantine: Quarantine,
-  mending: Operation[],
+  repairs: Operation[],
 ): Promise<HeldEntries> {
   const held = new HeldEntries();
   const readEntry = createEntryReader();
@@ -73,7 +73,7 @@ async function readEntries(
         held.setShared(readEntry(key, text));
       } catch (error) {
         assertKnownEntry(key, text);
-        mending.push(...(await quarantine.operations(key, error)));
+        repairs.push(...(await quarantine.operations(key, error)));
       }
     }
   }
@@ -115,22 +115,22 @@ export async function loadCatalog(
   database: Database,
   quarantine: Quarantine,
 ): Promise<LoadedCatalog> {
-  const mending = await checkSchema(database);
+  const repairs = await checkSchema(database);
   await assertKnownTables(database);
   await quarantine.load();
-  const held = await readEntries(database, quarantine, mending);
+  const held = await readEntries(database, quarantine, repairs);
   const { operations, highest } = await repairOperations(database, held);
-  for (const operation of operations) mending.push(operation);
+  for (const operation of operations) repairs.push(operation);
   let sequence = Math.max(highest, await readCeiling(database));
   const restored = quarantine.restorable(held);
-  mending.push(...restored.operations);
+  repairs.push(...restored.operations);
   for (const entry of restored.entries) {
     const one = { entry, sequence: ++sequence };
-    mending.push(...changeOperations(one, held.get(entry)?.sequence));
+    repairs.push(...changeOperations(one, held.get(entry)?.sequence));
     held.set(one);
   }
   const ceiling = nextCeiling(sequence);
-  await database.batch([...mending, ceilingOperation(ceiling)], { sync: true });
+  await database.batch([...repairs, ceilingOperation(ceiling)], { sync: true });
   return { held, sequence, ceiling };
 }
 
@@ -144,7 +144,7 @@ export async function forgetReplicated(database: Database): Promise<void> {
   await assertKnownEntries(database);
   await assertKnownTables(database);
   const forgotten = [entry, change, TABLE_SPACES.register, TABLE_SPACES.checkpoint];
-  await forgetSetAside(database, new Set(forgotten));
+  await forgetQuarantined(database, new Set(forgotten));
   for (const space of forgotten) {
     for await (const page of database.pages(spaceRange(space))) {
       await database.batch(

@@ -5,7 +5,7 @@
 import { AppError } from "../domain/index.ts";
 import { entryCodec, isEntryKind, jsonCodec, storedVersion, tooNew } from "./codec.ts";
 import type { Database } from "./database.ts";
-import { SPACES, TABLE_SPACES, parseEntryKey, restOf, spaceRange } from "./spaces.ts";
+import { SPACES, TABLE_SPACES, parseEntryKey, keyWithoutSpace, spaceRange } from "./spaces.ts";
 
 const KIND = /^[a-z][a-z-]{0,63}$/;
 
@@ -57,7 +57,7 @@ export async function assertKnownTables(database: Database): Promise<void> {
       for (const [key, text] of page) {
         const stored = storedVersion(text);
         if (!(stored > jsonCodec.version)) continue;
-        throw tooNew(`the row ${table}/${restOf(key)}`, stored, jsonCodec.version);
+        throw tooNew(`the row ${table}/${keyWithoutSpace(key)}`, stored, jsonCodec.version);
       }
     }
   }

@@ -18,7 +18,7 @@ import {
   decodeChunkManifest,
   encodeChunkManifest,
   errorText,
-  holesOf,
+  findHoles,
   isNoFile,
   type ChunkManifest,
   type Log,
@@ -149,7 +149,7 @@ async function readHave(
   manifest: ChunkManifest,
   readManifest: ReadManifest,
 ): Promise<Bitfield> {
-  const have = holesOf(manifest);
+  const have = findHoles(manifest);
   let claimed: Bitfield;
   try {
     claimed = new Bitfield(chunkCount(manifest), await readFile(join(dir, HAVE)));

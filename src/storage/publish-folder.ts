@@ -15,7 +15,7 @@ interface NewFolder {
 }
 
 /** The caller has to flush the folder above `dir`. */
-export async function revealFolder(
+export async function publishFolder(
   dir: string,
   { staging, rootfs, files, mode }: NewFolder,
 ): Promise<void> {

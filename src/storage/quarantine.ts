@@ -8,14 +8,21 @@ import {
   type Clock,
   type Entry,
   type Log,
-  type SetAside,
+  type QuarantinedRow,
 } from "../domain/index.ts";
 import type { Database, Operation } from "./database.ts";
 import { entryCodec, isEntryKind, jsonCodec } from "./codec.ts";
 import type { HeldEntries } from "./held.ts";
-import { SPACES, TABLE_SPACES, parseEntryKey, restOf, spaceKey, spaceRange } from "./spaces.ts";
+import {
+  SPACES,
+  TABLE_SPACES,
+  parseEntryKey,
+  keyWithoutSpace,
+  spaceKey,
+  spaceRange,
+} from "./spaces.ts";
 
-interface Aside extends SetAside {
+interface QuarantineEntry extends QuarantinedRow {
   /** Its key in quarantine; `key` is the original one. */
   readonly at: string;
   readonly key: string;
@@ -24,7 +31,7 @@ interface Aside extends SetAside {
   readonly isForgotten: boolean;
 }
 
-interface StoredAside {
+interface StoredQuarantineEntry {
   readonly reason: string;
   readonly at: number;
   readonly key: string;
@@ -33,12 +40,12 @@ interface StoredAside {
 }
 
 const TABLES = new Map(Object.entries(TABLE_SPACES).map(([name, space]) => [space, name]));
-const spaceOf = (key: string): string => key.slice(0, 2);
+const keySpace = (key: string): string => key.slice(0, 2);
 
 export class Quarantine {
   readonly #options: { database: Database; clock: Clock; log: Log };
   /** Rows by original key; the same key may have been quarantined more than once. */
-  #rows = new Map<string, Aside[]>();
+  #rows = new Map<string, QuarantineEntry[]>();
   /** Original keys that hold a row again. */
   readonly #replaced = new Set<string>();
 
@@ -57,8 +64,8 @@ export class Quarantine {
     this.#replaced.clear();
     for await (const page of database.pages(spaceRange(SPACES.quarantine))) {
       for (const [at, text] of page) {
-        const stored = jsonCodec.decode(text) as StoredAside;
-        this.#add(asideOf(at, stored));
+        const stored = jsonCodec.decode(text) as StoredQuarantineEntry;
+        this.#add(toQuarantineEntry(at, stored));
         if ((await database.get(stored.key)) !== undefined) this.#replaced.add(stored.key);
       }
     }
@@ -74,9 +81,14 @@ export class Quarantine {
       key: key.replaceAll("\0", "/"),
       reason,
     });
-    const value: StoredAside = { reason, at, key, base64: Buffer.from(bytes).toString("base64") };
+    const value: StoredQuarantineEntry = {
+      reason,
+      at,
+      key,
+      base64: Buffer.from(bytes).toString("base64"),
+    };
     const target = spaceKey(SPACES.quarantine, `${String(at).padStart(16, "0")}\0${key}`);
-    this.#add(asideOf(target, value));
+    this.#add(toQuarantineEntry(target, value));
     this.#replaced.delete(key);
     return [
       { type: "put", key: target, value: jsonCodec.encode(value) },
@@ -85,7 +97,7 @@ export class Quarantine {
   }
 
   /** Quarantined rows that no readable row has replaced. */
-  *open(held: HeldEntries): Iterable<SetAside> {
+  *open(held: HeldEntries): Iterable<QuarantinedRow> {
     for (const [key, rows] of this.#rows) {
       const newest = rows.at(-1);
       if (newest === undefined || this.#replaced.has(key)) continue;
@@ -158,54 +170,61 @@ export class Quarantine {
     return { entries, operations };
   }
 
-  #add(aside: Aside): void {
-    const rows = this.#rows.get(aside.key) ?? [];
-    this.#rows.set(aside.key, [...rows.filter(({ at }) => at !== aside.at), aside]);
+  #add(entry: QuarantineEntry): void {
+    const rows = this.#rows.get(entry.key) ?? [];
+    this.#rows.set(entry.key, [...rows.filter(({ at }) => at !== entry.at), entry]);
   }
 }
 
 /**
  * Marks rows of a node that drops its replicated entries: kept for an operator, and never restored.
  */
-export async function forgetSetAside(
+export async function forgetQuarantined(
   database: Database,
   spaces: ReadonlySet<string>,
 ): Promise<void> {
   for await (const page of database.pages(spaceRange(SPACES.quarantine))) {
     const operations = page.flatMap(([at, text]): Operation[] => {
-      const stored = jsonCodec.decode(text) as StoredAside;
-      if (!spaces.has(spaceOf(stored.key)) || stored.forgotten === true) return [];
+      const stored = jsonCodec.decode(text) as StoredQuarantineEntry;
+      if (!spaces.has(keySpace(stored.key)) || stored.forgotten === true) return [];
       return [{ type: "put", key: at, value: jsonCodec.encode({ ...stored, forgotten: true }) }];
     });
     await database.batch(operations, { sync: true });
   }
 }
 
-function asideOf(at: string, { key, reason, base64, forgotten, ...rest }: StoredAside): Aside {
+function toQuarantineEntry(
+  at: string,
+  { key, reason, base64, forgotten, ...rest }: StoredQuarantineEntry,
+): QuarantineEntry {
   const text = Buffer.from(base64, "base64").toString("utf8");
   const since = new Date(rest.at).toISOString();
   const common = { at, key, reason, since, text, isForgotten: forgotten === true };
-  const [kind, id, owner] = (spaceOf(key) === SPACES.entry && parseEntryKey(key)) || [];
+  const [kind, id, owner] = (keySpace(key) === SPACES.entry && parseEntryKey(key)) || [];
   if (kind !== undefined && id !== undefined && owner !== undefined) {
     return { ...common, kind, id, owner };
   }
-  return { ...common, kind: TABLES.get(spaceOf(key) as never) ?? "unknown", id: restOf(key) };
+  return {
+    ...common,
+    kind: TABLES.get(keySpace(key) as never) ?? "unknown",
+    id: keyWithoutSpace(key),
+  };
 }
 
-function isHeld(held: HeldEntries, { kind, id, owner = "" }: SetAside): boolean {
+function isHeld(held: HeldEntries, { kind, id, owner = "" }: QuarantinedRow): boolean {
   return isEntryKind(kind) && held.get({ kind, id, owner }) !== undefined;
 }
 
 function isTombstone({ key, ...operation }: Operation): boolean {
-  if (spaceOf(key) !== SPACES.entry || operation.type === "del") return false;
+  if (keySpace(key) !== SPACES.entry || operation.type === "del") return false;
   const [kind = ""] = parseEntryKey(key) ?? [];
   return isEntryKind(kind) && entryCodec(kind).decode(operation.value).value === undefined;
 }
 
-function readAgain({ kind, id, owner, text }: Aside): Entry | "row" | undefined {
+function readAgain({ kind, id, owner, text }: QuarantineEntry): Entry | "row" | undefined {
   try {
     if (owner !== undefined && isEntryKind(kind)) {
-      const { sequence: _former, ...row } = entryCodec(kind).decode(text);
+      const { sequence: _previous, ...row } = entryCodec(kind).decode(text);
       return { owner, kind, id, ...row };
     }
     if (!Object.hasOwn(TABLE_SPACES, kind)) return undefined;

@@ -18,7 +18,7 @@ export function parserOfSimilar<T>(
   schema: z.ZodType<T>,
   parse: (value: unknown) => T,
 ): (value: unknown) => T {
-  const parser = parserOf(schema, parse);
+  const parser = createParser(schema, parse);
   let latest: unknown;
   // Values with and without an optional field alternate, and each needs a model of its own form.
   const bySize = new Map<number, unknown>();
@@ -30,7 +30,7 @@ export function parserOfSimilar<T>(
   };
 }
 
-function parserOf(schema: z.ZodType, parse = (value: unknown) => schema.parse(value)): Parser {
+function createParser(schema: z.ZodType, parse = (value: unknown) => schema.parse(value)): Parser {
   const whole: Parser = (value, model) =>
     model !== undefined && shareEqual(value, model) === model
       ? model
@@ -44,7 +44,7 @@ function parserOf(schema: z.ZodType, parse = (value: unknown) => schema.parse(va
     const field = Object.hasOwn(shape, key) ? shape[key] : undefined;
     // The model has this key, so the schema keeps unknown ones.
     if (field === undefined) return shareEqual;
-    parsers.set(key, (parser = parserOf(field)));
+    parsers.set(key, (parser = createParser(field)));
     return parser;
   };
   return (value, model) => {

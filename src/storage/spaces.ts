@@ -50,7 +50,7 @@ export function assertKeyPart(text: string, what: string): void {
 
 export const spaceKey = (space: Space, rest: string): string => `${space}!${rest}`;
 /** The part of a key after the space's number and `!`. */
-export const restOf = (key: string): string => key.slice(3);
+export const keyWithoutSpace = (key: string): string => key.slice(3);
 
 /** The range of all rows of a space whose key goes on with `prefix`. */
 export const spaceRange = (space: Space, prefix = ""): { gte: string; lt: string } => ({
@@ -69,7 +69,7 @@ export const entryKey = ({ kind, id, owner }: EntryAddress): string =>
 
 /** Kind, id and owner of an entry key; undefined when it has another format. */
 export function parseEntryKey(key: string): [string, string, string] | undefined {
-  const [kind, id, owner, more] = restOf(key).split("\0");
+  const [kind, id, owner, more] = keyWithoutSpace(key).split("\0");
   if (kind === undefined || id === undefined || owner === undefined) return undefined;
   return more === undefined ? [kind, id, owner] : undefined;
 }

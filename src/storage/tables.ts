@@ -9,14 +9,14 @@ import {
 } from "../domain/index.ts";
 import { jsonCodec } from "./codec.ts";
 import type { Database, KeyRange, Operation } from "./database.ts";
-import { TABLE_SPACES, assertKeyPart, restOf, spaceKey, spaceRange } from "./spaces.ts";
+import { TABLE_SPACES, assertKeyPart, keyWithoutSpace, spaceKey, spaceRange } from "./spaces.ts";
 
 export interface TablePorts {
   /** The database while it is open. @throws AppError catalog_unavailable, catalog_degraded */
   database(): Database;
   write(writes: readonly LocalWrite[]): Promise<unknown>;
   /** Moves an unreadable row to quarantine; it then reads as missing. */
-  setAside(key: string, error: unknown): Promise<void>;
+  quarantine(key: string, error: unknown): Promise<void>;
 }
 
 /** @throws AppError invalid_request for a key that cannot be stored, internal for a value */
@@ -52,7 +52,7 @@ export function localTable(table: LocalTableName, ports: TablePorts): LocalTable
       return jsonCodec.decode(text);
     } catch (error) {
       if (isAppError(error, "catalog_too_new")) throw error;
-      await ports.setAside(key, error);
+      await ports.quarantine(key, error);
       return undefined;
     }
   };
@@ -76,7 +76,7 @@ export function localTable(table: LocalTableName, ports: TablePorts): LocalTable
           if (text.startsWith(CURRENT) && options.take?.(text.slice(CURRENT.length))) continue;
           const value = await decode(key, text);
           if (value === undefined) continue;
-          yield [restOf(key), value] as const;
+          yield [keyWithoutSpace(key), value] as const;
           if (--left <= 0) return;
         }
       }

@@ -6,11 +6,11 @@ import assert from "node:assert";
 import { AppError } from "../domain/index.ts";
 
 /** Maximum number of submissions in one commit, so that none waits long for the others' bytes. */
-const GROUP_MAX = 1_024;
+const MAX_GROUP_SIZE = 1_024;
 /** Beyond this, callers are clearly faster than the disk, and more waiting only costs memory. */
-const WAITING_MAX = 100_000;
+const MAX_WAITING = 100_000;
 
-interface Waiting<T, R> {
+interface PendingItem<T, R> {
   readonly item: T;
   readonly resolve: (result: R) => void;
   readonly reject: (error: unknown) => void;
@@ -18,7 +18,7 @@ interface Waiting<T, R> {
 
 export class GroupWriter<T, R> {
   readonly #commit: (group: readonly T[]) => Promise<readonly R[]>;
-  #waiting: Waiting<T, R>[] = [];
+  #waiting: PendingItem<T, R>[] = [];
   #running: Promise<void> | undefined;
 
   /** @param commit makes a group durable; returns one result for each item, or throws for all. */
@@ -28,9 +28,9 @@ export class GroupWriter<T, R> {
 
   /** @throws AppError too_many_requests, and what `commit` throws */
   submit(item: T): Promise<R> {
-    if (this.#waiting.length >= WAITING_MAX) {
+    if (this.#waiting.length >= MAX_WAITING) {
       return Promise.reject(
-        new AppError("too_many_requests", `${WAITING_MAX} catalog writes are waiting already`),
+        new AppError("too_many_requests", `${MAX_WAITING} catalog writes are waiting already`),
       );
     }
     return new Promise<R>((resolve, reject) => {
@@ -48,7 +48,7 @@ export class GroupWriter<T, R> {
     // Waits one microtask, so that callers of the same moment join the first group.
     await Promise.resolve();
     while (this.#waiting.length > 0) {
-      const group = this.#waiting.splice(0, GROUP_MAX);
+      const group = this.#waiting.splice(0, MAX_GROUP_SIZE);
       try {
         const results = await this.#commit(group.map(({ item }) => item));
         assert.equal(results.length, group.length, "a commit returns one result for each item");

@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { writeBackup } from "../../src/daemon/control/backups/write.ts";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
-import { artifactIdOf, newTemplateId } from "../../src/domain/index.ts";
+import { toArtifactId, newTemplateId } from "../../src/domain/index.ts";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
-import { piecesOf } from "../support/backup.ts";
+import { splitPieces } from "../support/backup.ts";
 import { TestDaemon } from "../support/daemon.ts";
 
 const [main = "", count = "1000"] = process.argv.slice(2);
@@ -32,12 +32,12 @@ try {
   const request = { source_image_ref: `oci:${image}:demo`, writable_layer_size: "16Mi" };
   const job = await node.ended((await node.submit(request)).job_id);
   await run("backup", file);
-  const backup = await readBackup(piecesOf(await readFile(file)));
+  const backup = await readBackup(splitPieces(await readFile(file)));
   const { template, artifact } = backup.records;
   while (template.size < Number(count)) {
     const template_id = newTemplateId(realRandom);
     const hex = Buffer.from(realRandom.bytes(32)).toString("hex");
-    const artifact_id = artifactIdOf(hex);
+    const artifact_id = toArtifactId(hex);
     // A FAILED template starts no job, whose time would be measured too.
     template.set(template_id, {
       ...template.get(job.template_id)!,

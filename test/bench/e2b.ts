@@ -2,11 +2,11 @@
  * Measures sandboxes through the unmodified E2B SDK, in one process of it. The last line of output
  * is JSON.
  */
-import { askSdk } from "../support/e2b-sdk.ts";
+import { evaluateSdk } from "../support/e2b-sdk.ts";
 
 const [url = "", templateId = "", runs = "15", together = "20"] = process.argv.slice(2);
 
-const figures = await askSdk(
+const figures = await evaluateSdk(
   `const { Sandbox } = sdk;
   const start = async () => {
     const began = performance.now();

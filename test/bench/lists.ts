@@ -15,7 +15,7 @@ const median = (values: readonly number[]): number =>
   [...values].sort((a, b) => a - b)[values.length >> 1] ?? 0;
 
 /** Every item has changed in another order than it was created in. */
-function entriesOf(index: number): Entry[] {
+function createEntries(index: number): Entry[] {
   const id = String(index).padStart(8, "0");
   const times = {
     created_at: new Date(index * 1_000).toISOString(),
@@ -37,7 +37,7 @@ const apps = await Promise.all(
     const { catalog, api } = await catalogServices();
     for (let at = 0; at < size; at += 500) {
       const some = Array.from({ length: Math.min(500, size - at) }, (_, index) => at + index);
-      await catalog.merge(some.flatMap(entriesOf));
+      await catalog.merge(some.flatMap(createEntries));
     }
     return { size, app: api().app, times: new Map<string, number[]>() };
   }),
@@ -47,8 +47,10 @@ for (let round = -20; round < ROUNDS; round++) {
   for (const { app, times } of apps) {
     for (const path of PATHS) {
       const began = performance.now();
-      const answer = await app.fetch(new Request(`http://localhost${path}?limit=100`, { headers }));
-      const text = await answer.text();
+      const response = await app.fetch(
+        new Request(`http://localhost${path}?limit=100`, { headers }),
+      );
+      const text = await response.text();
       const { items = [] } = JSON.parse(text) as { items?: unknown[] };
       if (items.length !== 100) throw new Error(`${path}: ${text.slice(0, 500)}`);
       if (round >= 0) times.set(path, [...(times.get(path) ?? []), performance.now() - began]);

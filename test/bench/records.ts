@@ -37,7 +37,7 @@ const parts = await Promise.all(
       presharedKey,
       listen: ["/ip4/127.0.0.1/tcp/0"],
       announce: [],
-      admitStrangers: () => false,
+      admitUnauthenticated: () => false,
       ...ports,
     });
     return { name, catalog, transport, ...ports };

@@ -5,7 +5,13 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ask, guestAssets, makeGuestRootfs, openDriver, webGuest } from "../support/guest.ts";
+import {
+  fetchGuest,
+  guestAssets,
+  makeGuestRootfs,
+  openDriver,
+  webGuest,
+} from "../support/guest.ts";
 
 export interface RuntimeFigures {
   readonly accelerator: string;
@@ -80,18 +86,18 @@ export async function benchRuntime(
     };
     const measure = async (before: () => Promise<unknown>) => {
       const running: number[] = [];
-      const answered: number[] = [];
+      const responded: number[] = [];
       for (let run = 0; run < runs; run++) {
         await before();
         const began = performance.now();
         const sandbox = await restoreOne();
-        await ask(sandbox, "/note");
-        answered.push(performance.now() - began);
+        await fetchGuest(sandbox, "/note");
+        responded.push(performance.now() - began);
         running.push(sandbox.timings["running_ms"] ?? Number.NaN);
         await driver.stop(sandbox.sandboxId);
       }
-      say(`running ${running.join(" ")}; answered ${answered.map(Math.round).join(" ")}`);
-      return [median(running), median(answered)] as const;
+      say(`running ${running.join(" ")}; answered ${responded.map(Math.round).join(" ")}`);
+      return [median(running), median(responded)] as const;
     };
     const [restoreRunningMs, restoreFirstAnswerMs] = await measure(() => Promise.resolve());
     const refill = () => driver.warm(snapshot, guest, 2);
@@ -100,7 +106,7 @@ export async function benchRuntime(
 
     const all = [];
     for (let one = 0; one < sandboxes; one++) all.push(await restoreOne());
-    for (const sandbox of all) await ask(sandbox, "/note");
+    for (const sandbox of all) await fetchGuest(sandbox, "/note");
     const mappings = all.map(({ pid }) => memoryMappings(pid ?? 0));
     const mib = (kib: number) => Math.round(kib / 102.4) / 10;
     const sum = (of: "rss" | "pss" | "dirty") =>

@@ -62,8 +62,8 @@ const holding = held?.value as Holding;
 
 const others = Array.from({ length: nodes - 1 }, (_, index) => `scale-${index + 1}`);
 const all = [self, ...others].sort();
-const idOf = (index: number): string => `tpl-${String(index).padStart(24, "0")}`;
-const atOf = (index: number): string =>
+const toId = (index: number): string => `tpl-${String(index).padStart(24, "0")}`;
+const timestampAt = (index: number): string =>
   new Date(Date.parse(template.created_at) - index * 1_000).toISOString();
 const rename = <T>(value: T, id: string): T =>
   JSON.parse(JSON.stringify(value).replaceAll(template.template_id, id)) as T;
@@ -111,14 +111,14 @@ await catalog.merge(
 
 // The first template is the one that the daemon has made.
 const ids = [template.template_id];
-for (let index = 1; index < templates; index++) ids.push(idOf(index));
+for (let index = 1; index < templates; index++) ids.push(toId(index));
 await registers.update("template", template.template_id, (current) =>
   current === undefined ? undefined : { ...current, desired_nodes: all },
 );
 await inBatches(ids.slice(1), (some) =>
   Promise.all(
     some.flatMap((id) => {
-      const at = atOf(Number(id.slice(4)));
+      const at = timestampAt(Number(id.slice(4)));
       const times = { created_at: at, updated_at: at, job_id: `job-${id}` };
       // Half have no name, so that retention takes them for versions of one image.
       const name = Number(id.slice(4)) % 2 === 0 ? {} : { display_name: `service-${id.slice(-4)}` };
@@ -174,11 +174,11 @@ await inBatches(ids.slice(0, templates / 10), (some) =>
     }),
   ),
 );
-const sandboxOf = (ref: number): string => `sb-${String(ref).padStart(24, "0")}`;
+const toSandboxId = (ref: number): string => `sb-${String(ref).padStart(24, "0")}`;
 await inBatches([...ids.entries()], (some) =>
   catalog.merge(
     some.map(([index, id]): Entry => {
-      const sandboxes = [0, 1, 2, 3, 4].map((round) => sandboxOf(round * templates + index + 1));
+      const sandboxes = [0, 1, 2, 3, 4].map((round) => toSandboxId(round * templates + index + 1));
       const value = {
         template_id: id,
         count: refs / templates,
@@ -204,7 +204,7 @@ await inBatches(
       const value: RuntimeRef = {
         id,
         snapshot_id: ids[(id - 1) % templates] ?? template.template_id,
-        sandbox_id: sandboxOf(id),
+        sandbox_id: toSandboxId(id),
         node_id: self,
         node_ip: node.node_ip,
         binding_type: "memory_backing",

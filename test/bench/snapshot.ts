@@ -7,7 +7,13 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { findVms } from "../../src/daemon/runtime/qemu/vm-process.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../src/domain/index.ts";
-import { ask, guestAssets, makeGuestRootfs, openDriver, webGuest } from "../support/guest.ts";
+import {
+  fetchGuest,
+  guestAssets,
+  makeGuestRootfs,
+  openDriver,
+  webGuest,
+} from "../support/guest.ts";
 
 const [base = "", cycles = "50"] = process.argv.slice(2);
 const guest = webGuest({ memoryMib: 256 });
@@ -34,17 +40,17 @@ async function inventory(of: RuntimeDriver) {
 async function cycle(sandbox: DriverSandbox, number: number) {
   const { sandboxId } = sandbox;
   // Gives memory and disk a content that only this cycle has.
-  await ask(sandbox, `/cgi-bin/state?cycle-${number}`);
+  await fetchGuest(sandbox, `/cgi-bin/state?cycle-${number}`);
   const snapshotId = `snap-${number}`;
   const snapshot = await driver.snapshotSandbox({
     sandboxId,
     snapshotId,
     dir: templateDir(snapshotId),
   });
-  await ask(sandbox, "/cgi-bin/state?later");
+  await fetchGuest(sandbox, "/cgi-bin/state?later");
   const began = performance.now();
   const back = await driver.rollback({ sandboxId, snapshot, guest });
-  const note = await ask(back, "/note");
+  const note = await fetchGuest(back, "/note");
   const answeredMs = performance.now() - began;
   if (note.trim() !== `cycle-${number}`) throw new Error(`rolled back to ${note}`);
   return { snapshot, answeredMs };
@@ -60,19 +66,21 @@ try {
   const dir = join(dataDir, "sandboxes", "bench");
   const sandbox = await driver.restore({ sandboxId: "bench", snapshot: template, guest, dir });
   const pauses: number[] = [];
-  const answers: number[] = [];
+  const responses: number[] = [];
   let previous = template;
   let before: Awaited<ReturnType<typeof inventory>> | undefined;
   for (let number = 1; number <= Number(cycles); number++) {
     const { snapshot, answeredMs } = await cycle(sandbox, number);
     pauses.push(snapshot.timings["pause_ms"] ?? Number.NaN);
-    answers.push(answeredMs);
+    responses.push(answeredMs);
     // The sandbox runs on the new snapshot now, so the previous one is free.
     if (previous !== template) await driver.removeSnapshot(previous);
     previous = snapshot;
     before ??= await inventory(driver);
   }
-  console.log(JSON.stringify({ pauses, answers, before, after: await inventory(driver) }));
+  console.log(
+    JSON.stringify({ pauses, answers: responses, before, after: await inventory(driver) }),
+  );
 } finally {
   await driver.close({ keepSandboxes: false });
   rmSync(work, { recursive: true });

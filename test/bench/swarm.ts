@@ -28,13 +28,13 @@ try {
   const bytes = randomBytes(mib * MIB);
   const signal = new AbortController().signal;
   const run = async (artifactId: string, content: Uint8Array) => {
-    const sentOf = () => builder.swarm.counters()["sent_bytes"] ?? 0;
-    const receivedOf = () =>
+    const sentBytes = () => builder.swarm.counters()["sent_bytes"] ?? 0;
+    const receivedBytes = () =>
       Math.max(...others.map(({ swarm }) => swarm.counters()["received_bytes"] ?? 0));
     const artifact = await net.seed(builder, artifactId, content);
     const [sent, received, cpu, start] = [
-      sentOf(),
-      receivedOf(),
+      sentBytes(),
+      receivedBytes(),
       process.cpuUsage(),
       performance.now(),
     ];
@@ -48,8 +48,8 @@ try {
     return {
       first_s: Math.min(...seconds),
       last_s: Math.max(...seconds),
-      builder_copies: (sentOf() - sent) / content.length,
-      receiver_share: (receivedOf() - received) / content.length,
+      builder_copies: (sentBytes() - sent) / content.length,
+      receiver_share: (receivedBytes() - received) / content.length,
       cpu_s: (user + system) / 1e6,
     };
   };

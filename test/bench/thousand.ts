@@ -18,8 +18,8 @@ import { createRegisters, type OpenedRegisters } from "../../src/gossip/register
 import { createReplication } from "../../src/gossip/sync/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { Disk, openSimulatedCatalog, type OnMerge } from "../simulation/disk.ts";
-import { configOf } from "../simulation/node.ts";
-import { Host, Network, World, peerOf, type Faults } from "../simulation/world.ts";
+import { createConfig } from "../simulation/node.ts";
+import { Host, Network, World, toPeerId, type Faults } from "../simulation/world.ts";
 
 const [count = 1_000, templates = 10_000] = process.argv.slice(2).map(Number);
 const SEED = 1;
@@ -110,11 +110,11 @@ function metered(transport: Transport, world: World, isOpen: () => boolean): Tra
         return handler(from, body);
       }),
     request: async (to, protocol, body, options) => {
-      const answer = await transport.request(to, protocol, body, options);
+      const response = await transport.request(to, protocol, body, options);
       // The peer received the request; this node receives the response.
       const kind = protocol === "feed" || protocol === "probe" ? protocol : "register";
-      received[kind] += body.length + answer.length;
-      return answer;
+      received[kind] += body.length + response.length;
+      return response;
     },
   };
 }
@@ -132,7 +132,7 @@ class Fleet {
 
   constructor(onMerge: OnMerge) {
     const names = Array.from({ length: count }, (_, index) => nodeName(index));
-    const config = configOf(names, names.slice(0, Math.min(VOTERS, count)));
+    const config = createConfig(names, names.slice(0, Math.min(VOTERS, count)));
     const all = [{ owner: CLUSTER, kind: "cluster", id: "config", version: 1, value: config }];
     const rows = [...all, ...entries].map((entry, index) => {
       const { kind, id, owner } = entry as Entry;
@@ -141,7 +141,7 @@ class Fleet {
     // Every node starts in sync with every other: its checkpoints are at the end of their feeds.
     const marks = names.map((name) => {
       const checkpoint = { feed: `feed of ${name}`, seq: rows.length };
-      return [`checkpoint\0${peerOf(name)}`, checkpoint] as const;
+      return [`checkpoint\0${toPeerId(name)}`, checkpoint] as const;
     });
     for (const name of names) this.#members.push(this.#member(name, rows, marks, onMerge));
   }

@@ -1,20 +1,20 @@
 /** Runs rounds of faults under load, and checks the cluster after each. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { waitFor } from "../support/daemon.ts";
-import { baseOf, growth, violations, type Use } from "./checks.ts";
+import { sandboxBase, growth, violations, type Use } from "./checks.ts";
 import { Dice } from "./dice.ts";
 import { FAULTS, type FaultName } from "./faults.ts";
 import { weigh, type Fleet, type Host } from "./fleet.ts";
 import { ABSENT, Ledger, PRESENT } from "./ledger.ts";
 import { planRounds } from "./plan.ts";
-import { look, type Sight } from "./sight.ts";
+import { inspectNode, type Sight } from "./sight.ts";
 import { Users } from "./users.ts";
 
 /** The first round lasts until these have succeeded: an empty cluster would pass every check. */
 const BASICS = ["build", "tag", "label", "resolve", "sandbox", "snapshot", "gc"];
 /** Time for the cluster to recover. It is generous, because speed is not what is checked. */
 const SETTLE_MS = 180_000;
-const LOOK_MS = 3_000;
+const CHECK_MS = 3_000;
 /** Log lines that stand for a bug, whatever else happens. */
 const BUGS = /^.*(a programming error|on garbage collection|MaxListenersExceeded).*$/m;
 
@@ -47,7 +47,7 @@ export class Campaign {
   async run(minutes: number, names: readonly FaultName[]): Promise<void> {
     const until = performance.now() + minutes * 60_000;
     await this.users.makeImages();
-    const isWarm = () => BASICS.every((name) => this.users.answers[name]?.["done"] !== undefined);
+    const isWarm = () => BASICS.every((name) => this.users.responses[name]?.["done"] !== undefined);
     await this.#round("no faults", () => waitFor("the first successes", isWarm, 2 * SETTLE_MS));
     for (const planned of planRounds(this.#dice, names)) {
       const title = planned.map(({ name, host }) => `${name} on node-${host}`).join(", ");
@@ -129,27 +129,27 @@ export class Campaign {
       if (!Array.isArray(found)) return found;
       this.#output.note(`WAITING for ${found.length}: ${found.slice(0, 6).join("; ")}`);
       if (performance.now() > until) this.#assert(found);
-      await sleep(LOOK_MS);
+      await sleep(CHECK_MS);
     }
   }
 
   async #check(): Promise<string[] | Use> {
     const { hosts, dir } = this.#fleet;
-    this.sights = await Promise.all(hosts.map(({ daemon }) => look(daemon)));
+    this.sights = await Promise.all(hosts.map(({ daemon }) => inspectNode(daemon)));
     const found = violations(this.sights, this.#ledger);
     // Daemons sweep orphaned files only every ten minutes.
-    if (found[0]?.startsWith("leaked") === true) await hosts[0]?.daemon.ask("POST", "/v1/gc");
+    if (found[0]?.startsWith("leaked") === true) await hosts[0]?.daemon.request("POST", "/v1/gc");
     if (found.length > 0) return found;
-    const most = { descriptors: 0, liveBytes: 0, residentBytes: 0 };
+    const peak = { descriptors: 0, liveBytes: 0, residentBytes: 0 };
     for (const { daemon, name, index } of hosts) {
       const { heapUsed, external, rss } = await weigh(daemon, dir);
       const descriptors = this.sights[index]?.descriptors.length ?? 0;
       const use = { descriptors, liveBytes: heapUsed + external, residentBytes: rss };
       found.push(...growth(name, this.rounds[0] ?? use, use));
-      for (const key of Object.keys(most) as (keyof Use)[])
-        most[key] = Math.max(most[key], use[key]);
+      for (const key of Object.keys(peak) as (keyof Use)[])
+        peak[key] = Math.max(peak[key], use[key]);
     }
-    return found.length > 0 ? found : most;
+    return found.length > 0 ? found : peak;
   }
 
   /** Records the outcomes of requests that got no response, so that users work with the results. */
@@ -159,7 +159,7 @@ export class Campaign {
     for (const id of templates.living()) if (!seen.has(id)) templates.note(id, ABSENT, "done");
     for (const id of seen) templates.note(id, PRESENT, "unknown");
     for (const one of this.sights.flatMap(({ sandboxes }) => sandboxes)) {
-      if (seen.has(baseOf(one))) bases.set(one.sandbox_id, baseOf(one));
+      if (seen.has(sandboxBase(one))) bases.set(one.sandbox_id, sandboxBase(one));
     }
     const damaged = this.sights.flatMap((one) => one.damaged.map((hex) => `${one.node} ${hex}`));
     for (const copy of flipped.keys()) if (!damaged.includes(copy)) flipped.delete(copy);

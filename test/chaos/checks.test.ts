@@ -14,14 +14,14 @@ import { FAULT_NAMES, flipBit, isFatal } from "./faults.ts";
 import { HOSTS, WatchedDaemon, weigh, weighedExecutable } from "./fleet.ts";
 import { ABSENT, Ledger, PRESENT } from "./ledger.ts";
 import { planRounds } from "./plan.ts";
-import { look, type Sight } from "./sight.ts";
+import { inspectNode, type Sight } from "./sight.ts";
 
 let dir: string;
 let daemon: TestDaemon;
 let job: Job;
 let good: Sight;
 
-function told(): Ledger {
+function details(): Ledger {
   const ledger = new Ledger();
   ledger.jobs.set(job.job_id, job.template_id);
   ledger.templates.note(job.template_id, PRESENT, "done");
@@ -33,7 +33,8 @@ function told(): Ledger {
   return ledger;
 }
 
-const lookAgain = () => waitFor("a whole look", () => look(daemon).catch(() => undefined));
+const inspectAgain = () =>
+  waitFor("a whole look", () => inspectNode(daemon).catch(() => undefined));
 
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-checks-"));
@@ -51,11 +52,11 @@ beforeAll(async () => {
     container_overrides: { probe: { port: 8080, path: "/" } },
   });
   const { template_id } = await daemon.ended(job.job_id);
-  await daemon.ask("PUT", "/v1/tags/stable", { template_id });
-  await daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id: "sb-1" });
+  await daemon.request("PUT", "/v1/tags/stable", { template_id });
+  await daemon.request("POST", "/v1/sandboxes", { template_id, sandbox_id: "sb-1" });
   await waitFor("all checks to hold", async () => {
-    good = await lookAgain();
-    return violations([good], told()).length === 0;
+    good = await inspectAgain();
+    return violations([good], details()).length === 0;
   });
 });
 
@@ -93,11 +94,11 @@ describe("the checks", () => {
     [/leaked: n: artifact rfs-/, () => ({ templates: [], sandboxes: [] })],
     [/leaked: n: descriptor/, () => ({ descriptors: ["/data/a (deleted)"] })],
   ])("report %s", (expected, change) => {
-    expect(violations([good, { ...good, ...change() }], told()).join("\n")).toMatch(expected);
+    expect(violations([good, { ...good, ...change() }], details()).join("\n")).toMatch(expected);
   });
 
   it("allow both results of a deletion without a response, and one of a confirmed deletion", () => {
-    const ledger = told();
+    const ledger = details();
     ledger.tags.note("stable", ABSENT, "unknown");
     for (const sight of [good, { ...good, tags: [] }]) {
       expect(violations([sight], ledger)).toEqual([]);
@@ -112,7 +113,7 @@ describe("the checks", () => {
     await writeFile(join(daemon.dataDir, "work/stray"), "");
     const [hex = ""] = await daemon.names("artifacts/sha256");
     await flipBit(join(daemon.dataDir, "artifacts/sha256", hex, "rootfs.ext4"), 9_000);
-    const found = violations([await lookAgain()], told());
+    const found = violations([await inspectAgain()], details());
     stray.kill();
     expect(found).toContain(`damaged: n: artifact ${hex}`);
     expect(found).toContain(`leaked: n: process ${stray.pid}`);

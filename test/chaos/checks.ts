@@ -41,32 +41,33 @@ const lost: Check = function* ({ node, templates, tags, jobs, sandboxes }, ledge
   }
 };
 
-const bytesOf = (digest: string) => `artifacts/${digest.replace(":", "/")}`;
+const artifactPath = (digest: string) => `artifacts/${digest.replace(":", "/")}`;
 /** Returns the template or snapshot that a path belongs to, if it is a finished replica. */
-const replicaOf = (path: string) => /^(?:templates|snapshots)\/([^.]+)(\.g\d+)?$/.exec(path)?.[1];
-export const baseOf = (one: Sight["sandboxes"][number]) => one.snapshot_id ?? one.template_id;
+const parseReplicaPath = (path: string) =>
+  /^(?:templates|snapshots)\/([^.]+)(\.g\d+)?$/.exec(path)?.[1];
+export const sandboxBase = (one: Sight["sandboxes"][number]) => one.snapshot_id ?? one.template_id;
 
 const deleted: Check = function* (sight, { bases }) {
   const { node, templates, artifacts, sandboxes, files, mounted } = sight;
   for (const path of mounted) if (!files.includes(path)) yield `${path}, which a sandbox uses`;
-  const held = new Set(files.map(replicaOf));
+  const held = new Set(files.map(parseReplicaPath));
   for (const { template_id: id, status, artifact_id, replicas } of templates) {
     if (!replicas.some((one) => one.node_id === node && one.status === "READY")) continue;
     if (!held.has(id)) yield `the READY replica of ${id} has no files`;
     const artifact = artifacts.find((one) => one.artifact_id === artifact_id);
     // A sandbox that was started before the template's job failed delays the cleanup.
-    const isLeaving = status === "FAILED" && sandboxes.some((one) => baseOf(one) === id);
+    const isLeaving = status === "FAILED" && sandboxes.some((one) => sandboxBase(one) === id);
     if (artifact === undefined || (artifact.status !== "READY" && !isLeaving))
       yield `the artifact of ${id} is ${artifact?.status ?? ABSENT}`;
-    else if (!files.includes(bytesOf(artifact.digest))) yield `${id} has no root filesystem`;
+    else if (!files.includes(artifactPath(artifact.digest))) yield `${id} has no root filesystem`;
   }
   for (const one of sandboxes.filter(({ status }) => status === "RUNNING")) {
-    const isListed = templates.some(({ template_id }) => template_id === baseOf(one));
-    if (!isListed && bases.get(one.sandbox_id) === baseOf(one)) {
-      yield `the record of ${baseOf(one)}, which ${one.sandbox_id} runs on`;
+    const isListed = templates.some(({ template_id }) => template_id === sandboxBase(one));
+    if (!isListed && bases.get(one.sandbox_id) === sandboxBase(one)) {
+      yield `the record of ${sandboxBase(one)}, which ${one.sandbox_id} runs on`;
     }
-    if (!held.has(baseOf(one)))
-      yield `${one.sandbox_id} runs on ${baseOf(one)}, which has no files`;
+    if (!held.has(sandboxBase(one)))
+      yield `${one.sandbox_id} runs on ${sandboxBase(one)}, which has no files`;
     if (!files.includes(`sandboxes/${one.sandbox_id}`)) yield `${one.sandbox_id} has no files`;
   }
 };
@@ -94,7 +95,7 @@ const stuck: Check = function* (sight, _ledger, all) {
   }
   for (const { artifact_id, status, digest } of artifacts) {
     // The cleanup has to wait for a sandbox that has outlived its template.
-    const isUsed = all.some(({ mounted }) => mounted.includes(bytesOf(digest)));
+    const isUsed = all.some(({ mounted }) => mounted.includes(artifactPath(digest)));
     if (isUsed && status === "CLEANUP_PENDING") continue;
     if (!isSettled(status)) yield `artifact ${artifact_id} is ${status}`;
   }
@@ -121,14 +122,18 @@ const unequal: Check = function* (sight, _ledger, [first = sight]) {
 
 const leaked: Check = function* ({ templates, artifacts, sandboxes, files, pids, descriptors }) {
   for (const pid of pids) if (!sandboxes.some((one) => one.pid === pid)) yield `process ${pid}`;
-  const bases = new Set([...templates.map((one) => one.template_id), ...sandboxes.map(baseOf)]);
-  const known = new Set(artifacts.map(({ digest }) => bytesOf(digest)));
+  const bases = new Set([
+    ...templates.map((one) => one.template_id),
+    ...sandboxes.map(sandboxBase),
+  ]);
+  const known = new Set(artifacts.map(({ digest }) => artifactPath(digest)));
   // An interrupted download is kept, so that it can be continued.
   for (const path of [...known].filter((one) => !files.includes(one))) {
     known.add(path.replace("sha256", "partial"));
   }
   for (const { sandbox_id } of sandboxes) known.add(`sandboxes/${sandbox_id}`);
-  for (const path of files) if (!known.has(path) && !bases.has(replicaOf(path) ?? "")) yield path;
+  for (const path of files)
+    if (!known.has(path) && !bases.has(parseReplicaPath(path) ?? "")) yield path;
   if (bases.size === 0) yield* artifacts.map(({ artifact_id }) => `artifact ${artifact_id}`);
   for (const target of descriptors) if (target.endsWith("(deleted)")) yield `descriptor ${target}`;
 };

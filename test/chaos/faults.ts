@@ -39,7 +39,7 @@ export async function flipBit(path: string, bit: number): Promise<void> {
   await file.close();
 }
 
-const othersOf = ({ fleet, host }: Scene) => fleet.hosts.filter((other) => other !== host);
+const otherHosts = ({ fleet, host }: Scene) => fleet.hosts.filter((other) => other !== host);
 
 /** Faults that the daemon's process survives. */
 const SURVIVED = {
@@ -50,7 +50,7 @@ const SURVIVED = {
   /** Cuts some links only, so that members disagree about who is up. */
   async "cut-links"(scene) {
     const { host, dice, say } = scene;
-    const far = dice.shuffled(othersOf(scene)).slice(dice.pick([0, 0, 1, 2, 3]));
+    const far = dice.shuffled(otherHosts(scene)).slice(dice.pick([0, 0, 1, 2, 3]));
     say(`to ${far.map(({ name }) => name).join(", ")}`);
     const route = (verb: string) =>
       Promise.all(
@@ -117,7 +117,7 @@ const FATAL = {
       (await daemon.names("artifacts/sha256")).filter(
         (hex) => !ledger.flipped.has(`${name} ${hex}`),
       );
-    const elsewhere = (await Promise.all(othersOf(scene).map(whole))).flat();
+    const elsewhere = (await Promise.all(otherHosts(scene).map(whole))).flat();
     const hex = dice.pick((await whole(host)).filter((one) => elsewhere.includes(one))) ?? "";
     const path = join(host.daemon.dataDir, "artifacts/sha256", hex, "rootfs.ext4");
     const range = dice.pick(await dataRanges(path).catch(() => []));
@@ -153,7 +153,7 @@ const FATAL = {
   async garbage(scene) {
     const { host, dice, ledger } = scene;
     await host.kill();
-    const end = await babble(host, othersOf(scene), dice, ledger.templates.living());
+    const end = await babble(host, otherHosts(scene), dice, ledger.templates.living());
     return () => end().then(() => host.start());
   },
 } satisfies Record<string, Fault>;

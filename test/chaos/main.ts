@@ -61,7 +61,7 @@ function keepLogs(): void {
   const { rounds, faults, users, sights } = campaign;
   for (const { name, daemon } of fleet.hosts)
     writeFileSync(join(dir, `${name}.log`), daemon.output);
-  keep("report.json", { command, rounds, faults, answers: users.answers });
+  keep("report.json", { command, rounds, faults, responses: users.responses });
   keep("sights.json", sights);
 }
 
@@ -82,11 +82,11 @@ setInterval(keepLogs, 10_000);
 await campaign.run(minutes, names).catch(fail);
 keepLogs();
 const sum = (counts: number[]) => counts.reduce((a, b) => a + b, 0);
-const answers = Object.values(campaign.users.answers);
+const responses = Object.values(campaign.users.responses);
 say(
   `seed ${seed} holds: ${campaign.rounds.length - 1} rounds, ` +
     `${sum(Object.values(campaign.faults))} faults, ` +
-    `${sum(answers.flatMap((counts) => Object.values(counts)))} requests, ` +
-    `${sum(answers.map((counts) => counts["done"] ?? 0))} of them successful`,
+    `${sum(responses.flatMap((counts) => Object.values(counts)))} requests, ` +
+    `${sum(responses.map((counts) => counts["done"] ?? 0))} of them successful`,
 );
 process.exit(0);

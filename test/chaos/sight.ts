@@ -58,17 +58,17 @@ async function list<T>(daemon: TestDaemon, path: string): Promise<T[]> {
   }
 }
 
-async function templatesOf(daemon: TestDaemon): Promise<SeenTemplate[]> {
+async function listTemplates(daemon: TestDaemon): Promise<SeenTemplate[]> {
   const templates = await list<SeenTemplate>(daemon, "/v1/templates");
   const snapshots = await list<{ snapshot_id: string }>(daemon, "/v1/snapshots");
   const ids = new Set(templates.map((one) => one.template_id));
   for (const { snapshot_id } of snapshots) ids.add(snapshot_id);
-  const shown: unknown[] = [];
-  for (const id of [...ids].sort()) shown.push(await daemon.get(`/v1/templates/${id}`));
-  return shown as SeenTemplate[];
+  const views: unknown[] = [];
+  for (const id of [...ids].sort()) views.push(await daemon.get(`/v1/templates/${id}`));
+  return views as SeenTemplate[];
 }
 
-async function filesOf(daemon: TestDaemon): Promise<string[]> {
+async function listFiles(daemon: TestDaemon): Promise<string[]> {
   const { dataDir } = daemon;
   const work = await readdir(join(dataDir, "work"), { withFileTypes: true, recursive: true });
   const files = work
@@ -80,7 +80,7 @@ async function filesOf(daemon: TestDaemon): Promise<string[]> {
   return files;
 }
 
-async function mountedOf(daemon: TestDaemon): Promise<string[]> {
+async function listMounted(daemon: TestDaemon): Promise<string[]> {
   const records = (await daemon.names("sandboxes")).map((name) =>
     readFile(join(daemon.dataDir, "sandboxes", name, "sandbox.json"), "utf8").catch(() => ""),
   );
@@ -90,7 +90,7 @@ async function mountedOf(daemon: TestDaemon): Promise<string[]> {
 /** Files that were whole, with their change time: hashing them again at each check is slow. */
 const whole = new Set<string>();
 
-async function damagedOf(daemon: TestDaemon): Promise<string[]> {
+async function findDamaged(daemon: TestDaemon): Promise<string[]> {
   const damaged: string[] = [];
   for (const hex of await daemon.names("artifacts/sha256")) {
     const path = join(daemon.dataDir, "artifacts/sha256", hex, "rootfs.ext4");
@@ -102,7 +102,7 @@ async function damagedOf(daemon: TestDaemon): Promise<string[]> {
 }
 
 /** @throws if the daemon does not respond, or something goes away while it is inspected */
-export async function look(daemon: TestDaemon): Promise<Sight> {
+export async function inspectNode(daemon: TestDaemon): Promise<Sight> {
   const cluster = (await daemon.get("/v1/cluster")) as ClusterState;
   const fds = `/proc/${daemon.pid}/fd`;
   const targets = (await readdir(fds)).map((fd) => readlink(join(fds, fd)).catch(() => "closed"));
@@ -110,15 +110,15 @@ export async function look(daemon: TestDaemon): Promise<Sight> {
     node: String(cluster["node_id"]),
     cluster,
     descriptors: await Promise.all(targets),
-    isReady: (await daemon.ask("GET", "/readyz")).status === 200,
-    templates: await templatesOf(daemon),
+    isReady: (await daemon.request("GET", "/readyz")).status === 200,
+    templates: await listTemplates(daemon),
     tags: await list(daemon, "/v1/tags"),
     jobs: await list(daemon, "/v1/jobs"),
     artifacts: await list(daemon, "/v1/artifacts"),
     sandboxes: await list(daemon, "/v1/sandboxes"),
-    files: await filesOf(daemon),
-    damaged: await damagedOf(daemon),
-    mounted: await mountedOf(daemon),
+    files: await listFiles(daemon),
+    damaged: await findDamaged(daemon),
+    mounted: await listMounted(daemon),
     pids: await processesBelow(daemon.dataDir),
   };
 }

@@ -22,7 +22,7 @@ const PORT = 8080;
 /** The word of a guest that was started from damaged memory. */
 const ANY_WORD = "any word";
 /** Errors that promise that nothing was changed. */
-const REFUSALS = /_in_use$|_not_found$|^template_has_no_ready_replica$|^ECONNREFUSED$/;
+const NO_EFFECT_ERRORS = /_in_use$|_not_found$|^template_has_no_ready_replica$|^ECONNREFUSED$/;
 
 interface Reply {
   readonly outcome: Outcome;
@@ -33,7 +33,7 @@ const isSnapshot = (id: string) => id.startsWith("snap-");
 
 export class Users {
   /** Responses by operation and result. */
-  readonly answers: Record<string, Record<string, number>> = {};
+  readonly responses: Record<string, Record<string, number>> = {};
   /** Requests without a response so far. */
   readonly waiting = new Set<{ readonly host: Host; readonly what: string }>();
   readonly #fleet: Fleet;
@@ -77,7 +77,7 @@ export class Users {
       [2, (host) => this.#rollBack(host)],
       [1, (host) => this.#deliver(host)],
       [5, (host) => this.#delete(host)],
-      [1, (host) => this.#ask("gc", host, "POST /v1/gc")],
+      [1, (host) => this.#request("gc", host, "POST /v1/gc")],
     ];
     const all = weights.flatMap(([weight, one]) => Array.from({ length: weight }, () => one));
     const begun: unknown[] = [];
@@ -105,7 +105,7 @@ export class Users {
       if (this.#ledger.isDamaged(this.#home(id).name, id)) continue;
       const { outcome, body } = isSnapshot(id)
         ? await this.#run(this.#home(id), id)
-        : await this.#ask("resolve", this.#anyHost(), "POST /v1/resolve", { template_id: id });
+        : await this.#request("resolve", this.#anyHost(), "POST /v1/resolve", { template_id: id });
       if (outcome !== "done") wrong.push(`lost: ${id} cannot be used: ${JSON.stringify(body)}`);
       else if (isSnapshot(id)) await this.#end(String(body["sandbox_id"]));
     }
@@ -122,24 +122,26 @@ export class Users {
     }
   }
 
-  async #ask(name: string, host: Host, request: string, sent?: Row): Promise<Reply> {
+  async #request(name: string, host: Host, request: string, sent?: Row): Promise<Reply> {
     const [method = "", path = ""] = request.split(" ");
     const open = { host, what: `${host.name} ${request} ${JSON.stringify(sent ?? {})}` };
     const began = performance.now();
     this.waiting.add(open);
-    const { status, body } = await host.daemon.ask(method, path, sent).catch((error: unknown) => {
-      const { code = "no_answer" } = (error as { cause?: { code?: string } }).cause ?? {};
-      const body: Row = { code };
-      return { status: 599, body };
-    });
+    const { status, body } = await host.daemon
+      .request(method, path, sent)
+      .catch((error: unknown) => {
+        const { code = "no_answer" } = (error as { cause?: { code?: string } }).cause ?? {};
+        const body: Row = { code };
+        return { status: 599, body };
+      });
     this.waiting.delete(open);
     const result = status < 300 ? "done" : String(body["code"]);
-    const counts = (this.answers[name] ??= {});
+    const counts = (this.responses[name] ??= {});
     counts[result] = (counts[result] ?? 0) + 1;
-    const told = [body["detail"] ?? body["status"], body["snapshot_id"] ?? body["template_id"]];
+    const details = [body["detail"] ?? body["status"], body["snapshot_id"] ?? body["template_id"]];
     const ms = Math.round(performance.now() - began);
-    this.#say(`${open.what}: ${result} in ${ms} ms ${JSON.stringify(told)}`);
-    const outcome = status < 300 ? "done" : REFUSALS.test(result) ? "refused" : "unknown";
+    this.#say(`${open.what}: ${result} in ${ms} ms ${JSON.stringify(details)}`);
+    const outcome = status < 300 ? "done" : NO_EFFECT_ERRORS.test(result) ? "refused" : "unknown";
     return { outcome, body };
   }
 
@@ -163,14 +165,14 @@ export class Users {
   }
 
   get #mayBuild(): boolean {
-    const asked = [...this.waiting].filter(({ what }) => /from-image|redo/.test(what));
-    return asked.length + this.#building.size < MAX_OBJECTS.jobs;
+    const requests = [...this.waiting].filter(({ what }) => /from-image|redo/.test(what));
+    return requests.length + this.#building.size < MAX_OBJECTS.jobs;
   }
 
   async #build(host: Host): Promise<void> {
     if (this.#templates().length >= MAX_OBJECTS.templates || !this.#mayBuild) return;
     const nodes = this.#dice.shuffled(this.#fleet.hosts).slice(this.#dice.below(3));
-    const { outcome, body } = await this.#ask("build", host, "POST /v1/templates/from-image", {
+    const { outcome, body } = await this.#request("build", host, "POST /v1/templates/from-image", {
       source_image_ref: `oci:${this.#fleet.dir}/image-${this.#dice.below(MAX_OBJECTS.images)}:demo`,
       writable_layer_size: "16Mi",
       exposed_ports: [PORT],
@@ -187,7 +189,7 @@ export class Users {
     const { jobs, doomed, templates } = this.#ledger;
     return this.#withOne([...this.#building], async (jobId) => {
       const id = jobs.get(jobId) ?? "";
-      const { status } = (await this.#ask("job", host, `GET /v1/jobs/${jobId}`)).body;
+      const { status } = (await this.#request("job", host, `GET /v1/jobs/${jobId}`)).body;
       if (status === "READY" && !doomed.has(id)) templates.note(id, PRESENT, "done");
       if (status === "READY" || status === "FAILED" || doomed.has(id)) this.#building.delete(jobId);
     });
@@ -196,7 +198,12 @@ export class Users {
   async #redo(host: Host): Promise<void> {
     const id = this.#dice.pick(this.#templates());
     if (id === undefined || !this.#mayBuild) return;
-    const { outcome, body } = await this.#ask("redo", host, `POST /v1/templates/${id}/redo`, {});
+    const { outcome, body } = await this.#request(
+      "redo",
+      host,
+      `POST /v1/templates/${id}/redo`,
+      {},
+    );
     if (outcome !== "done") return;
     this.#ledger.jobs.set(String(body["job_id"]), id);
     this.#building.add(String(body["job_id"]));
@@ -206,8 +213,8 @@ export class Users {
     return this.#withOne([`tag-${this.#dice.below(MAX_OBJECTS.tags)}`], async (name) => {
       const id = this.#dice.pick([ABSENT, ...this.#templates()]);
       const { outcome } = await (id === ABSENT
-        ? this.#ask("delete tag", host, `DELETE /v1/tags/${name}`)
-        : this.#ask("tag", host, `PUT /v1/tags/${name}`, { template_id: id }));
+        ? this.#request("delete tag", host, `DELETE /v1/tags/${name}`)
+        : this.#request("tag", host, `PUT /v1/tags/${name}`, { template_id: id }));
       this.#ledger.tags.note(name, id, outcome);
     });
   }
@@ -215,14 +222,20 @@ export class Users {
   #label(host: Host): Promise<void> {
     return this.#withOne(this.#templates(), async (id) => {
       const sent = { labels: { mark: `m${++this.#count}` } };
-      const { outcome } = await this.#ask("label", host, `PUT /v1/templates/${id}/labels`, sent);
+      const { outcome } = await this.#request(
+        "label",
+        host,
+        `PUT /v1/templates/${id}/labels`,
+        sent,
+      );
       this.#ledger.labels.note(id, sent.labels.mark, outcome);
     });
   }
 
   async #resolve(host: Host): Promise<void> {
     const id = this.#dice.pick([...this.#templates(), ...this.#ledger.tags.living()]);
-    if (id !== undefined) await this.#ask("resolve", host, "POST /v1/resolve", { template_id: id });
+    if (id !== undefined)
+      await this.#request("resolve", host, "POST /v1/resolve", { template_id: id });
   }
 
   /** Sandboxes race with deletions on purpose, so their template is not reserved. */
@@ -239,7 +252,7 @@ export class Users {
     homes.set(id, host.name);
     this.#busy.add(id);
     const sent = { template_id: from, sandbox_id: id };
-    const reply = await this.#ask("sandbox", host, "POST /v1/sandboxes", sent);
+    const reply = await this.#request("sandbox", host, "POST /v1/sandboxes", sent);
     sandboxes.note(id, "RUNNING", reply.outcome);
     if (isSnapshot(from)) this.#copyWord(from, id, "done");
     else words.note(id, "as built", "done");
@@ -258,7 +271,7 @@ export class Users {
   /** Reads the word in a guest's memory, after setting it if one is given. */
   async #talk(id: string, word = ""): Promise<string | undefined> {
     const host = this.#home(id);
-    const { body } = await this.#ask("show sandbox", host, `GET /v1/sandboxes/${id}`);
+    const { body } = await this.#request("show sandbox", host, `GET /v1/sandboxes/${id}`);
     const port = (body["ports"] as Record<string, { port: number }> | undefined)?.[PORT]?.port;
     if (port === undefined) return undefined;
     const url = `http://127.0.0.1:${port}/note?${word}`;
@@ -283,7 +296,11 @@ export class Users {
 
   async #end(id: string): Promise<void> {
     const { sandboxes, wrong } = this.#ledger;
-    const reply = await this.#ask("delete sandbox", this.#home(id), `DELETE /v1/sandboxes/${id}`);
+    const reply = await this.#request(
+      "delete sandbox",
+      this.#home(id),
+      `DELETE /v1/sandboxes/${id}`,
+    );
     const isGone = reply.body["code"] === "sandbox_not_found";
     if (isGone && !sandboxes.of(id).includes(ABSENT)) wrong.push(`lost: sandbox ${id} is unknown`);
     sandboxes.note(id, ABSENT, isGone ? "done" : reply.outcome);
@@ -298,7 +315,7 @@ export class Users {
       // A rollback without a response may still replace the word.
       const isSure = (await this.#talk(id, word)) === word && words.of(id).length === 1;
       words.note(id, word, isSure ? "done" : "unknown");
-      const reply = await this.#ask("snapshot", host, `POST /v1/sandboxes/${id}/snapshots`, {});
+      const reply = await this.#request("snapshot", host, `POST /v1/sandboxes/${id}/snapshots`, {});
       if (reply.outcome !== "done") return;
       const made = String(reply.body["snapshot_id"]);
       templates.note(made, PRESENT, "done");
@@ -315,7 +332,7 @@ export class Users {
       .filter((id) => id === this.#origins.get(snapshot_id));
     await this.#withOne(own, async (id) => {
       const request = `POST /v1/sandboxes/${id}/rollback`;
-      const { outcome } = await this.#ask("rollback", host, request, { snapshot_id });
+      const { outcome } = await this.#request("rollback", host, request, { snapshot_id });
       this.#copyWord(snapshot_id, id, outcome);
       if (outcome === "done") await this.#hear(id);
     });
@@ -324,7 +341,8 @@ export class Users {
   async #deliver(host: Host): Promise<void> {
     const id = this.#dice.pick(this.#snapshots());
     const sent = { nodes: [this.#anyHost().name] };
-    if (id !== undefined) await this.#ask("deliver", host, `POST /v1/snapshots/${id}/nodes`, sent);
+    if (id !== undefined)
+      await this.#request("deliver", host, `POST /v1/snapshots/${id}/nodes`, sent);
   }
 
   /** Leaves some of each kind, so that they survive several faults. */
@@ -338,7 +356,7 @@ export class Users {
     const wasDoomed = doomed.has(id);
     doomed.add(id);
     const kind = isSnapshot(id) ? "snapshot" : "template";
-    const reply = await this.#ask(`delete ${kind}`, host, `DELETE /v1/${kind}s/${id}`);
+    const reply = await this.#request(`delete ${kind}`, host, `DELETE /v1/${kind}s/${id}`);
     if (reply.outcome === "refused" && !wasDoomed) doomed.delete(id);
     templates.note(id, ABSENT, reply.outcome);
     return reply;

@@ -13,7 +13,7 @@ let cluster: TestCluster;
 let other: TestCluster;
 type Three = [number, number, number];
 /** Nodes outside the cluster. The last one has the name of a member. */
-let loner: number, third: number, twin: number;
+let loner: number, third: number, duplicate: number;
 /** A token that expires while the other tests run. */
 let shortLived: Created;
 
@@ -21,7 +21,9 @@ beforeAll(async () => {
   [cluster, other] = await Promise.all([TestCluster.make(2), TestCluster.make(1)]);
   shortLived = await make({ ttl_seconds: 10 });
   const flags = [[], [], ["--node-id", "node-0"]];
-  [loner, third, twin] = (await Promise.all(flags.map((own) => cluster.addAlone(own)))) as Three;
+  [loner, third, duplicate] = (await Promise.all(
+    flags.map((own) => cluster.addStandalone(own)),
+  )) as Three;
 });
 
 afterAll(async () => {
@@ -29,7 +31,7 @@ afterAll(async () => {
 });
 
 const join_ = (token: string, index = loner) =>
-  cluster.node(index).ask("POST", "/v1/cluster/join", { token });
+  cluster.node(index).request("POST", "/v1/cluster/join", { token });
 
 interface Created {
   readonly token: string;
@@ -37,13 +39,13 @@ interface Created {
   readonly expires_at: string;
 }
 const make = async (request: Row = {}, from = cluster): Promise<Created> => {
-  const { status, body } = await from.node(0).ask("POST", "/v1/cluster/join-tokens", request);
+  const { status, body } = await from.node(0).request("POST", "/v1/cluster/join-tokens", request);
   expect(status).toBe(201);
   return body as unknown as Created;
 };
 
 /** Log lines of the members since `from` about refused nodes. */
-const refusals = (code: string): string[] =>
+const rejections = (code: string): string[] =>
   cluster.nodes
     .slice(0, 2)
     .flatMap((node) => node.output.split("\n"))
@@ -57,8 +59,8 @@ async function expectRefused(token: string, code: string, index = loner): Promis
   expect(body).toMatchObject({ code, status });
   expect(status).toBeGreaterThanOrEqual(400);
   const name = TestCluster.nodeId(index);
-  await waitFor(`a member to log ${code}`, () => refusals(code).length > 0);
-  expect(refusals(code).join("\n")).toContain(name);
+  await waitFor(`a member to log ${code}`, () => rejections(code).length > 0);
+  expect(rejections(code).join("\n")).toContain(name);
   expect((await cluster.node(index).get("/v1/cluster"))["clustered"]).toBe(false);
 }
 
@@ -75,9 +77,9 @@ describe("joining with an invalid token", () => {
     const { token } = await make();
     const cut = await join_(token.slice(0, -20));
     expect(cut).toMatchObject({ status: 401, body: { code: "join_token_invalid" } });
-    const shown = await cluster.node(loner).cli(["cluster", "join", token.slice(0, -20)]);
-    expect(shown).toMatchObject({ code: 8 });
-    expect(shown.stderr).toContain("the join token is incomplete");
+    const view = await cluster.node(loner).cli(["cluster", "join", token.slice(0, -20)]);
+    expect(view).toMatchObject({ code: 8 });
+    expect(view.stderr).toContain("the join token is incomplete");
   });
 
   it("reports that the token belongs to another cluster", async () => {
@@ -93,11 +95,11 @@ describe("joining with an invalid token", () => {
 
   it("refuses a name that is in use, and a token without uses left", async () => {
     const { token } = await make();
-    const { status, body } = await join_(token, twin);
+    const { status, body } = await join_(token, duplicate);
     expect({ status, body }).toMatchObject({ status: 409, body: { code: "node_name_taken" } });
-    expect(refusals("node_name_taken").join("\n")).toContain("the node name node-0 is taken");
-    const shown = await cluster.node(twin).cli(["cluster", "join", token]);
-    expect(shown.stderr).toContain("--node-id");
+    expect(rejections("node_name_taken").join("\n")).toContain("the node name node-0 is taken");
+    const view = await cluster.node(duplicate).cli(["cluster", "join", token]);
+    expect(view.stderr).toContain("--node-id");
     expect((await join_(token)).status).toBe(202);
     await cluster.until(loner, "it to be a member", (state) => state.clustered);
     await expectRefused(token, "join_token_used", third);
@@ -106,7 +108,7 @@ describe("joining with an invalid token", () => {
 
   it("reports that a token was revoked, has expired, or never existed", async () => {
     const { token, token_id } = await make();
-    const gone = await cluster.node(1).ask("DELETE", `/v1/cluster/join-tokens/${token_id}`);
+    const gone = await cluster.node(1).request("DELETE", `/v1/cluster/join-tokens/${token_id}`);
     expect(gone.status).toBe(204);
     await expectRefused(token, "join_token_revoked", third);
     const known = (await make()).token;
@@ -124,20 +126,20 @@ describe("a node that was removed", () => {
   it("is refused by the others, and can join again; both sides log it", async () => {
     await cluster.inSync([0, 1, 2]);
     const name = TestCluster.nodeId(loner);
-    const removed = await cluster.node(0).ask("DELETE", `/v1/nodes/${name}`);
+    const removed = await cluster.node(0).request("DELETE", `/v1/nodes/${name}`);
     expect(removed.status).toBe(204);
     await cluster.until(1, "the member to be gone", ({ members }) =>
       members.every((member) => member.node_id !== name),
     );
-    const told = await cluster.until(loner, "it to be told", ({ warnings }) =>
+    const reported = await cluster.until(loner, "it to be told", ({ warnings }) =>
       warnings.some(({ code }) => code === "node_removed"),
     );
-    expect(told.quorum).toMatchObject({ available: false });
-    expect(told.quorum.note).toContain("cluster leave");
+    expect(reported.quorum).toMatchObject({ available: false });
+    expect(reported.quorum.note).toContain("cluster leave");
     await waitFor("the others to log what it still sends", () =>
       cluster.nodes.slice(0, 2).some(({ output }) => output.includes(`${name} was removed at`)),
     );
-    const refused = await cluster.node(loner).ask("POST", "/v1/templates/from-image", {
+    const refused = await cluster.node(loner).request("POST", "/v1/templates/from-image", {
       source_image_ref: "oci:/nowhere:demo",
       writable_layer_size: "64Mi",
     });
@@ -145,7 +147,7 @@ describe("a node that was removed", () => {
     const doctor = await cluster.node(loner).cli(["doctor"]);
     expect(doctor.code).toBe(1);
     expect(doctor.stdout).toContain("this node was removed");
-    const left = await cluster.node(loner).ask("POST", "/v1/cluster/leave");
+    const left = await cluster.node(loner).request("POST", "/v1/cluster/leave");
     expect(left.status).toBeLessThan(300);
     await cluster.until(loner, "it to be alone", (state) => !state.clustered);
     await cluster.join(loner);

@@ -41,7 +41,7 @@ async function expectOnlyTheOriginal(): Promise<void> {
       output.includes("two daemons run with the identity of node-0"),
     ),
   );
-  expect((await original.ask("GET", "/readyz")).status).toBe(200);
+  expect((await original.request("GET", "/readyz")).status).toBe(200);
 }
 
 /**
@@ -51,7 +51,7 @@ async function passUnnoticed(): Promise<void> {
   for (const index of OTHERS) {
     await waitFor(`the clone to reach node ${index}`, async () => {
       const address = TestCluster.address(index);
-      return (await clone.ask("POST", "/v1/cluster/connect", { address })).status === 200;
+      return (await clone.request("POST", "/v1/cluster/connect", { address })).status === 200;
     });
   }
 }

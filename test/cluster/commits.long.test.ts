@@ -37,7 +37,7 @@ it("continue when the sandbox's node or the leader is killed", async () => {
   const again = await own.commit(0, { sandbox_id: "sb-3", request_id: "three" });
   // The node that holds the frozen files may lead the template.
   const led = await waitFor("it to be led", async () => {
-    const { body: job } = await cluster.node(1).ask("GET", `/v1/jobs/${again.job_id}`);
+    const { body: job } = await cluster.node(1).request("GET", `/v1/jobs/${again.job_id}`);
     return job["artifact_status"] === "READY" && job["epoch"] !== undefined ? job : undefined;
   });
   const leader = Number(String(led["worked_by"]).replace("node-", ""));
@@ -54,7 +54,7 @@ it("continue when the sandbox's node or the leader is killed", async () => {
 
 it("are FAILED, like snapshots, when the sandbox's node is removed during the freeze", async () => {
   const driver = ["--driver", "exec", "--exec-driver", await endlessDriver(own.dir)];
-  const index = await cluster.addAlone(driver);
+  const index = await cluster.addStandalone(driver);
   await cluster.join(index);
   const gone = TestCluster.nodeId(index);
   await waitFor("a replica there", async () => {
@@ -64,7 +64,7 @@ it("are FAILED, like snapshots, when the sandbox's node is removed during the fr
   for (const id of ["sb-4", "sb-5"]) expect((await own.start(index, parent, id)).status).toBe(201);
   const { job_id } = await own.commit(index, { sandbox_id: "sb-4", request_id: "four" });
   const path = "/v1/sandboxes/sb-5/snapshots";
-  const snapshot = cluster.node(0).ask("POST", path, { request_id: "five" });
+  const snapshot = cluster.node(0).request("POST", path, { request_id: "five" });
   const early = snapshot.then(({ status, body }) => {
     throw new Error(`the snapshot is not under way: ${status} ${JSON.stringify(body)}`);
   });
@@ -78,7 +78,7 @@ it("are FAILED, like snapshots, when the sandbox's node is removed during the fr
   const frozen = await Promise.race([waitFor("both to be frozen", areFrozen), early]);
   expect(frozen.map((job) => job["phase"])).toEqual(["SNAPSHOTTING", "SNAPSHOTTING"]);
   await cluster.node(index).kill();
-  const removed = await cluster.node(0).ask("DELETE", `/v1/nodes/${gone}`);
+  const removed = await cluster.node(0).request("DELETE", `/v1/nodes/${gone}`);
   expect(removed.status, JSON.stringify(removed.body)).toBeLessThan(300);
   const reason = `${gone}, which had to carry it out, was removed from the cluster`;
   expect(await cluster.node(1).ended(job_id)).toMatchObject({

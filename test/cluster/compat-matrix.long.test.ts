@@ -12,7 +12,7 @@ beforeAll(async () => {
 afterAll(() => compat.remove());
 
 const node = (index: number) => compat.cluster.node(index);
-const resolve = (index: number, body: Row) => node(index).ask("POST", "/v1/resolve", body);
+const resolve = (index: number, body: Row) => node(index).request("POST", "/v1/resolve", body);
 
 describe("an upgrade", () => {
   let template: string;
@@ -27,8 +27,8 @@ describe("an upgrade", () => {
   });
 
   it("can be previewed: a new guest image makes replicas stale, a new kernel does not", async () => {
-    const asked = ["compat", "preview", "--guest-image", "9.0", "--json"];
-    const { code, stdout } = await node(1).cli(asked);
+    const requested = ["compat", "preview", "--guest-image", "9.0", "--json"];
+    const { code, stdout } = await node(1).cli(requested);
     expect(code).toBe(0);
     expect(JSON.parse(stdout)).toMatchObject({
       summary: { templates: 1, replicas: 3, nodes: 3, unusable_templates: 1 },
@@ -36,7 +36,7 @@ describe("an upgrade", () => {
     });
     const kernel = await node(1).get("/v1/compat/preview?kernel=9.0");
     expect(kernel).toMatchObject({ summary: { replicas: 0 } });
-    expect((await node(1).ask("GET", "/v1/compat/preview")).status).toBe(400);
+    expect((await node(1).request("GET", "/v1/compat/preview")).status).toBe(400);
   });
 
   it("makes a replica stale, and sandboxes start only from the others", async () => {
@@ -67,15 +67,15 @@ describe("an upgrade", () => {
     compat.guests.forEach((one) => one.set({ agent_version: "9.0" }));
     await compat.rescan();
     await compat.sees(2, template, "STALE STALE STALE");
-    const refusal = await resolve(2, { template_id: template });
-    expect(refusal).toMatchObject({
+    const rejection = await resolve(2, { template_id: template });
+    expect(rejection).toMatchObject({
       status: 409,
       body: {
         code: "template_stale_needs_redo",
         detail: `template ${template} is stale on nodes [${NAMES.join(", ")}] and needs redo`,
       },
     });
-    const run = await node(2).ask("POST", "/v1/sandboxes", { template_id: template });
+    const run = await node(2).request("POST", "/v1/sandboxes", { template_id: template });
     expect(run).toMatchObject({ status: 409, body: { code: "template_stale_needs_redo" } });
     expect((await node(2).cli(["compat", "matrix"])).stdout).toContain("stale_replicas: 3\n");
   });
@@ -121,9 +121,9 @@ describe("an upgrade", () => {
   });
 
   it("refuses a scan without ids if all_nodes is false", async () => {
-    const answer = await node(0).ask("POST", "/v1/compat/rescan", {});
-    expect(answer).toMatchObject({ status: 400, body: { code: "invalid_request" } });
-    const unknown = await node(0).ask("POST", "/v1/compat/rescan", { node_ids: ["x"] });
+    const response = await node(0).request("POST", "/v1/compat/rescan", {});
+    expect(response).toMatchObject({ status: 400, body: { code: "invalid_request" } });
+    const unknown = await node(0).request("POST", "/v1/compat/rescan", { node_ids: ["x"] });
     expect(unknown).toMatchObject({ status: 404, body: { code: "node_not_found" } });
   });
 });

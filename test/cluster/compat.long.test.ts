@@ -37,7 +37,7 @@ it("replicas without versions adopt the current ones, stale replicas never do; a
   compat.guest(1).set(compat.installed);
   await compat.rescan({ node_ids: ["node-0", "node-1"] });
   await compat.sees(0, template, "STALE UNKNOWN MISSING");
-  const adopt = () => node(0).ask("POST", `/v1/templates/legacy/compat/adopt`);
+  const adopt = () => node(0).request("POST", `/v1/templates/legacy/compat/adopt`);
   expect(await adopt()).toMatchObject({
     status: 200,
     body: { template_id: template, updated: 1, nodes: ["node-1"] },
@@ -49,6 +49,6 @@ it("replicas without versions adopt the current ones, stale replicas never do; a
   expect((await adopt()).body).toMatchObject({ updated: 1, nodes: ["node-0"] });
   const after = await compat.sees(2, template, "OK OK MISSING");
   expect(after.overall).toBe("MISSING");
-  const gone = await node(0).ask("POST", "/v1/templates/none/compat/adopt");
+  const gone = await node(0).request("POST", "/v1/templates/none/compat/adopt");
   expect(gone).toMatchObject({ status: 404, body: { code: "template_not_found" } });
 });

@@ -17,16 +17,16 @@ beforeAll(async () => {
 });
 afterAll(() => own.remove());
 
-const clientOf = (index: number) =>
+const createClient = (index: number) =>
   cubeClient((path, options) => {
     const node = own.node(index);
     return node.fetch(node.url, path, options as object);
   });
-const [ask, askOther] = [clientOf(0), clientOf(1)];
+const [send, callOther] = [createClient(0), createClient(1)];
 
 const ended = (id: unknown) =>
   waitFor("the job", async () => {
-    const { body } = await askOther(`GET /cube/template/from-image?job_id=${String(id)}`);
+    const { body } = await callOther(`GET /cube/template/from-image?job_id=${String(id)}`);
     const job = (body["job"] ?? {}) as Row;
     return ["READY", "FAILED"].includes(String(job["status"])) ? job : undefined;
   });
@@ -35,7 +35,7 @@ it("a request that is repeated at the other node gets the same job", async () =>
   const scope = { distribution_scope: [TestCluster.nodeId(0)] };
   const body = { ...own.request("small", scope), requestID: "once" };
   const made = await Promise.all(
-    [ask, askOther].map((one) => one("POST /cube/template/from-image", body)),
+    [send, callOther].map((one) => one("POST /cube/template/from-image", body)),
   );
   const [first, second] = made.map(({ body: { job } }) => (job as Row)["job_id"]);
   expect(second).toBe(first);
@@ -49,7 +49,7 @@ it("a node responds with the bytes that it lacks, and with their sum", async () 
   const held = await Promise.all([0, 1, 2].map((one) => own.node(one).names("artifacts/sha256")));
   const index = held.findIndex((names) => names.length === 0);
   const node = own.node(index);
-  const about = await clientOf(index)(`GET /cube/rootfs-artifact?artifact_id=${artifact}`);
+  const about = await createClient(index)(`GET /cube/rootfs-artifact?artifact_id=${artifact}`);
   const { ext4_sha256, ext4_size_bytes } = (about.body["job"] as Row)["artifact"] as Row;
   const { download_token: token } = await node.get(`/v1/artifacts/${artifact}?include_token=1`);
   const path = `/cube/template/artifact/download?artifact_id=${artifact}&token=`;
@@ -57,22 +57,22 @@ it("a node responds with the bytes that it lacks, and with their sum", async () 
   const bytes = Buffer.from(await got.arrayBuffer());
   expect([got.status, bytes.length]).toEqual([200, ext4_size_bytes]);
   expect(createHash("sha256").update(bytes).digest("hex")).toBe(ext4_sha256);
-  expect((await clientOf(index)(`GET ${path}wrong`)).status).toBe(401);
+  expect((await createClient(index)(`GET ${path}wrong`)).status).toBe(401);
 });
 
 it("the other node's response is about a sandbox of this one", async () => {
   expect((await own.start(0, template, "sb-1")).status).toBe(201);
   const request = { request_id: "freeze", sandbox_id: "sb-1" };
-  const taken = await askOther("POST /cube/snapshot", request);
+  const taken = await callOther("POST /cube/snapshot", request);
   expect([taken.code, taken.message]).toEqual([200, "success"]);
   const { snapshot_id } = taken.body["snapshot"] as Row;
   const back = { request_id: "back", snapshot_id };
-  expect((await askOther("POST /cube/sandbox/sb-1/rollback", back)).body).toMatchObject({
+  expect((await callOther("POST /cube/sandbox/sb-1/rollback", back)).body).toMatchObject({
     operation: { operation: "ROLLBACK", status: "READY" },
   });
   const commit = { requestID: "commit", sandbox_id: "sb-1" };
-  const made = await askOther("POST /cube/sandbox/commit", commit);
-  expect((await ask("POST /cube/sandbox/commit", commit)).body).toEqual(made.body);
+  const made = await callOther("POST /cube/sandbox/commit", commit);
+  expect((await send("POST /cube/sandbox/commit", commit)).body).toEqual(made.body);
   expect(await ended(made.body["build_id"])).toMatchObject({
     operation: "COMMIT",
     status: "READY",

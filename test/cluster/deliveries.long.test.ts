@@ -20,7 +20,7 @@ beforeAll(async () => {
 afterAll(() => own.remove());
 
 /** Waits until the delivery's job is known on the node. */
-const jobOf = (index: number, id: string): Promise<string> =>
+const findJob = (index: number, id: string): Promise<string> =>
   waitFor("the delivery's job", async () => {
     const jobs = await cluster.node(index).items(`/v1/jobs?template_id=${id}`);
     const job = jobs.find((one) => one["operation"] === "SNAPSHOT_DELIVER");
@@ -41,7 +41,7 @@ const arrived = (index: number, id: string) =>
   waitFor(
     `node-${index} to have it`,
     async () => {
-      const { body } = await cluster.node(index).ask("GET", `/v1/snapshots/${id}/nodes`);
+      const { body } = await cluster.node(index).request("GET", `/v1/snapshots/${id}/nodes`);
       return (body["items"] as string[] | undefined)?.includes(`node-${index}`);
     },
     60_000,
@@ -51,10 +51,10 @@ it("fails clearly when the receiving node is killed, and resumes when it returns
   const id = await own.freeze("sb-1");
   const { ended } = await beginCutOff(id, "cut-off");
   // The snapshot cannot be deleted while it is being copied.
-  const early = await cluster.node(0).ask("DELETE", `/v1/snapshots/${id}`);
+  const early = await cluster.node(0).request("DELETE", `/v1/snapshots/${id}`);
   expect(early.body).toMatchObject({ code: "template_attempt_in_progress" });
   await cluster.node(2).kill();
-  const job = await cluster.node(0).ended(await jobOf(0, id));
+  const job = await cluster.node(0).ended(await findJob(0, id));
   expect(job).toMatchObject({ status: "FAILED", error_code: "snapshot_not_delivered" });
   expect(job.error_message).toContain("node-2: the node went down");
   await ended;
@@ -89,7 +89,7 @@ it("continues when the node that carries it out is killed", async () => {
   await cluster.node(1).kill();
   cluster.heal([1], [2]);
   await cluster.node(1).start();
-  const job = await cluster.node(0).ended(await jobOf(0, id));
+  const job = await cluster.node(0).ended(await findJob(0, id));
   expect(job, job.error_message).toMatchObject({
     status: "READY",
     ready_node_count: 1,

@@ -27,7 +27,7 @@ it("a cancelled build leaves no ready replica and no artifact, and can be redone
   await assembleOciLayout(join(dir, "image"), { layers: [{ entries }], tag: "demo" });
   await writeFile(gate, "");
   const node = cluster.node(0);
-  const { body } = await node.ask("POST", "/v1/templates/from-image", {
+  const { body } = await node.request("POST", "/v1/templates/from-image", {
     source_image_ref: `oci:${dir}/image:demo`,
     writable_layer_size: "16Mi",
     container_overrides: { resources: { mem: "64Mi" } },
@@ -37,14 +37,14 @@ it("a cancelled build leaves no ready replica and no artifact, and can be redone
     (await node.items(`${template}/replicas`)).map((one) => one["status"]);
   await expect.poll(statuses).toContain("READY");
 
-  await node.ask("POST", `/v1/jobs/${job}/cancel`);
+  await node.request("POST", `/v1/jobs/${job}/cancel`);
   expect(await node.ended(job)).toMatchObject({ error_code: "job_cancelled" });
   await expect.poll(statuses).not.toContain("READY");
   await expect.poll(() => node.items("/v1/artifacts")).toEqual([]);
   for (const one of cluster.nodes) await expect.poll(() => one.names("templates")).toEqual([]);
 
   await rm(gate);
-  const redo = await node.ask("POST", `${template}/redo`, {});
+  const redo = await node.request("POST", `${template}/redo`, {});
   const redone = await node.ended(String(redo.body["job_id"]));
   expect(redone).toMatchObject({ status: "READY", ready_node_count: 2 });
 });

@@ -57,7 +57,7 @@ describe("a full disk", () => {
     const job = await node(GOOD).submit(await freshRequest());
     const { template_id } = await node(GOOD).ended(job.job_id, WAIT_MS);
     await waitFor("the small disk to hold it", async () => {
-      const { status } = await node(DISK).ask("POST", "/v1/resolve", { template_id });
+      const { status } = await node(DISK).request("POST", "/v1/resolve", { template_id });
       return status === 200;
     });
     await disk.fill();
@@ -66,14 +66,18 @@ describe("a full disk", () => {
     const ready = await node(DISK).fetch(node(DISK).url, "/readyz?verbose");
     expect(ready.status).toBe(503);
     expect(await ready.text()).toMatch(/No space left|ENOSPC/);
-    const refused = await node(DISK).ask("POST", "/v1/templates/from-image", await freshRequest());
+    const refused = await node(DISK).request(
+      "POST",
+      "/v1/templates/from-image",
+      await freshRequest(),
+    );
     expect(refused.status).toBeGreaterThanOrEqual(500);
     expect(refused.body["code"]).toMatch(/catalog_degraded|disk_space_low/);
-    const resolved = await node(DISK).ask("POST", "/v1/resolve", { template_id });
+    const resolved = await node(DISK).request("POST", "/v1/resolve", { template_id });
     expect(resolved.status).toBe(200);
     // The others have a majority. To them this member only falls behind.
     await waitFor("the others to hold the later one", async () => {
-      const { body } = await node(GOOD).ask("GET", `/v1/templates/${later.template_id}`);
+      const { body } = await node(GOOD).request("GET", `/v1/templates/${later.template_id}`);
       const replicas = (body["replicas"] ?? []) as Row[];
       return replicas.filter((replica) => replica["status"] === "READY").length >= 2;
     });
@@ -86,13 +90,13 @@ describe("a full disk", () => {
     await disk.free();
     await logged(DISK, "the catalog can be written again");
     await waitFor("node 2 to be ready", async () => {
-      return (await node(DISK).ask("GET", "/readyz")).status === 200;
+      return (await node(DISK).request("GET", "/readyz")).status === 200;
     });
     await cluster.inSync([GOOD, CLOCK, DISK], WAIT_MS);
     await waitFor(
       "the later template to be there too",
       async () => {
-        const { body } = await node(DISK).ask("GET", "/v1/templates/later");
+        const { body } = await node(DISK).request("GET", "/v1/templates/later");
         const replicas = (body["replicas"] ?? []) as Row[];
         return replicas.filter((replica) => replica["status"] === "READY").length === 3;
       },
@@ -139,8 +143,8 @@ describe("a wrong clock", () => {
     }
     expect([...workers]).toContain(TestCluster.nodeId(CLOCK));
     await both;
-    const shown = await node(CLOCK).cli(["cluster", "status"]);
-    expect(shown.stdout).toMatch(/WARNING node-0: the clocks are 7200 s apart: it is .* NTP/s);
+    const view = await node(CLOCK).cli(["cluster", "status"]);
+    expect(view.stdout).toMatch(/WARNING node-0: the clocks are 7200 s apart: it is .* NTP/s);
     await logged(GOOD, "the clocks are 7200 s apart");
     await clock.jump("+0");
     await cluster.until(
@@ -154,9 +158,9 @@ describe("a wrong clock", () => {
 
   it("prevents a node from joining, and both nodes log the difference", async () => {
     const early = await WrongClock.make("-1h");
-    const index = await cluster.addAlone([], { env: early.env });
+    const index = await cluster.addStandalone([], { env: early.env });
     const token = await cluster.token(GOOD);
-    const { status, body } = await node(index).ask("POST", "/v1/cluster/join", { token });
+    const { status, body } = await node(index).request("POST", "/v1/cluster/join", { token });
     expect({ status, body }).toMatchObject({ status: 409, body: { code: "clock_skew" } });
     expect(body["detail"]).toMatch(/the clocks are 3(600|599|601) s apart/);
     await logged(GOOD, "a node was refused admission");
@@ -171,21 +175,21 @@ describe("a peer that does not respond", () => {
     const token = await cluster.token(CLOCK);
     node(CLOCK).signal("SIGSTOP");
     try {
-      const loner = await cluster.addAlone();
-      const joining = node(loner).ask("POST", "/v1/cluster/join", { token });
+      const loner = await cluster.addStandalone();
+      const joining = node(loner).request("POST", "/v1/cluster/join", { token });
       await cluster.until(
         GOOD,
         "it to be found dead",
         ({ members }) => members.some((one) => one.node_id === "node-1" && one.liveness === "dead"),
         WAIT_MS,
       );
-      const shown = await node(GOOD).cli(["doctor"]);
-      expect(shown).toMatchObject({ code: 1 });
-      expect(shown.stdout).toContain("node-1 is dead since");
-      const answer = await joining;
-      expect(answer).toMatchObject({ status: 503, body: { code: "peer_unreachable" } });
-      expect(answer.body["detail"]).toContain(TestCluster.address(CLOCK));
-      const made = await node(GOOD).ask("POST", "/v1/cluster/join-tokens", {});
+      const view = await node(GOOD).cli(["doctor"]);
+      expect(view).toMatchObject({ code: 1 });
+      expect(view.stdout).toContain("node-1 is dead since");
+      const response = await joining;
+      expect(response).toMatchObject({ status: 503, body: { code: "peer_unreachable" } });
+      expect(response.body["detail"]).toContain(TestCluster.address(CLOCK));
+      const made = await node(GOOD).request("POST", "/v1/cluster/join-tokens", {});
       expect(made.status).toBe(201);
     } finally {
       node(CLOCK).signal("SIGCONT");

@@ -28,10 +28,10 @@ async function comesFromElsewhere(folder: string): Promise<void> {
 
 /** Expects that the node votes: with another one down, no change is possible without it. */
 async function expectVote(index: number): Promise<void> {
-  const [asked, down] = ALL.filter((one) => one !== index) as [number, number];
+  const [requested, down] = ALL.filter((one) => one !== index) as [number, number];
   await node(down).stop();
   await waitFor("a change that needs its vote", async () => {
-    const { status } = await node(asked).ask("POST", "/v1/cluster/join-tokens", {});
+    const { status } = await node(requested).request("POST", "/v1/cluster/join-tokens", {});
     return status === 201;
   });
   await node(down).start();
@@ -75,7 +75,7 @@ describe("a member's data folder", () => {
       expect(await clone.exited).toBe(78);
       await clone.says("another daemon runs with this node's identity");
       expect(clone.output).not.toContain("its data folder was moved");
-      expect((await node(0).ask("GET", "/readyz")).status).toBe(200);
+      expect((await node(0).request("GET", "/readyz")).status).toBe(200);
     } finally {
       await clone.remove();
       await rm(folder, { recursive: true, force: true });

@@ -17,20 +17,20 @@ afterAll(() => own.remove());
 
 it("a node that was down removes its copy when it returns, and the record stays until then", async () => {
   const job = await own.build(0, "other");
-  await own.holds(ALL, 1);
+  await own.waitForArtifacts(ALL, 1);
   await cluster.inSync();
   await cluster.node(2).kill();
   await waitFor(
     "the template to be deleted",
     async () =>
-      (await cluster.node(1).ask("DELETE", `/v1/templates/${job.template_id}`)).status < 300,
+      (await cluster.node(1).request("DELETE", `/v1/templates/${job.template_id}`)).status < 300,
     60_000,
   );
-  await own.holds([0, 1], 0);
+  await own.waitForArtifacts([0, 1], 0);
   expect(await own.artifactStatus(0, job)).toBe("CLEANUP_PENDING");
   const why = await waitFor("only one copy to be left", async () => {
-    const answer = await cluster.node(1).get(`/v1/artifacts/${String(job.artifact_id)}/why`);
-    return (answer["nodes"] as Row[]).length === 1 ? answer : undefined;
+    const response = await cluster.node(1).get(`/v1/artifacts/${String(job.artifact_id)}/why`);
+    return (response["nodes"] as Row[]).length === 1 ? response : undefined;
   });
   expect(why).toMatchObject({
     why: "waiting for node-2 to remove its copy",
@@ -39,6 +39,6 @@ it("a node that was down removes its copy when it returns, and the record stays 
   });
   expect(await cluster.node(2).names("artifacts/sha256")).toHaveLength(1);
   await cluster.node(2).start();
-  await own.holds([2], 0);
+  await own.waitForArtifacts([2], 0);
   await own.forgets(job);
 });

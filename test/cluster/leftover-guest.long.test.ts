@@ -16,14 +16,14 @@ it("a member's gc leaves a starting node the folder of a guest that it has to st
     await cluster.remove();
     await rm(dir, { recursive: true, force: true });
   });
-  const [asker, node] = [cluster.nodes[0]!, cluster.nodes[1]!];
+  const [requester, node] = [cluster.nodes[0]!, cluster.nodes[1]!];
   await writeFile(gate, "");
   await node.kill();
   await mkdir(join(node.dataDir, "templates/tpl-gone.g1.new/instance"), { recursive: true });
 
   const started = node.start();
   await expect.poll(() => node.names("templates/tpl-gone.g1.new")).toContain("call.json");
-  const gc = async () => (await asker.ask("POST", "/v1/gc", { dry_run: false })).body;
+  const gc = async () => (await requester.request("POST", "/v1/gc", { dry_run: false })).body;
   await expect.poll(gc).toMatchObject({ unanswered: [] });
   expect(await node.names("templates")).toEqual(["tpl-gone.g1.new"]);
   await rm(gate);

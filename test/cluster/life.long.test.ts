@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => five.remove());
 
-const indexOf = (nodeId: string): number => Number(nodeId.replace("node-", ""));
+const nodeIndex = (nodeId: string): number => Number(nodeId.replace("node-", ""));
 
 describe("a cluster of five", () => {
   it("cancels a job on request to any node", async () => {
@@ -28,11 +28,11 @@ describe("a cluster of five", () => {
       const found = await cluster.node(0).job(job.job_id);
       return typeof found["worked_by"] === "string" ? found : undefined;
     });
-    const other = (indexOf(String(working["worked_by"])) + 1) % FIVE.length;
-    const answer = await cluster.node(other).ask("POST", `/v1/jobs/${job.job_id}/cancel`);
+    const other = (nodeIndex(String(working["worked_by"])) + 1) % FIVE.length;
+    const response = await cluster.node(other).request("POST", `/v1/jobs/${job.job_id}/cancel`);
     const ended = await cluster.node(other).ended(job.job_id);
     // The job may have ended before.
-    if (answer.status === 202) {
+    if (response.status === 202) {
       expect(ended).toMatchObject({ status: "FAILED", error_code: "job_cancelled" });
     }
   });
@@ -69,7 +69,7 @@ describe("a cluster of five", () => {
   });
 
   it("moves leaderships away from a drained node, and gives it nothing new", async () => {
-    await cluster.node(0).ask("POST", "/v1/nodes/node-1/drain", {});
+    await cluster.node(0).request("POST", "/v1/nodes/node-1/drain", {});
     await cluster.until(3, "the drain to be known", ({ members }) =>
       members.some((member) => member.node_id === "node-1" && member["drained"] === true),
     );
@@ -79,7 +79,7 @@ describe("a cluster of five", () => {
     expect(isActive(ended)).toBe(false);
     expect(ended["worked_by"]).not.toBe("node-1");
     expect(await five.holders(0, job.template_id)).not.toContain("node-1");
-    await cluster.node(0).ask("POST", "/v1/nodes/node-1/drain", { drained: false });
+    await cluster.node(0).request("POST", "/v1/nodes/node-1/drain", { drained: false });
     await five.heldBy(0, job.template_id, [1]);
   });
 });

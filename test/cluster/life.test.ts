@@ -46,8 +46,8 @@ describe("a cluster of five", () => {
     for (const index of FIVE.slice(1)) {
       const name = TestCluster.nodeId(index);
       const seconds = new RegExp(`sync_lag_seconds\\{peer="${name}"\\} (\\S+)`).exec(metrics)?.[1];
-      const shown = new RegExp(`^${name} .* (\\d+) ms `, "m").exec(stdout)?.[1];
-      for (const lagMs of [Number(seconds) * 1_000, Number(shown)]) {
+      const view = new RegExp(`^${name} .* (\\d+) ms `, "m").exec(stdout)?.[1];
+      for (const lagMs of [Number(seconds) * 1_000, Number(view)]) {
         expect(lagMs).toBeGreaterThanOrEqual(0);
         expect(lagMs).toBeLessThan(60_000);
       }
@@ -83,11 +83,11 @@ describe("a cluster of five", () => {
     const before = await templates();
     const refused = await cluster
       .node(4)
-      .ask("POST", "/v1/templates/from-image", five.request("small"));
+      .request("POST", "/v1/templates/from-image", five.request("small"));
     expect(refused).toMatchObject({ status: 503, body: { code: "no_quorum" } });
-    const resolved = await cluster.node(4).ask("POST", "/v1/resolve", { template_id });
+    const resolved = await cluster.node(4).request("POST", "/v1/resolve", { template_id });
     expect(resolved).toMatchObject({ status: 200, body: { node_id: "node-4" } });
-    const sandbox = await cluster.node(4).ask("POST", "/v1/sandboxes", { template_id });
+    const sandbox = await cluster.node(4).request("POST", "/v1/sandboxes", { template_id });
     expect(sandbox.status).toBe(201);
 
     await five.makeImage("majority", 1_000_000);
@@ -104,27 +104,29 @@ describe("a cluster of five", () => {
     // A refused change is not made later.
     expect((await templates()).sort()).toEqual([...before, job.template_id].sort());
     const id = String(sandbox.body["sandbox_id"]);
-    expect((await cluster.node(4).ask("DELETE", `/v1/sandboxes/${id}`)).status).toBe(204);
+    expect((await cluster.node(4).request("DELETE", `/v1/sandboxes/${id}`)).status).toBe(204);
   });
 
   it("deletes a template on all nodes, but not while a sandbox uses it on another node", async () => {
     const { template_id: id, artifact_id } = await cluster.node(0).get("/v1/templates/first");
-    const sandbox = await cluster.node(1).ask("POST", "/v1/sandboxes", { template_id: id });
+    const sandbox = await cluster.node(1).request("POST", "/v1/sandboxes", { template_id: id });
     expect(sandbox.status).toBe(201);
     await waitFor("node 0 to know of it", async () => {
-      const answer = await cluster.node(0).ask("DELETE", `/v1/templates/${String(id)}`);
-      if (answer.status === 200) throw new Error("deleted while it was in use");
-      return answer.body["code"] === "template_in_use";
+      const response = await cluster.node(0).request("DELETE", `/v1/templates/${String(id)}`);
+      if (response.status === 200) throw new Error("deleted while it was in use");
+      return response.body["code"] === "template_in_use";
     });
-    await cluster.node(1).ask("DELETE", `/v1/sandboxes/${String(sandbox.body["sandbox_id"])}`);
+    await cluster.node(1).request("DELETE", `/v1/sandboxes/${String(sandbox.body["sandbox_id"])}`);
     await waitFor("the delete to be allowed", async () => {
-      const answer = await cluster.node(0).ask("DELETE", `/v1/templates/${String(id)}`);
-      return answer.status === 200;
+      const response = await cluster.node(0).request("DELETE", `/v1/templates/${String(id)}`);
+      return response.status === 200;
     });
     for (const index of FIVE) {
       await waitFor(`node ${index} to have dropped the file`, async () => {
-        const answer = await cluster.node(index).ask("GET", `/v1/artifacts/${String(artifact_id)}`);
-        return answer.status === 404;
+        const response = await cluster
+          .node(index)
+          .request("GET", `/v1/artifacts/${String(artifact_id)}`);
+        return response.status === 404;
       });
     }
     await waitFor("all replicas to be gone", async () => {

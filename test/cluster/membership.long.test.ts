@@ -29,7 +29,7 @@ async function makeTemplate(index: number, more: Row = {}): Promise<string> {
 
 const node = (index: number) => cluster.node(index);
 const resolve = (index: number, template_id: string) =>
-  node(index).ask("POST", "/v1/resolve", { template_id });
+  node(index).request("POST", "/v1/resolve", { template_id });
 const voters = (count: number) =>
   cluster.until(0, `${count} voters`, ({ quorum }) => quorum.voters.length === count, WAIT_MS);
 

@@ -27,8 +27,8 @@ async function makeTemplate(index: number): Promise<string> {
 
 const node = (index: number) => cluster.node(index);
 const resolve = (index: number, template_id: string) =>
-  node(index).ask("POST", "/v1/resolve", { template_id });
-const alone = (index: number) =>
+  node(index).request("POST", "/v1/resolve", { template_id });
+const untilStandalone = (index: number) =>
   cluster.until(index, `node ${index} to be alone`, (state) => !state.clustered, WAIT_MS);
 
 describe("a data folder", () => {
@@ -61,17 +61,17 @@ describe("a data folder", () => {
 
 describe("members that join and leave", () => {
   it("stay outside after leaving, even with a join token in their configuration", async () => {
-    const index = await cluster.addAlone(["--join", await cluster.token(0, { uses: 5 })]);
+    const index = await cluster.addStandalone(["--join", await cluster.token(0, { uses: 5 })]);
     await cluster.until(index, "it to be a member", ({ clustered }) => clustered, WAIT_MS);
     expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
-    await alone(index);
+    await untilStandalone(index);
     await node(index).stop();
     await node(index).start();
     expect((await cluster.state(index)).clustered).toBe(false);
     await node(index).says("it stays standalone");
     await cluster.join(index);
     expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
-    await alone(index);
+    await untilStandalone(index);
   });
 
   it("continue standalone with all data when the others are lost for good", async () => {
@@ -81,7 +81,7 @@ describe("members that join and leave", () => {
     expect(refused.code).toBe(75);
     expect(refused.stderr).toContain("templatecenter cluster leave --force");
     expect((await node(0).cli(["cluster", "leave", "--force"])).code).toBe(0);
-    await alone(0);
+    await untilStandalone(0);
     expect((await resolve(0, template)).body).toMatchObject({ node_id: "node-0" });
     await waitFor("the others to be forgotten", async () => {
       const { desired_nodes } = await node(0).get(`/v1/templates/${template}`);
@@ -91,7 +91,7 @@ describe("members that join and leave", () => {
     expect((await node(0).cli(["cluster", "token"])).code).toBe(0);
     await cluster.until(0, "a cluster of one", ({ clustered }) => clustered, WAIT_MS);
     expect((await node(0).cli(["cluster", "leave"])).code).toBe(0);
-    await alone(0);
+    await untilStandalone(0);
     expect((await resolve(0, template)).body).toMatchObject({ node_id: "node-0" });
     // It leads the templates of the others, and can become the first node of a new cluster.
     await makeTemplate(0);

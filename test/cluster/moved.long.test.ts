@@ -5,22 +5,22 @@ import type { ClusterState } from "../support/cluster.ts";
 
 const WAIT_MS = 90_000;
 const nodes: TestDaemon[] = [];
-let stranger: TestDaemon;
+let otherNode: TestDaemon;
 
 /** The addresses are read at each start. */
-const place = { TEMPLATECENTER_P2P_LISTEN: "/ip4/127.0.0.2/tcp/0" };
-const make = (name: string) => TestDaemon.make("rootfs", ["--node-id", name], { env: place });
-const stateOf = async (node: TestDaemon) => (await node.get("/v1/cluster")) as ClusterState;
-const portOf = async (node: TestDaemon): Promise<string> => {
-  const { addresses } = await stateOf(node);
+const listenEnv = { TEMPLATECENTER_P2P_LISTEN: "/ip4/127.0.0.2/tcp/0" };
+const make = (name: string) => TestDaemon.make("rootfs", ["--node-id", name], { env: listenEnv });
+const readState = async (node: TestDaemon) => (await node.get("/v1/cluster")) as ClusterState;
+const getPort = async (node: TestDaemon): Promise<string> => {
+  const { addresses } = await readState(node);
   return String(addresses).split("/").at(-1) ?? "";
 };
-const until = (what: string, holds: (state: ClusterState) => boolean) =>
+const until = (what: string, predicate: (state: ClusterState) => boolean) =>
   waitFor(
     what,
     async () => {
-      const states = await Promise.all(nodes.map((node) => stateOf(node).catch(() => undefined)));
-      return states.every((state) => state !== undefined && holds(state));
+      const states = await Promise.all(nodes.map((node) => readState(node).catch(() => undefined)));
+      return states.every((state) => state !== undefined && predicate(state));
     },
     WAIT_MS,
   );
@@ -30,30 +30,30 @@ const isWhole = ({ members, quorum }: ClusterState) =>
   members.length === 5 &&
   members.every(({ self, connected }) => self === true || connected === true);
 
-const tokenOf = async (node: TestDaemon) => {
-  const { body } = await node.ask("POST", "/v1/cluster/join-tokens", { uses: 4 });
+const createToken = async (node: TestDaemon) => {
+  const { body } = await node.request("POST", "/v1/cluster/join-tokens", { uses: 4 });
   return String(body["token"]);
 };
 
 beforeAll(async () => {
   for (let index = 0; index < 5; index++) nodes.push(await make(`node-${index}`));
-  stranger = await make("stranger");
-  await Promise.all([...nodes, stranger].map((node) => node.start()));
+  otherNode = await make("stranger");
+  await Promise.all([...nodes, otherNode].map((node) => node.start()));
   const [first, ...others] = nodes as [TestDaemon, ...TestDaemon[]];
-  const token = await tokenOf(first);
+  const token = await createToken(first);
   for (const node of others) {
-    expect((await node.ask("POST", "/v1/cluster/join", { token })).status).toBe(202);
+    expect((await node.request("POST", "/v1/cluster/join", { token })).status).toBe(202);
   }
   await until("five voters", isWhole);
 });
 
-afterAll(() => Promise.all([...nodes, stranger].map((node) => node.remove())));
+afterAll(() => Promise.all([...nodes, otherNode].map((node) => node.remove())));
 
 it("find each other again after one connect each, without a quorum and without a restart", async () => {
   await Promise.all(nodes.map((node) => node.stop()));
-  place.TEMPLATECENTER_P2P_LISTEN = "/ip4/127.0.0.1/tcp/0";
+  listenEnv.TEMPLATECENTER_P2P_LISTEN = "/ip4/127.0.0.1/tcp/0";
   await Promise.all(nodes.map((node) => node.start()));
-  const ports = await Promise.all(nodes.map(portOf));
+  const ports = await Promise.all(nodes.map(getPort));
   await until("the quorum to be lost", ({ quorum }) => !quorum.available);
   const doctor = await nodes[0]?.cli(["doctor"]);
   expect(doctor?.stdout).toContain("templatecenter cluster connect ADDRESS");
@@ -70,9 +70,9 @@ it("find each other again after one connect each, without a quorum and without a
 
 it("reports which node responds at an address instead of a member", async () => {
   const connect = (node: TestDaemon | undefined, address: string) =>
-    node?.ask("POST", "/v1/cluster/connect", { address });
+    node?.request("POST", "/v1/cluster/connect", { address });
   const [node] = nodes as [TestDaemon];
-  expect(await connect(stranger, "localhost")).toMatchObject({
+  expect(await connect(otherNode, "localhost")).toMatchObject({
     status: 409,
     body: { code: "not_clustered" },
   });
@@ -80,18 +80,18 @@ it("reports which node responds at an address instead of a member", async () => 
     status: 503,
     body: { code: "peer_unreachable" },
   });
-  expect(await connect(node, `127.0.0.1:${await portOf(node)}`)).toMatchObject({
+  expect(await connect(node, `127.0.0.1:${await getPort(node)}`)).toMatchObject({
     status: 503,
     body: { detail: expect.stringContaining("this is the node itself") as string },
   });
-  await tokenOf(stranger);
-  expect(await connect(node, `127.0.0.2:${await portOf(stranger)}`)).toMatchObject({
+  await createToken(otherNode);
+  expect(await connect(node, `127.0.0.2:${await getPort(otherNode)}`)).toMatchObject({
     status: 409,
     body: { code: "cluster_mismatch" },
   });
   const [removed] = nodes.slice(-1) as [TestDaemon];
-  expect((await node.ask("DELETE", "/v1/nodes/node-4")).status).toBe(204);
-  expect(await connect(node, `localhost:${await portOf(removed)}`)).toMatchObject({
+  expect((await node.request("DELETE", "/v1/nodes/node-4")).status).toBe(204);
+  expect(await connect(node, `localhost:${await getPort(removed)}`)).toMatchObject({
     status: 403,
     body: { code: "not_a_member" },
   });

@@ -21,17 +21,17 @@ const node = (index: number) => cluster.node(index);
 /** Builds a template, runs a sandbox of it on that node, and returns the id of its snapshot. */
 async function freezeAt(index: number, sandbox_id: string): Promise<string> {
   const { template_id } = await own.build(index, "small");
-  const ready = () => node(index).ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  const ready = () => node(index).request("POST", "/v1/sandboxes", { template_id, sandbox_id });
   await waitFor("a sandbox", async () => (await ready()).status === 201);
   const path = `/v1/sandboxes/${sandbox_id}/snapshots`;
-  const { status, body } = await node(index).ask("POST", path, { display_name: "kept" });
+  const { status, body } = await node(index).request("POST", path, { display_name: "kept" });
   expect(status, JSON.stringify(body)).toBe(201);
   return String(body["snapshot_id"]);
 }
 
 const known = (index: number, id: string, wanted: Row) =>
   waitFor(`node ${index} to know ${id} as ${JSON.stringify(wanted)}`, async () => {
-    const { status, body } = await node(index).ask("GET", `/v1/snapshots/${id}`);
+    const { status, body } = await node(index).request("GET", `/v1/snapshots/${id}`);
     return status === 200 && body["status"] === wanted["status"] ? body : undefined;
   });
 
@@ -43,8 +43,8 @@ describe("a snapshot that only one member has", () => {
   });
 
   it("prevents the removal of that member, and is listed", async () => {
-    const answer = await node(0).ask("DELETE", "/v1/nodes/node-2");
-    expect(answer).toMatchObject({
+    const response = await node(0).request("DELETE", "/v1/nodes/node-2");
+    expect(response).toMatchObject({
       status: 409,
       body: { code: "data_would_be_lost", only_copies: [{ template_id: id, kind: "snapshot" }] },
     });
@@ -79,7 +79,7 @@ describe("a snapshot that only one member has", () => {
 
 describe("a node with templates of its own", () => {
   it("asks before it drops what no image can rebuild, and brings its snapshots along", async () => {
-    const index = await cluster.addAlone();
+    const index = await cluster.addStandalone();
     const id = await freezeAt(index, "sb-alone");
     const committed = await own.commit(index, { sandbox_id: "sb-alone", display_name: "own" });
     expect(await node(index).ended(committed.job_id)).toMatchObject({ status: "READY" });

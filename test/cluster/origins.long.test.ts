@@ -38,25 +38,25 @@ it("a member refuses an artifact whose provenance was changed, and takes the oth
   await rm(join(first.dataDir, "catalog"), { recursive: true });
   await tamper(String(bad.artifact_id));
   await first.start();
-  const shown = async (id = "") => (await first.get(`/v1/artifacts/${id}`))["provenance_status"];
-  expect(await shown(good.artifact_id)).toBe("member");
-  expect(await shown(bad.artifact_id)).toBe("invalid");
+  const view = async (id = "") => (await first.get(`/v1/artifacts/${id}`))["provenance_status"];
+  expect(await view(good.artifact_id)).toBe("member");
+  expect(await view(bad.artifact_id)).toBe("invalid");
 
-  const index = await own.cluster.addAlone();
-  const { body: token } = await first.ask("POST", "/v1/cluster/join-tokens", {});
+  const index = await own.cluster.addStandalone();
+  const { body: token } = await first.request("POST", "/v1/cluster/join-tokens", {});
   const second = own.node(index);
-  await second.ask("POST", "/v1/cluster/join", { token: token["token"] });
+  await second.request("POST", "/v1/cluster/join", { token: token["token"] });
   await waitFor("the second member", async () => {
     // It restarts while it joins.
-    const answer = await second.ask("GET", "/v1/cluster").catch(() => undefined);
-    return answer?.body["clustered"] === true;
+    const response = await second.request("GET", "/v1/cluster").catch(() => undefined);
+    return response?.body["clustered"] === true;
   });
   await own.cluster.inSync();
 
   const replicas = async (artifactId = "") => {
     const key = "cube.master.rootfs.artifact.id";
     const body = { annotations: { [key]: artifactId }, containers: [{ name: "main" }] };
-    const made = await first.ask("POST", "/v1/templates", body);
+    const made = await first.request("POST", "/v1/templates", body);
     return (made.body["replicas"] as Row[]).map((one) => [one["status"], one["error_code"]]);
   };
   const ready = ["READY", undefined];
@@ -79,8 +79,8 @@ it("a member refuses an artifact whose provenance was changed, and takes the oth
 
   // As the error says, a rebuild from the image repairs it.
   await own.heldBy(0, (await own.build(0, "bad")).template_id, [0, 1]);
-  expect(await shown(bad.artifact_id)).toBe("member");
-  expect(await shown(good.artifact_id)).toBe("member");
+  expect(await view(bad.artifact_id)).toBe("member");
+  expect(await view(good.artifact_id)).toBe("member");
 });
 
 it("a committed sandbox says so, and reaches the other member", async () => {

@@ -42,7 +42,7 @@ async function made(more: Row = {}, image?: number): Promise<Job> {
   return job;
 }
 
-const replicasOf = async (job: Job): Promise<Row[]> =>
+const listReplicas = async (job: Job): Promise<Row[]> =>
   cluster.node(0).items(`/v1/templates/${job.template_id}/replicas`);
 
 it("makes the template partially ready if one of three nodes fails, and says at which step", async () => {
@@ -54,7 +54,7 @@ it("makes the template partially ready if one of three nodes fails, and says at 
     ready_node_count: 2,
     failed_node_count: 1,
   });
-  const failed = (await replicasOf(job)).filter(({ status }) => status !== "READY");
+  const failed = (await listReplicas(job)).filter(({ status }) => status !== "READY");
   expect(failed).toMatchObject([
     {
       node_id: FULL,
@@ -66,8 +66,8 @@ it("makes the template partially ready if one of three nodes fails, and says at 
   ]);
   expect(failed[0]?.["error_message"]).toContain(FULL);
   // The failed node is never resolved to.
-  const asked = { template_id: job.template_id, preferred_node_id: FULL };
-  const { body } = await cluster.node(1).ask("POST", "/v1/resolve", asked);
+  const requested = { template_id: job.template_id, preferred_node_id: FULL };
+  const { body } = await cluster.node(1).request("POST", "/v1/resolve", requested);
   expect(body["code"]).toBe("template_has_no_ready_replica");
 });
 
@@ -77,14 +77,16 @@ it("fails at DISTRIBUTING if no node receives it; a new artifact is removed, a u
   expect(fresh).toMatchObject(lost);
   expect(fresh.error_message).toContain(FULL);
   await waitFor("the artifact to go", async () => {
-    const found = await cluster.node(0).ask("GET", `/v1/artifacts/${String(fresh.artifact_id)}`);
+    const found = await cluster
+      .node(0)
+      .request("GET", `/v1/artifacts/${String(fresh.artifact_id)}`);
     return found.status === 404;
   });
   const used = await made({ distribution_scope: ["node-0"] });
   expect(used.status).toBe("READY");
   const again = await made({ distribution_scope: [FULL] }, images);
   expect(again).toMatchObject({ ...lost, artifact_id: used.artifact_id });
-  await cluster.node(0).ask("POST", "/v1/gc");
+  await cluster.node(0).request("POST", "/v1/gc");
   const kept = await cluster.node(0).get(`/v1/artifacts/${String(used.artifact_id)}`);
   expect(kept["status"]).toBe("READY");
 });
@@ -94,25 +96,25 @@ it("shows a missing replica as MISSING", async () => {
   const elsewhere = await made({ distribution_scope: ["node-0"] });
   await cluster.inSync();
   const matrix = await cluster.node(1).get("/v1/compat");
-  const cellsOf = ({ template_id }: Job) => {
+  const listCells = ({ template_id }: Job) => {
     const row = (matrix["templates"] as Row[]).find((one) => one["template_id"] === template_id);
     const cells = (row?.["nodes"] as Row[]).map((one) => [one["node_id"], one["compat_status"]]);
     return { overall: row?.["overall"], ...Object.fromEntries(cells) } as Row;
   };
   const ok = { "node-0": "OK", "node-1": "OK" };
-  expect(cellsOf(job)).toEqual({ overall: "MISSING", ...ok, [FULL]: "MISSING" });
+  expect(listCells(job)).toEqual({ overall: "MISSING", ...ok, [FULL]: "MISSING" });
   // Nodes outside the scope don't count as missing.
-  expect(cellsOf(elsewhere)).toEqual({ overall: "OK", "node-0": "OK" });
+  expect(listCells(elsewhere)).toEqual({ overall: "OK", "node-0": "OK" });
 });
 
 it("resolves only to nodes within the scope", async () => {
   const { template_id } = await made();
   for (const node_id of ["node-0", "node-1"]) {
-    const asked = { template_id, distribution_scope: [node_id, FULL] };
-    const { body } = await cluster.node(0).ask("POST", "/v1/resolve", asked);
+    const requested = { template_id, distribution_scope: [node_id, FULL] };
+    const { body } = await cluster.node(0).request("POST", "/v1/resolve", requested);
     expect(body).toMatchObject({ node_id });
   }
-  const asked = { template_id, distribution_scope: [FULL] };
-  const { body } = await cluster.node(0).ask("POST", "/v1/resolve", asked);
+  const requested = { template_id, distribution_scope: [FULL] };
+  const { body } = await cluster.node(0).request("POST", "/v1/resolve", requested);
   expect(body["code"]).toBe("template_has_no_ready_replica");
 });

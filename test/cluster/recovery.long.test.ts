@@ -28,7 +28,8 @@ let away: string;
 let FILE: string;
 
 const start = (name: string) => site.start(name);
-const isAlone = (node: TestDaemon) => until([node], "it to be alone", (state) => !state.clustered);
+const untilStandalone = (node: TestDaemon) =>
+  until([node], "it to be alone", (state) => !state.clustered);
 const sees = (node: TestDaemon, alive: number) =>
   until(
     [node],
@@ -36,7 +37,7 @@ const sees = (node: TestDaemon, alive: number) =>
     ({ members }) =>
       members.filter(({ self, connected }) => self === true || connected === true).length === alive,
   );
-const addressOf = async (node: TestDaemon) =>
+const getAddress = async (node: TestDaemon) =>
   String(((await node.get("/v1/cluster")) as ClusterState)["addresses"]);
 
 /**
@@ -96,7 +97,7 @@ it("forms a cluster of the survivors of a majority, with all that any of them ho
   await Promise.all([c.kill(), d.kill(), e.kill()]);
   await Promise.all([withVote(a, "voted-by-a"), withVote(b, "voted-by-b")]);
   // Both have new ports.
-  await documented(b, "cluster connect ADDRESS", { ADDRESS: await addressOf(a) });
+  await documented(b, "cluster connect ADDRESS", { ADDRESS: await getAddress(a) });
   await sees(a, 2);
   await until([a, b], "the loss of the quorum", ({ quorum }) => !quorum.available);
   const { stderr } = await documented(a, "backup FILE", { FILE: `${FILE}.minority` });
@@ -105,14 +106,14 @@ it("forms a cluster of the survivors of a majority, with all that any of them ho
   const pulls = site.registry.blobRequests;
 
   await documented(a, "cluster leave --force");
-  await isAlone(a);
+  await untilStandalone(a);
   const TOKEN = (await documented(a, "cluster token --uses COUNT", { COUNT: "1" })).stdout;
   await documented(b, "cluster leave --force");
-  await isAlone(b);
+  await untilStandalone(b);
   await documented(b, "cluster join TOKEN", { TOKEN });
   await whole([a, b]);
 
-  expect((await b.ask("GET", `/v1/sandboxes/${sandbox}`)).status).toBe(200);
+  expect((await b.request("GET", `/v1/sandboxes/${sandbox}`)).status).toBe(200);
   for (const id of ["voted-by-a", "voted-by-b", own, snapshot]) await runs(b, id);
   expect(site.registry.blobRequests).toBe(pulls);
   await site.build(b, { display_name: "web" });
@@ -126,13 +127,13 @@ it("keeps a returning node out, and then takes it in with what it holds", async 
   await whole([a, b]);
   const tag = await a.get("/v1/tags/web");
   await c.start();
-  const knocked = await c.ask("POST", "/v1/cluster/connect", { address: await addressOf(a) });
+  const knocked = await c.request("POST", "/v1/cluster/connect", { address: await getAddress(a) });
   expect(knocked.status).toBeGreaterThan(400);
   // It can't reach the nodes with the other snapshots.
   await documented(c, "backup FILE --irreplaceable", { FILE }, 3);
   await documented(a, "restore FILE --merge", { FILE: `${FILE}.incomplete` });
   await documented(c, "cluster leave --force --accept-data-loss");
-  await isAlone(c);
+  await untilStandalone(c);
   const TOKEN = (await documented(a, "cluster token")).stdout;
   await documented(c, "cluster join TOKEN", { TOKEN }, 4);
   await documented(c, "cluster join TOKEN --discard --accept-data-loss", { TOKEN });
@@ -154,6 +155,6 @@ it("brings a node from an old image of its disk up to date, also with deletions"
   await rename(image, c.dataDir);
   await c.start();
   await whole([a, b, c]);
-  expect((await c.ask("GET", "/v1/tags/meanwhile")).status).toBe(404);
+  expect((await c.request("GET", "/v1/tags/meanwhile")).status).toBe(404);
   await runs(c, "later");
 });

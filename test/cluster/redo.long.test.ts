@@ -39,7 +39,7 @@ it("a failed redo leaves the old replicas in service, and succeeds after the rep
     (await own.replicas(template)).every((one) => (one["redo"] as Row)["phase"] === "FAILED"),
   );
   expect(await own.generations(template)).toEqual(before);
-  const resolved = await cluster.node(1).ask("POST", "/v1/resolve", { template_id: template });
+  const resolved = await cluster.node(1).request("POST", "/v1/resolve", { template_id: template });
   expect(resolved.status, JSON.stringify(resolved.body)).toBe(200);
   // One copy is repaired, and the others are fetched from it.
   await cluster.node(0).stop();
@@ -55,7 +55,7 @@ it("a failed redo leaves the old replicas in service, and succeeds after the rep
   for (const index of [1, 2]) expect(await superblock(index)).toEqual(good);
 });
 
-async function rootfsOf(index: number): Promise<string> {
+async function findRootfs(index: number): Promise<string> {
   const root = join(cluster.node(index).dataDir, "artifacts/sha256");
   const [name = ""] = await readdir(root);
   return join(root, name, "rootfs.ext4");
@@ -63,7 +63,7 @@ async function rootfsOf(index: number): Promise<string> {
 
 /** Reads the file system's superblock, and replaces it if `change` is given. */
 async function superblock(index: number, change?: Buffer): Promise<Buffer> {
-  const file = await open(await rootfsOf(index), "r+");
+  const file = await open(await findRootfs(index), "r+");
   try {
     const bytes = Buffer.alloc(1_024);
     await file.read(bytes, 0, bytes.length, 1_024);
@@ -76,11 +76,14 @@ async function superblock(index: number, change?: Buffer): Promise<Buffer> {
 
 it("of a deletion and a redo, exactly one succeeds, completely", async () => {
   await cluster.inSync();
-  const asked = [own.redo(1, template), cluster.node(2).ask("DELETE", `/v1/templates/${template}`)];
-  const [again, removal] = await Promise.all(asked);
+  const requested = [
+    own.redo(1, template),
+    cluster.node(2).request("DELETE", `/v1/templates/${template}`),
+  ];
+  const [again, removal] = await Promise.all(requested);
   if (removal?.status === 200) {
     expect(again?.status).not.toBe(202);
-    expect((await cluster.node(2).ask("GET", `/v1/templates/${template}`)).status).toBe(404);
+    expect((await cluster.node(2).request("GET", `/v1/templates/${template}`)).status).toBe(404);
   } else {
     expect(removal?.body).toMatchObject({ code: "template_attempt_in_progress" });
     expect(await cluster.node(1).ended(String(again?.body["job_id"]))).toMatchObject({

@@ -16,7 +16,7 @@ beforeAll(async () => {
   await cluster.inSync();
   expect((await own.start(1, templateId, "sb-driven")).status).toBe(201);
   const outside = { snapshot_id: templateId, sandbox_id: "sb-outside", node_id: "node-2" };
-  expect((await cluster.node(0).ask("POST", "/v1/runtime-refs", outside)).status).toBe(201);
+  expect((await cluster.node(0).request("POST", "/v1/runtime-refs", outside)).status).toBe(201);
   await cluster.inSync();
 });
 afterAll(() => own.remove());
@@ -25,26 +25,27 @@ it("refs of both kinds survive a restart, and another runtime's report releases 
   await cluster.node(2).kill();
   await cluster.node(2).start();
   await cluster.until(2, "its cluster", (state) => state.clustered && state.quorum.available);
-  expect(await own.usersOf(templateId, 2)).toContain("sb-outside@node-2");
+  expect(await own.findUsers(templateId, 2)).toContain("sb-outside@node-2");
   const observed = { observed: [] };
   for (const index of [1, 2]) {
     const path = "/v1/nodes/self/runtime-refs";
-    expect((await cluster.node(index).ask("PUT", path, observed)).status).toBe(204);
+    expect((await cluster.node(index).request("PUT", path, observed)).status).toBe(204);
   }
-  expect(await own.usersOf(templateId, 0)).toEqual(["sb-driven@node-1"]);
+  expect(await own.findUsers(templateId, 0)).toEqual(["sb-driven@node-1"]);
 });
 
 it("reports the node that does not respond; its refs disappear when it is removed", async () => {
   await cluster.node(1).kill();
   const found = await own.refs(templateId, 0);
   expect(found["unanswered"]).toMatchObject([{ node_id: "node-1" }]);
-  const inUse = await cluster.node(0).ask("DELETE", `/v1/templates/${templateId}`);
+  const inUse = await cluster.node(0).request("DELETE", `/v1/templates/${templateId}`);
   expect(inUse.body).toMatchObject({ code: "template_in_use" });
-  const removed = await cluster.node(0).ask("DELETE", "/v1/nodes/node-1");
+  const removed = await cluster.node(0).request("DELETE", "/v1/nodes/node-1");
   expect(removed.status).toBeLessThan(300);
   await waitFor(
     "the template to be deleted",
-    async () => (await cluster.node(0).ask("DELETE", `/v1/templates/${templateId}`)).status < 300,
+    async () =>
+      (await cluster.node(0).request("DELETE", `/v1/templates/${templateId}`)).status < 300,
     60_000,
   );
   expect(await own.refs(templateId, 2).catch((error: unknown) => String(error))).toContain(

@@ -14,10 +14,10 @@ beforeAll(async () => {
 afterAll(() => compat.remove());
 
 const state = () => compat.cluster.node(0).get("/v1/compat/resnapshot");
-const until = (what: string, holds: (view: Row) => boolean) =>
+const until = (what: string, predicate: (view: Row) => boolean) =>
   waitFor(what, async () => {
     const view = await state();
-    return holds(view) ? view : undefined;
+    return predicate(view) ? view : undefined;
   });
 /** Redo jobs, oldest first. */
 const redos = async (): Promise<Job[]> =>
@@ -25,10 +25,10 @@ const redos = async (): Promise<Job[]> =>
     .filter((job) => job["operation"] === "REDO")
     .sort((a, b) => (String(a["created_at"]) < String(b["created_at"]) ? -1 : 1));
 const drain = async (index: number, drained: boolean) => {
-  const answer = await compat.cluster
+  const response = await compat.cluster
     .node(0)
-    .ask("POST", `/v1/nodes/node-${index}/drain`, { drained });
-  expect(answer.status).toBe(204);
+    .request("POST", `/v1/nodes/node-${index}/drain`, { drained });
+  expect(response.status).toBe(204);
 };
 
 it("works on one node at a time with pauses, stops at the first failure, and can be resumed", async () => {

@@ -26,11 +26,11 @@ afterAll(async () => {
 });
 
 const node = (index: number) => cluster.node(index);
-const makeToken = (index: number) => node(index).ask("POST", "/v1/cluster/join-tokens", {});
+const makeToken = (index: number) => node(index).request("POST", "/v1/cluster/join-tokens", {});
 const madeToken = (index: number) =>
   waitFor("a majority", async () => {
-    const answer = await makeToken(index);
-    return answer.status === 201 && answer;
+    const response = await makeToken(index);
+    return response.status === 201 && response;
   });
 const tokens = async (index: number) =>
   ((await cluster.state(index))["tokens"] as { token_id: string }[]).map((one) => one.token_id);

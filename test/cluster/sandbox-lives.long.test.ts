@@ -18,16 +18,16 @@ beforeAll(async () => {
 afterAll(() => own.remove());
 
 async function run(index: number, more: Row = {}): Promise<string> {
-  const { status, body } = await cluster.node(index).ask("POST", "/v1/sandboxes", {
+  const { status, body } = await cluster.node(index).request("POST", "/v1/sandboxes", {
     template_id,
     ...more,
   });
   expect(status, JSON.stringify(body)).toBe(201);
   return String(body["sandbox_id"]);
 }
-const codeOf = async (index: number, method: string, path: string, body?: unknown) => {
-  const answer = await cluster.node(index).ask(method, path, body);
-  return [answer.status, answer.body["code"]];
+const errorCode = async (index: number, method: string, path: string, body?: unknown) => {
+  const response = await cluster.node(index).request(method, path, body);
+  return [response.status, response.body["code"]];
 };
 
 describe("a sandbox of another node", () => {
@@ -38,25 +38,25 @@ describe("a sandbox of another node", () => {
       expect(a).toEqual(c);
       expect(a).toMatchObject({ sandbox_id: id, node_id: "node-1", status: "RUNNING" });
     }
-    const paused = await cluster.node(2).ask("POST", "/v1/sandboxes/web/pause");
+    const paused = await cluster.node(2).request("POST", "/v1/sandboxes/web/pause");
     expect(paused).toMatchObject({ status: 200, body: { sandbox_id: id, status: "PAUSED" } });
-    expect(await codeOf(0, "POST", `/v1/sandboxes/${id}/pause`)).toEqual([409, "wrong_status"]);
-    const resumed = await cluster.node(0).ask("POST", `/v1/sandboxes/${id}/resume`, {});
+    expect(await errorCode(0, "POST", `/v1/sandboxes/${id}/pause`)).toEqual([409, "wrong_status"]);
+    const resumed = await cluster.node(0).request("POST", `/v1/sandboxes/${id}/resume`, {});
     expect(resumed).toMatchObject({ status: 201, body: { status: "RUNNING" } });
-    const again = await cluster.node(0).ask("POST", `/v1/sandboxes/${id}/resume`, {});
+    const again = await cluster.node(0).request("POST", `/v1/sandboxes/${id}/resume`, {});
     expect(again.status).toBe(200);
-    const forked = await cluster.node(2).ask("POST", "/v1/sandboxes/web/fork", { count: 2 });
+    const forked = await cluster.node(2).request("POST", "/v1/sandboxes/web/fork", { count: 2 });
     const copies = (forked.body["items"] as Row[]).map(({ sandbox }) => sandbox as Row);
     expect(copies).toMatchObject([{ node_id: "node-1" }, { forked_from: id }]);
     for (const copy of copies) await own.stop(0, String(copy["sandbox_id"]));
-    const frozen = await cluster.node(2).ask("POST", "/v1/sandboxes/web/snapshots", {});
+    const frozen = await cluster.node(2).request("POST", "/v1/sandboxes/web/snapshots", {});
     expect(frozen).toMatchObject({ status: 201, body: { sandbox_id: id } });
     const taken = { template_id, name: "web" };
-    const refused = await cluster.node(2).ask("POST", "/v1/sandboxes", taken);
+    const refused = await cluster.node(2).request("POST", "/v1/sandboxes", taken);
     expect(refused.body).toMatchObject({ code: "sandbox_already_exists" });
 
-    expect((await cluster.node(0).ask("DELETE", "/v1/sandboxes/web")).status).toBe(204);
-    expect(await codeOf(2, "GET", `/v1/sandboxes/${id}`)).toEqual([404, "sandbox_not_found"]);
+    expect((await cluster.node(0).request("DELETE", "/v1/sandboxes/web")).status).toBe(204);
+    expect(await errorCode(2, "GET", `/v1/sandboxes/${id}`)).toEqual([404, "sandbox_not_found"]);
     const { stdout } = await cluster.node(2).cli(["sandbox", "info", id]);
     expect(stdout).toMatch(/status: +DELETED/);
     expect(stdout).toMatch(/end: +it was killed: deleted by socket/);
@@ -89,22 +89,27 @@ describe("a sandbox of another node", () => {
     const id = await run(1);
     await cluster.node(1).kill();
     const path = `/v1/sandboxes/${id}`;
-    const answer = await cluster.node(0).ask("GET", path);
-    expect(answer).toMatchObject({ status: 503, body: { code: "peer_unreachable" } });
-    expect(answer.body["detail"]).toContain("is on node-1, which does not respond");
+    const response = await cluster.node(0).request("GET", path);
+    expect(response).toMatchObject({ status: 503, body: { code: "peer_unreachable" } });
+    expect(response.body["detail"]).toContain("is on node-1, which does not respond");
     const page = await cluster.node(0).get("/v1/sandboxes?cluster=true");
     expect(page["unanswered"]).toMatchObject([{ node_id: "node-1" }]);
     await cluster.node(1).start();
-    await waitFor("its node", async () => (await cluster.node(0).ask("GET", path)).status === 200);
+    await waitFor(
+      "its node",
+      async () => (await cluster.node(0).request("GET", path)).status === 200,
+    );
   });
 });
 
 it("a node without memory for a sandbox names one that has some", async () => {
-  const full = await cluster.addAlone(["--memory-reserve", "100000000"]);
+  const full = await cluster.addStandalone(["--memory-reserve", "100000000"]);
   await cluster.join(full);
   await cluster.inSync();
   await waitFor("the template", async () => (await own.holders(full, template_id)).length === 4);
-  const { status, body } = await cluster.node(full).ask("POST", "/v1/sandboxes", { template_id });
+  const { status, body } = await cluster
+    .node(full)
+    .request("POST", "/v1/sandboxes", { template_id });
   expect([status, body["code"]]).toEqual([503, "no_capacity"]);
   expect(body["detail"]).toMatch(/and 0 MiB are free; node node-[012] has capacity$/);
   expect(await cluster.node(full).items("/v1/sandboxes")).toEqual([]);

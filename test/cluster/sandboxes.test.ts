@@ -1,7 +1,7 @@
 /** Sandboxes in a cluster: their runtime refs, snapshots, and templates made from them. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
-import { waitFor, type Answer, type Row } from "../support/daemon.ts";
+import { waitFor, type ApiResponse, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 let own: TemplateCluster;
@@ -33,15 +33,15 @@ describe("runtime refs", () => {
   it("are known to all nodes, and prevent the deletion of the template", async () => {
     expect((await own.start(1, templateId, "sb-driven")).status).toBe(201);
     const outside = { snapshot_id: templateId, sandbox_id: "sb-outside", node_id: "node-2" };
-    expect((await cluster.node(0).ask("POST", "/v1/runtime-refs", outside)).status).toBe(201);
+    expect((await cluster.node(0).request("POST", "/v1/runtime-refs", outside)).status).toBe(201);
     for (const index of [0, 1, 2]) {
-      const users = await own.usersOf(templateId, index);
+      const users = await own.findUsers(templateId, index);
       expect(users.sort()).toEqual(["sb-driven@node-1", "sb-outside@node-2"]);
     }
     const one = await cluster.node(0).get("/v1/runtime-refs?sandbox_id=sb-outside");
     expect(one).toMatchObject({ node_id: "node-2", source: "runtime", status: "ACTIVE" });
     await cluster.inSync();
-    const refused = await cluster.node(0).ask("DELETE", `/v1/templates/${templateId}`);
+    const refused = await cluster.node(0).request("DELETE", `/v1/templates/${templateId}`);
     expect(refused.body).toMatchObject({ code: "template_in_use" });
   });
 });
@@ -49,9 +49,9 @@ describe("runtime refs", () => {
 describe("a snapshot", () => {
   beforeAll(() => template("sb-1"));
 
-  const create = (index: number, body: Row = {}): Promise<Answer> =>
-    cluster.node(index).ask("POST", "/v1/sandboxes/sb-1/snapshots", body);
-  const idOf = ({ body }: Answer) => String(body["snapshot_id"]);
+  const create = (index: number, body: Row = {}): Promise<ApiResponse> =>
+    cluster.node(index).request("POST", "/v1/sandboxes/sb-1/snapshots", body);
+  const toId = ({ body }: ApiResponse) => String(body["snapshot_id"]);
 
   it("can be taken and shown on request to any node", async () => {
     const made = await create(0, { display_name: "far" });
@@ -59,41 +59,41 @@ describe("a snapshot", () => {
     await cluster.inSync();
     for (const index of [0, 1, 2]) {
       const [found] = await cluster.node(index).items("/v1/snapshots?sandbox_id=sb-1&name=FAR");
-      expect(found).toMatchObject({ snapshot_id: idOf(made), origin_node_id: "node-1" });
-      const nodes = await cluster.node(index).items(`/v1/snapshots/${idOf(made)}/nodes`);
+      expect(found).toMatchObject({ snapshot_id: toId(made), origin_node_id: "node-1" });
+      const nodes = await cluster.node(index).items(`/v1/snapshots/${toId(made)}/nodes`);
       expect(nodes).toEqual(["node-1"]);
     }
-    const elsewhere = { template_id: idOf(made), sandbox_id: "sb-far" };
-    const refused = await cluster.node(2).ask("POST", "/v1/sandboxes", elsewhere);
+    const elsewhere = { template_id: toId(made), sandbox_id: "sb-far" };
+    const refused = await cluster.node(2).request("POST", "/v1/sandboxes", elsewhere);
     expect(refused.body).toMatchObject({ code: "template_has_no_ready_replica" });
   });
 
   it("prevents the removal of the only member that has it", async () => {
-    const template_id = idOf(await create(1));
+    const template_id = toId(await create(1));
     await cluster.inSync();
-    const { status, body } = await cluster.node(0).ask("DELETE", "/v1/nodes/node-1");
+    const { status, body } = await cluster.node(0).request("DELETE", "/v1/nodes/node-1");
     expect([status, body["code"]]).toEqual([409, "data_would_be_lost"]);
     expect(body["only_copies"]).toContainEqual(expect.objectContaining({ template_id }));
   });
 
   it("is made once if all nodes get the same request at the same time", async () => {
     const all = await Promise.all([0, 1, 2].map((index) => create(index, { request_id: "same" })));
-    expect(new Set(all.map(idOf)).size).toBe(1);
+    expect(new Set(all.map(toId)).size).toBe(1);
     expect(all.map(({ status }) => status)).toEqual([201, 201, 201]);
-    const other = await cluster.node(2).ask("POST", "/v1/sandboxes/sb-1/rollback", {
-      snapshot_id: idOf(all[0] as Answer),
+    const other = await cluster.node(2).request("POST", "/v1/sandboxes/sb-1/rollback", {
+      snapshot_id: toId(all[0] as ApiResponse),
       request_id: "same",
     });
     expect(other).toMatchObject({ status: 409, body: { code: "request_id_conflict" } });
   });
 
   it("can be restored on request to any node, and not be deleted while in use", async () => {
-    const id = idOf(await create(2));
+    const id = toId(await create(2));
     const rollback = { snapshot_id: id };
-    const rolled = await cluster.node(0).ask("POST", "/v1/sandboxes/sb-1/rollback", rollback);
+    const rolled = await cluster.node(0).request("POST", "/v1/sandboxes/sb-1/rollback", rollback);
     expect(rolled).toMatchObject({ status: 200, body: { operation: "ROLLBACK", status: "READY" } });
     expect((await cluster.node(1).get("/v1/sandboxes/sb-1"))["snapshot_id"]).toBe(id);
-    const refused = await cluster.node(2).ask("DELETE", `/v1/snapshots/${id}`);
+    const refused = await cluster.node(2).request("DELETE", `/v1/snapshots/${id}`);
     expect(refused).toMatchObject({ status: 409, body: { code: "snapshot_in_use" } });
     expect(String(refused.body["detail"])).toContain("active runtime ref of sb-1@node-1");
     // The template can be deleted. Its artifact stays, because the snapshot's files need it.
@@ -101,17 +101,17 @@ describe("a snapshot", () => {
   });
 
   it("is deleted by one of two concurrent requests, with its files on the node", async () => {
-    const id = idOf(await create(0));
+    const id = toId(await create(0));
     const path = `/v1/snapshots/${id}`;
-    const answers = await Promise.all(
-      [0, 2].map((index) => cluster.node(index).ask("DELETE", path)),
+    const responses = await Promise.all(
+      [0, 2].map((index) => cluster.node(index).request("DELETE", path)),
     );
-    const statuses = answers.map(({ status }) => status).sort();
+    const statuses = responses.map(({ status }) => status).sort();
     expect(statuses[0]).toBe(200);
     expect([200, 404, 409]).toContain(statuses[1]);
     await cluster.inSync();
     for (const index of [0, 1, 2]) {
-      expect((await cluster.node(index).ask("GET", path)).status).toBe(404);
+      expect((await cluster.node(index).request("GET", path)).status).toBe(404);
     }
     await waitFor("its files to go", async () => {
       return !(await cluster.node(1).names("templates")).includes(id);
@@ -119,7 +119,7 @@ describe("a snapshot", () => {
   });
 
   it("reports that the sandbox does not exist, or which node did not respond", async () => {
-    const missing = await cluster.node(0).ask("POST", "/v1/sandboxes/sb-none/snapshots", {});
+    const missing = await cluster.node(0).request("POST", "/v1/sandboxes/sb-none/snapshots", {});
     expect(missing).toMatchObject({ status: 404, body: { code: "sandbox_not_found" } });
   });
 });
@@ -127,22 +127,22 @@ describe("a snapshot", () => {
 describe("a delivery of a snapshot", () => {
   beforeAll(() => template("sb-2"));
 
-  const nodesOf = (index: number, id: string) =>
+  const listNodes = (index: number, id: string) =>
     cluster.node(index).items(`/v1/snapshots/${id}/nodes`);
 
   it("reaches another node, where a sandbox starts from it; a deletion removes it from all nodes", async () => {
     const id = await own.freeze("sb-2");
     const body = { nodes: ["node-2"], request_id: "one" };
     const all = await Promise.all([0, 1, 2].map((index) => own.deliver(index, id, body)));
-    for (const answer of all) {
-      expect(answer).toMatchObject({
+    for (const response of all) {
+      expect(response).toMatchObject({
         status: 200,
         body: { operation: "DELIVER", status: "READY", nodes: ["node-2"], snapshot_id: id },
       });
     }
-    expect(new Set(all.map((answer) => answer.body["operation_id"])).size).toBe(1);
+    expect(new Set(all.map((response) => response.body["operation_id"])).size).toBe(1);
     await cluster.inSync();
-    expect(await nodesOf(0, id)).toEqual(["node-1", "node-2"]);
+    expect(await listNodes(0, id)).toEqual(["node-1", "node-2"]);
     const { status, replicas } = await cluster.node(0).get(`/v1/snapshots/${id}`);
     expect(status).toBe("READY");
     expect(replicas).toMatchObject([
@@ -150,19 +150,19 @@ describe("a delivery of a snapshot", () => {
       { node_id: "node-2", status: "READY", last_job_id: all[0]?.body["operation_id"] },
     ]);
     const wanted = { template_id: id, preferred_node_id: "node-2" };
-    const resolved = await cluster.node(0).ask("POST", "/v1/resolve", wanted);
+    const resolved = await cluster.node(0).request("POST", "/v1/resolve", wanted);
     expect(resolved.body).toMatchObject({ kind: "snapshot", node_id: "node-2" });
     expect((await own.start(2, id, "sb-far")).body).toMatchObject({ snapshot_id: id });
     expect((await own.start(0, id, "sb-none")).body["code"]).toBe("template_has_no_ready_replica");
     // A sandbox can only be restored on its own node.
-    const back = await cluster.node(0).ask("POST", "/v1/sandboxes/sb-far/rollback", {
+    const back = await cluster.node(0).request("POST", "/v1/sandboxes/sb-far/rollback", {
       snapshot_id: id,
     });
     expect(back.body["code"]).toBe("snapshot_foreign");
     const path = `/v1/snapshots/${id}`;
-    expect((await cluster.node(1).ask("DELETE", path)).body["code"]).toBe("snapshot_in_use");
+    expect((await cluster.node(1).request("DELETE", path)).body["code"]).toBe("snapshot_in_use");
     await own.stop(2, "sb-far");
-    expect((await cluster.node(0).ask("DELETE", path)).status).toBe(200);
+    expect((await cluster.node(0).request("DELETE", path)).status).toBe(200);
     await waitFor("its files to go from both", async () => {
       const left = await Promise.all([1, 2].map((index) => cluster.node(index).names("templates")));
       return !left.flat().some((name) => name.startsWith(id));
@@ -194,8 +194,8 @@ describe("a delivery of a snapshot", () => {
     expect(all).toMatchObject({ code: 0, stderr: "" });
     expect(all.stdout).toMatch(/status: READY\n.*\nnodes: node-0, node-1, node-2\n/);
     await cluster.inSync();
-    expect(await nodesOf(2, id)).toEqual(["node-0", "node-1", "node-2"]);
-    expect((await cluster.node(2).ask("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
+    expect(await listNodes(2, id)).toEqual(["node-0", "node-1", "node-2"]);
+    expect((await cluster.node(2).request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
   });
 });
 
@@ -207,9 +207,9 @@ describe("a template made from a sandbox", () => {
 
   it("is READY on all nodes, outlives the sandbox and its parent, and can be redone", async () => {
     const body = { sandbox_id: "sb-3", request_id: "mine", display_name: "mine" };
-    const asked = await Promise.all([0, 1, 2].map((index) => own.commit(index, body)));
-    expect(new Set(asked.map(({ job_id }) => job_id)).size).toBe(1);
-    const job = await cluster.node(2).ended(String(asked[0]?.job_id));
+    const requested = await Promise.all([0, 1, 2].map((index) => own.commit(index, body)));
+    expect(new Set(requested.map(({ job_id }) => job_id)).size).toBe(1);
+    const job = await cluster.node(2).ended(String(requested[0]?.job_id));
     expect(job).toMatchObject({
       status: "READY",
       operation: "COMMIT",
@@ -235,12 +235,12 @@ describe("a template made from a sandbox", () => {
       [id, 1],
     ]);
     // From here on only the template holds this data.
-    const stopped = await cluster.node(1).ask("DELETE", "/v1/sandboxes/sb-3");
+    const stopped = await cluster.node(1).request("DELETE", "/v1/sandboxes/sb-3");
     expect(stopped.status, JSON.stringify(stopped.body)).toBeLessThan(300);
-    const deleted = await cluster.node(0).ask("DELETE", `/v1/templates/${parent}`);
+    const deleted = await cluster.node(0).request("DELETE", `/v1/templates/${parent}`);
     expect(deleted.status, JSON.stringify(deleted.body)).toBe(200);
     expect((await own.start(2, id, "sb-4")).body).toMatchObject({ template_id: id, generation: 1 });
-    const redo = await cluster.node(0).ask("POST", `/v1/templates/${id}/redo`, {
+    const redo = await cluster.node(0).request("POST", `/v1/templates/${id}/redo`, {
       memory_only: true,
     });
     const redone = await cluster.node(0).ended(String(redo.body["job_id"]));
@@ -248,7 +248,7 @@ describe("a template made from a sandbox", () => {
     expect((await own.start(0, id, "sb-3")).body).toMatchObject({ template_id: id, generation: 2 });
     // The frozen files are no longer needed.
     await waitFor("what was frozen to go", async () => {
-      await cluster.node(1).ask("POST", "/v1/gc");
+      await cluster.node(1).request("POST", "/v1/gc");
       const all = await cluster.node(1).items("/v1/artifacts");
       return !all.some((one) => String(one["artifact_id"]).startsWith(id));
     });

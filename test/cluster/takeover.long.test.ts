@@ -1,6 +1,6 @@
 /** Another node finishes a job after its leader was killed early, stopped or cut off. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { TakeoverCluster, workerOf } from "../support/takeover.ts";
+import { TakeoverCluster, workerIndex } from "../support/takeover.ts";
 
 let takeover: TakeoverCluster;
 beforeAll(async () => {
@@ -19,7 +19,7 @@ describe("a job that loses its leader", () => {
     const { cluster } = takeover;
     const job = await takeover.submit(1);
     const found = await takeover.reaches(job, "UNPACKING");
-    const leader = workerOf(found);
+    const leader = workerIndex(found);
     cluster.node(leader).signal("SIGSTOP");
     const witness = (leader + 1) % 3;
     const ended = await cluster.node(witness).ended(job.job_id);
@@ -35,7 +35,7 @@ describe("a job that loses its leader", () => {
     const { cluster } = takeover;
     const job = await takeover.submit(2);
     const found = await takeover.reaches(job, "UNPACKING");
-    const leader = workerOf(found);
+    const leader = workerIndex(found);
     const others = [0, 1, 2].filter((index) => index !== leader);
     cluster.cut([leader], others);
     const [witness = 0] = others;

@@ -21,12 +21,12 @@ describe("garbage collection", () => {
 
   const build = async (): Promise<Job> => {
     const job = await own.build(0, "shared");
-    await own.holds(ALL, 1);
+    await own.waitForArtifacts(ALL, 1);
     return job;
   };
   const remove = async (job: Job) => {
-    const answer = await cluster.node(1).ask("DELETE", `/v1/templates/${job.template_id}`);
-    expect(answer.status, JSON.stringify(answer.body)).toBeLessThan(300);
+    const response = await cluster.node(1).request("DELETE", `/v1/templates/${job.template_id}`);
+    expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
   };
 
   it("keeps a shared artifact until the last template is deleted, then removes its files and its record", async () => {
@@ -37,7 +37,7 @@ describe("garbage collection", () => {
     await waitFor("the first to go", async () => {
       const { status } = await cluster
         .node(2)
-        .ask("GET", `/v1/templates/${first.template_id}/replicas`);
+        .request("GET", `/v1/templates/${first.template_id}/replicas`);
       return status === 404;
     });
     expect(await own.artifactStatus(0, second)).toBe("READY");
@@ -45,7 +45,7 @@ describe("garbage collection", () => {
       expect(await cluster.node(index).names("artifacts/sha256")).toHaveLength(1);
     }
     await remove(second);
-    await own.holds(ALL, 0);
+    await own.waitForArtifacts(ALL, 0);
     await own.forgets(second);
   });
 });
@@ -59,7 +59,7 @@ describe("redo", () => {
     await own.removeImage("small");
     await cluster.inSync();
   });
-  afterAll(() => cluster.node(0).ask("DELETE", `/v1/templates/${template}`));
+  afterAll(() => cluster.node(0).request("DELETE", `/v1/templates/${template}`));
 
   it("with NODES, makes only that node's replica again, from the existing root filesystem", async () => {
     const job = await own.redone(1, template, { distribution_scope: ["node-2"] });
@@ -113,7 +113,7 @@ describe("redo", () => {
       detail: "target nodes are not healthy or not found: aa,zz",
     });
     expect((await own.redo(0, template, { redo_mode: "NODES" })).status).toBe(400);
-    const none = await cluster.node(0).ask("POST", "/v1/templates/tpl-none/redo", {});
+    const none = await cluster.node(0).request("POST", "/v1/templates/tpl-none/redo", {});
     expect(none.body).toMatchObject({ code: "template_not_found" });
     expect(await own.generations(template)).toEqual([3, 3, 3]);
     const { code, stdout } = await cluster
@@ -133,10 +133,10 @@ describe("tags", () => {
     (await own.build(index, "image", more)).template_id;
   const resolved = async (index: number, name: string) => {
     const body = { template_id: name };
-    return (await cluster.node(index).ask("POST", "/v1/resolve", body)).body["template_id"];
+    return (await cluster.node(index).request("POST", "/v1/resolve", body)).body["template_id"];
   };
   const promote = (index: number, template_id: string, expected_template_id: string) =>
-    cluster.node(index).ask("PUT", "/v1/tags/prod", { template_id, expected_template_id });
+    cluster.node(index).request("PUT", "/v1/tags/prod", { template_id, expected_template_id });
 
   it("a display name moves to the newest build, and back with one command", async () => {
     for (const index of [0, 1]) {
@@ -156,7 +156,7 @@ describe("tags", () => {
     const [first = "", second = ""] = templates;
     const third = await build(2, {});
     templates.push(third);
-    const made = await cluster.node(0).ask("PUT", "/v1/tags/prod", { template_id: first });
+    const made = await cluster.node(0).request("PUT", "/v1/tags/prod", { template_id: first });
     expect(made.body).toMatchObject({ name: "prod", template_id: first });
     await cluster.inSync();
     const both = await Promise.all([promote(1, second, first), promote(2, third, first)]);
@@ -177,16 +177,16 @@ describe("tags", () => {
   it("a template that was protected at one node cannot be deleted at another, even with force", async () => {
     const [first = ""] = templates;
     const path = `/v1/templates/${first}`;
-    await cluster.node(0).ask("PUT", `${path}/protection`, { protected: true });
+    await cluster.node(0).request("PUT", `${path}/protection`, { protected: true });
     // The request does not wait until the others know: the protection is read from a quorum.
-    const refused = await cluster.node(2).ask("DELETE", `${path}?force=true`);
+    const refused = await cluster.node(2).request("DELETE", `${path}?force=true`);
     expect([refused.status, refused.body["code"]]).toEqual([409, "template_protected"]);
     const open = await cluster.node(1).cli(["tpl", "unprotect", first]);
     expect(open.stdout).toBe(`template ${first} is no longer protected\n`);
-    expect((await cluster.node(2).ask("DELETE", path)).status).toBe(200);
+    expect((await cluster.node(2).request("DELETE", path)).status).toBe(200);
     await cluster.inSync();
     // The name has also pointed to another template.
-    const { body } = await cluster.node(0).ask("POST", "/v1/resolve", { template_id: "web" });
+    const { body } = await cluster.node(0).request("POST", "/v1/resolve", { template_id: "web" });
     expect(body).toMatchObject({ code: "template_not_found", tag: "web", template_id: first });
   });
 
@@ -198,8 +198,8 @@ describe("tags", () => {
     await cluster.inSync();
     const { template_id: kept } = await cluster.node(0).get("/v1/tags/prod");
     const [gone] = templates.slice(1).filter((id) => id !== kept);
-    const ask = ["retention", "--unused-ttl", "1ms", "--json"];
-    const dry = JSON.parse((await cluster.node(2).cli([...ask, "--dry-run"])).stdout) as Row;
+    const request = ["retention", "--unused-ttl", "1ms", "--json"];
+    const dry = JSON.parse((await cluster.node(2).cli([...request, "--dry-run"])).stdout) as Row;
     const items = (dry["items"] as Row[]).map((one) => [one["template_id"], one["kept_by"]]);
     expect(new Map(items as [string, string][])).toEqual(
       new Map([
@@ -207,7 +207,7 @@ describe("tags", () => {
         [String(kept), "tag prod"],
       ]),
     );
-    const done = JSON.parse((await cluster.node(2).cli(ask)).stdout) as Row;
+    const done = JSON.parse((await cluster.node(2).cli(request)).stdout) as Row;
     expect(done["items"]).toContainEqual(
       expect.objectContaining({ template_id: gone, deleted: true, reason: "unused" }),
     );
@@ -228,7 +228,7 @@ describe("tags", () => {
       annotations: { ...annotations, [key]: " tpl-prepared " },
     };
     const both = await Promise.all(
-      [1, 2].map((index) => cluster.node(index).ask("POST", "/v1/templates", body)),
+      [1, 2].map((index) => cluster.node(index).request("POST", "/v1/templates", body)),
     );
     expect(both.map(({ status }) => status).sort()).toEqual([201, 409]);
     expect(both.find(({ status }) => status === 409)?.body).toMatchObject({
@@ -244,7 +244,7 @@ describe("tags", () => {
     expect(await resolved(0, "prepared")).toBe("tpl-prepared");
     const scope = { ...body, distribution_scope: ["zz"] };
     const nowhere = { ...scope, annotations: { ...annotations, [key]: "" }, template_id: "" };
-    const refused = await cluster.node(0).ask("POST", "/v1/templates", nowhere);
+    const refused = await cluster.node(0).request("POST", "/v1/templates", nowhere);
     expect(refused.body["detail"]).toBe("target nodes are not healthy or not found: zz");
   });
 });

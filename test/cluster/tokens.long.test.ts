@@ -23,9 +23,9 @@ const make = async (at: number, line: string) =>
   JSON.parse(await cli(at, `token create ${line} --json`)) as CreatedAccessToken;
 const status = async (at: number, token = "", path = "/v1/templates", method = "GET") => {
   const headers = token === "" ? {} : { authorization: `Bearer ${token}` };
-  const answer = await node(at).fetch(node(at).url, path, { method, headers });
-  await answer.text();
-  return answer.status;
+  const response = await node(at).fetch(node(at).url, path, { method, headers });
+  await response.text();
+  return response.status;
 };
 /** Waits at most a second, the time in which every node has to know. */
 const everywhere = (what: string, of: (at: number) => Promise<boolean>) =>

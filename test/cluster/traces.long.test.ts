@@ -31,9 +31,9 @@ beforeAll(async () => {
     nodes.set(name, await TestDaemon.make("exec", [...flags, name], { env: collector.env }));
   }
   await Promise.all(NAMES.map((name) => node(name).start()));
-  const { body } = await node("a").ask("POST", "/v1/cluster/join-tokens", { uses: 2 });
+  const { body } = await node("a").request("POST", "/v1/cluster/join-tokens", { uses: 2 });
   for (const name of ["b", "c"]) {
-    await node(name).ask("POST", "/v1/cluster/join", { token: body["token"] });
+    await node(name).request("POST", "/v1/cluster/join", { token: body["token"] });
   }
   const isWhole = async (one: TestDaemon) => {
     const { quorum } = (await one.get("/v1/cluster")) as ClusterState;
@@ -50,7 +50,7 @@ afterAll(async () => {
 });
 
 /** Sends a request as a program that has a trace of its own. */
-async function ask(at: string, method: string, path: string, body?: Row) {
+async function send(at: string, method: string, path: string, body?: Row) {
   const traceId = randomBytes(16).toString("hex");
   const headers = { traceparent: `00-${traceId}-${CALLER}-01`, "content-type": "application/json" };
   const options = { method, headers, body: JSON.stringify(body) };
@@ -74,7 +74,7 @@ const stepsAt = (name: string) =>
 
 describe("a job's trace", () => {
   it("continues the caller's, with each phase and every node's replica", async () => {
-    const { traceId, body } = await ask("a", "POST", "/v1/templates/from-image", request());
+    const { traceId, body } = await send("a", "POST", "/v1/templates/from-image", request());
     expect(body["trace_id"]).toBe(traceId);
     const job = await node("b").ended(body.job_id);
     await expectSpans(traceId, NAMES.flatMap(stepsAt));
@@ -105,29 +105,29 @@ describe("a sandbox's trace", () => {
     ({ template_id } = await node("a").submit(request({ distribution_scope: ["b"] })));
     for (const name of ["a", "b"]) {
       await waitFor("the template", async () => {
-        const { body } = await node(name).ask("GET", `/v1/templates/${template_id}`);
+        const { body } = await node(name).request("GET", `/v1/templates/${template_id}`);
         return body["status"] === "READY" && (body["replicas"] as Job[])[0]?.status === "READY";
       });
     }
   });
 
-  async function askPort(sandboxId: unknown, port: number): Promise<number> {
+  async function fetchPort(sandboxId: unknown, port: number): Promise<number> {
     const headers = { "e2b-sandbox-id": String(sandboxId), "e2b-sandbox-port": String(port) };
-    const answer = await node("c").fetch(node("c").url, `/note?${SECRET}`, { headers });
-    await answer.text();
-    return answer.status;
+    const response = await node("c").fetch(node("c").url, `/note?${SECRET}`, { headers });
+    await response.text();
+    return response.status;
   }
 
   it("ends with its first response, and a rejected request does not count", async () => {
     const wanted = { template_id, env: { KEY: SECRET } };
-    const { body } = await node("b").ask("POST", "/v1/sandboxes", wanted);
+    const { body } = await node("b").request("POST", "/v1/sandboxes", wanted);
     const { sandbox_id: id, trace_id: traceId } = body;
     for (const port of [9999, 8080, 8080]) {
-      expect(await askPort(id, port)).toBe(port === 8080 ? 200 : 502);
+      expect(await fetchPort(id, port)).toBe(port === 8080 ? 200 : 502);
     }
     expect((await node("b").cli(["sandbox", "info", String(id)])).stdout).toContain(traceId);
 
-    const snapshot = await ask("a", "POST", `/v1/sandboxes/${String(id)}/snapshots`, {});
+    const snapshot = await send("a", "POST", `/v1/sandboxes/${String(id)}/snapshots`, {});
     const taken = "POST /v1/sandboxes/{id}/snapshots > job SNAPSHOT_CREATE @b";
     await expectSpans(snapshot.traceId, [taken]);
     // A node sends its spans in order, so a second response would have arrived by now.
@@ -143,15 +143,15 @@ describe("a sandbox's trace", () => {
 
   it("follows requests of E2B's API that are forwarded to another node", async () => {
     const wanted = { templateID: template_id, timeout: 600, envVars: { KEY: SECRET } };
-    const { traceId, body } = await ask("a", "POST", "/e2b/sandboxes", wanted);
-    expect(await askPort(body["sandboxID"], 8080)).toBe(200);
+    const { traceId, body } = await send("a", "POST", "/e2b/sandboxes", wanted);
+    expect(await fetchPort(body["sandboxID"], 8080)).toBe(200);
     await expectSpans(traceId, [
       "POST /e2b/sandboxes @a",
       "POST /e2b/sandboxes > POST /e2b/sandboxes > sandbox start > first answer @b",
     ]);
 
     const route = "DELETE /e2b/sandboxes/{id}";
-    const end = await ask("c", "DELETE", `/e2b/sandboxes/${String(body["sandboxID"])}`);
+    const end = await send("c", "DELETE", `/e2b/sandboxes/${String(body["sandboxID"])}`);
     await expectSpans(end.traceId, [`${route} @c`, `${route} > ${route} @b`]);
     const both = collector.spans.filter((span) => span.traceId === end.traceId);
     expect(both.map((span) => span.attributes["http.response.status_code"])).toEqual([204, 204]);

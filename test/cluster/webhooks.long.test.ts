@@ -7,7 +7,7 @@ import type { ClusterState } from "../support/cluster.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { gatedDriver } from "../support/exec-driver.ts";
 import {
-  secretOf,
+  createSecret,
   startReceiver,
   tinyTemplate,
   verify,
@@ -15,7 +15,7 @@ import {
 } from "../support/webhook-receiver.ts";
 
 const NAMES = ["a", "b", "c"];
-const LIFE = ["template.created", "template.ready", "template.build_succeeded"];
+const LIFECYCLE_EVENTS = ["template.created", "template.ready", "template.build_succeeded"];
 const nodes = new Map<string, TestDaemon>();
 const node = (name: string) => nodes.get(name)!;
 let dir: string;
@@ -38,14 +38,14 @@ beforeAll(async () => {
   for (const name of NAMES)
     nodes.set(name, await TestDaemon.make("exec", ["--node-id", name, ...flags]));
   await Promise.all(NAMES.map((name) => node(name).start()));
-  await node("a").ask("POST", "/v1/webhooks", {
+  await node("a").request("POST", "/v1/webhooks", {
     name: "ci",
     url: receiver.url,
-    secret: secretOf(1),
+    secret: createSecret(1),
   });
-  const { token } = (await node("a").ask("POST", "/v1/cluster/join-tokens", { uses: 2 })).body;
+  const { token } = (await node("a").request("POST", "/v1/cluster/join-tokens", { uses: 2 })).body;
   for (const name of ["b", "c"]) {
-    expect(await node(name).ask("POST", "/v1/cluster/join", { token })).toMatchObject({
+    expect(await node(name).request("POST", "/v1/cluster/join", { token })).toMatchObject({
       status: 202,
     });
   }
@@ -60,25 +60,25 @@ afterAll(async () => {
 describe("a webhook of a cluster", () => {
   it("gets each event once, and any node shows what waits on another", async () => {
     const { template_id } = await node("b").submit({ ...request, distribution_scope: ["c"] });
-    expect(await receiver.until(template_id, "template.build_succeeded")).toEqual(LIFE);
+    expect(await receiver.until(template_id, "template.build_succeeded")).toEqual(LIFECYCLE_EVENTS);
 
-    receiver.answer = ({ subject }) => (subject === "sb-one" ? 503 : 200);
+    receiver.respond = ({ subject }) => (subject === "sb-one" ? 503 : 200);
     const start = () =>
-      node("c").ask("POST", "/v1/sandboxes", { template_id, sandbox_id: "sb-one" });
+      node("c").request("POST", "/v1/sandboxes", { template_id, sandbox_id: "sb-one" });
     await expect.poll(start).toMatchObject({ status: 201 });
     const failures = [{ type: "sandbox.started", node_id: "c", state: "retrying" }];
     const state = () => node("a").get("/v1/webhooks/ci");
     await expect.poll(state).toMatchObject({ pending: 1, failures, unanswered: [] });
-    receiver.answer = () => 200;
-    await node("b").ask("POST", "/v1/webhooks/ci/retry");
+    receiver.respond = () => 200;
+    await node("b").request("POST", "/v1/webhooks/ci/retry");
     await expect.poll(state).toMatchObject({ pending: 0, unanswered: [] });
-    expect(receiver.taken(template_id).map(({ type }) => type)).toEqual(LIFE);
+    expect(receiver.taken(template_id).map(({ type }) => type)).toEqual(LIFECYCLE_EVENTS);
     expect(receiver.taken("sb-one")).toHaveLength(1);
   });
 
   it("gets a template's events in order when its leader dies while they wait", async () => {
     await writeFile(join(dir, "gate"), "");
-    receiver.answer = (_event, response) => {
+    receiver.respond = (_event, response) => {
       response.setHeader("retry-after", "3000");
       return 503;
     };
@@ -97,9 +97,9 @@ describe("a webhook of a cluster", () => {
     const other = node(NAMES.find((name) => name !== leader)!);
     await other.ended(job_id);
 
-    receiver.answer = () => 200;
+    receiver.respond = () => 200;
     await expect
-      .poll(() => other.ask("POST", "/v1/webhooks/ci/retry"))
+      .poll(() => other.request("POST", "/v1/webhooks/ci/retry"))
       .toMatchObject({ status: 204 });
     await expect
       .poll(() =>
@@ -113,7 +113,9 @@ describe("a webhook of a cluster", () => {
     expect(taken.map(({ sequence }) => sequence)).toEqual(taken.map((_, index) => index + 1));
     const refused = receiver.requests.find(({ event }) => event.subject === template_id);
     expect(refused).toMatchObject({ status: 503, event: taken[0] });
-    expect(verify(secretOf(1), receiver.requests.at(-1)!)).toMatchObject({ subject: template_id });
+    expect(verify(createSecret(1), receiver.requests.at(-1)!)).toMatchObject({
+      subject: template_id,
+    });
     expect(await other.get("/v1/webhooks")).toMatchObject({ unanswered: [{ node_id: leader }] });
   });
 });

@@ -17,9 +17,9 @@ import { CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../src/domain/index.ts
 import { openArtifactStore } from "../../src/storage/index.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   withFolder,
   writeSparse,
 } from "../support/storage.ts";
@@ -36,17 +36,17 @@ async function openTools(root: string) {
   const options = { dir: join(root, "artifacts"), workDir, log, readManifest };
   const store = await openArtifactStore(options);
   const publish = async (id: string, bytes: Uint8Array, updatedAt?: string) => {
-    const manifest = manifestOf(bytes);
+    const manifest = createManifest(bytes);
     const path = store.scratchPath(`${id}-build`);
     await writeSparse(path, bytes);
-    return store.publish(path, manifest, sidecarOf(id, manifest, updatedAt));
+    return store.publish(path, manifest, createSidecar(id, manifest, updatedAt));
   };
   const scratch = () => readdir(join(root, "work", "artifacts"));
   const reopen = () => openTools(root);
   return { root, store, log, publish, scratch, reopen };
 }
 
-async function contentOf(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
+async function readContent(stream: AsyncIterable<Uint8Array>): Promise<Buffer> {
   const parts: Uint8Array[] = [];
   for await (const part of stream) parts.push(part);
   return Buffer.concat(parts);
@@ -64,13 +64,13 @@ describe("the artifact store", () => {
       const bytes = imageBytes(1, 20);
       const stored = await publish("rfs-1", bytes);
       expect(stored).toEqual(store.find("rfs-1"));
-      expect((await contentOf(await store.read("rfs-1"))).equals(bytes)).toBe(true);
+      expect((await readContent(await store.read("rfs-1"))).equals(bytes)).toBe(true);
       expect(await scratch()).toEqual([]);
       expect((await stat(stored.path)).mode & 0o777).toBe(0o640);
       const again = await reopen();
       expect(again.store.find("rfs-1")).toEqual(stored);
-      expect(again.store.inventory()).toEqual([sidecarOf("rfs-1", manifestOf(bytes))]);
-      expect(await again.store.manifest(stored.digest)).toEqual(manifestOf(bytes));
+      expect(again.store.inventory()).toEqual([createSidecar("rfs-1", createManifest(bytes))]);
+      expect(await again.store.manifest(stored.digest)).toEqual(createManifest(bytes));
       await again.store.verify(stored.digest);
     }));
 
@@ -83,7 +83,7 @@ describe("the artifact store", () => {
         [65_535, 1_200_000],
         [bytes.length - 1, bytes.length - 1],
       ] as const) {
-        const part = await contentOf(await store.read("rfs-1", { start, end }));
+        const part = await readContent(await store.read("rfs-1", { start, end }));
         expect(part.equals(bytes.subarray(start, end + 1))).toBe(true);
       }
     }));
@@ -93,7 +93,7 @@ describe("the artifact store", () => {
       const bytes = imageBytes(1, 3);
       const { digest, path } = await publish("rfs-1", bytes);
       await publish("rfs-2", bytes);
-      await store.addSidecar(digest, sidecarOf("rfs-3", manifestOf(bytes)));
+      await store.addSidecar(digest, createSidecar("rfs-3", createManifest(bytes)));
       expect(await scratch()).toEqual([]);
       await store.remove("rfs-1");
       await store.remove("rfs-3");
@@ -106,21 +106,21 @@ describe("the artifact store", () => {
       await expect(stat(path)).rejects.toMatchObject({ code: "ENOENT" });
       await expect(store.read("rfs-2")).rejects.toMatchObject({ code: "artifact_source_missing" });
       await expect(
-        store.addSidecar(digest, sidecarOf("rfs-2", manifestOf(bytes))),
+        store.addSidecar(digest, createSidecar("rfs-2", createManifest(bytes))),
       ).rejects.toMatchObject({ code: "artifact_source_missing" });
     }));
 
   it("keeps a list of packages beside the bytes, and removes it with them", () =>
     withStore(async ({ store, publish, reopen }) => {
       const bytes = imageBytes(1, 3);
-      const manifest = manifestOf(bytes);
+      const manifest = createManifest(bytes);
       const path = store.scratchPath("build");
       await writeFile(path, bytes);
       const list = Buffer.from("first");
       const { digest, ...made } = await store.publish(
         path,
         manifest,
-        sidecarOf("rfs-1", manifest),
+        createSidecar("rfs-1", manifest),
         list,
       );
       await store.keepPackages(digest, Buffer.from("second"));
@@ -144,7 +144,7 @@ describe("the artifact store", () => {
       await publish("rfs-1", bytes);
       const stream = await store.read("rfs-1");
       await store.remove("rfs-1");
-      expect((await contentOf(stream)).equals(bytes)).toBe(true);
+      expect((await readContent(stream)).equals(bytes)).toBe(true);
     }));
 
   it("drops the old bytes when an id is published with new ones", () =>
@@ -159,14 +159,14 @@ describe("the artifact store", () => {
   it("refuses a file that does not match its manifest and sidecar", () =>
     withStore(async ({ store }) => {
       const bytes = imageBytes(1, 3);
-      const manifest = manifestOf(bytes);
+      const manifest = createManifest(bytes);
       const path = store.scratchPath("build");
       await writeFile(path, bytes.subarray(1));
-      const sidecar = sidecarOf("rfs-1", manifest);
+      const sidecar = createSidecar("rfs-1", manifest);
       const corrupt = { code: "artifact_corrupt" };
       await expect(store.publish(path, manifest, sidecar)).rejects.toMatchObject(corrupt);
       await writeFile(path, bytes);
-      const other = sidecarOf("rfs-1", manifestOf(imageBytes(2, 3)));
+      const other = createSidecar("rfs-1", createManifest(imageBytes(2, 3)));
       await expect(store.publish(path, manifest, other)).rejects.toMatchObject(corrupt);
       expect(store.inventory()).toEqual([]);
       await store.publish(path, manifest, sidecar);
@@ -175,10 +175,10 @@ describe("the artifact store", () => {
   it.each(["", "..", "a/b", "../x", ".hidden", "a\0b"])("refuses the name %j", (name) =>
     withStore(async ({ store, publish }) => {
       expect(() => store.scratchPath(name)).toThrow(/not valid/);
-      const manifest = manifestOf(imageBytes(1, 1));
+      const manifest = createManifest(imageBytes(1, 1));
       const { digest } = await publish("rfs-1", imageBytes(1, 1));
       await expect(async () =>
-        store.addSidecar(digest, sidecarOf(name, manifest)),
+        store.addSidecar(digest, createSidecar(name, manifest)),
       ).rejects.toMatchObject({ code: "invalid_request" });
     }),
   );
@@ -238,8 +238,8 @@ describe("the artifact store", () => {
       });
       expect(paced).toBe(bytes.length);
       expect(store.isSuspect(digest)).toBe(true);
-      const manifest = manifestOf(bytes);
-      const partial = await store.openPartial(sidecarOf("rfs-1", manifest).artifact, manifest);
+      const manifest = createManifest(bytes);
+      const partial = await store.openPartial(createSidecar("rfs-1", manifest).artifact, manifest);
       for (let i = 0; i < partial.have.length; i++) {
         const at = i * CHUNK_SIZE_BYTES;
         if (partial.have.has(i)) continue;
@@ -295,7 +295,7 @@ describe("the artifact store", () => {
       const bytes = imageBytes(1, 4);
       const { digest } = await publish("rfs-1", bytes);
       const hex = digest.slice(7);
-      const chunks = encodeChunkManifest(manifestOf(bytes));
+      const chunks = encodeChunkManifest(createManifest(bytes));
       chunks[30] = (chunks[30] ?? 0) ^ 1;
       await writeFile(join(root, "artifacts", "sha256", hex, "chunks.bin"), chunks);
       await expect(store.manifest(digest)).rejects.toMatchObject({ code: "artifact_corrupt" });

@@ -33,7 +33,7 @@ afterAll(async () => {
 });
 
 type Send = (url: string, options: object) => Promise<{ data?: unknown; error?: unknown }>;
-type Answer = Received & { readonly bytes: Buffer; readonly data: unknown };
+type ApiResponse = Received & { readonly bytes: Buffer; readonly data: unknown };
 
 /** Reads a response, or the first part of one that does not end. */
 async function read(response: Response, isEndless: boolean): Promise<Buffer> {
@@ -47,9 +47,9 @@ async function read(response: Response, isEndless: boolean): Promise<Buffer> {
   return Buffer.from(text.slice(0, text.lastIndexOf("\n") + 1));
 }
 
-async function send(daemon: TestDaemon, call: ApiCall): Promise<Answer> {
+async function send(daemon: TestDaemon, call: ApiCall): Promise<ApiResponse> {
   const { method, url, path, query, headers, body, isEndless = false } = call;
-  let received: Omit<Answer, "data"> | undefined;
+  let received: Omit<ApiResponse, "data"> | undefined;
   const client = createClient({
     baseUrl: daemon.url,
     async fetch(request) {
@@ -64,14 +64,14 @@ async function send(daemon: TestDaemon, call: ApiCall): Promise<Answer> {
   const isUpload = typeof body === "string" || Buffer.isBuffer(body);
   const media = url === "/v1/import" ? "application/x-tar" : "application/octet-stream";
   const isJson = document.paths[url]?.[method.toLowerCase()]?.responses[call.status]?.content;
-  const answer = await (client as unknown as Record<string, Send>)[method]!(url, {
+  const response = await (client as unknown as Record<string, Send>)[method]!(url, {
     params: { path, query },
     headers: { ...(isUpload && { "content-type": media }), ...headers },
     ...(body !== undefined && { body }),
     ...(isUpload && { bodySerializer: (bytes: unknown) => bytes }),
     ...(isJson?.["application/json"] === undefined && { parseAs: "text" }),
   });
-  return { ...received!, data: answer.data ?? answer.error };
+  return { ...received!, data: response.data ?? response.error };
 }
 
 const values: Record<string, unknown> = {};
@@ -105,44 +105,48 @@ it("refuses bad input to every operation as the document says", async () => {
       const path = { id: "none", name: "none", pid: 1 };
       const call = { method: method.toUpperCase() as "GET", url, status: 400, path };
       const body = url === "/v1/resolve" ? { body: { template_id: 7 } } : {};
-      const answer = await send(a, { ...call, query: { nonsense: 1 }, ...body });
-      expect([url, method, answer.status, untruths(answer)]).toEqual([url, method, 400, []]);
+      const response = await send(a, { ...call, query: { nonsense: 1 }, ...body });
+      expect([url, method, response.status, untruths(response)]).toEqual([url, method, 400, []]);
     }
   }
 });
 
 it("reads names in paths as the client writes them", async () => {
   for (const id of ["a/b", "100% ü", "a%2Fb", "?#"]) {
-    const answer = await send(a, {
+    const response = await send(a, {
       method: "GET",
       url: "/v1/jobs/{id}",
       path: { id },
       status: 404,
     });
-    expect(answer.data).toMatchObject({ detail: `job ${JSON.stringify(id)} not found` });
+    expect(response.data).toMatchObject({ detail: `job ${JSON.stringify(id)} not found` });
   }
 });
 
 it("responds to every operation as the document says", async () => {
   for (const call of apiCalls(`oci:${join(dir, "image")}:demo`)) {
     if (call.url === "/v1/cluster/connect") await joined();
-    const asked = filled(call);
+    const requested = filled(call);
     const daemon = call.of === "b" ? b : a;
     // An artifact is only seen to be unused some time after its template was deleted.
     const isEventual = call.url.endsWith("/undelete");
-    const answer = await waitFor(`${call.method} ${call.url}`, async () => {
-      const found = await send(daemon, asked);
+    const response = await waitFor(`${call.method} ${call.url}`, async () => {
+      const found = await send(daemon, requested);
       return isEventual && found.status !== call.status ? undefined : found;
     });
-    const about = [call.method, call.url, answer.status === call.status ? "" : answer.text];
-    expect([...about, answer.status, untruths(answer)]).toEqual([
+    const about = [call.method, call.url, response.status === call.status ? "" : response.text];
+    expect([...about, response.status, untruths(response)]).toEqual([
       ...[call.method, call.url, ""],
       ...[call.status, []],
     ]);
     for (const [name, field] of Object.entries(call.keep ?? {})) {
-      const pid = /"pid":(\d+)/.exec(answer.text)?.[1];
+      const pid = /"pid":(\d+)/.exec(response.text)?.[1];
       values[name] =
-        field === "" ? answer.bytes : field === "pid" ? Number(pid) : (answer.data as Row)[field];
+        field === ""
+          ? response.bytes
+          : field === "pid"
+            ? Number(pid)
+            : (response.data as Row)[field];
     }
   }
 });

@@ -25,9 +25,9 @@ async function upload(name: string, to: TestDaemon, other: TestDaemon): Promise<
   const archive = await makeTar([{ path: name, type: "file", mode: 0o644, content: name }]);
   const hash = createHash("sha256").update(archive).digest("hex");
   const path = `/v1/uploads/${hash}`;
-  expect(await other.ask("GET", path)).toMatchObject({ status: 404 });
+  expect(await other.request("GET", path)).toMatchObject({ status: 404 });
   expect((await to.fetch(to.url, path, { method: "PUT", body: archive })).status).toBe(201);
-  expect(await other.ask("GET", path)).toMatchObject({ status: 200 });
+  expect(await other.request("GET", path)).toMatchObject({ status: 200 });
   return { type: "copy", upload: hash, sources: [name], to: "/www/" };
 }
 
@@ -36,7 +36,7 @@ it("a build finds an upload at the other node, and both nodes get the template",
   const [here, there] = [pair.node(0), pair.node(1)];
   // Either node may lead the build, so each lacks one upload.
   const steps = [await upload("a.txt", there, here), await upload("b.txt", here, there)];
-  const { body } = await here.ask("POST", "/v1/templates/build", {
+  const { body } = await here.request("POST", "/v1/templates/build", {
     stages: [{ image, steps }],
     display_name: "far",
     exposed_ports: [8080],
@@ -46,7 +46,7 @@ it("a build finds an upload at the other node, and both nodes get the template",
   });
   const job = await here.ended(String(body["job_id"]));
   expect(job).toMatchObject({ status: "READY", ready_node_count: 2 });
-  const started = await there.ask("POST", "/v1/sandboxes", { template_id: "far" });
+  const started = await there.request("POST", "/v1/sandboxes", { template_id: "far" });
   expect(started).toMatchObject({ status: 201 });
   const ports = started.body["ports"] as Record<string, Row>;
   const { host, port } = ports["8080"] ?? {};
@@ -59,21 +59,21 @@ it("a build finds an upload at the other node, and both nodes get the template",
 it("an upload of E2B's clients reaches the node that gave its address", async () => {
   const [here, there] = [pair.node(0), pair.node(1)];
   const files = `/e2b/templates/tpl-1/files/${"a".repeat(64)}`;
-  const asked = await here.ask("GET", files);
-  expect(asked).toMatchObject({ status: 201, body: { present: false } });
-  const { pathname, search, origin } = new URL(String(asked.body["url"]));
+  const requested = await here.request("GET", files);
+  expect(requested).toMatchObject({ status: 201, body: { present: false } });
+  const { pathname, search, origin } = new URL(String(requested.body["url"]));
   expect(origin).toBe(here.url);
   const put = { method: "PUT", body: "an archive" };
   expect((await there.fetch(there.url, pathname + search, put)).status).toBe(200);
-  expect(await there.ask("GET", files)).toMatchObject({ body: { present: true } });
+  expect(await there.request("GET", files)).toMatchObject({ body: { present: true } });
   expect((await there.fetch(there.url, `${pathname}?permit=guess`, put)).status).toBe(401);
 });
 
 it("an upload with another hash is refused and leaves nothing behind", async () => {
   const node = pair.node(0);
   const path = `/v1/uploads/${"0".repeat(64)}`;
-  const answer = await node.fetch(node.url, path, { method: "PUT", body: "other" });
-  expect(answer.status).toBe(400);
-  expect(await answer.text()).toMatch(/has the SHA-256 [0-9a-f]{64}, not 0000/);
+  const response = await node.fetch(node.url, path, { method: "PUT", body: "other" });
+  expect(response.status).toBe(400);
+  expect(await response.text()).toMatch(/has the SHA-256 [0-9a-f]{64}, not 0000/);
   expect((await node.names("uploads")).filter((name) => name.startsWith("0000"))).toEqual([]);
 });

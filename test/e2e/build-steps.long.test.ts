@@ -36,7 +36,7 @@ const sh = (command: string, at?: string) => ({
 });
 
 async function build(request: Row): Promise<Job> {
-  const { status, body } = await daemon.ask("POST", "/v1/templates/build", {
+  const { status, body } = await daemon.request("POST", "/v1/templates/build", {
     ...SMALL,
     ...request,
   });
@@ -53,23 +53,23 @@ async function upload(files: Readonly<Record<string, string>>): Promise<string> 
   }));
   const archive = gzipSync(await makeTar(entries as Parameters<typeof makeTar>[0]));
   const hash = createHash("sha256").update(archive).digest("hex");
-  const answer = await daemon.fetch(daemon.url, `/v1/uploads/${hash}`, {
+  const response = await daemon.fetch(daemon.url, `/v1/uploads/${hash}`, {
     method: "PUT",
     body: archive,
   });
-  expect(answer.status, await answer.text()).toBe(201);
+  expect(response.status, await response.text()).toBe(201);
   return hash;
 }
 
 /** Runs a command in a sandbox of the template, with the template's own settings. */
 async function inSandbox(template_id: string, command: string): Promise<string> {
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", { template_id });
   expect(status, JSON.stringify(body)).toBe(201);
   const id = String(body["sandbox_id"]);
-  const words = ["sandbox", "exec", id, "--", "/bin/sh", "-c", command];
-  const done = await runCli(await buildExecutable(), ["--data-dir", daemon.dataDir, ...words]);
+  const args = ["sandbox", "exec", id, "--", "/bin/sh", "-c", command];
+  const done = await runCli(await buildExecutable(), ["--data-dir", daemon.dataDir, ...args]);
   expect(done).toMatchObject({ code: 0 });
-  await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
+  await daemon.request("DELETE", `/v1/sandboxes/${id}`);
   return done.stdout;
 }
 
@@ -176,7 +176,7 @@ describe("a build", () => {
 
   it("ends an older one of the same name", async () => {
     const stages = [{ image, steps: [sh("sleep 600")] }];
-    const { body } = await daemon.ask("POST", "/v1/templates/build", {
+    const { body } = await daemon.request("POST", "/v1/templates/build", {
       ...SMALL,
       stages,
       display_name: "same",
@@ -192,7 +192,7 @@ describe("a build", () => {
   it("goes on after the daemon was killed, and leaves no guest behind", async () => {
     const steps = [sh("echo kept > /kept"), sh("echo begun; sleep 6; echo late > /late", "late")];
     const request = { ...SMALL, stages: [{ image, steps }], start: {} };
-    const { body } = await daemon.ask("POST", "/v1/templates/build", request);
+    const { body } = await daemon.request("POST", "/v1/templates/build", request);
     const id = String(body["job_id"]);
     await waitFor("the second step", async () => (await daemon.log(id)).includes("begun"));
     await daemon.kill();
@@ -214,7 +214,7 @@ describe("a build", () => {
     const [, hex = ""] = String(digest).split(":");
     await rm(join(daemon.dataDir, "artifacts/sha256", hex), { recursive: true });
     await daemon.start();
-    const { status, body } = await daemon.ask("POST", "/v1/templates/lost/redo", {});
+    const { status, body } = await daemon.request("POST", "/v1/templates/lost/redo", {});
     expect(status, JSON.stringify(body)).toBe(202);
     const redo = await daemon.ended(String(body["job_id"]));
     expect(redo, (await daemon.log(redo.job_id)).join("\n")).toMatchObject({ status: "READY" });

@@ -44,7 +44,7 @@ it("a build whose node is lost for good is finished by another one, with the fil
   };
   // Any node may lead a build. A newer one of the same name ends the one before.
   const id = await waitFor("a build that the first node leads", async () => {
-    const { body } = await first.ask("POST", "/v1/templates/build", request);
+    const { body } = await first.request("POST", "/v1/templates/build", request);
     const own = String(body["job_id"]);
     const led = await waitFor("its leader", async () => (await first.job(own))["worked_by"]);
     return led === "pair-0" ? own : undefined;
@@ -58,7 +58,7 @@ it("a build whose node is lost for good is finished by another one, with the fil
   expect(job, (await second.log(id)).join("\n")).toMatchObject({ status: "READY" });
   expect(job["workers"]).toContain("pair-0");
   expect(["pair-1", "pair-2"]).toContain(job["worked_by"]);
-  const started = await second.ask("POST", "/v1/sandboxes", { template_id: "saved" });
+  const started = await second.request("POST", "/v1/sandboxes", { template_id: "saved" });
   expect(started, JSON.stringify(started.body)).toMatchObject({ status: 201 });
   const { host, port } = (started.body["ports"] as Record<string, Row>)["8080"] ?? {};
   const page = await second.fetch(`http://${String(host)}:${String(port)}`, "/a.txt");

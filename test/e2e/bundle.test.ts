@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { signedBytes } from "../../src/daemon/control/bundles/exports.ts";
-import { paddingOf, tarHeader } from "../../src/daemon/control/bundles/tar.ts";
+import { paddingBytes, tarHeader } from "../../src/daemon/control/bundles/tar.ts";
 import { openSigner, type Signer } from "../../src/gossip/index.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { sparseManifest } from "../support/sparse.ts";
@@ -73,7 +73,7 @@ async function signedAgain(
   const sizeAt = (start: number) =>
     Number.parseInt(bundle.toString("latin1", start + 124, start + 135), 8);
   const member = (name: string, bytes: Uint8Array) =>
-    Buffer.concat([tarHeader(name, bytes.length), bytes, Buffer.alloc(paddingOf(bytes.length))]);
+    Buffer.concat([tarHeader(name, bytes.length), bytes, Buffer.alloc(paddingBytes(bytes.length))]);
   const size = sizeAt(0);
   const before = bundle.toString("utf8", 512, 512 + size);
   const text = change(before).replace(/("key": ")[^"]*("[^}]*"program")/, `$1${signer.key}$2`);
@@ -81,7 +81,7 @@ async function signedAgain(
   const manifest = Buffer.from(text);
   const signature = await signer.sign(signedBytes(manifest));
   // The files follow the manifest and its signature of one block, and the sum has the last blocks.
-  const files = bundle.subarray(512 + size + paddingOf(size) + 1_024, -2_048);
+  const files = bundle.subarray(512 + size + paddingBytes(size) + 1_024, -2_048);
   const head = [member("manifest.json", manifest), member("manifest.sig", signature), files];
   const sum = createHash("sha256").update(Buffer.concat(head)).digest();
   return Buffer.concat([...head, member("bundle.sha256", sum), Buffer.alloc(1_024)]);
@@ -116,7 +116,7 @@ describe("a bundle", () => {
       expect([403, 422], `${index}: ${JSON.stringify(body)}`).toContain(status);
       await expectNothing(to);
     }
-    const json = await to.ask("POST", "/v1/import", {});
+    const json = await to.request("POST", "/v1/import", {});
     expect(json).toMatchObject({ status: 415, body: { code: "unsupported_media_type" } });
   });
 
@@ -179,7 +179,7 @@ describe("a bundle", () => {
       provenance_status: "foreign",
       provenance: { node_id: "from", key },
     });
-    const packages = await to.ask("GET", `/v1/artifacts/${String(artifact_id)}/packages`);
+    const packages = await to.request("GET", `/v1/artifacts/${String(artifact_id)}/packages`);
     expect(packages).toMatchObject({ status: 404, body: { code: "packages_unknown" } });
     const forger = await openSigner({ dataDir: dir, nodeId: "forger", hostMark: "here" });
     const forged = await signedAgain(await readFile(bundle), forger, (manifest) =>

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { TestDaemon, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
@@ -31,8 +31,8 @@ beforeAll(async () => {
   a = await make("a");
   b = await make("b");
   await Promise.all([a.start(), b.start()]);
-  const { body } = await a.ask("POST", "/v1/cluster/join-tokens", {});
-  const joined = await b.ask("POST", "/v1/cluster/join", { token: body["token"] });
+  const { body } = await a.request("POST", "/v1/cluster/join-tokens", {});
+  const joined = await b.request("POST", "/v1/cluster/join", { token: body["token"] });
   expect(joined.status, JSON.stringify(joined.body)).toBeLessThan(300);
   const areBoth = async () => (await a.items("/v1/nodes")).filter((node) => node["healthy"]);
   await waitFor("both nodes", async () => (await areBoth()).length === 2);
@@ -55,14 +55,17 @@ afterAll(async () => {
 });
 
 async function start(daemon: TestDaemon, template_id: string, sandbox_id: string): Promise<Row> {
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", {
+    template_id,
+    sandbox_id,
+  });
   expect({ status, body }).toMatchObject({ status: 201, body: { status: "RUNNING" } });
   return body;
 }
 const page = async (sandbox: Row, path: string) =>
-  (await askSandbox(sandbox, `/cgi-bin/${path}`)).trim();
+  (await fetchSandbox(sandbox, `/cgi-bin/${path}`)).trim();
 async function commit(sandbox_id: string): Promise<Job> {
-  const { status, body } = await a.ask("POST", "/v1/templates/commit", { sandbox_id });
+  const { status, body } = await a.request("POST", "/v1/templates/commit", { sandbox_id });
   expect(status, JSON.stringify(body)).toBe(202);
   const job = await a.ended(String(body["job_id"]));
   expect(job).toMatchObject({ status: "READY", ready_node_count: 2, failed_node_count: 0 });
@@ -80,9 +83,9 @@ describe("a commit of a running guest", () => {
     // The other node continues from the frozen memory.
     const there = await start(b, job.template_id, "sb-there");
     expect(await page(there, "read?fresh")).toBe("fresh");
-    await b.ask("DELETE", "/v1/sandboxes/sb-there");
+    await b.request("DELETE", "/v1/sandboxes/sb-there");
     const path = `/v1/templates/${job.template_id}/redo`;
-    const { body: redo } = await b.ask("POST", path, { memory_only: true });
+    const { body: redo } = await b.request("POST", path, { memory_only: true });
     const redone = await b.ended(String(redo["job_id"]));
     expect(redone).toMatchObject({ status: "READY", ready_node_count: 2 });
     // Boots the root filesystem on each node.
@@ -91,7 +94,7 @@ describe("a commit of a running guest", () => {
       [b, "sb-booted-b"],
     ] as const) {
       expect(await page(await start(daemon, job.template_id, id), "read?fresh")).toBe("fresh");
-      await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
+      await daemon.request("DELETE", `/v1/sandboxes/${id}`);
     }
   });
 

@@ -13,8 +13,8 @@ it("a new guest image makes a template stale, as the preview says, until it is t
   const installed = guest.versions;
   const { daemon, templateId } = await startWebDaemon(["--guest-dir", guest.dir]);
   onTestFinished(() => daemon.remove());
-  const rescan = () => daemon.ask("POST", "/v1/compat/rescan", { all_nodes: true });
-  const run = () => daemon.ask("POST", "/v1/sandboxes", { template_id: templateId });
+  const rescan = () => daemon.request("POST", "/v1/compat/rescan", { all_nodes: true });
+  const run = () => daemon.request("POST", "/v1/sandboxes", { template_id: templateId });
 
   expect(await daemon.get("/v1/compat/preview?guest_image=9.0")).toMatchObject({
     templates: [{ template_id: templateId, nodes: ["a"], is_unusable: true }],

@@ -74,7 +74,7 @@ async function phaseAtDeath(daemon: TestDaemon, jobId: string): Promise<string> 
 
 /** Deletes the template, and waits until the last of its bytes is gone. */
 async function deletesAll(daemon: TestDaemon, job: Job): Promise<void> {
-  const { status } = await daemon.ask("DELETE", `/v1/templates/${job.template_id}`);
+  const { status } = await daemon.request("DELETE", `/v1/templates/${job.template_id}`);
   expect([200, 404]).toContain(status);
   await waitFor("artifact and replica to go", async () => {
     const bytes = await daemon.names("artifacts/sha256");
@@ -235,19 +235,19 @@ export class GuestCrashes {
     let survived = 0;
     for (let kill = 0; kill < kills; kill += 1) {
       const body = { template_id: job.template_id };
-      const asked = daemon.ask("POST", "/v1/sandboxes", body).catch(() => undefined);
+      const requested = daemon.request("POST", "/v1/sandboxes", body).catch(() => undefined);
       await sleep(1 + random() * 250);
       await daemon.kill();
-      const answer = await asked;
+      const response = await requested;
       await daemon.start();
       expect(await leftovers(daemon)).toEqual([]);
       const sandboxes = await daemon.items("/v1/sandboxes");
       // Confirmed results are kept. Others exist completely or not at all.
-      if (answer?.status === 201) expect(sandboxes).toHaveLength(1);
+      if (response?.status === 201) expect(sandboxes).toHaveLength(1);
       for (const sandbox of sandboxes) {
         survived += 1;
         expect(sandbox["status"]).toBe("RUNNING");
-        await daemon.ask("DELETE", `/v1/sandboxes/${String(sandbox["sandbox_id"])}`);
+        await daemon.request("DELETE", `/v1/sandboxes/${String(sandbox["sandbox_id"])}`);
       }
       expect(await leftovers(daemon)).toEqual([]);
     }

@@ -72,32 +72,32 @@ it("a failed build ends a script with 1, and says why", async () => {
 });
 
 it("a client creates a template from an image, and polls it until it is ready", async () => {
-  const ask = async (method: string, path: string, body?: Row) => {
-    const answer = await daemon.fetch(daemon.url, `/e2b${path}`, {
+  const request = async (method: string, path: string, body?: Row) => {
+    const response = await daemon.fetch(daemon.url, `/e2b${path}`, {
       method,
       headers: { "content-type": "application/json" },
       ...(body === undefined ? {} : { body: JSON.stringify(body) }),
     });
-    const text = await answer.text();
-    return [answer.status, text === "" ? {} : (JSON.parse(text) as Row)] as const;
+    const text = await response.text();
+    return [response.status, text === "" ? {} : (JSON.parse(text) as Row)] as const;
   };
   const image = `oci:${dir}/image`;
-  const [status, job] = await ask("POST", "/templates", { image, writableLayerSize: "1Gi" });
+  const [status, job] = await request("POST", "/templates", { image, writableLayerSize: "1Gi" });
   expect([status, job]).toMatchObject([202, { status: "PENDING" }]);
   const template = `/templates/${String(job["templateID"])}`;
   const build = `${template}/builds/${String(job["jobID"])}`;
   await waitFor("the template", async () => {
-    const [, now] = await ask("GET", `${build}/status`);
+    const [, now] = await request("GET", `${build}/status`);
     expect(now["status"]).not.toBe("error");
     return now["status"] === "ready";
   });
-  expect(await ask("GET", template)).toMatchObject([
+  expect(await request("GET", template)).toMatchObject([
     200,
     { status: "READY", replicas: [{ status: "READY" }], createRequest: { containers: [{}] } },
   ]);
-  const [, log] = await ask("GET", `${build}/logs`);
+  const [, log] = await request("GET", `${build}/logs`);
   expect(log["lines"]).toEqual(["[ready] progress=100%"]);
   expect((log["logs"] as Row[]).length).toBeGreaterThan(3);
-  expect(await ask("POST", build)).toMatchObject([202, { templateID: job["templateID"] }]);
-  await waitFor("its deletion", async () => (await ask("DELETE", template))[0] === 204);
+  expect(await request("POST", build)).toMatchObject([202, { templateID: job["templateID"] }]);
+  await waitFor("its deletion", async () => (await request("DELETE", template))[0] === 204);
 });

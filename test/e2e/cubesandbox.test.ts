@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import {
-  artifactOf,
+  createArtifact,
   createRequest,
   startCubeService,
   type CubeArtifact,
@@ -54,7 +54,7 @@ const run = async (...args: string[]) => {
 beforeAll(async () => {
   await guestAssets();
   dir = await mkdtemp(join(tmpdir(), "tc-cubesandbox-"));
-  rootfs = await artifactOf(makeGuestRootfs(dir), "rfs-1", "docker.io/library/web:1");
+  rootfs = await createArtifact(makeGuestRootfs(dir), "rfs-1", "docker.io/library/web:1");
   service = await startCubeService();
   service.artifacts.push(rootfs);
   const create_request = createRequest(rootfs, {}, { ...server, probe });
@@ -122,7 +122,7 @@ describe("import cubesandbox", () => {
   });
 
   longTest("made templates that can be made again like others", async () => {
-    const { body } = await daemon.ask("POST", `/v1/templates/${WEB}/redo`, {});
+    const { body } = await daemon.request("POST", `/v1/templates/${WEB}/redo`, {});
     expect(await daemon.ended(String(body["job_id"]))).toMatchObject({ status: "READY" });
   });
 
@@ -185,17 +185,17 @@ describe("import cubesandbox", () => {
     const other = createServer((_request, response) => void response.end("<html>Welcome</html>"));
     await new Promise<void>((resolve) => other.listen(0, "127.0.0.1", resolve));
     const { port } = other.address() as AddressInfo;
-    const ask = (url: string) => daemon.cli(["import", "cubesandbox", url, "--all"]);
-    expect(await ask(`127.0.0.1:${port}`)).toMatchObject({
+    const request = (url: string) => daemon.cli(["import", "cubesandbox", url, "--all"]);
+    expect(await request(`127.0.0.1:${port}`)).toMatchObject({
       code: 78,
       stderr: expect.stringContaining(`:${port} does not respond like CubeSandbox`),
     });
     await new Promise((resolve) => other.close(resolve));
-    expect(await ask(`http://127.0.0.1:${port}/cube/`)).toMatchObject({
+    expect(await request(`http://127.0.0.1:${port}/cube/`)).toMatchObject({
       code: 5,
       stderr: expect.stringMatching(/does not respond: .*ECONNREFUSED/),
     });
-    expect(await ask("ftp://127.0.0.1")).toMatchObject({ code: 2 });
+    expect(await request("ftp://127.0.0.1")).toMatchObject({ code: 2 });
   });
 });
 

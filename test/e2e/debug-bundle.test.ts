@@ -41,9 +41,9 @@ async function post(path: string, body: Row): Promise<Job> {
   const authorization = `Bearer ${plant("API token")}`;
   const headers = { authorization, "content-type": "application/json" };
   const options = { method: "POST", headers, body: JSON.stringify(body) };
-  const answer = await daemon.fetch(daemon.url, path, options);
-  const text = await answer.text();
-  expect(answer.ok, text).toBe(true);
+  const response = await daemon.fetch(daemon.url, path, options);
+  const text = await response.text();
+  expect(response.ok, text).toBe(true);
   return JSON.parse(text) as Job;
 }
 

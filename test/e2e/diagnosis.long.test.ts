@@ -32,14 +32,14 @@ afterAll(async () => {
 async function build(steps: readonly Row[]) {
   const sizes = { cpu: "1000m", memory: "128Mi", writable_layer_size: "64Mi" };
   const request = { ...sizes, stages: [{ image, steps }] };
-  const { body } = await daemon.ask("POST", "/v1/templates/build", request);
+  const { body } = await daemon.request("POST", "/v1/templates/build", request);
   return daemon.ended(String(body["job_id"]));
 }
 
 it("the start of a command is the first response of a sandbox, and of its fork", async () => {
   const { template_id, trace_id } = await build([]);
   await collector.span(trace_id, "snapshot");
-  const { body: first } = await daemon.ask("POST", "/v1/sandboxes", { template_id });
+  const { body: first } = await daemon.request("POST", "/v1/sandboxes", { template_id });
   const id = String(first["sandbox_id"]);
   const envdToken = String((await daemon.get(`/v1/sandboxes/${id}`))["envd_token"]);
   const calls = new EnvdCalls(daemon.url, { id, envdToken, trafficToken: "" });
@@ -49,7 +49,7 @@ it("the start of a command is the first response of a sandbox, and of its fork",
   await collector.span(first["trace_id"], "first answer");
   await stream.return();
 
-  const { body } = await daemon.ask("POST", `/v1/sandboxes/${id}/fork`, {});
+  const { body } = await daemon.request("POST", `/v1/sandboxes/${id}/fork`, {});
   const copy = (body["items"] as { sandbox: Row }[])[0]!.sandbox;
   expect(copy["trace_id"]).not.toBe(first["trace_id"]);
   await daemon.cli(["sandbox", "exec", String(copy["sandbox_id"]), "--", "/bin/sh", "-c", ":"]);

@@ -3,7 +3,7 @@ import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { makeBaseImage } from "../support/base-images.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { inSandbox, runInSandbox, writeFiles } from "../support/dockerfiles.ts";
@@ -39,10 +39,10 @@ async function build(name: string, files: Record<string, string>, ...more: strin
 
 /** Returns pages that the template's own command serves. */
 async function served(template_id: string, ...paths: string[]): Promise<string[]> {
-  const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id });
+  const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id });
   const pages: string[] = [];
-  for (const path of paths) pages.push(await askSandbox(body, path));
-  await daemon.ask("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
+  for (const path of paths) pages.push(await fetchSandbox(body, path));
+  await daemon.request("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
   return pages;
 }
 
@@ -111,10 +111,10 @@ CMD ["httpd", "-f", "-p", "8080"]
     "public/shown.key": "",
   };
   await build("owned", files, "--expose", "8080");
-  const words =
+  const script =
     "id -u; cat built; find . | sort; stat -c %U:%G public/a.txt; " +
     "ps -o user,args | grep -c '^web *httpd'";
-  const said = await inSandbox(daemon, "owned", words);
+  const said = await inSandbox(daemon, "owned", script);
   const found = [".", "./built", "./public", "./public/a.txt", "./public/b", "./public/shown.key"];
   expect(said.trim().split("\n")).toEqual(["1500", "web", ...found, "web:web", "1"]);
 });

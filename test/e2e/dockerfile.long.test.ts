@@ -181,6 +181,6 @@ CMD ["-h", "/www"]
 `,
   });
   await build("go", "go");
-  const { body } = await daemon.ask("GET", "/v1/templates/go");
+  const { body } = await daemon.request("GET", "/v1/templates/go");
   expect(body).toMatchObject({ status: "READY" });
 });

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { makeBaseImage } from "../support/base-images.ts";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor, type Job, type TestDaemon } from "../support/daemon.ts";
@@ -112,10 +112,10 @@ it("snapshots a started server when it is ready, and gives the template its tags
   expect(status).toBe("READY");
   const tagged = await Promise.all(["up-1", "up"].map((tag) => daemon.get(`/v1/templates/${tag}`)));
   expect(tagged).toMatchObject([{ template_id }, { template_id }]);
-  const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id: "up" });
+  const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: "up" });
   // The server runs from the beginning, and was requested before the snapshot.
-  expect(await askSandbox(body, "/asked")).toBe("up\n");
-  await daemon.ask("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
+  expect(await fetchSandbox(body, "/asked")).toBe("up\n");
+  await daemon.request("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
 });
 
 it("names the line of a step that fails, and shows its output once", async () => {
@@ -137,8 +137,8 @@ it("refuses what can't be done before anything runs", async () => {
 it("cancels the build on Ctrl-C", async () => {
   write({ Dockerfile: `FROM ${base}\nRUN echo waiting; sleep 600\n` });
   const flags = [...SMALL, "--data-dir", daemon.dataDir];
-  const words = [await buildExecutable(), "tpl", "build", join(dir, "context"), ...flags];
-  const child = spawn(process.execPath, words, { stdio: ["ignore", "ignore", "pipe"] });
+  const args = [await buildExecutable(), "tpl", "build", join(dir, "context"), ...flags];
+  const child = spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] });
   let said = "";
   child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
   const ended = once(child, "exit");
@@ -147,7 +147,7 @@ it("cancels the build on Ctrl-C", async () => {
   expect(await ended).toEqual([130, null]);
   expect(said).toContain("the build is being cancelled");
   await waitFor("the job's end", async () => {
-    const { body } = await daemon.ask("GET", "/v1/jobs?limit=1");
+    const { body } = await daemon.request("GET", "/v1/jobs?limit=1");
     return (body["items"] as Job[])[0]?.status === "FAILED";
   });
 });

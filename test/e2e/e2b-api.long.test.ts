@@ -32,10 +32,10 @@ interface Said {
   readonly headers: Headers;
 }
 
-async function ask(index: number, request: string, body?: Row, more: Row = {}): Promise<Said> {
+async function send(index: number, request: string, body?: Row, more: Row = {}): Promise<Said> {
   const [method = "", path = ""] = request.split(" ");
   const node = pair.node(index);
-  const answer = await node.fetch(node.url, `/e2b${path}`, {
+  const response = await node.fetch(node.url, `/e2b${path}`, {
     method,
     headers: {
       ...HEADERS,
@@ -44,13 +44,13 @@ async function ask(index: number, request: string, body?: Row, more: Row = {}): 
     },
     ...(body === undefined ? {} : { body: JSON.stringify(body) }),
   });
-  const text = await answer.text();
+  const text = await response.text();
   const parsed: unknown = text === "" ? undefined : JSON.parse(text);
-  return { status: answer.status, body: parsed, headers: answer.headers as unknown as Headers };
+  return { status: response.status, body: parsed, headers: response.headers as unknown as Headers };
 }
 
 async function create(index: number, more: Row = {}): Promise<Row> {
-  const { status, body } = await ask(index, "POST /sandboxes", {
+  const { status, body } = await send(index, "POST /sandboxes", {
     templateID: "web",
     timeout: 600,
     autoPause: false,
@@ -60,7 +60,7 @@ async function create(index: number, more: Row = {}): Promise<Row> {
   expect(status, JSON.stringify(body)).toBe(201);
   return body as Row;
 }
-const kill = (id: unknown) => ask(0, `DELETE /sandboxes/${String(id)}`);
+const kill = (id: unknown) => send(0, `DELETE /sandboxes/${String(id)}`);
 
 describe("a sandbox", () => {
   it("is created with its fields, shown by any node, and killed", async () => {
@@ -78,7 +78,7 @@ describe("a sandbox", () => {
     const id = String(made["sandboxID"]);
     expect(id).toMatch(/^[a-z0-9-]{1,50}$/);
     for (const index of [0, 1]) {
-      expect(await ask(index, `GET /sandboxes/${id}`)).toMatchObject({
+      expect(await send(index, `GET /sandboxes/${id}`)).toMatchObject({
         status: 200,
         body: {
           sandboxID: id,
@@ -93,35 +93,35 @@ describe("a sandbox", () => {
         },
       });
     }
-    expect((await ask(1, `DELETE /sandboxes/${id}`)).status).toBe(204);
+    expect((await send(1, `DELETE /sandboxes/${id}`)).status).toBe(204);
     for (const index of [0, 1]) {
-      const gone = await ask(index, `GET /sandboxes/${id}`);
+      const gone = await send(index, `GET /sandboxes/${id}`);
       expect(gone).toMatchObject({ status: 404, body: { code: 404 } });
-      expect((await ask(index, `DELETE /sandboxes/${id}`)).status).toBe(404);
+      expect((await send(index, `DELETE /sandboxes/${id}`)).status).toBe(404);
     }
   });
 
   it("changes its end by requests to the other node", async () => {
     const { sandboxID: id } = await create(0, { timeout: undefined });
     const left = async () => {
-      const { body } = await ask(1, `GET /sandboxes/${String(id)}`);
+      const { body } = await send(1, `GET /sandboxes/${String(id)}`);
       return (Date.parse(String((body as Row)["endAt"])) - Date.now()) / 1_000;
     };
     // The default of the route's first version is 15 seconds.
     expect(await left()).toBeLessThan(16);
-    expect((await ask(1, `POST /sandboxes/${String(id)}/timeout`, { timeout: 900 })).status).toBe(
+    expect((await send(1, `POST /sandboxes/${String(id)}/timeout`, { timeout: 900 })).status).toBe(
       204,
     );
     expect(await left()).toBeGreaterThan(800);
-    expect((await ask(1, `POST /sandboxes/${String(id)}/timeout`, { timeout: 400 })).status).toBe(
+    expect((await send(1, `POST /sandboxes/${String(id)}/timeout`, { timeout: 400 })).status).toBe(
       204,
     );
     expect(await left()).toBeLessThan(401);
-    expect((await ask(1, `POST /sandboxes/${String(id)}/refreshes`, { duration: 5 })).status).toBe(
+    expect((await send(1, `POST /sandboxes/${String(id)}/refreshes`, { duration: 5 })).status).toBe(
       204,
     );
     expect(await left()).toBeGreaterThan(300);
-    const short = await ask(1, `POST /sandboxes/${String(id)}/connect`, { timeout: 5 });
+    const short = await send(1, `POST /sandboxes/${String(id)}/connect`, { timeout: 5 });
     expect(short).toMatchObject({ status: 200, body: { sandboxID: id } });
     expect(await left()).toBeGreaterThan(300);
     await kill(id);
@@ -130,23 +130,23 @@ describe("a sandbox", () => {
   it("is paused and resumed by the other node, and ends when its time is over", async () => {
     const { sandboxID } = await create(0);
     const id = String(sandboxID);
-    expect((await ask(1, `POST /sandboxes/${id}/pause`)).status).toBe(204);
-    const again = await ask(1, `POST /sandboxes/${id}/pause`, {});
+    expect((await send(1, `POST /sandboxes/${id}/pause`)).status).toBe(204);
+    const again = await send(1, `POST /sandboxes/${id}/pause`, {});
     expect(again).toMatchObject({ status: 409, body: { code: 409 } });
-    expect(await ask(1, `GET /sandboxes/${id}`)).toMatchObject({ body: { state: "paused" } });
-    const resumed = await ask(1, `POST /v2/sandboxes/${id}/connect`, { timeout: 60 });
+    expect(await send(1, `GET /sandboxes/${id}`)).toMatchObject({ body: { state: "paused" } });
+    const resumed = await send(1, `POST /v2/sandboxes/${id}/connect`, { timeout: 60 });
     expect(resumed).toMatchObject({ status: 201, body: { sandboxID: id } });
-    expect((await ask(0, `POST /sandboxes/${id}/timeout`, { timeout: 0 })).status).toBe(204);
-    await waitFor("its end", async () => (await ask(1, `GET /sandboxes/${id}`)).status === 404);
+    expect((await send(0, `POST /sandboxes/${id}/timeout`, { timeout: 0 })).status).toBe(204);
+    await waitFor("its end", async () => (await send(1, `GET /sandboxes/${id}`)).status === 404);
   });
 
   it("is copied, with an entry for each copy", async () => {
     const { sandboxID } = await create(0, { metadata: { app: "fork" } });
-    const { status, body } = await ask(1, `POST /sandboxes/${String(sandboxID)}/fork`, {
+    const { status, body } = await send(1, `POST /sandboxes/${String(sandboxID)}/fork`, {
       count: 2,
     });
     expect([status, body]).toMatchObject([201, [{ sandbox: {} }, { sandbox: {} }]]);
-    const { body: listed } = await ask(1, "GET /v2/sandboxes?metadata=app%3Dfork");
+    const { body: listed } = await send(1, "GET /v2/sandboxes?metadata=app%3Dfork");
     expect(listed).toHaveLength(3);
     for (const { sandboxID: id } of listed as Row[]) await kill(id);
   });
@@ -155,28 +155,28 @@ describe("a sandbox", () => {
     const { sandboxID } = await create(0);
     const id = String(sandboxID);
     const points = await waitFor("two points", async () => {
-      const { body } = await ask(1, `GET /sandboxes/${id}/metrics`);
+      const { body } = await send(1, `GET /sandboxes/${id}/metrics`);
       return (body as Row[]).length > 1 ? (body as Row[]) : undefined;
     });
     expect(points[0]!["memTotal"]).toBeGreaterThan(90_000_000);
     expect(points[0]!["diskTotal"]).toBeGreaterThan(points[0]!["diskUsed"] as number);
     expect(points[1]!["timestampUnix"]).toBeGreaterThan(points[0]!["timestampUnix"] as number);
     const since = `start=${String(points[1]!["timestampUnix"])}`;
-    const later = await ask(1, `GET /sandboxes/${id}/metrics?${since}`);
+    const later = await send(1, `GET /sandboxes/${id}/metrics?${since}`);
     expect((later.body as Row[])[0]).toEqual(points[1]);
 
     const write = async (text: string) => {
       const { url } = pair.node(0);
       const command = ["sh", "-c", `echo ${text} > /proc/1/fd/1`];
-      const answer = await pair.node(0).fetch(url, `/v1/sandboxes/${id}/processes`, {
+      const response = await pair.node(0).fetch(url, `/v1/sandboxes/${id}/processes`, {
         method: "POST",
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ command }),
       });
-      expect(await answer.text()).toContain('"exited":{"code":0');
+      expect(await response.text()).toContain('"exited":{"code":0');
     };
     const lines = async (query = "") => {
-      const { body } = await ask(1, `GET /sandboxes/${id}/logs${query}`);
+      const { body } = await send(1, `GET /sandboxes/${id}/logs${query}`);
       return ((body as Row)["logs"] as { timestamp: string; line: string }[]).map((one) => ({
         at: Date.parse(one.timestamp),
         ...(JSON.parse(one.line) as { level: string; logger: string; message: string }),
@@ -193,7 +193,7 @@ describe("a sandbox", () => {
       return found.length > 0 ? found : undefined;
     });
     expect(next.map(({ message }) => message)).toEqual(["second"]);
-    const newer = await ask(1, `GET /v2/sandboxes/${id}/logs?direction=backward&limit=1`);
+    const newer = await send(1, `GET /v2/sandboxes/${id}/logs?direction=backward&limit=1`);
     expect(newer.body).toMatchObject({ logs: [{ message: "second", level: "info" }] });
     await kill(id);
   });
@@ -201,30 +201,30 @@ describe("a sandbox", () => {
   it("becomes a snapshot, which is found, started at any node, and deleted by its name", async () => {
     const { sandboxID } = await create(0);
     const id = String(sandboxID);
-    const made = await ask(1, `POST /sandboxes/${id}/snapshots`, { name: "team/saved:v1" });
+    const made = await send(1, `POST /sandboxes/${id}/snapshots`, { name: "team/saved:v1" });
     expect(made).toMatchObject({
       status: 201,
       body: { snapshotID: "saved:v1", names: ["saved:v1"] },
     });
-    const plain = await ask(0, `POST /sandboxes/${id}/snapshots`, {});
+    const plain = await send(0, `POST /sandboxes/${id}/snapshots`, {});
     expect(plain.body).toMatchObject({ snapshotID: expect.stringMatching(/^snap-/), names: [] });
-    const named = await ask(0, "GET /snapshots?name=saved%3Av1");
+    const named = await send(0, "GET /snapshots?name=saved%3Av1");
     expect(named.body).toEqual([made.body]);
-    const page = await ask(1, `GET /snapshots?sandboxID=${id}&limit=1`);
+    const page = await send(1, `GET /snapshots?sandboxID=${id}&limit=1`);
     expect(page.body).toEqual([plain.body]);
     const token = encodeURIComponent(page.headers.get("x-next-token") ?? "");
-    const rest = await ask(1, `GET /snapshots?sandboxID=${id}&limit=1&nextToken=${token}`);
+    const rest = await send(1, `GET /snapshots?sandboxID=${id}&limit=1&nextToken=${token}`);
     expect([rest.body, rest.headers.get("x-next-token")]).toEqual([[made.body], null]);
     // Only node 0 has the snapshot.
     const started = await create(1, { templateID: "saved:v1" });
     expect(started["clientID"]).toBe("pair-0");
     await kill(started["sandboxID"]);
     await kill(id);
-    const remove = (text: string) => ask(1, `DELETE /templates/${encodeURIComponent(text)}`);
+    const remove = (text: string) => send(1, `DELETE /templates/${encodeURIComponent(text)}`);
     expect((await remove("team/saved:v1")).status).toBe(204);
     expect((await remove("saved:v1")).status).toBe(404);
     expect((await remove(String((plain.body as Row)["snapshotID"]))).status).toBe(204);
-    expect((await ask(0, "GET /snapshots")).body).toEqual([]);
+    expect((await send(0, "GET /snapshots")).body).toEqual([]);
   });
 });
 
@@ -235,9 +235,9 @@ describe("the list", () => {
       const one = await create(index, { metadata: { app: "list", "k&y": "ä b" } });
       made.push(String(one["sandboxID"]));
     }
-    await ask(0, `POST /sandboxes/${made[0]}/pause`, {});
+    await send(0, `POST /sandboxes/${made[0]}/pause`, {});
     const ids = async (query: string, index = 1) => {
-      const { body } = await ask(index, `GET ${query}`);
+      const { body } = await send(index, `GET ${query}`);
       return (body as Row[]).map((one) => String(one["sandboxID"]));
     };
     // The SDK encodes each part once more than the query string needs.
@@ -250,10 +250,10 @@ describe("the list", () => {
     expect(await ids(`${all}&state=paused`)).toEqual([made[0]]);
     expect(await ids(`${all}&template=unknown`)).toEqual([]);
     expect(await ids(`/sandboxes?metadata=${twice}`)).toEqual([made[2], made[1]]);
-    const { body } = await ask(0, `GET /sandboxes/${made[1]}`);
+    const { body } = await send(0, `GET /sandboxes/${made[1]}`);
     const at = encodeURIComponent(String((body as Row)["startedAt"]));
     expect(await ids(`${all}&startedAfter=${at}`)).toEqual([made[2], made[1]]);
-    const first = await ask(0, `GET ${all}&limit=2`);
+    const first = await send(0, `GET ${all}&limit=2`);
     const token = encodeURIComponent(first.headers.get("x-next-token") ?? "");
     expect(first.body).toHaveLength(2);
     expect(await ids(`${all}&limit=2&nextToken=${token}`)).toEqual([made[0]]);
@@ -266,14 +266,14 @@ describe("a request", () => {
     const key = { "idempotency-key": "one-of-a-kind" };
     const body = { templateID: "web", timeout: 300 };
     const [first, same, other] = [
-      await ask(0, "POST /v2/sandboxes", body, key),
-      await ask(0, "POST /v2/sandboxes", body, key),
-      await ask(1, "POST /v2/sandboxes", body, key),
+      await send(0, "POST /v2/sandboxes", body, key),
+      await send(0, "POST /v2/sandboxes", body, key),
+      await send(1, "POST /v2/sandboxes", body, key),
     ];
     expect([first.status, same.status, other.status]).toEqual([201, 201, 201]);
     const id = (first.body as Row)["sandboxID"];
     expect([same.body, other.body]).toMatchObject([{ sandboxID: id }, { sandboxID: id }]);
-    const changed = await ask(0, "POST /v2/sandboxes", { ...body, timeout: 1 }, key);
+    const changed = await send(0, "POST /v2/sandboxes", { ...body, timeout: 1 }, key);
     expect(changed.status).toBe(422);
     await kill(id);
   });
@@ -292,33 +292,33 @@ describe("a request", () => {
     ["aFieldOfTomorrow", { aFieldOfTomorrow: 1 }],
     ["timeout", { timeout: "soon" }],
   ])("for what is not offered is refused by the field's name: %s", async (field, more) => {
-    const { status, body } = await ask(0, "POST /v2/sandboxes", { templateID: "web", ...more });
+    const { status, body } = await send(0, "POST /v2/sandboxes", { templateID: "web", ...more });
     expect(status).toBe(400);
     expect(body).toMatchObject({ code: 400, message: expect.stringContaining(field) });
   });
 
   it("for a missing template, sandbox or route gets 404 in E2B's form", async () => {
-    const unknown = await ask(0, "POST /sandboxes", { templateID: "nothing" });
+    const unknown = await send(0, "POST /sandboxes", { templateID: "nothing" });
     expect(unknown).toMatchObject({ status: 404, body: { code: 404 } });
-    const gone = await ask(1, "POST /sandboxes/sb-none/connect", { timeout: 5 });
+    const gone = await send(1, "POST /sandboxes/sb-none/connect", { timeout: 5 });
     expect(gone).toMatchObject({ status: 404, body: { code: 404 } });
-    const route = await ask(0, "GET /v9/marvels");
+    const route = await send(0, "GET /v9/marvels");
     expect(route.body).toMatchObject({ code: 404, message: "GET /v9/marvels is not served here" });
     await pair.node(0).says("e2b-python-sdk/2.34.0");
   });
 
   it("finds templates by id, name and name with a tag", async () => {
-    await pair.node(0).ask("PUT", "/v1/tags/web-stable", { template_id: template });
+    await pair.node(0).request("PUT", "/v1/tags/web-stable", { template_id: template });
     for (const name of [template, "web", "web:default", "team/web", "web:stable"]) {
-      const { body } = await ask(1, `GET /templates/aliases/${encodeURIComponent(name)}`);
+      const { body } = await send(1, `GET /templates/aliases/${encodeURIComponent(name)}`);
       expect(body).toEqual({ templateID: template, public: false });
     }
-    const list = await ask(1, "GET /templates?teamID=x");
+    const list = await send(1, "GET /templates?teamID=x");
     expect(list.body).toMatchObject([
       { templateID: template, aliases: ["web"], names: ["web"], createdBy: null, memoryMB: 128 },
     ]);
-    expect((await ask(1, "GET /v2/templates")).body).toEqual(list.body);
-    expect((await ask(1, "GET /teams")).body).toMatchObject([{ isDefault: true }]);
+    expect((await send(1, "GET /v2/templates")).body).toEqual(list.body);
+    expect((await send(1, "GET /teams")).body).toMatchObject([{ isDefault: true }]);
   });
 });
 
@@ -336,13 +336,13 @@ describe("a sandbox starts", () => {
     settings["TEMPLATECENTER_MEMORY_RESERVE"] = "100000000";
     await pair.node(1).start();
     const made = await waitFor("the other node", async () => {
-      const { status, body } = await ask(1, "POST /v2/sandboxes", { templateID: "web" });
+      const { status, body } = await send(1, "POST /v2/sandboxes", { templateID: "web" });
       return status === 201 ? (body as Row) : undefined;
     });
     expect(made["clientID"]).toBe("pair-0");
     await kill(made["sandboxID"]);
     await pair.node(0).stop();
-    const refused = await ask(1, "POST /v2/sandboxes", { templateID: "web" });
+    const refused = await send(1, "POST /v2/sandboxes", { templateID: "web" });
     expect(refused).toMatchObject({ status: 503, body: { code: 503, error_code: "no_capacity" } });
     expect(refused.headers.get("should-retry")).toBe("true");
     expect(refused.headers.get("retry-after")).toMatch(/^\d+$/);
@@ -355,23 +355,23 @@ describe("a sandbox starts", () => {
 
 it("a sandbox whose node is away is not called gone", async () => {
   const { sandboxID } = await waitFor("the pair", async () => {
-    const { status, body } = await ask(1, "POST /v2/sandboxes", { templateID: "web" });
+    const { status, body } = await send(1, "POST /v2/sandboxes", { templateID: "web" });
     return status === 201 && (body as Row)["clientID"] === "pair-1" ? (body as Row) : undefined;
   });
   const id = String(sandboxID);
   await pair.node(1).kill();
-  const away = await ask(0, `GET /sandboxes/${id}`);
+  const away = await send(0, `GET /sandboxes/${id}`);
   expect(away).toMatchObject({ status: 503, body: { code: 503 } });
   expect(away.headers.get("should-retry")).toBe("false");
   await pair.node(1).start();
-  await waitFor("its node", async () => (await ask(0, `GET /sandboxes/${id}`)).status === 200);
+  await waitFor("its node", async () => (await send(0, `GET /sandboxes/${id}`)).status === 200);
   await kill(id);
 });
 
 it("keys are tokens with their roles, and those with the role use see their own sandboxes", async () => {
   const token = async (name: string, more: Row) => {
     const request = { name, e2b: true, ...more };
-    const { status, body } = await pair.node(0).ask("POST", "/v1/tokens", request);
+    const { status, body } = await pair.node(0).request("POST", "/v1/tokens", request);
     expect(status, JSON.stringify(body)).toBe(201);
     return String(body["token"]);
   };
@@ -380,38 +380,38 @@ it("keys are tokens with their roles, and those with the role use see their own 
   const issue = async (name: string) => {
     const request = { name, e2b: true, role: "use", templates: ["web"] };
     const node = pair.node(0);
-    const answer = await node.fetch(node.url, "/v1/tokens", {
+    const response = await node.fetch(node.url, "/v1/tokens", {
       method: "POST",
       headers: { "content-type": "application/json", ...asAdmin },
       body: JSON.stringify(request),
     });
-    return { "x-api-key": String(((await answer.json()) as Row)["token"]) };
+    return { "x-api-key": String(((await response.json()) as Row)["token"]) };
   };
   const [one, two] = [await issue("one"), await issue("two")];
   expect(one["x-api-key"]).toMatch(/^e2b_[0-9a-f]{40}$/);
-  const wrong = await ask(0, "GET /v2/sandboxes");
+  const wrong = await send(0, "GET /v2/sandboxes");
   expect(wrong).toMatchObject({ status: 401, body: { code: 401 } });
   await waitFor(
     "the token",
-    async () => (await ask(1, "GET /teams", undefined, two)).status === 200,
+    async () => (await send(1, "GET /teams", undefined, two)).status === 200,
   );
 
   const body = { templateID: "web", timeout: 300 };
-  const made = await ask(0, "POST /v2/sandboxes", body, one);
+  const made = await send(0, "POST /v2/sandboxes", body, one);
   expect(made.status, JSON.stringify(made.body)).toBe(201);
   const path = `/sandboxes/${String((made.body as Row)["sandboxID"])}`;
-  const refused = await ask(0, "POST /v2/sandboxes", { templateID: "only" }, one);
+  const refused = await send(0, "POST /v2/sandboxes", { templateID: "only" }, one);
   expect(refused).toMatchObject({ status: 403, body: { code: 403 } });
   // The other node has the template "web" only, and passes on what it cannot start.
-  const passed = await ask(1, "POST /v2/sandboxes", { templateID: "only" }, one);
+  const passed = await send(1, "POST /v2/sandboxes", { templateID: "only" }, one);
   expect(passed.status).toBe(403);
   for (const index of [0, 1]) {
-    expect((await ask(index, "GET /v2/sandboxes", undefined, one)).body).toHaveLength(1);
-    expect((await ask(index, "GET /v2/sandboxes", undefined, two)).body).toEqual([]);
-    expect((await ask(index, `GET ${path}`, undefined, one)).status).toBe(200);
+    expect((await send(index, "GET /v2/sandboxes", undefined, one)).body).toHaveLength(1);
+    expect((await send(index, "GET /v2/sandboxes", undefined, two)).body).toEqual([]);
+    expect((await send(index, `GET ${path}`, undefined, one)).status).toBe(200);
     for (const request of [`GET ${path}`, `DELETE ${path}`, `POST ${path}/pause`]) {
-      expect((await ask(index, request, undefined, two)).status, request).toBe(403);
+      expect((await send(index, request, undefined, two)).status, request).toBe(403);
     }
   }
-  expect((await ask(1, `DELETE ${path}`, undefined, asAdmin)).status).toBe(204);
+  expect((await send(1, `DELETE ${path}`, undefined, asAdmin)).status).toBe(204);
 });

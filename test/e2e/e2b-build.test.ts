@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { Row, TestDaemon } from "../support/daemon.ts";
-import { askSdk, installSdk } from "../support/e2b-sdk.ts";
+import { evaluateSdk, installSdk } from "../support/e2b-sdk.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { longTest } from "../support/long.ts";
@@ -55,7 +55,7 @@ const sdk = (body: string): Promise<unknown> => {
       return stdout;
     };
     ${body}`;
-  return askSdk(script, { env });
+  return evaluateSdk(script, { env });
 };
 
 it("every kind of step, a start command, tags, and a second build from the cache", async () => {

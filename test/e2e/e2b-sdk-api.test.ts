@@ -11,7 +11,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { Row } from "../support/daemon.ts";
 import { e2bCli, installCli } from "../support/e2b-cli.ts";
 import { makeDomain, type TestDomain } from "../support/e2b-domain.ts";
-import { askSdk, installSdk } from "../support/e2b-sdk.ts";
+import { evaluateSdk, installSdk } from "../support/e2b-sdk.ts";
 import { GuestPair } from "../support/guest-pair.ts";
 import { longCases } from "../support/long.ts";
 
@@ -37,15 +37,15 @@ const KEY = { E2B_API_KEY: `e2b_${"0".repeat(40)}` };
 const MODES = { address: 0, domain: 1 } as const;
 type Mode = keyof typeof MODES;
 
-const portOf = (mode: Mode) => new URL(pair.node(MODES[mode]).url).port;
-function envOf(mode: Mode): Record<string, string> {
+const getPort = (mode: Mode) => new URL(pair.node(MODES[mode]).url).port;
+function sdkEnvironment(mode: Mode): Record<string, string> {
   const { url } = pair.node(0);
   return mode === "domain"
-    ? { ...KEY, ...domain.env(portOf(mode)) }
+    ? { ...KEY, ...domain.env(getPort(mode)) }
     : { ...KEY, E2B_API_URL: `${url}/e2b`, E2B_SANDBOX_URL: url };
 }
 const sdk = (mode: Mode, body: string): Promise<unknown> =>
-  askSdk(`const { Sandbox } = sdk; ${body}`, { env: envOf(mode) });
+  evaluateSdk(`const { Sandbox } = sdk; ${body}`, { env: sdkEnvironment(mode) });
 
 const create = async (mode: Mode): Promise<string> =>
   String(await sdk(mode, `return (await Sandbox.create("web", { timeoutMs: 600_000 })).sandboxId`));
@@ -88,7 +88,7 @@ describe.each<Mode>(["address", ...longCases(["domain"])])("by %s", (mode) => {
       again: false,
     });
     const id = (found["info"] as Row)["sandboxId"];
-    expect(found["host"]).toBe(`3000-${String(id)}.sandbox.localhost:${portOf(mode)}`);
+    expect(found["host"]).toBe(`3000-${String(id)}.sandbox.localhost:${getPort(mode)}`);
     expect(found["left"]).toBeGreaterThan(60_000);
   });
 
@@ -241,8 +241,8 @@ it("the README's lines work as they are", async () => {
 
 describe.each<Mode>([...longCases(["address"]), "domain"])("by %s", (mode) => {
   it("the CLI creates, lists, shows, pauses, resumes and kills sandboxes", async () => {
-    const cli = async (...words: string[]) => {
-      const done = await e2bCli(words, envOf(mode));
+    const cli = async (...args: string[]) => {
+      const done = await e2bCli(args, sdkEnvironment(mode));
       expect(done.code, done.stdout + done.stderr).toBe(0);
       return done.stdout + done.stderr;
     };
@@ -255,7 +255,7 @@ describe.each<Mode>([...longCases(["address"]), "domain"])("by %s", (mode) => {
 });
 
 /** Each start of the CLI takes seconds, so this is done in one mode only. */
-async function useEverything(cli: (...words: string[]) => Promise<string>, id: string) {
+async function useEverything(cli: (...args: string[]) => Promise<string>, id: string) {
   expect(await cli("sandbox", "info", id)).toContain(template);
   expect(await cli("sandbox", "exec", id, "echo", "said")).toBe("said\n");
   expect(await cli("sandbox", "metrics", id)).toMatch(/CPU|Memory/i);

@@ -10,14 +10,14 @@ import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { makePair } from "../support/certificates.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import {
-  askSandbox,
+  runInSandbox,
   sdkNode,
-  tokensOf,
+  getTokens,
   type SdkNode,
   type SdkSandbox,
 } from "../support/e2b-node.ts";
 import { installSdk } from "../support/e2b-sdk.ts";
-import { EnvdCalls, eventsOf } from "../support/envd-calls.ts";
+import { EnvdCalls, collectEvents } from "../support/envd-calls.ts";
 import { startMember } from "../support/guest-daemon.ts";
 
 let a: SdkNode;
@@ -59,7 +59,7 @@ it("the SDK reaches a sandbox through another node, also by signed URLs", async 
     const { stdout } = await sandbox.commands.run("cat /tmp/from-b");
     const got = await fetch(await sandbox.downloadUrl("/tmp/from-b"));
     return [await sandbox.isRunning(), stdout, await got.text()];`;
-  expect(await askSandbox(b.url, one, body)).toEqual([true, "through b", "through b"]);
+  expect(await runInSandbox(b.url, one, body)).toEqual([true, "through b", "through b"]);
 });
 
 it("calls as Python makes them start, find, feed and end processes", async () => {
@@ -74,15 +74,16 @@ it("calls as Python makes them start, find, feed and end processes", async () =>
   const process = { tag: "mine" };
   const data = { input: { stdin: Buffer.from("typed\n").toString("base64") } };
   const messages = [{ start: { process } }, { keepalive: {} }, { data }];
-  const answers = [];
-  for await (const one of calls.stream("process.Process/StreamInput", messages)) answers.push(one);
-  expect(answers).toEqual([{}, {}]);
+  const responses = [];
+  for await (const one of calls.stream("process.Process/StreamInput", messages))
+    responses.push(one);
+  expect(responses).toEqual([{}, {}]);
   expect((await calls.call("process.Process/CloseStdin", { process })).status).toBe(200);
   const end = { exitCode: 4, exited: true, status: "exit status 4", error: "exit status 4" };
   const stdout = Buffer.from("got typed\n").toString("base64");
-  expect(await eventsOf(stream)).toEqual([{ data: { stdout } }, { end }]);
+  expect(await collectEvents(stream)).toEqual([{ data: { stdout } }, { end }]);
   const again = calls.stream("process.Process/Connect", [{ process: { pid } }]);
-  expect(await eventsOf(again)).toEqual([{ start: { pid } }, { end }]);
+  expect(await collectEvents(again)).toEqual([{ start: { pid } }, { end }]);
   const signal = { process: { pid }, signal: "SIGNAL_SIGKILL" };
   const refused = await calls.call("process.Process/SendSignal", signal);
   expect(refused).toMatchObject({ status: 404, body: { code: "not_found" } });
@@ -138,7 +139,7 @@ it("a process with its tag and time limit is known to the next daemon", async ()
   await a.daemon.kill();
   await cut;
   await a.daemon.start();
-  expect(await tokensOf(a.daemon, "one")).toEqual(one);
+  expect(await getTokens(a.daemon, "one")).toEqual(one);
   const calls = new EnvdCalls(a.daemon.url, one);
   const { body } = await calls.call("process.Process/List");
   expect(body["processes"]).toMatchObject([{ pid, tag: "kept", config: wanted.process }]);
@@ -147,7 +148,7 @@ it("a process with its tag and time limit is known to the next daemon", async ()
   await calls.call("process.Process/SendSignal", { process: { pid }, signal: "SIGNAL_SIGTERM" });
   const status = "signal: terminated";
   const end = { exitCode: -1, exited: false, status, error: status };
-  expect(await eventsOf(found)).toEqual([{ end }]);
+  expect(await collectEvents(found)).toEqual([{ end }]);
 });
 
 it("a request wakes a paused sandbox that may be woken, and no other", async () => {
@@ -156,7 +157,7 @@ it("a request wakes a paused sandbox that may be woken, and no other", async () 
   const wanted = start("sleep 1000", { tag: "asleep" });
   const stream = calls.stream("process.Process/Start", [wanted]);
   await stream.next();
-  await a.daemon.ask("POST", "/v1/sandboxes/napping/pause");
+  await a.daemon.request("POST", "/v1/sandboxes/napping/pause");
   const rest: unknown[] = [];
   for await (const message of stream) rest.push(message);
   expect(rest).toMatchObject([{ error: { code: "unavailable" } }]);
@@ -165,19 +166,19 @@ it("a request wakes a paused sandbox that may be woken, and no other", async () 
   expect(await a.daemon.get("/v1/sandboxes/napping")).toMatchObject({ status: "PAUSED" });
   const { body } = await calls.call("process.Process/List");
   expect(body["processes"]).toMatchObject([{ tag: "asleep" }]);
-  await a.daemon.ask("DELETE", "/v1/sandboxes/napping");
-  await a.daemon.ask("POST", "/v1/sandboxes/one/pause");
+  await a.daemon.request("DELETE", "/v1/sandboxes/napping");
+  await a.daemon.request("POST", "/v1/sandboxes/one/pause");
   const asleep = await new EnvdCalls(b.url, one).get("/health");
   expect([asleep.status, await asleep.text()]).toEqual([
     502,
     expect.stringContaining("was not found"),
   ]);
-  await a.daemon.ask("POST", "/v1/sandboxes/one/resume", {});
+  await a.daemon.request("POST", "/v1/sandboxes/one/resume", {});
 });
 
 it("the SDK sees that its sandbox has ended during a command", async () => {
   const other = await a.run({ sandbox_id: "short" });
-  const running = a.ask(
+  const running = a.runSdk(
     other,
     `const error = await sandbox.commands.run("echo begun > /tmp/begun; sleep 1000").catch((e) => e);
     return [error.name, await sandbox.isRunning()];`,
@@ -187,45 +188,50 @@ it("the SDK sees that its sandbox has ended during a command", async () => {
     const { body } = await calls.call("process.Process/List");
     return (body["processes"] as unknown[]).length > 0;
   });
-  await a.daemon.ask("DELETE", "/v1/sandboxes/short");
+  await a.daemon.request("DELETE", "/v1/sandboxes/short");
   expect(await running).toEqual(["SandboxNotRunningError", false]);
 });
 
 it("a copy has tokens of its own", async () => {
-  const { body } = await a.daemon.ask("POST", "/v1/sandboxes/one/fork", {});
+  const { body } = await a.daemon.request("POST", "/v1/sandboxes/one/fork", {});
   const [{ sandbox }] = body["items"] as [{ sandbox: { sandbox_id: string } }];
-  const copy = await tokensOf(a.daemon, sandbox.sandbox_id);
+  const copy = await getTokens(a.daemon, sandbox.sandbox_id);
   expect(copy.envdToken).not.toBe(one.envdToken);
   const list = (token: SdkSandbox) =>
     new EnvdCalls(b.url, { ...token, id: copy.id }).call("process.Process/List");
   expect([(await list(one)).status, (await list(copy)).status]).toEqual([401, 200]);
-  await a.daemon.ask("DELETE", `/v1/sandboxes/${copy.id}`);
+  await a.daemon.request("DELETE", `/v1/sandboxes/${copy.id}`);
 });
 
 /** Sends a request with a Host header, which fetch does not allow. */
-async function askPort(node: TestDaemon, id: string, headers: Record<string, string> = {}) {
+async function fetchPort(node: TestDaemon, id: string, headers: Record<string, string> = {}) {
   const host = `8080-${id}.sandbox.example`;
-  const ask = node.url.startsWith("https") ? secureRequest : request;
-  const asked = ask(node.url, { headers: { host, ...headers } }).end();
-  const [answer] = (await once(asked, "response")) as [IncomingMessage];
-  await text(answer);
-  return answer.statusCode;
+  const send = node.url.startsWith("https") ? secureRequest : request;
+  const requested = send(node.url, { headers: { host, ...headers } }).end();
+  const [response] = (await once(requested, "response")) as [IncomingMessage];
+  await text(response);
+  return response.statusCode;
 }
 
 // The last one, because from its first token on, requests over TCP need one.
 it("ports need a token unless they are public, and envd only its own", async () => {
   await a.run({ sandbox_id: "open", public_ports: true });
-  const made = await a.daemon.ask("POST", "/v1/tokens", { role: "use", name: "stranger" });
+  const made = await a.daemon.request("POST", "/v1/tokens", { role: "use", name: "stranger" });
   const traffic = { "e2b-traffic-access-token": one.trafficToken };
-  await waitFor("the other node to know the token", async () => (await askPort(b, "one")) === 401);
+  await waitFor(
+    "the other node to know the token",
+    async () => (await fetchPort(b, "one")) === 401,
+  );
   for (const node of [a.daemon, b]) {
-    expect(await askPort(node, "open")).toBe(200);
-    expect(await askPort(node, "one")).toBe(401);
-    expect(await askPort(node, "one", traffic)).toBe(200);
-    expect(await askPort(node, "one", { "e2b-traffic-access-token": "wrong" })).toBe(401);
+    expect(await fetchPort(node, "open")).toBe(200);
+    expect(await fetchPort(node, "one")).toBe(401);
+    expect(await fetchPort(node, "one", traffic)).toBe(200);
+    expect(await fetchPort(node, "one", { "e2b-traffic-access-token": "wrong" })).toBe(401);
     // It did not start the sandbox.
-    expect(await askPort(node, "one", { "x-sandbox-token": String(made.body["token"]) })).toBe(403);
-    expect(await askPort(node, "none")).toBe(502);
+    expect(await fetchPort(node, "one", { "x-sandbox-token": String(made.body["token"]) })).toBe(
+      403,
+    );
+    expect(await fetchPort(node, "none")).toBe(502);
     const calls = new EnvdCalls(node.url, one);
     expect((await calls.call("process.Process/List")).status).toBe(200);
     const info = await fetch(`${node.url}/v1/sandboxes/one`, {

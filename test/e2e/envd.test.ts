@@ -14,17 +14,17 @@ beforeAll(async () => {
 });
 afterAll(() => node.remove());
 
-const ask = (body: string) => node.ask(one, body);
+const request = (body: string) => node.runSdk(one, body);
 
 it("the SDK sees whether a sandbox is running", async () => {
-  expect(await ask("return sandbox.isRunning()")).toBe(true);
+  expect(await request("return sandbox.isRunning()")).toBe(true);
   const gone = { ...one, id: "none" };
-  expect(await node.ask(gone, "return sandbox.isRunning()")).toBe(false);
+  expect(await node.runSdk(gone, "return sandbox.isRunning()")).toBe(false);
 });
 
 describe("commands.run", () => {
   it("gives output, errors, exit code, environment, folder and user", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { commands } = sandbox;
       const envs = { A: "b c" };
       const script = 'echo "$A|$OWN|$USER|$E2B_SANDBOX_ID|$PWD"; echo problem >&2';
@@ -48,7 +48,7 @@ describe("commands.run", () => {
   });
 
   it("runs in the background, with input, until it is killed", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { commands } = sandbox;
       const cat = await commands.run("cat", { background: true, stdin: true });
       const listed = await commands.list();
@@ -78,7 +78,7 @@ describe("commands.run", () => {
   });
 
   longTest("ends a command whose time is over", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { commands } = sandbox;
       const late = await commands.run("sleep 1000", { timeoutMs: 2000 }).catch((error) => error);
       for (let left = 100; left > 0 && (await commands.list()).length > 0; left--)
@@ -88,7 +88,7 @@ describe("commands.run", () => {
   });
 
   longTest("runs fifty at once, beside one whose output is read slowly", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { commands } = sandbox;
       let release;
       const gate = new Promise((resolve) => (release = resolve));
@@ -111,7 +111,7 @@ describe("commands.run", () => {
 });
 
 it("pty gives a terminal that can be resized, left and found again", async () => {
-  const found = await ask(`
+  const found = await request(`
     let text = "";
     const decoder = new TextDecoder();
     const onData = (data) => (text += decoder.decode(data));
@@ -139,7 +139,7 @@ it("pty gives a terminal that can be resized, left and found again", async () =>
 
 describe("files", () => {
   it("writes, reads, lists, renames and removes", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { files } = sandbox;
       const written = await files.write("/tmp/new/folder/ä b.txt", "content");
       const many = await files.write([
@@ -192,7 +192,7 @@ describe("files", () => {
   });
 
   it("watches folders, also those that are made later", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { files, commands } = sandbox;
       await files.makeDir("/tmp/watched");
       const events = [];
@@ -218,7 +218,7 @@ describe("files", () => {
   });
 
   it("gives URLs that need no token, but their signature", async () => {
-    const found = await ask(`
+    const found = await request(`
       const up = await sandbox.uploadUrl("/tmp/by-url", { useSignatureExpiration: 60 });
       const form = new FormData();
       form.append("file", new Blob(["by url"]), "ignored");
@@ -236,7 +236,7 @@ describe("files", () => {
   });
 
   longTest("tells when the disk is full", async () => {
-    const found = await ask(`
+    const found = await request(`
       const { files, commands } = sandbox;
       await commands.run("busybox dd if=/dev/zero of=/fill bs=1M; true");
       const full = await files.write("/more", new Blob([new Uint8Array(4_000_000)])).catch((e) => e);

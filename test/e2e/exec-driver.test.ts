@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { TestDaemon, processesBelow, waitFor, type Row } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 
@@ -37,17 +37,20 @@ afterAll(async () => {
 });
 
 async function start(template_id: string, sandbox_id: string): Promise<Row> {
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", {
+    template_id,
+    sandbox_id,
+  });
   expect({ status, body }).toMatchObject({ status: 201, body: { status: "RUNNING" } });
   return body;
 }
-const note = (sandbox: Row, word = "") => askSandbox(sandbox, `/note?${word}`);
+const note = (sandbox: Row, word = "") => fetchSandbox(sandbox, `/note?${word}`);
 const sandbox = (id: string) => daemon.get(`/v1/sandboxes/${id}`);
 
 async function snapshot(sandboxId: string): Promise<string> {
-  const answer = await daemon.ask("POST", `/v1/sandboxes/${sandboxId}/snapshots`, {});
-  expect(answer).toMatchObject({ status: 201, body: { status: "READY" } });
-  return String(answer.body["snapshot_id"]);
+  const response = await daemon.request("POST", `/v1/sandboxes/${sandboxId}/snapshots`, {});
+  expect(response).toMatchObject({ status: 201, body: { status: "READY" } });
+  return String(response.body["snapshot_id"]);
 }
 
 describe("a daemon with an exec driver", () => {
@@ -75,16 +78,16 @@ describe("a daemon with an exec driver", () => {
     expect([await note(two), await note(one)]).toEqual(["before", "after"]);
 
     const rollback = { snapshot_id: id };
-    const rolled = await daemon.ask("POST", "/v1/sandboxes/sb-one/rollback", rollback);
+    const rolled = await daemon.request("POST", "/v1/sandboxes/sb-one/rollback", rollback);
     expect(rolled).toMatchObject({ status: 200, body: { status: "READY" } });
     const now = await sandbox("sb-one");
     expect(now).toMatchObject({ ports: one["ports"], snapshot_id: id });
     expect(await note(now)).toBe("before");
 
     for (const sandboxId of ["sb-one", "sb-two"]) {
-      expect((await daemon.ask("DELETE", `/v1/sandboxes/${sandboxId}`)).status).toBe(204);
+      expect((await daemon.request("DELETE", `/v1/sandboxes/${sandboxId}`)).status).toBe(204);
     }
-    expect((await daemon.ask("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
+    expect((await daemon.request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
     await waitFor("its files to go", async () => !(await daemon.names("templates")).includes(id));
     expect(await daemon.names("sandboxes")).toEqual([]);
     expect(await processesBelow(daemon.dataDir)).toEqual([]);
@@ -94,17 +97,17 @@ describe("a daemon with an exec driver", () => {
     await start(templateId, "sb-refused");
     const jobs = await daemon.items("/v1/jobs");
     const stages = [{ template: templateId, steps: [{ type: "run", words: ["true"] }] }];
-    expect(await daemon.ask("POST", "/v1/templates/build", { stages })).toMatchObject({
+    expect(await daemon.request("POST", "/v1/templates/build", { stages })).toMatchObject({
       status: 501,
       body: { detail: expect.stringContaining("can run build steps that change files") },
     });
     const commit = { sandbox_id: "sb-refused" };
-    expect(await daemon.ask("POST", "/v1/templates/commit", commit)).toMatchObject({
+    expect(await daemon.request("POST", "/v1/templates/commit", commit)).toMatchObject({
       status: 501,
       body: { detail: expect.stringMatching(/driver exec of node \S+ cannot commit sandboxes/) },
     });
     expect(await daemon.items("/v1/jobs")).toHaveLength(jobs.length);
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-refused");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-refused");
   });
 
   it("finds its sandboxes again after a kill, including one during a rollback", async () => {
@@ -114,7 +117,7 @@ describe("a daemon with an exec driver", () => {
     await note(kept, "later");
     const dead = await start(templateId, "sb-dead");
     const path = "/v1/sandboxes/sb-kept/rollback";
-    const cut = daemon.ask("POST", path, { snapshot_id: id }).catch(() => undefined);
+    const cut = daemon.request("POST", path, { snapshot_id: id }).catch(() => undefined);
     await waitFor("the rollback", async () =>
       (await daemon.items("/v1/jobs")).some(
         (job) => job["operation"] === "SNAPSHOT_ROLLBACK" && job["status"] !== "PENDING",
@@ -128,17 +131,17 @@ describe("a daemon with an exec driver", () => {
     const states = found.map((one) => [one["sandbox_id"], one["status"]]);
     // The ended sandbox's disk stays until somebody removes it.
     expect(Object.fromEntries(states)).toEqual({ "sb-kept": "RUNNING", "sb-dead": "STOPPED" });
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-dead");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-dead");
     expect(await daemon.names("sandboxes")).toEqual(["sb-kept"]);
     const back = await sandbox("sb-kept");
     expect(back).toMatchObject({ status: "RUNNING", ports: kept["ports"] });
     expect(await note(back)).toBe(back["snapshot_id"] === id ? "mine" : "later");
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-kept");
-    await daemon.ask("DELETE", `/v1/snapshots/${id}`);
+    await daemon.request("DELETE", "/v1/sandboxes/sb-kept");
+    await daemon.request("DELETE", `/v1/snapshots/${id}`);
   });
 
   it("deletes the template with its files", async () => {
-    expect((await daemon.ask("DELETE", `/v1/templates/${templateId}`)).status).toBe(200);
+    expect((await daemon.request("DELETE", `/v1/templates/${templateId}`)).status).toBe(200);
     await waitFor(
       "its files to go",
       async () =>

@@ -52,12 +52,12 @@ describe("a job that must fail", () => {
     slow.bytesPerSecond = 50_000;
     const { job_id } = await daemon.submit(request(demo()));
     await waitFor("bytes to come", () => slow.blobRequests > 1);
-    const { status } = await daemon.ask("POST", `/v1/jobs/${job_id}/cancel`);
+    const { status } = await daemon.request("POST", `/v1/jobs/${job_id}/cancel`);
     expect(status).toBe(202);
     const job = await daemon.ended(job_id);
     expect(job).toMatchObject({ status: "FAILED", error_code: "job_cancelled", progress: 100 });
     await nothingIsLeft();
-    const again = await daemon.ask("POST", `/v1/jobs/${job_id}/cancel`);
+    const again = await daemon.request("POST", `/v1/jobs/${job_id}/cancel`);
     expect(again).toMatchObject({ status: 409, body: { code: "job_not_active", status: 409 } });
     slow.bytesPerSecond = Infinity;
   });
@@ -90,9 +90,13 @@ describe("a job that must fail", () => {
   });
 
   it("is refused at once for an invalid reference", async () => {
-    const answer = await daemon.ask("POST", "/v1/templates/from-image", request("http://UPPER//"));
-    expect(answer).toMatchObject({ status: 400, body: { code: "invalid_image_reference" } });
-    const nothing = await daemon.ask("POST", "/v1/templates/from-image", {});
+    const response = await daemon.request(
+      "POST",
+      "/v1/templates/from-image",
+      request("http://UPPER//"),
+    );
+    expect(response).toMatchObject({ status: 400, body: { code: "invalid_image_reference" } });
+    const nothing = await daemon.request("POST", "/v1/templates/from-image", {});
     expect(nothing).toMatchObject({ status: 400, body: { code: "invalid_request" } });
     expect(JSON.stringify(nothing.body["errors"])).toContain("/source_image_ref");
   });
@@ -104,7 +108,7 @@ describe("a job that must fail", () => {
     expect(job).toMatchObject({ status: "READY" });
     expect(JSON.stringify(job)).not.toContain("right");
     expect(daemon.output).not.toContain("right");
-    await daemon.ask("DELETE", `/v1/templates/${job.template_id}`);
+    await daemon.request("DELETE", `/v1/templates/${job.template_id}`);
     await nothingIsLeft();
   });
 
@@ -124,7 +128,7 @@ describe("a job that must fail", () => {
       const { template_id, error_message } = await own.ended(first.job_id);
       expect(error_message).toContain("refused the login of other given for this pull");
       const redo = async () => {
-        const { body } = await own.ask("POST", `/v1/templates/${template_id}/redo`, {});
+        const { body } = await own.request("POST", `/v1/templates/${template_id}/redo`, {});
         return own.ended(String(body["job_id"]));
       };
       expect((await redo()).error_message).toContain(`refused the login of user from ${saved}`);
@@ -148,7 +152,7 @@ describe("a job that must fail", () => {
     expect(built).toHaveLength(1);
     // At most four configurations and one layer are read.
     expect(slow.blobRequests - before).toBeLessThanOrEqual(5);
-    for (const job of ended) await daemon.ask("DELETE", `/v1/templates/${job.template_id}`);
+    for (const job of ended) await daemon.request("DELETE", `/v1/templates/${job.template_id}`);
     await nothingIsLeft();
   });
 

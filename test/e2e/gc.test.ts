@@ -38,22 +38,22 @@ it("keeps an artifact for its grace period, says why, and can use it again", asy
     references: [],
     nodes: [{ ready: true, why: "", holds_artifact: true }],
   });
-  expect((await daemon.ask("POST", "/v1/gc?dry_run=true")).body).toMatchObject({ items: [] });
-  const notDue = await daemon.ask("POST", `${artifact}/undelete`);
+  expect((await daemon.request("POST", "/v1/gc?dry_run=true")).body).toMatchObject({ items: [] });
+  const notDue = await daemon.request("POST", `${artifact}/undelete`);
   expect(notDue.body).toMatchObject({ code: "wrong_status" });
 
-  expect((await daemon.ask("DELETE", `/v1/templates/${job.template_id}`)).status).toBe(200);
+  expect((await daemon.request("DELETE", `/v1/templates/${job.template_id}`)).status).toBe(200);
   const due = async () => Number((await daemon.get(artifact))["gc_deadline"]) * 1_000 - Date.now();
   expect(await due()).toBeLessThanOrEqual(3_600_000);
-  const plan = (await daemon.ask("POST", "/v1/gc?dry_run=true")).body;
+  const plan = (await daemon.request("POST", "/v1/gc?dry_run=true")).body;
   const [item] = plan["items"] as Row[];
   expect(item).toMatchObject({ artifact_id: job.artifact_id, status: "READY", step: "none" });
   expect(String(item?.["why"])).toMatch(/^nothing refers to it; kept until /);
   expect(plan["bytes"]).toBe(100_000);
-  await daemon.ask("POST", "/v1/gc");
+  await daemon.request("POST", "/v1/gc");
   expect(await daemon.names("artifacts/sha256")).toHaveLength(1);
 
-  expect((await daemon.ask("POST", `${artifact}/undelete`)).body).toMatchObject({
+  expect((await daemon.request("POST", `${artifact}/undelete`)).body).toMatchObject({
     status: "READY",
   });
   expect(await due()).toBeGreaterThan(6 * 24 * 3_600_000);

@@ -217,9 +217,9 @@ describe("image verify", () => {
       const compared = await verify("--manifest", manifest());
       expect(compared.code).toBe(1);
       expect(compared.stderr).toContain("differs in chunks 0");
-      const alone = await verify("--json");
-      expect(alone.code).toBe(0);
-      expect(JSON.parse(alone.stdout)).not.toMatchObject({ digest: plain.digest });
+      const single = await verify("--json");
+      expect(single.code).toBe(0);
+      expect(JSON.parse(single.stdout)).not.toMatchObject({ digest: plain.digest });
     } finally {
       await flip();
     }

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 
@@ -59,9 +59,9 @@ async function mainJob(folder: string): Promise<void> {
     });
     expect(await daemon.ended(job.job_id)).toMatchObject({ status: "READY" });
     const { template_id } = job;
-    const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id });
+    const { status, body } = await daemon.request("POST", "/v1/sandboxes", { template_id });
     expect({ status, body }).toMatchObject({ status: 201, body: { status: "RUNNING" } });
-    expect(await askSandbox(body, "/")).toBe("hello from a sandbox\n");
+    expect(await fetchSandbox(body, "/")).toBe("hello from a sandbox\n");
   } finally {
     await daemon.remove();
   }

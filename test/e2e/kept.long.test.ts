@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { processesBelow, TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { openDriver } from "../support/guest.ts";
 
@@ -51,9 +51,9 @@ afterAll(async () => {
 
 async function run(sandbox_id: string): Promise<Row> {
   const body = { template_id: templateId, sandbox_id };
-  const answer = await daemon.ask("POST", "/v1/sandboxes", body);
-  expect(answer).toMatchObject({ status: 201, body: { status: "RUNNING" } });
-  return answer.body;
+  const response = await daemon.request("POST", "/v1/sandboxes", body);
+  expect(response).toMatchObject({ status: 201, body: { status: "RUNNING" } });
+  return response.body;
 }
 
 const restart = async (): Promise<void> => {
@@ -70,7 +70,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     await removeQemu();
     await restart();
     expect(await found()).toMatchObject(isAsBefore());
-    expect(await askSandbox(sandbox, "/health")).toContain("ok");
+    expect(await fetchSandbox(sandbox, "/health")).toContain("ok");
     const why = expect.stringContaining(`${QEMU} cannot be run`);
     const self = await daemon.get("/v1/nodes/self");
     expect(self).toMatchObject({ driver: "qemu", driver_error: why });
@@ -78,7 +78,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     expect((await daemon.cli(["doctor"])).stdout).toMatch(/fail +driver +qemu: .*cannot be run/);
     // Meanwhile no other driver has made the replica again.
     expect(await daemon.names("templates")).toEqual([`${templateId}.g1`]);
-    const refused = await daemon.ask("POST", "/v1/sandboxes", { template_id: templateId });
+    const refused = await daemon.request("POST", "/v1/sandboxes", { template_id: templateId });
     expect(refused).toMatchObject({ status: 503, body: { detail: why } });
 
     await installQemu();
@@ -87,7 +87,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
       return driver_error === undefined;
     });
     await run("sb-two");
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-two");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-two");
     expect(await found()).toMatchObject(isAsBefore());
   });
 
@@ -99,11 +99,11 @@ describe("a sandbox keeps running when the daemon starts", () => {
     expect(await found()).toMatchObject({ ...isAsBefore(), note });
     expect((await daemon.cli(["sandbox", "list"])).stdout).toContain(note);
     expect((await daemon.cli(["sandbox", "info", "sb-one"])).stdout).toContain(`note: ${note}\n`);
-    const refused = await daemon.ask("POST", "/v1/sandboxes/sb-one/snapshots", {});
+    const refused = await daemon.request("POST", "/v1/sandboxes/sb-one/snapshots", {});
     expect(JSON.stringify(refused.body)).toContain(note);
     process.kill(pid, "SIGCONT");
     await waitFor("the note to go", async () => (await found())["note"] === undefined);
-    expect(await askSandbox(sandbox, "/health")).toContain("ok");
+    expect(await fetchSandbox(sandbox, "/health")).toContain("ok");
   });
 
   it("with another driver, which can also end it", async () => {
@@ -113,7 +113,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     await other.start();
     const note = expect.stringContaining("the qemu driver started it");
     expect(await found(other)).toMatchObject({ ...isAsBefore(), note });
-    expect(await askSandbox(sandbox, "/health")).toContain("ok");
+    expect(await fetchSandbox(sandbox, "/health")).toContain("ok");
     await other.stop();
 
     await daemon.start();
@@ -128,7 +128,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     });
     await daemon.kill();
     await other.start();
-    expect((await other.ask("DELETE", "/v1/sandboxes/sb-one")).status).toBe(204);
+    expect((await other.request("DELETE", "/v1/sandboxes/sb-one")).status).toBe(204);
     expect(await other.names("sandboxes")).toEqual([]);
     expect(await processesBelow(dataDir)).toEqual([]);
     await other.stop();

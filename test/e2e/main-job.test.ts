@@ -7,7 +7,7 @@ import { buffer } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import {
   TestDaemon,
   frames,
@@ -65,7 +65,9 @@ afterAll(async () => {
 });
 
 async function startSandbox(templateId: string): Promise<Row> {
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id: templateId });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", {
+    template_id: templateId,
+  });
   expect({ status, body }).toMatchObject({ status: 201, body: { status: "RUNNING" } });
   return body;
 }
@@ -133,23 +135,23 @@ describe("an image from a registry", () => {
   it("starts sandboxes that respond, each with its own randomness and the right time", async () => {
     const one = await startSandbox(first.template_id);
     const two = await startSandbox(first.template_id);
-    expect(await askSandbox(one, "/")).toContain("hello from a sandbox");
-    const asked = async (sandbox: Row) => {
+    expect(await fetchSandbox(one, "/")).toContain("hello from a sandbox");
+    const requested = async (sandbox: Row) => {
       const before = Date.now();
-      const lines = (await askSandbox(sandbox, "/cgi-bin/random")).trim().split("\n");
+      const lines = (await fetchSandbox(sandbox, "/cgi-bin/random")).trim().split("\n");
       const between = [before, Date.now()].map((ms) => ms / 1_000);
       return { bytes: lines[0]?.trim(), seconds: Number(lines[1]), between };
     };
-    const [a, b] = [await asked(one), await asked(two)];
+    const [a, b] = [await requested(one), await requested(two)];
     expect(a.bytes).toMatch(/^([0-9a-f]{2} ){15}[0-9a-f]{2}$/);
     expect(b.bytes).not.toBe(a.bytes);
     for (const { seconds, between } of [a, b]) {
       expect(seconds).toBeGreaterThan(between[0]! - 2);
       expect(seconds).toBeLessThan(between[1]! + 2);
     }
-    const refused = await daemon.ask("DELETE", `/v1/templates/${first.template_id}`);
+    const refused = await daemon.request("DELETE", `/v1/templates/${first.template_id}`);
     expect(refused).toMatchObject({ status: 409, body: { code: "template_in_use" } });
-    const { status } = await daemon.ask("DELETE", `/v1/sandboxes/${String(two["sandbox_id"])}`);
+    const { status } = await daemon.request("DELETE", `/v1/sandboxes/${String(two["sandbox_id"])}`);
     expect(status).toBe(204);
     await waitFor("the process to end", async () => {
       return !(await processesBelow(daemon.dataDir)).includes(Number(two["pid"]));
@@ -168,9 +170,9 @@ describe("an image from a registry", () => {
       pid: sandbox?.["pid"],
       status: "RUNNING",
     });
-    expect(await askSandbox(again ?? {}, "/health")).toBe("ok\n");
+    expect(await fetchSandbox(again ?? {}, "/health")).toBe("ok\n");
     expect(await daemon.get("/v1/templates/one")).toMatchObject({ status: "READY" });
-    await daemon.ask("DELETE", `/v1/sandboxes/${String(again?.["sandbox_id"])}`);
+    await daemon.request("DELETE", `/v1/sandboxes/${String(again?.["sandbox_id"])}`);
     expect(await leftovers(daemon)).toEqual([]);
   });
 
@@ -191,11 +193,11 @@ describe("an image from a registry", () => {
       [first, 1],
       [shared, 0],
     ] as const) {
-      const { status } = await daemon.ask("DELETE", `/v1/templates/${job.template_id}`);
+      const { status } = await daemon.request("DELETE", `/v1/templates/${job.template_id}`);
       expect(status).toBe(200);
       expect(await daemon.names("artifacts/sha256")).toHaveLength(left);
-      expect((await daemon.ask("GET", `/v1/jobs/${job.job_id}`)).status).toBe(404);
-      expect((await daemon.ask("GET", `/v1/templates/${job.template_id}`)).status).toBe(404);
+      expect((await daemon.request("GET", `/v1/jobs/${job.job_id}`)).status).toBe(404);
+      expect((await daemon.request("GET", `/v1/templates/${job.template_id}`)).status).toBe(404);
     }
     expect(await daemon.items("/v1/artifacts")).toEqual([]);
     await waitFor("replicas to go", async () => (await daemon.names("templates")).length === 0);

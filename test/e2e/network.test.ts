@@ -12,7 +12,7 @@ import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-network-"));
-const server = createServer((_, answer) => answer.end("reached"));
+const server = createServer((_, response) => response.end("reached"));
 const closed = { deny_out: ["10.0.2.2"] };
 let daemon: TestDaemon;
 let template_id = "";
@@ -44,18 +44,18 @@ afterAll(async () => {
 });
 
 const run = async (sandbox_id: string, more: Row = {}) =>
-  daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id, ...more });
+  daemon.request("POST", "/v1/sandboxes", { template_id, sandbox_id, ...more });
 
 /** Whether a command in the sandbox reaches the test's server. */
 async function reaches(id: string): Promise<boolean> {
   const { port } = server.address() as AddressInfo;
   const command = ["busybox", "timeout", "10", "wget", "-q", "-O", "-", `http://10.0.2.2:${port}/`];
-  const answer = await daemon.fetch(daemon.url, `/v1/sandboxes/${id}/processes`, {
+  const response = await daemon.fetch(daemon.url, `/v1/sandboxes/${id}/processes`, {
     method: "POST",
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ command }),
   });
-  const text = await answer.text();
+  const text = await response.text();
   expect(text).toContain('"exited"');
   return text.includes(Buffer.from("reached").toString("base64"));
 }
@@ -70,26 +70,28 @@ it("a sandbox has its template's rules, or its own, and they survive a restart",
 });
 
 it("the rules of a running sandbox can be replaced, and hold after a rollback", async () => {
-  const put = (network: Row) => daemon.ask("PUT", "/v1/sandboxes/one/network", network);
+  const put = (network: Row) => daemon.request("PUT", "/v1/sandboxes/one/network", network);
   expect(await put({})).toMatchObject({ status: 200, body: { sandbox_id: "one", network: {} } });
   expect(await reaches("one")).toBe(true);
-  const { body } = await daemon.ask("POST", "/v1/sandboxes/one/snapshots", {});
+  const { body } = await daemon.request("POST", "/v1/sandboxes/one/snapshots", {});
   expect((await put({ allow_internet_access: false })).status).toBe(200);
   expect(await reaches("one")).toBe(false);
   const back = { snapshot_id: body["snapshot_id"] };
-  expect((await daemon.ask("POST", "/v1/sandboxes/one/rollback", back)).status).toBe(200);
+  expect((await daemon.request("POST", "/v1/sandboxes/one/rollback", back)).status).toBe(200);
   expect(await reaches("one")).toBe(false);
   const refused = await put({ deny_out: ["10.0.0.1", "quatsch !!"] });
   expect(refused).toMatchObject({ status: 400, body: { errors: [{ pointer: "/deny_out/1" }] } });
 });
 
 it("what a sandbox would get is shown without starting one", async () => {
-  const shown = async (cube_network_config: Row) => {
+  const view = async (cube_network_config: Row) => {
     const path = `/v1/templates/${template_id}/render`;
-    return (await daemon.ask("POST", path, { cube_network_config })).body["host_request"] as Row;
+    return (await daemon.request("POST", path, { cube_network_config })).body[
+      "host_request"
+    ] as Row;
   };
-  expect(await shown({ deny_out: ["0.0.0.0/0"] })).toMatchObject({ isolated: true });
-  const few = await shown({ allow_internet_access: false, allow_out: ["10.1.0.0/16"] });
+  expect(await view({ deny_out: ["0.0.0.0/0"] })).toMatchObject({ isolated: true });
+  const few = await view({ allow_internet_access: false, allow_out: ["10.1.0.0/16"] });
   expect(few).toMatchObject({ isolated: false, allow_out: ["10.1.0.0/16"] });
   expect(few).toMatchObject({ deny_out: ["0.0.0.0/0"] });
 });

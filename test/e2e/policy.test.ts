@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { makeKeys, signatureImage } from "../support/cosign.ts";
 import { TestDaemon, runCli, type Row } from "../support/daemon.ts";
 import { buildExecutable } from "../support/build.ts";
-import { assembleOciLayout, digestOf } from "../support/oci-image.ts";
+import { assembleOciLayout, sha256Digest } from "../support/oci-image.ts";
 import { startDockerRegistry, type DockerRegistry } from "../support/registry.ts";
 
 const key = makeKeys();
@@ -52,10 +52,14 @@ async function signImage(): Promise<void> {
   const base = `http://${registry.host}/v2/team/app`;
   for (const blob of blobs) {
     const begun = await fetch(`${base}/blobs/uploads/`, { method: "POST" });
-    const place = new URL(begun.headers.get("location") ?? "", base);
-    place.searchParams.set("digest", digestOf(blob));
+    const location = new URL(begun.headers.get("location") ?? "", base);
+    location.searchParams.set("digest", sha256Digest(blob));
     const headers = { "content-type": "application/octet-stream" };
-    const { status } = await fetch(place, { method: "PUT", body: new Uint8Array(blob), headers });
+    const { status } = await fetch(location, {
+      method: "PUT",
+      body: new Uint8Array(blob),
+      headers,
+    });
     expect(status).toBe(201);
   }
   const headers = { "content-type": "application/vnd.oci.image.manifest.v1+json" };
@@ -69,19 +73,19 @@ const request = (source_image_ref: string): Row => ({
   source_image_ref,
   writable_layer_size: "64Mi",
 });
-const ask = (reference: string) =>
-  daemon.ask("POST", "/v1/templates/from-image", request(reference));
+const send = (reference: string) =>
+  daemon.request("POST", "/v1/templates/from-image", request(reference));
 
 it("refuses at once what needs no request to the registry", async () => {
   for (const reference of ["docker.io/library/debian:12", `${registry.host}/other/app:1`]) {
-    const { status, body } = await ask(reference);
+    const { status, body } = await send(reference);
     expect([status, body["code"], body["rule"]]).toEqual([
       403,
       "image_not_allowed",
       "image_registries",
     ]);
   }
-  expect((await ask(`oci:${dir}/layout:demo`)).body["code"]).toBe("image_not_allowed");
+  expect((await send(`oci:${dir}/layout:demo`)).body["code"]).toBe("image_not_allowed");
   expect(await daemon.items("/v1/jobs")).toEqual([]);
 });
 
@@ -98,7 +102,7 @@ it("makes a template once the image is signed, and keeps it when the policy is t
   expect(refused.stderr).toContain(`image ${image}:1 has no signature`);
 
   await signImage();
-  const again = await daemon.ask("POST", `/v1/templates/${failed.template_id}/redo`, {});
+  const again = await daemon.request("POST", `/v1/templates/${failed.template_id}/redo`, {});
   expect(again.status, JSON.stringify(again.body)).toBe(202);
   const made = await daemon.ended(String(again.body["job_id"]));
   expect(made, made.error_message).toMatchObject({ status: "READY" });
@@ -108,9 +112,9 @@ it("makes a template once the image is signed, and keeps it when the policy is t
   await settings('image_digests = "required"\n');
   await daemon.start();
   expect(await daemon.get(`/v1/templates/${made.template_id}`)).toMatchObject({ status: "READY" });
-  const redone = await daemon.ask("POST", `/v1/templates/${made.template_id}/redo`, {});
+  const redone = await daemon.request("POST", `/v1/templates/${made.template_id}/redo`, {});
   expect(await daemon.ended(String(redone.body["job_id"]))).toMatchObject({ status: "READY" });
-  expect((await ask(`${image}:1`)).body).toMatchObject({
+  expect((await send(`${image}:1`)).body).toMatchObject({
     status: 403,
     code: "image_digest_required",
   });

@@ -25,7 +25,7 @@ beforeAll(async () => {
   a = web.daemon;
   b = await startMember(a, "b");
   const run = { template_id: web.templateId, sandbox_id: "one", env: { OWN: "of one" } };
-  expect((await a.ask("POST", "/v1/sandboxes", run)).status).toBe(201);
+  expect((await a.request("POST", "/v1/sandboxes", run)).status).toBe(201);
 });
 afterAll(async () => {
   for (const daemon of [a, b]) await daemon.remove();
@@ -52,10 +52,10 @@ function cli(node: TestDaemon, args: string[], input: Buffer | string = "") {
 }
 
 /** Sends a request with a Host header, which fetch does not allow. */
-async function askPort(node: TestDaemon, headers: Record<string, string>) {
-  const asked = request(node.url, { headers }).end();
-  const [answer] = (await once(asked, "response")) as [IncomingMessage];
-  return { status: answer.statusCode, text: await text(answer) };
+async function fetchPort(node: TestDaemon, headers: Record<string, string>) {
+  const requested = request(node.url, { headers }).end();
+  const [response] = (await once(requested, "response")) as [IncomingMessage];
+  return { status: response.statusCode, text: await text(response) };
 }
 
 /** Accepts a WebSocket, and reports how many bytes its client has sent. */
@@ -113,15 +113,15 @@ describe.each(NODES)("a sandbox, from %s", (which) => {
   });
 
   it("responds on any port, by host name and by headers", async () => {
-    const ask = (headers: Record<string, string>) => askPort(node(), headers);
-    const byName = await ask({ host: "8080-one.sandbox.example:1234" });
+    const request = (headers: Record<string, string>) => fetchPort(node(), headers);
+    const byName = await request({ host: "8080-one.sandbox.example:1234" });
     expect(byName).toMatchObject({ status: 200, text: "hello from a sandbox\n" });
     const byHeaders = { "x-sandbox-id": "one", "x-sandbox-port": "8080" };
-    expect(await ask(byHeaders)).toEqual(byName);
-    const closed = await ask({ host: "9-one.localhost" });
+    expect(await request(byHeaders)).toEqual(byName);
+    const closed = await request({ host: "9-one.localhost" });
     expect(closed.status).toBe(502);
     expect(closed.text).toContain("port is not open");
-    const gone = await ask({ host: "8080-none.localhost" });
+    const gone = await request({ host: "8080-none.localhost" });
     expect(gone.status).toBe(502);
     expect(gone.text).toContain("was not found");
   });
@@ -159,7 +159,7 @@ describe.each(NODES)("a sandbox, from %s", (which) => {
 });
 
 it("a sandbox with a malformed name is unknown", async () => {
-  expect((await a.ask("GET", "/v1/sandboxes/%zz")).status).toBe(404);
+  expect((await a.request("GET", "/v1/sandboxes/%zz")).status).toBe(404);
 });
 
 longTest("without a token, no node shows the inside of a sandbox", async () => {
@@ -170,7 +170,7 @@ longTest("without a token, no node shows the inside of a sandbox", async () => {
   ]);
   try {
     await c.start();
-    const { body } = await a.ask("POST", "/v1/cluster/join-tokens", {});
+    const { body } = await a.request("POST", "/v1/cluster/join-tokens", {});
     const token = String(body["token"]);
     expect(await c.cli(["cluster", "join", token])).toMatchObject({ code: 0 });
     const isMember = async () => (await a.items("/v1/nodes")).filter((node) => node["healthy"]);
@@ -179,16 +179,16 @@ longTest("without a token, no node shows the inside of a sandbox", async () => {
     const isReady = async () => (await fetch(`${c.url}/readyz`).catch(() => undefined))?.ok;
     await waitFor("its API", isReady);
     for (const path of ["files?path=/etc/passwd", "log", "processes"]) {
-      const answer = await fetch(`${c.url}/v1/sandboxes/one/${path}`);
-      expect([path, answer.status]).toEqual([path, 401]);
+      const response = await fetch(`${c.url}/v1/sandboxes/one/${path}`);
+      expect([path, response.status]).toEqual([path, 401]);
     }
     const headers = { authorization: "Bearer secret-of-the-test" };
     const read = await fetch(`${c.url}/v1/sandboxes/one/files?path=/etc/passwd`, { headers });
     expect(await read.text()).toContain("root:x:0:0");
     const port = { host: "8080-one.localhost" };
-    expect(await askPort(c, port)).toMatchObject({ status: 401 });
+    expect(await fetchPort(c, port)).toMatchObject({ status: 401 });
     const withToken = { ...port, "x-sandbox-token": "secret-of-the-test" };
-    expect(await askPort(c, withToken)).toMatchObject({ status: 200 });
+    expect(await fetchPort(c, withToken)).toMatchObject({ status: 200 });
   } finally {
     await c.cli(["cluster", "leave", "--accept-data-loss"]);
     await c.remove();
@@ -210,14 +210,14 @@ it("a command continues when its client and its daemon end, and can be found aga
   );
   expect(found).toMatchObject({ command: ["sleep", "987"] });
   const path = `/v1/sandboxes/one/processes/${String(found!["pid"])}`;
-  expect((await a.ask("PUT", path, { signal: 9 })).status).toBe(204);
+  expect((await a.request("PUT", path, { signal: 9 })).status).toBe(204);
   await waitFor("its end", async () => (await processes()).length === 0);
 });
 
 // The last one, because from its first token on, requests over TCP need one.
 it("a token for running sandboxes works at any node, but only in its own sandboxes", async () => {
   const [one] = await a.items("/v1/sandboxes");
-  const made = await a.ask("POST", "/v1/tokens", { role: "use", name: "sdk" });
+  const made = await a.request("POST", "/v1/tokens", { role: "use", name: "sdk" });
   const headers = {
     authorization: `Bearer ${String(made.body["token"])}`,
     "content-type": "application/json",
@@ -226,18 +226,18 @@ it("a token for running sandboxes works at any node, but only in its own sandbox
   const started = await fetch(`${a.url}/v1/sandboxes`, { method: "POST", headers, body });
   expect(started.status).toBe(201);
   const read = async (id: string) => {
-    const answer = await fetch(`${b.url}/v1/sandboxes/${id}/files?path=/etc/passwd`, { headers });
-    await answer.text();
-    return answer.status;
+    const response = await fetch(`${b.url}/v1/sandboxes/${id}/files?path=/etc/passwd`, { headers });
+    await response.text();
+    return response.status;
   };
   await waitFor("the other node to know the token", async () => (await read("own")) === 200);
   expect(await read("one")).toBe(403);
   const token = { "x-sandbox-token": String(made.body["token"]) };
-  const portOf = async (node: TestDaemon, id: string) =>
-    (await askPort(node, { host: `9-${id}.localhost`, ...token })).status;
+  const getPort = async (node: TestDaemon, id: string) =>
+    (await fetchPort(node, { host: `9-${id}.localhost`, ...token })).status;
   // Nothing listens on the port, which only its owner learns.
-  expect([await portOf(a, "own"), await portOf(b, "own")]).toEqual([502, 502]);
-  expect([await portOf(a, "one"), await portOf(b, "one")]).toEqual([403, 403]);
+  expect([await getPort(a, "own"), await getPort(b, "own")]).toEqual([502, 502]);
+  expect([await getPort(a, "one"), await getPort(b, "one")]).toEqual([403, 403]);
   const trail = await a.cli(["audit", "--actor", "sdk", "--action", "files", "--json"]);
   const { items } = JSON.parse(trail.stdout) as { items: Record<string, unknown>[] };
   const details = { from: "127.0.0.1", via: "b", object: "/etc/passwd" };

@@ -1,7 +1,7 @@
 /** The lifecycle of a real sandbox, by the command line and over restarts of its daemon. */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { buildExecutable } from "../support/build.ts";
 import {
   frames,
@@ -34,8 +34,16 @@ const until = (id: string, status: string) =>
 
 describe("a sandbox that pauses when its time is over", () => {
   it("continues where it was when somebody uses it, also after restarts", async () => {
-    const life = ["--timeout", "2h", "--on-timeout", "pause", "--auto-resume", "--name", "nap"];
-    await cli("run", template_id, "--id", "one", ...life);
+    const lifecycleFlags = [
+      "--timeout",
+      "2h",
+      "--on-timeout",
+      "pause",
+      "--auto-resume",
+      "--name",
+      "nap",
+    ];
+    await cli("run", template_id, "--id", "one", ...lifecycleFlags);
     await cli("exec", "nap", "--", "sh", "-c", "sleep 4321 & echo $! > /dev/shm/pid");
     const pid = await cli("exec", "nap", "--", "cat", "/dev/shm/pid");
     await cli("timeout", "nap", "0");
@@ -50,7 +58,7 @@ describe("a sandbox that pauses when its time is over", () => {
     expect([found, Number(pid) > 0]).toEqual(["sleep\n", true]);
     const now = await get("one");
     expect(Date.parse(String(now["end_at"])) - Date.now()).toBeGreaterThan(3_500_000 / 2);
-    await askSandbox(now, "/health");
+    await fetchSandbox(now, "/health");
     const stats = JSON.parse(await cli("stats", "nap", "--json")) as { items: Row[] };
     const [use] = stats.items as Record<string, number>[];
     expect(use!["memory_total_bytes"]).toBeGreaterThan(90_000_000);

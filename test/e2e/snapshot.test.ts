@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { guestDaemon, startWebDaemon } from "../support/guest-daemon.ts";
 import { longTest } from "../support/long.ts";
@@ -23,16 +23,19 @@ afterAll(async () => {
 });
 
 async function start(template_id: string, sandbox_id: string): Promise<Row> {
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", {
+    template_id,
+    sandbox_id,
+  });
   expect({ status, body }).toMatchObject({ status: 201, body: { status: "RUNNING" } });
   return body;
 }
 const note = async (sandbox: Row, word = "") =>
-  (await askSandbox(sandbox, `/cgi-bin/note?${word}`)).trim();
+  (await fetchSandbox(sandbox, `/cgi-bin/note?${word}`)).trim();
 async function snapshot(sandboxId: string, body: Row = {}): Promise<string> {
-  const answer = await daemon.ask("POST", `/v1/sandboxes/${sandboxId}/snapshots`, body);
-  expect(answer).toMatchObject({ status: 201, body: { status: "READY", operation: "CREATE" } });
-  return String(answer.body["snapshot_id"]);
+  const response = await daemon.request("POST", `/v1/sandboxes/${sandboxId}/snapshots`, body);
+  expect(response).toMatchObject({ status: 201, body: { status: "READY", operation: "CREATE" } });
+  return String(response.body["snapshot_id"]);
 }
 
 describe("a running sandbox", () => {
@@ -48,24 +51,24 @@ describe("a running sandbox", () => {
     expect(await note(one)).toBe("after");
 
     const back = { snapshot_id: id };
-    const rolled = await daemon.ask("POST", "/v1/sandboxes/sb-one/rollback", back);
+    const rolled = await daemon.request("POST", "/v1/sandboxes/sb-one/rollback", back);
     expect(rolled).toMatchObject({ status: 200, body: { operation: "ROLLBACK", status: "READY" } });
     const now = await daemon.get("/v1/sandboxes/sb-one");
     expect(now["ports"]).toEqual(one["ports"]);
     expect(await note(now)).toBe("before");
 
     // Both sandboxes that use the snapshot are listed.
-    const refused = await daemon.ask("DELETE", `/v1/snapshots/${id}`);
+    const refused = await daemon.request("DELETE", `/v1/snapshots/${id}`);
     expect(refused).toMatchObject({ status: 409, body: { code: "snapshot_in_use" } });
     expect(String(refused.body["detail"])).toMatch(/active runtime ref of .*sb-one@/);
     const users = (await daemon.get(`/v1/snapshots/${id}`))["runtime_ref_sandboxes"];
     expect(users).toEqual(["sb-one", "sb-two"]);
     for (const sandbox of ["sb-one", "sb-two"]) {
-      await daemon.ask("DELETE", `/v1/sandboxes/${sandbox}`);
+      await daemon.request("DELETE", `/v1/sandboxes/${sandbox}`);
     }
-    const deleted = await daemon.ask("DELETE", `/v1/snapshots/${id}`);
+    const deleted = await daemon.request("DELETE", `/v1/snapshots/${id}`);
     expect(deleted).toMatchObject({ status: 200, body: { status: "READY", progress: 100 } });
-    expect((await daemon.ask("GET", `/v1/snapshots/${id}`)).status).toBe(404);
+    expect((await daemon.request("GET", `/v1/snapshots/${id}`)).status).toBe(404);
     await waitFor("its files to go", async () => !(await daemon.names("templates")).includes(id));
   });
 
@@ -75,18 +78,18 @@ describe("a running sandbox", () => {
       const sandbox = await start(templateId, "sb-three");
       await note(sandbox, "alive");
       const path = "/v1/sandboxes/sb-three/snapshots";
-      const asked = daemon.ask("POST", path, { request_id: "cut" }).catch(() => undefined);
+      const requested = daemon.request("POST", path, { request_id: "cut" }).catch(() => undefined);
       const active = async () =>
         (await daemon.items("/v1/jobs")).find((job) => job["operation"] === "SNAPSHOT_CREATE");
       const job = await waitFor("the operation", async () => {
         const found = await active();
         if (found?.["status"] !== "RUNNING") return undefined;
         // Until the snapshot's record exists, only the job must be settled.
-        const record = await daemon.ask("GET", `/v1/snapshots/${String(found["resource_id"])}`);
+        const record = await daemon.request("GET", `/v1/snapshots/${String(found["resource_id"])}`);
         return record.status === 200 ? found : undefined;
       });
       await daemon.kill();
-      await asked;
+      await requested;
       await daemon.start();
       const operation = `/v1/snapshot-operations/${String(job["job_id"])}`;
       const settled = await waitFor("it to be settled", async () => {
@@ -98,7 +101,7 @@ describe("a running sandbox", () => {
       expect(await note(await daemon.get("/v1/sandboxes/sb-three"))).toBe("alive");
       const again = await snapshot("sb-three", { request_id: "after" });
       expect((await daemon.get(`/v1/snapshots/${again}/nodes`))["items"]).toHaveLength(1);
-      await daemon.ask("DELETE", "/v1/sandboxes/sb-three");
+      await daemon.request("DELETE", "/v1/sandboxes/sb-three");
     },
   );
 
@@ -116,7 +119,7 @@ describe("a running sandbox", () => {
     const used = await daemon.cli(["snapshot", "delete", id]);
     expect(used.code).toBe(4);
     expect(used.stderr).toContain("active runtime ref of sb-four@");
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-four");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-four");
     const gone = await daemon.cli(["snapshot", "delete", id]);
     expect(gone).toMatchObject({ code: 0, stdout: `snapshot deleted: ${id}\n` });
     expect((await daemon.cli(["snapshot", "info", id])).code).toBe(3);
@@ -127,21 +130,23 @@ describe("a running sandbox", () => {
     async () => {
       const origin = await start(templateId, "sb-origin");
       expect(await note(origin, "fresh")).toBe("fresh");
-      const asked = await daemon.ask("POST", "/v1/templates/commit", { sandbox_id: "sb-origin" });
-      expect(asked.status).toBe(202);
-      const job = await daemon.ended(String(asked.body["job_id"]));
+      const requested = await daemon.request("POST", "/v1/templates/commit", {
+        sandbox_id: "sb-origin",
+      });
+      expect(requested.status).toBe(202);
+      const job = await daemon.ended(String(requested.body["job_id"]));
       expect(job).toMatchObject({ status: "READY", ready_node_count: 1 });
       expect(job).not.toHaveProperty("warning");
       const committed = `/v1/templates/${job.template_id}`;
       expect(await note(await start(job.template_id, "sb-frozen"))).toBe("fresh");
-      await daemon.ask("DELETE", "/v1/sandboxes/sb-frozen");
-      const redo = await daemon.ask("POST", `${committed}/redo`, { memory_only: true });
+      await daemon.request("DELETE", "/v1/sandboxes/sb-frozen");
+      const redo = await daemon.request("POST", `${committed}/redo`, { memory_only: true });
       const redone = await daemon.ended(String(redo.body["job_id"]));
       expect(redone).toMatchObject({ status: "READY" });
       expect(await note(await start(job.template_id, "sb-booted"))).toBe("fresh");
       for (const id of ["sb-origin", "sb-booted"])
-        await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
-      expect((await daemon.ask("DELETE", committed)).status).toBe(200);
+        await daemon.request("DELETE", `/v1/sandboxes/${id}`);
+      expect((await daemon.request("DELETE", committed)).status).toBe(200);
     },
   );
 
@@ -157,8 +162,8 @@ describe("a running sandbox", () => {
     const upload = async (query: string) => {
       const headers = { "content-type": "application/x-tar" };
       const options = { method: "POST", body: bytes, headers };
-      const answer = await other.fetch(other.url, `/v1/import${query}`, options);
-      return { status: answer.status, body: (await answer.json()) as Row };
+      const response = await other.fetch(other.url, `/v1/import${query}`, options);
+      return { status: response.status, body: (await response.json()) as Row };
     };
     try {
       await other.start();
@@ -175,19 +180,19 @@ describe("a running sandbox", () => {
       const [here] = await other.items("/v1/snapshots");
       expect(here).toMatchObject({ snapshot_id: id, status: "READY", display_name: "far" });
       const body = { template_id: id, sandbox_id: "sb-far" };
-      const started = await other.ask("POST", "/v1/sandboxes", body);
+      const started = await other.request("POST", "/v1/sandboxes", body);
       expect(started).toMatchObject({ status: 201, body: { status: "RUNNING", snapshot_id: id } });
       expect(await note(started.body)).toBe("carried");
       expect(await note(started.body, "there")).toBe("there");
       expect(await note(sandbox)).toBe("carried");
-      await other.ask("DELETE", "/v1/sandboxes/sb-far");
-      const deleted = await other.ask("DELETE", `/v1/snapshots/${id}`);
+      await other.request("DELETE", "/v1/sandboxes/sb-far");
+      const deleted = await other.request("DELETE", `/v1/snapshots/${id}`);
       expect(deleted).toMatchObject({ status: 200 });
       await waitFor("its files to go", async () => (await other.names("templates")).length === 0);
       expect(await other.names("work/artifacts")).toEqual([]);
     } finally {
       await other.remove();
-      await daemon.ask("DELETE", "/v1/sandboxes/sb-carried");
+      await daemon.request("DELETE", "/v1/sandboxes/sb-carried");
     }
   });
 
@@ -200,12 +205,12 @@ describe("a running sandbox", () => {
       expect(await daemon.cli(["backup", file, "--artifacts"])).toMatchObject({ code: 0 });
       await other.start();
       expect(await other.cli(["restore", file])).toMatchObject({ code: 0 });
-      const started = await other.ask("POST", "/v1/sandboxes", { template_id });
+      const started = await other.request("POST", "/v1/sandboxes", { template_id });
       expect(await note(started.body)).toBe("saved");
     } finally {
       await other.remove();
-      await daemon.ask("DELETE", "/v1/sandboxes/sb-saved");
-      await daemon.ask("DELETE", `/v1/snapshots/${template_id}`);
+      await daemon.request("DELETE", "/v1/sandboxes/sb-saved");
+      await daemon.request("DELETE", `/v1/snapshots/${template_id}`);
     }
   });
 
@@ -213,20 +218,20 @@ describe("a running sandbox", () => {
     const sandbox = await start(templateId, "sb-five");
     await note(sandbox, "child");
     const id = await snapshot("sb-five");
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-five");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-five");
     const leftOver = await daemon.items("/v1/snapshots");
-    expect((await daemon.ask("DELETE", `/v1/templates/${templateId}`)).status).toBe(200);
+    expect((await daemon.request("DELETE", `/v1/templates/${templateId}`)).status).toBe(200);
     const tree = await daemon.cli(["snapshot", "tree", id]);
     expect(tree.stdout).toMatch(new RegExp(`${templateId} +- +deleted`));
     expect(tree.stdout).toContain(`\n  ${id} `);
     expect(await note(await start(id, "sb-six"))).toBe("child");
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-six");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-six");
     for (const one of leftOver) {
-      const gone = await daemon.ask("DELETE", `/v1/snapshots/${String(one["snapshot_id"])}`);
+      const gone = await daemon.request("DELETE", `/v1/snapshots/${String(one["snapshot_id"])}`);
       expect(gone.status).toBe(200);
     }
     await waitFor("the artifact to go with the last of them", async () => {
-      await daemon.ask("POST", "/v1/gc");
+      await daemon.request("POST", "/v1/gc");
       return (await daemon.names("artifacts/sha256")).length === 0;
     });
   });

@@ -75,7 +75,7 @@ export class StorageNode {
 
   /** Actions that a collection would take now. */
   async plan(): Promise<Row> {
-    return (await this.daemon.ask("POST", "/v1/gc?dry_run=true")).body;
+    return (await this.daemon.request("POST", "/v1/gc?dry_run=true")).body;
   }
 
   async metrics(): Promise<string> {

@@ -17,7 +17,7 @@ it("modes follow the disk; unreferenced artifacts are evicted; builds without sp
   const first = await node.make("first");
   expect(first).toMatchObject({ status: "READY" });
   expect(await node.storage()).toMatchObject({ mode: "healthy", writable: true, volume_count: 1 });
-  expect((await daemon.ask("DELETE", `/v1/templates/${first.template_id}`)).status).toBe(200);
+  expect((await daemon.request("DELETE", `/v1/templates/${first.template_id}`)).status).toBe(200);
   expect(await daemon.names("artifacts/sha256")).toHaveLength(1);
 
   // The artifact stays for its grace period unless disk space is short.
@@ -38,8 +38,8 @@ it("modes follow the disk; unreferenced artifacts are evicted; builds without sp
 
   await node.fillTo(98);
   expect(await node.storage()).toMatchObject({ mode: "delete_only", writable: false });
-  const shown = await daemon.cli(["storage", "--refresh"]);
-  expect(shown.stdout).toMatch(/delete_only +98%/);
+  const view = await daemon.cli(["storage", "--refresh"]);
+  expect(view.stdout).toMatch(/delete_only +98%/);
   expect(await node.make("second")).toMatchObject({ error_code: "storage_not_writable" });
   expect(await daemon.names("artifacts/sha256")).toEqual([]);
   expect(await daemon.names("work/artifacts")).toEqual([]);

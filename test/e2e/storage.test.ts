@@ -31,7 +31,7 @@ it("unknown files are listed by the dry run, then removed", async () => {
   expect(text).toMatch(/artifacts\/partial\/0{64} +\S+ +1\.0 MiB .* kept/);
   expect(await readdir(join(daemon.dataDir, "templates"))).toHaveLength(1);
   await waitFor("their grace to end", async () => {
-    await daemon.ask("POST", "/v1/gc");
+    await daemon.request("POST", "/v1/gc");
     return ((await node.plan())["orphans"] as Row[]).length === 0;
   });
   expect(await daemon.names("artifacts/partial")).toEqual([]);
@@ -44,7 +44,7 @@ it("unreferenced artifacts make space for a build; a build without space is refu
   const first = await node.make("first");
   expect(first).toMatchObject({ status: "READY" });
   expect(await node.storage()).toMatchObject({ mode: "healthy", writable: true });
-  expect((await daemon.ask("DELETE", `/v1/templates/${first.template_id}`)).status).toBe(200);
+  expect((await daemon.request("DELETE", `/v1/templates/${first.template_id}`)).status).toBe(200);
   const [kept = ""] = await daemon.names("artifacts/sha256");
   expect(kept).not.toBe("");
 
@@ -81,18 +81,18 @@ it("a disk without free bytes is reported, and recovers without a restart", asyn
   const full = { mode: "delete_only", free_bytes: 0, write_error: "ENOSPC", healthy: false };
   expect((await daemon.items("/v1/storage"))[0]).toMatchObject(full);
   expect((await daemon.get("/v1/nodes/self"))["storage"]).toMatchObject({ mode: "delete_only" });
-  const ready = await daemon.ask("GET", "/readyz");
+  const ready = await daemon.request("GET", "/readyz");
   expect(ready).toMatchObject({ status: 503, body: { status: "unavailable" } });
   expect(await node.metrics()).toMatch(/^templatecenter_storage_write_failing 1$/m);
   const { code, stdout } = await daemon.cli(["doctor"]);
   expect([code, stdout]).toEqual([1, expect.stringMatching(/^fail +disk +delete_only: .*ENOSPC/m)]);
-  const answer = await daemon.ask("POST", "/v1/templates/from-image", node.request("first"));
+  const response = await daemon.request("POST", "/v1/templates/from-image", node.request("first"));
   // The catalog may have had space for this row, but not for the end of the job.
-  if (answer.status !== 202) expect(answer.body).toMatchObject({ code: "catalog_degraded" });
+  if (response.status !== 202) expect(response.body).toMatchObject({ code: "catalog_degraded" });
   await rm(node.filler);
   await waitFor("it to write again", async () => {
     const { ok } = await daemon.fetch(daemon.url, "/readyz");
     return ok && (await node.storage())["mode"] === "healthy";
   });
-  if (answer.status === 202) await daemon.ended(String(answer.body["job_id"]));
+  if (response.status === 202) await daemon.ended(String(response.body["job_id"]));
 });

@@ -42,7 +42,7 @@ async function made(more: Row = {}): Promise<Job> {
 }
 
 const refused = async (more: Row) => {
-  const { status, body } = await daemon.ask("POST", "/v1/templates/from-image", request(more));
+  const { status, body } = await daemon.request("POST", "/v1/templates/from-image", request(more));
   return [
     status,
     body["code"],
@@ -52,7 +52,7 @@ const refused = async (more: Row) => {
 const createRequest = async (job: Job): Promise<Row> =>
   daemon.get(`/v1/templates/${job.template_id}/request`);
 
-const annotationsOf = async (job: Job) => (await createRequest(job))["annotations"] as Row;
+const readAnnotations = async (job: Job) => (await createRequest(job))["annotations"] as Row;
 const built = async (job: Job): Promise<boolean> =>
   (await daemon.log(job.job_id)).some((line) => / built: /.test(line));
 
@@ -78,14 +78,14 @@ describe("ids and normalisation", () => {
 
   it("a blank id is refused with template_id_required", async () => {
     for (const template_id of ["", "   "]) {
-      const { status, body } = await daemon.ask("POST", "/v1/resolve", { template_id });
+      const { status, body } = await daemon.request("POST", "/v1/resolve", { template_id });
       expect([status, body["code"]]).toEqual([400, "template_id_required"]);
     }
   });
 
   it("invalid ids match no template", async () => {
     for (const id of ["template-1", "sb-123", "tpl-", "snap-"]) {
-      const { status } = await daemon.ask("POST", "/v1/resolve", { template_id: id });
+      const { status } = await daemon.request("POST", "/v1/resolve", { template_id: id });
       expect([id, status]).toEqual([id, 404]);
     }
   });
@@ -120,19 +120,19 @@ describe("ids and normalisation", () => {
     expect((await daemon.log(job.job_id)).join("\n")).toContain("not enforced");
     expect((await daemon.get(`/v1/templates/${job.template_id}`))["warning"]).toBe(warning);
     const path = `/v1/templates/${job.template_id}/render`;
-    const { body } = await daemon.ask("POST", path, {});
+    const { body } = await daemon.request("POST", path, {});
     expect(body["host_request"]).toMatchObject({ isolated: true, network_warning: warning });
-    const started = await daemon.ask("POST", "/v1/sandboxes", { template_id: job.template_id });
+    const started = await daemon.request("POST", "/v1/sandboxes", { template_id: job.template_id });
     expect(started.body["warning"]).toBe(warning);
     const id = String(started.body["sandbox_id"]);
-    const changed = await daemon.ask("PUT", `/v1/sandboxes/${id}/network`, {});
+    const changed = await daemon.request("PUT", `/v1/sandboxes/${id}/network`, {});
     expect([changed.status, changed.body["code"]]).toEqual([501, "driver_unsupported"]);
-    await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
+    await daemon.request("DELETE", `/v1/sandboxes/${id}`);
   });
 
   it("duplicate and unsorted ports are stored once, ascending", async () => {
     const job = await made({ exposed_ports: [9000, 80, 8080, 9000] });
-    expect(await annotationsOf(job)).toMatchObject({ "com.exposed_ports": "80:8080:9000" });
+    expect(await readAnnotations(job)).toMatchObject({ "com.exposed_ports": "80:8080:9000" });
     for (const port of [0, 70_000]) {
       expect(await refused({ exposed_ports: [port] })).toEqual([
         400,
@@ -145,7 +145,7 @@ describe("ids and normalisation", () => {
   it("four own ports and 49983 are all stored", async () => {
     const job = await made({ exposed_ports: [1001, 1002, 1003, 1004, 49_983] });
     const ports = "1001:1002:1003:1004:49983";
-    expect(await annotationsOf(job)).toMatchObject({ "com.exposed_ports": ports });
+    expect(await readAnnotations(job)).toMatchObject({ "com.exposed_ports": ports });
   });
 
   it.each(["docker://", "-v /x", "a b", "a;rm"])(
@@ -175,25 +175,25 @@ describe("ids and normalisation", () => {
   });
 
   it("envs default to those of the image, sorted; an override replaces them", async () => {
-    const envsOf = async (job: Job) =>
+    const readEnvs = async (job: Job) =>
       ((await createRequest(job))["containers"] as Row[])[0]?.["envs"];
-    expect(await envsOf(await made())).toEqual([
+    expect(await readEnvs(await made())).toEqual([
       { key: "A", value: "1" },
       { key: "B", value: "2" },
     ]);
     const envs = [{ key: "C", value: "3" }];
-    expect(await envsOf(await made({ container_overrides: { envs } }))).toEqual(envs);
+    expect(await readEnvs(await made({ container_overrides: { envs } }))).toEqual(envs);
   });
 
   it("a writable layer of 2048Mi gives a system disk of 2", async () => {
     const job = await made({ writable_layer_size: "2048Mi" });
-    expect(await annotationsOf(job)).toMatchObject({ "cube.master.system_disk_size": "2" });
+    expect(await readAnnotations(job)).toMatchObject({ "cube.master.system_disk_size": "2" });
   });
 });
 
 describe("artifacts", () => {
   const spec = { writable_layer_size: "80Mi" };
-  const folderOf = async (job: Job): Promise<string> => {
+  const findFolder = async (job: Job): Promise<string> => {
     const { digest } = await daemon.get(`/v1/artifacts/${String(job.artifact_id)}`);
     return join(daemon.dataDir, "artifacts/sha256", String(digest).replace("sha256:", ""));
   };
@@ -233,7 +233,7 @@ describe("artifacts", () => {
     "given a READY artifact whose file %s, then it is built again",
     async (damage) => {
       const before = await made(spec);
-      await damages[damage]?.(join(await folderOf(before), "rootfs.ext4"));
+      await damages[damage]?.(join(await findFolder(before), "rootfs.ext4"));
       const after = await made(spec);
       expect([after.artifact_id, await built(after)]).toEqual([before.artifact_id, true]);
     },
@@ -251,9 +251,9 @@ describe("artifacts", () => {
 
 describe("redo", () => {
   const redone = async (templateId: string): Promise<Job> => {
-    const asked = await daemon.ask("POST", `/v1/templates/${templateId}/redo`, {});
-    expect(asked.status).toBe(202);
-    return daemon.ended(String(asked.body["job_id"]));
+    const requested = await daemon.request("POST", `/v1/templates/${templateId}/redo`, {});
+    expect(requested.status).toBe(202);
+    return daemon.ended(String(requested.body["job_id"]));
   };
 
   it("generates the request with the template's own id when it builds again", async () => {
@@ -263,7 +263,7 @@ describe("redo", () => {
     await rm(join(daemon.dataDir, "artifacts/sha256", folder, "rootfs.ext4"));
     const again = await redone(job.template_id);
     expect(again).toMatchObject({ status: "READY", template_id: job.template_id });
-    expect(await annotationsOf(job)).toMatchObject({
+    expect(await readAnnotations(job)).toMatchObject({
       "cube.master.appsnapshot.template.id": job.template_id,
     });
   });
@@ -271,15 +271,15 @@ describe("redo", () => {
   it("is refused for a snapshot, which has no source image, before any cleanup", async () => {
     const { template_id } = await made();
     const run = { template_id, sandbox_id: "sb-row-76" };
-    expect((await daemon.ask("POST", "/v1/sandboxes", run)).status).toBe(201);
-    const frozen = await daemon.ask("POST", "/v1/sandboxes/sb-row-76/snapshots", {});
+    expect((await daemon.request("POST", "/v1/sandboxes", run)).status).toBe(201);
+    const frozen = await daemon.request("POST", "/v1/sandboxes/sb-row-76/snapshots", {});
     const id = String(frozen.body["snapshot_id"]);
     const before = await daemon.items(`/v1/templates/${id}/replicas`);
-    const { status, body } = await daemon.ask("POST", `/v1/templates/${id}/redo`, {});
+    const { status, body } = await daemon.request("POST", `/v1/templates/${id}/redo`, {});
     expect([status, body["code"]]).toEqual([409, "redo_not_allowed"]);
     expect(await daemon.items(`/v1/templates/${id}/replicas`)).toEqual(before);
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-row-76");
-    expect((await daemon.ask("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
+    await daemon.request("DELETE", "/v1/sandboxes/sb-row-76");
+    expect((await daemon.request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
   });
 });
 
@@ -324,7 +324,7 @@ describe("queries of a template", () => {
 
   it("an invalid page token is refused", async () => {
     for (const token of ["x", "-1"]) {
-      const { status, body } = await daemon.ask("GET", `/v1/templates?next_token=${token}`);
+      const { status, body } = await daemon.request("GET", `/v1/templates?next_token=${token}`);
       expect([token, status, body["code"]]).toEqual([token, 400, "invalid_request"]);
     }
   });
@@ -332,8 +332,8 @@ describe("queries of a template", () => {
 
 describe("distribution and resolving", () => {
   it("unknown nodes in a scope are listed in order", async () => {
-    const asked = request({ distribution_scope: ["here", "zz", "aa"] });
-    const { status, body } = await daemon.ask("POST", "/v1/templates/from-image", asked);
+    const requested = request({ distribution_scope: ["here", "zz", "aa"] });
+    const { status, body } = await daemon.request("POST", "/v1/templates/from-image", requested);
     expect(status).toBe(400);
     expect(body["detail"]).toBe("target nodes are not healthy or not found: aa,zz");
   });
@@ -361,28 +361,28 @@ describe("distribution and resolving", () => {
   });
 
   it("deleting an unknown template fails with template_not_found", async () => {
-    const { status, body } = await daemon.ask("DELETE", "/v1/templates/tpl-none");
+    const { status, body } = await daemon.request("DELETE", "/v1/templates/tpl-none");
     expect([status, body["code"]]).toEqual([404, "template_not_found"]);
   });
 
   it("deleting a template in use fails with template_in_use until its sandboxes end", async () => {
     const { template_id } = await made();
     const run = { template_id, sandbox_id: "sb-row-81" };
-    expect((await daemon.ask("POST", "/v1/sandboxes", run)).status).toBe(201);
-    const { body } = await daemon.ask("DELETE", `/v1/templates/${template_id}`);
+    expect((await daemon.request("POST", "/v1/sandboxes", run)).status).toBe(201);
+    const { body } = await daemon.request("DELETE", `/v1/templates/${template_id}`);
     expect(body["code"]).toBe("template_in_use");
-    expect((await daemon.ask("DELETE", "/v1/sandboxes/sb-row-81")).status).toBe(204);
+    expect((await daemon.request("DELETE", "/v1/sandboxes/sb-row-81")).status).toBe(204);
     await waitFor("the template to go", async () => {
-      const { status } = await daemon.ask("DELETE", `/v1/templates/${template_id}`);
+      const { status } = await daemon.request("DELETE", `/v1/templates/${template_id}`);
       return status < 300;
     });
   });
 
   it("concurrent readers never resolve to a deleted template", async () => {
     const { template_id } = await made();
-    const resolve = () => daemon.ask("POST", "/v1/resolve", { template_id });
+    const resolve = () => daemon.request("POST", "/v1/resolve", { template_id });
     const reading = Array.from({ length: 20 }, resolve);
-    const gone = daemon.ask("DELETE", `/v1/templates/${template_id}`);
+    const gone = daemon.request("DELETE", `/v1/templates/${template_id}`);
     reading.push(...Array.from({ length: 20 }, resolve));
     expect((await gone).status).toBe(200);
     const after = await resolve();
@@ -393,10 +393,10 @@ describe("distribution and resolving", () => {
 
   it("a preferred node without a replica is an error, even if another node is ready", async () => {
     const { template_id } = await made();
-    const asked = { template_id, preferred_node_id: "elsewhere" };
-    const { body } = await daemon.ask("POST", "/v1/resolve", asked);
+    const requested = { template_id, preferred_node_id: "elsewhere" };
+    const { body } = await daemon.request("POST", "/v1/resolve", requested);
     expect(body["code"]).toBe("template_has_no_ready_replica");
-    expect((await daemon.ask("POST", "/v1/resolve", { template_id })).body).toMatchObject({
+    expect((await daemon.request("POST", "/v1/resolve", { template_id })).body).toMatchObject({
       node_id: "here",
     });
   });
@@ -425,9 +425,9 @@ describe("a replica", () => {
       return one?.["status"] === "FAILED" ? one : undefined;
     });
     expect(failed).toMatchObject({ last_error_phase: "DISTRIBUTING", cleanup_required: true });
-    const boundOf = (one: Row | undefined) => BOUND.map((name) => one?.[name]);
-    expect(boundOf(failed)).toEqual(boundOf(before));
-    expect(boundOf(failed)).not.toContain("");
+    const boundVersions = (one: Row | undefined) => BOUND.map((name) => one?.[name]);
+    expect(boundVersions(failed)).toEqual(boundVersions(before));
+    expect(boundVersions(failed)).not.toContain("");
     // A replica that is not READY counts as missing.
     const { templates } = await daemon.get(`/v1/compat?template_id=${template_id}`);
     expect(templates).toMatchObject([

@@ -25,12 +25,12 @@ async function start(env: Record<string, string>, ...flags: string[]): Promise<v
 /** Runs a job that ends at once, for lack of its image. */
 async function runJob(traceparent = ""): Promise<Job> {
   const image = `oci:${daemon.dataDir}-none`;
-  const answer = await daemon.fetch(daemon.url, "/v1/templates/from-image", {
+  const response = await daemon.fetch(daemon.url, "/v1/templates/from-image", {
     method: "POST",
     headers: { traceparent, "content-type": "application/json" },
     body: JSON.stringify({ source_image_ref: image, writable_layer_size: "64Mi" }),
   });
-  return daemon.ended(((await answer.json()) as Job).job_id);
+  return daemon.ended(((await response.json()) as Job).job_id);
 }
 
 longTest(
@@ -68,8 +68,11 @@ longTest("a daemon follows the sampler and the caller's decision", async () => {
 longTest(
   "a daemon works and stops while its collector refuses, cuts connections or hangs",
   async () => {
-    const patient = { OTEL_EXPORTER_OTLP_TIMEOUT: "3600000", OTEL_BSP_EXPORT_TIMEOUT: "3600000" };
-    await start({ ...collector.env, ...patient });
+    const longTimeouts = {
+      OTEL_EXPORTER_OTLP_TIMEOUT: "3600000",
+      OTEL_BSP_EXPORT_TIMEOUT: "3600000",
+    };
+    await start({ ...collector.env, ...longTimeouts });
     collector.manner = 401;
     await runJob();
     await daemon.says("spans are dropped until the collector takes them again");

@@ -29,11 +29,11 @@ beforeAll(async () => {
   expect(job).toMatchObject({ status: "READY" });
   templateId = job.template_id;
   const sandbox = { template_id: templateId, sandbox_id: "sb-1" };
-  expect(await daemon.ask("POST", "/v1/sandboxes", sandbox)).toMatchObject({ status: 201 });
-  const taken = await daemon.ask("POST", "/v1/sandboxes/sb-1/snapshots", {});
+  expect(await daemon.request("POST", "/v1/sandboxes", sandbox)).toMatchObject({ status: 201 });
+  const taken = await daemon.request("POST", "/v1/sandboxes/sb-1/snapshots", {});
   expect(taken).toMatchObject({ status: 201, body: { status: "READY" } });
   snapshotId = String(taken.body["snapshot_id"]);
-  expect(await daemon.ask("DELETE", "/v1/sandboxes/sb-1")).toMatchObject({ status: 204 });
+  expect(await daemon.request("DELETE", "/v1/sandboxes/sb-1")).toMatchObject({ status: 204 });
 });
 
 afterAll(async () => {
@@ -60,8 +60,8 @@ it("opens the disk that is mounted over the folder it was started on", async () 
   expect(await daemon.items("/v1/templates")).toEqual([]);
   mount();
   await waitFor("the template and the snapshot of the disk", async () => {
-    const answer = await daemon.ask("GET", "/v1/templates").catch(() => undefined);
-    return (answer?.body["items"] as Row[] | undefined)?.length === 2;
+    const response = await daemon.request("GET", "/v1/templates").catch(() => undefined);
+    return (response?.body["items"] as Row[] | undefined)?.length === 2;
   });
   await daemon.says("the data folder is on another filesystem");
   expect((await readdir(join(daemon.dataDir, "templates"))).sort()).toEqual(before);
@@ -97,7 +97,7 @@ it("keeps files whose record cannot be read, until the record is dropped", async
   expect(folders).toContain(snapshotId);
   expect(folders).toHaveLength(2);
   expect(bytes).toHaveLength(1);
-  expect(await daemon.ask("POST", "/v1/gc")).toMatchObject({ status: 200 });
+  expect(await daemon.request("POST", "/v1/gc")).toMatchObject({ status: 200 });
   const doctor = await daemon.cli(["doctor"]);
   for (const id of [snapshotId, templateId]) {
     expect(doctor.stdout).toContain(`templatecenter gc --remove catalog/template/${id}`);
@@ -113,7 +113,7 @@ it("keeps files whose record cannot be read, until the record is dropped", async
   const removed = await daemon.cli(["gc", "--remove", `catalog/template/${snapshotId}`]);
   expect(removed).toMatchObject({ code: 0, stdout: expect.stringContaining("removed") });
   await waitFor("the bytes to go", async () => {
-    await daemon.ask("POST", "/v1/gc");
+    await daemon.request("POST", "/v1/gc");
     return (
       [await daemon.names("templates"), await daemon.names("artifacts/sha256")].flat().length === 0
     );

@@ -52,11 +52,11 @@ describe("a volume", () => {
     expect((await run("two", "data:/data")).stderr).toContain("sandbox one has the volume data");
     await cli("sandbox", "resume", "one");
     for (const way of ["fork", "snapshots"]) {
-      const { status, body } = await a.ask("POST", `/v1/sandboxes/one/${way}`, {});
+      const { status, body } = await a.request("POST", `/v1/sandboxes/one/${way}`, {});
       expect([status, body["code"]]).toEqual([409, "sandbox_has_volumes"]);
     }
     const commit = { sandbox_id: "one", display_name: "copy" };
-    const { body: job } = await a.ask("POST", "/v1/templates/commit", commit);
+    const { body: job } = await a.request("POST", "/v1/templates/commit", commit);
     expect(await a.ended(String(job["job_id"]))).toMatchObject({
       status: "FAILED",
       error_code: "sandbox_has_volumes",
@@ -79,17 +79,17 @@ describe("a volume", () => {
     const list = await tryCli(b, "volume", "list");
     expect(list.stdout).toMatch(/^data +a +64/m);
     const request = { template_id: "web", volumes: [{ name: "data", path: "/data" }] };
-    const elsewhere = await b.ask("POST", "/v1/sandboxes", request);
+    const elsewhere = await b.request("POST", "/v1/sandboxes", request);
     expect(elsewhere).toMatchObject({ status: 409, body: { code: "volume_elsewhere" } });
     expect(elsewhere.body["detail"]).toContain("on node a: start the sandbox there");
-    const twice = await b.ask("POST", "/v1/volumes", { name: "data" });
+    const twice = await b.request("POST", "/v1/volumes", { name: "data" });
     expect(twice.body).toMatchObject({ code: "volume_already_exists", detail: /node a/ });
-    expect((await b.ask("DELETE", "/v1/volumes/data")).status).toBe(204);
-    expect((await a.ask("GET", "/v1/volumes/data")).body).toMatchObject({
+    expect((await b.request("DELETE", "/v1/volumes/data")).status).toBe(204);
+    expect((await a.request("GET", "/v1/volumes/data")).body).toMatchObject({
       code: "volume_not_found",
     });
     expect(await a.names("volumes")).toEqual([]);
-    const gone = await a.ask("POST", "/v1/sandboxes", request);
+    const gone = await a.request("POST", "/v1/sandboxes", request);
     expect(gone).toMatchObject({ status: 404, body: { code: "volume_not_found" } });
   });
 
@@ -101,12 +101,12 @@ describe("a volume", () => {
         { name: "x", size_bytes: 2 ** 50 },
       ],
     ]) {
-      expect((await a.ask("POST", "/v1/volumes", body)).status).toBe(400);
+      expect((await a.request("POST", "/v1/volumes", body)).status).toBe(400);
     }
     await cli("volume", "create", "small", "--size", "16m");
     for (const path of ["/", "data", "/a/../b", "/proc", "/dev/x", "/a//b", "/a\nb", ""]) {
       const volumes = [{ name: "small", path }];
-      const { status, body } = await a.ask("POST", "/v1/sandboxes", {
+      const { status, body } = await a.request("POST", "/v1/sandboxes", {
         template_id: "web",
         volumes,
       });

@@ -1,7 +1,7 @@
 /** VM processes that a daemon starts ahead for a template in demand. */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 
@@ -19,9 +19,9 @@ const waiting = () => processesBelow(join(daemon.dataDir, "sandboxes/.waiting"))
 const inDemand = (sandbox_id: string): Promise<Row> =>
   waitFor("a sandbox with a waiting process", async () => {
     const before = await waiting();
-    const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+    const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id, sandbox_id });
     if (before.includes(Number(body["pid"]))) return body;
-    await daemon.ask("DELETE", `/v1/sandboxes/${sandbox_id}`);
+    await daemon.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
     return undefined;
   });
 
@@ -33,7 +33,7 @@ async function sandbox(...args: string[]): Promise<string> {
 
 it("a sandbox from the warm pool is like any other, also after a crash", async () => {
   const started = await inDemand("quick");
-  await askSandbox(started, "/health");
+  await fetchSandbox(started, "/health");
   await sandbox("exec", "quick", "--", "sh", "-c", "cat /etc/hostname > /note");
   await daemon.kill();
   await daemon.start();
@@ -42,12 +42,12 @@ it("a sandbox from the warm pool is like any other, also after a crash", async (
   await sandbox("pause", "quick");
   await sandbox("resume", "quick");
   expect(await sandbox("exec", "quick", "--", "cat", "/note")).toBe("quick\n");
-  await daemon.ask("DELETE", "/v1/sandboxes/quick");
+  await daemon.request("DELETE", "/v1/sandboxes/quick");
 });
 
 it("warm VMs don't keep their template from being deleted", async () => {
   await inDemand("last");
-  await daemon.ask("DELETE", "/v1/sandboxes/last");
+  await daemon.request("DELETE", "/v1/sandboxes/last");
   expect(await daemon.cli(["tpl", "delete", template_id])).toMatchObject({ code: 0 });
   await expect.poll(() => processesBelow(daemon.dataDir)).toEqual([]);
 });

@@ -8,7 +8,7 @@ import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 import { longTest } from "../support/long.ts";
 import {
-  secretOf,
+  createSecret,
   startReceiver,
   tinyTemplate,
   verify,
@@ -28,12 +28,12 @@ let base: string;
 const build = async (more: Row = {}) =>
   (await daemon.ended((await daemon.submit({ ...request, ...more })).job_id)).template_id;
 const info = async (name: string) => (await daemon.get(`/v1/webhooks/${name}`)) as WebhookInfo;
-const textOf = async (path: string) => (await daemon.fetch(daemon.url, path)).text();
+const readText = async (path: string) => (await daemon.fetch(daemon.url, path)).text();
 
 async function must(method: string, path: string, body?: Row): Promise<Row> {
-  const answer = await daemon.ask(method, path, body);
-  expect(answer.status, JSON.stringify(answer.body)).toBeLessThan(300);
-  return answer.body;
+  const response = await daemon.request(method, path, body);
+  expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
+  return response.body;
 }
 const run = (sandbox_id: string) =>
   must("POST", "/v1/sandboxes", { template_id: base, sandbox_id, env: { A: "private-value" } });
@@ -113,7 +113,7 @@ describe("a webhook", () => {
 
   it("keeps refused events through a kill, while other subjects and webhooks go on", async () => {
     const picky = await another("picky");
-    picky.answer = ({ subject }, response) => {
+    picky.respond = ({ subject }, response) => {
       response.setHeader("retry-after", "3000");
       return ["sb-held", base].includes(subject) ? 503 : 200;
     };
@@ -126,7 +126,7 @@ describe("a webhook", () => {
     await expect.poll(() => info("picky")).toMatchObject({ pending: 3, failing: 2 });
     const { at = "", next_attempt_at = "" } = (await info("picky")).failures[0] ?? {};
     expect(Date.parse(next_attempt_at) - Date.parse(at)).toBe(3_000_000);
-    expect(await textOf("/metrics")).toContain('pending_events{webhook="picky",scope="node"} 2');
+    expect(await readText("/metrics")).toContain('pending_events{webhook="picky",scope="node"} 2');
 
     await must("DELETE", "/v1/sandboxes/sb-free");
     await daemon.kill();
@@ -134,7 +134,7 @@ describe("a webhook", () => {
     await picky.until("sb-free", "sandbox.deleted");
     const { stdout } = await daemon.cli(["webhook", "list"]);
     expect(stdout).toMatch(/picky .* FAILING .* the receiver responded with 503/);
-    picky.answer = () => 200;
+    picky.respond = () => 200;
     await daemon.cli(["webhook", "retry", "picky"]);
     expect(await picky.until("sb-held", "sandbox.deleted")).toEqual([
       "sandbox.started",
@@ -149,12 +149,12 @@ describe("a webhook", () => {
 
   longTest("drops an event after its attempts, and says so", async () => {
     const broken = await another("broken", { attempts: 2 });
-    broken.answer = () => 500;
+    broken.respond = () => 500;
     await must("PUT", `/v1/templates/${base}/labels`, { labels: { lost: "yes" } });
     await waitFor("the drop", async () => (await info("broken")).dropped === 1);
     const { stdout } = await daemon.cli(["webhook", "info", "broken"]);
     expect(stdout).toMatch(/template.updated .* 2 +DROPPED +the receiver responded with 500/);
-    expect(await textOf("/metrics")).toContain(
+    expect(await readText("/metrics")).toContain(
       'dropped_total{webhook="broken",reason="attempts"} 1',
     );
     expect(await daemon.cli(["webhook", "test", "broken"])).toMatchObject({
@@ -164,12 +164,12 @@ describe("a webhook", () => {
   });
 
   it("signs with both secrets after a new one was set", async () => {
-    await writeFile(join(dir, "secret"), `\ufeff${secretOf(1)}\r\n`);
+    await writeFile(join(dir, "secret"), `\ufeff${createSecret(1)}\r\n`);
     await daemon.cli(["webhook", "update", "all", "--secret-file", join(dir, "secret")]);
     const { event_id } = await must("POST", "/v1/webhooks/all/test");
     const sent = all.requests.find(({ event }) => event.id === event_id)!;
-    for (const one of [secret, secretOf(1)]) expect(verify(one, sent)).toEqual(sent.event);
-    expect(() => verify(secretOf(2), sent)).toThrow();
+    for (const one of [secret, createSecret(1)]) expect(verify(one, sent)).toEqual(sent.event);
+    expect(() => verify(createSecret(2), sent)).toThrow();
     expect(sent).toMatchObject({ path: PATH, headers: { "webhook-id": event_id } });
   });
 
@@ -180,7 +180,7 @@ describe("a webhook", () => {
     [{ events: ["template.redy"] }, "did you mean template.ready?"],
     [{ secret: "private-word" }, "must be whsec_"],
   ])("is refused with %j", async (wrong, message) => {
-    const { body } = await daemon.ask("POST", "/v1/webhooks", {
+    const { body } = await daemon.request("POST", "/v1/webhooks", {
       name: "x",
       url: all.url,
       ...wrong,
@@ -196,9 +196,9 @@ describe("a webhook", () => {
       expect.arrayContaining(["POST /v1/webhooks", "POST /v1/webhooks/{name}/test"]),
     );
     const paths = ["/v1/webhooks", "/v1/webhooks/all", "/v1/audit", "/v1/cluster", "/metrics"];
-    const shown = [daemon.output, ...(await Promise.all(paths.map(textOf)))].join();
-    expect(shown).not.toContain(secret.slice(6));
-    expect(shown).not.toContain("private-");
+    const view = [daemon.output, ...(await Promise.all(paths.map(readText)))].join();
+    expect(view).not.toContain(secret.slice(6));
+    expect(view).not.toContain("private-");
     for (const sent of all.requests) {
       expect(verify(secret, sent)).toEqual(sent.event);
       expect(sent.body).not.toMatch(/private-|token/);

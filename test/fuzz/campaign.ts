@@ -23,9 +23,9 @@ const COUNTS = ["inputs", "accepted", "refused", "cpuMs"] as const;
 const rowFor = (target: string) => ({ target, inputs: 0, accepted: 0, refused: 0, cpuMs: 0 });
 
 /** Names a finding by where it was thrown, because messages quote the input. */
-function nameOf({ target, parser, problem }: Finding): string {
-  const place = /^ +at .*file:.*$/m.exec(problem)?.[0] ?? problem.slice(0, 40);
-  const hash = createHash("sha256").update(`${parser} ${place}`).digest("hex");
+function findingName({ target, parser, problem }: Finding): string {
+  const frame = /^ +at .*file:.*$/m.exec(problem)?.[0] ?? problem.slice(0, 40);
+  const hash = createHash("sha256").update(`${parser} ${frame}`).digest("hex");
   return `${target}-${hash.slice(0, 8)}.json`;
 }
 
@@ -45,7 +45,7 @@ export async function runCampaign(supervisor: Supervisor, campaign: Campaign): P
     for (const sum of [row, total]) for (const count of COUNTS) sum[count] += outcome[count];
     for (const finding of outcome.findings) {
       const { target, parser, problem, input } = finding;
-      const file = join(out, nameOf(finding));
+      const file = join(out, findingName(finding));
       if (!saved.has(file))
         print(`${target}, ${parser}: ${/.{0,160}/.exec(problem)?.[0]}\n  ${file}`);
       if (input.length >= (saved.get(file) ?? Infinity)) continue;

@@ -12,7 +12,7 @@ const SCALARS = [
 
 function guess(schema: z.core.$ZodType, draw: Draw): unknown {
   const { def } = (schema as z.core.$ZodTypes)._zod;
-  const of = (inner: z.core.$ZodType) => exampleOf(inner, draw);
+  const of = (inner: z.core.$ZodType) => generateExample(inner, draw);
   if (def.type === "object") {
     const fields = Object.entries(def.shape).map(([name, inner]) => [name, of(inner)] as const);
     return Object.fromEntries(fields.filter(([, value]) => value !== undefined));
@@ -31,7 +31,7 @@ function guess(schema: z.core.$ZodType, draw: Draw): unknown {
   );
 }
 
-function exampleOf(schema: z.core.$ZodType, draw: Draw): unknown {
+function generateExample(schema: z.core.$ZodType, draw: Draw): unknown {
   for (let tries = 0; tries < 8; tries++) {
     const value = guess(schema, draw);
     if (z.safeParse(schema, value).success) return value;
@@ -40,9 +40,12 @@ function exampleOf(schema: z.core.$ZodType, draw: Draw): unknown {
 }
 
 /** Returns some values that the schema of an object accepts. */
-export function examplesOf(schema: z.ZodType): object[] {
+export function generateExamples(schema: z.ZodType): object[] {
   const draw = drawFrom("examples");
-  const found = Array.from({ length: 8 }, () => exampleOf(schema, draw) as object | undefined);
+  const found = Array.from(
+    { length: 8 },
+    () => generateExample(schema, draw) as object | undefined,
+  );
   const valid = found.filter((value) => value !== undefined);
   assert.ok(valid.length > 0, "no example fits a schema: add a value to SCALARS");
   return valid;

@@ -27,11 +27,11 @@ it.each([
 
 it("makes the same inputs for a seed, and others for another", async () => {
   const supervisor = await supervise();
-  const inputsOf = async (seed: string) =>
+  const collectInputs = async (seed: string) =>
     (await supervisor.run({ target: "throws", seed, count: 20 })).findings.map((one) => one.input);
-  const first = await inputsOf("1");
-  expect(await inputsOf("1")).toEqual(first);
-  expect(await inputsOf("2")).not.toEqual(first);
+  const first = await collectInputs("1");
+  expect(await collectInputs("1")).toEqual(first);
+  expect(await collectInputs("2")).not.toEqual(first);
 });
 
 it("continues after a finding that ends the thread, and saves files that replay", () =>

@@ -1,6 +1,6 @@
 /** Changes valid inputs: their bytes, the words of a text, or the values of JSON. */
 import { pick, type Draw } from "./random.ts";
-import { jsonOf } from "./target.ts";
+import { parseJson } from "./target.ts";
 
 /** Lengths and counts at which arithmetic goes wrong. */
 const EDGES = [0, 1, 2, 0x7f, 0x80, 0xff, 0x100, 0x7fff, 0xffff, 0x10000, 2 ** 31 - 1, 2 ** 32 - 1];
@@ -19,68 +19,71 @@ const VALUES = [
   '{"toString":1,"valueOf":1}',
 ];
 
-interface Place {
+interface MutationSite {
   readonly bytes: Buffer;
   readonly at: number;
   readonly draw: Draw;
   /** Another sample. */
   readonly other: Buffer;
   /** Bytes by which the input may grow. */
-  readonly room: number;
+  readonly freeBytes: number;
 }
 
-const replace = ({ bytes, at }: Place, length: number, by: Uint8Array | string): Buffer =>
+const replace = ({ bytes, at }: MutationSite, length: number, by: Uint8Array | string): Buffer =>
   Buffer.concat([bytes.subarray(0, at), Buffer.from(by), bytes.subarray(at + length)]);
 
 /** Prefers short lengths. */
-const lengthOf = (draw: Draw): number => 1 + draw(2 ** draw(10));
+const drawLength = (draw: Draw): number => 1 + draw(2 ** draw(10));
 
-function putEdge(place: Place): Buffer {
-  const { draw } = place;
+function putEdge(site: MutationSite): Buffer {
+  const { draw } = site;
   const whole = Buffer.alloc(4);
   whole.writeUInt32LE(pick(draw, EDGES));
   const field = whole.subarray(0, pick(draw, [1, 2, 4]));
-  return replace(place, field.length, draw(2) === 0 ? field : field.reverse());
+  return replace(site, field.length, draw(2) === 0 ? field : field.reverse());
 }
 
 /** Repeats a part, sometimes up to the limit: that finds recursion and backtracking. */
-function repeat(place: Place): Buffer {
-  const { bytes, at, draw, room } = place;
+function repeat(site: MutationSite): Buffer {
+  const { bytes, at, draw, freeBytes } = site;
   const own = bytes.subarray(at, at + 1 + draw(2 ** draw(7)));
   const part = own.length === 0 || draw(4) === 0 ? Buffer.from(pick(draw, WORDS)) : own;
-  const times = Math.min(Math.floor(room / part.length), draw(8) === 0 ? room : lengthOf(draw));
-  return replace(place, 0, Buffer.alloc(part.length * times, part));
+  const times = Math.min(
+    Math.floor(freeBytes / part.length),
+    draw(8) === 0 ? freeBytes : drawLength(draw),
+  );
+  return replace(site, 0, Buffer.alloc(part.length * times, part));
 }
 
-function replaceNext(place: Place, pattern: RegExp, by: readonly string[]): Buffer {
-  const found = pattern.exec(place.bytes.toString("latin1", place.at, place.at + 256));
-  const at = place.at + (found?.index ?? 0);
-  return replace({ ...place, at }, found?.[0].length ?? 0, pick(place.draw, by));
+function replaceNext(site: MutationSite, pattern: RegExp, by: readonly string[]): Buffer {
+  const found = pattern.exec(site.bytes.toString("latin1", site.at, site.at + 256));
+  const at = site.at + (found?.index ?? 0);
+  return replace({ ...site, at }, found?.[0].length ?? 0, pick(site.draw, by));
 }
 
 /** Copies a part of another sample, or a whole block of it as tar has them. */
-function splice(place: Place): Buffer {
-  const { other, draw } = place;
+function splice(site: MutationSite): Buffer {
+  const { other, draw } = site;
   const unit = other.length > 1_024 && draw(2) === 0 ? 512 : 1;
   const from = unit * draw(Math.floor(other.length / unit));
-  const part = other.subarray(from, from + (unit === 1 ? lengthOf(draw) : unit));
-  return replace({ ...place, at: place.at - (place.at % unit) }, draw(2) * part.length, part);
+  const part = other.subarray(from, from + (unit === 1 ? drawLength(draw) : unit));
+  return replace({ ...site, at: site.at - (site.at % unit) }, draw(2) * part.length, part);
 }
 
-const CHANGES: readonly ((place: Place) => Buffer)[] = [
-  (place) => replace(place, 1, Buffer.of((place.bytes[place.at] ?? 0) ^ (1 << place.draw(8)))),
-  (place) => replace(place, 1, Buffer.of(place.draw(256))),
-  (place) => replace(place, 1, String(place.draw(10))),
-  (place) => replace(place, place.draw(2), pick(place.draw, WORDS)),
-  (place) => replace(place, place.draw(4) === 0 ? Infinity : lengthOf(place.draw), ""),
-  (place) => replaceNext(place, /\d+/, NUMBERS),
-  (place) => replaceNext(place, /\w+/, WORDS),
+const CHANGES: readonly ((site: MutationSite) => Buffer)[] = [
+  (site) => replace(site, 1, Buffer.of((site.bytes[site.at] ?? 0) ^ (1 << site.draw(8)))),
+  (site) => replace(site, 1, Buffer.of(site.draw(256))),
+  (site) => replace(site, 1, String(site.draw(10))),
+  (site) => replace(site, site.draw(2), pick(site.draw, WORDS)),
+  (site) => replace(site, site.draw(4) === 0 ? Infinity : drawLength(site.draw), ""),
+  (site) => replaceNext(site, /\d+/, NUMBERS),
+  (site) => replaceNext(site, /\w+/, WORDS),
   putEdge,
   repeat,
   splice,
 ];
 
-function changeBytes(given: Omit<Place, "at">): Buffer {
+function changeBytes(given: Omit<MutationSite, "at">): Buffer {
   const { bytes, draw } = given;
   let at = draw(bytes.length + 1);
   // Binary formats are mostly padding.
@@ -89,17 +92,17 @@ function changeBytes(given: Omit<Place, "at">): Buffer {
 }
 
 /** Returns the JSON that takes a value's place. */
-function otherValue(value: unknown, place: Omit<Place, "at">): string {
-  const { draw, room } = place;
-  if (draw(40) === 0) return "[".repeat(room >> 2) + "]".repeat(room >> 2);
+function otherValue(value: unknown, site: Omit<MutationSite, "at">): string {
+  const { draw, freeBytes } = site;
+  if (draw(40) === 0) return "[".repeat(freeBytes >> 2) + "]".repeat(freeBytes >> 2);
   if (draw(4) === 0) return pick(draw, VALUES);
   if (typeof value === "number") return pick(draw, NUMBERS);
   if (typeof value === "string") {
-    const inner = { ...place, bytes: Buffer.from(value), room: room >> draw(2) };
+    const inner = { ...site, bytes: Buffer.from(value), freeBytes: freeBytes >> draw(2) };
     return JSON.stringify(changeBytes(inner).toString());
   }
   if (Array.isArray(value)) {
-    const length = Math.min(lengthOf(draw), room / JSON.stringify(value).length);
+    const length = Math.min(drawLength(draw), freeBytes / JSON.stringify(value).length);
     return JSON.stringify(Array.from({ length }, () => pick<unknown>(draw, value)));
   }
   if (typeof value !== "object" || value === null) return pick(draw, VALUES);
@@ -110,27 +113,27 @@ function otherValue(value: unknown, place: Omit<Place, "at">): string {
 }
 
 /** Replaces one value, so that the input stays JSON. Returns undefined for other inputs. */
-function changeJson(place: Omit<Place, "at">): Buffer | undefined {
-  const { bytes, draw } = place;
+function changeJson(site: Omit<MutationSite, "at">): Buffer | undefined {
+  const { bytes, draw } = site;
   // JSON.stringify cannot write what an earlier change has nested deeply.
   if (!"[{".includes(bytes.toString("latin1", 0, 1)) || bytes.includes("[[[[[[")) return undefined;
-  const root = bytes.length < 16_384 ? jsonOf(bytes.toString()) : undefined;
+  const root = bytes.length < 16_384 ? parseJson(bytes.toString()) : undefined;
   if (root === undefined) return undefined;
   const values: unknown[] = [];
   JSON.stringify(root, (_key, value: unknown) => (values.push(value), value));
   const chosen = draw(values.length);
   let seen = 0;
   const text = JSON.stringify(root, (_key, value: unknown) => (seen++ === chosen ? "§§" : value));
-  return Buffer.from(text.replace('"§§"', () => otherValue(values[chosen], place)));
+  return Buffer.from(text.replace('"§§"', () => otherValue(values[chosen], site)));
 }
 
 /** Makes a new input from one of the samples, with up to four changes. */
-export function mutate(draw: Draw, samples: readonly Buffer[], mostBytes: number): Buffer {
+export function mutate(draw: Draw, samples: readonly Buffer[], maxBytes: number): Buffer {
   let bytes = pick(draw, samples);
   for (let left = 1 + draw(1 + draw(4)); left > 0; left--) {
-    const room = Math.max(0, mostBytes - bytes.length);
-    const place = { bytes, draw, room, other: pick(draw, samples) };
-    bytes = (draw(6) === 0 ? undefined : changeJson(place)) ?? changeBytes(place);
+    const freeBytes = Math.max(0, maxBytes - bytes.length);
+    const site = { bytes, draw, freeBytes, other: pick(draw, samples) };
+    bytes = (draw(6) === 0 ? undefined : changeJson(site)) ?? changeBytes(site);
   }
-  return bytes.subarray(0, mostBytes);
+  return bytes.subarray(0, maxBytes);
 }

@@ -19,7 +19,7 @@ function cut(bytes: Buffer): Buffer[] {
   return pieces;
 }
 
-async function resultOf(parser: Parser, bytes: Buffer, pieces: Buffer[]): Promise<unknown> {
+async function runParser(parser: Parser, bytes: Buffer, pieces: Buffer[]): Promise<unknown> {
   try {
     return await parser.read({ bytes, pieces, text: bytes.toString() });
   } catch (error) {
@@ -31,12 +31,12 @@ async function resultOf(parser: Parser, bytes: Buffer, pieces: Buffer[]): Promis
 /** Reports whether the parser accepts the input. @throws the finding */
 export async function accepts(parser: Parser, bytes: Buffer): Promise<boolean> {
   const before = process.memoryUsage().arrayBuffers;
-  const result = await resultOf(parser, bytes, [Buffer.from(bytes)]);
+  const result = await runParser(parser, bytes, [Buffer.from(bytes)]);
   if (process.memoryUsage().arrayBuffers - before > BUFFER_BYTES) {
     throw new Error("it allocates more than 64 MiB");
   }
   if ("polluted" in {}) throw new Error("it changes the prototype of all objects");
-  if (parser.isStream && !isDeepStrictEqual(result, await resultOf(parser, bytes, cut(bytes)))) {
+  if (parser.isStream && !isDeepStrictEqual(result, await runParser(parser, bytes, cut(bytes)))) {
     throw new Error("its result depends on how the stream is cut");
   }
   return result !== undefined;

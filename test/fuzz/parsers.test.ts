@@ -3,7 +3,7 @@ import { compileProgram } from "../../scripts/lib/program.mjs";
 import { BATCH_INPUTS } from "./campaign.ts";
 import { REGRESSIONS } from "./regressions.ts";
 import { Supervisor } from "./supervisor.ts";
-import { bytesOf } from "./target.ts";
+import { toBytes } from "./target.ts";
 import { TARGETS } from "./targets/all.ts";
 
 /** Ten times the limit of `npm run fuzz`, so that a slow machine finds the same as a fast one. */
@@ -38,7 +38,7 @@ it.each(Object.keys(TARGETS))("accepts or refuses each changed input of %s", asy
 });
 
 it.each(REGRESSIONS)("%s, %s: %s %s", async (target, parser, verb, _what, sample) => {
-  const input = bytesOf(sample).toString("base64");
+  const input = toBytes(sample).toString("base64");
   const { findings, accepted } = await supervisor.run({ target, parser, input });
   expect(findings.map(({ problem }) => problem.slice(0, 1_000))).toEqual([]);
   expect(accepted === 1 ? "accepts" : "refuses").toBe(verb);

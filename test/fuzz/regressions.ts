@@ -12,7 +12,7 @@ const DEEP = "[".repeat(20_000) + "]".repeat(20_000);
 const long = (part: string): string => part.repeat(1_000_000 / part.length);
 const nested = (begin: string, levels: number): string =>
   `${begin.repeat(levels)}$A${"}".repeat(levels)}`;
-const emptyAnswer = (type: number): Buffer =>
+const emptyResponse = (type: number): Buffer =>
   encode(WELCOME, frame(RESPONSE.listed, 0), frame(type, 1));
 const NO_TEXT = { toString: 1, valueOf: 1 };
 const FILE = '--cut\r\nContent-Disposition: form-data; name="file"';
@@ -43,10 +43,10 @@ export const REGRESSIONS: readonly Regression[] = [
     { code: "not_found", message: "", meta: 1 }],
   ["agent", "entries", "accepts", "a time beyond all dates",
     encode(46, 0, 0, 0, 0, 0n, 2n ** 60n, 0n, "a")],
-  ["agent", "session", "refuses", "a time without its numbers", emptyAnswer(RESPONSE.time)],
-  ["agent", "session", "refuses", "a start in place of a time", emptyAnswer(RESPONSE.started)],
-  ["agent", "session", "refuses", "an exit before the start", emptyAnswer(RESPONSE.exited)],
-  ["agent", "session", "refuses", "a process on an open stream", emptyAnswer(RESPONSE.process)],
+  ["agent", "session", "refuses", "a time without its numbers", emptyResponse(RESPONSE.time)],
+  ["agent", "session", "refuses", "a start in place of a time", emptyResponse(RESPONSE.started)],
+  ["agent", "session", "refuses", "an exit before the start", emptyResponse(RESPONSE.exited)],
+  ["agent", "session", "refuses", "a process on an open stream", emptyResponse(RESPONSE.process)],
   ["agent", "start", "refuses", "a start without its process id", "a"],
   ["agent", "usage", "accepts", "counters that are words", "eth0: many zzzzzzzz\n"],
   ["agent", "frames", "refuses", "nothing but marks", Buffer.alloc(1_000_000, MARK)],

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { Progress } from "./progress.ts";
-import { problemOf, type Batch, type Finding } from "./worker.ts";
+import { describeProblem, type Batch, type Finding } from "./worker.ts";
 
 export interface Outcome {
   readonly inputs: number;
@@ -14,7 +14,7 @@ export interface Outcome {
   readonly findings: readonly Finding[];
 }
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 /** Time for a parser that waits without using the processor. */
 const WAIT_MS = 120_000;
 /** The stack is about that of the daemon's main thread; threads have four times as much. */
@@ -76,15 +76,15 @@ export class Supervisor {
         clearInterval(timer);
         resolve(problem);
       };
-      let last = { begun: 0, cpuMs: cpuMs(), looks: 0 };
+      let last = { begun: 0, cpuMs: cpuMs(), polls: 0 };
       const timer = setInterval(() => {
         const begun = this.#progress.get("begun");
-        if (begun !== last.begun) last = { begun, cpuMs: cpuMs(), looks: 0 };
+        if (begun !== last.begun) last = { begun, cpuMs: cpuMs(), polls: 0 };
         else if (begun > 0 && cpuMs() - last.cpuMs > this.#hangMs) end("it computes for too long");
-        else if (++last.looks * LOOK_MS > WAIT_MS) end("it never answers");
-      }, LOOK_MS);
+        else if (++last.polls * POLL_MS > WAIT_MS) end("it never answers");
+      }, POLL_MS);
       worker.on("message", (found: Finding | null) => (found ? void findings.push(found) : end()));
-      worker.on("error", (error) => end(`it ends the thread: ${problemOf(error)}`));
+      worker.on("error", (error) => end(`it ends the thread: ${describeProblem(error)}`));
       worker.on("exit", () => end("it never answers"));
       worker.postMessage(batch);
     });

@@ -28,14 +28,14 @@ export interface Parser {
   /** Corrects checksums in place, so that the parser looks at what was changed. */
   readonly repair?: (bytes: Buffer) => void;
   /** Longest input, where the way to the parser limits it. */
-  readonly mostBytes?: number;
+  readonly maxBytes?: number;
 }
 
 export type Parsers = Readonly<Record<string, Parser>>;
 /** Creates related parsers, which share their time and a line of the report. */
 export type Target = () => Parsers | Promise<Parsers>;
 
-export const bytesOf = (sample: Sample): Buffer =>
+export const toBytes = (sample: Sample): Buffer =>
   sample instanceof Uint8Array
     ? Buffer.from(sample)
     : Buffer.from(typeof sample === "string" ? sample : JSON.stringify(sample));
@@ -54,18 +54,20 @@ export const shortText = (
   read: (text: string) => unknown,
   samples: readonly string[],
   refuses?: Parser["refuses"],
-): Parser => ({ samples, read: ({ text }) => read(text), refuses, mostBytes: 16_384 });
+): Parser => ({ samples, read: ({ text }) => read(text), refuses, maxBytes: 16_384 });
 
 export const some = <T>(list: readonly T[]): readonly T[] | undefined =>
   list.length === 0 ? undefined : list;
 
 export const mapValues = <T>(
   table: Readonly<Record<string, T>>,
-  parserOf: (value: T, name: string) => Parser,
+  createParser: (value: T, name: string) => Parser,
 ): Parsers =>
-  Object.fromEntries(Object.entries(table).map(([name, value]) => [name, parserOf(value, name)]));
+  Object.fromEntries(
+    Object.entries(table).map(([name, value]) => [name, createParser(value, name)]),
+  );
 
-export async function* streamOf(pieces: readonly Buffer[]): AsyncGenerator<Buffer> {
+export async function* toStream(pieces: readonly Buffer[]): AsyncGenerator<Buffer> {
   yield* pieces;
 }
 
@@ -76,7 +78,7 @@ export async function collect<T>(source: AsyncIterable<T>): Promise<T[]> {
 }
 
 /** Returns undefined for text that is no JSON. */
-export function jsonOf(text: string): unknown {
+export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -89,7 +91,7 @@ export const scratchPath = (name: string): string =>
   join((workerData as { scratch: string }).scratch, name);
 
 /** Writes a file for a parser that takes a path. */
-export function fileOf(bytes: Uint8Array | string, name = "input"): string {
+export function writeInputFile(bytes: Uint8Array | string, name = "input"): string {
   writeFileSync(scratchPath(name), bytes);
   return scratchPath(name);
 }

@@ -6,7 +6,7 @@ import { mutate } from "./mutate.ts";
 import { accepts } from "./oracle.ts";
 import { Progress } from "./progress.ts";
 import { drawFrom, pick } from "./random.ts";
-import { bytesOf, type Parser, type Target } from "./target.ts";
+import { toBytes, type Parser, type Target } from "./target.ts";
 
 export interface Case {
   readonly target: string;
@@ -28,13 +28,13 @@ interface Prepared {
 /** Enough for quadratic time to take seconds. */
 const MAX_BYTES = 65_536;
 
-export const problemOf = (error: unknown): string =>
+export const describeProblem = (error: unknown): string =>
   error instanceof Error ? (error.stack ?? error.message) : String(error);
 
 async function prepare(target: Target): Promise<Prepared[]> {
   const all: Prepared[] = [];
   for (const [name, parser] of Object.entries(await target())) {
-    const samples = parser.samples.map(bytesOf);
+    const samples = parser.samples.map(toBytes);
     for (const [index, sample] of samples.entries()) {
       const isValid = await accepts({ ...parser, refuses: undefined }, sample);
       assert.ok(isValid, `${name} refuses its sample ${index + 1}`);
@@ -55,7 +55,7 @@ async function run(batch: Batch, all: readonly Prepared[], progress: Progress): 
       return isAccepted;
     } catch (error) {
       const { target } = batch;
-      parentPort?.postMessage({ target, ...progress.current(), problem: problemOf(error) });
+      parentPort?.postMessage({ target, ...progress.current(), problem: describeProblem(error) });
       return false;
     }
   };
@@ -69,7 +69,7 @@ async function run(batch: Batch, all: readonly Prepared[], progress: Progress): 
   const pools = all.map((one) => ({ ...one, samples: [...one.samples] }));
   for (let left = batch.count; left > 0; left--) {
     const one = pick(draw, pools);
-    const input = mutate(draw, one.samples, one.parser.mostBytes ?? MAX_BYTES);
+    const input = mutate(draw, one.samples, one.parser.maxBytes ?? MAX_BYTES);
     if (draw(8) > 0) one.parser.repair?.(input);
     // Some accepted inputs become samples, so that changes add up.
     const isKept = draw(8) === 0 && input.length < MAX_BYTES / 4;

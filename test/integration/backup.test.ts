@@ -4,11 +4,11 @@ import { gunzipSync } from "node:zlib";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { restoreRecords } from "../../src/daemon/control/backups/restore-records.ts";
-import { recordsOf } from "../../src/daemon/control/backups/write.ts";
+import { captureRecords } from "../../src/daemon/control/backups/write.ts";
 import { pendingJob } from "../../src/daemon/control/jobs/job-record.ts";
 import {
   AWAITS_RESTORE,
-  accessTokenOf,
+  parseAccessToken,
   accessTokenRecord,
   emptyBackup,
   promoteTag,
@@ -16,8 +16,8 @@ import {
   type BackupHeader,
 } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
-import { HEADER, backupOf, piecesOf } from "../support/backup.ts";
-import { bundleOf, sparseFile, type TestFile } from "../support/bundle.ts";
+import { HEADER, createBackup, splitPieces } from "../support/backup.ts";
+import { createBundle, sparseFile, type TestFile } from "../support/bundle.ts";
 import { longTest } from "../support/long.ts";
 import { memoryRecords } from "../support/records.ts";
 import {
@@ -32,7 +32,7 @@ let file: TestFile;
 beforeAll(async () => void (file = await sparseFile()));
 afterAll(() => file.close());
 
-const read = (bytes: Uint8Array) => readBackup(piecesOf(bytes));
+const read = (bytes: Uint8Array) => readBackup(splitPieces(bytes));
 const header: BackupHeader = { ...HEADER, files: "none" };
 const token = (name: string, more = {}) =>
   accessTokenRecord({
@@ -52,15 +52,15 @@ async function emptyNode() {
 }
 
 it("stores a shared root filesystem once, and its records for tar and zcat", async () => {
-  const input = await backupOf(file);
+  const input = await createBackup(file);
   expect((await read(input)).manifests).toHaveLength(2);
-  expect(input.length).toBeLessThan(1.1 * (await bundleOf(file)).length);
+  expect(input.length).toBeLessThan(1.1 * (await createBundle(file)).length);
   const text = gunzipSync(execFileSync("tar", ["-xOf", "-", "records.jsonl.gz"], { input }));
   expect(text.toString()).toContain('{"kind":"template","id":"tpl-2"');
 });
 
 longTest("refuses a file that is cut or changed anywhere, or goes on", async () => {
-  const good = await backupOf(file, { header });
+  const good = await createBackup(file, { header });
   const bad: Buffer[] = [Buffer.concat([good, Buffer.alloc(1)])];
   for (let at = 0; at < good.length; at += 7) {
     bad.push(good.subarray(0, at), Buffer.from(good).fill(good[at]! ^ 1, at, at + 1));
@@ -70,15 +70,15 @@ longTest("refuses a file that is cut or changed anywhere, or goes on", async () 
 });
 
 it("says what to do with a bundle, and with a newer format", async () => {
-  await expect(read(await bundleOf(file))).rejects.toThrow("templatecenter import");
-  const newer = await backupOf(file, { header: { ...header, version: 2 as 1 } });
+  await expect(read(await createBundle(file))).rejects.toThrow("templatecenter import");
+  const newer = await createBackup(file, { header: { ...header, version: 2 as 1 } });
   await expect(read(newer)).rejects.toThrow("install a newer one");
 });
 
 it("refuses ids that are paths, and a list of members", async () => {
   const template = new Map([["../x", templateValue("../x")]]);
   for (const some of [{ template }, { cluster: new Map([["config", token("a")]]) }]) {
-    const bytes = await backupOf(file, { header, records: { ...emptyBackup(), ...some } });
+    const bytes = await createBackup(file, { header, records: { ...emptyBackup(), ...some } });
     await expect(read(bytes)).rejects.toThrow("cannot have the id");
   }
 });
@@ -88,9 +88,9 @@ it("has the records of one moment, whatever changes while it is written", async 
   const all = (version: number) =>
     Array.from({ length: 1_000 }, (_, at) => templateEntry(`tpl-${at}`, version, `v${version}`));
   await catalog.merge(all(1));
-  const records = recordsOf(catalog);
+  const records = captureRecords(catalog);
   await catalog.merge([...all(2), templateEntry("tpl-late", 1)]);
-  const { template } = (await read(await backupOf(file, { header, records }))).records;
+  const { template } = (await read(await createBackup(file, { header, records }))).records;
   expect(Object.fromEntries(template)).toEqual(
     Object.fromEntries(all(1).map(({ id, value }) => [id, value])),
   );
@@ -131,7 +131,7 @@ it("merges revocations, but no token that the cluster may have revoked and forgo
     .set("token-both", token("both", { revoked_at: "then" }))
     .set("token-old", token("old"));
   expect((await restoreRecords(node, saved, true)).warnings).toHaveLength(1);
-  expect([...node.records.list("cluster")].map(accessTokenOf)).toMatchObject([
+  expect([...node.records.list("cluster")].map(parseAccessToken)).toMatchObject([
     { name: "both", revoked_at: "then" },
     { name: "new" },
   ]);

@@ -15,7 +15,7 @@ import { openArtifactStore } from "../../src/storage/index.ts";
 import { compileSource } from "../support/compile.ts";
 import { hashedHere } from "../support/hashed.ts";
 import { realClock } from "../support/real-clock.ts";
-import { recordedLog, sidecarOf } from "../support/storage.ts";
+import { recordedLog, createSidecar } from "../support/storage.ts";
 
 const compiled = await compileSource("daemon/host/bulk/bulk-thread.ts");
 const dir = mkdtempSync(join(tmpdir(), "tc-bulk-"));
@@ -64,7 +64,7 @@ describe("files are read and hashed in a separate thread", () => {
     const encodedBytes = encodeChunkManifest(manifest).length;
     const roots = { dir: join(dir, "artifacts"), workDir: join(dir, "work") };
     const openStore = () => openArtifactStore({ ...roots, log: recordedLog(), ...bulk });
-    const { artifact } = sidecarOf("rfs-1", manifest);
+    const { artifact } = createSidecar("rfs-1", manifest);
     const partial = join(roots.dir, "partial", digest.slice(7));
     await mkdir(partial, { recursive: true });
     await rename(path, join(partial, "rootfs.ext4"));

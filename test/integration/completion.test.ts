@@ -42,10 +42,10 @@ afterAll(async () => {
 /** Values that the shell offers for a line. */
 const SHELLS: Readonly<Record<string, (line: string) => Promise<string[]>>> = {
   async bash(line) {
-    const words = line.split(" ").map((word) => `'${word}'`);
+    const args = line.split(" ").map((word) => `'${word}'`);
     const script =
-      `source ${dir}/bash.script; COMP_WORDS=(${words.join(" ")}); ` +
-      `COMP_CWORD=${words.length - 1}; _templatecenter; printf '%s\\n' "\${COMPREPLY[@]}"`;
+      `source ${dir}/bash.script; COMP_WORDS=(${args.join(" ")}); ` +
+      `COMP_CWORD=${args.length - 1}; _templatecenter; printf '%s\\n' "\${COMPREPLY[@]}"`;
     const { stdout } = await run("bash", ["--norc", "-c", script], { env });
     return stdout.trim().split("\n");
   },
@@ -60,10 +60,10 @@ const SHELLS: Readonly<Record<string, (line: string) => Promise<string[]>>> = {
   async zsh(line) {
     // Zsh completes only in its line editor: the last words of the line stand in for the menu.
     const functions = `_describe() { print -rl -- "\${(@P)2%%:*}" }; compdef() { : }`;
-    const words = line.split(" ").map((word) => `'${word}'`);
+    const args = line.split(" ").map((word) => `'${word}'`);
     const script =
-      `${functions}; source ${dir}/zsh.script; words=(${words.join(" ")}); ` +
-      `CURRENT=${words.length}; _templatecenter`;
+      `${functions}; source ${dir}/zsh.script; words=(${args.join(" ")}); ` +
+      `CURRENT=${args.length}; _templatecenter`;
     const { stdout } = await run("zsh", ["-f", "-c", script], { env });
     return stdout.trim().split("\n");
   },

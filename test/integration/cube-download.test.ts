@@ -6,11 +6,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { downloadRootfs } from "../../src/daemon/cli/import-cubesandbox/download.ts";
-import { readExt4, withRoom } from "../../src/daemon/cli/import-cubesandbox/rootfs.ts";
+import { readExt4, ensureFreeSpace } from "../../src/daemon/cli/import-cubesandbox/rootfs.ts";
 import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
 import {
-  artifactOf,
+  createArtifact,
   startCubeService,
   type CubeArtifact,
   type CubeService,
@@ -30,7 +30,7 @@ beforeAll(async () => {
   await writeFile(join(dir, "tree/file"), "content");
   const image = join(dir, "image");
   execFileSync("/sbin/mke2fs", ["-q", "-t", "ext4", "-d", join(dir, "tree"), image, "16M"]);
-  rootfs = await artifactOf(image, "rfs-1");
+  rootfs = await createArtifact(image, "rfs-1");
   service = await startCubeService();
   service.artifacts.push(rootfs);
 });
@@ -97,7 +97,7 @@ test("a root filesystem gets the free space of its writable layer, always with t
   const options = { env: process.env, signal };
   const copies = ["one", "two"].map((name) => join(dir, name));
   for (const copy of copies) {
-    expect(await withRoom(path, copy, 100 * MIB, options)).toEqual({ path: copy, note: "" });
+    expect(await ensureFreeSpace(path, copy, 100 * MIB, options)).toEqual({ path: copy, note: "" });
   }
   const [one = "", two = ""] = copies;
   const { freeBytes } = await readExt4(one);
@@ -106,12 +106,15 @@ test("a root filesystem gets the free space of its writable layer, always with t
   execFileSync("/sbin/e2fsck", ["-fn", one], { stdio: "pipe" });
   expect((await readFile(one)).equals(await readFile(two))).toBe(true);
   expect((await readFile(path)).equals(rootfs.bytes)).toBe(true);
-  expect((await withRoom(one, join(dir, "three"), 90 * MIB, options)).path).toBe(one);
+  expect((await ensureFreeSpace(one, join(dir, "three"), 90 * MIB, options)).path).toBe(one);
 });
 
 test("a root filesystem that can't be enlarged is used as it is, with a note", async () => {
   await download();
-  const full = await withRoom(path, join(dir, "missing", "copy"), 64 * MIB, { env: {}, signal });
+  const full = await ensureFreeSpace(path, join(dir, "missing", "copy"), 64 * MIB, {
+    env: {},
+    signal,
+  });
   expect(full).toEqual({
     path,
     note: expect.stringMatching(/^its guests can write only \d+ MiB: /),

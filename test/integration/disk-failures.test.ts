@@ -15,8 +15,8 @@ const fullDisk = () => writeFile("/dev/full", "x").catch((error: unknown) => err
 
 describe("an error of the disk", () => {
   it("is reported as such, with the advice to try again", async () => {
-    const answer = problem(await fullDisk(), "request-1");
-    expect(await answer.json()).toMatchObject({ code: "disk_space_low", retryable: true });
+    const response = problem(await fullDisk(), "request-1");
+    expect(await response.json()).toMatchObject({ code: "disk_space_low", retryable: true });
   });
 
   it("lets a replica be tried again, whichever step it has stopped", async () => {
@@ -30,7 +30,7 @@ describe("an error of the disk", () => {
       // Makes the record of the call impossible to remove.
       await mkdir(join(root, "call.json"));
       const dir = join(root, "instance");
-      const answer = await executable.call("stop", { instance: { id: "sb-1", dir } }, { dir });
-      expect(answer.ended).toEqual([]);
+      const response = await executable.call("stop", { instance: { id: "sb-1", dir } }, { dir });
+      expect(response.ended).toEqual([]);
     }));
 });

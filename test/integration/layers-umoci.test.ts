@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
-import { imageOf } from "../support/resolved-image.ts";
+import { createImage } from "../support/resolved-image.ts";
 import { realClock } from "../support/real-clock.ts";
 import type { ResolvedImage } from "../../src/domain/index.ts";
 import { paxRecord, TarBuilder } from "../support/tar-builder.ts";
@@ -127,7 +127,7 @@ function resolve(tag: string) {
     layers: { digest: string }[];
   };
   const diffIds: string[] = JSON.parse(blob(manifest.config.digest).toString()).rootfs.diff_ids;
-  return imageOf(
+  return createImage(
     manifest.layers.map((layer, at) => ({
       blob: blob(layer.digest),
       compression: "gzip" as const,
@@ -213,7 +213,7 @@ it.each(["gnu", "posix", "ustar", "v7"])(
     const extracted = join(dir, `extracted-${format}`);
     mkdirSync(extracted);
     run("tar", ...attributes, "-xpf", tar, "-C", extracted);
-    const { image } = imageOf([{ blob: readFileSync(tar) }]);
+    const { image } = createImage([{ blob: readFileSync(tar) }]);
     expect(await ourTree(format, image)).toEqual(list(extracted));
   },
 );

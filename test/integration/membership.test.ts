@@ -23,7 +23,7 @@ const open = (dir: string, node_id = "a") =>
     random: realRandom,
   });
 
-function configOf(...names: string[]): Entry<"cluster"> {
+function createConfig(...names: string[]): Entry<"cluster"> {
   const members = names.map((node_id) => [
     node_id,
     { node_id, peer_id: `p${node_id}`, addresses: [], joined_at: "", drained: false },
@@ -40,7 +40,7 @@ function configOf(...names: string[]): Entry<"cluster"> {
 }
 
 /** Gives the folder's catalog the entries of a member, then opens it without cluster.json. */
-async function leftOf(dir: string, config: Entry<"cluster">) {
+async function readLeftovers(dir: string, config: Entry<"cluster">) {
   const { catalog } = await open(dir);
   await catalog.merge([config, templateEntry("t1", 1)], {
     local: [{ table: "register", key: "@voters", value: { activeIn: 1 } }],
@@ -63,7 +63,7 @@ test.each([{ members: ["a"] }, { members: ["a", "b", "c"] }])(
   "without its cluster.json a node of $members goes on alone and keeps all records",
   ({ members }) =>
     withFolder(async (dir) => {
-      const left = await leftOf(dir, configOf(...members));
+      const left = await readLeftovers(dir, createConfig(...members));
       expect(left).toEqual({ config: undefined, template: "t1", rows: [] });
     }),
 );
@@ -79,7 +79,7 @@ test("a cluster.json that is restored later does not make the node its previous 
       catalog_id: first.membership.catalogId,
     };
     await first.catalog.close();
-    await leftOf(dir, configOf("a", "b"));
+    await readLeftovers(dir, createConfig("a", "b"));
     await writeClusterFile(dir, file);
     await expect(open(dir)).rejects.toMatchObject({
       code: "identity_copied",
@@ -116,7 +116,7 @@ test("a node keeps its key for a cluster that may have admitted it without its k
   }));
 
 /** Opens the folder as a node of that name, and returns its key. */
-async function keyOf(dir: string, nodeId: string, before?: (its: Membership) => Promise<void>) {
+async function readKey(dir: string, nodeId: string, before?: (its: Membership) => Promise<void>) {
   const { catalog, membership } = await open(dir, nodeId);
   try {
     await before?.(membership);
@@ -129,17 +129,17 @@ async function keyOf(dir: string, nodeId: string, before?: (its: Membership) => 
 test("a node whose name is taken joins under another one, with another key", () =>
   withFolder(async (dir) => {
     const knock = (its: Membership) => its.renewIdentity("c1");
-    const refused = await keyOf(dir, "a", knock);
-    expect(await keyOf(dir, "a", knock)).toBe(refused);
-    const next = await keyOf(dir, "b", knock);
+    const refused = await readKey(dir, "a", knock);
+    expect(await readKey(dir, "a", knock)).toBe(refused);
+    const next = await readKey(dir, "b", knock);
     expect(next).not.toBe(refused);
-    expect(await keyOf(dir, "b", knock)).toBe(next);
+    expect(await readKey(dir, "b", knock)).toBe(next);
   }));
 
 test("a lone node keeps its key when it is renamed; a member is refused", () =>
   withFolder(async (dir) => {
-    const key = await keyOf(dir, "a");
-    expect(await keyOf(dir, "b")).toBe(key);
+    const key = await readKey(dir, "a");
+    expect(await readKey(dir, "b")).toBe(key);
     const { catalog, membership } = await open(dir, "b");
     const { catalogId: catalog_id } = membership;
     await catalog.close();
@@ -152,6 +152,6 @@ test("a lone node keeps its key when it is renamed; a member is refused", () =>
       catalog_id,
     } as const;
     await writeClusterFile(dir, file);
-    expect(await keyOf(dir, "b")).toBe(key);
-    await expect(keyOf(dir, "a")).rejects.toMatchObject({ code: "identity_copied" });
+    expect(await readKey(dir, "b")).toBe(key);
+    await expect(readKey(dir, "a")).rejects.toMatchObject({ code: "identity_copied" });
   }));

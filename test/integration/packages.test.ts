@@ -7,7 +7,7 @@ import { afterAll, expect, test } from "vitest";
 import { packageUrl, spdxDocument, type PackageList } from "../../src/domain/index.ts";
 import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
 import { realClock } from "../support/real-clock.ts";
-import { imageOf } from "../support/resolved-image.ts";
+import { createImage } from "../support/resolved-image.ts";
 import { TarBuilder } from "../support/tar-builder.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-packages-"));
@@ -16,8 +16,8 @@ const builder = createRootfsBuilder({ clock: realClock, threadEntry: null });
 
 let count = 0;
 /** Builds an image of these layers, and lists what is in it. */
-async function packagesOf(...layers: readonly TarBuilder[]): Promise<PackageList> {
-  const { image } = imageOf(layers.map((layer) => ({ blob: layer.build() })));
+async function listPackages(...layers: readonly TarBuilder[]): Promise<PackageList> {
+  const { image } = createImage(layers.map((layer) => ({ blob: layer.build() })));
   const output = join(dir, `${count++}.ext4`);
   const { packages } = await builder.build(image, output, { sync: false });
   rmSync(output);
@@ -45,7 +45,7 @@ test("the final state counts: upper layers replace and remove packages", async (
   const upper = new TarBuilder()
     .file("var/lib/dpkg/status", dpkg("bash 5.2-2", "old 1.0 gone", "kept 3:1+b1"))
     .file("app/node_modules/.wh.gone", "");
-  const list = await packagesOf(base, upper);
+  const list = await listPackages(base, upper);
   expect(list).toMatchObject({ distribution: "debian-12", unread: [] });
   expect(names(list)).toEqual(["deb bash 5.2-2", "deb kept 3:1+b1", "npm left-pad 1.3.0"]);
 });
@@ -54,14 +54,17 @@ test("apk, rpm, Python and distroless databases are read, behind links too", asy
   const apk =
     "C:Q1x=\nP:musl\nV:1.2.5-r0\nA:x86_64\nF:lib\n\nP:busybox\nV:1.36.1-r29\nA:x86_64\n\n";
   const alpine = new TarBuilder().symlink("lib", "usr/lib").file("usr/lib/apk/db/installed", apk);
-  expect(names(await packagesOf(alpine))).toEqual(["apk busybox 1.36.1-r29", "apk musl 1.2.5-r0"]);
+  expect(names(await listPackages(alpine))).toEqual([
+    "apk busybox 1.36.1-r29",
+    "apk musl 1.2.5-r0",
+  ]);
 
   const database = gunzipSync(readFileSync("test/fixtures/rpmdb.sqlite.gz"));
   const fedora = new TarBuilder()
     .file("etc/os-release", "ID=fedora\nVERSION_ID=40\n")
     .file("usr/lib/sysimage/rpm/rpmdb.sqlite", database)
     .file("usr/lib/sysimage/rpm/rpmdb.sqlite-wal", "");
-  const rpm = await packagesOf(fedora);
+  const rpm = await listPackages(fedora);
   expect(names(rpm)).toEqual(["rpm demo-one 1.2-4.fc40", "rpm demo-two 2:1.3-4.fc40"]);
   expect(rpm.unread).toEqual([]);
 
@@ -73,7 +76,7 @@ test("apk, rpm, Python and distroless databases are read, behind links too", asy
     .file("usr/lib/python3/dist-packages/six.egg-info", "Name: six\nVersion: 1.16.0\n")
     .file("var/lib/dpkg/status.d/base-files", "Package: base-files\nVersion: 12.4\n")
     .file("var/lib/dpkg/status.d/base-files.md5sums", "Package: no\nVersion: 1\n");
-  expect(names(await packagesOf(python))).toEqual([
+  expect(names(await listPackages(python))).toEqual([
     "deb base-files 12.4",
     "pypi flask-login 0.6.3",
     "pypi six 1.16.0",
@@ -104,14 +107,14 @@ function goProgram(modules: string): Buffer {
     [1, 62],
   ] as const)
     file.writeUInt16LE(value, at);
-  for (const [index, name, bytes, place] of [
+  for (const [index, name, bytes, location] of [
     [1, 1, names, 4_096],
     [2, 11, info, 300_001],
   ] as const) {
     file.writeUInt32LE(name, table + index * 64);
-    file.writeBigUInt64LE(BigInt(place), table + index * 64 + 24);
+    file.writeBigUInt64LE(BigInt(location), table + index * 64 + 24);
     file.writeBigUInt64LE(BigInt(bytes.length), table + index * 64 + 32);
-    file.set(bytes, place);
+    file.set(bytes, location);
   }
   return file;
 }
@@ -129,7 +132,7 @@ test("programs written in Go list their modules", async () => {
   const made = new TarBuilder()
     .file("serve", goProgram(modules), mode)
     .file("data", goProgram(modules));
-  expect(names(await packagesOf(made))).toEqual([
+  expect(names(await listPackages(made))).toEqual([
     "golang example.com/serve (devel)",
     "golang github.com/a/b/v2 v2.1.0",
     "golang github.com/new/c v1.0.1",
@@ -137,7 +140,7 @@ test("programs written in Go list their modules", async () => {
   ]);
   // The linker's own output, of the program that serves images to other tests.
   const program = readFileSync("/usr/bin/docker-registry");
-  const real = names(await packagesOf(new TarBuilder().file("serve", program, mode)));
+  const real = names(await listPackages(new TarBuilder().file("serve", program, mode)));
   expect(real).toContainEqual(expect.stringMatching(/^golang stdlib 1\.\d+/));
 });
 
@@ -160,7 +163,7 @@ test("damaged files are named, and change nothing else", async () => {
     .file("a/node_modules/n/package.json", "null")
     .symlink("lib", "lib")
     .file("fake", Buffer.alloc(600_000, "\x7fELF\x02\x01", "latin1"), { mode: 0o755 });
-  const list = await packagesOf(bad);
+  const list = await listPackages(bad);
   expect(names(list)).toEqual(["npm @scope/y 2.0.0"]);
   const unread = list.unread.join("\n");
   expect(unread).toMatch(/^a\/node_modules\/x\/package\.json \(/m);

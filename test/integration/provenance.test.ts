@@ -24,7 +24,7 @@ let artifact: ArtifactRecord & { provenance: Provenance };
 
 const makeSigner = async () =>
   openSigner({ dataDir: await world.folder(), nodeId: "n1", hostMark: "here" });
-const provenancesOf = (own: Signer) =>
+const provenancesFor = (own: Signer) =>
   createProvenances({
     nodeId: "n1",
     version: "1.2.3",
@@ -44,7 +44,7 @@ beforeEach(async () => {
   refused = 0;
   members = [];
   signer = await makeSigner();
-  const provenance = await provenancesOf(signer).sign({
+  const provenance = await provenancesFor(signer).sign({
     image_ref: "docker.io/library/debian:12",
     image_digest: IMAGE,
     artifact_digest: DIGEST,
@@ -90,13 +90,13 @@ test("names builder, node, time and options, and reports who signed it", async (
     options: { platform: "linux/amd64" },
     key: signer.key,
   });
-  const own = provenancesOf(signer);
-  expect(await own.statusOf(artifact)).toBe("member");
-  expect(await provenancesOf(await makeSigner()).statusOf(artifact)).toBe("foreign");
+  const own = provenancesFor(signer);
+  expect(await own.getStatus(artifact)).toBe("member");
+  expect(await provenancesFor(await makeSigner()).getStatus(artifact)).toBe("foreign");
   members = [signer.key];
-  expect(await provenancesOf(await makeSigner()).statusOf(artifact)).toBe("member");
+  expect(await provenancesFor(await makeSigner()).getStatus(artifact)).toBe("member");
   const { provenance: _none, ...earlier } = artifact;
-  expect(await own.statusOf(earlier)).toBe("unknown");
+  expect(await own.getStatus(earlier)).toBe("unknown");
   await own.assertValid(earlier);
   // A release to come may add fields, which are signed too.
   await own.assertValid(artifactRecordSchema.parse(JSON.parse(JSON.stringify(artifact))));
@@ -104,7 +104,7 @@ test("names builder, node, time and options, and reports who signed it", async (
 });
 
 test("every forgery is refused and counted", async () => {
-  const own = provenancesOf(signer);
+  const own = provenancesFor(signer);
   const other = await makeSigner();
   const changed = (change: Partial<Provenance> & Record<string, unknown>) => ({
     ...artifact,
@@ -126,7 +126,7 @@ test("every forgery is refused and counted", async () => {
       code: "provenance_invalid",
       message: expect.stringContaining(why),
     });
-    expect(await own.statusOf(one)).toBe("invalid");
+    expect(await own.getStatus(one)).toBe("invalid");
   }
   expect(refused).toBe(forged.length);
 });

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, it } from "vitest";
 import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
 import { compileSource } from "../support/compile.ts";
-import { imageOf } from "../support/resolved-image.ts";
+import { createImage } from "../support/resolved-image.ts";
 import { realClock } from "../support/real-clock.ts";
 import { tarHeader } from "../support/tar-builder.ts";
 
@@ -33,8 +33,8 @@ describe("the root filesystem builder", () => {
       peak = Math.max(peak, process.memoryUsage().rss);
     }, 20);
     try {
-      const { image } = imageOf([{ blob: endless, sizeBytes }]);
-      const result = await threaded.build(image, output, { sync: false, bake: {} });
+      const { image } = createImage([{ blob: endless, sizeBytes }]);
+      const result = await threaded.build(image, output, { sync: false, inject: {} });
       expect(result.dataBytes).toBe(sizeBytes);
     } finally {
       clearInterval(watch);

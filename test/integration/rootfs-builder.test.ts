@@ -13,11 +13,11 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { gzipSync } from "node:zlib";
 import { afterAll, afterEach, describe, expect, it } from "vitest";
-import type { BakeInputs, RootfsBuilder, RootfsBuildProgress } from "../../src/domain/index.ts";
+import type { InjectInputs, RootfsBuilder, RootfsBuildProgress } from "../../src/domain/index.ts";
 import { assertDiskSpace, neededBytes } from "../../src/daemon/images/disk-space.ts";
 import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
 import { compileSource } from "../support/compile.ts";
-import { imageOf } from "../support/resolved-image.ts";
+import { createImage } from "../support/resolved-image.ts";
 import { makeCertificate } from "../support/certificates.ts";
 import { realClock } from "../support/real-clock.ts";
 import { sha256 } from "../support/layers.ts";
@@ -48,12 +48,12 @@ const layers = [
   { blob: gzipSync(tarball), compression: "gzip" as const, diffId: sha256(tarball) },
   { blob: upper, diffId: sha256(upper) },
 ];
-const bake: BakeInputs = {
+const injection: InjectInputs = {
   caPem: Buffer.from(makeCertificate("cube egress root")),
   envd: Buffer.from("agent"),
 };
-const build = (builder: RootfsBuilder, image = imageOf(layers).image, more = {}) =>
-  builder.build(image, output, { sync: false, bake, ...more });
+const build = (builder: RootfsBuilder, image = createImage(layers).image, more = {}) =>
+  builder.build(image, output, { sync: false, inject: injection, ...more });
 
 describe("the root filesystem builder", () => {
   it("produces the same bytes in a thread and without, with a valid filesystem", async () => {
@@ -65,7 +65,7 @@ describe("the root filesystem builder", () => {
     expect(two.digest).toBe(one.digest);
     expect(areSame(first, output)).toBe(true);
     rmSync(first);
-    expect(one.bake).toMatchObject({ ca_baked: true, ca_seeded: true, envd_installed: true });
+    expect(one.inject).toMatchObject({ ca_baked: true, ca_seeded: true, envd_installed: true });
     expect(one.manifest.sizeBytes).toBe(one.sizeBytes);
     expect(Object.keys(one.timings)).toContain("unpacking_ms");
   });
@@ -97,19 +97,19 @@ describe("the root filesystem builder", () => {
       .file("old/.wh..wh..opq")
       .directory(".wh.sparse");
     const of = (layer: TarBuilder) => ({ blob: layer.build() });
-    const { digest } = await build(here, imageOf([of(lower), of(next)]).image, { bake: {} });
+    const { digest } = await build(here, createImage([of(lower), of(next)]).image, { inject: {} });
     expect(digest).toBe("sha256:af38c9b69e630edd61b14e09dd71c5208634953e2ed3ce3957a7360852834ae3");
   });
 
   it("gives the filesystem another uuid if injected files or the image's digest differ", async () => {
-    const uuid = async (digest: string, inputs: BakeInputs) => {
-      await build(here, imageOf(layers, digest).image, { bake: inputs });
+    const uuid = async (digest: string, inputs: InjectInputs) => {
+      await build(here, createImage(layers, digest).image, { inject: inputs });
       const text = execFileSync("dumpe2fs", ["-h", output], { encoding: "utf8", stdio: "pipe" });
       rmSync(output);
       return /UUID: +(\S+)/.exec(text)?.[1];
     };
     const [a, b] = [sha256(Buffer.from("a")), sha256(Buffer.from("b"))];
-    const all = [await uuid(a, {}), await uuid(b, {}), await uuid(a, bake), await uuid(a, {})];
+    const all = [await uuid(a, {}), await uuid(b, {}), await uuid(a, injection), await uuid(a, {})];
     expect(new Set(all).size).toBe(3);
     expect(all[3]).toBe(all[0]);
   });
@@ -117,7 +117,7 @@ describe("the root filesystem builder", () => {
   it("reports the phases in order, and bytes and layers up to the totals", async () => {
     const seen: RootfsBuildProgress[] = [];
     const onProgress = (progress: RootfsBuildProgress) => seen.push(progress);
-    const { image } = imageOf(layers);
+    const { image } = createImage(layers);
     await build(threaded, image, { onProgress });
     const phases = seen.map((progress) => progress.phase);
     expect([...new Set(phases)]).toEqual(["PULLING", "UNPACKING", "BUILDING_EXT4"]);
@@ -132,14 +132,14 @@ describe("the root filesystem builder", () => {
   });
 
   it("opens the layers strictly in order", async () => {
-    const { image, opened } = imageOf([...layers, ...layers]);
+    const { image, opened } = createImage([...layers, ...layers]);
     await build(threaded, image);
     expect(opened).toEqual([0, 1, 2, 3]);
   });
 
   it("reports the reason of an error from the thread, and leaves nothing behind", async () => {
     const layer = new TarBuilder().hardlink("usr/b", "nowhere").build();
-    const broken = imageOf([...layers, { blob: layer }]).image;
+    const broken = createImage([...layers, { blob: layer }]).image;
     for (const builder of [threaded, here]) {
       await expect(build(builder, broken)).rejects.toMatchObject({
         name: "AppError",
@@ -152,7 +152,7 @@ describe("the root filesystem builder", () => {
   });
 
   it("refuses an invalid certificate before it creates anything", async () => {
-    const bad = { bake: { caPem: Buffer.from("none") } };
+    const bad = { inject: { caPem: Buffer.from("none") } };
     await expect(build(threaded, undefined, bad)).rejects.toMatchObject({ code: "ca_invalid" });
     expect(existsSync(output)).toBe(false);
   });
@@ -160,7 +160,7 @@ describe("the root filesystem builder", () => {
   it("refuses a blob that does not match its digest, even if its content does", async () => {
     const blob = gzipSync(tarball, { level: 1 });
     const digest = sha256(gzipSync(tarball, { level: 9 }));
-    const { image } = imageOf([{ blob, digest, compression: "gzip", diffId: sha256(tarball) }]);
+    const { image } = createImage([{ blob, digest, compression: "gzip", diffId: sha256(tarball) }]);
     for (const builder of [threaded, here]) {
       const refused = { code: "image_digest_mismatch", meta: { digest } };
       await expect(build(builder, image)).rejects.toMatchObject(refused);
@@ -175,7 +175,7 @@ describe("the root filesystem builder", () => {
       throw failure;
     }
     for (const builder of [threaded, here]) {
-      await expect(build(builder, imageOf([{ blob: broken }]).image)).rejects.toBe(failure);
+      await expect(build(builder, createImage([{ blob: broken }]).image)).rejects.toBe(failure);
       expect(existsSync(output)).toBe(false);
     }
   });
@@ -190,7 +190,7 @@ describe("the root filesystem builder", () => {
         yield tarball.subarray(1_000_000, 1_000_001);
         await realClock.sleep(60_000, { signal: stop.signal });
       }
-      const { image } = imageOf([{ blob: stuck }]);
+      const { image } = createImage([{ blob: stuck }]);
       await expect(build(builder, image, { signal: stop.signal })).rejects.toThrow();
       expect(readdirSync(dir)).not.toContain("out.ext4");
     }
@@ -219,7 +219,7 @@ describe("the root filesystem builder", () => {
 
 describe("the disk space check", () => {
   it("requires four times the compressed size, and reports needed and available bytes", async () => {
-    const { image } = imageOf([{ blob: Buffer.alloc(100), sizeBytes: 1000 }, { blob: upper }]);
+    const { image } = createImage([{ blob: Buffer.alloc(100), sizeBytes: 1000 }, { blob: upper }]);
     expect(neededBytes(image)).toBe((1000 + upper.length) * 4);
     await expect(assertDiskSpace(dir, image)).resolves.toBeUndefined();
     await expect(assertDiskSpace(dir, 2 ** 52)).rejects.toMatchObject({

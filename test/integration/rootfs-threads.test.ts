@@ -10,7 +10,7 @@ import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
 import { compileSource } from "../support/compile.ts";
 import { sha256 } from "../support/layers.ts";
 import { realClock } from "../support/real-clock.ts";
-import { imageOf, type ImageLayer } from "../support/resolved-image.ts";
+import { createImage, type ImageLayer } from "../support/resolved-image.ts";
 import { TarBuilder } from "../support/tar-builder.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-threads-"));
@@ -25,7 +25,7 @@ afterAll(async () => {
 function build(layers: ImageLayer[], cores: number, threadEntry: URL | null = compiled.entry) {
   rmSync(output, { force: true });
   const builder = createRootfsBuilder({ clock: realClock, threadEntry, cores });
-  return builder.build(imageOf(layers).image, output, { sync: false });
+  return builder.build(createImage(layers).image, output, { sync: false });
 }
 
 const gzip = (tar: Buffer): Buffer => gzipSync(tar, { level: 1 });
@@ -33,7 +33,7 @@ const packWith = (program: string) => (input: Buffer) =>
   execFileSync(program, ["-1", "-c"], { input, maxBuffer: 1e8 });
 
 /** Creates a layer that changes the one below, and claims to be worth a thread of its own. */
-function layerOf(index: number, bytes: number, pack = gzip) {
+function createLayer(index: number, bytes: number, pack = gzip) {
   const tar = new TarBuilder()
     .file("replaced", `by layer ${index}`)
     .file(`.wh.gone-${index - 1}`)
@@ -44,12 +44,12 @@ function layerOf(index: number, bytes: number, pack = gzip) {
 }
 
 describe("a build with several decoders", () => {
-  const small = layerOf(0, 10);
-  const large = layerOf(1, 17_000_000);
+  const small = createLayer(0, 10);
+  const large = createLayer(1, 17_000_000);
 
   it("gives the same bytes on any number of cores, with layers larger than the pipes", async () => {
     const packs = [(tar: Buffer) => tar, packWith("zstd"), packWith("xz")];
-    const others = packs.map((pack, index) => layerOf(2 + index, 1_500_000, pack));
+    const others = packs.map((pack, index) => createLayer(2 + index, 1_500_000, pack));
     const layers = [small, large, ...others, { blob: Buffer.alloc(0) }, large, small];
     const { digest } = await build(layers, 1, null);
     for (const cores of [1, 2]) expect((await build(layers, cores)).digest).toBe(digest);
@@ -65,7 +65,7 @@ describe("a build with several decoders", () => {
     }
     async function* upper() {
       // This is more than the pipe to a decoder holds.
-      yield layerOf(1, 5_000_000, (tar) => gzipSync(tar, { level: 0 })).blob;
+      yield createLayer(1, 5_000_000, (tar) => gzipSync(tar, { level: 0 })).blob;
       events.emit("read");
     }
     const layers = [lowest, upper].map((blob) => ({ blob, sizeBytes: small.sizeBytes }));

@@ -26,7 +26,7 @@ async function serve(tls?: Parameters<typeof startReceiver>[0]) {
 describe("the request of a webhook", () => {
   it("follows no redirect", async () => {
     const receiver = await serve();
-    receiver.answer = (_event, response) => {
+    receiver.respond = (_event, response) => {
       response.setHeader("location", "/other");
       return 307;
     };
@@ -36,9 +36,9 @@ describe("the request of a webhook", () => {
 
   it("ends when no response comes, and does not wait for the end of a body", async () => {
     const [receiver, clock] = [await serve(), manualClock()];
-    receiver.answer = () => void clock.fire();
+    receiver.respond = () => void clock.fire();
     expect(await post(receiver.url, { clock })).toEqual({ error: "no response within 10 s" });
-    receiver.answer = (_event, response) => void response.writeHead(202).write("and so on");
+    receiver.respond = (_event, response) => void response.writeHead(202).write("and so on");
     expect(await post(receiver.url)).toEqual({});
   });
 

@@ -20,7 +20,7 @@ export interface ApiDocument extends SchemaDocument {
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
 }
 
-export function lostOfApi(then: ApiDocument, now: ApiDocument): string[] {
+export function findApiLosses(then: ApiDocument, now: ApiDocument): string[] {
   const schemas = new SchemaChange(then, now);
   return Object.entries(then.paths).flatMap(([path, methods]) =>
     Object.entries(methods).flatMap(([method, had]) => {
@@ -30,7 +30,7 @@ export function lostOfApi(then: ApiDocument, now: ApiDocument): string[] {
       return [
         ...lostParameters(schemas, had, has).map((text) => `${name} ${text}`),
         ...lostBodies(schemas, had, has, name),
-        ...lostAnswers(schemas, had, has, name),
+        ...lostResponses(schemas, had, has, name),
       ];
     }),
   );
@@ -46,9 +46,9 @@ function asText(schema: Schema = {}): Schema {
 }
 
 function lostParameters(schemas: SchemaChange, had: Operation, has: Operation): string[] {
-  const keyOf = (one: Parameter) => `${one.in} ${one.name.toLowerCase()}`;
-  const before = new Map(had.parameters?.map((one) => [keyOf(one), one]));
-  const after = new Map(has.parameters?.map((one) => [keyOf(one), one]));
+  const parameterKey = (one: Parameter) => `${one.in} ${one.name.toLowerCase()}`;
+  const before = new Map(had.parameters?.map((one) => [parameterKey(one), one]));
+  const after = new Map(has.parameters?.map((one) => [parameterKey(one), one]));
   const lost = [...before].flatMap(([key, { schema = {} }]) => {
     const now = after.get(key);
     return now === undefined
@@ -75,7 +75,7 @@ function lostBodies(
   });
 }
 
-function lostAnswers(
+function lostResponses(
   schemas: SchemaChange,
   { responses: had }: Operation,
   { responses: has }: Operation,
@@ -86,7 +86,7 @@ function lostAnswers(
     return Object.entries(content).flatMap(([type, { schema = {} }]) => {
       const now = has[status]?.content?.[type];
       if (now === undefined) return [`${name} ${status} no longer returns ${type}`];
-      return schemas.answer(schema, now.schema ?? {}, `${name} ${status}`);
+      return schemas.response(schema, now.schema ?? {}, `${name} ${status}`);
     });
   });
 }

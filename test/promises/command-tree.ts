@@ -7,7 +7,7 @@ import type { Command } from "commander";
  */
 export type CommandTree = Readonly<Record<string, readonly string[]>>;
 
-export function commandTree(program: Command, words: readonly string[] = []): CommandTree {
+export function commandTree(program: Command, commandPath: readonly string[] = []): CommandTree {
   const args = program.registeredArguments.map(({ required, variadic }) => {
     const dots = variadic ? "..." : "";
     return required ? `<${dots}>` : `[${dots}]`;
@@ -16,18 +16,20 @@ export function commandTree(program: Command, words: readonly string[] = []): Co
     const end = `${required ? "=" : optional ? "=?" : ""}${mandatory ? "!" : ""}`;
     return [short, long].flatMap((name) => (name === undefined ? [] : [`${name}${end}`]));
   });
-  const own = { [words.join(" ")]: [...args, ...flags.sort()] };
+  const own = { [commandPath.join(" ")]: [...args, ...flags.sort()] };
   const below = program.commands.flatMap((command) =>
-    [command.name(), ...command.aliases()].map((name) => commandTree(command, [...words, name])),
+    [command.name(), ...command.aliases()].map((name) =>
+      commandTree(command, [...commandPath, name]),
+    ),
   );
   return Object.assign(own, ...below) as CommandTree;
 }
 
 /** Lists what worked in `then` and no longer works in `now`. */
 export function lostCommands(then: CommandTree, now: CommandTree): string[] {
-  return Object.entries(then).flatMap(([words, had]) => {
-    const has = now[words];
-    if (has === undefined) return [`command ${words} is gone`];
+  return Object.entries(then).flatMap(([commandPath, had]) => {
+    const has = now[commandPath];
+    if (has === undefined) return [`command ${commandPath} is gone`];
     const isArgument = (text: string) => /^[<[]/.test(text);
     const required = (all: readonly string[]) => all.filter((text) => /^<|!$/.test(text));
     const more = required(has).filter((text) => !had.includes(text));
@@ -39,6 +41,6 @@ export function lostCommands(then: CommandTree, now: CommandTree): string[] {
       ...had.filter((text) => !isArgument(text) && !takes(text)).map((flag) => `${flag} is gone`),
       ...more.map((text) => `${text} is required now`),
       ...(fewer ? ["an argument is gone"] : []),
-    ].map((text) => `${words}: ${text}`);
+    ].map((text) => `${commandPath}: ${text}`);
   });
 }

@@ -55,11 +55,11 @@ async function expectCompleteCluster(cluster: Awaited<ReturnType<typeof startMem
     }
     // A deleted template stays deleted.
     expect(await node.items("/v1/templates")).toHaveLength(then["templates"]!.length);
-    expect((await node.ask("POST", "/v1/gc")).status).toBe(200);
+    expect((await node.request("POST", "/v1/gc")).status).toBe(200);
   }
   expect(await filesBelow(dir)).toEqual(expect.arrayContaining(files));
   const { template_id } = then["templates"]!.find(({ status }) => status === "READY")!;
-  expect((await nodes[0].ask("PUT", "/v1/tags/next", { template_id })).status).toBe(200);
+  expect((await nodes[0].request("PUT", "/v1/tags/next", { template_id })).status).toBe(200);
 }
 
 it("members of b0686d1 form their cluster again at new ports, with all their data", async () => {

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { askSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/ask-sandbox.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { TestGuestDir, type GuestVersions } from "../support/guest-versions.ts";
@@ -42,25 +42,25 @@ it("still has every record and file unchanged, also after a garbage collection",
     }
   };
   await expectAll();
-  expect((await daemon.ask("POST", "/v1/gc")).status).toBe(200);
-  expect((await daemon.ask("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
+  expect((await daemon.request("POST", "/v1/gc")).status).toBe(200);
+  expect((await daemon.request("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
   await expectAll();
   expect(await filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(files));
 });
 
 it("starts a sandbox from an old snapshot, with its memory", async () => {
   const template_id = then["snapshots"]![0]!["snapshot_id"];
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", { template_id });
   expect([status, body["status"]]).toEqual([201, "RUNNING"]);
-  expect(await askSandbox(body, "/cgi-bin/note")).toBe("kept\n");
+  expect(await fetchSandbox(body, "/cgi-bin/note")).toBe("kept\n");
   const id = String(body["sandbox_id"]);
-  expect((await daemon.ask("POST", "/v1/volumes", { name: "data" })).status).toBe(201);
+  expect((await daemon.request("POST", "/v1/volumes", { name: "data" })).status).toBe(201);
   const volumes = [{ name: "data", path: "/data" }];
-  const without = await daemon.ask("POST", "/v1/sandboxes", { template_id, volumes });
+  const without = await daemon.request("POST", "/v1/sandboxes", { template_id, volumes });
   expect(without).toMatchObject({ status: 409, body: { code: "template_stale_needs_redo" } });
   expect(without.body["detail"]).toMatch(/made without drives for volumes: .*tpl redo/);
   const path = `/v1/sandboxes/${id}/processes`;
-  const refused = await daemon.ask("POST", path, { command: ["true"] });
+  const refused = await daemon.request("POST", path, { command: ["true"] });
   expect(refused.status).toBe(501);
   expect(refused.body["detail"]).toMatch(
     /has agent 1\.1\.0.*make its template again \(`tpl redo`\)/,

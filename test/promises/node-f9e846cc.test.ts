@@ -28,8 +28,8 @@ it("still has every record and file unchanged, also after a garbage collection",
     }
   };
   await expectAll();
-  expect((await daemon.ask("POST", "/v1/gc")).status).toBe(200);
-  expect((await daemon.ask("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
+  expect((await daemon.request("POST", "/v1/gc")).status).toBe(200);
+  expect((await daemon.request("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
   await expectAll();
   expect(await filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(node.files));
 });
@@ -48,7 +48,7 @@ it("delivers the waiting webhook event, signed with the old secret", async () =>
   const received = node.loopback.receive(WEBHOOK.port);
   await expect
     .poll(async () => {
-      await node.daemon.ask("POST", "/v1/webhooks/ci/retry");
+      await node.daemon.request("POST", "/v1/webhooks/ci/retry");
       return received.length;
     })
     .toBeGreaterThan(0);

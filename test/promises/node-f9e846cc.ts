@@ -32,7 +32,7 @@ export async function startReleasedNode() {
     remove,
     /** Starts a sandbox, and returns its id. */
     async run(template_id: string): Promise<string> {
-      const created = await daemon.ask("POST", "/v1/sandboxes", { template_id });
+      const created = await daemon.request("POST", "/v1/sandboxes", { template_id });
       expect(created).toMatchObject({ status: 201, body: { status: "RUNNING" } });
       return String(created.body["sandbox_id"]);
     },

@@ -10,7 +10,7 @@ import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
 import { realClock } from "../support/real-clock.ts";
 import { readReleased } from "../support/released.ts";
-import { lostOfApi, type ApiDocument } from "./api-change.ts";
+import { findApiLosses, type ApiDocument } from "./api-change.ts";
 import { commandTree, lostCommands, type CommandTree } from "./command-tree.ts";
 
 interface Changeable {
@@ -24,7 +24,7 @@ describe.each(RELEASES)("the API of %s", (release) => {
   const now = JSON.parse(JSON.stringify(openApiDocument("1"))) as ApiDocument;
 
   it("has every route, parameter, field and value of the release, and no new requirements", () => {
-    expect(lostOfApi(then, now)).toEqual([]);
+    expect(findApiLosses(then, now)).toEqual([]);
   });
 
   it.each<[string, (schemas: Schemas, document: ApiDocument) => void, string]>([
@@ -53,7 +53,7 @@ describe.each(RELEASES)("the API of %s", (release) => {
   ])("notices the loss of %s", (_what, lose, message) => {
     const changed = structuredClone(now);
     lose(changed.components.schemas as unknown as Schemas, changed);
-    expect(lostOfApi(then, changed).join("\n")).toContain(message);
+    expect(findApiLosses(then, changed).join("\n")).toContain(message);
   });
 });
 

@@ -89,7 +89,7 @@ export class SchemaChange {
   }
 
   /** Lists what a client could read from a response before and no longer can. */
-  answer(then: Schema, now: Schema, where: string): string[] {
+  response(then: Schema, now: Schema, where: string): string[] {
     if (this.#isSeen("response", then, now)) return [];
     const had = merged(this.#then, then);
     const has = merged(this.#now, now);
@@ -104,11 +104,11 @@ export class SchemaChange {
       const isLess = had.required?.includes(name) === true && !has.required?.includes(name);
       return [
         ...(isLess ? [`${where}.${name} may be absent now`] : []),
-        ...this.answer(field, next, `${where}.${name}`),
+        ...this.response(field, next, `${where}.${name}`),
       ];
     });
     const items =
-      had.items === undefined ? [] : this.answer(had.items, has.items ?? {}, `${where}[]`);
+      had.items === undefined ? [] : this.response(had.items, has.items ?? {}, `${where}[]`);
     return [...gone.map((value) => `${where}=${String(value)} is gone`), ...fields, ...items];
   }
 

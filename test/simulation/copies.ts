@@ -1,21 +1,21 @@
 /** Restores disks of voters from older copies while registers are written. */
-import { peerOf } from "./world.ts";
+import { toPeerId } from "./world.ts";
 import type { DiskCopy } from "./disk.ts";
 import type { SimNode } from "./node.ts";
 import type { Simulation } from "./simulation.ts";
 
-type Lives = readonly (readonly [id: string, number: number])[];
+type Incarnations = readonly (readonly [id: string, number: number])[];
 
-const rowOf = (disk: DiskCopy, key: string): unknown => disk.rows.local.get(`setting\0${key}`);
+const readRow = (disk: DiskCopy, key: string): unknown => disk.rows.local.get(`setting\0${key}`);
 
 /**
  * Reports whether that node has stored something that the other published after the copy was made.
  */
 function knowsMore(node: SimNode, other: SimNode, copy: DiskCopy): boolean {
-  const own = (rowOf(copy, "voter.lives") ?? []) as Lives;
-  const heard = (node.disk.local("setting", "voter.heard") ?? []) as [string, Lives][];
-  const lives = heard.find(([peer]) => peer === peerOf(other.name))?.[1] ?? [];
-  return lives.some(([id, number]) => number > (own.find(([one]) => one === id)?.[1] ?? 0));
+  const own = (readRow(copy, "voter.lives") ?? []) as Incarnations;
+  const heard = (node.disk.local("setting", "voter.heard") ?? []) as [string, Incarnations][];
+  const incarnations = heard.find(([peer]) => peer === toPeerId(other.name))?.[1] ?? [];
+  return incarnations.some(([id, number]) => number > (own.find(([one]) => one === id)?.[1] ?? 0));
 }
 
 const isRestored = (node: SimNode): boolean =>

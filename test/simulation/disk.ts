@@ -26,7 +26,7 @@ export interface Write {
   readonly purged?: readonly string[];
 }
 
-const keyOf = ({ owner, kind, id }: { owner: string; kind: string; id: string }): string =>
+const entryKey = ({ owner, kind, id }: { owner: string; kind: string; id: string }): string =>
   `${kind}\0${id}\0${owner}`;
 const rowKey = (table: string, key: string): string => `${table}\0${key}`;
 
@@ -68,7 +68,7 @@ export class Disk {
 
   /** Returns the state that a start from this disk would read. */
   entry(address: { owner: string; kind: string; id: string }): Entry | undefined {
-    return this.rows.entries.get(keyOf(address))?.entry;
+    return this.rows.entries.get(entryKey(address))?.entry;
   }
 
   local(table: LocalTableName, key: string): unknown {
@@ -92,14 +92,14 @@ class SimulatedCatalog implements Catalog {
   /** Live entries of a kind, sorted; cached until one of them changes. */
   readonly #lists = new Map<EntryKind, readonly Entry[]>();
   readonly #listeners = new Set<(entry: Entry) => void>();
-  readonly #life: number;
+  readonly #incarnation: number;
   #unflushed: Write[] = [];
   #tail: Promise<void> = Promise.resolve();
   #hash = 0;
 
   constructor(host: Host, disk: Disk, onMerge: OnMerge) {
     this.#host = host;
-    this.#life = host.life;
+    this.#incarnation = host.incarnation;
     this.#disk = disk;
     this.#onMerge = onMerge;
     this.#entries = new Map(disk.rows.entries);
@@ -109,7 +109,7 @@ class SimulatedCatalog implements Catalog {
 
   get<K extends EntryKind>(owner: string, kind: K, id: string): Entry<K> | undefined {
     this.#host.world.turn();
-    return this.#entries.get(keyOf({ owner, kind, id }))?.entry as Entry<K> | undefined;
+    return this.#entries.get(entryKey({ owner, kind, id }))?.entry as Entry<K> | undefined;
   }
 
   *list<K extends EntryKind>(
@@ -117,7 +117,7 @@ class SimulatedCatalog implements Catalog {
     options: { id?: string; owner?: string; after?: string } = {},
   ): Iterable<Entry<K>> {
     this.#host.world.turn();
-    const known = this.#lists.get(kind) ?? this.#listOf(kind);
+    const known = this.#lists.get(kind) ?? this.#listEntries(kind);
     this.#lists.set(kind, known);
     for (const entry of known) {
       if (options.id !== undefined && entry.id !== options.id) continue;
@@ -127,11 +127,11 @@ class SimulatedCatalog implements Catalog {
     }
   }
 
-  #listOf(kind: EntryKind): readonly Entry[] {
+  #listEntries(kind: EntryKind): readonly Entry[] {
     return [...this.#entries.values()]
       .map(({ entry }) => entry)
       .filter((entry) => entry.kind === kind && entry.value !== undefined)
-      .sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
+      .sort((a, b) => (entryKey(a) < entryKey(b) ? -1 : 1));
   }
 
   async merge(
@@ -139,7 +139,7 @@ class SimulatedCatalog implements Catalog {
     options: { local?: readonly LocalWrite[]; sync?: boolean } = {},
   ): Promise<readonly Entry[]> {
     // Writes from an earlier incarnation of the process have no effect.
-    if (this.#host.life !== this.#life) return new Promise(() => undefined);
+    if (this.#host.incarnation !== this.#incarnation) return new Promise(() => undefined);
     this.#host.world.turn();
     const write = clone({ entries, local: options.local ?? [] });
     const applied: Entry[] = [];
@@ -166,19 +166,19 @@ class SimulatedCatalog implements Catalog {
     purged: Parameters<Catalog["purge"]>[0],
     options: Parameters<Catalog["purge"]>[1] = {},
   ): Promise<void> {
-    if (this.#host.life !== this.#life) return new Promise(() => undefined);
+    if (this.#host.incarnation !== this.#incarnation) return new Promise(() => undefined);
     const done = this.#tail.then(() => {
       this.#assertWritable();
       const gone = purged.filter((one) => {
-        const held = this.#entries.get(keyOf(one));
+        const held = this.#entries.get(entryKey(one));
         return held !== undefined && (one.version ?? held.entry.version) === held.entry.version;
       });
       const local = options.local ?? [];
-      this.#unflushed.push({ entries: [], local, purged: gone.map(keyOf) });
+      this.#unflushed.push({ entries: [], local, purged: gone.map(entryKey) });
       for (const one of gone) {
-        const held = this.#entries.get(keyOf(one));
+        const held = this.#entries.get(entryKey(one));
         if (held !== undefined) this.#toggle(held.entry);
-        this.#entries.delete(keyOf(one));
+        this.#entries.delete(entryKey(one));
         this.#lists.delete(one.kind);
         if (held?.entry.value === undefined) this.#host.world.count("purged tombstones");
       }
@@ -216,15 +216,15 @@ class SimulatedCatalog implements Catalog {
   }
 
   /** Values are read back after the flush, so none is ever quarantined. */
-  setAside(): undefined {
+  quarantinedRow(): undefined {
     return undefined;
   }
 
-  allSetAside(): readonly [] {
+  quarantinedRows(): readonly [] {
     return [];
   }
 
-  async dropSetAside(): Promise<boolean> {
+  async dropQuarantined(): Promise<boolean> {
     return false;
   }
 
@@ -282,8 +282,8 @@ class SimulatedCatalog implements Catalog {
     const { entries, local } = this.#disk.rows;
     for (const write of writes) {
       for (const entry of write.entries) {
-        if (!supersedes(entry, entries.get(keyOf(entry))?.entry)) continue;
-        entries.set(keyOf(entry), { entry, sequence: ++this.#disk.sequence });
+        if (!supersedes(entry, entries.get(entryKey(entry))?.entry)) continue;
+        entries.set(entryKey(entry), { entry, sequence: ++this.#disk.sequence });
       }
       for (const key of write.purged ?? []) entries.delete(key);
       for (const { table, key, value } of write.local) {
@@ -294,7 +294,7 @@ class SimulatedCatalog implements Catalog {
   }
 
   #take(entry: Entry): boolean {
-    const key = keyOf(entry);
+    const key = entryKey(entry);
     const held = this.#entries.get(key);
     if (!supersedes(entry, held?.entry)) return false;
     if (held !== undefined) this.#toggle(held.entry);
@@ -307,7 +307,7 @@ class SimulatedCatalog implements Catalog {
   #toggle(entry: Entry): void {
     if (entry.value === undefined) return;
     let hash = entry.version | 0;
-    const key = keyOf(entry);
+    const key = entryKey(entry);
     for (let at = 0; at < key.length; at++) hash = (Math.imul(hash, 31) + key.charCodeAt(at)) | 0;
     hash = Math.imul(hash ^ (hash >>> 15), 0x2c1b3c6d);
     this.#hash ^= hash ^ (hash >>> 12);

@@ -6,7 +6,7 @@ import { runSequence } from "./daemon/model-run.ts";
 import { simulate } from "./scenarios.ts";
 
 const [scenario = "", first = "1", count = "1", untilMs = "0"] = process.argv.slice(2);
-const SHOWN_LINES = 40;
+const MAX_TRACE_LINES = 40;
 const totals: Record<string, number> = {};
 const until = Number(untilMs);
 let ran = 0;
@@ -26,8 +26,8 @@ for (let seed = Number(first); ran < Number(count); seed++) {
     totals[name] = (totals[name] ?? 0) + number;
   }
   if (violation !== undefined) {
-    const shown = trace.slice(-SHOWN_LINES);
-    console.log(JSON.stringify({ scenario, seed, violation, traceHash, trace: shown }));
+    const formatted = trace.slice(-MAX_TRACE_LINES);
+    console.log(JSON.stringify({ scenario, seed, violation, traceHash, trace: formatted }));
     break;
   }
   if (Number(count) === 1) console.log(JSON.stringify({ scenario, seed, traceHash }));

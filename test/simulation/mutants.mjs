@@ -65,9 +65,9 @@ export const MUTANTS = [
   {
     name: "a minority is enough",
     file: "src/domain/cluster/quorum.ts",
-    find: "export const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;",
+    find: "export const majoritySize = (voters: number): number => Math.floor(voters / 2) + 1;",
     replace:
-      "export const majorityOf = (voters: number): number => Math.max(1, Math.floor(voters / 2));",
+      "export const majoritySize = (voters: number): number => Math.max(1, Math.floor(voters / 2));",
     scenario: "registers",
     seeds: 100,
   },
@@ -106,7 +106,7 @@ export const MUTANTS = [
   {
     name: "a new voter does not wait for what a majority of the former held",
     file: "src/gossip/registers/voters.ts",
-    find: "previous.length === 0 ? 0 : majorityOf(previous.length);",
+    find: "previous.length === 0 ? 0 : majoritySize(previous.length);",
     replace: "previous.length < 0 ? 1 : 0;",
     scenario: "voters",
     seeds: 200,
@@ -131,7 +131,7 @@ export const MUTANTS = [
   {
     name: "a voter that has forgotten what it promised goes on without reading it again",
     file: "src/gossip/registers/recovery.ts",
-    find: "nodes.length - majorityOf(nodes.length) + 1;",
+    find: "nodes.length - majoritySize(nodes.length) + 1;",
     replace: "nodes.length - nodes.length;",
     scenario: "copies",
     seeds: 100,
@@ -159,12 +159,12 @@ export const MUTANTS = [
   {
     name: "a tombstone goes although a member may hold something older",
     file: "src/gossip/sync/purge.ts",
-    find: "answers.every((answer) => answer[index] === true)",
-    replace: "answers.length >= 0 || index < 0",
+    find: "responses.every((response) => response[index] === true)",
+    replace: "responses.length >= 0 || index < 0",
     also: [
       {
-        find: "return this.#ask(peer, keys, { timeoutMs: 5_000 });",
-        replace: "return this.#ask(peer, keys, { timeoutMs: 5_000 }).catch(() => []);",
+        find: "return this.#request(peer, keys, { timeoutMs: 5_000 });",
+        replace: "return this.#request(peer, keys, { timeoutMs: 5_000 }).catch(() => []);",
       },
     ],
     scenario: "purge",

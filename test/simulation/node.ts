@@ -12,17 +12,17 @@ import type { Leadership, Liveness, Registers, Transport } from "../../src/gossi
 import { createRegisters } from "../../src/gossip/registers/registers.ts";
 import { createReplication } from "../../src/gossip/sync/index.ts";
 import { Disk, openSimulatedCatalog, type OnMerge } from "./disk.ts";
-import { Host, Network, peerOf, type World } from "./world.ts";
+import { Host, Network, toPeerId, type World } from "./world.ts";
 
 const AT = "2026-01-01T00:00:00.000Z";
 const TERM_MS = 2_000;
 /** Longer than any message takes, even if a host was stopped meanwhile. */
 const PURGE = { ageMs: 18_000, roundMs: 3_000 };
 
-export function configOf(names: readonly string[], voters: readonly string[]): ClusterConfig {
+export function createConfig(names: readonly string[], voters: readonly string[]): ClusterConfig {
   const members = names.map((node_id) => [
     node_id,
-    { node_id, peer_id: peerOf(node_id), addresses: [], joined_at: AT, drained: false },
+    { node_id, peer_id: toPeerId(node_id), addresses: [], joined_at: AT, drained: false },
   ]);
   return {
     cluster_id: "sim",
@@ -35,7 +35,7 @@ export function configOf(names: readonly string[], voters: readonly string[]): C
 }
 
 /** State of one incarnation of the process, dropped as a whole by a crash. */
-export interface Life {
+export interface Incarnation {
   readonly catalog: Catalog;
   readonly transport: Transport;
   readonly registers: Registers;
@@ -48,7 +48,7 @@ export class SimNode {
   protected readonly network: Network;
   protected readonly onMerge: OnMerge;
   readonly #peers: () => readonly SimNode[];
-  life: Life | undefined;
+  incarnation: Incarnation | undefined;
   termMs = TERM_MS;
 
   constructor(
@@ -75,7 +75,7 @@ export class SimNode {
   }
 
   /** @param begin starts the node's own work for this incarnation */
-  async start(begin: (node: SimNode, life: Life) => void): Promise<void> {
+  async start(begin: (node: SimNode, incarnation: Incarnation) => void): Promise<void> {
     const { host } = this;
     host.up = true;
     const catalog = openSimulatedCatalog(host, this.disk, this.onMerge);
@@ -90,19 +90,19 @@ export class SimNode {
     });
     const leadership = createLeadership({ ...deps, registers, liveness, termMs: this.termMs });
     const replication = createReplication({ ...deps, registers, liveness, purge: PURGE });
-    const life = { catalog, transport, registers, leadership };
-    this.life = life;
-    const started = host.life;
+    const incarnation = { catalog, transport, registers, leadership };
+    this.incarnation = incarnation;
+    const started = host.incarnation;
     await registers.start();
-    if (host.life !== started) return;
+    if (host.incarnation !== started) return;
     leadership.start();
     replication.start();
-    begin(this, life);
+    begin(this, incarnation);
   }
 
   crash(): void {
     this.host.crash();
-    this.life = undefined;
+    this.incarnation = undefined;
   }
 
   /**
@@ -116,7 +116,7 @@ export class SimNode {
       return other.host.up && other.host.pausedUntil < host.world.now + 3_000;
     };
     return {
-      stateOf: (name) => (isUp(name) ? "alive" : "dead"),
+      getState: (name) => (isUp(name) ? "alive" : "dead"),
       since: () => 0,
       isUp,
       onChange: () => () => undefined,

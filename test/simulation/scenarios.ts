@@ -4,7 +4,7 @@ import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
 import { disasters } from "./daemon/disasters.ts";
 import { operations } from "./daemon/operations.ts";
-import type { SimNode, Life } from "./node.ts";
+import type { SimNode, Incarnation } from "./node.ts";
 import {
   NAMES,
   NO_FAULTS,
@@ -30,12 +30,12 @@ let tokens = 0;
 async function append(
   sim: Simulation,
   node: SimNode,
-  life: Life,
+  incarnation: Incarnation,
   id: string,
   isNew = false,
 ): Promise<void> {
   const token = `${node.name}${++tokens}`;
-  const entry = await life.registers.update(
+  const entry = await incarnation.registers.update(
     "leader",
     id,
     (current) => {
@@ -60,8 +60,8 @@ async function append(
 
 async function checkJournals(sim: Simulation): Promise<void> {
   for (const [id, wanted] of sim.acknowledged) {
-    const life = sim.nodes.find((node) => node.life !== undefined)?.life;
-    const entry = await life?.registers.read("leader", id, { timeoutMs: 20_000 });
+    const incarnation = sim.nodes.find((node) => node.incarnation !== undefined)?.incarnation;
+    const entry = await incarnation?.registers.read("leader", id, { timeoutMs: 20_000 });
     const journal = entry?.value as unknown as Journal | undefined;
     const held = new Set(journal?.tokens ?? []);
     const lost = wanted.filter((token) => !held.has(token));
@@ -72,7 +72,7 @@ async function checkJournals(sim: Simulation): Promise<void> {
 
 /** All members hold the same records after the network has healed. */
 function checkConverged(sim: Simulation): void {
-  const hashes = sim.nodes.map((node) => node.life?.catalog.stateHash() ?? "none");
+  const hashes = sim.nodes.map((node) => node.incarnation?.catalog.stateHash() ?? "none");
   if (new Set(hashes).size > 1) sim.fail(`catalogs differ: ${hashes.join(", ")}`);
 }
 
@@ -81,9 +81,9 @@ async function settled(sim: Simulation): Promise<void> {
   checkConverged(sim);
 }
 
-const writers: Work = (sim, node, life) => {
+const writers: Work = (sim, node, incarnation) => {
   for (const id of ["r1", "r2"]) {
-    sim.every(node, 700, () => append(sim, node, life, id));
+    sim.every(node, 700, () => append(sim, node, incarnation, id));
   }
 };
 
@@ -103,7 +103,8 @@ const copies: Scenario = {
   // Ballots are times. A voter that has forgotten some relies on the limit between clocks.
   faults: (chance) => ({ skewMs: chance.next() < 0.5 ? 20 : 120_000 }),
   start(sim) {
-    const nodes = sim.nodes[0]?.life?.catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value?.voters;
+    const nodes = sim.nodes[0]?.incarnation?.catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value
+      ?.voters;
     putCopiesBack(
       sim,
       sim.nodes.filter(({ name }) => nodes?.nodes.includes(name)),
@@ -123,17 +124,17 @@ const creations: Scenario = {
   members: 5,
   voters: (world) => NAMES.slice(0, world.chance.pick([1, 2, 3, 3, 5])),
   faults: (chance) => (chance.next() < 0.5 ? { skewMs: 20 } : {}),
-  work(sim, node, life) {
+  work(sim, node, incarnation) {
     const ids = made.get(sim) ?? [];
     made.set(sim, ids);
     sim.every(node, 1_500, async () => {
       const id = `${node.name}-${ids.length}`;
       ids.push(id);
-      await append(sim, node, life, id, true);
+      await append(sim, node, incarnation, id, true);
     });
     sim.every(node, 300, async () => {
       const id = ids.at(-1 - Math.floor(sim.world.chance.next() * 2));
-      if (id !== undefined) await append(sim, node, life, id);
+      if (id !== undefined) await append(sim, node, incarnation, id);
     });
   },
   end: settled,
@@ -144,7 +145,7 @@ const creations: Scenario = {
 /** Possible voters of each run: all nodes until one is drained, lost or removed at random. */
 const electorates = new WeakMap<Simulation, Map<string, VoterCandidate>>();
 
-function electorateOf(sim: Simulation): Map<string, VoterCandidate> {
+function getElectorate(sim: Simulation): Map<string, VoterCandidate> {
   const fit = { isUp: true, isLost: false, isDrained: false };
   const known =
     electorates.get(sim) ?? new Map(sim.nodes.map(({ name }) => [name, { nodeId: name, ...fit }]));
@@ -158,18 +159,18 @@ function changeElectorate(sim: Simulation): void {
   const { name: nodeId } = chance.pick(sim.nodes);
   const isOut = chance.happens(sim.nodes.length > 5 ? 0.1 : 0.4);
   const [isLost, isDrained] = [chance.happens(0.1), chance.happens(0.15)];
-  if (isOut) electorateOf(sim).delete(nodeId);
-  else electorateOf(sim).set(nodeId, { nodeId, isUp: !isLost, isLost, isDrained });
+  if (isOut) getElectorate(sim).delete(nodeId);
+  else getElectorate(sim).set(nodeId, { nodeId, isUp: !isLost, isLost, isDrained });
 }
 
 /** `choose` gets the current voters. They stay if it returns undefined, none, or the same ones. */
 async function changeVoters(
   sim: Simulation,
-  life: Life,
+  incarnation: Incarnation,
   choose: (now: readonly string[]) => readonly string[] | undefined,
 ): Promise<void> {
   let changed = false;
-  await life.registers.update(
+  await incarnation.registers.update(
     "cluster",
     CONFIG_ID,
     (current) => {
@@ -193,11 +194,13 @@ const voters: Scenario = {
   voters: () => ["a"],
   // Ballots are times, so they collide more often with equal clocks.
   faults: (chance) => (chance.next() < 0.8 ? { skewMs: 20 } : {}),
-  work(sim, node, life) {
-    writers(sim, node, life);
+  work(sim, node, incarnation) {
+    writers(sim, node, incarnation);
     sim.every(node, 1_500, async () => {
       changeElectorate(sim);
-      await changeVoters(sim, life, (now) => nextVoters([...electorateOf(sim).values()], now));
+      await changeVoters(sim, incarnation, (now) =>
+        nextVoters([...getElectorate(sim).values()], now),
+      );
     });
   },
   end: settled,
@@ -216,17 +219,17 @@ const handovers: Scenario = {
     latencyMs: 2 + 100 * chance.next(),
     cutEveryMs: 600 + 2_000 * chance.next(),
   }),
-  work(sim, node, life) {
+  work(sim, node, incarnation) {
     const { chance } = sim.world;
     for (let n = 1; n <= 8; n++) {
-      sim.every(node, 300, () => append(sim, node, life, `r${n}`));
+      sim.every(node, 300, () => append(sim, node, incarnation, `r${n}`));
       sim.every(node, 200, async () => {
-        await life.registers.read("leader", `r${n}`, { timeoutMs: 1_000 });
+        await incarnation.registers.read("leader", `r${n}`, { timeoutMs: 1_000 });
       });
     }
     sim.every(node, 500, async () => {
       const chosen = sim.nodes.map(({ name }) => name).filter(() => chance.happens(0.5));
-      await changeVoters(sim, life, () => chosen);
+      await changeVoters(sim, incarnation, () => chosen);
     });
   },
   end: settled,
@@ -240,7 +243,8 @@ function oneLeader(sim: Simulation): void {
   for (const template of TEMPLATES) {
     const holders = sim.nodes.filter((node) =>
       (sim.leases.get(node) ?? []).some(
-        (lease) => node.life !== undefined && lease.templateId === template && lease.isValid(),
+        (lease) =>
+          node.incarnation !== undefined && lease.templateId === template && lease.isValid(),
       ),
     );
     if (holders.length > 1) {
@@ -249,8 +253,13 @@ function oneLeader(sim: Simulation): void {
   }
 }
 
-async function lead(sim: Simulation, node: SimNode, life: Life, template: string): Promise<void> {
-  const lease = await life.leadership.acquire(template);
+async function lead(
+  sim: Simulation,
+  node: SimNode,
+  incarnation: Incarnation,
+  template: string,
+): Promise<void> {
+  const lease = await incarnation.leadership.acquire(template);
   if (lease === undefined) return;
   const held = sim.leases.get(node) ?? [];
   if (!held.includes(lease)) {
@@ -263,20 +272,20 @@ async function lead(sim: Simulation, node: SimNode, life: Life, template: string
   const leader = sim.epochs.get(epoch) ?? node.name;
   if (leader !== node.name) sim.fail(`${leader} and ${node.name} led in the epoch ${epoch}`);
   sim.epochs.set(epoch, leader);
-  if (sim.world.chance.happens(0.05)) await life.leadership.release(template);
+  if (sim.world.chance.happens(0.05)) await incarnation.leadership.release(template);
 }
 
 const leaders: Scenario = {
   members: 5,
   voters: (world) => NAMES.slice(0, world.chance.pick([1, 3, 3, 5])),
   faults: () => ({}),
-  work(sim, node, life) {
+  work(sim, node, incarnation) {
     sim.leases.set(node, []);
     for (const template of TEMPLATES) {
-      sim.every(node, 400, () => lead(sim, node, life, template));
-      life.leadership.onOpportunity((free) => {
+      sim.every(node, 400, () => lead(sim, node, incarnation, template));
+      incarnation.leadership.onOpportunity((free) => {
         if (free === template && !sim.calm) {
-          lead(sim, node, life, template).catch(() => undefined);
+          lead(sim, node, incarnation, template).catch(() => undefined);
         }
       });
     }
@@ -316,13 +325,13 @@ const fencing: Scenario = {
     late: 0.05,
     lateMs: 4_000,
   }),
-  work(sim, node, life) {
+  work(sim, node, incarnation) {
     sim.every(node, 150, async () => {
-      const lease = await life.leadership.acquire("t1");
+      const lease = await incarnation.leadership.acquire("t1");
       if (lease === undefined) return;
       const record = { template_id: "led", node_id: node.name, incarnation: 1, released: false };
       const change = fenced<"leader">(lease, () => ({ ...record, epoch: lease.epoch, since: "" }));
-      await life.registers.update("leader", "led", change, { timeoutMs: 3_000 });
+      await incarnation.registers.update("leader", "led", change, { timeoutMs: 3_000 });
       sim.world.count("led writes");
     });
   },
@@ -344,17 +353,18 @@ const spread: Scenario = {
   members: 5,
   voters: () => NAMES.slice(0, 3),
   faults: () => ({}),
-  work(sim, node, life) {
+  work(sim, node, incarnation) {
     sim.every(node, 300, async () => {
       const id = `f${sim.world.chance.below(4)}`;
       // Like in the daemon, the first version is the time of creation, so that a fact whose
       // tombstone was purged starts above its last version.
-      const last = life.catalog.get(node.name, "refs", id)?.version ?? Math.floor(sim.world.now);
+      const last =
+        incarnation.catalog.get(node.name, "refs", id)?.version ?? Math.floor(sim.world.now);
       const version = last + 1;
       const value = { template_id: id, count: version, sandboxes: [] };
       const address = { owner: node.name, kind: "refs", id, version } as const;
       const isGone = sim.world.chance.happens(0.2);
-      await life.catalog.merge([isGone ? address : { ...address, value }]);
+      await incarnation.catalog.merge([isGone ? address : { ...address, value }]);
       sim.world.count("facts");
     });
   },
@@ -374,12 +384,12 @@ const purge: Scenario = {
     const node = sim.world.chance.pick(sim.nodes);
     sim.away(node, sim.world.chance.between(2_000, 8_000), 38_000);
   },
-  work(sim, node, life) {
-    spread.work(sim, node, life);
+  work(sim, node, incarnation) {
+    spread.work(sim, node, incarnation);
     /** True if it was written. Otherwise a pending value may still appear. */
     const write = async (id: string, live: boolean): Promise<boolean> => {
       let changed = false;
-      await life.registers.update(
+      await incarnation.registers.update(
         "leader",
         id,
         (current) => {
@@ -419,12 +429,12 @@ const purge: Scenario = {
     const fact = { owner: node.name, kind: "refs", id: once } as const;
     const value = { template_id: once, count: 1, sandboxes: [] };
     at(500, () => write(once, true));
-    at(600, () => life.catalog.merge([{ ...fact, version: 1, value }]));
+    at(600, () => incarnation.catalog.merge([{ ...fact, version: 1, value }]));
     const deletedAt = sim.world.chance.between(9_000, 11_000);
     at(deletedAt, () => write(once, false));
-    at(deletedAt, () => life.catalog.merge([{ ...fact, version: 2 }]));
+    at(deletedAt, () => incarnation.catalog.merge([{ ...fact, version: 2 }]));
     // The others have purged the tombstone, and the node that was away has not yet.
-    at(46_000, () => life.registers.read("leader", once));
+    at(46_000, () => incarnation.registers.read("leader", once));
     sim.every(node, 2_500, async () => {
       await write(
         sim.world.chance.pick(["any-1", "any-2", "any-3"]),
@@ -436,14 +446,14 @@ const purge: Scenario = {
     const [node] = sim.nodes;
     for (const [id, known] of sim.known) {
       if (known === "unknown") continue;
-      const entry = await node?.life?.registers.read("leader", id, { timeoutMs: 20_000 });
+      const entry = await node?.incarnation?.registers.read("leader", id, { timeoutMs: 20_000 });
       const isLive = entry?.value !== undefined;
       if (isLive !== known.live) sim.fail(`${id} is ${isLive ? "back" : "gone"}`);
     }
     const left = async () => {
       let sum = 0;
-      for (const { life } of sim.nodes) {
-        sum += (await life?.catalog.tombstones(Infinity, 1_000))?.length ?? 0;
+      for (const { incarnation } of sim.nodes) {
+        sum += (await incarnation?.catalog.tombstones(Infinity, 1_000))?.length ?? 0;
       }
       return sum;
     };

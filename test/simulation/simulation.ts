@@ -1,7 +1,7 @@
 /** Runs one seed: nodes, random faults, and the conditions that must hold after every step. */
 import { ENTRY_SCHEMAS, type ClusterConfig, type Entry } from "../../src/domain/index.ts";
 import type { Lease } from "../../src/gossip/ports/ports.ts";
-import { SimNode, configOf, type Life } from "./node.ts";
+import { SimNode, createConfig, type Incarnation } from "./node.ts";
 import { Network, World, settle, type Faults } from "./world.ts";
 
 export class Violation extends Error {}
@@ -18,7 +18,7 @@ export interface Outcome {
   readonly violation?: string;
 }
 
-export type Work = (sim: Simulation, node: SimNode, life: Life) => void;
+export type Work = (sim: Simulation, node: SimNode, incarnation: Incarnation) => void;
 
 export interface Scenario {
   readonly members: number | ((world: { next(): number }) => number);
@@ -68,7 +68,7 @@ export class Simulation {
     this.network = new Network(this.world);
     const { members } = scenario;
     const names = NAMES.slice(0, typeof members === "number" ? members : members(draw));
-    const config = configOf(names, scenario.voters(this.world));
+    const config = createConfig(names, scenario.voters(this.world));
     this.nodes = names.map(
       (name) =>
         scenario.node?.(this, name, config) ??
@@ -165,7 +165,7 @@ export class Simulation {
 
   boot(node: SimNode): void {
     node
-      .start((started, life) => this.scenario.work(this, started, life))
+      .start((started, incarnation) => this.scenario.work(this, started, incarnation))
       .catch((error: unknown) => {
         this.world.note(`${node.name} did not start: ${String(error)}`);
         if (this.scenario.restarts === true) this.kill(node, 1_000, 3_000);
@@ -185,19 +185,19 @@ export class Simulation {
    */
   #checkMerge(at: string, entry: Entry): void {
     const key = `${entry.kind}/${entry.id}/${entry.owner}`;
-    const told = `${key}@${entry.version}`;
-    const known = this.#versions.get(told) ?? entry;
-    if (!this.#versions.has(told) && entry.value !== undefined) {
+    const versionKey = `${key}@${entry.version}`;
+    const known = this.#versions.get(versionKey) ?? entry;
+    if (!this.#versions.has(versionKey) && entry.value !== undefined) {
       const { error } = ENTRY_SCHEMAS[entry.kind].safeParse(entry.value);
       if (error !== undefined) this.fail(`${key} cannot be stored: ${error.message}`);
     }
-    this.#versions.set(told, known);
+    this.#versions.set(versionKey, known);
     if (!isSame(known.value, entry.value)) {
       const both = `${JSON.stringify(known.value)} and ${JSON.stringify(entry.value)}`;
       this.fail(`${key} has two values in version ${entry.version}: ${both}`);
     }
-    const life = this.nodes.find((node) => node.name === at)?.host.life ?? 0;
-    const view = `${at}#${life} ${key}`;
+    const incarnation = this.nodes.find((node) => node.name === at)?.host.incarnation ?? 0;
+    const view = `${at}#${incarnation} ${key}`;
     if ((this.#seen.get(view) ?? 0) > entry.version) this.fail(`${key} went back at ${at}`);
     this.#seen.set(view, entry.version);
   }

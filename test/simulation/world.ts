@@ -200,7 +200,7 @@ export class Host {
   readonly name: string;
   readonly rate: number;
   wallOffset: number;
-  life = 0;
+  incarnation = 0;
   up = true;
   pausedUntil = 0;
   #stoodStillMs = 0;
@@ -214,9 +214,9 @@ export class Host {
 
   /** Runs the callback in this incarnation, or later if the host is stopped. */
   later(trueMs: number, run: () => void): { cancel(): void } {
-    const { life } = this;
+    const { incarnation } = this;
     const fire = () => {
-      if (this.life !== life || !this.up) return;
+      if (this.incarnation !== incarnation || !this.up) return;
       if (this.world.now < this.pausedUntil) {
         event = this.world.after(this.pausedUntil - this.world.now, fire);
       } else run();
@@ -271,11 +271,13 @@ export class Host {
   }
 
   log(): Log {
-    const shown = (_key: string, value: unknown) =>
+    const formatted = (_key: string, value: unknown) =>
       value instanceof Error ? String(value) : value;
     const note = (level: string) => (message: string, fields?: Record<string, unknown>) => {
       if (fields?.["code"] === "identity_copied") this.world.count("reports of a copied identity");
-      this.world.note(`${this.name} ${level} ${message} ${JSON.stringify(fields ?? {}, shown)}`);
+      this.world.note(
+        `${this.name} ${level} ${message} ${JSON.stringify(fields ?? {}, formatted)}`,
+      );
     };
     const log: Log = {
       debug: () => undefined,
@@ -288,7 +290,7 @@ export class Host {
   }
 
   crash(): void {
-    this.life++;
+    this.incarnation++;
     this.up = false;
     this.world.count("crashes");
     this.world.note(`${this.name} crashes`);
@@ -299,13 +301,13 @@ type Handler = (from: PeerId, body: Uint8Array) => Promise<Uint8Array>;
 
 interface Port {
   readonly host: Host;
-  readonly life: number;
+  readonly incarnation: number;
   readonly handlers: Map<Protocol, Handler>;
   readonly topics: Map<Topic, (from: PeerId, body: Uint8Array) => Verdict>;
 }
 
 /** Peer ids are `p:` and the node's name. */
-export const peerOf = (node: string): PeerId => `p:${node}`;
+export const toPeerId = (node: string): PeerId => `p:${node}`;
 
 export class Network {
   readonly #world: World;
@@ -319,7 +321,7 @@ export class Network {
   }
 
   cut(from: string, to: string): void {
-    this.#cut.add(`${peerOf(from)}>${peerOf(to)}`);
+    this.#cut.add(`${toPeerId(from)}>${toPeerId(to)}`);
   }
 
   heal(): void {
@@ -339,32 +341,38 @@ export class Network {
       this.#world.after(delay, () => {
         if (this.#cut.has(`${from}>${to}`)) return;
         const port = this.#ports.get(to);
-        if (port?.life !== port?.host.life || port === undefined || !port.host.up) return;
+        if (port?.incarnation !== port?.host.incarnation || port === undefined || !port.host.up)
+          return;
         port.host.later(0, () => run(port));
       });
     }
   }
 
   transport(host: Host): Transport {
-    const self = peerOf(host.name);
-    const port: Port = { host, life: host.life, handlers: new Map(), topics: new Map() };
+    const self = toPeerId(host.name);
+    const port: Port = {
+      host,
+      incarnation: host.incarnation,
+      handlers: new Map(),
+      topics: new Map(),
+    };
     this.#ports.set(self, port);
     const request: Transport["request"] = (to, protocol, body, { timeoutMs }) =>
       new Promise((resolve, reject) => {
         const timer = host.later(timeoutMs / host.rate, () => {
           reject(new AppError("peer_unreachable", `${to} does not answer`));
         });
-        const { life } = host;
+        const { incarnation } = host;
         const finish = (settleIt: () => void) => {
           timer.cancel();
           // The caller may be dead. An earlier incarnation never gets the response.
-          if (host.life === life) settleIt();
+          if (host.incarnation === incarnation) settleIt();
         };
         this.#carry(self, to, (there) => {
           const handler = there.handlers.get(protocol);
           if (handler === undefined) return;
           handler(self, body).then(
-            (answer) => this.#carry(to, self, () => finish(() => resolve(answer))),
+            (response) => this.#carry(to, self, () => finish(() => resolve(response))),
             (error: unknown) =>
               this.#carry(to, self, () => finish(() => reject(Object(error) as Error))),
           );
@@ -388,7 +396,7 @@ export class Network {
       onConnection: () => () => undefined,
       hangUp: () => undefined,
       refuse: () => undefined,
-      refusals: () => [],
+      quarantinedMessages: () => [],
       counters: () => ({}),
       traffic: () => [],
       close: async () => undefined,

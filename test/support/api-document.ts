@@ -6,11 +6,11 @@ import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
 interface Media {
   readonly schema: Schema;
 }
-interface Answer {
+interface ApiResponse {
   readonly content?: Readonly<Record<string, Media>>;
 }
 interface Operation {
-  readonly responses: Readonly<Record<string, Answer>>;
+  readonly responses: Readonly<Record<string, ApiResponse>>;
 }
 
 interface Schema {
@@ -37,16 +37,16 @@ const escaped = (name: string): string =>
   encodeURIComponent(name.replaceAll("~", "~0").replaceAll("/", "~1"));
 
 /** Lists all schemas that describe a value together. */
-function partsOf(schema: Schema): Schema[] {
+function subschemas(schema: Schema): Schema[] {
   const { $ref: reference, allOf = [], anyOf = [], oneOf = [] } = schema;
   const named = document.components.schemas[reference?.split("/").at(-1) ?? ""];
   const others = [...(named === undefined ? [] : [named]), ...allOf, ...anyOf, ...oneOf];
-  return [schema, ...others.flatMap(partsOf)];
+  return [schema, ...others.flatMap(subschemas)];
 }
 
 /** Lists fields that the document does not mention. */
 function undocumented(value: unknown, schemas: readonly Schema[], at = ""): string[] {
-  const parts = schemas.flatMap(partsOf);
+  const parts = schemas.flatMap(subschemas);
   if (Array.isArray(value)) {
     const items = parts.flatMap((one) => one.items ?? []);
     return value.flatMap((one, index) => undocumented(one, items, `${at}/${index}`));

@@ -2,7 +2,7 @@
 import { buffer } from "node:stream/consumers";
 import { writeBackup, type BackupContent } from "../../src/daemon/control/backups/write.ts";
 import { emptyBackup, type BackupHeader } from "../../src/domain/index.ts";
-import { aManifest, bundleOf, type TestFile } from "./bundle.ts";
+import { aManifest, createBundle, type TestFile } from "./bundle.ts";
 import { templateValue } from "./storage.ts";
 
 export const HEADER: BackupHeader = {
@@ -17,14 +17,17 @@ export const HEADER: BackupHeader = {
   warnings: [],
 };
 
-export async function* piecesOf(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+export async function* splitPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes;
 }
 
 /** Writes a backup of two templates, which both have the file as their root filesystem. */
-export function backupOf(file: TestFile, over: Partial<BackupContent> = {}): Promise<Buffer> {
+export function createBackup(file: TestFile, over: Partial<BackupContent> = {}): Promise<Buffer> {
   const records = emptyBackup();
   for (const id of ["tpl-1", "tpl-2"]) records.template.set(id, templateValue(id));
-  const open = async () => ({ manifest: aManifest(file), body: piecesOf(await bundleOf(file)) });
+  const open = async () => ({
+    manifest: aManifest(file),
+    body: splitPieces(await createBundle(file)),
+  });
   return buffer(writeBackup({ header: HEADER, records, open, ...over }));
 }

@@ -17,7 +17,7 @@ export interface BaseImage {
 }
 
 /** Finds the libraries of programs, as the loader does. */
-const librariesOf = (program: string): string[] =>
+const listLibraries = (program: string): string[] =>
   execFileSync("ldd", [program])
     .toString()
     .split("\n")
@@ -42,7 +42,7 @@ export async function makeBaseImage(
   symlinkSync("/bin/busybox", join(tree, "usr/bin/env"));
   writeFileSync(join(tree, "etc/passwd"), PASSWD);
   writeFileSync(join(tree, "etc/group"), GROUP);
-  const files = [...programs, ...programs.flatMap(librariesOf), ...paths];
+  const files = [...programs, ...programs.flatMap(listLibraries), ...paths];
   for (const path of new Set(files)) {
     mkdirSync(join(tree, dirname(path)), { recursive: true });
     execFileSync("cp", ["-rL", path, join(tree, dirname(path))]);

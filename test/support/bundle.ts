@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { createHash, randomBytes } from "node:crypto";
 import {
   CHUNK_SIZE_BYTES,
-  artifactIdOf,
+  toArtifactId,
   type BundleManifest,
   type ChunkManifest,
 } from "../../src/domain/index.ts";
@@ -51,7 +51,7 @@ export function aManifest(
   over: Partial<BundleManifest> = {},
 ): BundleManifest {
   const fingerprint = "ab".repeat(32);
-  const artifact_id = artifactIdOf(fingerprint);
+  const artifact_id = toArtifactId(fingerprint);
   const at = "2026-11-21T12:00:00.000Z";
   const { digest, manifest } = file;
   return {
@@ -109,7 +109,7 @@ export function aManifest(
   };
 }
 
-export async function bundleOf(file: TestFile, manifest = aManifest(file)): Promise<Buffer> {
+export async function createBundle(file: TestFile, manifest = aManifest(file)): Promise<Buffer> {
   const parts: Uint8Array[] = [];
   const contents = [{ file: file.handle, manifest: file.manifest }];
   const sign = async (text: Uint8Array) => fakeSignature(text);

@@ -40,7 +40,7 @@ export async function catalogServices(nodes: readonly NodeFact[] = [aNode()]) {
     records,
     random: realRandom,
     isolateGuests: false,
-    provenances: { statusOf: async () => "unknown" },
+    provenances: { getStatus: async () => "unknown" },
     nodes: {
       self: nodeId,
       all: () => nodes,

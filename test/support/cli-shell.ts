@@ -61,9 +61,9 @@ export async function openCliShell(
         interrupted: new AbortController().signal,
         clock: realClock,
       };
-      const words = typeof line === "string" ? line.split(" ") : line;
+      const args = typeof line === "string" ? line.split(" ") : line;
       const extraCommands = (program: Command) => extend?.(program, io);
-      ran.code = await runCli(words, io, { version: "1.2.3", calledAs, extraCommands });
+      ran.code = await runCli(args, io, { version: "1.2.3", calledAs, extraCommands });
       return ran;
     },
     async close() {

@@ -51,7 +51,7 @@ export class TestCluster {
   readonly nodes: TestDaemon[] = [];
   readonly #id = randomBytes(3).toString("hex");
   /** Number of indexes given out, including those of nodes still being created. */
-  #places = 0;
+  #nextIndex = 0;
   readonly #flags: (index: number) => readonly string[];
 
   private constructor(flags: (index: number) => readonly string[]) {
@@ -73,7 +73,7 @@ export class TestCluster {
     ip("-n", cluster.#bridgeSpace, "link", "add", "br0", "type", "bridge");
     ip("-n", cluster.#bridgeSpace, "link", "set", "br0", "up");
     try {
-      for (let index = 0; index < count; index++) await cluster.#place([], around(index));
+      for (let index = 0; index < count; index++) await cluster.#startNode([], around(index));
       await Promise.all(cluster.nodes.map((node) => node.start()));
       if (count > 1) await cluster.#joinFirst();
       await cluster.inSync();
@@ -112,14 +112,14 @@ export class TestCluster {
   }
 
   /** Starts one more daemon in its own namespace without joining it; calls may run in parallel. */
-  async addAlone(flags: readonly string[] = [], around: Surroundings = {}): Promise<number> {
-    const index = await this.#place(flags, around);
+  async addStandalone(flags: readonly string[] = [], around: Surroundings = {}): Promise<number> {
+    const index = await this.#startNode(flags, around);
     await this.node(index).start();
     return index;
   }
 
-  async #place(flags: readonly string[], around: Surroundings): Promise<number> {
-    const index = this.#places++;
+  async #startNode(flags: readonly string[], around: Surroundings): Promise<number> {
+    const index = this.#nextIndex++;
     this.nodes[index] = await this.#make(index, TestCluster.nodeId(index), flags, around);
     return index;
   }
@@ -155,13 +155,17 @@ export class TestCluster {
 
   /** Adds one more member; the first node creates the cluster. */
   async add(around: Surroundings = {}): Promise<number> {
-    const index = await this.addAlone([], around);
+    const index = await this.addStandalone([], around);
     if (index > 0) await this.join(index);
     return index;
   }
 
   async token(from = 0, request: Row = {}): Promise<string> {
-    const { status, body } = await this.node(from).ask("POST", "/v1/cluster/join-tokens", request);
+    const { status, body } = await this.node(from).request(
+      "POST",
+      "/v1/cluster/join-tokens",
+      request,
+    );
     if (status !== 201) throw new Error(`no token: ${status} ${JSON.stringify(body)}`);
     return String(body["token"]);
   }
@@ -178,7 +182,7 @@ export class TestCluster {
   }
 
   async #joinWith(token: string, index: number): Promise<void> {
-    const { status, body } = await this.node(index).ask("POST", "/v1/cluster/join", { token });
+    const { status, body } = await this.node(index).request("POST", "/v1/cluster/join", { token });
     if (status >= 300) throw new Error(`node ${index} did not join: ${JSON.stringify(body)}`);
     await this.until(index, `node ${index} to be a member`, (state) => state.clustered);
   }
@@ -190,14 +194,14 @@ export class TestCluster {
   until(
     index: number,
     what: string,
-    holds: (state: ClusterState) => boolean,
+    predicate: (state: ClusterState) => boolean,
     timeoutMs = 120_000,
   ): Promise<ClusterState> {
     return waitFor(
       what,
       async () => {
         const state = await this.state(index).catch(() => undefined);
-        return state !== undefined && holds(state) ? state : undefined;
+        return state !== undefined && predicate(state) ? state : undefined;
       },
       timeoutMs,
     );

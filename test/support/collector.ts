@@ -25,7 +25,7 @@ export interface Span extends Omit<SentSpan, "attributes"> {
   readonly attributes: Record<string, unknown>;
 }
 
-const spansOf = ({ resourceSpans }: Sent): Span[] =>
+const listSpans = ({ resourceSpans }: Sent): Span[] =>
   resourceSpans.flatMap(({ resource, scopeSpans }) =>
     scopeSpans
       .flatMap(({ spans }) => spans)
@@ -49,7 +49,7 @@ export class Collector {
       if (this.manner === "hang") return;
       if (this.manner === "cut") return void response.destroy();
       if (this.manner === 200 && headers["content-type"] === "application/json") {
-        this.spans.push(...spansOf(JSON.parse(body.toString()) as Sent));
+        this.spans.push(...listSpans(JSON.parse(body.toString()) as Sent));
       }
       response.writeHead(this.manner, { connection: "close" }).end();
     };
@@ -75,12 +75,12 @@ export class Collector {
   /** Describes each span of a trace as `ROOT > CHILD > SPAN @NODE`, as far as they have arrived. */
   paths(traceId: unknown): string[] {
     const spans = this.spans.filter((span) => span.traceId === traceId);
-    const pathOf = ({ name, parentSpanId }: Span): string => {
+    const spanPath = ({ name, parentSpanId }: Span): string => {
       const parent = spans.find(({ spanId }) => spanId === parentSpanId);
-      return parent === undefined ? name : `${pathOf(parent)} > ${name}`;
+      return parent === undefined ? name : `${spanPath(parent)} > ${name}`;
     };
-    const nodeOf = ({ attributes }: Span) => String(attributes["service.instance.id"]);
-    return spans.map((span) => `${pathOf(span)} @${nodeOf(span)}`).sort();
+    const spanNode = ({ attributes }: Span) => String(attributes["service.instance.id"]);
+    return spans.map((span) => `${spanPath(span)} @${spanNode(span)}`).sort();
   }
 
   /** Waits for a span. */

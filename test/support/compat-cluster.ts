@@ -86,7 +86,7 @@ export class CompatCluster {
     expect(job).toMatchObject({ status: "READY" });
     await waitFor(`${name} to be ${status} on every node`, async () => {
       const seen = await Promise.all(
-        this.cluster.nodes.map((node) => node.ask("GET", `/v1/templates/${job.template_id}`)),
+        this.cluster.nodes.map((node) => node.request("GET", `/v1/templates/${job.template_id}`)),
       );
       return seen.every(({ body }) => body["status"] === status);
     });
@@ -95,9 +95,9 @@ export class CompatCluster {
 
   /** Runs a scan and returns its result for each node. */
   async rescan(body: Row = { all_nodes: true }): Promise<Row[]> {
-    const answer = await this.cluster.node(0).ask("POST", "/v1/compat/rescan", body);
-    expect(answer.status, JSON.stringify(answer.body)).toBe(200);
-    return answer.body["nodes"] as Row[];
+    const response = await this.cluster.node(0).request("POST", "/v1/compat/rescan", body);
+    expect(response.status, JSON.stringify(response.body)).toBe(200);
+    return response.body["nodes"] as Row[];
   }
 
   /** Returns the template's row of the compat matrix as seen by the node. */

@@ -30,7 +30,7 @@ const replica = (node_id: string, state: string): ReplicaStatus =>
     ...(state === "STALE" ? { guest_image_version: "0.9.0", compat_status: "STALE" } : {}),
   });
 
-function inputOf(nodes: readonly NodeFact[], rows: readonly Row[]): CompatInput {
+function createCompatInput(nodes: readonly NodeFact[], rows: readonly Row[]): CompatInput {
   return {
     nodes,
     templates: rows.map(({ template }) => template),
@@ -59,7 +59,7 @@ const row = (
 const few = (ids: readonly string[]): CompatInput => {
   const [stale = "", fine = "", legacy = "", partial = "", box = ""] = ids;
   const all = (state: string) => ({ "node-a": state, "node-b": state, "node-c": state });
-  return inputOf(
+  return createCompatInput(
     [node("node-a"), node("node-b"), node("node-c"), node("node-d", { healthy: false })],
     [
       row(stale, { ...all("OK"), "node-b": "STALE", "node-d": "OK" }, { display_name: "web" }),
@@ -78,7 +78,7 @@ export const manyReplicas = (templates: number, nodes: number): CompatInput => {
     (_, at) => `host-${String(at).padStart(2, "0")}.example`,
   );
   const states = ["OK", "OK", "OK", "STALE", "OK", "UNKNOWN", "none"];
-  return inputOf(
+  return createCompatInput(
     names.map((name) => node(name)),
     Array.from({ length: templates }, (_, at) => {
       const cells = names.flatMap((name, index) => {

@@ -1,6 +1,6 @@
 /** Signs images as cosign does, with keys of every kind that it writes. */
 import { generateKeyPairSync, sign, type KeyObject } from "node:crypto";
-import { digestOf } from "./oci-image.ts";
+import { sha256Digest } from "./oci-image.ts";
 
 export interface KeyPair {
   /** PEM, as in `cosign.pub`. */
@@ -34,7 +34,7 @@ const MANIFEST = "application/vnd.oci.image.manifest.v1+json";
 const BUNDLE = "application/vnd.dev.sigstore.bundle.v0.3+json";
 const descriptor = (mediaType: string, bytes: Buffer) => ({
   mediaType,
-  digest: digestOf(bytes),
+  digest: sha256Digest(bytes),
   size: bytes.length,
 });
 
@@ -109,7 +109,7 @@ export function signatureBundle(
 }
 
 /** The index that lists such manifests, as the registry returns it or cosign tags it. */
-export const referrersOf = (manifests: readonly Buffer[]): Buffer =>
+export const createReferrers = (manifests: readonly Buffer[]): Buffer =>
   Buffer.from(
     JSON.stringify({
       schemaVersion: 2,

@@ -1,7 +1,7 @@
 /** Requests as clients of CubeMaster send them, and their responses. */
 import type { Row } from "./daemon.ts";
 
-export interface CubeAnswer {
+export interface CubeResponse {
   readonly status: number;
   readonly code: number;
   readonly message: string;
@@ -18,24 +18,24 @@ export const cubeClient =
     request: string,
     body?: unknown,
     headers: Record<string, string> = {},
-  ): Promise<CubeAnswer> => {
+  ): Promise<CubeResponse> => {
     const [method = "", path = ""] = request.split(" ");
-    const answer = await fetch(path, {
+    const response = await fetch(path, {
       method,
       headers: { host: "localhost", ...headers },
       ...(body === undefined
         ? {}
         : { body: typeof body === "string" ? body : JSON.stringify(body) }),
     });
-    const text = await answer.text();
-    const type = answer.headers.get("content-type") ?? "";
+    const text = await response.text();
+    const type = response.headers.get("content-type") ?? "";
     const read = (type.includes("json") ? JSON.parse(text) : { text }) as Row;
     const { ret_code: code = 0, ret_msg: message = "" } = (read["ret"] ?? {}) as Row;
     return {
-      status: answer.status,
+      status: response.status,
       code: Number(code),
       message: String(message),
       body: read,
-      headers: answer.headers,
+      headers: response.headers,
     };
   };

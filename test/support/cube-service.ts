@@ -39,7 +39,7 @@ export interface CubeService {
   stop(): Promise<void>;
 }
 
-export async function artifactOf(file: string, id: string, image = ""): Promise<CubeArtifact> {
+export async function createArtifact(file: string, id: string, image = ""): Promise<CubeArtifact> {
   const bytes = await readFile(file);
   const sha256 = createHash("sha256").update(bytes).digest("hex");
   return { id, token: `token of ${id}`, bytes, sha256, image };
@@ -121,15 +121,14 @@ export async function startCubeService(): Promise<CubeService> {
   };
 
   const template = (id: string | null, response: ServerResponse) => {
-    const shown = ({ create_request: _request, operation: _operation, ...one }: CubeTemplate) =>
-      one;
+    const view = ({ create_request: _request, operation: _operation, ...one }: CubeTemplate) => one;
     if (id === null) {
-      return say(response, 200, "success", { data: state.templates.map(shown) });
+      return say(response, 200, "success", { data: state.templates.map(view) });
     }
     const found = state.templates.find((one) => one.template_id === id);
     if (found === undefined) return say(response, 130_404, "template not found");
     const { create_request } = found;
-    say(response, 200, "success", { ...shown(found), replicas: null, create_request });
+    say(response, 200, "success", { ...view(found), replicas: null, create_request });
   };
 
   const server = createServer((request, response) => {

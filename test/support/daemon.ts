@@ -20,7 +20,7 @@ export interface Job extends Row {
   readonly artifact_id?: string;
 }
 
-export interface Answer {
+export interface ApiResponse {
   readonly status: number;
   readonly body: Row;
 }
@@ -248,7 +248,7 @@ export class TestDaemon {
     }
   }
 
-  async ask(method: string, path: string, body?: unknown): Promise<Answer> {
+  async request(method: string, path: string, body?: unknown): Promise<ApiResponse> {
     const response = await this.fetch(this.url, path, {
       method,
       ...(body === undefined
@@ -260,7 +260,7 @@ export class TestDaemon {
   }
 
   async get(path: string): Promise<Row> {
-    const { status, body } = await this.ask("GET", path);
+    const { status, body } = await this.request("GET", path);
     if (status !== 200) throw new Error(`GET ${path}: ${status} ${JSON.stringify(body)}`);
     return body;
   }
@@ -270,7 +270,7 @@ export class TestDaemon {
   }
 
   async submit(request: Row): Promise<Job> {
-    const { status, body } = await this.ask("POST", "/v1/templates/from-image", request);
+    const { status, body } = await this.request("POST", "/v1/templates/from-image", request);
     if (status !== 202) throw new Error(`submit: ${status} ${JSON.stringify(body)}`);
     return body as Job;
   }
@@ -290,7 +290,7 @@ export class TestDaemon {
       `the end of job ${jobId}`,
       async () => {
         // Another member may not know the job yet.
-        const { status, body } = await this.ask("GET", `/v1/jobs/${jobId}`);
+        const { status, body } = await this.request("GET", `/v1/jobs/${jobId}`);
         return status !== 200 || isActive(body as Job) ? undefined : (body as Job);
       },
       timeoutMs,

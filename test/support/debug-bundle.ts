@@ -12,8 +12,8 @@ export async function debugBundle(
 ): Promise<Record<string, string>> {
   const cwd = await mkdtemp(join(tmpdir(), "tc-bundle-"));
   try {
-    const words = [await buildExecutable(), "debug", "bundle", ...flags];
-    const { stdout: archive } = await execa(process.execPath, words, { cwd, env });
+    const args = [await buildExecutable(), "debug", "bundle", ...flags];
+    const { stdout: archive } = await execa(process.execPath, args, { cwd, env });
     await execa("tar", ["-xzf", archive], { cwd });
     const top = join(cwd, archive.replace(".tar.gz", ""));
     const files: Record<string, string> = {};

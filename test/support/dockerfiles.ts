@@ -21,9 +21,9 @@ export async function runInSandbox(
   template: string,
   command: readonly string[],
 ): Promise<string> {
-  const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id: template });
+  const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: template });
   const id = String(body["sandbox_id"]);
   const done = await daemon.cli(["sandbox", "exec", id, "--", ...command]);
-  await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
+  await daemon.request("DELETE", `/v1/sandboxes/${id}`);
   return done.stdout + done.stderr;
 }

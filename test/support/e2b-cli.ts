@@ -16,8 +16,8 @@ export async function installCli(): Promise<string> {
   const own = `${dir}.${randomUUID()}`;
   mkdirSync(own, { recursive: true });
   const quiet = ["--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"];
-  const words = ["install", ...quiet, "--prefix", own, `@e2b/cli@${VERSION}`];
-  await run("npm", words, { cwd: own, timeout: 300_000 });
+  const args = ["install", ...quiet, "--prefix", own, `@e2b/cli@${VERSION}`];
+  await run("npm", args, { cwd: own, timeout: 300_000 });
   // Another test file may have installed it meanwhile.
   if (existsSync(dir)) rmSync(own, { recursive: true });
   else renameSync(own, dir);
@@ -25,7 +25,7 @@ export async function installCli(): Promise<string> {
 }
 
 export async function e2bCli(
-  words: readonly string[],
+  args: readonly string[],
   env: Readonly<Record<string, string>>,
 ): Promise<{ code: number; stdout: string; stderr: string }> {
   const [sdk, dir] = [await installSdk(), await installCli()];
@@ -36,7 +36,7 @@ export async function e2bCli(
   return new Promise((resolve) => {
     const child = execFile(
       node,
-      [main, ...words],
+      [main, ...args],
       { env: own, timeout: 120_000 },
       (error, stdout, stderr) => {
         const code = error === null ? 0 : typeof error.code === "number" ? error.code : -1;

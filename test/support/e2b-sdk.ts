@@ -71,8 +71,8 @@ export async function runSdk(
       timeout: timeoutMs,
       maxBuffer: 64 * 1_048_576,
     };
-    const words = ["--input-type=module", "--eval", script];
-    execFile(node, words, options, (error, stdout, stderr) => {
+    const args = ["--input-type=module", "--eval", script];
+    execFile(node, args, options, (error, stdout, stderr) => {
       resolve({ code: error === null ? 0 : (error.code ?? error.signal ?? -1), stdout, stderr });
     });
   });
@@ -82,7 +82,7 @@ export async function runSdk(
  * Runs the body of an async function with everything the SDK exports in `sdk`, and returns its
  * result. @throws Error with the script's own error
  */
-export async function askSdk(body: string, options: SdkOptions = {}): Promise<unknown> {
+export async function evaluateSdk(body: string, options: SdkOptions = {}): Promise<unknown> {
   const script = `
 import * as sdk from "e2b";
 const main = async () => { ${body} };

@@ -3,7 +3,7 @@ import type { SdkSandbox } from "./e2b-node.ts";
 
 type Message = Record<string, unknown>;
 
-const headersOf = ({ id, envdToken }: SdkSandbox, type: string) => ({
+const envdHeaders = ({ id, envdToken }: SdkSandbox, type: string) => ({
   "E2b-Sandbox-Id": id,
   "E2b-Sandbox-Port": "49983",
   "X-Access-Token": envdToken,
@@ -29,16 +29,16 @@ export class EnvdCalls {
   }
 
   get(path: string): Promise<Response> {
-    return fetch(this.#url + path, { headers: headersOf(this.#sandbox, "application/json") });
+    return fetch(this.#url + path, { headers: envdHeaders(this.#sandbox, "application/json") });
   }
 
   async call(name: string, message: Message = {}): Promise<{ status: number; body: Message }> {
-    const answer = await fetch(`${this.#url}/${name}`, {
+    const response = await fetch(`${this.#url}/${name}`, {
       method: "POST",
-      headers: headersOf(this.#sandbox, "application/json"),
+      headers: envdHeaders(this.#sandbox, "application/json"),
       body: JSON.stringify(message),
     });
-    return { status: answer.status, body: (await answer.json()) as Message };
+    return { status: response.status, body: (await response.json()) as Message };
   }
 
   /** Yields the messages of the response; the last one is `{}` or has an error. */
@@ -47,14 +47,15 @@ export class EnvdCalls {
     messages: readonly Message[],
     headers: Record<string, string> = {},
   ): AsyncGenerator<Message, void> {
-    const answer = await fetch(`${this.#url}/${name}`, {
+    const response = await fetch(`${this.#url}/${name}`, {
       method: "POST",
-      headers: { ...headersOf(this.#sandbox, "application/connect+json"), ...headers },
+      headers: { ...envdHeaders(this.#sandbox, "application/connect+json"), ...headers },
       body: Buffer.concat(messages.map((message) => envelope(message))),
     });
-    if (answer.status !== 200 || answer.body === null) throw new Error(`status ${answer.status}`);
+    if (response.status !== 200 || response.body === null)
+      throw new Error(`status ${response.status}`);
     let rest = Buffer.alloc(0);
-    for await (const part of answer.body) {
+    for await (const part of response.body) {
       rest = Buffer.concat([rest, part as Uint8Array]);
       while (rest.length >= 5 && rest.length >= 5 + rest.readUInt32BE(1)) {
         const end = 5 + rest.readUInt32BE(1);
@@ -66,7 +67,7 @@ export class EnvdCalls {
 }
 
 /** The `event` of each message, without the last message. */
-export async function eventsOf(messages: AsyncIterable<Message>): Promise<Message[]> {
+export async function collectEvents(messages: AsyncIterable<Message>): Promise<Message[]> {
   const all: Message[] = [];
   for await (const message of messages)
     if ("event" in message) all.push(message["event"] as Message);

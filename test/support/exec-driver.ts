@@ -6,8 +6,8 @@ import { fileURLToPath } from "node:url";
 const script = (name: string) => fileURLToPath(new URL(name, import.meta.url));
 
 async function write(path: string, script: string, args: readonly string[]): Promise<string> {
-  const words = [process.execPath, script, ...args].map((word) => `'${word}'`).join(" ");
-  await writeFile(path, `#!/bin/sh\nexec ${words} "$@"\n`);
+  const argv = [process.execPath, script, ...args].map((word) => `'${word}'`).join(" ");
+  await writeFile(path, `#!/bin/sh\nexec ${argv} "$@"\n`);
   await chmod(path, 0o755);
   return path;
 }

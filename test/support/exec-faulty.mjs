@@ -9,13 +9,13 @@ import {
   Failure,
   VERBS,
   end,
-  guestPortsOf,
+  guestPorts,
   main,
-  noteOf,
+  notePath,
   read,
-  recordOf,
+  recordPath,
   start,
-  stateOf,
+  readState,
   write,
 } from "./exec-reference.mjs";
 
@@ -23,12 +23,12 @@ const REFERENCE = fileURLToPath(new URL("exec-reference.mjs", import.meta.url));
 /** The check cuts a call off at half of this time; even a busy host has begun the call by then. */
 const CUT_MS = 5_000;
 const startWith = (options) => async (request) => ({
-  instance: await start(request.instance, request.generation, guestPortsOf(request), options),
+  instance: await start(request.instance, request.generation, guestPorts(request), options),
 });
 /** Runs the reference's verb, then changes its response. */
 const after = (verb, change) => async (request) => {
-  const answer = await VERBS[verb](request);
-  return (await change(answer, request)) ?? answer;
+  const response = await VERBS[verb](request);
+  return (await change(response, request)) ?? response;
 };
 const statePath = ({ snapshot }) => join(snapshot.dir, "state.json");
 const unlessRefused = async (request, verb) => {
@@ -65,7 +65,12 @@ export const FAULTS = {
   "cannot be used": ["probe", { probe: () => ({ available: false, detail: "no hypervisor" }) }],
   "reports other versions at each call": [
     "versions",
-    { versions: after("versions", (told) => ({ ...told, agent_version: String(process.pid) })) },
+    {
+      versions: after("versions", (reported) => ({
+        ...reported,
+        agent_version: String(process.pid),
+      })),
+    },
   ],
   "reports no port": [
     "boot",
@@ -93,7 +98,7 @@ export const FAULTS = {
   "leaves a file that it does not report": [
     "snapshot",
     {
-      snapshot: after("snapshot", (_told, request) =>
+      snapshot: after("snapshot", (_reported, request) =>
         writeFileSync(join(request.snapshot.dir, "more"), ""),
       ),
     },
@@ -117,7 +122,7 @@ export const FAULTS = {
     "not-running",
     {
       snapshot(request) {
-        write(statePath(request), { note: read(noteOf(request.instance.dir)) ?? "" });
+        write(statePath(request), { note: read(notePath(request.instance.dir)) ?? "" });
         return { files: ["state.json"] };
       },
     },
@@ -126,7 +131,7 @@ export const FAULTS = {
     "restore",
     {
       async restore(request) {
-        write(noteOf(request.instance.dir), "as built");
+        write(notePath(request.instance.dir), "as built");
         return startWith({})(request);
       },
     },
@@ -134,7 +139,7 @@ export const FAULTS = {
   "depends on the path of the snapshot": [
     "restore",
     {
-      snapshot: after("snapshot", (_told, request) => {
+      snapshot: after("snapshot", (_reported, request) => {
         write(statePath(request), { ...read(statePath(request)), dir: request.snapshot.dir });
       }),
       restore(request) {
@@ -159,14 +164,14 @@ export const FAULTS = {
   ],
   "writes to the snapshot": [
     "snapshot-unchanged",
-    { restore: after("restore", (_told, request) => appendFileSync(statePath(request), "\n")) },
+    { restore: after("restore", (_reported, request) => appendFileSync(statePath(request), "\n")) },
   ],
   "lists from its records alone": [
     "killed",
     {
       list: ({ instances }) => ({
         instances: instances.flatMap(({ id, dir }) => {
-          const record = read(recordOf(dir));
+          const record = read(recordPath(dir));
           return record === undefined ? [] : [{ id, ...record }];
         }),
       }),
@@ -180,7 +185,7 @@ export const FAULTS = {
     "unusable",
     {
       async restore(request) {
-        write(noteOf(request.instance.dir), "early");
+        write(notePath(request.instance.dir), "early");
         await startWith({})(request);
         return VERBS.restore(request);
       },
@@ -191,9 +196,9 @@ export const FAULTS = {
     {
       async boot(request) {
         process.on("SIGTERM", () => undefined);
-        const answer = await VERBS.boot(request);
+        const response = await VERBS.boot(request);
         await sleep(request.instance.id === "check-1" ? CUT_MS : 60_000);
-        return answer;
+        return response;
       },
     },
   ],
@@ -201,7 +206,7 @@ export const FAULTS = {
     "cut-off",
     {
       async boot(request) {
-        write(noteOf(request.instance.dir), "as built");
+        write(notePath(request.instance.dir), "as built");
         const args = [REFERENCE, "serve", request.instance.dir, "0", "end"];
         const options = { cwd: request.instance.dir, detached: true, stdio: "ignore" };
         const child = spawn(process.execPath, args, options);
@@ -209,27 +214,31 @@ export const FAULTS = {
         await sleep(request.instance.id === "check-1" ? CUT_MS : 60_000);
         const port = read(join(request.instance.dir, "port"));
         const ports = Object.fromEntries(
-          guestPortsOf(request).map((one) => [one, { host: "127.0.0.1", port }]),
+          guestPorts(request).map((one) => [one, { host: "127.0.0.1", port }]),
         );
         const instance = { generation: 1, pid: child.pid, ports };
-        write(recordOf(request.instance.dir), instance);
+        write(recordPath(request.instance.dir), instance);
         return { instance };
       },
       async stop({ instance }) {
-        return { ended: read(recordOf(instance.dir)) === undefined ? [] : await end(instance.dir) };
+        return {
+          ended: read(recordPath(instance.dir)) === undefined ? [] : await end(instance.dir),
+        };
       },
     },
   ],
   "ends the guest that it snapshots": [
     "live-runs-on",
     {
-      snapshot: after("snapshot", (_told, { instance }) => end(instance.dir).then(() => undefined)),
+      snapshot: after("snapshot", (_reported, { instance }) =>
+        end(instance.dir).then(() => undefined),
+      ),
     },
   ],
   "snapshots the initial state": [
     "live-state",
     {
-      snapshot: after("snapshot", (_told, request) => {
+      snapshot: after("snapshot", (_reported, request) => {
         if (request.live) write(statePath(request), { note: "as built" });
       }),
     },
@@ -239,8 +248,8 @@ export const FAULTS = {
     "rollback",
     {
       rollback({ instance, generation }) {
-        const record = { ...read(recordOf(instance.dir)), generation };
-        write(recordOf(instance.dir), record);
+        const record = { ...read(recordPath(instance.dir)), generation };
+        write(recordPath(instance.dir), record);
         return { instance: record };
       },
     },
@@ -251,7 +260,7 @@ export const FAULTS = {
       async rollback(request) {
         const { note } = read(statePath(request));
         await end(request.instance.dir);
-        write(noteOf(request.instance.dir), note);
+        write(notePath(request.instance.dir), note);
         return startWith({})(request);
       },
     },
@@ -261,7 +270,7 @@ export const FAULTS = {
     {
       async rollback(request) {
         await end(request.instance.dir);
-        stateOf(request.snapshot);
+        readState(request.snapshot);
         throw new Failure("failed", "nothing else is asked of it");
       },
     },
@@ -271,11 +280,11 @@ export const FAULTS = {
     {
       async rollback(request) {
         const { note } = JSON.parse(readFileSync(statePath(request), "utf8"));
-        const { ports } = read(recordOf(request.instance.dir));
+        const { ports } = read(recordPath(request.instance.dir));
         await end(request.instance.dir);
         await sleep(CUT_MS);
-        write(noteOf(request.instance.dir), note);
-        return startWith({ port: ports[guestPortsOf(request)[0]].port })(request);
+        write(notePath(request.instance.dir), note);
+        return startWith({ port: ports[guestPorts(request)[0]].port })(request);
       },
     },
   ],
@@ -283,7 +292,7 @@ export const FAULTS = {
     "transfer",
     {
       export: () => ({ files: ["state.json", "memory"] }),
-      import: after("import", (_told, { snapshot }) => {
+      import: after("import", (_reported, { snapshot }) => {
         for (const name of snapshot.files) readFileSync(join(snapshot.dir, name));
       }),
     },
@@ -306,7 +315,7 @@ export const FAULTS = {
   "leaves helpers behind": [
     "nothing-left",
     {
-      boot: after("boot", (_told, { instance }) => {
+      boot: after("boot", (_reported, { instance }) => {
         const options = { cwd: join(instance.dir, "../.."), detached: true, stdio: "ignore" };
         const env = { ...process.env, TEMPLATECENTER_INSTANCE_DIR: "" };
         spawn("sleep", ["600"], { ...options, env }).unref();
@@ -315,7 +324,7 @@ export const FAULTS = {
   ],
   "writes to the root filesystem": [
     "rootfs-unchanged",
-    { boot: after("boot", (_told, { rootfs_path }) => appendFileSync(rootfs_path, "x")) },
+    { boot: after("boot", (_reported, { rootfs_path }) => appendFileSync(rootfs_path, "x")) },
   ],
 };
 

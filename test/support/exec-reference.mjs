@@ -70,9 +70,9 @@ async function until(what, check) {
   throw new Failure("failed", `${what} did not come`);
 }
 
-export const noteOf = (dir) => join(dir, "note.json");
-export const recordOf = (dir) => join(dir, "record.json");
-const switchOf = (dir) => join(dir, "switch.json");
+export const notePath = (dir) => join(dir, "note.json");
+export const recordPath = (dir) => join(dir, "record.json");
+const switchPath = (dir) => join(dir, "switch.json");
 
 /** Starts the guest with its stored note; resolves when it listens. */
 export async function start({ dir }, generation, guestPorts, options = {}) {
@@ -88,7 +88,7 @@ export async function start({ dir }, generation, guestPorts, options = {}) {
   const address = { host: "127.0.0.1", port: bound };
   const ports = Object.fromEntries(guestPorts.map((one) => [String(one), address]));
   const instance = { generation, pid: child.pid, ports };
-  write(recordOf(dir), instance);
+  write(recordPath(dir), instance);
   return instance;
 }
 
@@ -98,13 +98,13 @@ const isAlive = (dir, pid) => serving(dir).includes(pid);
  * Reads the state in a snapshot.
  * @throws Failure `snapshot_unusable`
  */
-export function stateOf(snapshot) {
+export function readState(snapshot) {
   const state = read(join(snapshot.dir, "state.json"));
   if (typeof state?.note !== "string") throw unusable(snapshot.dir);
   return state;
 }
 
-export const guestPortsOf = ({ guest }) => guest.exposed_ports;
+export const guestPorts = ({ guest }) => guest.exposed_ports;
 
 export const VERBS = {
   capabilities: () => ({ name: "reference", version: "1.0", capabilities: CAPABILITIES }),
@@ -119,17 +119,17 @@ export const VERBS = {
     const { instance, generation, rootfs_path } = request;
     if (!existsSync(rootfs_path)) throw new Failure("failed", "the root filesystem is not there");
     say(`booting ${instance.id}`);
-    write(noteOf(instance.dir), "as built");
-    const running = await start(instance, generation, guestPortsOf(request));
+    write(notePath(instance.dir), "as built");
+    const running = await start(instance, generation, guestPorts(request));
     await sleep(BOOT_MS);
     return { instance: running };
   },
   snapshot({ instance, snapshot, live }) {
-    const record = read(recordOf(instance.dir));
+    const record = read(recordPath(instance.dir));
     if (record === undefined || !isAlive(instance.dir, record.pid)) {
       throw new Failure("not_running", `${instance.id} does not run`);
     }
-    const note = read(noteOf(instance.dir));
+    const note = read(notePath(instance.dir));
     write(join(snapshot.dir, "state.json"), { note });
     return {
       files: ["state.json"],
@@ -139,24 +139,24 @@ export const VERBS = {
   },
   async restore(request) {
     const { instance, generation, snapshot } = request;
-    const { note } = stateOf(snapshot);
-    write(noteOf(instance.dir), note);
-    return { instance: await start(instance, generation, guestPortsOf(request)) };
+    const { note } = readState(snapshot);
+    write(notePath(instance.dir), note);
+    return { instance: await start(instance, generation, guestPorts(request)) };
   },
   async rollback(request) {
     const { instance, generation, snapshot } = request;
-    const record = read(recordOf(instance.dir));
+    const record = read(recordPath(instance.dir));
     if (record === undefined || !isAlive(instance.dir, record.pid)) {
       throw new Failure("not_running", `${instance.id} does not run`);
     }
     // From here on the instance always ends up in the new state, even if this call is cut off.
-    write(switchOf(instance.dir), { generation, note: stateOf(snapshot).note });
+    write(switchPath(instance.dir), { generation, note: readState(snapshot).note });
     return { instance: await finishSwitch(instance, record) };
   },
   async recover({ instance }) {
-    const record = read(recordOf(instance.dir));
+    const record = read(recordPath(instance.dir));
     if (record === undefined) return { instance: null };
-    if (existsSync(switchOf(instance.dir))) {
+    if (existsSync(switchPath(instance.dir))) {
       return { instance: await finishSwitch(instance, record) };
     }
     return { instance: isAlive(instance.dir, record.pid) ? record : null };
@@ -167,7 +167,7 @@ export const VERBS = {
   list({ instances }) {
     return {
       instances: instances.flatMap(({ id, dir }) => {
-        const record = read(recordOf(dir));
+        const record = read(recordPath(dir));
         return record === undefined || !isAlive(dir, record.pid) ? [] : [{ id, ...record }];
       }),
     };
@@ -179,24 +179,24 @@ export const VERBS = {
     return { processes: pids.length, memory_bytes };
   },
   export({ snapshot }) {
-    stateOf(snapshot);
+    readState(snapshot);
     return { files: ["state.json"], description: { format: 1 } };
   },
   import({ snapshot }) {
-    stateOf(snapshot);
+    readState(snapshot);
     return { files: ["state.json"], description: { format: 1 } };
   },
   remove: () => ({}),
 };
 
 async function finishSwitch(instance, record) {
-  const { generation, note } = read(switchOf(instance.dir));
+  const { generation, note } = read(switchPath(instance.dir));
   const guestPorts = Object.keys(record.ports).map(Number);
   await end(instance.dir);
-  write(noteOf(instance.dir), note);
+  write(notePath(instance.dir), note);
   const port = record.ports[String(guestPorts[0])]?.port;
   const running = await start(instance, generation, guestPorts, { port });
-  rmSync(switchOf(instance.dir));
+  rmSync(switchPath(instance.dir));
   return running;
 }
 
@@ -205,12 +205,12 @@ function serve(dir, port) {
   const server = createServer((request, response) => {
     const [path, word] = (request.url ?? "/").split("?");
     try {
-      if (path === "/note" && word) write(noteOf(dir), word);
+      if (path === "/note" && word) write(notePath(dir), word);
     } catch {
       // A guest outlives a full disk.
       response.statusCode = 507;
     }
-    response.end(path === "/note" ? read(noteOf(dir)) : "ok");
+    response.end(path === "/note" ? read(notePath(dir)) : "ok");
   });
   server.keepAliveTimeout = 1;
   let tries = 200;
@@ -253,15 +253,15 @@ function assertSchema(request) {
  * @param {readonly string[]} capabilities
  */
 export async function main(verb, verbs = VERBS, capabilities = CAPABILITIES, lenience = "") {
-  const answer = (value) =>
+  const response = (value) =>
     process.stdout.write(`${JSON.stringify({ schema_version: 1, ...value })}\n`);
   try {
     const request = parse(await readAll(), lenience);
     if (!Object.hasOwn(verbs, verb)) throw new Failure("unsupported", `no verb ${verb}`, 2);
     const value = await verbs[verb](request);
-    answer(verb === "capabilities" ? { ...value, capabilities } : value);
+    response(verb === "capabilities" ? { ...value, capabilities } : value);
   } catch (error) {
-    answer({ error: { code: error.code ?? "failed", message: error.message } });
+    response({ error: { code: error.code ?? "failed", message: error.message } });
     process.exitCode = error.exitCode ?? 1;
   }
 }

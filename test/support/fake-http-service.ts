@@ -9,10 +9,10 @@ import {
   isActiveJob,
   nodeCapabilities,
   previewUpgrade,
-  redoModeOf,
+  deriveRedoMode,
   redoTargets,
   renderRequest,
-  resumePhaseOf,
+  chooseResumePhase,
   selectSandboxes,
   type ArtifactInfo,
   type ArtifactWhy,
@@ -909,10 +909,10 @@ const aShare = (
 
 /** Covers every node that should hold the template; the rules of the modes are the real ones. */
 function aRedoPreview(template: TemplateInfo, request: RedoRequest): RedoPreview {
-  const mode = redoModeOf(request);
+  const mode = deriveRedoMode(request);
   const scope = request.distribution_scope ?? template.desired_nodes;
   const nodes = redoTargets(mode, scope, template.replicas);
-  return { mode, nodes, resume_phase: resumePhaseOf(undefined, template.replicas) };
+  return { mode, nodes, resume_phase: chooseResumePhase(undefined, template.replicas) };
 }
 
 const aRefusedMessage = (): RefusedMessage => ({

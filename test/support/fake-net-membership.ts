@@ -95,7 +95,7 @@ export class Net {
           const handler = this.hosts.get(to)?.handlers.get(protocol);
           if (handler === undefined) return;
           handler(peerId, body).then(
-            (answer) => send(to, peerId, () => finish(() => resolve(answer))),
+            (response) => send(to, peerId, () => finish(() => resolve(response))),
             (error: unknown) =>
               send(to, peerId, () => finish(() => reject(Object(error) as Error))),
           );
@@ -127,7 +127,7 @@ export class Net {
       onConnection: () => () => undefined,
       hangUp: () => undefined,
       refuse: () => undefined,
-      refusals: () => [],
+      quarantinedMessages: () => [],
       counters: () => ({}),
       traffic: () => [],
       close: async () => undefined,
@@ -169,8 +169,8 @@ export function hostDeps(
     nodes: () => nodes,
     others: () => nodes.filter((node) => node !== self),
     has: (node) => nodes.includes(node),
-    peerOf: (node) => `p${node}`,
-    nodeOf: (peer) => nodes.find((node) => `p${node}` === peer),
+    findPeer: (node) => `p${node}`,
+    findNode: (peer) => nodes.find((node) => `p${node}` === peer),
     isDrained: () => false,
     voters: () => undefined,
     onChange: () => () => undefined,

@@ -3,7 +3,7 @@ import { createServer } from "node:http";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { createServer as createSecureServer, type ServerOptions } from "node:https";
 import { gzipSync } from "node:zlib";
-import { digestOf } from "./oci-image.ts";
+import { sha256Digest } from "./oci-image.ts";
 
 export type Handler = (request: IncomingMessage, response: ServerResponse, path: string) => boolean;
 
@@ -30,7 +30,7 @@ export async function startFakeRegistry(tls?: ServerOptions): Promise<FakeRegist
     const { range, authorization } = request.headers;
     seen.push({ path, ...(range && { range }), ...(authorization && { authorization }) });
     if (registry.misbehave(request, response, path)) return;
-    answer(registry, request, response, path);
+    reply(registry, request, response, path);
   };
   const server = tls === undefined ? createServer(listener) : createSecureServer(tls, listener);
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
@@ -50,7 +50,7 @@ export async function startFakeRegistry(tls?: ServerOptions): Promise<FakeRegist
   return registry;
 }
 
-function answer(
+function reply(
   { blobs, manifests }: FakeRegistry,
   request: IncomingMessage,
   response: ServerResponse,
@@ -61,7 +61,7 @@ function answer(
   const manifest = version === undefined ? undefined : manifests.get(version);
   if (manifest !== undefined) {
     response.setHeader("content-type", manifest.type);
-    response.setHeader("docker-content-digest", digestOf(manifest.bytes));
+    response.setHeader("docker-content-digest", sha256Digest(manifest.bytes));
     return void response.end(manifest.bytes);
   }
   const blob = blobs.get(/\/blobs\/(.+)$/.exec(path)?.[1] ?? "");
@@ -86,15 +86,15 @@ export function putImage(
   options: { tag?: string; architecture?: string } = {},
 ): { digest: string; layers: string[]; manifest: Buffer } {
   const put = (bytes: Buffer, mediaType: string) => {
-    blobs.set(digestOf(bytes), bytes);
-    return { mediaType, digest: digestOf(bytes), size: bytes.length };
+    blobs.set(sha256Digest(bytes), bytes);
+    return { mediaType, digest: sha256Digest(bytes), size: bytes.length };
   };
   const configBytes = Buffer.from(
     JSON.stringify({
       architecture: options.architecture ?? "amd64",
       os: "linux",
       config: { Cmd: ["/bin/true"] },
-      rootfs: { type: "layers", diff_ids: layers.map((layer) => digestOf(layer)) },
+      rootfs: { type: "layers", diff_ids: layers.map((layer) => sha256Digest(layer)) },
     }),
   );
   const config = put(configBytes, "application/vnd.oci.image.config.v1+json");
@@ -104,7 +104,7 @@ export function putImage(
   const document = { schemaVersion: 2, mediaType: MANIFEST, config, layers: packed };
   const bytes = Buffer.from(JSON.stringify(document));
   manifests.set(options.tag ?? "latest", { bytes, type: MANIFEST });
-  manifests.set(digestOf(bytes), { bytes, type: MANIFEST });
+  manifests.set(sha256Digest(bytes), { bytes, type: MANIFEST });
   const digests = packed.map(({ digest }) => digest);
-  return { digest: digestOf(bytes), layers: digests, manifest: bytes };
+  return { digest: sha256Digest(bytes), layers: digests, manifest: bytes };
 }

@@ -1,7 +1,7 @@
 /** Snapshots in the fake service of the route tests: the real rules over two fixed records. */
 import {
   AppError,
-  askedNodes,
+  requestedNodes,
   lineage,
   SNAPSHOT_PAGE,
   snapshotFilter,
@@ -12,7 +12,7 @@ import {
   type SnapshotService,
   type TemplateRecord,
 } from "../../src/domain/index.ts";
-import { BY_AGE, keyOfToken, pageOf, pageSize } from "../../src/daemon/control/records/pages.ts";
+import { BY_AGE, keyOfToken, takePage, pageSize } from "../../src/daemon/control/records/pages.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
 
@@ -93,7 +93,7 @@ export function fakeSnapshotReads(
         .map((one) => ({ key: one.template_id, item: snapshotInfo(one, [], refs) }))
         .filter(({ key }) => key > after)
         .sort((a, b) => (a.key < b.key ? -1 : 1));
-      return pageOf(rows, pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
+      return takePage(rows, pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
     },
     get: (id, options) => snapshotInfo(find(id), [], refs, options),
     readyNodes: (id) => [find(id).origin_node_id ?? ""],
@@ -119,7 +119,7 @@ export function fakeSnapshotOperations(
     },
     async deliver(id, request, context) {
       enter("deliverSnapshot", { id, ...request }, context);
-      const about = { sandbox_id: "", resource_id: id, target_nodes: askedNodes(request) };
+      const about = { sandbox_id: "", resource_id: id, target_nodes: requestedNodes(request) };
       return done(aSnapshotJob({ ...about, operation: "SNAPSHOT_DELIVER" }));
     },
     async delete(id, request, context) {

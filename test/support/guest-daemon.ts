@@ -86,8 +86,8 @@ export async function startMember(
 ): Promise<TestDaemon> {
   const member = await guestDaemon(["--node-id", nodeId, ...LOOPBACK], around);
   await member.start();
-  const { body } = await first.ask("POST", "/v1/cluster/join-tokens", {});
-  const joined = await member.ask("POST", "/v1/cluster/join", { token: body["token"] });
+  const { body } = await first.request("POST", "/v1/cluster/join-tokens", {});
+  const joined = await member.request("POST", "/v1/cluster/join", { token: body["token"] });
   if (joined.status !== 202) throw new Error(`the join failed: ${JSON.stringify(joined.body)}`);
   for (const node of [first, member]) {
     await waitFor("both nodes to be healthy", async () => {

@@ -34,8 +34,8 @@ export class GuestPair {
     const pair = new GuestPair(nodes, dir);
     await Promise.all(nodes.map((node) => node.start()));
     for (const node of nodes.slice(1)) {
-      const { body } = await pair.node(0).ask("POST", "/v1/cluster/join-tokens", {});
-      const joined = await node.ask("POST", "/v1/cluster/join", { token: body["token"] });
+      const { body } = await pair.node(0).request("POST", "/v1/cluster/join-tokens", {});
+      const joined = await node.request("POST", "/v1/cluster/join", { token: body["token"] });
       if (joined.status >= 300) throw new Error(`no pair: ${JSON.stringify(joined.body)}`);
     }
     for (const node of nodes) await pair.#isWhole(node);
@@ -66,7 +66,7 @@ export class GuestPair {
     const { status, template_id, error_message } = await this.node(0).ended(job.job_id);
     if (status !== "READY") throw new Error(`no template: ${error_message}`);
     await waitFor("the template at the other node", async () => {
-      const found = await this.node(1).ask("GET", `/v1/templates/${template_id}`);
+      const found = await this.node(1).request("GET", `/v1/templates/${template_id}`);
       const replicas = (found.body["replicas"] ?? []) as Row[];
       return replicas.filter((one) => one["status"] === "READY").length === nodes.length;
     });

@@ -125,7 +125,7 @@ export async function openDriver(
     ownTrial?: boolean;
     kvmDevice?: string;
     cpu?: string;
-    hasSnapshotsOf?: DriverOptions["hasSnapshotsOf"];
+    hasSnapshotsBy?: DriverOptions["hasSnapshotsBy"];
   } = {},
 ) {
   const sandboxesDir = join(dataDir, "sandboxes");
@@ -145,7 +145,7 @@ export async function openDriver(
     log: options.log ?? quiet,
     readManifest,
     ...(options.kvmDevice === undefined ? {} : { kvmDevice: options.kvmDevice }),
-    ...(options.hasSnapshotsOf === undefined ? {} : { hasSnapshotsOf: options.hasSnapshotsOf }),
+    ...(options.hasSnapshotsBy === undefined ? {} : { hasSnapshotsBy: options.hasSnapshotsBy }),
   });
   if (options.ownTrial !== true && selected.driver.name === "qemu") {
     // The result of the trial is written before the probe returns.
@@ -156,7 +156,7 @@ export async function openDriver(
 }
 
 /** Sends a GET to the sandbox and retries until the response is OK or the time is up. */
-export async function ask(
+export async function fetchGuest(
   sandbox: DriverSandbox,
   path: string,
   options: { timeoutMs?: number } = {},
@@ -167,17 +167,17 @@ export async function ask(
   for (;;) {
     const signal = AbortSignal.timeout(5_000);
     const url = `http://${address.host}:${address.port}${path}`;
-    const answer = await fetch(url, { signal }).catch((error: unknown) => String(error));
-    if (typeof answer !== "string" && answer.ok) return answer.text();
-    const said = typeof answer === "string" ? answer : `status ${answer.status}`;
+    const response = await fetch(url, { signal }).catch((error: unknown) => String(error));
+    if (typeof response !== "string" && response.ok) return response.text();
+    const said = typeof response === "string" ? response : `status ${response.status}`;
     if (performance.now() > until) throw new Error(`no answer: ${said}`);
     await realClock.sleep(5);
   }
 }
 
 /** Reads the state page: random bytes, the guest's time and its note. */
-export async function askState(sandbox: DriverSandbox, query = "") {
-  const text = await ask(sandbox, `/cgi-bin/state${query === "" ? "" : `?${query}`}`);
+export async function fetchState(sandbox: DriverSandbox, query = "") {
+  const text = await fetchGuest(sandbox, `/cgi-bin/state${query === "" ? "" : `?${query}`}`);
   const [random = "", seconds = "", note = ""] = text.split("\n");
   return { random, seconds: Number(seconds), note };
 }

@@ -2,7 +2,7 @@
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { Registry } from "prom-client";
 import { createApp, type HttpApp } from "../../src/daemon/http/server/app.ts";
-import type { AppDeps, AuditRow, StoredAnswer } from "../../src/daemon/http/kit/ports.ts";
+import type { AppDeps, AuditRow, StoredResponse } from "../../src/daemon/http/kit/ports.ts";
 import { AppError, type Clock, type Log, type Random } from "../../src/domain/index.ts";
 import { createFakeService, type FakeService } from "./fake-http-service.ts";
 
@@ -42,7 +42,7 @@ export function recordingLog(records: LogRecord[]): Log {
 
 /** An in-memory store that keeps the contract of the storage's idempotency store. */
 export function memoryIdempotency(): AppDeps["idempotency"] & { readonly keys: () => string[] } {
-  const rows = new Map<string, { hash: string; answer?: StoredAnswer }>();
+  const rows = new Map<string, { hash: string; answer?: StoredResponse }>();
   return {
     async begin(key, bodyHash) {
       const row = rows.get(key);
@@ -54,8 +54,8 @@ export function memoryIdempotency(): AppDeps["idempotency"] & { readonly keys: (
       if (row.answer === undefined) throw new AppError("idempotency_in_progress");
       return { state: "replay", answer: row.answer };
     },
-    async finish(key, answer) {
-      rows.set(key, { hash: rows.get(key)?.hash ?? "", answer });
+    async finish(key, response) {
+      rows.set(key, { hash: rows.get(key)?.hash ?? "", answer: response });
     },
     async abandon(key) {
       rows.delete(key);

@@ -14,7 +14,7 @@ export interface TestLayer extends Partial<LayerFacts> {
   pieceBytes?: number;
 }
 
-export async function* piecesOf(blob: Buffer, size = 65_536): AsyncGenerator<Uint8Array> {
+export async function* splitPieces(blob: Buffer, size = 65_536): AsyncGenerator<Uint8Array> {
   for (let at = 0; at < blob.length; at += size) yield blob.subarray(at, at + size);
 }
 
@@ -33,7 +33,7 @@ export async function applyLayers(
 }
 
 /** Returns a line for each kind of thing that the layers have and the tree does not. */
-export const notesOf = async (...layers: readonly (Buffer | TestLayer)[]): Promise<string[]> =>
+export const collectNotes = async (...layers: readonly (Buffer | TestLayer)[]): Promise<string[]> =>
   (await runLayers(layers, {})).overlay.dropped.lines();
 
 async function runLayers(
@@ -56,14 +56,14 @@ async function runLayers(
       diffId: test.diffId ?? "",
       sizeBytes: test.blob.length,
     };
-    const blob = piecesOf(test.blob, test.pieceBytes);
+    const blob = splitPieces(test.blob, test.pieceBytes);
     await applyLayer(run, index, layerContent(facts, blob, ownMemory()));
   }
   return run;
 }
 
 /** Returns the reason for which the layers are refused, or "accepted". Throws any other error. */
-export async function refusalOf(
+export async function captureError(
   layers: readonly (Buffer | TestLayer)[],
   limits: Partial<LayerLimits> = {},
 ): Promise<unknown> {

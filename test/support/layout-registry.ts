@@ -40,7 +40,7 @@ export async function startLayoutRegistry(dir: string): Promise<LayoutRegistry> 
     }, TICK_MS);
     response.once("close", () => clearInterval(timer));
   };
-  const answer = async (path: string, range: string | undefined, response: ServerResponse) => {
+  const reply = async (path: string, range: string | undefined, response: ServerResponse) => {
     if (path === "/v2/") return void response.end("{}");
     const [, kind, name = ""] = DIGEST.exec(path) ?? [];
     const hex = kind === "manifests" && name === "demo" ? top.digest.slice(7) : name;
@@ -62,7 +62,7 @@ export async function startLayoutRegistry(dir: string): Promise<LayoutRegistry> 
     trickle(response, bytes.subarray(from));
   };
   const server = createServer((request, response) => {
-    answer(request.url ?? "", request.headers.range, response).catch(() => response.destroy());
+    reply(request.url ?? "", request.headers.range, response).catch(() => response.destroy());
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();

@@ -63,11 +63,11 @@ export async function leftovers(daemon: TestDaemon): Promise<string[]> {
   const ready = templates.filter((t) => t["status"] === "READY").map((t) => t["template_id"]);
   // The folder name of a template ends in its generation; that of a snapshot does not.
   const made = await daemon.names("templates");
-  const idOf = (folder: string) => folder.replace(/\.g\d+$/, "");
+  const toId = (folder: string) => folder.replace(/\.g\d+$/, "");
   for (const name of made)
-    if (!ready.includes(idOf(name))) problems.push(`templates/${name} is orphaned`);
+    if (!ready.includes(toId(name))) problems.push(`templates/${name} is orphaned`);
   for (const id of ready)
-    if (!made.some((name) => idOf(name) === id)) problems.push(`${String(id)} has no files`);
+    if (!made.some((name) => toId(name) === id)) problems.push(`${String(id)} has no files`);
   const sandboxes = await daemon.items("/v1/sandboxes");
   const ids = sandboxes.map((s) => s["sandbox_id"]);
   for (const name of await daemon.names("sandboxes")) {

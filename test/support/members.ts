@@ -22,7 +22,7 @@ export interface Member {
   readonly config: () => ClusterConfig;
 }
 
-const holdsNothing = {
+const emptyStore = {
   find: () => undefined,
   findDigest: () => undefined,
   inventory: () => [],
@@ -30,7 +30,7 @@ const holdsNothing = {
 } as unknown as Parameters<typeof createCluster>[0]["store"];
 
 /** The first node fact that a member's daemon publishes. */
-const factOf = (name: string): Entry<"node"> => ({
+const createFact = (name: string): Entry<"node"> => ({
   owner: name,
   kind: "node",
   id: name,
@@ -87,7 +87,7 @@ export class MemberNet extends Net {
       random,
       log,
       sessionTermMs: 2_000,
-      store: holdsNothing,
+      store: emptyStore,
       presharedKey: () => "ab".repeat(32),
       uploadLimitBps: 0,
       onForgotten: () => undefined,
@@ -113,24 +113,24 @@ export class MemberNet extends Net {
   }
 
   /** Lets the network's time pass until `work` is done, and returns its result. */
-  async run<T>(work: Promise<T>, mostMs = 30_000): Promise<T> {
+  async run<T>(work: Promise<T>, maxMs = 30_000): Promise<T> {
     let isOver = false;
     work.finally(() => (isOver = true)).catch(() => undefined);
-    for (let ms = 0; ms < mostMs && !isOver; ms += 50) await this.line.run(50);
-    if (!isOver) throw new Error(`the work did not end within ${mostMs} ms`);
+    for (let ms = 0; ms < maxMs && !isOver; ms += 50) await this.line.run(50);
+    if (!isOver) throw new Error(`the work did not end within ${maxMs} ms`);
     return work;
   }
 
-  async until(what: string, holds: () => boolean, mostMs = 60_000): Promise<void> {
-    for (let ms = 0; !holds(); ms += 100) {
-      if (ms > mostMs) throw new Error(`waited ${mostMs} ms in vain for ${what}`);
+  async until(what: string, predicate: () => boolean, maxMs = 60_000): Promise<void> {
+    for (let ms = 0; !predicate(); ms += 100) {
+      if (ms > maxMs) throw new Error(`waited ${maxMs} ms in vain for ${what}`);
       await this.line.run(100);
     }
   }
 
   async start({ name, cluster, catalog }: Member): Promise<void> {
     await this.run(cluster.start());
-    await catalog.merge([factOf(name)]);
+    await catalog.merge([createFact(name)]);
   }
 
   /** Creates the first member of a new cluster. */

@@ -22,7 +22,7 @@ class MemoryNode implements TreeNode {
   }
 }
 
-const nodeOf = (node: TreeNode): MemoryNode => {
+const toNode = (node: TreeNode): MemoryNode => {
   if (!(node instanceof MemoryNode)) throw new Error("a node of another tree");
   return node;
 };
@@ -41,15 +41,15 @@ export class MemoryTree implements RootfsTree {
   #storedBytes = 0;
 
   child(directory: TreeNode, name: string): TreeNode | undefined {
-    return nodeOf(directory).entries.get(name);
+    return toNode(directory).entries.get(name);
   }
 
   children(directory: TreeNode): IterableIterator<readonly [string, TreeNode]> {
-    return nodeOf(directory).entries.entries();
+    return toNode(directory).entries.entries();
   }
 
   addDirectory(parent: TreeNode, name: string, metadata: NodeMetadata): TreeNode {
-    const existing = nodeOf(parent).entries.get(name);
+    const existing = toNode(parent).entries.get(name);
     if (existing?.kind !== "directory") return this.#put(parent, name, "directory", metadata);
     existing.metadata = metadata;
     return existing;
@@ -103,27 +103,27 @@ export class MemoryTree implements RootfsTree {
 
   addLink(parent: TreeNode, name: string, node: TreeNode): void {
     this.remove(parent, name);
-    nodeOf(parent).entries.set(name, nodeOf(node));
-    nodeOf(node).linkCount++;
+    toNode(parent).entries.set(name, toNode(node));
+    toNode(node).linkCount++;
   }
 
   remove(parent: TreeNode, name: string): void {
-    const node = nodeOf(parent).entries.get(name);
+    const node = toNode(parent).entries.get(name);
     if (node === undefined) return;
     for (const below of [...node.entries.keys()]) this.remove(node, below);
     node.linkCount--;
-    nodeOf(parent).entries.delete(name);
+    toNode(parent).entries.delete(name);
   }
 
   setMetadata(node: TreeNode, metadata: NodeMetadata): void {
-    nodeOf(node).metadata = metadata;
+    toNode(node).metadata = metadata;
   }
 
   async readFile(
     node: TreeNode,
     part?: { readonly start: number; readonly length: number },
   ): Promise<Uint8Array> {
-    const bytes = Buffer.concat(nodeOf(node).pieces);
+    const bytes = Buffer.concat(toNode(node).pieces);
     return part === undefined ? bytes : bytes.subarray(part.start, part.start + part.length);
   }
 
@@ -139,7 +139,7 @@ export class MemoryTree implements RootfsTree {
   #put(parent: TreeNode, name: string, kind: NodeKind, metadata: NodeMetadata): MemoryNode {
     this.remove(parent, name);
     const node = new MemoryNode(kind, metadata);
-    nodeOf(parent).entries.set(name, node);
+    toNode(parent).entries.set(name, node);
     node.linkCount = 1;
     return node;
   }
@@ -152,7 +152,7 @@ export function listTree(tree: MemoryTree, directory: TreeNode = tree.root, at =
   const lines: string[] = [];
   for (const [name, node] of [...tree.children(directory)].sort(([a], [b]) => (a < b ? -1 : 1))) {
     const path = at === "" ? name : `${at}/${name}`;
-    const memory = nodeOf(node);
+    const memory = toNode(node);
     if (node.kind === "directory") lines.push(`${path}/`, ...listTree(tree, node, path));
     else if (node.kind === "symlink") lines.push(`${path} -> ${node.target ?? ""}`);
     else if (node.kind === "file") lines.push(`${path}=${Buffer.concat(memory.pieces).toString()}`);

@@ -61,9 +61,9 @@ export async function openNetworkLab(): Promise<NetworkLab> {
   const dir = mkdtempSync(join(tmpdir(), "tc-net-"));
   const names = join(dir, "resolv.conf");
   writeFileSync(names, "nameserver 198.51.100.53\n");
-  const words = ["-n", "-m", "sh", "-ec", SET_UP, "sh", names, process.execPath, program, dir];
-  const lab = spawn("unshare", words, { stdio: ["pipe", "pipe", "inherit"] });
-  const call = await callsOf(lab);
+  const args = ["-n", "-m", "sh", "-ec", SET_UP, "sh", names, process.execPath, program, dir];
+  const lab = spawn("unshare", args, { stdio: ["pipe", "pipe", "inherit"] });
+  const call = await createCaller(lab);
   const one = (name: keyof Calls) => [name, (...args: unknown[]) => call(name, args)] as const;
   const calls = Object.fromEntries(
     (
@@ -94,15 +94,15 @@ export async function openNetworkLab(): Promise<NetworkLab> {
   };
 }
 
-async function callsOf(lab: ChildProcess) {
-  const waiting = new Map<number, (answer: { value?: unknown; error?: string }) => void>();
+async function createCaller(lab: ChildProcess) {
+  const waiting = new Map<number, (response: { value?: unknown; error?: string }) => void>();
   let count = 0;
   await new Promise<void>((resolve, reject) => {
     lab.once("exit", (code) => reject(new Error(`the namespace's process ended with ${code}`)));
     createInterface({ input: lab.stdout! }).on("line", (line) => {
       if (line === "ready") return resolve();
-      const answer = JSON.parse(line) as { id: number; value?: unknown; error?: string };
-      waiting.get(answer.id)?.(answer);
+      const response = JSON.parse(line) as { id: number; value?: unknown; error?: string };
+      waiting.get(response.id)?.(response);
     });
   });
   return (name: string, args: unknown[]) =>

@@ -1,7 +1,7 @@
 /** Builds images for tests with the code that the demo uses. */
 export {
   assembleOciLayout,
-  digestOf,
+  sha256Digest,
   makeTar,
   ociArchitecture,
   writeImage,

@@ -25,7 +25,7 @@ const random: Random = {
 
 export interface PeerChoices {
   readonly presharedKey?: string;
-  readonly admitStrangers?: () => boolean;
+  readonly admitUnauthenticated?: () => boolean;
   readonly listen?: readonly string[];
   readonly announce?: readonly string[];
   readonly log?: Log;
@@ -50,7 +50,7 @@ export class PeerWorld {
       presharedKey: choices.presharedKey ?? KEY,
       listen: choices.listen ?? ["/ip4/127.0.0.1/tcp/0"],
       announce: choices.announce ?? [],
-      admitStrangers: choices.admitStrangers ?? (() => false),
+      admitUnauthenticated: choices.admitUnauthenticated ?? (() => false),
       log: choices.log ?? quietLog,
       clock: realClock,
       random,
@@ -81,8 +81,8 @@ export function makeMembers(
   peers: readonly Transport[],
   removed: ReadonlyMap<PeerId, string> = new Map(),
 ): void {
-  const book = addressBook(peers);
-  for (const peer of peers) peer.setMembers(book, removed);
+  const addresses = addressBook(peers);
+  for (const peer of peers) peer.setMembers(addresses, removed);
 }
 
 /** @throws when the condition does not become true in time */

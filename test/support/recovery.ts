@@ -30,16 +30,16 @@ export async function documented(
 
 /** Makes a change that must succeed, and returns the response. */
 export async function change(node: TestDaemon, method: string, path: string, body?: Row) {
-  const answer = await node.ask(method, path, body);
-  expect(answer.status, JSON.stringify(answer.body)).toBeLessThan(300);
-  return answer.body;
+  const response = await node.request(method, path, body);
+  expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
+  return response.body;
 }
 
 /** Waits until a sandbox of it runs on the node, and returns the sandbox's id. */
 export async function runs(node: TestDaemon, template_id: string): Promise<string> {
   let last: Row = {};
   await waitFor(`a sandbox of ${template_id}`, async () => {
-    const { status, body } = await node.ask("POST", "/v1/sandboxes", { template_id });
+    const { status, body } = await node.request("POST", "/v1/sandboxes", { template_id });
     last = body;
     return status === 201;
   }).catch((cause: unknown) => Promise.reject(new Error(JSON.stringify(last), { cause })));
@@ -55,12 +55,12 @@ export async function freeze(node: TestDaemon, templateId: string): Promise<stri
 export const until = (
   nodes: readonly TestDaemon[],
   what: string,
-  holds: (state: ClusterState, first: ClusterState) => boolean,
+  predicate: (state: ClusterState, first: ClusterState) => boolean,
 ) =>
   waitFor(what, async () => {
-    const asked = Promise.all(nodes.map((node) => node.get("/v1/cluster")));
-    const states = (await asked.catch(() => undefined)) as ClusterState[] | undefined;
-    return states?.every((state) => holds(state, states[0]!));
+    const requested = Promise.all(nodes.map((node) => node.get("/v1/cluster")));
+    const states = (await requested.catch(() => undefined)) as ClusterState[] | undefined;
+    return states?.every((state) => predicate(state, states[0]!));
   });
 
 /** Waits until these nodes are a whole cluster of voters, and agree. */

@@ -55,8 +55,8 @@ export async function startDockerRegistry(
   const child = spawn("docker-registry", ["serve", join(dir, "config.yml")], { stdio: "ignore" });
   const ended = new Promise<void>((resolve) => child.once("exit", () => resolve()));
   for (let tries = 0; ; tries += 1) {
-    const answer = await fetch(`http://${host}/v2/`).catch(() => undefined);
-    if (answer !== undefined) break;
+    const response = await fetch(`http://${host}/v2/`).catch(() => undefined);
+    if (response !== undefined) break;
     if (tries > 200 || child.exitCode !== null) throw new Error("docker-registry did not start");
     await new Promise((resolve) => setTimeout(resolve, 50));
   }

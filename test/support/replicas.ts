@@ -7,8 +7,8 @@ import {
   batchSchema,
   decode,
   encode,
-  questionSchema,
-  type Question,
+  feedRequestSchema,
+  type FeedRequest,
   type WireEntry,
 } from "../../src/gossip/sync/messages.ts";
 import type { PurgeTimes } from "../../src/gossip/sync/purge.ts";
@@ -83,7 +83,7 @@ export class ReplicaNet extends Net {
   }
 
   /** Delivers a message as if `signer` had published it; returns the node's verdict. */
-  tell(to: Replica, signer: string, body: unknown): Verdict {
+  injectMessage(to: Replica, signer: string, body: unknown): Verdict {
     return to.hear(`p${signer}`, typeof body === "string" ? Buffer.from(body) : encode(body));
   }
 }
@@ -97,7 +97,7 @@ export class Replica {
   readonly log: Log & { readonly lines: ReturnType<typeof recordedLog>["lines"] };
   /** Batches that this node has published, and requests it has sent; tests empty these lists. */
   readonly batches: Batch[] = [];
-  readonly questions: { readonly to: string; readonly question: Question; atMs: number }[] = [];
+  readonly requests: { readonly to: string; readonly request: FeedRequest; atMs: number }[] = [];
   readonly #net: ReplicaNet;
   #hear: (from: string, body: Uint8Array) => Verdict = () => "ignore";
   #load: ProbeLoad | undefined;
@@ -132,21 +132,21 @@ export class Replica {
    * catalog.
    */
   probe(other: Replica): void {
-    const mark = this.#load?.tell();
+    const mark = this.#load?.report();
     if (mark !== undefined) other.#load?.hear(`p${this.name}`, mark);
-    const answer = other.#load?.tell();
-    if (answer !== undefined) this.#load?.hear(`p${other.name}`, answer);
+    const response = other.#load?.report();
+    if (response !== undefined) this.#load?.hear(`p${other.name}`, response);
   }
 
-  /** Requests of one kind sent since `forgetQuestions`. */
-  asked<Q extends Question["q"]>(kind: Q): Extract<Question, { q: Q }>[] {
-    return this.questions.flatMap(({ question }) =>
-      question.q === kind ? [question as Extract<Question, { q: Q }>] : [],
+  /** Requests of one kind sent since `clearRequests`. */
+  requested<Q extends FeedRequest["q"]>(kind: Q): Extract<FeedRequest, { q: Q }>[] {
+    return this.requests.flatMap(({ request }) =>
+      request.q === kind ? [request as Extract<FeedRequest, { q: Q }>] : [],
     );
   }
 
-  forgetQuestions(): void {
-    this.questions.length = 0;
+  clearRequests(): void {
+    this.requests.length = 0;
   }
 
   async write(...entries: Entry[]): Promise<void> {
@@ -180,8 +180,8 @@ export class Replica {
       },
       request: (to, protocol, body, options) => {
         if (protocol === "feed") {
-          const question = decode(questionSchema, body);
-          this.questions.push({ to, question, atMs: this.#net.line.at });
+          const request = decode(feedRequestSchema, body);
+          this.requests.push({ to, request, atMs: this.#net.line.at });
         }
         return transport.request(to, protocol, body, options);
       },
@@ -194,7 +194,7 @@ export class Replica {
 }
 
 /** Lists the ids of a kind that are not deleted, sorted. */
-export const idsOf = (node: Replica, kind: "template" | "replica"): string[] =>
+export const listIds = (node: Replica, kind: "template" | "replica"): string[] =>
   [...node.catalog.list(kind)].map(({ id }) => id).sort();
 
 export const tombstone = ({ owner, kind, id, version }: Entry): Entry => ({

@@ -1,5 +1,5 @@
 import type { LayerDescriptor, ResolvedImage } from "../../src/domain/index.ts";
-import { piecesOf, sha256 } from "./layers.ts";
+import { splitPieces, sha256 } from "./layers.ts";
 
 export interface ImageLayer {
   blob: Buffer | (() => AsyncIterable<Uint8Array>);
@@ -13,7 +13,7 @@ export interface ImageLayer {
  * Creates an image as a source would have resolved it, from the given layers. A missing diff id is
  * not checked.
  */
-export function imageOf(layers: readonly ImageLayer[], digest = sha256(Buffer.from("image"))) {
+export function createImage(layers: readonly ImageLayer[], digest = sha256(Buffer.from("image"))) {
   const opened: number[] = [];
   const image: ResolvedImage = {
     digest,
@@ -39,7 +39,7 @@ export function imageOf(layers: readonly ImageLayer[], digest = sha256(Buffer.fr
     async *openLayer(index, options) {
       opened.push(index);
       const blob = layers[index]!.blob;
-      for await (const bytes of Buffer.isBuffer(blob) ? piecesOf(blob) : blob()) {
+      for await (const bytes of Buffer.isBuffer(blob) ? splitPieces(blob) : blob()) {
         options?.signal?.throwIfAborted();
         options?.onBytes?.(bytes.length);
         yield bytes;

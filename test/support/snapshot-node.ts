@@ -13,7 +13,7 @@ import { createFacts, createRecords } from "../../src/daemon/control/records/rec
 import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
-import { MemoryRoom } from "../../src/daemon/control/sandboxes/memory-admission.ts";
+import { MemoryAdmission } from "../../src/daemon/control/sandboxes/memory-admission.ts";
 import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
 import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
@@ -35,7 +35,7 @@ import {
   type NodeFact,
   type RecordKind,
   type RuntimeDriver,
-  type Strangers,
+  type ForeignSandboxes,
 } from "../../src/domain/index.ts";
 import { openArtifactStore, openCatalog, type OpenedCatalog } from "../../src/storage/index.ts";
 import { realClock } from "./real-clock.ts";
@@ -79,20 +79,20 @@ export class FakeDriver {
   readonly boots: string[] = [];
   /** The driver that the daemon chose at its start. */
   name: RuntimeDriver["name"] = "rootfs";
-  #life = 0;
+  #incarnation = 0;
 
   /** Calls in progress never finish after this, as when the process dies. */
   die(): void {
-    this.#life++;
+    this.#incarnation++;
   }
 
   /** Runs a step and stops waiting when `signal` aborts, as a real driver does. */
   async #within(step: () => Promise<void>, signal: AbortSignal | undefined): Promise<void> {
-    const life = this.#life;
+    const incarnation = this.#incarnation;
     signal?.throwIfAborted();
     await new Promise<void>((resolve, reject) => {
       const end = (settle: () => void) => {
-        if (this.#life === life) settle();
+        if (this.#incarnation === incarnation) settle();
       };
       signal?.addEventListener("abort", () => end(() => reject(asError(signal.reason))));
       step().then(
@@ -103,7 +103,7 @@ export class FakeDriver {
   }
 
   /** Runs after `list` has collected the sandboxes and before it returns them. */
-  looked: () => Promise<unknown> = () => Promise.resolve();
+  afterList: () => Promise<unknown> = () => Promise.resolve();
 
   asDriver(): RuntimeDriver {
     const versions = { guest_image_version: "g", agent_version: "a", kernel_version: "k" };
@@ -125,10 +125,10 @@ export class FakeDriver {
       versions: () => Promise.resolve({ ...versions, extra: {} }),
       list: async () => {
         const found = [...this.sandboxes.values()];
-        await this.looked();
+        await this.afterList();
         return found;
       },
-      lackOf: ({ dir }) =>
+      verifySnapshot: ({ dir }) =>
         Promise.resolve(this.files.has(dir) ? undefined : "its files are not there"),
       ended: () => Promise.resolve([...this.ended.values()]),
       reap: (known) => {
@@ -298,7 +298,10 @@ export async function startNode(
   catalog: OpenedCatalog,
   fake: FakeDriver,
   dir: string,
-  { others = [], ...more }: { readonly strangers?: Strangers; others?: NodeFact[] } = {},
+  {
+    others = [],
+    ...more
+  }: { readonly foreignSandboxes?: ForeignSandboxes; others?: NodeFact[] } = {},
 ) {
   const clock = realClock;
   const log = recordedLog();
@@ -318,12 +321,12 @@ export async function startNode(
     ...more,
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),
-    volumes: { has: () => false, imageOf: (name) => name },
+    volumes: { has: () => false, imagePath: (name) => name },
     refs,
     driver,
     hub,
     space,
-    memory: new MemoryRoom({
+    memory: new MemoryAdmission({
       nodeId: NODE,
       clock,
       reserveBytes: 0,
@@ -444,7 +447,7 @@ export async function startNode(
   await sandboxes.recover();
   await replicas.start();
   worker.start();
-  await own.look();
+  await own.check();
   const made = {
     own,
     records,

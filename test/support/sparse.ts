@@ -39,8 +39,8 @@ export async function dataRanges(path: string): Promise<(readonly [number, numbe
 
 /** Returns what `readManifest` would return for the whole file, but reads only its data. */
 export async function sparseManifest(path: string): Promise<FileManifest> {
-  const shape = { sizeBytes: (await stat(path)).size, chunkSizeBytes: CHUNK_SIZE_BYTES };
-  const hashes = new Uint8Array(chunkCount(shape) * CHUNK_HASH_BYTES);
+  const layout = { sizeBytes: (await stat(path)).size, chunkSizeBytes: CHUNK_SIZE_BYTES };
+  const hashes = new Uint8Array(chunkCount(layout) * CHUNK_HASH_BYTES);
   for (const [from, to] of await dataRanges(path)) {
     const first = Math.floor(from / CHUNK_SIZE_BYTES);
     const start = first * CHUNK_SIZE_BYTES;
@@ -48,7 +48,7 @@ export async function sparseManifest(path: string): Promise<FileManifest> {
     const part = await readManifest(path, { start, sizeBytes: end - start });
     hashes.set(part.manifest.hashes, first * CHUNK_HASH_BYTES);
   }
-  const manifest = { ...shape, hashes };
+  const manifest = { ...layout, hashes };
   const digest = createHash("sha256").update(encodeChunkManifest(manifest)).digest("hex");
   return { manifest, digest: `sha256:${digest}` };
 }

@@ -156,16 +156,16 @@ export interface MemoryDatabase extends Database {
 type Journal = readonly { readonly operations: readonly Operation[]; readonly sync: boolean }[];
 
 export function memoryDatabase(): MemoryDatabase {
-  return databaseOf(new MemoryLevel<string, string>(), []);
+  return createDatabase(new MemoryLevel<string, string>(), []);
 }
 
-async function levelOf(journal: Journal): Promise<MemoryLevel> {
+async function createLevel(journal: Journal): Promise<MemoryLevel> {
   const level = new MemoryLevel<string, string>();
   for (const { operations } of journal) await level.batch([...operations]);
   return level;
 }
 
-function databaseOf(first: MemoryLevel, written: Journal): MemoryDatabase {
+function createDatabase(first: MemoryLevel, written: Journal): MemoryDatabase {
   let level = first;
   let journal = [...written];
   let latched: Error | undefined;
@@ -198,14 +198,14 @@ function databaseOf(first: MemoryLevel, written: Journal): MemoryDatabase {
     },
     async crash() {
       journal = journal.slice(0, journal.findLastIndex(({ sync }) => sync) + 1);
-      level = await levelOf(journal);
+      level = await createLevel(journal);
     },
-    copy: async () => databaseOf(await levelOf(journal), journal),
+    copy: async () => createDatabase(await createLevel(journal), journal),
   };
   return database;
 }
 
-export function manifestOf(bytes: Uint8Array): ChunkManifest {
+export function createManifest(bytes: Uint8Array): ChunkManifest {
   const count = Math.ceil(bytes.length / CHUNK_SIZE_BYTES);
   const hashes = new Uint8Array(count * 32);
   for (let i = 0; i < count; i++) {
@@ -215,7 +215,11 @@ export function manifestOf(bytes: Uint8Array): ChunkManifest {
   return { sizeBytes: bytes.length, chunkSizeBytes: CHUNK_SIZE_BYTES, hashes };
 }
 
-export function sidecarOf(id: string, manifest: ChunkManifest, updatedAt = AT): ArtifactSidecar {
+export function createSidecar(
+  id: string,
+  manifest: ChunkManifest,
+  updatedAt = AT,
+): ArtifactSidecar {
   const artifact: ArtifactRecord = {
     artifact_id: id,
     template_spec_fingerprint: "f",

@@ -13,13 +13,13 @@ import {
 import type { Liveness, Members, Transport } from "../../src/gossip/ports/ports.ts";
 import { createSwarm, type RunningSwarm, type SwarmDeps } from "../../src/gossip/swarm/swarm.ts";
 import { openArtifactStore } from "../../src/storage/index.ts";
-import { manifestOf, recordedLog, sidecarOf, writeSparse } from "./storage.ts";
+import { createManifest, recordedLog, createSidecar, writeSparse } from "./storage.ts";
 import { realClock } from "./real-clock.ts";
 
 type Handler = (from: string, body: Uint8Array) => Promise<Uint8Array>;
 
 /** Changes a node's response, or drops it by returning undefined. */
-export type Tamper = (from: string, to: string, answer: Uint8Array) => Uint8Array | undefined;
+export type Tamper = (from: string, to: string, response: Uint8Array) => Uint8Array | undefined;
 
 export interface SwarmNode {
   readonly id: string;
@@ -40,7 +40,7 @@ export class SwarmNet {
   readonly #handlers = new Map<string, Map<string, Handler>>();
   readonly removed = new Set<string>();
   readonly #listeners = new Set<() => void>();
-  tamper: Tamper = (_from, _to, answer) => answer;
+  tamper: Tamper = (_from, _to, response) => response;
   /** False: a request whose response never comes waits forever. */
   timeouts = true;
 
@@ -52,7 +52,7 @@ export class SwarmNet {
   async open(
     id: string,
     options: Partial<
-      Pick<SwarmDeps, "uploadLimitBps" | "downloadLimitBps" | "compress" | "lanes">
+      Pick<SwarmDeps, "uploadLimitBps" | "downloadLimitBps" | "compress" | "dataChannels">
     > = {},
   ): Promise<SwarmNode> {
     const log = recordedLog();
@@ -96,10 +96,10 @@ export class SwarmNet {
 
   /** Puts an artifact into a node's store and announces it. */
   async seed(node: SwarmNode, artifactId: string, bytes: Uint8Array): Promise<ArtifactRecord> {
-    const manifest = manifestOf(bytes);
+    const manifest = createManifest(bytes);
     const path = node.store.scratchPath(`${artifactId}-build`);
     await writeSparse(path, bytes);
-    const sidecar = sidecarOf(artifactId, manifest);
+    const sidecar = createSidecar(artifactId, manifest);
     await node.store.publish(path, manifest, sidecar);
     const { digest, ext4_size_bytes: size_bytes } = sidecar.artifact;
     this.hold(node.id, artifactId, { artifact_id: artifactId, digest, size_bytes, complete: true });
@@ -135,7 +135,7 @@ export class SwarmNet {
       },
       request: async (to, protocol, body, { timeoutMs, signal }) => {
         const target = to.slice("peer-".length);
-        const answer = await this.#deliver(
+        const response = await this.#deliver(
           id,
           target,
           protocol,
@@ -146,8 +146,8 @@ export class SwarmNet {
           ]),
         );
         const node = this.nodes.get(target);
-        if (node !== undefined) node.sentBytes += answer.length;
-        return answer;
+        if (node !== undefined) node.sentBytes += response.length;
+        return response;
       },
     };
     return transport as Transport;
@@ -167,9 +167,9 @@ export class SwarmNet {
       setImmediate(() => {
         const handler = this.#handlers.get(to)?.get(protocol);
         if (handler === undefined || !this.#handlers.has(from)) return reject(unreachable());
-        handler(`peer-${from}`, body).then((answer) => {
+        handler(`peer-${from}`, body).then((response) => {
           if (!this.#handlers.has(to)) return reject(unreachable());
-          const tampered = this.tamper(to, from, answer);
+          const tampered = this.tamper(to, from, response);
           if (tampered !== undefined) resolve(tampered);
         }, reject);
       });
@@ -186,10 +186,10 @@ export class SwarmNet {
   }
 
   #members(self: string): Members {
-    const members: Pick<Members, "self" | "peerOf" | "nodeOf" | "others" | "onChange"> = {
+    const members: Pick<Members, "self" | "findPeer" | "findNode" | "others" | "onChange"> = {
       self,
-      peerOf: (nodeId) => `peer-${nodeId}`,
-      nodeOf: (peer) => peer.slice("peer-".length),
+      findPeer: (nodeId) => `peer-${nodeId}`,
+      findNode: (peer) => peer.slice("peer-".length),
       others: () => [...this.nodes.keys()].filter((id) => id !== self && !this.removed.has(id)),
       onChange: (listener) => {
         this.#listeners.add(listener);

@@ -9,7 +9,8 @@ import { TestCluster } from "./cluster.ts";
 import { isActive, waitFor, type Job } from "./daemon.ts";
 import { gatedDriver } from "./exec-driver.ts";
 
-export const workerOf = (job: Job): number => Number(String(job["worked_by"]).replace("node-", ""));
+export const workerIndex = (job: Job): number =>
+  Number(String(job["worked_by"]).replace("node-", ""));
 
 export class TakeoverCluster {
   readonly cluster: TestCluster;
@@ -79,7 +80,7 @@ export class TakeoverCluster {
     if (phase === "SNAPSHOTTING") await writeFile(this.#gate, "");
     const job = await this.submit(0);
     const found = await this.reaches(job, phase);
-    const leader = workerOf(found);
+    const leader = workerIndex(found);
     await this.cluster.node(leader).kill();
     const witness = (leader + 1) % 3;
     // No node takes over before the killed leader's session has expired, so this is the job as it

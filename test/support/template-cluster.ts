@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import { TestCluster } from "./cluster.ts";
-import { waitFor, type Answer, type Job, type Row, type TestDaemon } from "./daemon.ts";
+import { waitFor, type ApiResponse, type Job, type Row, type TestDaemon } from "./daemon.ts";
 
 export class TemplateCluster {
   readonly cluster: TestCluster;
@@ -56,35 +56,35 @@ export class TemplateCluster {
     return job;
   }
 
-  start(index: number, template_id: string, sandbox_id: string): Promise<Answer> {
-    return this.node(index).ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  start(index: number, template_id: string, sandbox_id: string): Promise<ApiResponse> {
+    return this.node(index).request("POST", "/v1/sandboxes", { template_id, sandbox_id });
   }
 
-  stop(index: number, sandboxId: string): Promise<Answer> {
-    return this.node(index).ask("DELETE", `/v1/sandboxes/${sandboxId}`);
+  stop(index: number, sandboxId: string): Promise<ApiResponse> {
+    return this.node(index).request("DELETE", `/v1/sandboxes/${sandboxId}`);
   }
 
   /** @returns the id of a new snapshot of the sandbox; every node knows it by then */
   async freeze(sandboxId: string): Promise<string> {
-    const made = await this.node(1).ask("POST", `/v1/sandboxes/${sandboxId}/snapshots`, {});
+    const made = await this.node(1).request("POST", `/v1/sandboxes/${sandboxId}/snapshots`, {});
     expect(made).toMatchObject({ status: 201, body: { status: "READY" } });
     await this.cluster.inSync();
     return String(made.body["snapshot_id"]);
   }
 
-  deliver(index: number, snapshotId: string, body: Row): Promise<Answer> {
-    return this.node(index).ask("POST", `/v1/snapshots/${snapshotId}/nodes`, body);
+  deliver(index: number, snapshotId: string, body: Row): Promise<ApiResponse> {
+    return this.node(index).request("POST", `/v1/snapshots/${snapshotId}/nodes`, body);
   }
 
   /** Starts the job that makes a template from a sandbox. */
   async commit(index: number, body: Row): Promise<Job> {
-    const answer = await this.node(index).ask("POST", "/v1/templates/commit", body);
-    expect(answer.status, JSON.stringify(answer.body)).toBe(202);
-    return answer.body as Job;
+    const response = await this.node(index).request("POST", "/v1/templates/commit", body);
+    expect(response.status, JSON.stringify(response.body)).toBe(202);
+    return response.body as Job;
   }
 
-  redo(index: number, templateId: string, body: Row = {}): Promise<Answer> {
-    return this.node(index).ask("POST", `/v1/templates/${templateId}/redo`, body);
+  redo(index: number, templateId: string, body: Row = {}): Promise<ApiResponse> {
+    return this.node(index).request("POST", `/v1/templates/${templateId}/redo`, body);
   }
 
   /** Redoes the template and returns the ended job. */
@@ -103,7 +103,7 @@ export class TemplateCluster {
    * Lists the sandboxes that run on the template on any node, as seen by node `index`:
    * `sb-1@node-1`.
    */
-  async usersOf(templateId: string, index: number): Promise<string[]> {
+  async findUsers(templateId: string, index: number): Promise<string[]> {
     const { items } = await this.refs(templateId, index);
     return (items as Row[]).map((ref) => `${String(ref["sandbox_id"])}@${String(ref["node_id"])}`);
   }
@@ -139,7 +139,7 @@ export class TemplateCluster {
   }
 
   /** Waits until each of these nodes has `count` artifacts on its disk. */
-  async holds(indexes: readonly number[], count: number): Promise<void> {
+  async waitForArtifacts(indexes: readonly number[], count: number): Promise<void> {
     await waitFor(
       `${count} artifacts on the disks of ${indexes.join(", ")}`,
       async () => {
@@ -155,7 +155,7 @@ export class TemplateCluster {
   /** Returns the status of the job's artifact as seen by the node, or "gone". */
   async artifactStatus(index: number, job: Job): Promise<string> {
     const path = `/v1/artifacts/${String(job.artifact_id)}`;
-    const { status, body } = await this.node(index).ask("GET", path);
+    const { status, body } = await this.node(index).request("GET", path);
     return status === 404 ? "gone" : String(body["status"]);
   }
 

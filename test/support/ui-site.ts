@@ -192,7 +192,7 @@ const uiCluster = () => {
 };
 
 /** One tag that moved and was rolled back, one that never moved, and one whose template is gone. */
-function tagsOf(): TagRecord[] {
+function createTags(): TagRecord[] {
   const step = (id: string, seconds: number, actor: string, rollback = false) => ({
     change_id: `${id}${seconds}`,
     template_id: id,
@@ -225,7 +225,7 @@ function tagsOf(): TagRecord[] {
 function fill(service: FakeService): void {
   const elsewhere = ["node-b.example.org", "node-c"];
   service.artifacts.push(anArtifact({ artifact_id: "rfs-elsewhere", holders: elsewhere }));
-  for (const tag of tagsOf()) service.tags.set(tag.name, tag);
+  for (const tag of createTags()) service.tags.set(tag.name, tag);
   const snapshotted = aReplica({
     guest_image_version: "12.9-20260101",
     agent_version: "0.1.0",

@@ -25,7 +25,7 @@ interface Received {
   readonly status: number | undefined;
 }
 
-export const secretOf = (byte: number) => `whsec_${Buffer.alloc(32, byte).toString("base64")}`;
+export const createSecret = (byte: number) => `whsec_${Buffer.alloc(32, byte).toString("base64")}`;
 
 /** @throws if the signature is not made with the secret */
 export const verify = (secret: string, { body, headers }: Pick<Received, "body" | "headers">) =>
@@ -39,7 +39,7 @@ export async function startReceiver(tls?: { cert: string; key: string }) {
     text(request).then(
       (body) => {
         const event = JSON.parse(body) as HookEvent;
-        const status = receiver.answer(event, response);
+        const status = receiver.respond(event, response);
         const headers = request.headers as Record<string, string>;
         requests.push({ path: request.url ?? "", headers, body, event, status });
         if (status !== undefined) response.writeHead(status).end();
@@ -58,7 +58,7 @@ export async function startReceiver(tls?: { cert: string; key: string }) {
     url: `${tls ? "https" : "http"}://127.0.0.1:${(server.address() as AddressInfo).port}`,
     requests,
     /** Returns the status, or undefined to leave the request open. */
-    answer: accept,
+    respond: accept,
     /** The subject's accepted events, with repetitions. */
     taken,
     /** Waits for an event, and returns the types of its subject's events, each id once. */

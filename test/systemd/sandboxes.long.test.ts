@@ -17,7 +17,7 @@ let guest: { pid: number; url: string };
 const cli = (...args: string[]) => container.output("templatecenter", ...args, "--data-dir", data);
 const property = (name: string) =>
   container.output("systemctl", "show", "-P", name, "templatecenter");
-const answer = async () => (await container.run("curl", ["-fsS", "-m", "10", guest.url])).stdout;
+const response = async () => (await container.run("curl", ["-fsS", "-m", "10", guest.url])).stdout;
 
 interface Sandbox {
   readonly sandbox_id: string;
@@ -89,7 +89,7 @@ describe("sandboxes under templatecenter.service", () => {
     const port = sandbox?.ports["8080"];
     sandboxId = sandbox?.sandbox_id ?? "";
     guest = { pid: sandbox?.pid ?? 0, url: `http://${port?.host}:${port?.port}/` };
-    expect(await answer()).toBe(`${text}\n`);
+    expect(await response()).toBe(`${text}\n`);
     expect(await processes("qemu-system")).toContain(guest.pid);
   });
 
@@ -102,7 +102,7 @@ describe("sandboxes under templatecenter.service", () => {
       const before = await property("MainPID");
       await container.output("systemctl", ...verb);
       await replaced(before);
-      expect(await answer()).toBe(`${text}\n`);
+      expect(await response()).toBe(`${text}\n`);
       const found = await waitFor("the sandbox", async () => (await sandboxes())[0]);
       expect([found.sandbox_id, found.pid]).toEqual([sandboxId, guest.pid]);
     },

@@ -33,8 +33,8 @@ beforeAll(async () => {
   await build("web", image);
   await build("api", image);
   await build("broken", missing);
-  const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id: "web" });
-  await daemon.ask("POST", `/v1/sandboxes/${String(body["sandbox_id"])}/snapshots`, {
+  const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: "web" });
+  await daemon.request("POST", `/v1/sandboxes/${String(body["sandbox_id"])}/snapshots`, {
     display_name: "before",
   });
   browser = await chromium.launch(CHROMIUM);

@@ -68,7 +68,7 @@ test("a template requested on the page becomes READY without a reload", async ()
     .first()
     .waitFor();
   await expect
-    .poll(async () => (await daemon.ask("GET", "/v1/templates/from-the-page")).body["status"])
+    .poll(async () => (await daemon.request("GET", "/v1/templates/from-the-page")).body["status"])
     .toBe("READY");
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
   const text = await page.locator("main").innerText();
@@ -118,7 +118,7 @@ test("the page sets labels, tags and protection, and finds the template by its l
   await page.goto(`${daemon.url}/ui/promote?tag=production&template=from-the-page`);
   await page.getByRole("button", { name: "Make tag" }).click();
   await page.getByText("The tag was moved.").waitFor();
-  const { body } = await daemon.ask("GET", "/v1/templates/production");
+  const { body } = await daemon.request("GET", "/v1/templates/production");
   expect(body["display_name"]).toBe("from-the-page");
 
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
@@ -167,7 +167,7 @@ longTest("a template can be exported and imported again, but not as a damaged bu
   await page.waitForURL(/\/ui\/jobs\//);
   const done = page.locator("main").getByText(/^Finished in .*\. Ready on 1 of 1 node/);
   await done.waitFor();
-  const { body } = await daemon.ask("GET", "/v1/templates/came-back");
+  const { body } = await daemon.request("GET", "/v1/templates/came-back");
   expect(body).toMatchObject({ status: "READY", labels: { team: "web" } });
 });
 
@@ -191,12 +191,12 @@ test("the node list shows this host, and the job list the finished job", async (
 });
 
 test("the node's page shows a running sandbox, which protects its template", async () => {
-  const { body } = await daemon.ask("POST", "/v1/sandboxes", { template_id: "from-the-page" });
+  const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: "from-the-page" });
   const id = String(body["sandbox_id"]);
-  const node = await daemon.ask("GET", "/v1/nodes/self");
+  const node = await daemon.request("GET", "/v1/nodes/self");
   await page.goto(`${daemon.url}/ui/nodes/${String(node.body["node_id"])}`);
   await page.getByText(id).first().waitFor();
-  const refused = await daemon.ask("DELETE", "/v1/templates/from-the-page");
+  const refused = await daemon.request("DELETE", "/v1/templates/from-the-page");
   expect(refused).toMatchObject({ status: 409, body: { code: "template_in_use" } });
   await page.getByRole("link", { name: "Snapshot", exact: true }).click();
   await page.getByLabel("Name, if you like").fill("from-its-row");
@@ -211,9 +211,9 @@ test("the node's page shows a running sandbox, which protects its template", asy
   await page.getByRole("link", { name: "Delete" }).click();
   await page.getByRole("button", { name: "Delete snapshot" }).click();
   const left = async () =>
-    (await daemon.ask("GET", `/v1/snapshots?sandbox_id=${id}`)).body["items"];
+    (await daemon.request("GET", `/v1/snapshots?sandbox_id=${id}`)).body["items"];
   await expect.poll(left).toEqual([]);
-  await daemon.ask("DELETE", `/v1/sandboxes/${id}`);
+  await daemon.request("DELETE", `/v1/sandboxes/${id}`);
 });
 
 longTest(

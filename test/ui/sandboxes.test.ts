@@ -36,7 +36,7 @@ afterAll(async () => {
 
 async function run(name: string): Promise<void> {
   const request = { template_id: template, name, labels: { app: "web" } };
-  expect((await a.ask("POST", "/v1/sandboxes", request)).status).toBe(201);
+  expect((await a.request("POST", "/v1/sandboxes", request)).status).toBe(201);
 }
 
 const WIDE = { width: 1280, height: 900 };
@@ -162,12 +162,12 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     await page.goto(`${node().url}/ui/sandboxes/${name}`);
     const write = async (from: number, to: number) => {
       const script = `busybox seq ${from} ${to} | busybox sed 's/^/line /' > /proc/1/fd/1`;
-      const answer = await a.fetch(a.url, `/v1/sandboxes/${name}/processes`, {
+      const response = await a.fetch(a.url, `/v1/sandboxes/${name}/processes`, {
         method: "POST",
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ command: ["sh", "-c", script] }),
       });
-      expect(await answer.text()).toContain('"exited":{"code":0');
+      expect(await response.text()).toContain('"exited":{"code":0');
     };
     const log = page.getByRole("log");
     await write(1, 100);
@@ -180,7 +180,7 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     await write(101, 200);
     await log.getByText("line 200").waitFor();
     expect(await page.evaluate("document.querySelector('#console').scrollTop")).toBe(0);
-    await a.ask("DELETE", `/v1/sandboxes/${name}`);
+    await a.request("DELETE", `/v1/sandboxes/${name}`);
     await page.getByText("The log has ended.").waitFor();
     await page.getByText("It was killed").waitFor();
   });
@@ -280,7 +280,7 @@ longTest(
     await run("two");
     // The other node is asked again and again.
     await page.getByRole("row", { name: "two" }).waitFor();
-    await a.ask("DELETE", "/v1/sandboxes/two");
+    await a.request("DELETE", "/v1/sandboxes/two");
     await page.getByRole("row", { name: "two" }).waitFor({ state: "detached" });
     await page.getByLabel("Ended ones too").check();
     await page

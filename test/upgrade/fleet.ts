@@ -22,7 +22,7 @@ export type Version = "released" | "present";
 
 /** Returns the body of a successful response. @throws Error for any other response */
 export async function must(node: TestDaemon, method: string, path: string, body?: unknown) {
-  const response = await node.ask(method, path, body);
+  const response = await node.request(method, path, body);
   if (response.status < 300) return response.body;
   throw new Error(`${method} ${path}: ${response.status} ${JSON.stringify(response.body)}`);
 }

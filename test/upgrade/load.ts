@@ -48,7 +48,7 @@ export class Load {
   async #write(node: TestDaemon): Promise<void> {
     const name = `load-${this.counts.writes++}`;
     const request = { template_id: this.#template };
-    const { status, body } = await node.ask("PUT", `/v1/tags/${name}`, request);
+    const { status, body } = await node.request("PUT", `/v1/tags/${name}`, request);
     if (status < 300) this.tags.push(name);
     // A node that has just started may not have reached the others yet.
     else if (body["code"] === "no_quorum") this.counts.postponed++;

@@ -7,16 +7,16 @@ import { registerBackup } from "./cluster/backup.ts";
 import { registerImport } from "./templates/bundle.ts";
 import { registerCluster } from "./cluster/cluster.ts";
 import { registerOldCommands } from "./cubemastercli/own.ts";
-import { serverOf } from "./cubemastercli/server.ts";
-import { CUBE_NAME, readOldWords, takeAddress } from "./cubemastercli/arguments.ts";
+import { chooseServer } from "./cubemastercli/server.ts";
+import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./cubemastercli/arguments.ts";
 import { registerCompat } from "./templates/compat.ts";
 import { COMPLETE, registerCompletion } from "./kit/completion.ts";
 import { createContext, Interrupted } from "./kit/context.ts";
 import { registerDebug } from "./host/debug.ts";
 import { registerDoctor } from "./host/doctor.ts";
-import { shownError } from "./kit/error-text.ts";
+import { formatError } from "./kit/error-text.ts";
 import { registerGc } from "./templates/gc.ts";
-import { separateWords } from "./kit/separate-arguments.ts";
+import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "./kit/io.ts";
 import { registerJob } from "./kit/job.ts";
 import { registerNode } from "./cluster/node.ts";
@@ -83,10 +83,10 @@ export async function runCli(
       io.out(await complete(program, argv.slice(1), io));
       return 0;
     }
-    const { addressed, words } = takeAddress(argv);
-    const server = await serverOf(addressed);
+    const { addressed, args } = takeAddress(argv);
+    const server = await chooseServer(addressed);
     const own = server === undefined ? [] : ["--server", server];
-    const typed = [...own, ...separateWords(readOldWords(words))];
+    const typed = [...own, ...separateArguments(translateLegacyArgs(args))];
     await program.parseAsync(typed, { from: "user" });
     return 0;
   } catch (error) {
@@ -189,7 +189,7 @@ function report(error: unknown, io: CliIo): number {
   }
   const { meta } = error;
   // An error returned by the daemon has no cause; a local one names what the system reported.
-  const text = error.code === "daemon_unreachable" ? error.message : shownError(error);
+  const text = error.code === "daemon_unreachable" ? error.message : formatError(error);
   const problems = Array.isArray(meta["problems"]) ? meta["problems"].map(String) : [];
   for (const one of problems.length > 1 ? problems : [text]) io.err(`error: ${plain(one)}\n`);
   for (const { pointer, detail } of meta.errors ?? []) {

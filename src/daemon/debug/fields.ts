@@ -2,13 +2,13 @@
  * The allow-list for fields of records and log lines in a debug bundle. Numbers and booleans pass.
  * Any other field is hidden until it is listed here, so a new field cannot leak by default.
  */
-import { HIDDEN } from "../../domain/index.ts";
+import { REDACTED } from "../../domain/index.ts";
 import type { CleanText } from "./texts.ts";
 
-const words = (text: string): ReadonlySet<string> => new Set(text.trim().split(/\s+/));
+const toSet = (text: string): ReadonlySet<string> => new Set(text.trim().split(/\s+/));
 
 /** Ids, times and words that this program chooses, and names of nodes and templates. */
-const PLAIN = words(`
+const PLAIN = toSet(`
   job_id retry_of_job_id template_id snapshot_id sandbox_id artifact_id resource_id parent_id
   origin_sandbox_id last_job_id forked_from trace_id cluster_id node_id peer_id token_id
   node peer owner submitted_to worked_by workers no_room_on target_nodes desired_nodes voters alive
@@ -24,7 +24,7 @@ const PLAIN = words(`
 `);
 
 /** Free text, which is searched for secrets. */
-const TEXTS = words(`
+const TEXTS = toSet(`
   msg err error reason why problem detail advice fix note warning error_message last_error
   write_error driver_detail driver_error source_image_ref image_info request_id actor started_by
   id name path dir folder host address url collector was state outcome action step webhook
@@ -34,7 +34,7 @@ const TEXTS = words(`
  * Objects whose fields are checked recursively. Objects with user-chosen keys, such as labels, are
  * not listed.
  */
-const NESTED = words(`
+const NESTED = toSet(`
   quorum members leaders sessions divergence entries warnings messages tokens storage wire
   retention versions_extra phases replicas redo timings end checks retention_rule
 `);
@@ -42,20 +42,24 @@ const NESTED = words(`
 /** A line of a log file may be any JSON, even JSON that is nested too deeply for the stack. */
 const MAX_LEVELS = 16;
 
-function shownField(name: string, value: unknown, clean: CleanText, level: number): unknown {
-  if (level > MAX_LEVELS) return HIDDEN;
-  if (Array.isArray(value)) return value.map((one) => shownField(name, one, clean, level + 1));
+function redactField(name: string, value: unknown, clean: CleanText, level: number): unknown {
+  if (level > MAX_LEVELS) return REDACTED;
+  if (Array.isArray(value)) return value.map((one) => redactField(name, one, clean, level + 1));
   if (typeof value === "string") {
-    return value === "" || PLAIN.has(name) ? value : TEXTS.has(name) ? clean(value) : HIDDEN;
+    return value === "" || PLAIN.has(name) ? value : TEXTS.has(name) ? clean(value) : REDACTED;
   }
   if (typeof value !== "object" || value === null) return value;
-  const isShown = NESTED.has(name) || Object.keys(value).length === 0;
-  return isShown ? shownFields(value, clean, level + 1) : HIDDEN;
+  const isAllowed = NESTED.has(name) || Object.keys(value).length === 0;
+  return isAllowed ? redactFields(value, clean, level + 1) : REDACTED;
 }
 
-export const shownFields = (fields: object, clean: CleanText, level = 0): Record<string, unknown> =>
+export const redactFields = (
+  fields: object,
+  clean: CleanText,
+  level = 0,
+): Record<string, unknown> =>
   Object.fromEntries(
-    Object.entries(fields).map(([name, value]) => [name, shownField(name, value, clean, level)]),
+    Object.entries(fields).map(([name, value]) => [name, redactField(name, value, clean, level)]),
   );
 
 export const jsonText = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;

@@ -7,7 +7,7 @@ import { variableNames } from "./settings.ts";
 
 const MAX_NAMES = 200;
 
-const lineOf = async (path: string, pattern: RegExp): Promise<string | undefined> =>
+const findLine = async (path: string, pattern: RegExp): Promise<string | undefined> =>
   pattern.exec(await readFile(path, "utf8").catch(() => ""))?.[1];
 
 async function entryText(path: string): Promise<string> {
@@ -28,7 +28,7 @@ export const hostFacts = async (version: string, environment: NodeJS.ProcessEnv)
     templatecenter: version,
     node: process.versions.node,
     kernel: release(),
-    system: await lineOf("/etc/os-release", /^PRETTY_NAME="?([^"\n]*)/m),
+    system: await findLine("/etc/os-release", /^PRETTY_NAME="?([^"\n]*)/m),
   },
   host: {
     name: hostname(),
@@ -46,7 +46,7 @@ export const hostFacts = async (version: string, environment: NodeJS.ProcessEnv)
     groups: process.getgroups?.(),
     uptime_s: process.uptime(),
     memory_bytes: process.memoryUsage(),
-    most_open_files: await lineOf("/proc/self/limits", /^Max open files +(\w+)/m),
+    most_open_files: await findLine("/proc/self/limits", /^Max open files +(\w+)/m),
     variables: variableNames(environment),
   },
 });

@@ -1,7 +1,7 @@
 /** Prepares lines of the daemon's log, in any of its formats, and of jobs' logs for a bundle. */
 import { stripVTControlCharacters } from "node:util";
-import { HIDDEN, type JobLogLine } from "../../domain/index.ts";
-import { shownFields } from "./fields.ts";
+import { REDACTED, type JobLogLine } from "../../domain/index.ts";
+import { redactFields } from "./fields.ts";
 import type { CleanText } from "./texts.ts";
 
 type Fields = Record<string, unknown>;
@@ -26,16 +26,16 @@ function parsed(text: string): unknown {
   }
 }
 
-function fieldsOf(given: string): Fields {
+function parseFields(given: string): Fields {
   const line = stripVTControlCharacters(given).replace(/^\ufeff|\r$/g, "");
   const [head = "", journalTime, time = journalTime, level] = HEAD.exec(line) ?? [];
   const text = line.slice(head.length);
-  if (text.startsWith("{")) return (parsed(text) as Fields | undefined) ?? { time, msg: HIDDEN };
-  if (!SENTENCE.test(text)) return { time, msg: HIDDEN };
+  if (text.startsWith("{")) return (parsed(text) as Fields | undefined) ?? { time, msg: REDACTED };
+  if (!SENTENCE.test(text)) return { time, msg: REDACTED };
   // The error with which a daemon has exited has no fields, whatever it quotes.
   const pairs = text.startsWith("error: ") ? [] : [...text.matchAll(PAIR)];
   const fields = pairs.map(([, name = "", value = ""]): [string, unknown] => {
-    if (value.startsWith('"')) return [name, parsed(value) ?? HIDDEN];
+    if (value.startsWith('"')) return [name, parsed(value) ?? REDACTED];
     // A number under another name may be a text that a guest has printed.
     const isNumber = /(^|_)(ms|bytes|count|number|status|code|port|lines)$/.test(name);
     return [name, isNumber ? (parsed(value) ?? value) : value];
@@ -44,13 +44,13 @@ function fieldsOf(given: string): Fields {
 }
 
 /** Returns the line as JSON, with the fields that are allowed. */
-export function shownLogLine(line: string, clean: CleanText): string {
-  const { stack, ...fields } = fieldsOf(line);
+export function redactLogLine(line: string, clean: CleanText): string {
+  const { stack, ...fields } = parseFields(line);
   const isOfGuest = typeof fields["code"] === "string" && OF_GUEST.test(fields["code"]);
-  const shown = shownFields(fields, isOfGuest ? () => HIDDEN : clean);
-  if (typeof fields["msg"] === "string") shown["msg"] = clean(fields["msg"]);
-  if (typeof stack === "string") shown["stack"] = stack.match(/(?<=^ {4})at .*/gm)?.map(clean);
-  return `${JSON.stringify(shown)}\n`;
+  const redacted = redactFields(fields, isOfGuest ? () => REDACTED : clean);
+  if (typeof fields["msg"] === "string") redacted["msg"] = clean(fields["msg"]);
+  if (typeof stack === "string") redacted["stack"] = stack.match(/(?<=^ {4})at .*/gm)?.map(clean);
+  return `${JSON.stringify(redacted)}\n`;
 }
 
 /** Lines that the daemon writes at level info, which commands and output of build steps share. */

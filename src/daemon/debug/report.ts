@@ -8,11 +8,11 @@ import {
   type Services,
 } from "../../domain/index.ts";
 import type { LoadedConfig } from "../host/config.ts";
-import { shownFields } from "./fields.ts";
+import { redactFields } from "./fields.ts";
 import { DebugFiles } from "./files.ts";
-import { isOwnLine, shownLogLine } from "./log-lines.ts";
-import { secretsOf } from "./settings.ts";
-import { createCleanText, withoutShapes, type CleanText } from "./texts.ts";
+import { isOwnLine, redactLogLine } from "./log-lines.ts";
+import { listSecrets } from "./settings.ts";
+import { createCleanText, redactPatterns, type CleanText } from "./texts.ts";
 
 /** Keeps a bundle small enough for an attachment, whatever the size of the cluster. */
 const MAX_ITEMS = { records: 200, jobLogs: 20, jobLines: 500 } as const;
@@ -32,7 +32,7 @@ export interface ReportDeps {
   readonly valuesOfSandbox: (sandboxId: string) => readonly string[];
 }
 
-async function mapInTurns<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) => U): Promise<U[]> {
+async function mapInSlices<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) => U): Promise<U[]> {
   const mapped: U[] = [];
   let until = 0;
   for (const one of all) {
@@ -46,7 +46,7 @@ async function mapInTurns<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) =>
 }
 
 /** Lists the newest jobs, and older ones that have failed or still run. */
-function jobsOf(services: Services): JobInfo[] {
+function selectJobs(services: Services): JobInfo[] {
   const filters = ["RUNNING", "FAILED"].map((status) => ({ status, limit: MAX_ITEMS.jobLogs }));
   const jobs = [{ limit: MAX_ITEMS.records }, ...filters].flatMap(
     (one) => services.jobs.list(one).items,
@@ -57,38 +57,39 @@ function jobsOf(services: Services): JobInfo[] {
 async function jobLogText(
   { services, clock }: ReportDeps,
   jobId: string,
-  { clean, keepsOutput }: { readonly clean: CleanText; readonly keepsOutput: boolean },
+  { clean, includeOutput }: { readonly clean: CleanText; readonly includeOutput: boolean },
 ): Promise<string> {
   const { items, unanswered } = await services.jobs.log(jobId);
-  const lines = items.filter((line) => keepsOutput || isOwnLine(line)).slice(-MAX_ITEMS.jobLines);
-  const textOf = ({ at, level, message }: JobLogLine) => `${at} ${level} ${clean(message)}\n`;
+  const lines = items.filter((line) => includeOutput || isOwnLine(line)).slice(-MAX_ITEMS.jobLines);
+  const formatLine = ({ at, level, message }: JobLogLine) => `${at} ${level} ${clean(message)}\n`;
   return [
-    ...(await mapInTurns(clock, lines, textOf)),
+    ...(await mapInSlices(clock, lines, formatLine)),
     `(${lines.length} of ${items.length} lines)\n`,
     ...unanswered.map(({ node_id }) => `(${node_id} has more lines, but did not respond)\n`),
   ].join("");
 }
 
-/** @param keepsOutput also includes what guests have printed in jobs */
-export async function debugReport(deps: ReportDeps, keepsOutput: boolean) {
+/** @param includeOutput also includes what guests have printed in jobs */
+export async function debugReport(deps: ReportDeps, includeOutput: boolean) {
   const { services, loaded, environment, clock } = deps;
   const limit = MAX_ITEMS.records;
-  const jobs = jobsOf(services);
+  const jobs = selectJobs(services);
   const templates = services.templates.list({ limit }).items;
   const snapshots = services.snapshots.list({ limit }).items;
   const sandboxes = (await services.sandboxes.list({ limit, all: true })).items;
   const ids = new Set([...jobs, ...templates, ...sandboxes].map((one) => one.template_id));
   for (const { snapshot_id } of snapshots) ids.add(snapshot_id);
   const secrets = [
-    ...secretsOf(loaded, environment),
-    ...(await mapInTurns(clock, ids, (id) => services.templates.givenValues(id))).flat(),
+    ...listSecrets(loaded, environment),
+    ...(await mapInSlices(clock, ids, (id) => services.templates.givenValues(id))).flat(),
     ...sandboxes.flatMap(({ sandbox_id }) => deps.valuesOfSandbox(sandbox_id)),
   ];
   const clean = createCleanText(secrets);
-  const listed = (all: readonly object[]) => mapInTurns(clock, all, (it) => shownFields(it, clean));
+  const listed = (all: readonly object[]) =>
+    mapInSlices(clock, all, (it) => redactFields(it, clean));
   const readers = {
-    "readiness.json": () => shownFields(deps.readiness(), clean),
-    "cluster.json": () => shownFields(services.cluster.view(), clean),
+    "readiness.json": () => redactFields(deps.readiness(), clean),
+    "cluster.json": () => redactFields(services.cluster.view(), clean),
     "nodes.json": () => listed(services.nodes.list()),
     "refused-messages.json": () => listed(services.cluster.refusedMessages()),
     "jobs.json": () => listed(jobs),
@@ -96,14 +97,14 @@ export async function debugReport(deps: ReportDeps, keepsOutput: boolean) {
     "snapshots.json": () => listed(snapshots),
     "sandboxes.json": () => listed(sandboxes),
     "metrics.txt": async () =>
-      (await mapInTurns(clock, (await deps.metrics()).split("\n"), withoutShapes)).join("\n"),
+      (await mapInSlices(clock, (await deps.metrics()).split("\n"), redactPatterns)).join("\n"),
     "log.jsonl": async () =>
-      (await mapInTurns(clock, deps.recentLog(), (line) => shownLogLine(line, clean))).join(""),
+      (await mapInSlices(clock, deps.recentLog(), (line) => redactLogLine(line, clean))).join(""),
   };
   const bundle = new DebugFiles(clock, clean);
   await bundle.addHost({ ...deps, dataDir: loaded.config.data_dir });
   for (const [name, read] of Object.entries(readers)) await bundle.add(name, read);
-  const ofJobs = { clean: keepsOutput ? createCleanText(secrets, true) : clean, keepsOutput };
+  const ofJobs = { clean: includeOutput ? createCleanText(secrets, true) : clean, includeOutput };
   const troubled = jobs.filter((job) => job.status === "FAILED" || isActiveJob(job));
   // Reads the job logs in parallel, because each may wait for a member that is down.
   await Promise.all(

@@ -1,13 +1,13 @@
 /** The allow-lists for configuration keys and environment variables in a debug bundle. */
 import { unescape } from "node:querystring";
-import { HIDDEN } from "../../domain/index.ts";
+import { REDACTED } from "../../domain/index.ts";
 import { describeConfig, type LoadedConfig } from "../host/config.ts";
-import { withoutShapes } from "./texts.ts";
+import { redactPatterns } from "./texts.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
 /** Keys whose values are not secret. Others show only a default, a number or a boolean. */
-const SHOWN_KEYS: ReadonlySet<string> = new Set([
+const PUBLIC_KEYS: ReadonlySet<string> = new Set([
   ...["data_dir", "node_id", "listen", "p2p_listen", "p2p_announce", "swarm_port", "allowed_hosts"],
   ...["driver", "exec_driver", "guest_dir", "guest_network", "guest_cpu", "kvm_trial_timeout"],
   ...["log_level", "log_format", "api_token_file", "tls_cert_file", "tls_key_file", "ca_file"],
@@ -17,20 +17,20 @@ const SHOWN_KEYS: ReadonlySet<string> = new Set([
   ...["retention_unused_ttl", "retention_grace", "resnapshot_interval"],
 ]);
 
-const hiddenSettings = ({ config, sources }: LoadedConfig) =>
+const secretSettings = ({ config, sources }: LoadedConfig) =>
   Object.entries<unknown>(config).filter(
     ([key, value]) =>
       (sources[key] ?? "default") !== "default" &&
-      !SHOWN_KEYS.has(key) &&
+      !PUBLIC_KEYS.has(key) &&
       !["number", "boolean"].includes(typeof value),
   );
 
 /** Prints each key with its source, as `config check` does. */
 export function configText(loaded: LoadedConfig): string {
-  const hidden = Object.fromEntries(hiddenSettings(loaded).map(([key]) => [key, HIDDEN]));
-  const text = describeConfig({ ...loaded, config: { ...loaded.config, ...hidden } });
+  const redacted = Object.fromEntries(secretSettings(loaded).map(([key]) => [key, REDACTED]));
+  const text = describeConfig({ ...loaded, config: { ...loaded.config, ...redacted } });
   // A registry may have been written with its login.
-  return text.replaceAll(/"[^"\n]*"/g, (value) => withoutShapes(value));
+  return text.replaceAll(/"[^"\n]*"/g, (value) => redactPatterns(value));
 }
 
 /** Lists the names, never the values, of variables that change what the daemon does. */
@@ -40,8 +40,8 @@ export const variableNames = (environment: Environment): string[] =>
     .sort();
 
 /** Lists secrets of the settings, and their parts, in case a message quotes one. */
-export function secretsOf(loaded: LoadedConfig | undefined, environment: Environment): string[] {
-  const ofKeys = loaded === undefined ? [] : hiddenSettings(loaded).flatMap(([, value]) => value);
+export function listSecrets(loaded: LoadedConfig | undefined, environment: Environment): string[] {
+  const ofKeys = loaded === undefined ? [] : secretSettings(loaded).flatMap(([, value]) => value);
   const ofVariables = Object.entries(environment).flatMap(([name, value = ""]) => {
     if (/_HEADERS$/.test(name)) return value.split(",").map((pair) => pair.replace(/^.*?=/, ""));
     return /(TOKEN|SECRET|PASSWORD|KEY|JOIN)$/i.test(name) ? [value] : [];

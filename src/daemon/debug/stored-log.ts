@@ -29,9 +29,9 @@ export async function readLogFile(path: string): Promise<string[]> {
 
 /** @throws AppError not_found */
 export async function readJournal(env: NodeJS.ProcessEnv): Promise<string[]> {
-  const words = ["--unit=templatecenter", `--lines=${MAX_LINES}`, "--output=short-iso-precise"];
+  const args = ["--unit=templatecenter", `--lines=${MAX_LINES}`, "--output=short-iso-precise"];
   const options = { env, reject: false, timeout: JOURNAL_MS } as const;
-  const ended = await execa("journalctl", [...words, "--all", "--quiet", "--no-pager"], options);
+  const ended = await execa("journalctl", [...args, "--all", "--quiet", "--no-pager"], options);
   const lines = ended.failed ? [] : lastLines(ended.stdout);
   if (lines.length > 0) return lines;
   const advice = "run as root, or name a file with --log";

@@ -26,7 +26,7 @@ export function toPem(bytes: Uint8Array, subject: string, code: ErrorCode): stri
  * Returns the certificates of a file as PEM, and drops the text around them.
  * @throws AppError with `code` if there is no certificate, or an invalid one
  */
-export function certificatesOf(bytes: Uint8Array, subject: string, code: ErrorCode): string[] {
+export function parseCertificates(bytes: Uint8Array, subject: string, code: ErrorCode): string[] {
   const blocks = toPem(bytes, subject, code).match(BLOCK) ?? [];
   if (blocks.length === 0) throw new AppError(code, `${subject} holds no PEM certificate`);
   return blocks.map((block, index) => {
@@ -45,5 +45,5 @@ export function certificatesOf(bytes: Uint8Array, subject: string, code: ErrorCo
  */
 export async function readCertificates(key: string, path: string): Promise<string[]> {
   const code = "config_invalid";
-  return certificatesOf(await readBytes(path, `${key}:`, code), `${key}: ${path}`, code);
+  return parseCertificates(await readBytes(path, `${key}:`, code), `${key}: ${path}`, code);
 }

@@ -13,7 +13,7 @@ export interface ClusterMeters {
   readonly registers: Pick<Cluster["registers"], "counts">;
   readonly swarm: Pick<Cluster["swarm"], "counters">;
   readonly members: Pick<Cluster["members"], "config">;
-  readonly liveness: Pick<Cluster["liveness"], "stateOf">;
+  readonly liveness: Pick<Cluster["liveness"], "getState">;
   readonly warnings: Pick<Cluster["warnings"], "list">;
   readonly hasQuorum: () => boolean;
 }
@@ -127,7 +127,9 @@ const GAUGES: readonly Meter[] = [
     help: "Members of the cluster as this node sees them: alive, suspect or dead",
     labels: ["liveness"],
     read({ members, liveness }) {
-      const states = Object.keys(members.config()?.members ?? {}).map((id) => liveness.stateOf(id));
+      const states = Object.keys(members.config()?.members ?? {}).map((id) =>
+        liveness.getState(id),
+      );
       return tally("liveness", LIVENESS_STATES, states);
     },
   },

@@ -37,7 +37,7 @@ const list = z.union([
 /**
  * Accepts a list whose items `read` can parse. The errors of `read` say what is wrong with an item.
  */
-const listOf = (read: (item: string) => unknown) =>
+const listSchema = (read: (item: string) => unknown) =>
   list.superRefine((items, context) => {
     for (const item of items) {
       try {
@@ -51,23 +51,23 @@ const listOf = (read: (item: string) => unknown) =>
 /**
  * Accepts a number, or its digits, as flags and environment variables have them. A blank is not 0.
  */
-const count = (least: number, most: number) =>
+const count = (min: number, max: number) =>
   z
-    .union([z.number(), z.string().regex(/^\d+$/).transform(Number)], `must be ${least} to ${most}`)
-    .pipe(z.number().int().min(least).max(most));
+    .union([z.number(), z.string().regex(/^\d+$/).transform(Number)], `must be ${min} to ${max}`)
+    .pipe(z.number().int().min(min).max(max));
 
 /**
  * Accepts a duration with its unit. A number is taken as text, so that 0 needs no unit.
  * @param examples for the error
- * @param least milliseconds
+ * @param min milliseconds
  */
-export const duration = (examples: string, least = 0) =>
+export const duration = (examples: string, min = 0) =>
   z.coerce
     .string()
     .refine(
-      (text) => (parseDurationMs(text) ?? -1) >= least,
+      (text) => (parseDurationMs(text) ?? -1) >= min,
       `must be a duration such as ${examples}, with its unit` +
-        (least > 0 ? " and more than 0" : " and at most ten years"),
+        (min > 0 ? " and more than 0" : " and at most ten years"),
     );
 
 /** Converts a text that `duration` has accepted to milliseconds. */
@@ -228,7 +228,7 @@ export const configSchema = z.strictObject({
     .string()
     .default("")
     .describe("file of `docker login` or `podman login`, which is read at each pull"),
-  image_registries: listOf(parseImagePattern)
+  image_registries: listSchema(parseImagePattern)
     .default([])
     .describe(
       "registries and repositories whose images may be used, such as registry.example.com/team/*; " +
@@ -238,7 +238,7 @@ export const configSchema = z.strictObject({
     .enum(["optional", "required"])
     .default("optional")
     .describe("required: images must be named by digest, not by tag"),
-  image_keys: listOf(parseKeyRule)
+  image_keys: listSchema(parseKeyRule)
     .default([])
     .describe(
       "PATTERN=FILE: images that the pattern covers need a cosign signature by the public key in " +
@@ -296,7 +296,7 @@ export const configSchema = z.strictObject({
 });
 
 /** Parses `storage_thresholds`: the percentages at which each storage mode begins. */
-const thresholdsOf = (text: string): StorageThresholds => {
+const parseThresholds = (text: string): StorageThresholds => {
   const [warn = 0, reject = 0, deleteOnly = 0] = text.split(",").map(Number);
   return { warn, reject, deleteOnly };
 };
@@ -342,7 +342,7 @@ function mistypedVariables(environment: Readonly<Record<string, string | undefin
  * Returns `:LINE` of a top-level key if a text search finds it; the TOML parser reports no
  * positions.
  */
-function lineOf(key: string, text: string): string {
+function findLine(key: string, text: string): string {
   const line = text
     .split("\n")
     .findIndex((it) => it.replaceAll(/["'\s[\]]/g, "").split("=")[0] === key);
@@ -370,7 +370,7 @@ export function loadConfig(input: {
 }): LoadedConfig {
   const { file } = input;
   const fromFile = file === undefined ? {} : parseFile(file.text, file.path);
-  const inFile = (key: string) => `${file?.path ?? ""}${lineOf(key, file?.text ?? "")}`;
+  const inFile = (key: string) => `${file?.path ?? ""}${findLine(key, file?.text ?? "")}`;
   const problems = Object.keys(fromFile)
     .filter((key) => !KEYS.includes(key))
     .map((key) => `${inFile(key)}: unknown key ${key}${suggestion(key)}`)
@@ -416,7 +416,7 @@ export function loadConfig(input: {
   const retention_unused_ttl_ms = durationMs(parsed.data.retention_unused_ttl);
   const retention_grace_ms = durationMs(parsed.data.retention_grace);
   const build_cache_bytes = parseSizeBytes(parsed.data.build_cache_size) ?? 0;
-  const storage_limits = thresholdsOf(parsed.data.storage_thresholds);
+  const storage_limits = parseThresholds(parsed.data.storage_thresholds);
   // QEMU runs in other working directories, where a relative path would point elsewhere.
   const data_dir = resolve(parsed.data.data_dir);
   const isChosen = sources["guest_dir"] !== "default";

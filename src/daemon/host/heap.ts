@@ -11,7 +11,7 @@ const PRESSURE_BYTES = 70 * 1024 * 1024;
 
 /** Sets the limit as soon as the catalog is large, which can happen within seconds of a join. */
 export function limitHeapGrowth(catalog: Pick<Catalog, "health" | "subscribe">): void {
-  const look = (): void => {
+  const check = (): void => {
     if (catalog.health().entries < LARGE_ENTRIES) return;
     unsubscribe();
     // V8 reads this flag after each full collection.
@@ -22,6 +22,6 @@ export function limitHeapGrowth(catalog: Pick<Catalog, "health" | "subscribe">):
     // collection, and takes no RAM while nobody writes to it.
     Buffer.allocUnsafeSlow(PRESSURE_BYTES);
   };
-  const unsubscribe = catalog.subscribe(look);
-  look();
+  const unsubscribe = catalog.subscribe(check);
+  check();
 }

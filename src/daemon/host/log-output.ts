@@ -11,7 +11,7 @@ import { backoffMs, errorText, type Clock } from "../../domain/index.ts";
  * About a thousand lines. When the buffer is full, new lines are dropped: those that led to the
  * failure are worth more.
  */
-const KEPT_BYTES = 256 * 1024;
+const MAX_BUFFERED_BYTES = 256 * 1024;
 const BACKOFF = { firstMs: 10, maxMs: 1_000 };
 /** Retries when the process exits, in case the reader is only slow. */
 const LAST_RETRIES = 50;
@@ -40,8 +40,8 @@ const isSlow = (error: unknown): boolean =>
   error instanceof Error && "code" in error && error.code === "EAGAIN";
 
 export function createLogOutput({ sink, clock, onLost }: LogOutputDeps): LogOutput {
-  let kept: Uint8Array[] = [];
-  let keptBytes = 0;
+  let buffered: Uint8Array[] = [];
+  let bufferedBytes = 0;
   let retry: { cancel(): void } | undefined;
   let failure: unknown;
   /** Lines dropped in the present gap, which ends when the buffer is written. */
@@ -52,21 +52,21 @@ export function createLogOutput({ sink, clock, onLost }: LogOutputDeps): LogOutp
   const drain = (): boolean => {
     let done = 0;
     try {
-      for (; done < kept.length; done++) {
-        let rest = kept[done] as Uint8Array;
+      for (; done < buffered.length; done++) {
+        let rest = buffered[done] as Uint8Array;
         while (rest.length > 0) {
           const written = sink(rest);
           if (written === 0) throw new Error("no byte was accepted");
-          keptBytes -= written;
+          bufferedBytes -= written;
           // Continue a partly written line where it stopped.
-          kept[done] = rest = rest.subarray(written);
+          buffered[done] = rest = rest.subarray(written);
         }
       }
     } catch (error) {
       failure = error;
     }
-    kept = kept.slice(done);
-    return kept.length === 0;
+    buffered = buffered.slice(done);
+    return buffered.length === 0;
   };
   const work = (attempt = 1): void => {
     retry = undefined;
@@ -82,22 +82,22 @@ export function createLogOutput({ sink, clock, onLost }: LogOutputDeps): LogOutp
   return {
     write(line) {
       const bytes = Buffer.from(line);
-      if (missing > 0 || (keptBytes > 0 && keptBytes + bytes.length > KEPT_BYTES)) {
+      if (missing > 0 || (bufferedBytes > 0 && bufferedBytes + bytes.length > MAX_BUFFERED_BYTES)) {
         missing++;
         lost++;
         return;
       }
-      kept.push(bytes);
-      keptBytes += bytes.length;
+      buffered.push(bytes);
+      bufferedBytes += bytes.length;
       if (retry === undefined) work();
     },
     flush() {
       const pause = new Int32Array(new SharedArrayBuffer(4));
-      for (let left = LAST_RETRIES; kept.length > 0 && left > 0; left--) {
+      for (let left = LAST_RETRIES; buffered.length > 0 && left > 0; left--) {
         retry?.cancel();
         work();
-        if (kept.length > 0 && !isSlow(failure)) return;
-        if (kept.length > 0) Atomics.wait(pause, 0, 0, BACKOFF.firstMs);
+        if (buffered.length > 0 && !isSlow(failure)) return;
+        if (buffered.length > 0) Atomics.wait(pause, 0, 0, BACKOFF.firstMs);
       }
     },
     lostLines: () => lost,

@@ -140,7 +140,7 @@ export function createMetrics(version: string, node: string): Metrics {
   });
   return {
     registry,
-    ...countWaste(registry),
+    ...countReclaimable(registry),
     webhooks: countWebhooks(registry, PREFIX),
     watchLog: (lost) => void (lostLines = lost),
     writeRefused: (what) => refused.inc({ what }),
@@ -166,7 +166,7 @@ export function createMetrics(version: string, node: string): Metrics {
 }
 
 /** Metrics of orphan files and evictions on this node. */
-function countWaste(registry: Registry) {
+function countReclaimable(registry: Registry) {
   const registers = [registry];
   const counter = (name: string, help: string, label: string) =>
     new Counter({ name: `${PREFIX}${name}`, help, labelNames: [label], registers });

@@ -18,22 +18,23 @@ export interface CalledProgram {
   readonly path: string;
 }
 
-interface Place {
+interface LinkLocation {
   readonly link: string;
   /** Relative, so that the link survives upgrades, and can be moved with its folder. */
   readonly target: string;
   readonly isOnPath: boolean;
 }
 
-const realOf = (path: string): Promise<string | undefined> => realpath(path).catch(() => undefined);
+const resolvePath = (path: string): Promise<string | undefined> =>
+  realpath(path).catch(() => undefined);
 
-async function placeFor({ called, path }: CalledProgram): Promise<Place> {
+async function findLinkLocation({ called, path }: CalledProgram): Promise<LinkLocation> {
   const folders = [...path.split(":"), ...SERVICE_PATH.split(":")].filter((one) => one !== "");
-  const real = await realOf(called);
+  const real = await resolvePath(called);
   const found = basename(called) === OWN_NAME ? [called] : [];
   for (const folder of folders) {
     const one = join(folder, OWN_NAME);
-    if (real !== undefined && (await realOf(one)) === real) found.push(one);
+    if (real !== undefined && (await resolvePath(one)) === real) found.push(one);
   }
   const program = found[0] ?? called;
   const folder = dirname(program);
@@ -45,14 +46,14 @@ async function placeFor({ called, path }: CalledProgram): Promise<Place> {
 }
 
 /** Reports whether there is nothing, a link of ours, or something else. */
-async function examine({ link, target }: Place, { called }: CalledProgram) {
+async function examine({ link, target }: LinkLocation, { called }: CalledProgram) {
   const found = await lstat(link).catch(() => undefined);
   if (found === undefined) return "free";
   if (!found.isSymbolicLink()) return "foreign";
   // The program may be gone already.
   if ((await readlink(link)) === target) return "ours";
-  const real = await realOf(link);
-  return real !== undefined && real === (await realOf(called)) ? "ours" : "foreign";
+  const real = await resolvePath(link);
+  return real !== undefined && real === (await resolvePath(called)) ? "ours" : "foreign";
 }
 
 export interface OldNameLink {
@@ -67,10 +68,10 @@ export interface OldNameLink {
  * or when the folder cannot be written
  */
 export async function linkOldName(program: CalledProgram): Promise<OldNameLink> {
-  const place = await placeFor(program);
-  const { link, target, isOnPath } = place;
+  const location = await findLinkLocation(program);
+  const { link, target, isOnPath } = location;
   const next = isOnPath ? [] : [`ln -s ${link} /usr/local/bin/${OLD_NAME}`];
-  const state = await examine(place, program);
+  const state = await examine(location, program);
   if (state === "ours") return { link, isNew: false, next };
   if (state === "free") {
     try {
@@ -90,12 +91,12 @@ export async function linkOldName(program: CalledProgram): Promise<OldNameLink> 
 
 /** Removes the link if it is ours. @returns its path, if it was removed */
 export async function unlinkOldName(program: CalledProgram): Promise<string | undefined> {
-  const place = await placeFor(program);
-  if ((await examine(place, program)) !== "ours") return undefined;
+  const location = await findLinkLocation(program);
+  if ((await examine(location, program)) !== "ours") return undefined;
   try {
-    await unlink(place.link);
-    return place.link;
+    await unlink(location.link);
+    return location.link;
   } catch (cause) {
-    throw new AppError("config_invalid", `${place.link} cannot be removed`, { cause });
+    throw new AppError("config_invalid", `${location.link} cannot be removed`, { cause });
   }
 }

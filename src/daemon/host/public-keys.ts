@@ -29,13 +29,13 @@ export async function readPublicKeys(setting: string, path: string): Promise<Key
     } catch (cause) {
       throw invalid(`: key ${index + 1} is not valid`, cause);
     }
-    const problem = problemOf(key);
+    const problem = findProblem(key);
     if (problem !== undefined) throw invalid(problem);
     return key;
   });
 }
 
-function problemOf({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): string | undefined {
+function findProblem({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): string | undefined {
   if (asymmetricKeyType === "ec" || asymmetricKeyType === "ed25519") return undefined;
   if (asymmetricKeyType !== "rsa") {
     return ` has a key of type ${asymmetricKeyType ?? "unknown"}: ECDSA, RSA and Ed25519 are supported`;

@@ -17,7 +17,7 @@ export interface CertificateFiles {
   readonly tls_key_file: string;
 }
 
-const LOOK_MS = 5_000;
+const POLL_MS = 5_000;
 
 const CODE = "config_invalid";
 
@@ -58,7 +58,7 @@ export async function readCertificate(files: CertificateFiles): Promise<Certific
 }
 
 /** Changes when one of the files was written or replaced, also through a link. */
-async function stateOf(files: CertificateFiles): Promise<string> {
+async function readFileStamps(files: CertificateFiles): Promise<string> {
   const both = [files.tls_cert_file, files.tls_key_file].map((path) =>
     stat(path).then(
       ({ ino, mtimeMs, size }) => [ino, mtimeMs, size].join(),
@@ -80,8 +80,8 @@ export function watchCertificate(
 ): () => void {
   let isOpen = true;
   let last: string | undefined;
-  const look = async (): Promise<void> => {
-    const state = await stateOf(files);
+  const poll = async (): Promise<void> => {
+    const state = await readFileStamps(files);
     // The two files are replaced one after the other, so a mismatched pair may match soon.
     if (last !== undefined && state !== last) {
       try {
@@ -99,8 +99,8 @@ export function watchCertificate(
       }
     }
     last = state;
-    if (isOpen) clock.after(LOOK_MS, () => void look());
+    if (isOpen) clock.after(POLL_MS, () => void poll());
   };
-  void look();
+  void poll();
   return () => void (isOpen = false);
 }

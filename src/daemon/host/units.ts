@@ -13,7 +13,7 @@ interface Folders {
 }
 
 /** Paths of the installed files, by their names in the package. */
-const placesOf = ({ prefix }: Folders): Readonly<Record<string, string>> => ({
+const installedPaths = ({ prefix }: Folders): Readonly<Record<string, string>> => ({
   "templatecenter.service": join(prefix, "lib/systemd/system/templatecenter.service"),
   "templatecenter.sysusers.conf": join(prefix, "lib/sysusers.d/templatecenter.conf"),
   "templatecenter.tmpfiles.conf": join(prefix, "lib/tmpfiles.d/templatecenter.conf"),
@@ -35,7 +35,7 @@ export interface InstalledUnits {
  */
 export async function installUnits(options: Folders): Promise<InstalledUnits> {
   const written: string[] = [];
-  for (const [name, path] of Object.entries(placesOf(options))) {
+  for (const [name, path] of Object.entries(installedPaths(options))) {
     await copy(name, path, 0);
     written.push(path);
   }
@@ -69,7 +69,7 @@ export async function removeUnits(options: Folders): Promise<RemovedUnits> {
   const exists = async (path: string): Promise<boolean> =>
     (await stat(path).catch(() => undefined)) !== undefined;
   const removed: string[] = [];
-  for (const path of Object.values(placesOf(options))) {
+  for (const path of Object.values(installedPaths(options))) {
     if (!(await exists(path))) continue;
     await rm(path).catch((cause: unknown) => {
       throw new AppError("config_invalid", `${path} cannot be removed`, { cause });

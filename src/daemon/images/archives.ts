@@ -50,15 +50,15 @@ export async function* changeArchive(
   source: Source,
   { rename, owner, mode }: ArchiveChange,
 ): AsyncGenerator<Uint8Array> {
-  const waiting: Buffer[] = [];
+  const pending: Buffer[] = [];
   const sinkFor = (sizeBytes: number): FileSink => ({
-    write: (bytes) => void waiting.push(Buffer.from(bytes)),
+    write: (bytes) => void pending.push(Buffer.from(bytes)),
     skip(bytes) {
       for (let left = bytes; left > 0; left -= ZEROS.length) {
-        waiting.push(left < ZEROS.length ? ZEROS.subarray(0, left) : ZEROS);
+        pending.push(left < ZEROS.length ? ZEROS.subarray(0, left) : ZEROS);
       }
     },
-    end: () => void waiting.push(paddingFor(sizeBytes)),
+    end: () => void pending.push(paddingFor(sizeBytes)),
   });
   const change = (entry: TarEntry): FileSink | undefined => {
     const name = rename(entry.name);
@@ -70,9 +70,9 @@ export async function* changeArchive(
       throw new AppError("invalid_request", what);
     }
     const ownMode = mode === undefined || kind === "symlink" ? entry.mode : mode;
-    waiting.push(...tarHeaders({ ...entry, name, linkName, ...owner, mode: ownMode }));
+    pending.push(...tarHeaders({ ...entry, name, linkName, ...owner, mode: ownMode }));
     return kind === "file" ? sinkFor(sizeBytes) : undefined;
   };
-  yield* passThrough(source, change, () => waiting.splice(0));
+  yield* passThrough(source, change, () => pending.splice(0));
   yield ARCHIVE_END;
 }

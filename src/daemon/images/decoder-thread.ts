@@ -7,12 +7,12 @@ import { serializeError, type DecoderInput } from "./rootfs-messages.ts";
 export async function runDecoder({ layers, blobs, contents }: DecoderInput): Promise<void> {
   const reader = new PipeReader([blobs]);
   const writer = new PipeWriter(contents);
-  async function* blobOf(layer: number): AsyncGenerator<Uint8Array> {
+  async function* readBlob(layer: number): AsyncGenerator<Uint8Array> {
     for await (const { bytes } of reader.read(layer)) yield bytes;
   }
   for (let at = await reader.nextLayer(); at !== undefined; at = await reader.nextLayer()) {
     try {
-      for await (const piece of layerContent(layers[at] as LayerFacts, blobOf(at), writer.lend)) {
+      for await (const piece of layerContent(layers[at] as LayerFacts, readBlob(at), writer.lend)) {
         await writer.write(at, piece.bytes, piece.blobBytes);
       }
       writer.end(at);

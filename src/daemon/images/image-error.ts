@@ -4,7 +4,7 @@ import { AppError, isAppError } from "../../domain/core.ts";
  * Reasons for refusing an image. Users see these stable names as `meta.reason` of `image_refused`
  * and `image_too_large`.
  */
-export type RefusalReason =
+export type ImageErrorReason =
   | "bad_bzip2"
   | "bad_checksum"
   | "bad_gzip"
@@ -36,7 +36,7 @@ export type RefusalReason =
   | "truncated_zstd"
   | "unsupported_entry_type";
 
-export interface RefusalPlace {
+export interface ImageErrorLocation {
   /** Index of the layer. The lowest is 0. */
   readonly layer?: number;
   /** Name of the entry in the archive. Bytes that are not UTF-8 are replaced. */
@@ -55,20 +55,20 @@ export const readableName = (name: string): string =>
     .replace(/\p{Cc}/gu, (control) => `\\x${control.charCodeAt(0).toString(16).padStart(2, "0")}`);
 
 /** Creates the error for a malicious or damaged image. */
-export function refusal(
-  reason: RefusalReason,
+export function imageError(
+  reason: ImageErrorReason,
   message: string,
-  place: RefusalPlace = {},
+  location: ImageErrorLocation = {},
   cause?: unknown,
 ): AppError {
-  const meta = { reason, ...metaOf(place) };
+  const meta = { reason, ...toMeta(location) };
   return new AppError(tooLarge.has(reason) ? "image_too_large" : "image_refused", message, {
     meta,
     cause,
   });
 }
 
-const metaOf = ({ layer, path, after }: RefusalPlace) => ({
+const toMeta = ({ layer, path, after }: ImageErrorLocation) => ({
   ...(layer === undefined ? {} : { layer }),
   ...(path === undefined ? {} : { path: readableName(path) }),
   ...(after === undefined ? {} : { after: readableName(after) }),
@@ -78,14 +78,14 @@ const isAboutImage = (error: unknown): error is AppError =>
   isAppError(error) && error.code.startsWith("image_");
 
 /** Adds the location to an image error that has none. Other errors stay as they are. */
-export function atPlace(error: unknown, place: RefusalPlace): unknown {
+export function withLocation(error: unknown, location: ImageErrorLocation): unknown {
   if (!isAboutImage(error)) return error;
-  const meta = { ...metaOf(place), ...error.meta };
+  const meta = { ...toMeta(location), ...error.meta };
   return new AppError(error.code, error.message, { meta, cause: error.cause });
 }
 
 /** Adds the entry, the layer and the image to the message of an image error. */
-export function naming(
+export function withLocationInMessage(
   error: unknown,
   image: { readonly reference: string; readonly layers?: readonly unknown[] },
 ): unknown {
@@ -101,7 +101,7 @@ export function naming(
   return new AppError(error.code, message, { meta: error.meta, cause: error.cause });
 }
 
-const tooLarge = new Set<RefusalReason>([
+const tooLarge = new Set<ImageErrorReason>([
   "decompression_bomb",
   "too_many_entries",
   "out_of_memory",

@@ -7,7 +7,7 @@ import assert from "node:assert";
 import { MessageChannel } from "node:worker_threads";
 import type { Piece } from "./layers/layer-content.ts";
 import { copyInto, type Lend } from "./source/pieces.ts";
-import { errorOf, type SerializedError, type PipeEnd } from "./rootfs-messages.ts";
+import { deserializeError, type SerializedError, type PipeEnd } from "./rootfs-messages.ts";
 
 type Message =
   | {
@@ -16,7 +16,7 @@ type Message =
       start: number;
       length: number;
       blobBytes: number;
-      isAnswered: boolean;
+      wantsAck: boolean;
     }
   | { kind: "end"; layer: number; error: SerializedError | undefined };
 
@@ -31,7 +31,7 @@ const closedError = () => new Error("another thread of the build has ended");
 export class PipeWriter {
   readonly #end: PipeEnd;
   #written = 0;
-  #asked = 0;
+  #ackRequestedAt = 0;
   #released = 0;
   #isClosed = false;
   #wake: (() => void) | undefined;
@@ -68,9 +68,9 @@ export class PipeWriter {
     const start = this.#written;
     this.#written += length;
     // Each acknowledgement wakes this thread, so only four are requested per round of the ring.
-    const isAnswered = this.#written - this.#asked >= this.#end.memory.byteLength / 4;
-    if (isAnswered) this.#asked = this.#written;
-    this.#post({ kind: "piece", layer, start, length, blobBytes, isAnswered });
+    const wantsAck = this.#written - this.#ackRequestedAt >= this.#end.memory.byteLength / 4;
+    if (wantsAck) this.#ackRequestedAt = this.#written;
+    this.#post({ kind: "piece", layer, start, length, blobBytes, wantsAck });
   }
 
   /** Ends a layer. The reader gets the error after the pieces before it. */
@@ -85,7 +85,7 @@ export class PipeWriter {
 
 /** Reads one layer at a time, from whichever pipe has it. Each pipe has its layers in order. */
 export class PipeReader {
-  readonly #waiting: { message: Message; from: PipeEnd }[] = [];
+  readonly #pending: { message: Message; from: PipeEnd }[] = [];
   #open: number;
   #wake: (() => void) | undefined;
 
@@ -93,7 +93,7 @@ export class PipeReader {
     this.#open = ends.length;
     for (const from of ends) {
       from.port.on("message", (message: Message) => {
-        this.#waiting.push({ message, from });
+        this.#pending.push({ message, from });
         this.#wake?.();
       });
       from.port.on("close", () => {
@@ -105,27 +105,27 @@ export class PipeReader {
 
   /** Waits for a layer to begin. Returns undefined when the pipes are closed and empty. */
   async nextLayer(): Promise<number | undefined> {
-    while (this.#waiting.length === 0 && this.#open > 0) await this.#changed();
-    return this.#waiting[0]?.message.layer;
+    while (this.#pending.length === 0 && this.#open > 0) await this.#changed();
+    return this.#pending[0]?.message.layer;
   }
 
   async *read(layer: number): AsyncGenerator<Piece> {
     for (;;) {
       const { message, from } = await this.#take(layer);
       if (message.kind === "end") {
-        if (message.error !== undefined) throw errorOf(message.error);
+        if (message.error !== undefined) throw deserializeError(message.error);
         return;
       }
-      const { start, length, blobBytes, isAnswered } = message;
+      const { start, length, blobBytes, wantsAck } = message;
       yield { bytes: Buffer.from(from.memory, start % from.memory.byteLength, length), blobBytes };
-      if (isAnswered) from.port.postMessage(start + length);
+      if (wantsAck) from.port.postMessage(start + length);
     }
   }
 
   async #take(layer: number): Promise<{ message: Message; from: PipeEnd }> {
     for (;;) {
-      const index = this.#waiting.findIndex(({ message }) => message.layer === layer);
-      const [found] = index < 0 ? [] : this.#waiting.splice(index, 1);
+      const index = this.#pending.findIndex(({ message }) => message.layer === layer);
+      const [found] = index < 0 ? [] : this.#pending.splice(index, 1);
       if (found !== undefined) return found;
       if (this.#open === 0) throw closedError();
       await this.#changed();

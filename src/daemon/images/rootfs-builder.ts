@@ -6,7 +6,7 @@ import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
 import { LAYER_LIMITS, type LayerLimits } from "./tar/limits.ts";
 import { evenPieces, ownMemory } from "./source/pieces.ts";
-import { naming } from "./image-error.ts";
+import { withLocationInMessage } from "./image-error.ts";
 import type { RunHooks, RunRequest, RunResult } from "./rootfs-run.ts";
 import { ThreadBuild } from "./thread-build.ts";
 
@@ -36,7 +36,7 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): RootfsBuilder {
         layers: image.layers.map(({ digest, diffId, sizeBytes }) => {
           return { digest, diffId, sizeBytes };
         }),
-        bake: options.bake ?? {},
+        inject: options.inject ?? {},
         freeBytes: options.freeBytes ?? FREE_BYTES,
         sync: options.sync,
         limits: { ...LAYER_LIMITS, ...deps.limits },
@@ -48,14 +48,14 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): RootfsBuilder {
           ? buildHere(request, image, options, meter)
           : new ThreadBuild({ request, image, meter, signal, cores, entry: threadEntry }).run();
       const result = await work.catch((error: unknown) => {
-        throw naming(error, image);
+        throw withLocationInMessage(error, image);
       });
-      return resultOf(result, meter);
+      return toBuildResult(result, meter);
     },
   };
 }
 
-const resultOf = (result: RunResult, meter: BuildMeter): RootfsBuildResult => ({
+const toBuildResult = (result: RunResult, meter: BuildMeter): RootfsBuildResult => ({
   ...result,
   timings: meter.end(),
 });

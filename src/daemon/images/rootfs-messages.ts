@@ -53,7 +53,7 @@ export function serializeError(error: unknown): SerializedError {
   return { code: "internal", message: "the root filesystem build failed", meta: {}, cause };
 }
 
-export function errorOf(parts: SerializedError): AppError {
+export function deserializeError(parts: SerializedError): AppError {
   const code = parts.code in ERRORS ? parts.code : "internal";
   const cause = parts.cause && Object.assign(new Error(parts.cause.message), parts.cause);
   return new AppError(code, parts.message, { meta: parts.meta, cause });

@@ -4,11 +4,11 @@
  * caller's thread in tests, where a thread can't load TypeScript.
  */
 import { createHash } from "node:crypto";
-import type { BakeInputs, RootfsBuildProgress, RootfsBuildResult } from "../../domain/index.ts";
+import type { InjectInputs, RootfsBuildProgress, RootfsBuildResult } from "../../domain/index.ts";
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { LayerLimits } from "./tar/limits.ts";
-import { bake } from "./layers/inject.ts";
+import { injectFiles } from "./layers/inject.ts";
 import { parseCa } from "./layers/ca.ts";
 import { applyLayer } from "./layers/layer-stream.ts";
 import { Overlay } from "./layers/overlay.ts";
@@ -23,7 +23,7 @@ export interface RunRequest {
   /** Digest of the image, `sha256:<hex>`. */
   readonly imageDigest: string;
   readonly layers: readonly LayerFacts[];
-  readonly bake: BakeInputs;
+  readonly inject: InjectInputs;
   readonly freeBytes: number;
   readonly sync: boolean;
   readonly limits: LayerLimits;
@@ -54,7 +54,7 @@ const FORMAT_VERSION = 1;
  */
 export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<RunResult> {
   // Checked first, so that an invalid certificate does not waste a build.
-  if (request.bake.caPem !== undefined) parseCa(request.bake.caPem);
+  if (request.inject.caPem !== undefined) parseCa(request.inject.caPem);
   const tree = await Ext4Writer.create(request.outputPath, {
     uuid: filesystemUuid(request),
     freeBytes: request.freeBytes,
@@ -87,14 +87,14 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
     }
     hooks.signal?.throwIfAborted();
     report("BUILDING_EXT4");
-    const baked = await bake(tree, request.bake, limits);
+    const injected = await injectFiles(tree, request.inject, limits);
     const packages = await readPackages(tree, limits, overlay.notes);
     const made = await tree.finish();
     hooks.signal?.throwIfAborted();
     return {
       ...made,
       entries: overlay.counts.entries,
-      bake: baked,
+      inject: injected,
       notes: overlay.dropped.lines(),
       packages,
     };
@@ -108,12 +108,12 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
  * Derives the filesystem's UUID from the build's inputs, so that equal inputs give equal bytes (RFC
  * 9562 version 8).
  */
-export function filesystemUuid(request: Pick<RunRequest, "imageDigest" | "bake">): Buffer {
+export function filesystemUuid(request: Pick<RunRequest, "imageDigest" | "inject">): Buffer {
   const hash = createHash("sha256");
   hash.update(`templatecenter rootfs ${FORMAT_VERSION}\0${request.imageDigest}\0`);
   for (const [name, bytes] of [
-    ["ca", request.bake.caPem],
-    ["envd", request.bake.envd],
+    ["ca", request.inject.caPem],
+    ["envd", request.inject.envd],
   ] as const) {
     if (bytes === undefined) continue;
     hash.update(`${name} ${createHash("sha256").update(bytes).digest("hex")}\0`);

@@ -12,9 +12,9 @@ import type { BuildMeter } from "./build-meter.ts";
 import { takeThread } from "./build-threads.ts";
 import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "./source/pieces.ts";
-import { refusal } from "./image-error.ts";
+import { imageError } from "./image-error.ts";
 import type { FromThread, PipeEnd, ThreadInput } from "./rootfs-messages.ts";
-import { errorOf, serializeError } from "./rootfs-messages.ts";
+import { deserializeError, serializeError } from "./rootfs-messages.ts";
 import type { RunRequest, RunResult } from "./rootfs-run.ts";
 import { planThreads } from "./thread-plan.ts";
 
@@ -94,7 +94,7 @@ export class ThreadBuild {
       else {
         this.#treeFailed = true;
         const { error } = message;
-        reject(this.#sourceErrors.get(error.meta["source_layer"]) ?? errorOf(error));
+        reject(this.#sourceErrors.get(error.meta["source_layer"]) ?? deserializeError(error));
       }
     });
     tree.on("exit", (code) => {
@@ -119,7 +119,7 @@ export class ThreadBuild {
       } catch (error) {
         this.#sourceErrors.set(
           layer,
-          error instanceof Error ? error : errorOf(serializeError(error)),
+          error instanceof Error ? error : deserializeError(serializeError(error)),
         );
         const meta = { source_layer: layer };
         pipe.end(layer, { code: "internal", message: "the image's source failed", meta });
@@ -141,7 +141,7 @@ export class ThreadBuild {
 
 function crashError(error: unknown): AppError {
   if (error instanceof Error && "code" in error && error.code === "ERR_WORKER_OUT_OF_MEMORY") {
-    return refusal("out_of_memory", "the image has too many entries for the memory of a build");
+    return imageError("out_of_memory", "the image has too many entries for the memory of a build");
   }
   return new AppError("internal", "the build thread crashed", { cause: error });
 }

@@ -16,7 +16,7 @@ import {
   type Random,
   type ReadManifest,
   type RuntimeDriver,
-  type Strangers,
+  type ForeignSandboxes,
 } from "../../domain/index.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
@@ -54,7 +54,7 @@ export interface DriverOptions {
   /** The driver and the versions that this node last reported. */
   readonly last?: { readonly driver: string; readonly versions: ComponentVersions };
   /** Whether templates or sandboxes on this node have snapshots made with that driver. */
-  readonly hasSnapshotsOf?: (driver: RuntimeDriver["name"]) => Promise<boolean>;
+  readonly hasSnapshotsBy?: (driver: RuntimeDriver["name"]) => Promise<boolean>;
 }
 
 export interface SelectedDriver {
@@ -126,9 +126,9 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
  * be back.
  */
 async function isNeeded(
-  options: Pick<DriverOptions, "requested" | "sandboxesDir" | "stateDir" | "hasSnapshotsOf">,
+  options: Pick<DriverOptions, "requested" | "sandboxesDir" | "stateDir" | "hasSnapshotsBy">,
 ): Promise<boolean> {
-  const { requested, sandboxesDir, stateDir, hasSnapshotsOf } = options;
+  const { requested, sandboxesDir, stateDir, hasSnapshotsBy } = options;
   for (const name of await foldersIn(sandboxesDir)) {
     // An unreadable folder may belong to a QEMU sandbox.
     const driver = await findDriver(join(sandboxesDir, name)).catch(() => "qemu");
@@ -139,7 +139,7 @@ async function isNeeded(
     () => true,
     () => false,
   );
-  return hasTried || (await hasSnapshotsOf?.("qemu")) === true;
+  return hasTried || (await hasSnapshotsBy?.("qemu")) === true;
 }
 
 /** Finds QEMU's processes without the program. */
@@ -154,11 +154,11 @@ export async function endScratchVms(dir: string, clock: Clock): Promise<void> {
  * Handles sandboxes that were started by another driver than `own`. They are kept for that driver,
  * until a user removes them.
  */
-export function createStrangers(deps: {
+export function createForeignSandboxes(deps: {
   readonly own: RuntimeDriver["name"];
   readonly sandboxesDir: string;
   readonly clock: Clock;
-}): Strangers {
+}): ForeignSandboxes {
   const { own, sandboxesDir, clock } = deps;
   return {
     async find(sandboxId) {

@@ -41,7 +41,7 @@ function announceSwarms({ catalog, cluster, hub }: AnnounceState, clock: Clock):
   /** Incomplete swarms of the last poll, as JSON by artifact id. */
   let last = new Map<string, string>();
   let timer: { cancel(): void } | undefined;
-  const look = () => {
+  const poll = () => {
     timer = undefined;
     const now = new Map(
       cluster.swarm
@@ -55,7 +55,7 @@ function announceSwarms({ catalog, cluster, hub }: AnnounceState, clock: Clock):
     last = now;
     if (now.size > 0) soon();
   };
-  const soon = () => (timer ??= clock.after(CLUSTER_EVENT_MS, look));
+  const soon = () => (timer ??= clock.after(CLUSTER_EVENT_MS, poll));
   const off = catalog.subscribe(({ kind }) => {
     if (kind === "holding") soon();
   });

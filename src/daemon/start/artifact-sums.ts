@@ -9,29 +9,29 @@ export function createArtifactSums(deps: {
   readonly sumFile: SumFile;
 }): ArtifactSums {
   const known = new Map<string, string>();
-  const underWay = new Map<string, Promise<string>>();
+  const inFlight = new Map<string, Promise<string>>();
   const read = async (digest: string, path: string): Promise<string> => {
     try {
       const sum = await deps.sumFile(path);
       known.set(digest, sum);
       return sum;
     } finally {
-      underWay.delete(digest);
+      inFlight.delete(digest);
     }
   };
-  const sumOf = async (digest: string): Promise<string> => {
+  const getSum = async (digest: string): Promise<string> => {
     const path = deps.store.findDigest(digest)?.path;
-    const found = known.get(digest) ?? underWay.get(digest);
+    const found = known.get(digest) ?? inFlight.get(digest);
     if (found !== undefined || path === undefined) return found ?? "";
     const begun = read(digest, path);
-    underWay.set(digest, begun);
+    inFlight.set(digest, begun);
     return begun;
   };
   return {
-    sumOf,
+    getSum,
     known(digest) {
       // The caller gets the sum later: it polls until its job has ended.
-      if (!known.has(digest)) void sumOf(digest).catch(() => undefined);
+      if (!known.has(digest)) void getSum(digest).catch(() => undefined);
       return known.get(digest) ?? "";
     },
   };

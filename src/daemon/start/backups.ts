@@ -10,7 +10,7 @@ import {
   type Backups,
   type Services,
 } from "../../domain/index.ts";
-import { Revival } from "../control/backups/rebuild.ts";
+import { Rebuilder } from "../control/backups/rebuild.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
@@ -22,10 +22,10 @@ import type { Closers, State } from "./state.ts";
 type Settings = BackupHeader["settings"];
 
 /** Keys that are expected to differ between hosts. */
-const OF_HOST = /^(node_id|listen|p2p_\w+|\w+_dir|swarm_port)$/;
+const HOST_SPECIFIC_KEYS = /^(node_id|listen|p2p_\w+|\w+_dir|swarm_port)$/;
 
 /** Lists the keys that differ from their defaults, but not the join token, which is secret. */
-function settingsOf(config: Config): Settings {
+function changedSettings(config: Config): Settings {
   const defaults = configSchema.omit({ node_id: true, join: true }).parse({});
   const settings: Settings = { node_id: config.node_id };
   for (const key of Object.keys(defaults) as (keyof typeof defaults)[]) {
@@ -35,8 +35,8 @@ function settingsOf(config: Config): Settings {
   return settings;
 }
 
-function headerOf(deps: DaemonDeps, state: State, files: BackupFiles): BackupHeader {
-  const unread = state.catalog.allSetAside().length;
+function createHeader(deps: DaemonDeps, state: State, files: BackupFiles): BackupHeader {
+  const unread = state.catalog.quarantinedRows().length;
   const doubts = [
     whyOutOfTouch(state),
     quorumView(state).available ? "" : "this node has no quorum, and the others may have one",
@@ -50,7 +50,7 @@ function headerOf(deps: DaemonDeps, state: State, files: BackupFiles): BackupHea
     cluster_id: state.cluster.members.config()?.cluster_id ?? "",
     program: `templatecenter ${deps.version}`,
     files,
-    settings: settingsOf(deps.config),
+    settings: changedSettings(deps.config),
     warnings: doubts.filter(Boolean).map((doubt) => `records may be missing: ${doubt}`),
   };
 }
@@ -68,27 +68,27 @@ export function openBackups(
 ): Backups {
   const { config, clock, random } = deps;
   const shared = { ...state, clock, random, log: deps.log.child({ module: "backup" }) };
-  const revival = new Revival({
+  const rebuilder = new Rebuilder({
     ...shared,
     async redo(id) {
       const context = { requestId: random.uuid(), actor: "restore" };
       return (await services.templates.redo(id, {}, context)).job_id;
     },
   });
-  revival.resume();
-  opened.push(async () => revival.stop());
+  rebuilder.resume();
+  opened.push(async () => rebuilder.stop());
   const differing = (saved: Settings): string[] => {
-    const own = settingsOf(config);
-    const keys = Object.keys(saved).filter((key) => !OF_HOST.test(key));
+    const own = changedSettings(config);
+    const keys = Object.keys(saved).filter((key) => !HOST_SPECIFIC_KEYS.test(key));
     return keys.filter((key) => !isDeepStrictEqual(saved[key], own[key]));
   };
   let isRestoring = false;
   return {
     async *write(wanted, context) {
-      const { recordsOf, writeBackup } = await import("../control/backups/write.ts");
+      const { captureRecords, writeBackup } = await import("../control/backups/write.ts");
       yield* writeBackup({
-        header: headerOf(deps, state, wanted),
-        records: recordsOf(state.catalog),
+        header: createHeader(deps, state, wanted),
+        records: captureRecords(state.catalog),
         async open(id) {
           await clock.sleep(0);
           return services.bundles.export(id, context);
@@ -100,12 +100,12 @@ export function openBackups(
       isRestoring = true;
       try {
         const { restoreBackup } = await import("../control/backups/restore.ts");
-        const all = { ...shared, driver, replicas, files, artifacts, revival, differing };
+        const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing };
         return await restoreBackup(all, source, options);
       } finally {
         isRestoring = false;
       }
     },
-    progress: () => revival.progress(),
+    progress: () => rebuilder.progress(),
   };
 }

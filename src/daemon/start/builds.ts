@@ -3,7 +3,7 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { KeyedLock, type RootfsBuilder, type RuntimeDriver } from "../../domain/index.ts";
 import { serveJobRpc } from "../control/jobs/job-rpc.ts";
-import { readBakePlan } from "./injected-files.ts";
+import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
 import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/builder.ts";
@@ -63,8 +63,8 @@ export async function openBuilds(deps: DaemonDeps, state: State, runtime: Guests
       return scratch(jobId);
     },
     dropScratch: (jobId) => state.folders.remove(scratch(jobId)),
-    bakePlan: (request) =>
-      readBakePlan(request, { caFile: config.ca_file, envdPath: config.envd_path }),
+    planInjection: (request) =>
+      readInjectionPlan(request, { caFile: config.ca_file, envdPath: config.envd_path }),
   });
 }
 
@@ -98,7 +98,7 @@ function openSteps(deps: DaemonDeps, state: State, { driver, memory }: Guests) {
 
 interface SourceDeps extends Pick<
   BuildDeps,
-  "source" | "platform" | "scratchDir" | "dropScratch" | "bakePlan" | "steps"
+  "source" | "platform" | "scratchDir" | "dropScratch" | "planInjection" | "steps"
 > {
   readonly builder: RootfsBuilder;
   readonly stepCache?: StepCache;
@@ -112,7 +112,7 @@ export function createBuilds(
   { builder, stepCache, uploads, ...sourceDeps }: SourceDeps,
 ): Work {
   const { config, log, clock, random, metrics } = deps;
-  const { catalog, records, facts, jobLog, store, folders, space, keeps, mounts } = state;
+  const { catalog, records, facts, jobLog, store, folders, space, pins, mounts } = state;
   const { cluster, nodes, leases, jobRpc, diskRpc } = state;
   const { transport, members } = cluster;
   const isBuilding = (builder: Builder) =>
@@ -129,11 +129,11 @@ export function createBuilds(
     facts,
     store,
     nodes,
-    keeps,
+    pins,
     clock,
     log: log.child({ module: "gc" }),
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
-    askHolds: (nodeId, { artifact_id, digest }) => diskRpc.holds(nodeId, artifact_id, digest),
+    confirmHolding: (nodeId, { artifact_id, digest }) => diskRpc.holds(nodeId, artifact_id, digest),
     isBuilding,
     graceMs: config.artifact_grace_ms,
     grace,
@@ -152,9 +152,9 @@ export function createBuilds(
     random,
     log: log.child({ module: "artifacts" }),
     provenances: state.provenances,
-    holdSpace: (image) => space.hold(neededBytes(image), "build"),
+    reserveSpace: (image) => space.reserve(neededBytes(image), "build"),
     isBuilding,
-    askBuilding: async (builder) =>
+    confirmBuilding: async (builder) =>
       isLedBy(
         await state.records.read("leader", builder.template_id),
         await state.records.read("session", builder.node_id),
@@ -176,14 +176,14 @@ export function createBuilds(
     log: log.child({ module: "builds" }),
     concurrency: config.concurrent_builds,
     onJobEnd: (job) => metrics.jobEnded(job),
-    askCredentials: (job) => jobRpc.credentials(job),
+    fetchCredentials: (job) => jobRpc.credentials(job),
   });
   serveJobRpc({
     transport,
     members,
     records,
     jobLog,
-    credentialsOf: (jobId) => builds.credentialsOf(jobId),
+    getCredentials: (jobId) => builds.getCredentials(jobId),
   });
   return {
     artifacts,

@@ -72,8 +72,8 @@ export function createCore(
       grace_ms: config.retention_grace_ms,
     },
     isFilled: () => isFilled(state),
-    untoldAddresses: () => cluster.untoldAddresses(),
-    auditHead: () => state.auditTrail.toldHead(),
+    unpublishedAddresses: () => cluster.unpublishedAddresses(),
+    auditHead: () => state.auditTrail.publishedHead(),
   });
   const control = createControl(deps, state, runtime, work, { ...host, publishNode });
   let lastRound = clock.monotonic();

@@ -11,7 +11,7 @@ import { quorumView } from "../control/cluster/cluster-view.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
 import { traceSandboxes } from "../control/sandboxes/sandbox-traces.ts";
-import { openDoor } from "./http.ts";
+import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { openState, type Closers } from "./state.ts";
@@ -67,12 +67,12 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   let restart: (reason: string) => void = () => undefined;
   const restartWanted = new Promise<string>((resolve) => (restart = resolve));
   state.mounts.onMoved(restart);
-  const door: { listening?: Listening } = {};
+  const http: { listening?: Listening } = {};
   const core = createCore(deps, state, runtime, work, {
     isDraining: () => draining,
     restart,
-    address: () => door.listening?.url ?? "",
-    certificateEnd: () => door.listening?.certificateEnd(),
+    address: () => http.listening?.url ?? "",
+    certificateEnd: () => http.listening?.certificateEnd(),
     cpuCount: Math.max(1, cpus().length),
     memoryBytes: totalmem(),
   });
@@ -90,11 +90,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   await core.work(opened);
   const guests = createGuests(runtime);
-  const way = { ...runtime, nodes: state.nodes, ...cluster };
+  const relayDeps = { ...runtime, nodes: state.nodes, ...cluster };
   const { accessTokens, auditTrail, store } = state;
   const access = { accessTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const { service: sandboxes, awaitAnswer } = traceSandboxes(
+  const { service: sandboxes, awaitResponse } = traceSandboxes(
     deps.tracer,
     services.sandboxes,
     runtime.sandboxes,
@@ -103,15 +103,19 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const served = {
     catalog,
     services: { ...services, sandboxes },
-    awaitAnswer,
+    awaitResponse,
     guests,
     webhooks,
     backups,
     ...uploads,
   };
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
-  const listening = await openDoor(deps, { ...way, ...access, ...served, debugReport }, opened);
-  door.listening = listening;
+  const listening = await openListeners(
+    deps,
+    { ...relayDeps, ...access, ...served, debugReport },
+    opened,
+  );
+  http.listening = listening;
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
   limitHeapGrowth(catalog);

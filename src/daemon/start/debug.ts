@@ -26,5 +26,6 @@ export function createDebugReport(
       }
     },
   };
-  return async (keepsOutput) => (await import("../debug/report.ts")).debugReport(deps, keepsOutput);
+  return async (includeOutput) =>
+    (await import("../debug/report.ts")).debugReport(deps, includeOutput);
 }

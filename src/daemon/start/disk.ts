@@ -1,9 +1,9 @@
 /** The part of the composition root that keeps the disk from filling up. */
-import { lacksRoom } from "../../domain/index.ts";
+import { isDiskFull } from "../../domain/index.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
-import { createPlaces } from "../control/disk/data-layout.ts";
+import { createDataLayout } from "../control/disk/data-layout.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { State } from "./state.ts";
@@ -18,27 +18,27 @@ export function createDisk(
 ): { readonly orphans: Orphans; readonly evictions: Evictions } {
   const { config, log, clock, metrics } = deps;
   const { catalog, records, facts, cluster } = state;
-  const { store, meter, keeps, mounts, former } = state;
+  const { store, meter, pins, mounts, preexisting } = state;
   const isInTouch = () => whyOutOfTouch({ cluster, mounts }) === "";
-  const known = createPlaces({
+  const known = createDataLayout({
     catalog,
     records,
     facts,
     store,
-    keeps,
+    pins,
     dataDir: config.data_dir,
     isWorking: (templateId) => replicas.isWorking(templateId),
   });
   // The evictions that are reported with the orphans depend on the same reasons.
   const isShort = () => {
     const storage = meter.latest();
-    return storage !== undefined && lacksRoom(storage);
+    return storage !== undefined && isDiskFull(storage);
   };
   const orphans = createOrphans({
     nodeId: config.node_id,
     dataDir: config.data_dir,
     workDir: state.dirs.work,
-    places: known.places,
+    layout: known.layout,
     prepare: (withReasons) => known.prepare(withReasons || isShort()),
     graceMs: config.orphan_grace_ms,
     clock,
@@ -56,7 +56,7 @@ export function createDisk(
     async reclaimCache(bytes) {
       const freed = (await stepCache?.reclaim(bytes)) ?? 0;
       // The root filesystems below the cached results can now be removed too.
-      if (freed > 0) await keeps.refresh();
+      if (freed > 0) await pins.refresh();
       return freed;
     },
     log: log.child({ module: "eviction" }),
@@ -64,9 +64,16 @@ export function createDisk(
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
   });
   state.space.onShort((bytes) => evictions.reclaim(bytes));
-  const unusable = () => findUnusable({ nodeId: config.node_id, catalog, store, mounts, former });
-  const remove = createRemoval({ nodeId: config.node_id, catalog, orphans, former, isInTouch });
-  state.waste.answer = async (sweep, removed) =>
+  const unusable = () =>
+    findUnusable({ nodeId: config.node_id, catalog, store, mounts, preexisting });
+  const remove = createRemoval({
+    nodeId: config.node_id,
+    catalog,
+    orphans,
+    preexisting,
+    isInTouch,
+  });
+  state.reclaimable.collect = async (sweep, removed) =>
     removed !== undefined
       ? { ...(await remove(removed)), evictions: [] }
       : {

@@ -66,7 +66,7 @@ export function createHealth(loopLagMs: () => number): Health {
   let catalog: Catalog | undefined;
   let storage: () => NodeStorage | undefined = () => undefined;
   let draining = false;
-  const answer = (checks: { name: string; ok: boolean; detail: string }[]) => ({
+  const toResult = (checks: { name: string; ok: boolean; detail: string }[]) => ({
     ok: checks.every((check) => check.ok),
     checks,
   });
@@ -78,14 +78,14 @@ export function createHealth(loopLagMs: () => number): Health {
     drain: () => (draining = true),
     live() {
       const lag = loopLagMs();
-      return answer([
+      return toResult([
         { name: "event-loop", ok: lag < MAX_LAG_MS, detail: `lag ${Math.round(lag)} ms` },
       ]);
     },
     ready() {
       const health = catalog?.health();
       const disk = storage();
-      return answer([
+      return toResult([
         {
           name: "catalog",
           ok: health?.writable === true,

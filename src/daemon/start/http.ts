@@ -14,7 +14,7 @@ import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
 import type { Uploads } from "../control/builds/uploads.ts";
 import type { SandboxGuests } from "../control/sandboxes/guests.ts";
-import type { AwaitAnswer } from "../control/sandboxes/sandbox-traces.ts";
+import type { AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { readCertificate, watchCertificate } from "../host/tls-certificate.ts";
 import { createApp } from "../http/server/app.ts";
 import { createGuessLimit } from "../http/kit/callers.ts";
@@ -23,7 +23,7 @@ import { createAdmit } from "../http/gateway/admission.ts";
 import { createGateway } from "../http/gateway/gateway.ts";
 import { openForm } from "../http/page/upload-form.ts";
 import { sendBundle } from "../http/kit/bundle-files.ts";
-import { openMemberDoor } from "../http/server/member-listener.ts";
+import { openMemberListener } from "../http/server/member-listener.ts";
 import type { AppDeps, AuditPort, IssuedTokens, SandboxRelay } from "../http/kit/ports.ts";
 import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
@@ -43,7 +43,10 @@ import type { DaemonDeps } from "./deps.ts";
 const SWEEP_MS = 10 * 60_000;
 
 /** Checksums of artifacts and the egress CA, which other programs download. */
-const filesOf = ({ config, bulk }: DaemonDeps, store: Pick<ArtifactStore, "findDigest">) => ({
+const createFileDeps = (
+  { config, bulk }: DaemonDeps,
+  store: Pick<ArtifactStore, "findDigest">,
+) => ({
   artifactSums: createArtifactSums({ store, sumFile: bulk.sumFile }),
   egressCa: () => readEgressCa(config.ca_file),
 });
@@ -53,7 +56,7 @@ type ListenerDeps = RelayDeps & {
   store: Pick<ArtifactStore, "findDigest">;
   services: Services;
   guests: SandboxGuests;
-  awaitAnswer?: AwaitAnswer;
+  awaitResponse?: AwaitResponse;
   backups: Backups;
   debugReport: AppDeps["debugReport"];
   driver: RuntimeDriver;
@@ -64,13 +67,13 @@ type ListenerDeps = RelayDeps & {
 };
 
 /** Serves the page and the API. At shutdown, streams end before connections do. */
-export async function openDoor(
+export async function openListeners(
   deps: DaemonDeps,
   core: ListenerDeps,
   opened: Closers,
 ): Promise<Listening> {
   const { config, log, clock, random, health, metrics, version } = deps;
-  const { catalog, services, guests, awaitAnswer } = core;
+  const { catalog, services, guests, awaitResponse } = core;
   const closing = new AbortController();
   const auth = { tokens: await readTokens(config), issued: core.accessTokens };
   const relay = createRelay(core);
@@ -113,7 +116,7 @@ export async function openDoor(
     audit: core.audit,
     webhooks: core.webhooks,
     backups: core.backups,
-    ...filesOf(deps, core.store),
+    ...createFileDeps(deps, core.store),
     metrics: metrics.registry,
     ui,
     auth,
@@ -122,7 +125,7 @@ export async function openDoor(
     random,
     version,
     tracer: deps.tracer,
-    awaitAnswer,
+    awaitResponse,
     debugReport: core.debugReport,
     allowedHosts: config.allowed_hosts,
   });
@@ -143,13 +146,13 @@ export async function openDoor(
     guests,
     relay,
     clock,
-    awaitAnswer,
+    awaitResponse,
     log: log.child({ module: "gateway" }),
     ownNames: config.allowed_hosts,
   });
-  const memberDoor = openMemberDoor({ app, gateway, clock });
-  opened.push(async () => memberDoor.close());
-  core.transport.pipes?.accept((connection) => memberDoor.accept(connection));
+  const memberListener = openMemberListener({ app, gateway, clock });
+  opened.push(async () => memberListener.close());
+  core.transport.pipes?.accept((connection) => memberListener.accept(connection));
   const listening = await listenWith(deps, { app, gateway, sockets }, opened);
   opened.push(() => {
     closing.abort();

@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 import { access, readFile } from "node:fs/promises";
 import { basename } from "node:path";
 import { ANNOTATIONS, AppError, type CreateFromImageRequest } from "../../domain/index.ts";
-import type { BakePlan } from "../control/artifacts/artifacts.ts";
+import type { InjectionPlan } from "../control/artifacts/artifacts.ts";
 import { toPem } from "../host/certificates.ts";
 import { readBytes } from "../host/text-file.ts";
 import { caFingerprint } from "../images/layers/ca.ts";
@@ -15,10 +15,10 @@ import { caFingerprint } from "../images/layers/ca.ts";
  * if absent, it is injected when the file exists; if false, it is never injected.
  * @throws AppError ca_invalid, envd_missing
  */
-export async function readBakePlan(
+export async function readInjectionPlan(
   request: Pick<CreateFromImageRequest, "with_cube_ca" | "container_overrides">,
   files: { caFile: string; envdPath: string },
-): Promise<BakePlan> {
+): Promise<InjectionPlan> {
   const wanted = request.with_cube_ca ?? (await exists(files.caFile));
   const caPem = wanted ? await readCa(files.caFile) : undefined;
   // Exactly "true": any other value leaves the root filesystem untouched.

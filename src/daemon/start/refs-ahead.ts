@@ -8,7 +8,7 @@ import type { ReadAhead } from "../../storage/index.ts";
 import type { ReadRefs } from "../control/refs/runtime-refs.ts";
 
 /** About 30,000 refs. Fewer are read in the time that a thread needs to start. */
-const LEAST_BYTES = 1024 * 1024;
+const MIN_BYTES = 1024 * 1024;
 
 export interface RefsAhead extends ReadAhead {
   /** Returns the result once: it is outdated with the first write. */
@@ -24,7 +24,7 @@ export function readRefsAhead(
     table: "runtime-ref",
     async read(table) {
       results.length = 0;
-      if (table.bytes < LEAST_BYTES) return;
+      if (table.bytes < MIN_BYTES) return;
       const giveUp = (error: unknown) =>
         log.info("runtime refs are read without a thread", { reason: errorText(error) });
       await new Promise((resolve) => {

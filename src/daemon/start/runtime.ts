@@ -6,15 +6,15 @@ import {
   showGuestVersions,
   type DriverSnapshot,
   type RuntimeDriver,
-  type Strangers,
+  type ForeignSandboxes,
 } from "../../domain/index.ts";
 import { availableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
-import { createDriver, createStrangers } from "../runtime/drivers.ts";
+import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
-import { MemoryRoom } from "../control/sandboxes/memory-admission.ts";
+import { MemoryAdmission } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
@@ -51,7 +51,7 @@ export interface OpenedRuntime extends DriverDeps {
   /** Runtime refs of all members. */
   readonly clusterRefs: ClusterRefs;
   readonly compatScan: CompatScanWorker;
-  readonly memory: MemoryRoom;
+  readonly memory: MemoryAdmission;
 }
 
 export interface Runtime extends OpenedRuntime {
@@ -77,14 +77,14 @@ function assertReplica({ facts }: Pick<State, "facts">, templateId: string): voi
   );
 }
 
-function createMemoryRoom(
+function createMemoryAdmission(
   { config, clock }: DaemonDeps,
   available: DriverDeps["availableMemory"] = () => Promise.resolve(Infinity),
-): MemoryRoom {
+): MemoryAdmission {
   const { node_id: nodeId, memory_reserve: wanted } = config;
   const ofHost = Math.min(LIMITS.memoryReserveBytes, totalmem() * LIMITS.memoryReserveShare);
   const reserveBytes = wanted === "auto" ? ofHost : wanted * 1024 ** 2;
-  return new MemoryRoom({ nodeId, available, reserveBytes, clock });
+  return new MemoryAdmission({ nodeId, available, reserveBytes, clock });
 }
 
 export async function openRuntime(
@@ -111,31 +111,35 @@ export async function openRuntime(
     readManifest: bulk.readManifest,
   });
   opened.push(() => made.driver.close({ keepSandboxes: true }));
-  const strangers = createStrangers({ own: made.driver.name, sandboxesDir, clock });
-  const own = { strangers, nodeIp: ownAddress(), availableMemory };
+  const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
+  const own = { foreignSandboxes, nodeIp: ownAddress(), availableMemory };
   return createRuntime(deps, state, { ...made, ...own });
 }
 
 /** Finds what earlier runs recorded about this host's driver. */
 function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
   const last = showGuestVersions(facts.get("node", facts.nodeId));
-  const hasSnapshotsOf = async (driver: RuntimeDriver["name"]): Promise<boolean> => {
+  const hasSnapshotsBy = async (driver: RuntimeDriver["name"]): Promise<boolean> => {
     for await (const [, row] of catalog.table("driver-snapshot").range()) {
       if ((row as DriverSnapshot).driver === driver) return true;
     }
     return false;
   };
-  if (last === undefined) return { hasSnapshotsOf };
+  if (last === undefined) return { hasSnapshotsBy };
   const { guest_image_version, agent_version, kernel_version, versions_extra: extra } = last;
   const versions = { guest_image_version, agent_version, kernel_version, extra };
-  return { hasSnapshotsOf, last: { driver: last.driver, versions } };
+  return { hasSnapshotsBy, last: { driver: last.driver, versions } };
 }
 
 /** Creates the runtime over any driver. */
 export async function createRuntime(
   deps: DaemonDeps,
   state: State,
-  { strangers, availableMemory, ...driverDeps }: DriverDeps & { readonly strangers?: Strangers },
+  {
+    foreignSandboxes,
+    availableMemory,
+    ...driverDeps
+  }: DriverDeps & { readonly foreignSandboxes?: ForeignSandboxes },
 ): Promise<OpenedRuntime> {
   const { driver, nodeIp } = driverDeps;
   const { config, log, clock, random, metrics, tracer } = deps;
@@ -144,13 +148,13 @@ export async function createRuntime(
   const isolateGuests = isolatesGuests(config);
   const refDeps = { catalog, records, facts, clock, log: log.child({ module: "refs" }), nodeIp };
   const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
-  const memory = createMemoryRoom(deps, availableMemory);
+  const memory = createMemoryAdmission(deps, availableMemory);
   const sandboxes = new Sandboxes({
     catalog,
     ended: new EndedSandboxes({ catalog, folders, dir: dirs.ended, clock, log }),
     refs,
     driver,
-    ...(strangers === undefined ? {} : { strangers }),
+    ...(foreignSandboxes === undefined ? {} : { foreignSandboxes }),
     hub,
     space,
     volumes,
@@ -187,7 +191,7 @@ export async function createRuntime(
     inUse: (templateId, generation) =>
       // When the folders have moved or the record is unreadable, sandboxes may use it unseen.
       mounts.changed() !== undefined ||
-      catalog.setAside("template", templateId) !== undefined ||
+      catalog.quarantinedRow("template", templateId) !== undefined ||
       (generation === undefined
         ? sandboxes.uses(templateId)
         : sandboxes.runsOn(templateId, generation)),
@@ -199,18 +203,18 @@ export async function createRuntime(
     members: cluster.members,
     assertReplica: (id) => assertReplica({ facts }, id),
   });
-  const asks = createQuestions(deps, state, { driver, sandboxes, replicas, memory });
+  const rpc = createRpcServices(deps, state, { driver, sandboxes, replicas, memory });
   const compatScan = new CompatScanWorker({
     catalog,
     facts,
     clock,
     log: log.child({ module: "compat" }),
   });
-  return { ...driverDeps, ...asks, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
+  return { ...driverDeps, ...rpc, sandboxes, replicas, refs, clusterRefs, compatScan, memory };
 }
 
 /** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */
-function createQuestions(
+function createRpcServices(
   { config }: DaemonDeps,
   { cluster, nodes, space, volumes }: State,
   {
@@ -218,7 +222,9 @@ function createQuestions(
     sandboxes,
     replicas,
     memory,
-  }: Pick<OpenedRuntime, "driver" | "sandboxes" | "replicas"> & { readonly memory: MemoryRoom },
+  }: Pick<OpenedRuntime, "driver" | "sandboxes" | "replicas"> & {
+    readonly memory: MemoryAdmission;
+  },
 ): Pick<OpenedRuntime, "sandboxRpc" | "volumeService"> {
   const sandboxRpc = createSandboxRpc({
     nodes,
@@ -226,7 +232,8 @@ function createQuestions(
     transport: cluster.transport,
     members: cluster.members,
     ownVolumes: () => volumeService.own(),
-    roomFor: async (templateId) => (replicas.made(templateId) === undefined ? 0 : memory.free()),
+    freeMemoryFor: async (templateId) =>
+      replicas.made(templateId) === undefined ? 0 : memory.free(),
   });
   const volumeService = createVolumeService({
     nodeId: config.node_id,
@@ -235,7 +242,7 @@ function createQuestions(
     driver,
     space,
     others: () => cluster.members.others(),
-    ask: (nodeId) => sandboxRpc.volumes(nodeId),
+    fetchVolumes: (nodeId) => sandboxRpc.volumes(nodeId),
   });
   return { sandboxRpc, volumeService };
 }

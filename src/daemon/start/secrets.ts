@@ -1,9 +1,9 @@
 /** Files that only the daemon may read: API token, registry logins, registries' CAs. */
 import { createHash } from "node:crypto";
 import { isIPv4 } from "node:net";
-import { AppError, imagePolicy, tokenOf, type PolicyConfig } from "../../domain/index.ts";
-import { loginPlaces, trustPlaces } from "../images/source/search-paths.ts";
-import { proxiesOf } from "../images/source/proxies.ts";
+import { AppError, imagePolicy, parseBearerToken, type PolicyConfig } from "../../domain/index.ts";
+import { loginPaths, trustPaths } from "../images/source/search-paths.ts";
+import { readProxies } from "../images/source/proxies.ts";
 import type { SourceOptions } from "../images/source/source.ts";
 import { readCertificates } from "../host/certificates.ts";
 import type { Config } from "../host/config.ts";
@@ -27,7 +27,7 @@ export async function readTokens(config: Config): Promise<AuthToken[]> {
   }
   const key = "api_token_file:";
   const text = await readTextFile(config.api_token_file, key, "config_invalid");
-  const token = tokenOf(text, `${key} ${config.api_token_file}`);
+  const token = parseBearerToken(text, `${key} ${config.api_token_file}`);
   if (token.length < 16) {
     throw new AppError("config_invalid", `${key} the token has fewer than 16 characters`);
   }
@@ -48,9 +48,9 @@ export async function sourceOptions(
   if (caFile !== "") await readCertificates("registry_ca_file", caFile);
   return {
     insecureRegistries: config.insecure_registries,
-    logins: loginPlaces(environment, authFile),
-    trust: trustPlaces(environment, caFile),
-    proxies: proxiesOf(environment),
+    logins: loginPaths(environment, authFile),
+    trust: trustPaths(environment, caFile),
+    proxies: readProxies(environment),
     policy: imagePolicy(config),
   };
 }

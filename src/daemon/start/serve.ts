@@ -136,7 +136,7 @@ const JOINED_WITH = "joined-with";
  * Join errors that persist until this node's configuration changes. A taken name is not among them:
  * it becomes free when its previous owner, perhaps this host, is neither member nor voter.
  */
-const REFUSED_FOR_GOOD: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+const PERMANENT_JOIN_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "join_token_invalid",
   "join_token_expired",
   "join_token_used",
@@ -147,7 +147,7 @@ const REFUSED_FOR_GOOD: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 /** The exit code tells a supervisor whether a restart can help. */
 function asConfiguration(error: unknown): unknown {
-  if (!isAppError(error) || !REFUSED_FOR_GOOD.has(error.code)) return error;
+  if (!isAppError(error) || !PERMANENT_JOIN_ERRORS.has(error.code)) return error;
   const hint =
     "make another token on a member (`templatecenter cluster token`), correct join in the " +
     "configuration, or leave it out to start standalone";
@@ -202,12 +202,12 @@ function keepManagerInformed(
   const unwatch = notifier.watch(() => daemon.alive());
   let last = "";
   let timer: { cancel(): void };
-  const tell = () => {
+  const reportStatus = () => {
     const text = daemon.status();
     if (text !== last) void notifier.status((last = text));
-    timer = clock.after(STATUS_MS, tell);
+    timer = clock.after(STATUS_MS, reportStatus);
   };
-  timer = clock.after(STATUS_MS, tell);
+  timer = clock.after(STATUS_MS, reportStatus);
   return () => {
     unwatch();
     timer.cancel();

@@ -28,7 +28,7 @@ import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
-import { namesOf } from "../control/templates/template-names.ts";
+import { templateNames } from "../control/templates/template-names.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
@@ -114,8 +114,8 @@ export function createControl(
   const policy = imagePolicy(config);
   const outOfTouch = () => whyOutOfTouch({ cluster, mounts });
   const view = () => clusterView({ catalog, cluster, nodes, clock, coverage: state.coverage.read });
-  const mayKnock = () => admitsStrangers(members.config());
-  const connect = (key: string) => membership.connect(key, mayKnock);
+  const admitUnauthenticated = () => admitsUnauthenticated(members.config());
+  const connect = (key: string) => membership.connect(key, admitUnauthenticated);
   const collection = createCollection({
     catalog,
     records,
@@ -238,7 +238,7 @@ export function createControl(
       replicas,
       volumeService,
       templates: templateService,
-      namesOf: (id) => namesOf(catalog, id),
+      templateNames: (id) => templateNames(catalog, id),
       refuseWhenDraining,
     }),
     volumes: {
@@ -263,7 +263,7 @@ export function createControl(
           services,
           builds: templates.builds(),
           jobs: [...records.list("job")],
-          jobOf: (id) => records.get("job", id),
+          getJob: (id) => records.get("job", id),
           rootfsOnly: config.driver === "rootfs",
         }),
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
@@ -276,5 +276,5 @@ export function createControl(
  * Accepts connections from non-members while there are tokens, expired ones included. A node that
  * joins with an expired token then learns why it was refused.
  */
-const admitsStrangers = (config: ClusterConfig | undefined): boolean =>
+const admitsUnauthenticated = (config: ClusterConfig | undefined): boolean =>
   Object.keys(config?.tokens ?? {}).length > 0;

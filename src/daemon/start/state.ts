@@ -7,12 +7,12 @@ import {
   type Catalog,
   type Clock,
   type Folders,
-  type Waste,
+  type ReclaimableSpace,
   type StorageService,
 } from "../../domain/index.ts";
 import {
   createCluster,
-  openLanes,
+  openDataChannels,
   zlibCompressor,
   type Cluster,
   type ClusterOptions,
@@ -23,9 +23,9 @@ import { createAccessTokens, type AccessTokens } from "../control/access/access-
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
 import { createJobRpc, type JobRpc } from "../control/jobs/job-rpc.ts";
 import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
-import { openFormerFiles, type FormerFiles } from "../control/disk/preexisting.ts";
-import { keepingFolders } from "../control/disk/pinned-folders.ts";
-import { createKeeps, keepsNothing, type Keeps } from "../control/disk/pins.ts";
+import { openPreexistingFiles, type PreexistingFiles } from "../control/disk/preexisting.ts";
+import { pinnedFolders } from "../control/disk/pinned-folders.ts";
+import { createPins, noPins, type Pins } from "../control/disk/pins.ts";
 import { noMounts, watchMounts, type Mounts } from "../control/disk/mounts.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
@@ -89,12 +89,12 @@ export interface DiskState {
   readonly space: Space;
   readonly volumes: Volumes;
   /** Data that stays although no record refers to it. */
-  readonly keeps: Keeps;
+  readonly pins: Pins;
   /** Files that are older than this catalog. */
-  readonly former: FormerFiles | undefined;
+  readonly preexisting: PreexistingFiles | undefined;
   /** Whether the folders are still those that were opened. */
   readonly mounts: Mounts;
-  readonly waste: WasteSource;
+  readonly reclaimable: ReclaimableSource;
   readonly buildCache: BuildCacheSize;
 }
 
@@ -104,9 +104,9 @@ export interface BuildCacheSize {
 }
 
 /** Lists, and on request removes, this node's reclaimable data. */
-export interface WasteSource {
+export interface ReclaimableSource {
   /** Set once the reconcilers exist; until then the node reports no reclaimable space. */
-  answer: (sweep: boolean, remove?: string) => Promise<Waste>;
+  collect: (sweep: boolean, remove?: string) => Promise<ReclaimableSpace>;
 }
 
 /** This node's side of the cluster, and what it knows of the other members. */
@@ -171,12 +171,12 @@ export interface HostDeps {
   readonly meter: DiskMeter;
   /** Absent where no sandbox can have a volume. */
   readonly volumes?: Volumes;
-  readonly keeps?: Keeps;
-  readonly former?: FormerFiles;
+  readonly pins?: Pins;
+  readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
   readonly buildCache?: BuildCacheSize;
   readonly compress?: ClusterOptions["compress"];
-  readonly lanes?: ClusterOptions["lanes"];
+  readonly dataChannels?: ClusterOptions["dataChannels"];
 }
 
 export async function openState(deps: DaemonDeps, opened: Closers): Promise<State> {
@@ -195,9 +195,9 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     random,
   });
   opened.push(() => catalog.close());
-  const former = await openFormerFiles(catalog, dataDir, log);
+  const preexisting = await openPreexistingFiles(catalog, dataDir, log);
   // Everything is kept until the first refresh, which precedes the first removal.
-  const keeps = createKeeps({ catalog, dataDir, former });
+  const pins = createPins({ catalog, dataDir, preexisting });
   await emptyWork(dirs.work, clock);
   const store = await openArtifactStore({
     dir: dirs.artifacts,
@@ -206,8 +206,8 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     readManifest: bulk.readManifest,
     async whyKept(digest) {
       mounts.assertSame();
-      await keeps.refresh();
-      return keeps.whyBytes(digest);
+      await pins.refresh();
+      return pins.whyBytes(digest);
     },
   });
   mounts.add("artifacts/sha256");
@@ -224,28 +224,28 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
       return { volumes: images + volumes.list().length, snapshots, buildCacheBytes };
     },
   });
-  const folders = keepingFolders(realFolders, { dataDir, keeps, mounts, catalog });
+  const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
   const images = createVolumeImages(random);
   const volumes = new Volumes({ folders, images, dir: dirs.volumes, clock, log });
   await volumes.load();
-  const lanes = openLanes({
+  const dataChannels = openDataChannels({
     p2p_listen: config.p2p_listen,
     swarm_port: config.swarm_port,
     clock,
     random,
     log: log.child({ module: "lanes" }),
   });
-  const disk = { store, folders, meter, volumes, keeps, mounts, former, buildCache };
+  const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache };
   const own = { dirs, catalog, membership, ...disk };
-  const state = createState(deps, { ...own, compress: zlibCompressor, lanes }, opened);
+  const state = createState(deps, { ...own, compress: zlibCompressor, dataChannels }, opened);
   return { ...state, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */
 export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): State {
   const { config, log, clock, random, metrics } = deps;
-  const { dirs, catalog, membership, store, folders, meter, compress, lanes } = host;
-  const { keeps = keepsNothing, mounts = noMounts, former } = host;
+  const { dirs, catalog, membership, store, folders, meter, compress, dataChannels } = host;
+  const { pins = noPins, mounts = noMounts, preexisting } = host;
   const { buildCache = { bytes: () => 0 } } = host;
   const { volumes = new Volumes({ folders, dir: dirs.volumes, clock, log }) } = host;
   const hub = createEventHub(clock, random);
@@ -269,7 +269,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     sessionTermMs: config.session_term * 1_000,
     store: swarmStore(store, space),
     ...(compress === undefined ? {} : { compress }),
-    ...(lanes === undefined ? {} : { lanes }),
+    ...(dataChannels === undefined ? {} : { dataChannels }),
     presharedKey: () => membership.presharedKey(),
     identity: membership,
     uploadLimitBps: config.upload_limit * 1024 * 1024,
@@ -286,8 +286,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const records = withJobTraces(createRecords(catalog, cluster.registers), deps.tracer);
   const leases = createLeases(leadership, clock, log);
   const jobRpc = createJobRpc({ transport, members });
-  const waste: WasteSource = {
-    answer: () => Promise.resolve({ orphans: [], evictions: [] }),
+  const reclaimable: ReclaimableSource = {
+    collect: () => Promise.resolve({ orphans: [], evictions: [] }),
   };
   const diskRpc = createDiskRpc({
     transport,
@@ -297,11 +297,11 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       holds: (artifactId, digest) =>
         store.find(artifactId)?.digest === digest && !store.isSuspect(digest),
       packages: (digest) => store.packages(digest),
-      waste: (sweep, remove) => waste.answer(sweep, remove),
+      reclaimable: (sweep, remove) => reclaimable.collect(sweep, remove),
     },
   });
   const storage = createStorageView({ nodes, diskRpc, clock });
-  const origins = createOrigins(deps, { ...host, cluster, diskRpc });
+  const provenanceServices = createProvenanceServices(deps, { ...host, cluster, diskRpc });
   const accessTokens = createAccessTokens({ catalog, records, clock, random, log });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
@@ -323,10 +323,10 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     meter,
     space,
     volumes,
-    keeps,
-    former,
+    pins,
+    preexisting,
     mounts,
-    waste,
+    reclaimable,
     buildCache,
     cluster,
     membership,
@@ -335,7 +335,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     jobRpc,
     diskRpc,
     storage,
-    ...origins,
+    ...provenanceServices,
     accessTokens,
     auditTrail,
     coverage: createCoverage({ catalog, nodes, clock }),
@@ -343,7 +343,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
 }
 
 /** Creates the provenance and package-list services, and a swarm that uses them. */
-function createOrigins(
+function createProvenanceServices(
   { config, clock, log, metrics, version }: DaemonDeps,
   { catalog, cluster, diskRpc, membership, store }: HostDeps & Pick<State, "cluster" | "diskRpc">,
 ): Pick<State, "provenances" | "packageLists" | "swarm"> {
@@ -404,5 +404,5 @@ const swarmStore = (store: ArtifactStore, space: Space): ClusterOptions["store"]
   partialManifest: (digest) => store.partialManifest(digest),
   isSuspect: (digest) => store.isSuspect(digest),
   addSidecar: (digest, sidecar) => store.addSidecar(digest, sidecar),
-  holdSpace: (bytes) => space.hold(bytes, "fetch"),
+  reserveSpace: (bytes) => space.reserve(bytes, "fetch"),
 });

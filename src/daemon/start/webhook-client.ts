@@ -6,13 +6,13 @@ import type { SecureContext } from "node:tls";
 import { WEBHOOK_LIMITS, errorText, type Clock, type Log } from "../../domain/index.ts";
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
 import { CERTIFICATE_ERRORS, NO_TLS_ERRORS, errorCode } from "../images/source/http.ts";
-import { routeOf } from "../images/source/proxy-route.ts";
-import { trustPlaces } from "../images/source/search-paths.ts";
-import { proxiesOf } from "../images/source/proxies.ts";
+import { createRoute } from "../images/source/proxy-route.ts";
+import { trustPaths } from "../images/source/search-paths.ts";
+import { readProxies } from "../images/source/proxies.ts";
 import { parseRetryAfter } from "../images/source/retry.ts";
 import { TrustStore } from "../images/source/trust.ts";
 
-const { answerMs } = WEBHOOK_LIMITS;
+const { responseMs } = WEBHOOK_LIMITS;
 const ERROR_CHARACTERS = 200;
 
 export interface WebhookClient {
@@ -30,7 +30,7 @@ export interface WebhookClientDeps {
   readonly log: Log;
 }
 
-function failureOf(error: unknown): PostResult {
+function describeFailure(error: unknown): PostResult {
   const code = errorCode(error);
   if (NO_TLS_ERRORS.test(code)) return { error: "the receiver does not use TLS: try http://" };
   if (CERTIFICATE_ERRORS.test(code)) {
@@ -44,21 +44,22 @@ function failureOf(error: unknown): PostResult {
 export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
   const { caFile, environment, version, clock, log } = deps;
   // The folders of single registries hold client certificates, which are not meant for receivers.
-  const trust = new TrustStore({ ...trustPlaces(environment, caFile), hostDirs: [] }, log);
-  const routes = new Map<SecureContext | undefined, ReturnType<typeof routeOf>>();
+  const trust = new TrustStore({ ...trustPaths(environment, caFile), hostDirs: [] }, log);
+  const routes = new Map<SecureContext | undefined, ReturnType<typeof createRoute>>();
 
   const agentFor = async ({ protocol, host }: URL) => {
     const secureContext = protocol === "https:" ? await trust.contextFor(host) : undefined;
-    const connect = { timeout: answerMs, ...(secureContext && { secureContext }) };
+    const connect = { timeout: responseMs, ...(secureContext && { secureContext }) };
     const route =
-      routes.get(secureContext) ?? routeOf({ connect, allowH2: false }, proxiesOf(environment));
+      routes.get(secureContext) ??
+      createRoute({ connect, allowH2: false }, readProxies(environment));
     routes.set(secureContext, route);
     return route(protocol);
   };
   const send = async ({ url, headers, body }: Post, signal: AbortSignal): Promise<PostResult> => {
     const to = new URL(url);
     const agent = await agentFor(to);
-    const answer = await agent.request({
+    const response = await agent.request({
       origin: to.origin,
       path: to.pathname + to.search,
       method: "POST",
@@ -67,30 +68,30 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
       headers: { ...headers, "user-agent": `templatecenter/${version}` },
     });
     // The status decides. A body that is still arriving would only keep the connection busy.
-    answer.body.on("error", () => undefined).destroy();
-    const status = answer.statusCode;
+    response.body.on("error", () => undefined).destroy();
+    const status = response.statusCode;
     if (status >= 200 && status < 300) return {};
-    const [asked] = [answer.headers["retry-after"]].flat();
+    const [retryAfter] = [response.headers["retry-after"]].flat();
     const note = status >= 300 && status < 400 ? ", and redirects are not followed" : "";
     const error = `the receiver responded with ${status}${note}`;
-    return { error, retryAfterMs: parseRetryAfter(asked, clock.now()) };
+    return { error, retryAfterMs: parseRetryAfter(retryAfter, clock.now()) };
   };
   return {
     post: (request) =>
       new Promise((resolve) => {
         const late = new AbortController();
         // Resolves by itself, because a request ignores its signal until it is connected.
-        const timer = clock.after(answerMs, () => {
-          resolve({ error: `no response within ${answerMs / 1_000} s` });
+        const timer = clock.after(responseMs, () => {
+          resolve({ error: `no response within ${responseMs / 1_000} s` });
           late.abort();
         });
         void send(request, late.signal)
-          .catch(failureOf)
+          .catch(describeFailure)
           .then(resolve)
           .finally(() => timer.cancel());
       }),
     async close() {
-      const agents = [...routes.values()].flatMap((of) => [of("http:"), of("https:")]);
+      const agents = [...routes.values()].flatMap((route) => [route("http:"), route("https:")]);
       await Promise.allSettled([...new Set(agents)].map((agent) => agent.destroy()));
     },
   };

@@ -31,7 +31,7 @@ export async function startWorkers(
   opened: Closers,
 ): Promise<() => Promise<void>> {
   const { config, log, clock } = deps;
-  const { catalog, records, facts, store, keeps, mounts } = state;
+  const { catalog, records, facts, store, pins, mounts } = state;
   const { cluster, swarm, nodes, leases } = state;
   const isInTouch = () => whyOutOfTouch({ cluster, mounts }) === "";
   const recover = () => recoverArtifacts(artifacts, log);
@@ -50,7 +50,7 @@ export async function startWorkers(
     clock,
     log: log.child({ module: "own-snapshots" }),
   });
-  void ownSnapshots.look();
+  void ownSnapshots.check();
   opened.push(() => ownSnapshots.stop());
   const removed = createRemovedWork(deps, state, { cleanup });
   removed.start();
@@ -112,10 +112,10 @@ export async function startWorkers(
     builds.reconcile();
     replicas.reconcile();
     snapshotWork.reconcile();
-    void ownSnapshots.look();
+    void ownSnapshots.check();
     placement.reconcile();
     gc.reconcile();
-    await keeps.refresh();
+    await pins.refresh();
     return recover();
   };
 }

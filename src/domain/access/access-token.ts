@@ -5,7 +5,7 @@
  * because voters of earlier releases refuse messages about a kind that they don't know.
  */
 import { z } from "zod";
-import { rfc3339, shortText } from "../base/schema-fields.ts";
+import { timestampSchema, shortTextSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { ROLES } from "./roles.ts";
 
@@ -16,18 +16,18 @@ const NAME_RULE = "must be letters, digits, dots, dashes and underscores";
 export const tokenNameSchema = z.string().regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, NAME_RULE);
 
 export const accessTokenSchema = z.looseObject({
-  token_id: shortText,
-  name: shortText,
+  token_id: shortTextSchema,
+  name: shortTextSchema,
   role: z.enum(ROLES),
   /** Patterns of templates, for the role `use`. */
-  templates: z.array(shortText).max(64).optional(),
-  secret_sha256: shortText,
-  created_at: rfc3339,
-  created_by: shortText,
-  expires_at: rfc3339.optional(),
-  revoked_at: rfc3339.optional(),
-  revoked_by: shortText.optional(),
-  last_used_at: rfc3339.optional(),
+  templates: z.array(shortTextSchema).max(64).optional(),
+  secret_sha256: shortTextSchema,
+  created_at: timestampSchema,
+  created_by: shortTextSchema,
+  expires_at: timestampSchema.optional(),
+  revoked_at: timestampSchema.optional(),
+  revoked_by: shortTextSchema.optional(),
+  last_used_at: timestampSchema.optional(),
 });
 export type AccessToken = z.infer<typeof accessTokenSchema>;
 
@@ -85,7 +85,7 @@ export const accessTokenRecord = (token: AccessToken): ClusterConfig =>
   carrierRecord({ created_at: token.created_at, access_token: token });
 
 /** Undefined if a newer release has written something else. */
-export const accessTokenOf = (record: ClusterConfig | undefined): AccessToken | undefined =>
+export const parseAccessToken = (record: ClusterConfig | undefined): AccessToken | undefined =>
   accessTokenSchema.safeParse(record?.["access_token"]).data;
 
 export function accessTokenState(

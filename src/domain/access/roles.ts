@@ -6,7 +6,7 @@ export const ROLES = ["read", "use", "write", "admin"] as const;
 export type Role = (typeof ROLES)[number];
 
 /** Describes, for users, what each role adds to the roles before it. */
-export const ROLE_WORDS: Readonly<Record<Role, string>> = {
+export const ROLE_DESCRIPTIONS: Readonly<Record<Role, string>> = {
   read: "see everything but the inside of sandboxes",
   use: "run sandboxes of its templates, and work in those it started",
   write: "change templates, snapshots, jobs and all sandboxes",
@@ -44,13 +44,13 @@ export function matchesPattern(pattern: string, text: string): boolean {
 }
 
 /**
- * @param namesOf gives all names of the template: its id, display name and tags
+ * @param listNames gives all names of the template: its id, display name and tags
  * @throws AppError forbidden
  */
-export function assertMayRun(caller: Caller | undefined, namesOf: () => readonly string[]): void {
+export function assertMayRun(caller: Caller | undefined, listNames: () => readonly string[]): void {
   if (caller?.role !== "use") return;
   const patterns = caller.templates ?? [];
-  const names = namesOf();
+  const names = listNames();
   if (names.some((name) => patterns.some((pattern) => matchesPattern(pattern, name)))) return;
   const mine = patterns.length === 0 ? "no template" : patterns.join(", ");
   throw new AppError("forbidden", `${caller.actor} may run ${mine}, not ${names[0] ?? "this one"}`);

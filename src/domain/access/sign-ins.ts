@@ -15,6 +15,6 @@ export interface SignIns {
   /** The name of the session's token; undefined when the session is unknown or has ended. */
   whoIs(secret: string): string | undefined;
   /** The session's caller, with the token's role, as long as the token is valid. */
-  callerOf(secret: string): Caller | undefined;
+  findCaller(secret: string): Caller | undefined;
   signOut(secret: string): void;
 }

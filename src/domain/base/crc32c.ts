@@ -24,7 +24,7 @@ function makeTable(): Int32Array {
 }
 
 /** Returns the remainder of a little-endian word with `zeros` zero bytes after it. */
-function remainderOf(word: number, zeros: 0 | 4): number {
+function wordRemainder(word: number, zeros: 0 | 4): number {
   const first = zeros * 256;
   return (
     (TABLE[first + 768 + (word & 0xff)] as number) ^
@@ -34,7 +34,7 @@ function remainderOf(word: number, zeros: 0 | 4): number {
   );
 }
 
-const addWord = (crc: number, word: number): number => remainderOf(crc ^ word, 0);
+const addWord = (crc: number, word: number): number => wordRemainder(crc ^ word, 0);
 
 /** Shorter inputs are summed byte by byte, which needs no view. */
 const VIEW_BYTES = 32;
@@ -47,8 +47,8 @@ export function crc32c(seed: number, bytes: Uint8Array, start = 0, end = bytes.l
   if (wordsEnd - at >= VIEW_BYTES) {
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     for (; at <= wordsEnd; at += 8) {
-      const high = remainderOf(view.getInt32(at + 4, true), 0);
-      crc = high ^ remainderOf(crc ^ view.getInt32(at, true), 4);
+      const high = wordRemainder(view.getInt32(at + 4, true), 0);
+      crc = high ^ wordRemainder(crc ^ view.getInt32(at, true), 4);
     }
   }
   for (; at < end; at++) {

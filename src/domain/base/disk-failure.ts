@@ -10,7 +10,7 @@ const CODES = new Map<unknown, ErrorCode>([
 const MAX_CAUSES = 6;
 
 /** Returns the code for an error that the disk has caused, however it was wrapped. */
-export function diskFailureOf(error: unknown): ErrorCode | undefined {
+export function findDiskFailure(error: unknown): ErrorCode | undefined {
   for (let at = error, left = MAX_CAUSES; at instanceof Error && left > 0; at = at.cause, left--) {
     const code = "code" in at ? CODES.get(at.code) : undefined;
     if (code !== undefined) return code;
@@ -19,7 +19,7 @@ export function diskFailureOf(error: unknown): ErrorCode | undefined {
 }
 
 /** Returns the code under which users see any error. */
-export const errorCodeOf = (error: unknown): ErrorCode =>
+export const toErrorCode = (error: unknown): ErrorCode =>
   isAppError(error) && error.code !== "internal"
     ? error.code
-    : (diskFailureOf(error) ?? "internal");
+    : (findDiskFailure(error) ?? "internal");

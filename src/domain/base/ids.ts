@@ -12,12 +12,12 @@ export const newSnapshotId = (random: Random): string => `snap-${hex24(random)}`
 const MARK_LENGTH = 6;
 
 /** A short form of a node's id. Two nodes of a cluster rarely have the same short form. */
-const markOf = (nodeId: string): string =>
+const nodeMark = (nodeId: string): string =>
   (rendezvousWeight("sandbox", nodeId) % 16 ** MARK_LENGTH).toString(16).padStart(MARK_LENGTH, "0");
 
 /** `sb-` and 24 hex characters, of which the first 6 identify its node. */
 export const newSandboxId = (random: Random, nodeId: string): string =>
-  `sb-${markOf(nodeId)}${hex24(random).slice(MARK_LENGTH)}`;
+  `sb-${nodeMark(nodeId)}${hex24(random).slice(MARK_LENGTH)}`;
 
 const OF_SANDBOX = /^sb-([0-9a-f]{6})[0-9a-f]{18}$/;
 
@@ -30,13 +30,13 @@ export const isSandboxId = (text: string): boolean => OF_SANDBOX.test(text);
  */
 export function nodesOfSandboxId(id: string, nodes: Iterable<string>): string[] {
   const mark = OF_SANDBOX.exec(id)?.[1];
-  return mark === undefined ? [] : [...nodes].filter((node) => markOf(node) === mark);
+  return mark === undefined ? [] : [...nodes].filter((node) => nodeMark(node) === mark);
 }
 /** A whole UUID. */
 export const newJobId = (random: Random): string => random.uuid();
 
 /** `rfs-` and the first 24 hex characters of the template spec's fingerprint. */
-export const artifactIdOf = (fingerprint: string): string => `rfs-${fingerprint.slice(0, 24)}`;
+export const toArtifactId = (fingerprint: string): string => `rfs-${fingerprint.slice(0, 24)}`;
 
 /** Stands for every node where a request takes node ids. */
 export const ALL_NODES = "ALL";

@@ -5,7 +5,7 @@ import { LIMITS } from "./limits.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
-const sizeOf = (labels: Labels): number =>
+const countCharacters = (labels: Labels): number =>
   Object.entries(labels).reduce((sum, [key, value]) => sum + key.length + value.length, 0);
 
 /** Reports what is wrong with the number or size of new labels. */
@@ -14,7 +14,7 @@ export function labelProblems(labels: Labels = {}, pointer = "/labels"): FieldPr
   if (count > LIMITS.labels) {
     return [{ pointer, detail: `must be at most ${LIMITS.labels} labels, not ${count}` }];
   }
-  if (sizeOf(labels) <= LIMITS.labelCharacters) return [];
+  if (countCharacters(labels) <= LIMITS.labelCharacters) return [];
   const detail = `must have at most ${LIMITS.labelCharacters} characters in all labels together`;
   return [{ pointer, detail }];
 }
@@ -55,7 +55,8 @@ export function relabel(
   const [problem] = labelProblems(next);
   const before = labels ?? {};
   const isMore =
-    Object.keys(next).length > Object.keys(before).length || sizeOf(next) > sizeOf(before);
+    Object.keys(next).length > Object.keys(before).length ||
+    countCharacters(next) > countCharacters(before);
   if (problem === undefined || !isMore) return next;
   throw new AppError("invalid_request", `the template's labels ${problem.detail}`, {
     meta: { errors: [problem] },

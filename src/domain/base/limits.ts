@@ -50,7 +50,7 @@ export const LIMITS = {
   /**
    * Least time between two states of a node's audit trail that it publishes for others to record.
    */
-  auditHeadToldMs: 60_000,
+  auditHeadPublishMs: 60_000,
   /** Default and greatest page size of lists. The snapshot list has its own. */
   pageDefault: 100,
   pageMax: 1_000,

@@ -4,11 +4,11 @@
  * Returns the name that is nearest to the mistyped name, if their edit distance is within the
  * limit.
  */
-export function nearest(mistyped: string, names: readonly string[], most = 3): string | undefined {
+export function nearest(mistyped: string, names: readonly string[], max = 3): string | undefined {
   const [near] = names
     .map((name) => ({ name, distance: editDistance(mistyped, name) }))
     .sort((a, b) => a.distance - b.distance);
-  const isNear = near !== undefined && near.distance <= Math.min(most, mistyped.length / 2);
+  const isNear = near !== undefined && near.distance <= Math.min(max, mistyped.length / 2);
   return isNear ? near.name : undefined;
 }
 

@@ -75,7 +75,7 @@ export const visibleText = (text: string): string => text.replaceAll(INVISIBLE, 
  * nothing; blanks may belong to it.
  * @throws AppError with `code` for more than one line
  */
-export function passwordOf(
+export function parsePassword(
   text: string,
   subject: string,
   code: ErrorCode = "invalid_request",
@@ -90,7 +90,11 @@ export function passwordOf(
  * Returns the bearer token that a file or an option holds.
  * @throws AppError with `code` and the reason why no HTTP request could carry it
  */
-export function tokenOf(text: string, subject: string, code: ErrorCode = "config_invalid"): string {
+export function parseBearerToken(
+  text: string,
+  subject: string,
+  code: ErrorCode = "config_invalid",
+): string {
   const lines = text.split(/\r\n?|\n/).map((line) => line.trim());
   const written = lines.filter((line) => line !== "");
   const refuse = (detail: string) => new AppError(code, `${subject} ${detail}`);
@@ -105,15 +109,17 @@ export function tokenOf(text: string, subject: string, code: ErrorCode = "config
   const wrong = /[^\x21-\x7e]/u.exec(token)?.[0];
   if (wrong === undefined) return token;
   const point = (wrong.codePointAt(0) ?? 0).toString(16).toUpperCase().padStart(4, "0");
-  const shown = /[\p{L}\p{N}\p{P}\p{S}]/u.test(wrong) ? `"${wrong}" (U+${point})` : `U+${point}`;
-  throw refuse(`has ${shown} in the token, which no HTTP header carries: use ASCII`);
+  const character = /[\p{L}\p{N}\p{P}\p{S}]/u.test(wrong)
+    ? `"${wrong}" (U+${point})`
+    : `U+${point}`;
+  throw refuse(`has ${character} in the token, which no HTTP header carries: use ASCII`);
 }
 
 /** Levels of objects and arrays in JSON from outside. Deeper ones would exhaust the stack. */
 export const JSON_LEVELS = 100;
 
 /** Reports whether JSON is nested deeper than the limit, without parsing it. */
-export function isTooDeep(text: string, most = JSON_LEVELS): boolean {
+export function isTooDeep(text: string, max = JSON_LEVELS): boolean {
   let level = 0;
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at);
@@ -122,7 +128,7 @@ export function isTooDeep(text: string, most = JSON_LEVELS): boolean {
       while (at > 0 && isEscaped(text, at));
       if (at < 0) return false;
     } else if (code === 0x5b || code === 0x7b) {
-      if (++level > most) return true;
+      if (++level > max) return true;
     } else if (code === 0x5d || code === 0x7d) level--;
   }
   return false;

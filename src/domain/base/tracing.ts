@@ -50,7 +50,7 @@ export function traceIdField(span: string | undefined): { trace_id?: string } {
   return Number.parseInt(flags, 16) % 2 === 1 ? { trace_id } : {};
 }
 
-export const spanErrorOf = (error: unknown): string =>
+export const spanErrorCode = (error: unknown): string =>
   isAppError(error) ? error.code : "internal";
 
 /** Runs `work` in a child of the current span. */
@@ -69,7 +69,7 @@ export function inSpan<T>(
       return result;
     },
     (error: unknown) => {
-      tracer.record(context, { ...begun, errorCode: spanErrorOf(error) });
+      tracer.record(context, { ...begun, errorCode: spanErrorCode(error) });
       throw error;
     },
   );

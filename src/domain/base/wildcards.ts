@@ -27,21 +27,21 @@ export function matchEnds(
   from = 0,
   spend?: (steps: number) => void,
 ): number[] {
-  let places = [from];
+  let offsets = [from];
   for (const part of parts) {
     if (typeof part === "string" || part instanceof RegExp) {
-      spend?.(places.length);
-      places = places.map((at) => advance(part, text, at)).filter((at) => at >= 0);
-      if (places.length === 0) break;
+      spend?.(offsets.length);
+      offsets = offsets.map((at) => advance(part, text, at)).filter((at) => at >= 0);
+      if (offsets.length === 0) break;
       continue;
     }
-    const reached = new Set(places);
+    const reached = new Set(offsets);
     // The loop also visits the offsets that it adds.
     for (const at of reached) reached.add(Math.max(at, advance(part.many, text, at)));
     spend?.(reached.size);
-    places = [...reached];
+    offsets = [...reached];
   }
-  return places.sort((one, other) => one - other);
+  return offsets.sort((one, other) => one - other);
 }
 
 export interface Wildcards {

@@ -32,18 +32,18 @@ const reservedSchema = storedSchema.omit({ stages: true }).partial();
 export type ReservedBuild = z.infer<typeof reservedSchema>;
 
 /** Returns what is known of a build whose steps are still to come. Undefined for other jobs. */
-export function reservedOf({ operation, build }: Pick<JobRecord, "operation" | "build">) {
+export function parseReservedBuild({ operation, build }: Pick<JobRecord, "operation" | "build">) {
   if (operation !== "BUILD" || build?.["stages"] !== undefined) return undefined;
   return reservedSchema.parse(build ?? {});
 }
 
 /** Returns the request of a build's job. Undefined if it has not come yet, and for other jobs. */
-export const buildOf = (job: Pick<JobRecord, "build">): StoredBuild | undefined =>
+export const parseStoredBuild = (job: Pick<JobRecord, "build">): StoredBuild | undefined =>
   job.build?.["stages"] === undefined ? undefined : storedSchema.parse(job.build);
 
 /** Values of a build that only its owner should know. */
 export const valuesOfBuild = (job: Pick<JobRecord, "build">): string[] =>
-  (buildOf(job)?.stages ?? []).flatMap(({ steps }) =>
+  (parseStoredBuild(job)?.stages ?? []).flatMap(({ steps }) =>
     steps.flatMap((step) => ("values" in step ? step.values.map(([, value]) => value) : [])),
   );
 
@@ -78,11 +78,11 @@ function* stageProblems(stages: readonly BuildStage[], index: number): Generator
   }
   for (const [at, step] of stage.steps.entries()) {
     if (step.type !== "copy") continue;
-    const place = `${pointer}/steps/${at}`;
+    const stepPointer = `${pointer}/steps/${at}`;
     if ((step.upload === undefined) === (step.stage === undefined)) {
-      yield { pointer: place, detail: "must have exactly one of upload and stage" };
+      yield { pointer: stepPointer, detail: "must have exactly one of upload and stage" };
     } else if (step.stage !== undefined && findStage(stages, step.stage, index) === undefined) {
-      yield { pointer: `${place}/stage`, detail: unknown(step.stage) };
+      yield { pointer: `${stepPointer}/stage`, detail: unknown(step.stage) };
     }
   }
 }
@@ -113,7 +113,7 @@ export function storedBuild(request: BuildTemplateRequest): StoredBuild {
 }
 
 /** The image or template from which the result begins. */
-export function baseOf({ stages }: Pick<BuildTemplateRequest, "stages">): string {
+export function findBuildBase({ stages }: Pick<BuildTemplateRequest, "stages">): string {
   for (let at = stages.length - 1; ;) {
     const { image, template, stage = "" } = stages[at] ?? {};
     const next = findStage(stages, stage, at);
@@ -146,7 +146,7 @@ export const requiredCapability = (
     : "runsGuests";
 
 /** The sizes of the build's guests and of the template's sandboxes. */
-export const resourcesOf = ({ cpu, memory }: Pick<BuildTemplateRequest, "cpu" | "memory">) => ({
+export const buildResources = ({ cpu, memory }: Pick<BuildTemplateRequest, "cpu" | "memory">) => ({
   cpu: cpu ?? DEFAULTS.cpu,
   mem: memory ?? DEFAULTS.memory,
 });
@@ -155,14 +155,14 @@ export const resourcesOf = ({ cpu, memory }: Pick<BuildTemplateRequest, "cpu" | 
  * Returns the request from which the template is defined when the steps have made its image.
  * @param source names what it is made from, for lists of templates
  */
-export const imageRequestOf = (
+export const toImageRequest = (
   request: BuildTemplateRequest,
   source: string,
 ): CreateFromImageRequest => ({
   source_image_ref: source,
   writable_layer_size: request.writable_layer_size ?? DEFAULTS.writable_layer_size,
   container_overrides: {
-    resources: resourcesOf(request),
+    resources: buildResources(request),
     ...(request.probe === undefined ? {} : { probe: httpProbeSchema.parse(request.probe) }),
   },
   ...(request.display_name === undefined ? {} : { display_name: request.display_name }),

@@ -3,7 +3,7 @@
  * it. Dockerfiles and builders of clients are translated into this one form.
  */
 import { z } from "zod";
-import { shortText } from "../base/schema-fields.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { nameSchema } from "../records/tag.ts";
 
@@ -35,24 +35,24 @@ export const buildStepSchema = z.discriminatedUnion("type", [
     ...common,
     type: z.literal("run"),
     words: z.array(scriptText).min(1).max(256).describe("program and arguments, not expanded"),
-    user: shortText.optional().describe("instead of the stage's user"),
+    user: shortTextSchema.optional().describe("instead of the stage's user"),
     input: scriptText.optional().describe("standard input of the program"),
   }),
   z.strictObject({
     ...common,
     type: z.literal("env"),
-    values: z.array(z.tuple([shortText.min(1), scriptText])).min(1),
+    values: z.array(z.tuple([shortTextSchema.min(1), scriptText])).min(1),
   }),
   z.strictObject({
     ...common,
     type: z.literal("arguments"),
-    values: z.array(z.tuple([shortText.min(1), scriptText])).min(1),
+    values: z.array(z.tuple([shortTextSchema.min(1), scriptText])).min(1),
   }),
   z.strictObject({ ...common, type: z.literal("workdir"), path: pathText }),
   z.strictObject({
     ...common,
     type: z.literal("user"),
-    name: shortText.min(1),
+    name: shortTextSchema.min(1),
     create: z
       .boolean()
       .optional()
@@ -63,7 +63,7 @@ export const buildStepSchema = z.discriminatedUnion("type", [
     type: z.literal("copy"),
     /** Exactly one of `upload` and `stage`. */
     upload: uploadHash.optional(),
-    stage: shortText.optional().describe("name or number of an earlier stage"),
+    stage: shortTextSchema.optional().describe("name or number of an earlier stage"),
     sources: z
       .array(pathText)
       .min(1)
@@ -72,7 +72,7 @@ export const buildStepSchema = z.discriminatedUnion("type", [
         "paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names",
       ),
     to: pathText.describe("a folder if it ends in a slash, is one, or there are several sources"),
-    owner: shortText.optional().describe("user or user:group; the stage's user by default"),
+    owner: shortTextSchema.optional().describe("user or user:group; the stage's user by default"),
     keep_owner: z
       .boolean()
       .optional()
@@ -91,11 +91,11 @@ export const buildStepSchema = z.discriminatedUnion("type", [
 export type BuildStep = z.infer<typeof buildStepSchema>;
 
 const stageSchema = z.strictObject({
-  name: shortText.optional(),
+  name: shortTextSchema.optional(),
   /** Exactly one of the three. An empty root is the image `scratch`. */
   image: z.string().trim().min(1).max(1_024).optional(),
-  template: shortText.optional(),
-  stage: shortText.optional().describe("name or number of an earlier stage"),
+  template: shortTextSchema.optional(),
+  stage: shortTextSchema.optional().describe("name or number of an earlier stage"),
   at: z.string().max(1_024).optional(),
   steps: z.array(buildStepSchema).max(1_000),
 });
@@ -106,14 +106,18 @@ const imageChangesSchema = z.strictObject({
   entrypoint: z.array(scriptText).optional(),
   cmd: z.array(scriptText).optional(),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),
-  labels: z.record(shortText, z.string().max(4_096)).optional(),
+  labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
 });
 
 export const buildTemplateSchema = z.strictObject({
-  request_id: shortText.optional(),
+  request_id: shortTextSchema.optional(),
   display_name: nameSchema.optional(),
-  tags: z.array(shortText).max(32).optional().describe("promoted to the template when it is READY"),
-  labels: z.record(shortText, z.string().max(4_096)).optional(),
+  tags: z
+    .array(shortTextSchema)
+    .max(32)
+    .optional()
+    .describe("promoted to the template when it is READY"),
+  labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
   stages: z.array(stageSchema).min(1).max(64),
   image_changes: imageChangesSchema.optional(),
   /**
@@ -134,13 +138,15 @@ export const buildTemplateSchema = z.strictObject({
     .optional()
     .describe("must respond over HTTP before the snapshot; any response without `path`"),
   force: z.boolean().optional().describe("runs every step again"),
-  registry_username: shortText.optional().describe("for images from the first image's registry"),
+  registry_username: shortTextSchema
+    .optional()
+    .describe("for images from the first image's registry"),
   registry_password: z.string().max(4_096).optional(),
   writable_layer_size: z.string().trim().min(1).max(32).optional().describe("10Gi by default"),
-  cpu: shortText.optional().describe("of the build and of sandboxes; 2000m by default"),
-  memory: shortText.optional().describe("of the build and of sandboxes; 2000Mi by default"),
+  cpu: shortTextSchema.optional().describe("of the build and of sandboxes; 2000m by default"),
+  memory: shortTextSchema.optional().describe("of the build and of sandboxes; 2000Mi by default"),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   cube_network_config: networkConfigSchema.optional(),
-  distribution_scope: z.array(shortText).max(1_000).optional(),
+  distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
 });
 export type BuildTemplateRequest = z.infer<typeof buildTemplateSchema>;

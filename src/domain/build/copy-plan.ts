@@ -48,16 +48,16 @@ const TOKEN = /\\(.)|\[([!^]?)([^\]]{1,256})\]|[^]/g;
 export const isPattern = (path: string): boolean => /[*?[]/.test(path);
 
 /** Reads `*`, `?` and `[…]`, of which none matches a slash. */
-export const patternOf = (path: string): Wildcards =>
+export const parseCopyPattern = (path: string): Wildcards =>
   wildcards(
     Array.from(path.matchAll(TOKEN), ([token, kept, not, set]) => {
-      if (set !== undefined) return setOf(set, not !== "");
+      if (set !== undefined) return parseCharacterSet(set, not !== "");
       return kept ?? (token === "*" ? { many: ANY } : token === "?" ? ANY : token);
     }),
   );
 
 /** Translates a set of characters. A range in the wrong order, such as `z-a`, has none. */
-function setOf(set: string, isNegated: boolean): RegExp {
+function parseCharacterSet(set: string, isNegated: boolean): RegExp {
   const escaped = (char: string) => char.replace(/[\\[^-]/, "\\$&");
   const inside = Array.from(set.matchAll(/([^])(?:-([^]))?/g), ([, from = "", to = from]) =>
     from > to ? "" : `${escaped(from)}-${escaped(to)}`,
@@ -113,7 +113,7 @@ export function planCopy(
   for (const source of sources) {
     const wanted = cleanName(source);
     if (wanted === undefined) return `${source} leads out of the copied files`;
-    const pattern = isPattern(wanted) && !known.has(wanted) ? patternOf(wanted) : undefined;
+    const pattern = isPattern(wanted) && !known.has(wanted) ? parseCopyPattern(wanted) : undefined;
     const found = pattern
       ? [...known.keys()].filter((name) => name !== "" && pattern.test(name))
       : [wanted].filter((name) => known.has(name));

@@ -12,7 +12,7 @@ const MAX_LEVELS = 100;
 const MAX_STEPS = 2_000_000;
 
 interface Expansion {
-  readonly valueOf: VariableLookup;
+  readonly lookup: VariableLookup;
   readonly level: number;
   /** @throws AppError invalid_request when the steps are used up */
   readonly spend: (steps: number) => void;
@@ -31,13 +31,13 @@ const refuse = (text: string, detail: string) =>
  * @throws AppError invalid_request for a brace that is not closed, an unknown operator, and the
  * message of `${NAME:?message}`
  */
-export function expandVariables(text: string, valueOf: VariableLookup): string {
+export function expandVariables(text: string, lookup: VariableLookup): string {
   let left = MAX_STEPS;
   const spend = (steps: number) => {
     left -= steps;
     if (left < 0) throw refuse(text, "is too much to expand: use shorter values or fewer patterns");
   };
-  return expandUntil(text, 0, { valueOf, spend, level: 0 }, "").value;
+  return expandUntil(text, 0, { lookup, spend, level: 0 }, "").value;
 }
 
 interface Expanded {
@@ -64,7 +64,7 @@ function expandUntil(text: string, from: number, how: Expansion, ends: string): 
       const found =
         text.charAt(at + 1) === "{"
           ? readBraces(text, at, { ...how, level: how.level + 1 })
-          : readName(text, at, how.valueOf);
+          : readName(text, at, how.lookup);
       how.spend(found.value.length);
       value += found.value;
       at = found.end;
@@ -78,11 +78,11 @@ function expandUntil(text: string, from: number, how: Expansion, ends: string): 
 }
 
 /** Reads `$NAME`. A dollar sign before anything else stands for itself. */
-function readName(text: string, at: number, valueOf: VariableLookup): Expanded {
+function readName(text: string, at: number, lookup: VariableLookup): Expanded {
   const rest = text.slice(at + 1);
   const name = NAME.exec(rest)?.[0];
   if (name === undefined) return { value: "$", end: at + 1 };
-  return { value: valueOf(name) ?? "", end: at + 1 + name.length };
+  return { value: lookup(name) ?? "", end: at + 1 + name.length };
 }
 
 function readBraces(text: string, at: number, how: Expansion): Expanded {
@@ -90,7 +90,7 @@ function readBraces(text: string, at: number, how: Expansion): Expanded {
   const name = NAME.exec(text.slice(at + 2))?.[0];
   if (name === undefined) throw refuse(text, "has a ${ without the name of a variable");
   const after = at + 2 + name.length;
-  const value = how.valueOf(name);
+  const value = how.lookup(name);
   if (text.charAt(after) === "}") return { value: value ?? "", end: after + 1 };
   const operator = OPERATOR.exec(text.slice(after))?.[0];
   if (operator === undefined) {
@@ -135,7 +135,7 @@ function applied(
       if (isSet) return value ?? "";
       throw refuse(text, `needs a value for ${name}${word === "" ? "" : `: ${word}`}`);
     default:
-      return shortened(value ?? "", partsOf(word), operator, how);
+      return shortened(value ?? "", parsePattern(word), operator, how);
   }
 }
 
@@ -160,7 +160,7 @@ function replaced(
   { spend }: Expansion,
 ): string {
   if (pattern === "") return value;
-  const parts = partsOf(pattern);
+  const parts = parsePattern(pattern);
   let result = "";
   let at = 0;
   do {
@@ -180,7 +180,7 @@ function replaced(
 }
 
 /** Reads a shell's pattern of `*` and `?`. */
-const partsOf = (pattern: string): PatternPart[] =>
+const parsePattern = (pattern: string): PatternPart[] =>
   Array.from(pattern.matchAll(/\\?[^]/g), ([char]) =>
     char === "*" ? { many: ANY_CHARACTER } : char === "?" ? ANY_CHARACTER : char.slice(-1),
   );

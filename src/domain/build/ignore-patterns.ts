@@ -37,7 +37,7 @@ const WILDCARDS: Readonly<Record<string, PatternPart>> = {
   "?": /[^/]/uy,
 };
 
-const ruleOf = (pattern: string): Wildcards =>
+const parseRule = (pattern: string): Wildcards =>
   wildcards(
     Array.from(pattern.matchAll(TOKEN), ([token, kept, not = "", set]) =>
       set === undefined
@@ -60,7 +60,7 @@ export class IgnorePatterns {
       const path = cleanPath(isException ? written.slice(1).trim() : written);
       if (path === "") return [];
       try {
-        return [{ matches: ruleOf(path), isException }];
+        return [{ matches: parseRule(path), isException }];
       } catch (cause) {
         throw new Error(`the pattern ${written} has no meaning`, { cause });
       }

@@ -15,7 +15,7 @@ export interface StepContext {
   readonly workingDir: string;
 }
 
-export const contextOf = ({ env, user, working_dir }: ImageConfig): StepContext => ({
+export const initialStepContext = ({ env, user, working_dir }: ImageConfig): StepContext => ({
   env: new Map(
     env.map((pair): [string, string] => {
       const at = pair.indexOf("=");
@@ -75,7 +75,7 @@ export const changesFiles = (step: BuildStep): boolean =>
   ["run", "copy", "workdir"].includes(step.type) || (step.type === "user" && step.create === true);
 
 /** The environment of a program that a step runs, as `NAME=value`. */
-export const environmentOf = ({ env, args }: StepContext): string[] =>
+export const stepEnvironment = ({ env, args }: StepContext): string[] =>
   [...args, ...env].map(([name, value]) => `${name}=${value}`);
 
 /**

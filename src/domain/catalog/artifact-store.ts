@@ -122,5 +122,5 @@ export interface ArtifactStore {
   /** Stored bytes that cannot be used now, because their disk does not return them. */
   unusable(): readonly { readonly digest: string; readonly reason: string }[];
   /** Checks whether unusable bytes can be read again, and whether others have added artifacts. */
-  lookAgain(): Promise<void>;
+  recheck(): Promise<void>;
 }

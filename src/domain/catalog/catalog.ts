@@ -45,7 +45,7 @@ export interface LocalTable {
 }
 
 /** A stored row that cannot be read. It is kept, and counts as an existing record of its id. */
-export interface SetAside {
+export interface QuarantinedRow {
   /** Kind of the entry, or the local table; `unknown` when the key cannot be read either. */
   readonly kind: string;
   readonly id: string;
@@ -116,15 +116,15 @@ export interface Catalog {
    * Finds an unreadable row of that id that no readable row has replaced. When a record is missing,
    * check this before removing anything that the unreadable row may describe.
    */
-  setAside(kind: EntryKind | LocalTableName, id: string): SetAside | undefined;
+  quarantinedRow(kind: EntryKind | LocalTableName, id: string): QuarantinedRow | undefined;
   /** All unreadable rows. */
-  allSetAside(): readonly SetAside[];
+  quarantinedRows(): readonly QuarantinedRow[];
   /**
    * Deletes the unreadable rows of that id for good. For a record this leaves a tombstone.
    * @returns false when there are none
    * @throws as merge
    */
-  dropSetAside(kind: string, id: string): Promise<boolean>;
+  dropQuarantined(kind: string, id: string): Promise<boolean>;
   health(): CatalogHealth;
   close(): Promise<void>;
 }

@@ -4,19 +4,19 @@
  * becomes part of openapi.json.
  */
 import { z } from "zod";
-import { rfc3339, shortText, text } from "../base/schema-fields.ts";
+import { timestampSchema, shortTextSchema, textSchema } from "../base/schema-fields.ts";
 
 const count = z.number().int().nonnegative();
 
 /* ---- records --------------------------------------------------------------------------------- */
 
 export const memberSchema = z.looseObject({
-  node_id: shortText,
+  node_id: shortTextSchema,
   /** libp2p peer id derived from the node's identity key. */
-  peer_id: shortText,
+  peer_id: shortTextSchema,
   /** Multiaddrs at which other nodes reach it. */
-  addresses: z.array(text).max(32),
-  joined_at: rfc3339,
+  addresses: z.array(textSchema).max(32),
+  joined_at: timestampSchema,
   /** A drained node leads no template and gets no new replicas. */
   drained: z.boolean(),
 });
@@ -30,35 +30,35 @@ export type Member = z.infer<typeof memberSchema>;
 export const voterConfigSchema = z.object({
   number: z.number().int().positive(),
   // The cluster chooses at most seven. Earlier releases had eight while they replaced one.
-  nodes: z.array(shortText).min(1).max(8),
-  previous: z.array(shortText).max(8),
+  nodes: z.array(shortTextSchema).min(1).max(8),
+  previous: z.array(shortTextSchema).max(8),
 });
 export type VoterConfig = z.infer<typeof voterConfigSchema>;
 
 export const joinTokenSchema = z.looseObject({
-  token_id: shortText,
+  token_id: shortTextSchema,
   /** Hex SHA-256 of the secret. Only the token itself contains the secret. */
-  secret_sha256: shortText,
-  created_at: rfc3339,
-  expires_at: rfc3339,
+  secret_sha256: shortTextSchema,
+  created_at: timestampSchema,
+  expires_at: timestampSchema,
   uses_left: count,
   /** A revoked token admits no node. Its record stays, so that a node using it learns why. */
-  revoked_at: rfc3339.optional(),
+  revoked_at: timestampSchema.optional(),
 });
 
 /** The record `cluster/config`; its id is always CONFIG_ID. */
 export const clusterConfigSchema = z.looseObject({
-  cluster_id: shortText,
-  created_at: rfc3339,
+  cluster_id: shortTextSchema,
+  created_at: timestampSchema,
   /** By node id. */
-  members: z.record(shortText, memberSchema),
+  members: z.record(shortTextSchema, memberSchema),
   voters: voterConfigSchema,
   /** Removed nodes by peer id, so that a refused node learns why. */
-  removed: z.record(shortText, z.object({ node_id: shortText, at: rfc3339 })),
+  removed: z.record(shortTextSchema, z.object({ node_id: shortTextSchema, at: timestampSchema })),
   /** By token id. */
-  tokens: z.record(shortText, joinTokenSchema),
+  tokens: z.record(shortTextSchema, joinTokenSchema),
   /** The lost cluster that this one continues, and the survivors whose records it has. */
-  took_over: z.object({ cluster_id: shortText, nodes: z.array(shortText) }).optional(),
+  took_over: z.object({ cluster_id: shortTextSchema, nodes: z.array(shortTextSchema) }).optional(),
 });
 export type ClusterConfig = z.infer<typeof clusterConfigSchema>;
 
@@ -80,7 +80,7 @@ export const carrierRecord = (fields: Readonly<Record<string, unknown>>): Cluste
 
 /** The record `session/<node>`. The session is alive as long as `beat` keeps rising. */
 export const sessionSchema = z.looseObject({
-  node_id: shortText,
+  node_id: shortTextSchema,
   /** Rises by one when the node starts a new session, or when another node ends this one. */
   incarnation: z.number().int().positive(),
   /** Rises by one with each renewal of an incarnation. */
@@ -92,27 +92,27 @@ export type SessionRecord = z.infer<typeof sessionSchema>;
 
 /** The record `leader/<template>`. A template's epoch rises by one with each claim. */
 export const leaderSchema = z.looseObject({
-  template_id: shortText,
-  node_id: shortText,
+  template_id: shortTextSchema,
+  node_id: shortTextSchema,
   incarnation: z.number().int().positive(),
   epoch: z.number().int().positive(),
   /** The leader gave it up: any node may claim it at once. */
   released: z.boolean(),
-  since: rfc3339,
+  since: timestampSchema,
 });
 export type LeaderRecord = z.infer<typeof leaderSchema>;
 
 /** Pseudo template id: its leader runs the cluster's maintenance. */
-export const CLUSTER_CHORES = "@cluster";
+export const CLUSTER_MAINTENANCE = "@cluster";
 
 /** A fact: how many sandboxes use a template on the node. The full list is fetched on demand. */
 export const refsSchema = z.looseObject({
-  template_id: shortText,
+  template_id: shortTextSchema,
   count,
   /** The first few of them. */
-  sandboxes: z.array(shortText).max(5),
+  sandboxes: z.array(shortTextSchema).max(5),
   /** When a sandbox there last started or stopped using the template. */
-  last_used_at: rfc3339.optional(),
+  last_used_at: timestampSchema.optional(),
 });
 export type RefsFact = z.infer<typeof refsSchema>;
 
@@ -126,7 +126,7 @@ export const memberViewSchema = memberSchema.extend({
   voter: z.boolean(),
   liveness: z.enum(LIVENESS_STATES),
   /** When this node saw `liveness` change. */
-  liveness_since: rfc3339,
+  liveness_since: timestampSchema,
   connected: z.boolean(),
   /** Templates that the node should hold, and how many of them are READY; 100 % if none. */
   wanted: count,
@@ -136,7 +136,7 @@ export const memberViewSchema = memberSchema.extend({
   warm: z.boolean(),
   /** Whether the state hashes were equal at the last comparison; null before the first one. */
   in_sync: z.boolean().nullable(),
-  compared_at: rfc3339.optional(),
+  compared_at: timestampSchema.optional(),
   /** Age of changes from that node when they arrive here, as a moving median. */
   lag_ms: z.number().nonnegative().optional(),
   leads: count,
@@ -146,7 +146,7 @@ export type MemberView = z.infer<typeof memberViewSchema>;
 
 export const divergenceSchema = z.object({
   node_id: z.string(),
-  since: rfc3339,
+  since: timestampSchema,
   /** How many entries differ; `entries` has the first few. */
   count,
   entries: z.array(
@@ -171,14 +171,14 @@ export const clusterWarningSchema = z.object({
   detail: z.string(),
   /** Instructions for the operator. */
   advice: z.string(),
-  since: rfc3339,
+  since: timestampSchema,
 });
 export type ClusterWarning = z.infer<typeof clusterWarningSchema>;
 
 /** A malformed message from another node, refused by this one. Repetitions are counted. */
 export const refusedMessageSchema = z.object({
   /** When it last arrived. */
-  at: rfc3339,
+  at: timestampSchema,
   count,
   peer_id: z.string(),
   /** Blank when the peer is not a member. */
@@ -269,7 +269,7 @@ export type CreateTokenRequest = z.input<typeof createTokenSchema>;
 export const createdTokenSchema = z.object({
   token_id: z.string(),
   token: z.string(),
-  expires_at: rfc3339,
+  expires_at: timestampSchema,
   uses_left: count,
 });
 export type CreatedToken = z.infer<typeof createdTokenSchema>;

@@ -85,8 +85,8 @@ export function acceptStep(
 }
 
 /** Picks the value that a proposer must continue from: the one with the highest ballot. */
-export function latestAccepted(answers: readonly Accepted[]): Accepted {
-  return answers.reduce(
+export function latestAccepted(responses: readonly Accepted[]): Accepted {
+  return responses.reduce(
     (best, one) =>
       isHigher(one.ballot, best.ballot) ||
       (isSameBallot(one.ballot, best.ballot) && one.version > best.version)
@@ -96,7 +96,7 @@ export function latestAccepted(answers: readonly Accepted[]): Accepted {
   );
 }
 
-export const majorityOf = (voters: number): number => Math.floor(voters / 2) + 1;
+export const majoritySize = (voters: number): number => Math.floor(voters / 2) + 1;
 
 /** More voters make each update slower without making it safer in practice. */
 const MAX_VOTERS = 7;

@@ -11,7 +11,7 @@ function hostAndPort(multiaddr: string): string {
 }
 
 const isLocal = (address: string): boolean => /^\/ip4\/127\.|^\/ip6\/::1\//.test(address);
-const SHOWN = 4;
+const MAX_LISTED_ADDRESSES = 4;
 
 /**
  * Explains who can reach this node, in one sentence each.
@@ -19,7 +19,9 @@ const SHOWN = 4;
  */
 export function reachTexts(addresses: readonly string[]): readonly string[] {
   const outside = addresses.filter((address) => !isLocal(address));
-  const open = (outside.length > 0 ? outside : addresses).slice(0, SHOWN).map(hostAndPort);
+  const open = (outside.length > 0 ? outside : addresses)
+    .slice(0, MAX_LISTED_ADDRESSES)
+    .map(hostAndPort);
   const [first] = open;
   if (first === undefined) return [];
   const port = Number(/(\d+)$/.exec(first)?.[1] ?? 0);

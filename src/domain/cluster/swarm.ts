@@ -56,7 +56,7 @@ export class Bitfield {
 }
 
 /** Marks the chunks that are never transferred. */
-export function holesOf(manifest: ChunkManifest): Bitfield {
+export function findHoles(manifest: ChunkManifest): Bitfield {
   const holes = new Bitfield(chunkCount(manifest));
   for (let i = 0; i < holes.length; i++) if (isHole(manifest, i)) holes.set(i);
   return holes;
@@ -84,16 +84,16 @@ export function seededRandom(seed: number): () => number {
 export class LackingChunks {
   readonly #indexes: Uint32Array;
   /** Maps each chunk to its position in `#indexes`. */
-  readonly #places: Uint32Array;
+  readonly #positions: Uint32Array;
   #size = 0;
 
   /** @param have chunks that are already present */
   constructor(have: Bitfield) {
     this.#indexes = new Uint32Array(have.length - have.count);
-    this.#places = new Uint32Array(have.length);
+    this.#positions = new Uint32Array(have.length);
     for (let index = 0; index < have.length; index++) {
       if (have.has(index)) continue;
-      this.#places[index] = this.#size;
+      this.#positions[index] = this.#size;
       this.#indexes[this.#size++] = index;
     }
   }
@@ -113,11 +113,11 @@ export class LackingChunks {
   }
 
   delete(index: number): void {
-    const place = this.#places[index] ?? 0;
-    if (place >= this.#size || this.#indexes[place] !== index) return;
+    const position = this.#positions[index] ?? 0;
+    if (position >= this.#size || this.#indexes[position] !== index) return;
     const last = this.#indexes[--this.#size] ?? 0;
-    this.#indexes[place] = last;
-    this.#places[last] = place;
+    this.#indexes[position] = last;
+    this.#positions[last] = position;
   }
 }
 
@@ -196,7 +196,7 @@ export class FreshPool {
 
 /** Seconds of data requested ahead per peer: enough to hide a round trip and a queue. */
 const OUTSTANDING_SECONDS = 0.5;
-const WINDOW_CHUNKS = { first: 4, least: 2, most: 256 } as const;
+const WINDOW_CHUNKS = { first: 4, min: 2, max: 256 } as const;
 /** Keeps a response near 1 MiB, so that it does not block a shared connection for long. */
 export const REQUEST_CHUNKS_MAX = 16;
 
@@ -204,7 +204,7 @@ export const REQUEST_CHUNKS_MAX = 16;
 export function windowChunks(rateBps: number | undefined, chunkSizeBytes: number): number {
   if (rateBps === undefined) return WINDOW_CHUNKS.first;
   const wanted = Math.ceil((rateBps * OUTSTANDING_SECONDS) / chunkSizeBytes);
-  return Math.min(WINDOW_CHUNKS.most, Math.max(WINDOW_CHUNKS.least, wanted));
+  return Math.min(WINDOW_CHUNKS.max, Math.max(WINDOW_CHUNKS.min, wanted));
 }
 
 /** Splits a window into about four requests, so that the connection never idles. */

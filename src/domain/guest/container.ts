@@ -1,6 +1,6 @@
 /** Schemas of what a template's container runs, in requests and in stored values. */
 import { z } from "zod";
-import { shortText, stringMap, text } from "../base/schema-fields.ts";
+import { shortTextSchema, stringMapSchema, textSchema } from "../base/schema-fields.ts";
 
 /** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
 export const guestStartSchema = z.looseObject({
@@ -10,7 +10,7 @@ export const guestStartSchema = z.looseObject({
 
 export const httpProbeSchema = z.strictObject({
   port: z.number().int().min(1).max(65_535),
-  path: text
+  path: textSchema
     .startsWith("/")
     .optional()
     .describe("must respond with a status from 200 to 399; if absent, any response is enough"),
@@ -21,29 +21,35 @@ export const httpProbeSchema = z.strictObject({
 });
 
 export const containerOverridesSchema = z.strictObject({
-  command: z.array(text).optional(),
-  args: z.array(text).optional(),
-  working_dir: text.optional(),
-  envs: z.array(z.strictObject({ key: z.string().min(1).max(256), value: text })).optional(),
+  command: z.array(textSchema).optional(),
+  args: z.array(textSchema).optional(),
+  working_dir: textSchema.optional(),
+  envs: z.array(z.strictObject({ key: z.string().min(1).max(256), value: textSchema })).optional(),
   dns_config: z
     .strictObject({
       servers: z.array(z.union([z.ipv4(), z.ipv6()])).optional(),
-      searches: z.array(shortText).optional(),
-      options: z.array(shortText).optional(),
+      searches: z.array(shortTextSchema).optional(),
+      options: z.array(shortTextSchema).optional(),
     })
     .optional(),
   resources: z
     .strictObject({
-      cpu: shortText.optional(),
-      mem: shortText.optional(),
-      limit: stringMap.optional(),
+      cpu: shortTextSchema.optional(),
+      mem: shortTextSchema.optional(),
+      limit: stringMapSchema.optional(),
     })
     .optional(),
   security_context: z.record(z.string(), z.unknown()).optional(),
   probe: httpProbeSchema.optional(),
-  annotations: stringMap.optional(),
+  annotations: stringMapSchema.optional(),
   volume_mounts: z
-    .array(z.strictObject({ name: shortText, mount_path: text, read_only: z.boolean().optional() }))
+    .array(
+      z.strictObject({
+        name: shortTextSchema,
+        mount_path: textSchema,
+        read_only: z.boolean().optional(),
+      }),
+    )
     .optional(),
   r_limit: z.strictObject({ no_file: z.number().int().positive() }).optional(),
 });

@@ -3,7 +3,7 @@
  * distributed as an artifact, and the versions that a node must match to resume the guest. Pure.
  */
 import { z } from "zod";
-import { shortText } from "../base/schema-fields.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
 import { evaluateCompat, versionDeltas, type PublishedVersions } from "./compat.ts";
 
 export const frozenSchema = z.looseObject({
@@ -13,15 +13,15 @@ export const frozenSchema = z.looseObject({
    */
   generation: z.number().int().nonnegative(),
   /** Template of the frozen sandbox; blank once these files are that template's own. */
-  template_id: shortText,
-  driver: shortText,
-  guest_image_version: shortText,
-  agent_version: shortText,
-  kernel_version: shortText,
-  versions_extra: z.record(shortText, shortText),
+  template_id: shortTextSchema,
+  driver: shortTextSchema,
+  guest_image_version: shortTextSchema,
+  agent_version: shortTextSchema,
+  kernel_version: shortTextSchema,
+  versions_extra: z.record(shortTextSchema, shortTextSchema),
   /** Private to the driver; see `SnapshotExport`. */
-  description: z.record(shortText, z.number()),
-  files: z.array(z.looseObject({ name: shortText, artifact_id: shortText })),
+  description: z.record(shortTextSchema, z.number()),
+  files: z.array(z.looseObject({ name: shortTextSchema, artifact_id: shortTextSchema })),
 });
 export type Frozen = z.infer<typeof frozenSchema>;
 

@@ -10,7 +10,7 @@ export interface TerminalSize {
 
 export interface GuestCommand {
   /** The program, found by the environment's PATH, and its arguments. */
-  readonly words: readonly string[];
+  readonly argv: readonly string[];
   /** `KEY=VALUE`; of equal keys the last one counts. */
   readonly env: readonly string[];
   /** Name or number, optionally with `:group`. Blank for root. */

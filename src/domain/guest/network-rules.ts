@@ -57,11 +57,11 @@ export function parseNetwork(text: string): Network | undefined {
   const [address = "", length, more] = text.trim().split("/");
   const isV4 = isV4Text(address);
   if (more !== undefined || !(isV4 || z.ipv6().safeParse(address).success)) return undefined;
-  const most = isV4 ? 32 : 128;
-  if (length !== undefined && !(/^\d{1,3}$/.test(length) && Number(length) <= most)) {
+  const max = isV4 ? 32 : 128;
+  if (length !== undefined && !(/^\d{1,3}$/.test(length) && Number(length) <= max)) {
     return undefined;
   }
-  const bits = length === undefined ? most : Number(length);
+  const bits = length === undefined ? max : Number(length);
   return isV4
     ? { address: [...MAPPED, ...address.split(".").map(Number)], bits: V4_BITS + bits }
     : { address: bytesOfV6(address), bits };
@@ -102,7 +102,7 @@ const isAll = (rule: string): boolean => {
 const isClosed = ({ allow_internet_access, deny_out = [] }: NetworkConfig): boolean =>
   allow_internet_access === false || deny_out.some(isAll);
 
-function problemOf(list: "allow_out" | "deny_out", rule: string, closed: boolean): string {
+function findRuleProblem(list: "allow_out" | "deny_out", rule: string, closed: boolean): string {
   if (parseNetwork(rule) !== undefined) return "";
   if (list === "allow_out" && isDomain(rule)) return closed ? "" : WITHOUT_EFFECT;
   if (isDomain(rule)) {
@@ -123,7 +123,7 @@ export function networkProblems(
   const closed = isClosed(config);
   return (["allow_out", "deny_out"] as const).flatMap((list) =>
     (config[list] ?? []).flatMap((rule, index) => {
-      const detail = problemOf(list, rule, closed);
+      const detail = findRuleProblem(list, rule, closed);
       const pointer = `${parent}/${list}/${index}`;
       return detail === "" ? [] : [{ pointer, detail }];
     }),
@@ -134,7 +134,7 @@ export function networkProblems(
  * Describes the network of a guest. Invalid rules, which earlier releases accepted, are left out.
  * @param isolate cuts the guest off from the network whatever its rules say
  */
-export function guestNetworkOf(
+export function toGuestNetwork(
   config: NetworkConfig = {},
   isolate = false,
 ): Pick<GuestSpec, "isolated" | "network"> {
@@ -148,14 +148,14 @@ export function guestNetworkOf(
   return { isolated: isAllDenied && allowOut.length === 0, network: { allowOut, denyOut } };
 }
 
-const textOf = (problems: readonly FieldProblem[]): string =>
+const formatProblems = (problems: readonly FieldProblem[]): string =>
   problems.map(({ pointer, detail }) => `${pointer} ${detail}`).join("; ");
 
 /** @throws AppError invalid_request naming every invalid rule */
 export function assertNetwork(config: NetworkConfig, parent = ""): void {
   const errors = networkProblems(config, parent);
   if (errors.length > 0)
-    throw new AppError("invalid_request", textOf(errors), { meta: { errors } });
+    throw new AppError("invalid_request", formatProblems(errors), { meta: { errors } });
 }
 
 /**
@@ -169,12 +169,12 @@ export function networkWarning(
 ): string {
   if (config === undefined) return "";
   const { isolation, networkRules } = driver.capabilities;
-  const { isolated, network } = guestNetworkOf(config, isolate && isolation);
+  const { isolated, network } = toGuestNetwork(config, isolate && isolation);
   const lost = networkProblems(config).filter(({ detail }) => detail !== WITHOUT_EFFECT);
   const isEnforced = network === undefined || networkRules;
   const isCutOff = isolated === true && isolation;
   return [
-    ...(lost.length === 0 ? [] : [`network rules are not applied: ${textOf(lost)}`]),
+    ...(lost.length === 0 ? [] : [`network rules are not applied: ${formatProblems(lost)}`]),
     ...(isEnforced || isCutOff
       ? []
       : [`network rules are not enforced by this node's driver (${driver.name})`]),

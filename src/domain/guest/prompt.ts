@@ -5,9 +5,9 @@ const PROMPT_OPTIONS = ["-i", "-l", "--login", "-a"];
 /** Wrappers that execute the program in their arguments. */
 const STARTERS = /^(?:.*\/)?(?:docker-entrypoint\.sh|tini|dumb-init)$/;
 
-/** @param words a program and its arguments */
-export function isPrompt(words: readonly string[]): boolean {
-  const [first = "", ...others] = words;
+/** @param argv a program and its arguments */
+export function isPrompt(argv: readonly string[]): boolean {
+  const [first = "", ...others] = argv;
   if (STARTERS.test(first)) {
     const program = others.findIndex((word) => !word.startsWith("-"));
     return program >= 0 && isPrompt(others.slice(program));

@@ -108,7 +108,7 @@ export interface DriverSandbox {
 }
 
 /** Why a sandbox's VM ended, as far as the driver could see. */
-export interface DriverEnd {
+export interface DriverExit {
   readonly reason: SandboxEnd["reason"];
   readonly exitCode?: number;
   readonly signal?: number;
@@ -169,7 +169,7 @@ export interface RuntimeDriver {
    * @param mayBlock allows synchronous reads, which are several times faster: a daemon that starts
    * checks all its snapshots, and serves nothing yet
    */
-  lackOf(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined>;
+  verifySnapshot(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined>;
   /**
    * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
    * caller ensures that a volume has either one writer or only readers.
@@ -327,11 +327,11 @@ export interface RuntimeDriver {
    * Calls the listener right after a sandbox's process has ended, with its pid, unless `stop` ended
    * it. Without this method, only `list` shows the end.
    */
-  watchEnds?(listener: (sandboxId: string, pid: number) => void): void;
+  watchExits?(listener: (sandboxId: string, pid: number) => void): void;
   /** Measures what this host spends on a sandbox. */
   measure?(sandboxId: string): Promise<DriverUse>;
   /** Explains why a sandbox exited. Call it only for a sandbox whose process is gone. */
-  endOf?(sandboxId: string): Promise<DriverEnd>;
+  exitStatus?(sandboxId: string): Promise<DriverExit>;
   /**
    * Ends the sandbox and removes its folder. Does nothing if it is gone.
    * @param options.onLog gets the log of the sandbox's command, if there is one, before that goes
@@ -364,19 +364,19 @@ export interface RuntimeDriver {
 }
 
 /** A sandbox started by a different driver than the current one. */
-export interface Stranger {
+export interface ForeignSandbox {
   readonly driver: string;
   /** False only when it is certain that none of its processes runs. */
   readonly isAlive: boolean;
 }
 
 /** Finds and stops sandboxes without the driver that started them. */
-export interface Strangers {
+export interface ForeignSandboxes {
   /**
    * Undefined for a sandbox of the current driver, and when nothing is left of it.
    * @throws Error when its folder cannot be read
    */
-  find(sandboxId: string): Promise<Stranger | undefined>;
+  find(sandboxId: string): Promise<ForeignSandbox | undefined>;
   /**
    * Ends the sandbox and removes its folder.
    * @throws AppError driver_unavailable when only its own driver can do that

@@ -3,7 +3,7 @@ import { z } from "zod";
 import { AppError } from "../base/errors.ts";
 
 const GIB = 1024 ** 3;
-export const VOLUME_BYTES = { usual: 10 * GIB, least: 16 * 1024 ** 2, most: 200 * GIB } as const;
+export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
 
 const nameSchema = z
   .string()
@@ -51,8 +51,8 @@ export const createVolumeSchema = z.strictObject({
   size_bytes: z
     .number()
     .int()
-    .min(VOLUME_BYTES.least)
-    .max(VOLUME_BYTES.most)
+    .min(VOLUME_BYTES.min)
+    .max(VOLUME_BYTES.max)
     .optional()
     .describe("maximum size, 10 GiB by default; it takes space only as it is filled"),
 });

@@ -52,7 +52,7 @@ const HOST =
   /^[a-z0-9*](?:[a-z0-9.*-]*[a-z0-9*])?(?::[0-9*]{1,5})?$|^\[[0-9a-f:.*]+\](?::[0-9*]{1,5})?$/;
 const REPOSITORY = /^[a-z0-9._/*-]+$/;
 
-const weightOf = (text: string): number => text.replaceAll("*", "").length;
+const patternWeight = (text: string): number => text.replaceAll("*", "").length;
 
 /**
  * Reads a pattern. A host covers all of its repositories, a path only itself, and `*` stands for
@@ -76,7 +76,7 @@ export function parseImagePattern(text: string): ImagePattern {
   return {
     text: given,
     isLocal: false,
-    weight: weightOf(`${host}/${path ?? ""}`),
+    weight: patternWeight(`${host}/${path ?? ""}`),
     covers: (image) =>
       image.kind === "registry" && isHost.test(image.host) && isPath.test(image.repository),
   };
@@ -100,7 +100,7 @@ function localPattern(text: string, kind: LocalImageKind, path: string): ImagePa
   return {
     text,
     isLocal: true,
-    weight: weightOf(path),
+    weight: patternWeight(path),
     covers: (image) => image.kind === kind && (image.path === undefined || isPath.test(image.path)),
   };
 }
@@ -138,19 +138,23 @@ export function imagePolicy(config: PolicyConfig): ImagePolicy | undefined {
 const refused = (
   code: "image_not_allowed" | "image_digest_required",
   rule: keyof PolicyConfig,
-  shown: string,
+  reference: string,
   why: string,
 ): AppError =>
-  new AppError(code, `image ${shown} is refused by ${rule}: ${why}`, {
-    meta: { image: shown, rule },
+  new AppError(code, `image ${reference} is refused by ${rule}: ${why}`, {
+    meta: { image: reference, rule },
   });
 
 /**
  * Applies the rules that need no registry.
- * @param shown the image's reference for the error
+ * @param reference the image's reference for the error
  * @throws AppError image_not_allowed, image_digest_required
  */
-export function assertImageAllowed(policy: ImagePolicy, image: NamedImage, shown: string): void {
+export function assertImageAllowed(
+  policy: ImagePolicy,
+  image: NamedImage,
+  reference: string,
+): void {
   const { registries, needsDigest } = policy;
   const isCovered = registries.some((pattern) => pattern.covers(image));
   if (image.kind !== "registry") {
@@ -158,16 +162,16 @@ export function assertImageAllowed(policy: ImagePolicy, image: NamedImage, shown
     const why =
       "an image on the node's disk has neither registry nor signature; to trust those of a " +
       `folder, add ${image.kind}:/FOLDER/* there`;
-    throw refused("image_not_allowed", "image_registries", shown, why);
+    throw refused("image_not_allowed", "image_registries", reference, why);
   }
   if (registries.length > 0 && !isCovered) {
     const allowed = registries.map(({ text }) => text).join(", ");
     const why = `it allows only ${allowed}; use an image from there, or add this one's repository`;
-    throw refused("image_not_allowed", "image_registries", shown, why);
+    throw refused("image_not_allowed", "image_registries", reference, why);
   }
   if (needsDigest && image.digest === undefined) {
     const why = `a tag can be moved; name the image by its digest: ${image.host}/${image.repository}@sha256:…`;
-    throw refused("image_digest_required", "image_digests", shown, why);
+    throw refused("image_digest_required", "image_digests", reference, why);
   }
 }
 

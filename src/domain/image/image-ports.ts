@@ -88,14 +88,14 @@ export interface ImageSource {
 }
 
 /** Files to inject into the image's root filesystem. */
-export interface BakeInputs {
+export interface InjectInputs {
   /** PEM of the CubeEgress root CA; absent when it is not requested. */
   readonly caPem?: Uint8Array;
   /** The in-guest agent for /usr/local/bin/envd; absent when it is not requested. */
   readonly envd?: Uint8Array;
 }
 
-export interface BakeResult {
+export interface InjectResult {
   readonly ca_baked: boolean;
   readonly ca_seeded: boolean;
   readonly ca_targets_written: number;
@@ -105,7 +105,7 @@ export interface BakeResult {
 export interface RootfsBuildOptions {
   /** Bytes that a guest can write. 256 MiB by default. */
   readonly freeBytes?: number;
-  readonly bake?: BakeInputs;
+  readonly inject?: InjectInputs;
 }
 
 export interface RootfsBuildProgress {
@@ -129,7 +129,7 @@ export interface RootfsBuildResult {
   /** Bytes of regular files in the image. */
   readonly dataBytes: number;
   readonly entries: number;
-  readonly bake: BakeResult;
+  readonly inject: InjectResult;
   /** A line for each kind of thing that the image has and the filesystem does not. */
   readonly notes: readonly string[];
   readonly packages?: PackageList;

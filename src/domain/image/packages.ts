@@ -40,8 +40,8 @@ export function packageUrl(
     ...(distribution === "" ? [] : [`distro=${escape(distribution)}`]),
     ...(epoch === "" ? [] : [`epoch=${epoch}`]),
   ].join("&");
-  const place = vendor === "" ? "" : `${escape(vendor)}/`;
-  return `pkg:${kind}/${place}${path}@${escape(rest)}${qualifiers === "" ? "" : `?${qualifiers}`}`;
+  const namespace = vendor === "" ? "" : `${escape(vendor)}/`;
+  return `pkg:${kind}/${namespace}${path}@${escape(rest)}${qualifiers === "" ? "" : `?${qualifiers}`}`;
 }
 
 /** The artifact whose packages are listed. */

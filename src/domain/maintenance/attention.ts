@@ -106,9 +106,9 @@ export function clusterAttention(view: ClusterView): readonly Attention[] {
 
 /** Advises on a dead member. It may be running, but listening at a new address. */
 export function deadAdvice({ node_id, addresses }: MemberView, { quorum }: ClusterView): string {
-  const places = addresses.join(", ") || "no address";
+  const addressList = addresses.join(", ") || "no address";
   const start =
-    `start its daemon; this node tries ${places}; if its address has changed: ` +
+    `start its daemon; this node tries ${addressList}; if its address has changed: ` +
     "`templatecenter cluster connect ADDRESS`";
   // Removing a member needs a quorum.
   if (!quorum.available) return start;

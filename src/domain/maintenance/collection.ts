@@ -106,13 +106,13 @@ export const unusableSchema = z.object({
 export type Unusable = z.infer<typeof unusableSchema>;
 
 /** Reclaimable space on one node. */
-export const wasteSchema = z.object({
+export const reclaimableSpaceSchema = z.object({
   orphans: z.array(orphanSchema),
   /** Absent from nodes of earlier releases. */
   unusable: z.array(unusableSchema).optional(),
   evictions: z.array(evictionSchema),
 });
-export type Waste = z.infer<typeof wasteSchema>;
+export type ReclaimableSpace = z.infer<typeof reclaimableSpaceSchema>;
 
 export const gcReportSchema = z.object({
   dry_run: z.boolean(),

@@ -107,7 +107,7 @@ function cellStatus(replica: ReplicaStatus | undefined, node: NodeFact): CompatS
   return scanCompat(replica, node);
 }
 
-function cellOf({ node, replica, status }: Cell): TemplateNodeCompat {
+function describeCell({ node, replica, status }: Cell): TemplateNodeCompat {
   const compat_policy = replica?.compat_policy ?? "STRICT";
   return {
     node_id: node.node_id,
@@ -126,7 +126,7 @@ function cellOf({ node, replica, status }: Cell): TemplateNodeCompat {
 }
 
 /** STALE if any cell is, else the first UNKNOWN or MISSING in the order of nodes, else OK. */
-function overallOf(cells: readonly Cell[]): CompatStatus {
+function overallStatus(cells: readonly Cell[]): CompatStatus {
   if (cells.some((cell) => cell.status === "STALE")) return "STALE";
   return cells.find((cell) => cell.status !== "OK")?.status ?? "OK";
 }
@@ -137,7 +137,7 @@ interface Cell {
   readonly status: CompatStatus;
 }
 
-function cellsOf(
+function listCells(
   template: TemplateRecord,
   nodes: readonly NodeFact[],
   held: Pick<ReadonlyMap<string, ReplicaStatus>, "get"> | undefined,
@@ -170,10 +170,10 @@ export function countRow(
   nodes: readonly NodeFact[],
   readyReplicaOn: (nodeId: string) => ReplicaStatus | undefined,
 ): RowCounts {
-  const cells = cellsOf(template, nodes, { get: readyReplicaOn });
+  const cells = listCells(template, nodes, { get: readyReplicaOn });
   const having = (status: CompatStatus) => cells.filter((cell) => cell.status === status);
   return {
-    overall: overallOf(cells),
+    overall: overallStatus(cells),
     kind: template.kind,
     staleOn: having("STALE").map(({ node }) => node.node_id),
     missing: having("MISSING").length,
@@ -216,12 +216,12 @@ export function getCompatMatrix(
   const sorted = [...input.templates].sort((a, b) => byText(a.template_id, b.template_id));
   for (const template of sorted) {
     const { template_id, instance_type, kind } = template;
-    const cells = cellsOf(template, nodes, held.get(template_id));
+    const cells = listCells(template, nodes, held.get(template_id));
     for (const { status, node } of cells) {
       counts[status]++;
       if (status === "STALE") affected.add(node.node_id);
     }
-    const overall = overallOf(cells);
+    const overall = overallStatus(cells);
     if (overall === "STALE") {
       if (kind === "snapshot") stale_snapshots++;
       else stale_templates++;
@@ -230,7 +230,7 @@ export function getCompatMatrix(
     if (only !== undefined && template_id !== only) continue;
     if (templates.length >= limit) hasMore = true;
     else {
-      const described = cells.map(cellOf);
+      const described = cells.map(describeCell);
       const { display_name = "", origin_sandbox_id = "" } = template;
       templates.push({
         template_id,

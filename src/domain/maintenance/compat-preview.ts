@@ -59,7 +59,7 @@ export const upgradeQuerySchema = z
   })
   .refine((query) => Object.keys(query).length > 0, "name at least one version");
 
-export function upgradeOf(query: z.infer<typeof upgradeQuerySchema>): Upgrade {
+export function parseUpgrade(query: z.infer<typeof upgradeQuerySchema>): Upgrade {
   const { guest_image: guestImage, agent, kernel } = query;
   const extra: Record<string, string> = {};
   for (const pair of query.extra?.split(",") ?? []) {
@@ -96,7 +96,7 @@ export function previewUpgrade(input: CompatInput, upgrade: Upgrade): CompatPrev
     for (const [nodeId, replica] of held.get(template.template_id) ?? []) {
       const node = nodes.get(nodeId);
       if (node === undefined) continue;
-      const change = changeOf(replica, node, upgrade);
+      const change = predictChange(replica, node, upgrade);
       if (change === "breaks") broken.push(nodeId);
       else if (change !== "stays stale") usable++;
       if (change === "stays stale") summary.already_stale++;
@@ -149,7 +149,7 @@ const nodeRows = (perNode: ReadonlyMap<string, number>): CompatPreview["nodes"] 
     .map(([node_id, replicas]) => ({ node_id, replicas }));
 
 /** Counts nodes that are down as well: they will have the new versions when they return. */
-function changeOf(replica: ReplicaStatus, node: NodeFact, upgrade: Upgrade) {
+function predictChange(replica: ReplicaStatus, node: NodeFact, upgrade: Upgrade) {
   const policy: CompatPolicy = replica.compat_policy ?? "STRICT";
   const after: PublishedVersions = {
     guest_image_version: upgrade.guestImage ?? node.guest_image_version,

@@ -19,13 +19,13 @@ export type Build = Pick<
   view(): TemplateInfo;
 };
 
-type JobOf = (jobId: string) => Pick<JobInfo, "status" | "error_code"> | undefined;
+type FindJob = (jobId: string) => Pick<JobInfo, "status" | "error_code"> | undefined;
 
 const HAS_FAILED = new Set(["FAILED", "PARTIALLY_READY"]);
 const IS_USABLE = new Set(["READY", "PARTIALLY_READY"]);
 
 /** Builds with a key in common are attempts at the same thing: a name, or else an image. */
-function keysOf(build: Build): readonly string[] {
+function buildKeys(build: Build): readonly string[] {
   const { kind, display_name: name, image_info: image, origin_sandbox_id: sandbox } = build;
   if (kind === "snapshot") return [`snapshot ${sandbox} ${name}`];
   const [reference = ""] = image.split("@");
@@ -40,13 +40,13 @@ function keysOf(build: Build): readonly string[] {
  */
 export function failedBuilds(
   builds: readonly Build[],
-  jobOf: JobOf,
+  findJob: FindJob,
 ): { readonly attention: readonly Attention[]; readonly settled: readonly Attention[] } {
   const failed = builds
     .filter(({ status }) => HAS_FAILED.has(status))
     .map((build) => ({ build, one: build.view() }))
     .sort((a, b) => byText(b.one.updated_at, a.one.updated_at));
-  const keys = new Set(failed.flatMap(({ build }) => keysOf(build)));
+  const keys = new Set(failed.flatMap(({ build }) => buildKeys(build)));
   const latest = new Map<string, Build>();
   const usable = new Map<string, Build>();
   const keep = (map: Map<string, Build>, key: string, build: Build): void => {
@@ -55,7 +55,7 @@ export function failedBuilds(
   };
   for (const build of failed.length === 0 ? [] : builds) {
     if (build.status === "DELETING") continue;
-    for (const key of keysOf(build)) {
+    for (const key of buildKeys(build)) {
       if (!keys.has(key)) continue;
       keep(latest, key, build);
       if (IS_USABLE.has(build.status)) keep(usable, key, build);
@@ -64,9 +64,9 @@ export function failedBuilds(
   const attention: Attention[] = [];
   const settled: Attention[] = [];
   for (const { build, one } of failed) {
-    const job = jobOf(one.job_id);
+    const job = findJob(one.job_id);
     if (wasGivenUp(one, job)) continue;
-    const [key = ""] = keysOf(build);
+    const [key = ""] = buildKeys(build);
     const later = [usable.get(key), latest.get(key)].find(
       (other) => other !== undefined && other.created_at > build.created_at,
     );
@@ -78,7 +78,7 @@ export function failedBuilds(
 }
 
 /** A build that somebody cancelled, and of which nothing is left. */
-const wasGivenUp = (one: TemplateInfo, job: ReturnType<JobOf>): boolean =>
+const wasGivenUp = (one: TemplateInfo, job: ReturnType<FindJob>): boolean =>
   job?.error_code === "job_cancelled" && one.replicas.length + one.desired_nodes.length === 0;
 
 function describe(build: Build, one: TemplateInfo): Omit<Attention, "next"> {
@@ -108,7 +108,7 @@ const OTHER_REQUEST: Readonly<Record<string, string>> = {
   guest_probe_failed: "check the port and path of the readiness probe: its log has the console",
 };
 
-function adviceOn(one: TemplateInfo, job: ReturnType<JobOf>): string {
+function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
   const { template_id: id, kind, job_id, status } = one;
   if (kind === "snapshot") {
     return one.replicas.some(({ kept }) => kept === true)

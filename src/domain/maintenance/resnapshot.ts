@@ -5,7 +5,7 @@
  * Each step follows from the current state alone, so any node can continue after a crash.
  */
 import { z } from "zod";
-import { rfc3339, shortText } from "../base/schema-fields.ts";
+import { timestampSchema, shortTextSchema } from "../base/schema-fields.ts";
 import { scanCompat } from "../guest/compat.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -14,27 +14,27 @@ import type { JobRecord } from "../records/job-schema.ts";
 
 export const RESNAPSHOT = "cluster";
 /** How long a turn may wait for a chance to start its redo. */
-export const RESNAPSHOT_ASK_MS = 5 * 60_000;
+export const RESNAPSHOT_REQUEST_MS = 5 * 60_000;
 /** Nodes may learn of a job's end before they learn of the replica that it made. */
 export const RESNAPSHOT_HEAR_MS = 60_000;
 
 const count = z.number().int().nonnegative();
 
 const turnSchema = z.object({
-  template_id: shortText,
-  node_id: shortText,
+  template_id: shortTextSchema,
+  node_id: shortTextSchema,
   /** Request id of its redo job. */
-  request_id: shortText,
-  started_at: rfc3339,
+  request_id: shortTextSchema,
+  started_at: timestampSchema,
 });
 type Turn = z.infer<typeof turnSchema>;
-const failureSchema = turnSchema.extend({ failed_at: rfc3339, error: z.string() });
+const failureSchema = turnSchema.extend({ failed_at: timestampSchema, error: z.string() });
 
 export const resnapshotSchema = z.looseObject({
   current: turnSchema.optional(),
   /** The failed turn. No other turn begins while it is present. */
   failure: failureSchema.optional(),
-  last_ended_at: rfc3339.optional(),
+  last_ended_at: timestampSchema.optional(),
   /** Number of turns so far. The next turn's request id contains it. */
   turns: count,
   /** Results of all turns so far. */
@@ -47,9 +47,11 @@ export const resnapshotViewSchema = z.object({
   state: z
     .enum(["off", "idle", "waiting", "running", "stopped"])
     .describe("off: no node has resnapshot_interval set; stopped: a rebuild failed"),
-  current: turnSchema.extend({ job_id: shortText.optional() }).optional(),
-  failure: failureSchema.extend({ job_id: shortText.optional() }).optional(),
-  next: z.object({ template_id: shortText, node_id: shortText, not_before: rfc3339 }).optional(),
+  current: turnSchema.extend({ job_id: shortTextSchema.optional() }).optional(),
+  failure: failureSchema.extend({ job_id: shortTextSchema.optional() }).optional(),
+  next: z
+    .object({ template_id: shortTextSchema, node_id: shortTextSchema, not_before: timestampSchema })
+    .optional(),
   pending: count.describe("stale replicas that will be rebuilt"),
   done: count,
   failed: count,
@@ -82,7 +84,7 @@ export type ResnapshotStep =
   | { readonly step: "drop" }
   | { readonly step: "fail"; readonly error: string };
 
-const intervalOf = (node: NodeFact): number => node.resnapshot_interval_ms ?? 0;
+const resnapshotIntervalMs = (node: NodeFact): number => node.resnapshot_interval_ms ?? 0;
 const isStale = (sight: ResnapshotSight, nodeId: string, templateId: string): boolean => {
   const replica = sight.replica(nodeId, templateId);
   return replica?.status === "READY" && scanCompat(replica, sight.node(nodeId)) === "STALE";
@@ -108,17 +110,17 @@ const isRemakeable = (template: TemplateRecord | undefined, nodeId: string): boo
   (template.status === "READY" || template.status === "PARTIALLY_READY");
 
 /** Selects a stale replica on a running node that has automatic rebuilding on. */
-function candidateOf(
+function toCandidate(
   template: TemplateRecord | undefined,
   node: NodeFact | undefined,
   replicaOn: (nodeId: string) => ReplicaStatus | undefined,
 ): Candidate | undefined {
-  if (node?.healthy !== true || node.drained || intervalOf(node) === 0) return undefined;
+  if (node?.healthy !== true || node.drained || resnapshotIntervalMs(node) === 0) return undefined;
   const replica = replicaOn(node.node_id);
   if (replica?.status !== "READY" || scanCompat(replica, node) !== "STALE") return undefined;
   if (!isRemakeable(template, node.node_id)) return undefined;
   const hasFailed = replica.redo?.phase === "FAILED";
-  return { node_id: node.node_id, intervalMs: intervalOf(node), hasFailed };
+  return { node_id: node.node_id, intervalMs: resnapshotIntervalMs(node), hasFailed };
 }
 
 /** Orders by node. Replicas whose last attempt failed come last, so that they delay no others. */
@@ -133,10 +135,10 @@ export const resnapshotCandidates = (
   nodes: readonly NodeFact[],
   replicaOn: (nodeId: string) => ReplicaStatus | undefined,
 ): Candidate[] =>
-  nodes.flatMap((node) => candidateOf(template, node, replicaOn) ?? []).sort(compare);
+  nodes.flatMap((node) => toCandidate(template, node, replicaOn) ?? []).sort(compare);
 
 /** Skips templates that another job is working on. */
-function firstOf(sight: ResnapshotSight) {
+function firstCandidate(sight: ResnapshotSight) {
   let first: (Candidate & { readonly template_id: string }) | undefined;
   for (const [template_id, [one]] of sight.candidates()) {
     if (one === undefined || sight.hasActiveJob(template_id)) continue;
@@ -147,7 +149,11 @@ function firstOf(sight: ResnapshotSight) {
 }
 
 /** Milliseconds until the next turn may begin. */
-function pauseOf(record: ResnapshotRecord | undefined, intervalMs: number, now: number): number {
+function remainingPauseMs(
+  record: ResnapshotRecord | undefined,
+  intervalMs: number,
+  now: number,
+): number {
   if (record?.last_ended_at === undefined) return 0;
   return Math.max(0, Date.parse(record.last_ended_at) + intervalMs - now);
 }
@@ -159,9 +165,9 @@ export function resnapshotStep(
 ): ResnapshotStep {
   if (record?.current !== undefined) return turnStep(record.current, sight);
   if (record?.failure !== undefined) return { step: "none" };
-  const first = firstOf(sight);
+  const first = firstCandidate(sight);
   if (first === undefined) return { step: "none" };
-  const ms = pauseOf(record, first.intervalMs, sight.now);
+  const ms = remainingPauseMs(record, first.intervalMs, sight.now);
   if (ms > 0) return { step: "wait", ms };
   return { step: "take", template_id: first.template_id, node_id: first.node_id };
 }
@@ -169,7 +175,7 @@ export function resnapshotStep(
 function turnStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
   const { template_id, node_id, request_id } = turn;
   const job = sight.job(request_id);
-  if (job === undefined) return unaskedStep(turn, sight);
+  if (job === undefined) return unrequestedStep(turn, sight);
   if (isActiveJob(job)) return { step: "wait", ms: until(job.deadline_at, sight.now) };
   if (job.status !== "READY") {
     if (sight.template(template_id) === undefined) return { step: "drop" };
@@ -188,17 +194,17 @@ function turnStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
 const until = (rfc: string, now: number): number => Date.parse(rfc) - now;
 
 /** Drops a turn whose replica has changed meanwhile. If it is stale again, it gets another turn. */
-function unaskedStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
+function unrequestedStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
   const { template_id, node_id } = turn;
   const replica = () => sight.replica(node_id, template_id);
-  const candidate = candidateOf(sight.template(template_id), sight.node(node_id), replica);
+  const candidate = toCandidate(sight.template(template_id), sight.node(node_id), replica);
   if (candidate === undefined) return { step: "drop" };
-  const left = until(turn.started_at, sight.now) + RESNAPSHOT_ASK_MS;
+  const left = until(turn.started_at, sight.now) + RESNAPSHOT_REQUEST_MS;
   if (sight.hasActiveJob(template_id)) {
     return left > 0 ? { step: "wait", ms: left } : { step: "drop" };
   }
   if (left > 0) return { step: "ask", turn };
-  const minutes = RESNAPSHOT_ASK_MS / 60_000;
+  const minutes = RESNAPSHOT_REQUEST_MS / 60_000;
   return { step: "fail", error: `its redo could not be started within ${minutes} minutes` };
 }
 
@@ -251,9 +257,9 @@ export function resnapshotView(
   sight: ResnapshotSight,
   nodes: readonly NodeFact[],
 ): ResnapshotView {
-  const isOn = nodes.some((node) => intervalOf(node) > 0);
+  const isOn = nodes.some((node) => resnapshotIntervalMs(node) > 0);
   const pending = [...sight.candidates().values()].reduce((sum, { length }) => sum + length, 0);
-  const first = firstOf(sight);
+  const first = firstCandidate(sight);
   const { current, failure, done = 0, failed = 0 } = record ?? {};
   const withJob = <T extends Turn>(turn: T) => {
     const job_id = sight.job(turn.request_id)?.job_id;
@@ -266,7 +272,7 @@ export function resnapshotView(
   // Other jobs are working on all of these templates.
   if (first === undefined) return { state: "waiting", ...counts };
   const { template_id, node_id, intervalMs } = first;
-  const startsAt = sight.now + pauseOf(record, intervalMs, sight.now);
+  const startsAt = sight.now + remainingPauseMs(record, intervalMs, sight.now);
   const not_before = new Date(startsAt).toISOString();
   return { state: "waiting", next: { template_id, node_id, not_before }, ...counts };
 }

@@ -1,44 +1,48 @@
 /** The fact that each node publishes about itself. */
 import { z } from "zod";
 import { auditHeadSchema } from "../access/audit.ts";
-import { shortText, text } from "../base/schema-fields.ts";
+import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { storageSchema } from "./storage-status.ts";
 
 export const nodeFactSchema = z.looseObject({
-  node_id: shortText,
-  node_ip: shortText,
-  address: text,
-  instance_type: shortText,
-  version: shortText,
+  node_id: shortTextSchema,
+  node_ip: shortTextSchema,
+  address: textSchema,
+  instance_type: shortTextSchema,
+  version: shortTextSchema,
   started_at: z.string(),
   healthy: z.boolean(),
   drained: z.boolean(),
   /** It has received its replicas since it joined. Until then it does not lower their status. */
   warm: z.boolean().optional(),
-  driver: shortText.describe("qemu, rootfs or exec"),
+  driver: shortTextSchema.describe("qemu, rootfs or exec"),
   driver_capabilities: z
     .array(z.string().max(64))
     .max(64)
     .optional()
     .describe("what the driver can do, such as pause or build_steps; absent on nodes of 0.1.0"),
-  driver_detail: text,
-  driver_error: text.optional().describe("why the driver does not respond; absent while it does"),
-  guest_image_version: shortText,
-  agent_version: shortText,
+  driver_detail: textSchema,
+  driver_error: textSchema
+    .optional()
+    .describe("why the driver does not respond; absent while it does"),
+  guest_image_version: shortTextSchema,
+  agent_version: shortTextSchema,
   guest_versions: z
-    .object({ guest_image_version: shortText, agent_version: shortText })
+    .object({ guest_image_version: shortTextSchema, agent_version: shortTextSchema })
     .optional()
     .describe(
       "guest image and agent version, while members of the previous release must not see them",
     ),
-  kernel_version: shortText,
-  versions_extra: z.record(shortText, text),
+  kernel_version: shortTextSchema,
+  versions_extra: z.record(shortTextSchema, textSchema),
   /** Least time between two automatic rebuilds of its stale replicas; absent: none are rebuilt. */
   resnapshot_interval_ms: z.number().int().positive().optional(),
   /** Oldest and newest wire version that it supports. */
   wire: z.object({ min: z.number().int(), max: z.number().int() }).optional(),
   record_level: z.number().int().optional().describe("level of the records it reads; absent: 1"),
-  certificate_ends_at: shortText.optional().describe("when the certificate for HTTPS expires"),
+  certificate_ends_at: shortTextSchema
+    .optional()
+    .describe("when the certificate for HTTPS expires"),
   cpu_count: z.number().int().positive(),
   memory_bytes: z.number().nonnegative(),
   storage: storageSchema,

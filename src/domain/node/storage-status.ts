@@ -120,7 +120,7 @@ export const refusingStorage = (
 ): NodeStorage => ({ ...measured, mode: "delete_only", write_error, last_error });
 
 /** True when deleting data would help: the disk is full, rather than read-only or broken. */
-export const lacksRoom = ({ mode, write_error = "ENOSPC" }: NodeStorage): boolean =>
+export const isDiskFull = ({ mode, write_error = "ENOSPC" }: NodeStorage): boolean =>
   (mode === "reject" || mode === "delete_only") && ["ENOSPC", "EDQUOT"].includes(write_error);
 
 /** State of a disk that could not be examined. Earlier measurements stay visible. */
@@ -132,14 +132,14 @@ export const unknownStorage = (
   usage_pct: 0,
   total_bytes: 0,
   free_bytes: 0,
-  ...withoutRefusal(last),
+  ...withoutWriteError(last),
   mode: "unknown",
   last_error: error,
   last_updated_at: nowSeconds,
 });
 
-function withoutRefusal(last: NodeStorage | undefined): Partial<NodeStorage> {
-  const { write_error: _refusal, ...rest } = last ?? {};
+function withoutWriteError(last: NodeStorage | undefined): Partial<NodeStorage> {
+  const { write_error: _writeError, ...rest } = last ?? {};
   return rest;
 }
 

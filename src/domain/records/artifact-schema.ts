@@ -3,7 +3,12 @@ import { z } from "zod";
 import { ARTIFACT_STATUSES } from "./artifact.ts";
 import { guestStartSchema } from "../guest/container.ts";
 import { PROVENANCE_STATUSES, provenanceSchema } from "./provenance.ts";
-import { text, shortText, unixSeconds, rfc3339 } from "../base/schema-fields.ts";
+import {
+  textSchema,
+  shortTextSchema,
+  unixSecondsSchema,
+  timestampSchema,
+} from "../base/schema-fields.ts";
 
 export const imageConfigSchema = z.looseObject({
   architecture: z.string(),
@@ -19,55 +24,59 @@ export const imageConfigSchema = z.looseObject({
 });
 
 export const artifactRecordSchema = z.looseObject({
-  artifact_id: shortText,
-  template_spec_fingerprint: shortText,
+  artifact_id: shortTextSchema,
+  template_spec_fingerprint: shortTextSchema,
   /**
    * Equal for artifacts with equal bytes: derived from the image's digest and the injected files.
    */
-  build_key: shortText,
-  source_image_ref: text,
-  source_image_digest: shortText,
+  build_key: shortTextSchema,
+  source_image_ref: textSchema,
+  source_image_digest: shortTextSchema,
   /** `sha256:<hex>` of the chunk manifest, which identifies the bytes. Blank until READY. */
-  digest: shortText,
+  digest: shortTextSchema,
   ext4_size_bytes: z.number().nonnegative(),
   data_bytes: z.number().nonnegative(),
   entries: z.number().int().nonnegative(),
-  writable_layer_size: shortText,
+  writable_layer_size: shortTextSchema,
   image_config: imageConfigSchema.optional(),
   status: z.enum(ARTIFACT_STATUSES),
   last_error: z.string(),
-  gc_deadline: unixSeconds,
+  gc_deadline: unixSecondsSchema,
   /** When it lost its last reference; absent while it is in use, unless it is `contested`. */
-  unreferenced_at: rfc3339.optional(),
+  unreferenced_at: timestampSchema.optional(),
   /** A node found a use of an artifact that another marked as unused: their knowledge differs. */
   contested: z.boolean().optional(),
   /** While CLEANUP_PENDING: nodes that have begun to remove their copy, which no longer counts. */
-  cleaned_by: z.array(shortText).optional(),
+  cleaned_by: z.array(shortTextSchema).optional(),
   cube_egress_ca_baked: z.boolean(),
-  cube_egress_ca_fingerprint: shortText,
+  cube_egress_ca_fingerprint: shortTextSchema,
   cube_egress_ca_targets_written: z.number().int().nonnegative(),
-  download_token: shortText,
+  download_token: shortTextSchema,
   /** While BUILDING: the node that builds it, and its leadership. */
   builder: z
-    .object({ node_id: shortText, template_id: shortText, epoch: z.number().int().nonnegative() })
+    .object({
+      node_id: shortTextSchema,
+      template_id: shortTextSchema,
+      epoch: z.number().int().nonnegative(),
+    })
     .optional(),
   /** Since READY: the node that built the bytes. It holds them before others hear of that. */
-  built_on: shortText.optional(),
+  built_on: shortTextSchema.optional(),
   provenance: provenanceSchema.optional().describe("absent if an earlier release made it"),
-  created_at: rfc3339,
-  updated_at: rfc3339,
+  created_at: timestampSchema,
+  updated_at: timestampSchema,
 });
 export type ArtifactRecord = z.infer<typeof artifactRecordSchema>;
 
 /** A fact: the node holds these bytes. */
 export const holdingSchema = z.looseObject({
-  artifact_id: shortText,
-  digest: shortText,
+  artifact_id: shortTextSchema,
+  digest: shortTextSchema,
   size_bytes: z.number().nonnegative(),
   complete: z.boolean(),
   /** While it is being fetched: the number of chunks that have arrived. */
   have_chunks: z.number().int().nonnegative().optional(),
-  verified_at: rfc3339.optional(),
+  verified_at: timestampSchema.optional(),
 });
 export type Holding = z.infer<typeof holdingSchema>;
 

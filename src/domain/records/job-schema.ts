@@ -2,108 +2,112 @@
 import { z } from "zod";
 import { JOB_OPERATIONS, JOB_PHASES, JOB_STATUSES } from "./job.ts";
 import { spanContextSchema, traceIdSchema } from "../base/tracing.ts";
-import { text, shortText, rfc3339 } from "../base/schema-fields.ts";
+import { textSchema, shortTextSchema, timestampSchema } from "../base/schema-fields.ts";
 import { createFromImageSchema } from "./request-schema.ts";
 
 export const jobRecordSchema = z.looseObject({
-  job_id: shortText,
-  template_id: shortText,
-  request_id: shortText,
+  job_id: shortTextSchema,
+  template_id: shortTextSchema,
+  request_id: shortTextSchema,
   resource_type: z.enum(["template", "snapshot"]),
-  resource_id: shortText,
+  resource_id: shortTextSchema,
   attempt_no: z.number().int().positive(),
-  retry_of_job_id: shortText.optional(),
+  retry_of_job_id: shortTextSchema.optional(),
   operation: z.enum(JOB_OPERATIONS),
   /** REDO only: the requested nodes, the nodes to work on, and the first phase. */
-  redo_mode: shortText.optional(),
-  redo_scope: z.array(shortText).optional(),
+  redo_mode: shortTextSchema.optional(),
+  redo_scope: z.array(shortTextSchema).optional(),
   resume_phase: z.enum(JOB_PHASES).optional(),
   memory_only: z.boolean().optional(),
   /** REDO only: the template existed when the redo was requested. */
   of_template: z.boolean().optional(),
   /** The redo of a job that failed before its template had a record. */
-  retried_by: shortText.optional(),
-  target_nodes: z.array(shortText).optional(),
+  retried_by: shortTextSchema.optional(),
+  target_nodes: z.array(shortTextSchema).optional(),
   generation: z.number().int().nonnegative().optional(),
-  artifact_id: shortText.optional(),
+  artifact_id: shortTextSchema.optional(),
   /** Other artifacts that it has made or is about to make. */
-  artifact_ids: z.array(shortText).optional(),
+  artifact_ids: z.array(shortTextSchema).optional(),
   /** It failed and released its artifact: the id no longer counts as a reference. */
   artifact_released: z.boolean().optional(),
   /** The job built the artifact itself, instead of using one that existed. */
   artifact_fresh: z.boolean().optional(),
   /** Bytes of data in the root filesystem that the job built. */
   artifact_bytes: z.number().nonnegative().optional(),
-  template_spec_fingerprint: shortText.optional(),
-  source_image_ref: text.optional(),
-  source_image_digest: shortText.optional(),
+  template_spec_fingerprint: shortTextSchema.optional(),
+  source_image_ref: textSchema.optional(),
+  source_image_digest: shortTextSchema.optional(),
   /** Digest of the index that the image's reference named, whose signature counts in a redo. */
-  source_index_digest: shortText.optional(),
-  writable_layer_size: shortText.optional(),
-  instance_type: shortText,
-  network_type: shortText.optional(),
+  source_index_digest: shortTextSchema.optional(),
+  writable_layer_size: shortTextSchema.optional(),
+  instance_type: shortTextSchema,
+  network_type: shortTextSchema.optional(),
   status: z.enum(JOB_STATUSES),
   phase: z.enum(JOB_PHASES),
   progress: z.number().min(0).max(100),
   error_message: z.string(),
-  error_code: shortText.optional(),
+  error_code: shortTextSchema.optional(),
   /** A problem that did not stop the job. */
-  warning: text.optional(),
+  warning: textSchema.optional(),
   expected_node_count: z.number().int().nonnegative(),
   ready_node_count: z.number().int().nonnegative(),
   failed_node_count: z.number().int().nonnegative(),
-  template_status: shortText.optional(),
-  artifact_status: shortText.optional(),
+  template_status: shortTextSchema.optional(),
+  artifact_status: shortTextSchema.optional(),
   /** Operations on snapshots only: the sandbox, and its node, which carries the operation out. */
-  sandbox_id: shortText.optional(),
-  node_id: shortText.optional(),
-  display_name: shortText.optional(),
+  sandbox_id: shortTextSchema.optional(),
+  node_id: shortTextSchema.optional(),
+  display_name: shortTextSchema.optional(),
   /** Deliveries only: the requested nodes, empty for all. `target_nodes` receive the snapshot. */
-  asked_nodes: z.array(shortText).optional(),
+  asked_nodes: z.array(shortTextSchema).optional(),
   /** Nodes that cannot receive it, when all nodes were requested. */
-  skipped_nodes: z.array(z.object({ node_id: shortText, reason: text })).optional(),
+  skipped_nodes: z.array(z.object({ node_id: shortTextSchema, reason: textSchema })).optional(),
   /** Rollbacks only: the sandbox's generation afterwards. */
   sandbox_gen: z.number().int().nonnegative().optional(),
   /** Rollbacks only: the snapshot or template that the sandbox was started from before. */
-  from_id: shortText.optional(),
-  /** COMMIT only: the request. Read it with `commitOf`. */
+  from_id: shortTextSchema.optional(),
+  /** COMMIT only: the request. Read it with `parseCommitRequest`. */
   commit: z.record(z.string(), z.unknown()).optional(),
-  /** BUILD and its redo only: the request. Read it with `buildOf`. */
+  /** BUILD and its redo only: the request. Read it with `parseStoredBuild`. */
   build: z.record(z.string(), z.unknown()).optional(),
   /** The request without its password, for comparing and resuming. */
   request: createFromImageSchema.partial().optional(),
   /** IMPORT and prepared requests only: the template, and the nodes that may hold it. */
   definition: z.record(z.string(), z.unknown()).optional(),
-  import_scope: z.array(shortText).optional(),
+  import_scope: z.array(shortTextSchema).optional(),
   cancel_requested: z.boolean().optional(),
   /** The caller that cancelled it. */
-  cancelled_by: shortText.optional(),
+  cancelled_by: shortTextSchema.optional(),
   /** The node that received the request: only its memory has the registry credentials. */
-  submitted_to: shortText.optional(),
+  submitted_to: shortTextSchema.optional(),
   /** The node that works on it, and the epoch of its leadership. */
-  worked_by: shortText.optional(),
+  worked_by: shortTextSchema.optional(),
   epoch: z.number().int().nonnegative().optional(),
   /** All nodes that have worked on it. Each keeps its own lines of the log. */
-  workers: z.array(shortText).optional(),
+  workers: z.array(shortTextSchema).optional(),
   /** Nodes that had too little disk space for the build. */
-  no_room_on: z.array(shortText).optional(),
+  no_room_on: z.array(shortTextSchema).optional(),
   trace_id: traceIdSchema.optional(),
   /** The job's span, to which every node adds its own. */
   trace: spanContextSchema.optional(),
   /** How often a daemon has started or resumed the job. */
   runs: z.number().int().nonnegative(),
   phases: z.array(
-    z.object({ phase: z.enum(JOB_PHASES), started_at: rfc3339, ended_at: rfc3339.optional() }),
+    z.object({
+      phase: z.enum(JOB_PHASES),
+      started_at: timestampSchema,
+      ended_at: timestampSchema.optional(),
+    }),
   ),
-  deadline_at: rfc3339,
-  created_at: rfc3339,
-  updated_at: rfc3339,
-  ended_at: rfc3339.optional(),
+  deadline_at: timestampSchema,
+  created_at: timestampSchema,
+  updated_at: timestampSchema,
+  ended_at: timestampSchema.optional(),
 });
 export type JobRecord = z.infer<typeof jobRecordSchema>;
 
 export const jobProgressSchema = z.looseObject({
-  job_id: shortText,
+  job_id: shortTextSchema,
   /** Completed share of the phase, 0 to 1. */
   phase_ratio: z.number().min(0).max(1),
   pull_total_bytes: z.number().nonnegative(),

@@ -1,11 +1,14 @@
 /** Describes an artifact's provenance, on the command line and on the page. */
-interface Shown {
+interface ProvenanceFields {
   readonly provenance?:
     { readonly node_id: string; readonly built_at: string; readonly key: string } | undefined;
   readonly provenance_status?: "unknown" | "member" | "foreign" | "invalid" | undefined;
 }
 
-export function provenanceText({ provenance, provenance_status: status }: Shown): string {
+export function provenanceText({
+  provenance,
+  provenance_status: status,
+}: ProvenanceFields): string {
   if (provenance === undefined) return "unknown";
   const { node_id, built_at, key } = provenance;
   const made = `built on ${node_id} at ${built_at}`;

@@ -3,7 +3,7 @@
  * no provenance, and stay valid.
  */
 import { z } from "zod";
-import { shortText, text } from "../base/schema-fields.ts";
+import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sortKeys } from "./artifact.ts";
 
 /** Prefix of the signed bytes. The same key also signs bundles. */
@@ -11,16 +11,18 @@ const SIGNED_PREFIX = "templatecenter provenance 1\0";
 
 /** Later releases may add fields: the signature covers all of them. */
 export const provenanceSchema = z.looseObject({
-  image_ref: text.describe("the image as it was named; of a committed sandbox: its template's"),
-  image_digest: shortText.describe("blank for a committed sandbox"),
-  artifact_digest: shortText,
-  builder: shortText.describe("program and version"),
-  node_id: shortText,
+  image_ref: textSchema.describe(
+    "the image as it was named; of a committed sandbox: its template's",
+  ),
+  image_digest: shortTextSchema.describe("blank for a committed sandbox"),
+  artifact_digest: shortTextSchema,
+  builder: shortTextSchema.describe("program and version"),
+  node_id: shortTextSchema,
   built_at: z.string(),
-  options: z.record(shortText, shortText).describe("what else determined the bytes"),
-  packages_digest: shortText.optional().describe("SHA-256 of the list of packages"),
-  key: shortText.describe("peer id of the node's key; it contains the public key"),
-  signature: shortText.describe("Ed25519, in base64"),
+  options: z.record(shortTextSchema, shortTextSchema).describe("what else determined the bytes"),
+  packages_digest: shortTextSchema.optional().describe("SHA-256 of the list of packages"),
+  key: shortTextSchema.describe("peer id of the node's key; it contains the public key"),
+  signature: shortTextSchema.describe("Ed25519, in base64"),
 });
 export type Provenance = z.infer<typeof provenanceSchema>;
 
@@ -35,7 +37,7 @@ export const provenanceBytes = ({
   new TextEncoder().encode(SIGNED_PREFIX + JSON.stringify(sortKeys(signed)));
 
 /** Fields of an artifact that its provenance must agree with. */
-export interface Proven {
+export interface ProvenanceSubject {
   readonly artifact_id: string;
   readonly digest: string;
   readonly source_image_digest: string;
@@ -43,7 +45,7 @@ export interface Proven {
 }
 
 /** Says in which field a provenance is about something else than its artifact. */
-export function provenanceMismatch(artifact: Proven): string | undefined {
+export function provenanceMismatch(artifact: ProvenanceSubject): string | undefined {
   const { provenance, digest, source_image_digest: image } = artifact;
   if (provenance === undefined) return undefined;
   if (provenance.artifact_digest !== digest) return `it is about ${provenance.artifact_digest}`;

@@ -59,7 +59,7 @@ export const goesAt = ({ counted_at, counted_ms, grace_ms }: RetentionNotice): s
 };
 
 /** The notice as the API shows it. */
-export const shownNotice = (notice: RetentionNotice | undefined) =>
+export const noticeView = (notice: RetentionNotice | undefined) =>
   notice === undefined
     ? {}
     : {

@@ -5,7 +5,7 @@
  */
 import { z } from "zod";
 import { groupBy } from "../base/groups.ts";
-import { shortText } from "../base/schema-fields.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
 
 const rfc3339 = z.iso.datetime({ offset: true });
 
@@ -15,11 +15,11 @@ export const RUNTIME_REF_STATUSES = ["ACTIVE", "RELEASED"] as const;
 export const runtimeRefSchema = z.looseObject({
   /** Numbered by the node, starting at 1. */
   id: z.number().int().positive(),
-  snapshot_id: shortText,
-  sandbox_id: shortText,
-  node_id: shortText,
-  node_ip: shortText,
-  binding_type: shortText,
+  snapshot_id: shortTextSchema,
+  sandbox_id: shortTextSchema,
+  node_id: shortTextSchema,
+  node_ip: shortTextSchema,
+  binding_type: shortTextSchema,
   /** Rises with each rollback of the sandbox. A late report with a lower value is outdated. */
   sandbox_gen: z.number().int().nonnegative(),
   status: z.enum(RUNTIME_REF_STATUSES),
@@ -37,8 +37,8 @@ export const acquireRefSchema = z.strictObject({
   snapshot_id: z.string().trim().min(1, "must not be blank").max(256),
   sandbox_id: z.string().trim().min(1, "must not be blank").max(256),
   /** The sandbox's node; absent for this node. */
-  node_id: shortText.optional(),
-  binding_type: shortText.optional(),
+  node_id: shortTextSchema.optional(),
+  binding_type: shortTextSchema.optional(),
   sandbox_gen: z.number().int().nonnegative().optional(),
   attached_at: rfc3339.optional(),
 });
@@ -46,9 +46,9 @@ export type AcquireRefRequest = z.infer<typeof acquireRefSchema>;
 
 /** A sandbox that a runtime found on its node. Rows with a blank id are ignored. */
 export const observedRefSchema = z.strictObject({
-  snapshot_id: shortText,
-  sandbox_id: shortText,
-  binding_type: shortText.optional(),
+  snapshot_id: shortTextSchema,
+  sandbox_id: shortTextSchema,
+  binding_type: shortTextSchema.optional(),
   sandbox_gen: z.number().int().nonnegative().optional(),
   attached_at: rfc3339.optional(),
 });

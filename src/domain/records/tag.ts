@@ -5,7 +5,7 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
-import { shortText } from "../base/schema-fields.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
 
 /**
  * Tags and display names. They are accepted wherever a template's id is, so they must not look
@@ -17,16 +17,16 @@ export const nameSchema = z
   .refine((name) => !/^(tpl|snap)-/.test(name), "must not start with tpl- or snap-");
 
 export const tagRecordSchema = z.looseObject({
-  name: shortText,
-  template_id: shortText,
+  name: shortTextSchema,
+  template_id: shortTextSchema,
   /** Oldest first; the last one is the current target. */
   history: z.array(
     z.looseObject({
-      change_id: shortText,
-      template_id: shortText,
+      change_id: shortTextSchema,
+      template_id: shortTextSchema,
       /** True when a rollback set it. */
       rollback: z.boolean().optional(),
-      actor: shortText,
+      actor: shortTextSchema,
       at: z.string(),
       /** When it was requested: a build that began earlier no longer takes the name. */
       asked_at: z.string(),
@@ -67,7 +67,7 @@ export interface TagChange {
   /** RFC 3339. */
   readonly at: string;
   /** RFC 3339; defaults to `at`. */
-  readonly askedAt?: string;
+  readonly requestedAt?: string;
   /**
    * Required current target. `undefined` accepts any; `null` requires that the tag does not exist.
    */
@@ -91,10 +91,10 @@ function assertExpected(tag: TagRecord | undefined, { name, expected }: TagChang
 function moved(
   tag: TagRecord | undefined,
   templateId: string,
-  { name, id, actor, at, askedAt = at }: TagChange,
+  { name, id, actor, at, requestedAt = at }: TagChange,
   rollback: boolean,
 ): TagRecord {
-  const step = { change_id: id, template_id: templateId, actor, at, asked_at: askedAt };
+  const step = { change_id: id, template_id: templateId, actor, at, asked_at: requestedAt };
   const history = [...(tag?.history ?? []), rollback ? { ...step, rollback } : step];
   return {
     ...tag,
@@ -147,16 +147,16 @@ export function rollbackTag(tag: TagRecord | undefined, change: TagChange): TagR
 export function claimName(
   tag: TagRecord | undefined,
   templateId: string,
-  change: TagChange & { readonly askedAt: string },
+  change: TagChange & { readonly requestedAt: string },
   isFree = false,
 ): TagRecord | undefined {
   const last = tag?.history.at(-1);
-  if (last !== undefined && (isFree || last.asked_at > change.askedAt)) return undefined;
+  if (last !== undefined && (isFree || last.asked_at > change.requestedAt)) return undefined;
   return promoteTag(tag, templateId, change);
 }
 
 /** Reports whether the display name still belongs to the template. */
-export const isNameOf = (tag: TagRecord | undefined, templateId: string): boolean =>
+export const ownsName = (tag: TagRecord | undefined, templateId: string): boolean =>
   tag === undefined || tag.template_id === templateId;
 
 /** Reports whether no template in the tag's history exists any more. */

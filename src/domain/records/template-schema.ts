@@ -4,7 +4,13 @@ import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
 import { frozenSchema } from "../guest/frozen.ts";
 import { retentionNoticeSchema } from "./retention-notice.ts";
 import { TEMPLATE_STATUSES } from "./template.ts";
-import { text, shortText, stringMap, unixSeconds, rfc3339 } from "../base/schema-fields.ts";
+import {
+  textSchema,
+  shortTextSchema,
+  stringMapSchema,
+  unixSecondsSchema,
+  timestampSchema,
+} from "../base/schema-fields.ts";
 import { sandboxRequestSchema } from "./request-schema.ts";
 
 const REPLICA_PHASES = [
@@ -18,28 +24,28 @@ const REPLICA_PHASES = [
 ] as const;
 
 export const replicaSchema = z.looseObject({
-  node_id: shortText,
-  node_ip: shortText.default(""),
-  instance_type: shortText.optional(),
-  spec: shortText.optional(),
+  node_id: shortTextSchema,
+  node_ip: shortTextSchema.default(""),
+  instance_type: shortTextSchema.optional(),
+  spec: shortTextSchema.optional(),
   status: z.enum(["READY", "FAILED"]),
   phase: z.enum(REPLICA_PHASES),
-  artifact_id: shortText.optional(),
-  last_job_id: shortText.optional(),
+  artifact_id: shortTextSchema.optional(),
+  last_job_id: shortTextSchema.optional(),
   /** The template's generation that this replica belongs to. */
   generation: z.number().int().nonnegative().optional(),
-  last_error_phase: shortText.optional(),
+  last_error_phase: shortTextSchema.optional(),
   cleanup_required: z.boolean().optional(),
-  error_code: shortText.optional(),
+  error_code: shortTextSchema.optional(),
   error_message: z.string().optional(),
   kept: z.boolean().optional().describe("the replica's files exist but cannot be used now"),
-  guest_image_version: shortText.optional(),
-  agent_version: shortText.optional(),
-  kernel_version: shortText.optional(),
-  versions_extra: stringMap.optional(),
+  guest_image_version: shortTextSchema.optional(),
+  agent_version: shortTextSchema.optional(),
+  kernel_version: shortTextSchema.optional(),
+  versions_extra: stringMapSchema.optional(),
   compat_status: z.enum(COMPAT_STATUSES).optional(),
   compat_policy: z.enum(COMPAT_POLICIES).optional(),
-  compat_checked_unix: unixSeconds.optional(),
+  compat_checked_unix: unixSecondsSchema.optional(),
   /**
    * A rebuild in progress or failed, while this replica serves; removed when the new one is READY.
    */
@@ -47,9 +53,9 @@ export const replicaSchema = z.looseObject({
     .looseObject({
       generation: z.number().int().nonnegative(),
       phase: z.enum(REPLICA_PHASES),
-      job_id: shortText.optional(),
-      last_error_phase: shortText.optional(),
-      error_code: shortText.optional(),
+      job_id: shortTextSchema.optional(),
+      last_error_phase: shortTextSchema.optional(),
+      error_code: shortTextSchema.optional(),
       error_message: z.string().optional(),
     })
     .optional(),
@@ -59,48 +65,48 @@ export const replicaSchema = z.looseObject({
 export type ReplicaStatus = z.infer<typeof replicaSchema>;
 
 const deletionSchema = z.looseObject({
-  id: shortText,
-  node_id: shortText,
+  id: shortTextSchema,
+  node_id: shortTextSchema,
   from_status: z.enum(["READY", "PARTIALLY_READY", "FAILED"]),
-  begun_at: rfc3339,
+  begun_at: timestampSchema,
 });
 export type Deletion = z.infer<typeof deletionSchema>;
 
 export const templateRecordSchema = z.looseObject({
-  template_id: shortText,
-  instance_type: shortText,
-  version: shortText,
+  template_id: shortTextSchema,
+  instance_type: shortTextSchema,
+  version: shortTextSchema,
   kind: z.enum(["template", "snapshot"]),
   status: z.enum(TEMPLATE_STATUSES),
-  display_name: shortText.optional(),
-  labels: stringMap.optional(),
-  origin_sandbox_id: shortText.optional(),
-  origin_node_id: shortText.optional(),
+  display_name: shortTextSchema.optional(),
+  labels: stringMapSchema.optional(),
+  origin_sandbox_id: shortTextSchema.optional(),
+  origin_node_id: shortTextSchema.optional(),
   /** The snapshot or template that the sandbox ran on when it was frozen. */
-  parent_id: shortText.optional(),
-  storage_backend: shortText.optional(),
+  parent_id: shortTextSchema.optional(),
+  storage_backend: shortTextSchema.optional(),
   retain: z.boolean().optional(),
   /** Deletion is refused, even with force, until this is unset. */
   protected: z.boolean().optional(),
   rootfs_size_bytes_at_snapshot: z.number().nonnegative().optional(),
   frozen: frozenSchema.optional(),
-  artifact_id: shortText.optional(),
-  image_info: text.optional(),
+  artifact_id: shortTextSchema.optional(),
+  image_info: textSchema.optional(),
   /** A problem in how it was made that its users should know. */
-  warning: text.optional(),
-  job_id: shortText.optional(),
+  warning: textSchema.optional(),
+  job_id: shortTextSchema.optional(),
   /** Its build failed and released the artifact: the id no longer counts as a reference. */
   artifact_released: z.boolean().optional(),
   /** Imported from a file: there may be no image to rebuild it from. */
-  imported_at: rfc3339.optional(),
+  imported_at: timestampSchema.optional(),
   /** Number of the attempt at its replicas. A node rebuilds a replica of a lower generation. */
   generation: z.number().int().nonnegative(),
   /** Overrides `generation` for single nodes. */
-  generations: z.record(shortText, z.number().int().nonnegative()).optional(),
+  generations: z.record(shortTextSchema, z.number().int().nonnegative()).optional(),
   /** Nodes that should hold a replica. */
-  desired_nodes: z.array(shortText),
+  desired_nodes: z.array(shortTextSchema),
   /** Node ids or addresses that may hold it; empty for every node, including later members. */
-  distribution_scope: z.array(shortText).optional(),
+  distribution_scope: z.array(shortTextSchema).optional(),
   /**
    * Epoch of the leader that wrote the record last. A leader with a lower epoch must not write the
    * record.
@@ -112,8 +118,8 @@ export const templateRecordSchema = z.looseObject({
   retention_notice: retentionNoticeSchema.optional(),
   request: sandboxRequestSchema,
   last_error: z.string(),
-  created_at: rfc3339,
-  updated_at: rfc3339,
+  created_at: timestampSchema,
+  updated_at: timestampSchema,
 });
 export type TemplateRecord = z.infer<typeof templateRecordSchema>;
 
@@ -124,7 +130,7 @@ export const templateInfoSchema = z.object({
   status: z.string(),
   kind: z.enum(["template", "snapshot"]),
   display_name: z.string(),
-  labels: stringMap,
+  labels: stringMapSchema,
   protected: z.boolean(),
   last_error: z.string(),
   /** A problem in how it was made that its users should know; blank when there is none. */

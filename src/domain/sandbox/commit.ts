@@ -56,7 +56,7 @@ export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequ
 }
 
 /** Returns the request of a commit job. @throws ZodError for other jobs */
-export const commitOf = (job: JobRecord): CommitTemplateRequest =>
+export const parseCommitRequest = (job: JobRecord): CommitTemplateRequest =>
   commitTemplateSchema.parse(job.commit);
 
 /**

@@ -27,7 +27,7 @@ export const deliverSnapshotSchema = z.strictObject({
 export type DeliverSnapshotRequest = z.infer<typeof deliverSnapshotSchema>;
 
 /** Converts to the form in the job's record, where an empty list means all nodes. */
-export const askedNodes = ({ nodes }: Pick<DeliverSnapshotRequest, "nodes">): string[] =>
+export const requestedNodes = ({ nodes }: Pick<DeliverSnapshotRequest, "nodes">): string[] =>
   nodes === ALL_NODES ? [] : [...new Set(nodes)].sort();
 
 type Refused = NonNullable<JobRecord["skipped_nodes"]>[number];
@@ -53,13 +53,13 @@ export interface DeliveryPlan {
 }
 
 /**
- * @param asked ids or addresses; empty for all nodes
+ * @param requested ids or addresses; empty for all nodes
  * @throws AppError snapshot_not_found, snapshot_deleting, wrong_status,
  *   template_has_no_ready_replica, node_not_found. If requested nodes cannot receive the snapshot,
  *   the error names them all and has the code of the first: peer_unreachable, invalid_request,
  *   snapshot_incompatible, storage_not_writable, disk_space_low
  */
-export function planDelivery(sight: DeliverySight, asked: readonly string[]): DeliveryPlan {
+export function planDelivery(sight: DeliverySight, requested: readonly string[]): DeliveryPlan {
   const snapshot = assertDeliverable(sight.snapshot);
   const { nodes, replicas, selfId } = sight;
   const holding = new Set(
@@ -77,8 +77,8 @@ export function planDelivery(sight: DeliverySight, asked: readonly string[]): De
     );
   }
   assertNodeCapability(carrier, "transfer");
-  const bound = boundOf(snapshot, carrier, replicas);
-  const wanted = asked.length === 0 ? [...nodes] : namedNodes(nodes, asked);
+  const bound = findBoundVersions(snapshot, carrier, replicas);
+  const wanted = requested.length === 0 ? [...nodes] : namedNodes(nodes, requested);
   const refused = wanted.flatMap((node) => {
     const error = holding.has(node.node_id) ? undefined : obstacle(sight, snapshot, bound, node);
     return error === undefined ? [] : [{ node_id: node.node_id, error }];
@@ -88,7 +88,7 @@ export function planDelivery(sight: DeliverySight, asked: readonly string[]): De
     .filter((id) => !refused.some(({ node_id }) => node_id === id))
     .sort();
   const isAnybodyNew = targets.some((id) => !holding.has(id));
-  if (refused.length > 0 && (asked.length > 0 || !isAnybodyNew)) throw allOf(refused);
+  if (refused.length > 0 && (requested.length > 0 || !isAnybodyNew)) throw combineErrors(refused);
   const skipped = refused.map(({ node_id, error }) => ({ node_id, reason: error.message }));
   return { carrier: carrier.node_id, targets, skipped };
 }
@@ -111,7 +111,7 @@ export function assertDeliverable(snapshot: TemplateRecord | undefined): Templat
 type Bound = Parameters<typeof misfit>[0];
 
 /** Versions the guest was frozen with: from the record, else from the replica that has it. */
-function boundOf(
+function findBoundVersions(
   { frozen }: TemplateRecord,
   { node_id, driver }: NodeFact,
   replicas: readonly ReplicaStatus[],
@@ -120,16 +120,16 @@ function boundOf(
 }
 
 /** @throws AppError node_not_found */
-function namedNodes(nodes: readonly NodeFact[], asked: readonly string[]): NodeFact[] {
+function namedNodes(nodes: readonly NodeFact[], requested: readonly string[]): NodeFact[] {
   const find = (wanted: string) =>
     nodes.find((node) => node.node_id === wanted) ?? nodes.find((node) => node.node_ip === wanted);
-  const unknown = asked.filter((wanted) => find(wanted) === undefined);
+  const unknown = requested.filter((wanted) => find(wanted) === undefined);
   if (unknown.length > 0) {
     throw new AppError("node_not_found", `not a member of the cluster: ${unknown.join(", ")}`, {
       meta: { nodes: unknown },
     });
   }
-  return [...new Set(asked.flatMap((wanted) => find(wanted) ?? []))];
+  return [...new Set(requested.flatMap((wanted) => find(wanted) ?? []))];
 }
 
 /** Explains why the node cannot have the snapshot now, as far as this node knows. */
@@ -168,7 +168,7 @@ function obstacle(
 }
 
 /** Combines the errors of all nodes into one that has the code of the first. */
-function allOf(refused: readonly { node_id: string; error: AppError }[]): AppError {
+function combineErrors(refused: readonly { node_id: string; error: AppError }[]): AppError {
   const [first] = refused;
   if (first === undefined || refused.length === 1) return first?.error ?? new AppError("internal");
   const nodes = refused.map(({ node_id, error }) => ({ node_id, reason: error.message }));
@@ -187,14 +187,14 @@ export interface DeliveryProgress {
 export function deliveryProgress(
   { job_id, target_nodes = [] }: Pick<JobRecord, "job_id" | "target_nodes">,
   replicas: readonly ReplicaStatus[],
-  nodeOf: (id: string) => { readonly healthy: boolean } | undefined,
+  findNode: (id: string) => { readonly healthy: boolean } | undefined,
 ): DeliveryProgress {
   const ready: string[] = [];
   const failed: Refused[] = [];
   const waiting: string[] = [];
   for (const node_id of target_nodes) {
     const replica = replicas.find((one) => one.node_id === node_id);
-    const node = nodeOf(node_id);
+    const node = findNode(node_id);
     const fail = (reason: string) => failed.push({ node_id, reason });
     if (replica?.status === "READY") ready.push(node_id);
     else if (node === undefined) fail("the node is no longer a member of the cluster");

@@ -35,7 +35,7 @@ interface Position {
   readonly id: string;
 }
 
-const positionOf = ({ created_at, sandbox_id }: SandboxInfo): Position => ({
+const toPosition = ({ created_at, sandbox_id }: SandboxInfo): Position => ({
   at: Date.parse(created_at),
   id: sandbox_id,
 });
@@ -74,13 +74,13 @@ export function selectSandboxes(
         (name === undefined || one.name === name) &&
         hasLabels.every((has) => has(one.labels)) &&
         (after === undefined || Date.parse(one.created_at) > since) &&
-        (last === undefined || direction * compare(positionOf(one), last) > 0),
+        (last === undefined || direction * compare(toPosition(one), last) > 0),
     )
-    .sort((a, b) => direction * compare(positionOf(a), positionOf(b)));
+    .sort((a, b) => direction * compare(toPosition(a), toPosition(b)));
   if (filter.limit === undefined && last === undefined) return { items: found };
   const items = found.slice(0, Math.min(filter.limit ?? LIMITS.pageDefault, LIMITS.pageMax));
   const end = items.length < found.length ? items.at(-1) : undefined;
   if (end === undefined) return { items };
-  const { at, id } = positionOf(end);
+  const { at, id } = toPosition(end);
   return { items, next_token: `${at}.${id}` };
 }

@@ -1,10 +1,10 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
-import { sandboxSchema, sandboxTimeoutS, publicPorts, sandboxLifeFields } from "./sandbox.ts";
+import { sandboxSchema, sandboxTimeoutS, publicPorts, sandboxLifecycleFields } from "./sandbox.ts";
 import { environmentSchema } from "../guest/process-requests.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { volumeMountsSchema } from "../guest/volume.ts";
-import { stringMap } from "../base/schema-fields.ts";
+import { stringMapSchema } from "../base/schema-fields.ts";
 
 export const resumeSandboxSchema = z.strictObject({
   timeout_s: sandboxTimeoutS
@@ -45,7 +45,7 @@ export const runSandboxSchema = z.strictObject({
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes")
     .optional(),
-  labels: stringMap.optional(),
+  labels: stringMapSchema.optional(),
   env: environmentSchema
     .optional()
     .describe("environment of commands that are started in it, added to the template's"),
@@ -54,6 +54,6 @@ export const runSandboxSchema = z.strictObject({
     .describe("what it may reach, instead of the template's rules"),
   public_ports: publicPorts.optional(),
   volumes: volumeMountsSchema.optional(),
-  ...sandboxLifeFields,
+  ...sandboxLifecycleFields,
 });
 export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;

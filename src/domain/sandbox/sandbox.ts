@@ -1,6 +1,6 @@
 /** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
-import { shortText, text } from "../base/schema-fields.ts";
+import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { defineMachine } from "../base/state-machine.ts";
@@ -24,7 +24,7 @@ const MAX_SANDBOX_TIMEOUT_S = 366 * 24 * 3_600;
 export const sandboxTimeoutS = z.number().int().min(0).max(MAX_SANDBOX_TIMEOUT_S);
 
 /** Fields of a start request that control the sandbox's lifecycle. */
-export const sandboxLifeFields = {
+export const sandboxLifecycleFields = {
   name: z
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes")
@@ -49,29 +49,29 @@ export const publicPorts = z
   .describe("everybody who reaches a node may use its ports, without a token");
 
 export const sandboxSchema = z.looseObject({
-  sandbox_id: shortText,
-  name: shortText.optional(),
-  template_id: shortText,
+  sandbox_id: shortTextSchema,
+  name: shortTextSchema.optional(),
+  template_id: shortTextSchema,
   /** Generation of the template's replica that it was started from. */
   generation: z.number().int().nonnegative().optional(),
   /** The snapshot it runs on since its last rollback; absent when it runs on its template. */
-  snapshot_id: shortText.optional(),
-  forked_from: shortText.optional().describe("the sandbox that it is a copy of"),
-  node_id: shortText,
+  snapshot_id: shortTextSchema.optional(),
+  forked_from: shortTextSchema.optional().describe("the sandbox that it is a copy of"),
+  node_id: shortTextSchema,
   status: z.enum(SANDBOX_STATUSES),
-  note: text.optional().describe("the problem, if the sandbox exists but cannot be used"),
+  note: textSchema.optional().describe("the problem, if the sandbox exists but cannot be used"),
   network: networkConfigSchema.optional().describe("what it may reach; absent without rules"),
   volumes: z.array(volumeMountSchema).optional().describe("those that it was started with"),
-  warning: text.optional().describe("a problem of a sandbox that can be used"),
+  warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
   pid: z.number().int().optional(),
   ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),
-  labels: z.record(shortText, text),
+  labels: z.record(shortTextSchema, textSchema),
   /** Duration of each step of the start, in milliseconds. */
   timings: z.record(z.string(), z.number()),
   created_at: z.string(),
-  started_by: shortText.optional().describe("caller that started it, as in the audit trail"),
-  token_id: shortText.optional().describe("access token that started it"),
+  started_by: shortTextSchema.optional().describe("caller that started it, as in the audit trail"),
+  token_id: shortTextSchema.optional().describe("access token that started it"),
   trace_id: traceIdSchema.optional(),
   timeout_s: sandboxTimeoutS.optional(),
   end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
@@ -80,10 +80,10 @@ export const sandboxSchema = z.looseObject({
   paused_at: z.string().optional(),
   rolled_back_at: z.string().optional().describe("time of its last rollback"),
   public_ports: publicPorts.optional(),
-  traffic_token: shortText
+  traffic_token: shortTextSchema
     .optional()
     .describe("opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it"),
-  envd_token: shortText
+  envd_token: shortTextSchema
     .optional()
     .describe("X-Access-Token of envd's protocol at port 49983; for callers who may work in it"),
   cpu_count: z.number().int().optional(),

@@ -153,7 +153,7 @@ export function snapshotInfo(
 }
 
 /** Default and greatest size of a page of snapshots. */
-export const SNAPSHOT_PAGE = { standard: 20, most: 100 } as const;
+export const SNAPSHOT_PAGE = { standard: 20, max: 100 } as const;
 
 /**
  * Makes the test for a list of snapshots. Those in deletion are only included when the filter names
@@ -173,7 +173,7 @@ export function snapshotFilter(filter: SnapshotFilter): (record: TemplateRecord)
 }
 
 /** Returns the part of a job that is equal in repeated requests with one request id. */
-const payloadOf = (job: JobRecord): string =>
+const requestPayload = (job: JobRecord): string =>
   JSON.stringify(
     job.operation === "SNAPSHOT_CREATE"
       ? [job.sandbox_id, job.display_name ?? ""]
@@ -186,7 +186,8 @@ const payloadOf = (job: JobRecord): string =>
  * @throws AppError request_id_conflict when the earlier request was different
  */
 export function assertSameRequest(earlier: JobRecord, wanted: JobRecord): void {
-  if (earlier.operation === wanted.operation && payloadOf(earlier) === payloadOf(wanted)) return;
+  if (earlier.operation === wanted.operation && requestPayload(earlier) === requestPayload(wanted))
+    return;
   throw new AppError(
     "request_id_conflict",
     `request id ${JSON.stringify(wanted.request_id)} was already used for a different request`,
@@ -287,7 +288,7 @@ export function lineage(records: Iterable<TemplateRecord>, id?: string): Lineage
   const known = new Map([...records].map((record) => [record.template_id, record]));
   const children = groupBy(known.values(), (record) => record.parent_id ?? "");
   children.delete("");
-  const rootOf = (start: string): string => {
+  const findRoot = (start: string): string => {
     const seen = new Set<string>();
     for (let at = start; ;) {
       const parent = known.get(at)?.parent_id ?? "";
@@ -316,7 +317,7 @@ export function lineage(records: Iterable<TemplateRecord>, id?: string): Lineage
     const next = [...(children.get(at) ?? [])].sort((a, b) => (born(a) < born(b) ? -1 : 1));
     for (const child of next) walk(child.template_id, depth + 1);
   };
-  const roots = id === undefined ? [...children.keys()].map(rootOf) : [rootOf(id)];
+  const roots = id === undefined ? [...children.keys()].map(findRoot) : [findRoot(id)];
   for (const root of [...new Set(roots)].sort()) walk(root, 0);
   return found;
 }

@@ -3,7 +3,7 @@
  * client's request, and the guest that it describes.
  */
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
-import { guestNetworkOf } from "../guest/network-rules.ts";
+import { toGuestNetwork } from "../guest/network-rules.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
 import type { GuestSpec } from "../guest/runtime-driver.ts";
@@ -41,11 +41,11 @@ export interface CreateRequestInput {
   readonly image: ImageConfig;
   readonly request: CreateFromImageRequest;
   /** The template is from a legacy release whose guests ran as root with the image's arguments. */
-  readonly isFormer?: boolean;
+  readonly isLegacy?: boolean;
 }
 
 /** Reports whether the request is from such a legacy release. New requests always name a user. */
-export const isFormerRequest = (request: SandboxRequest | undefined): boolean => {
+export const isLegacyRequest = (request: SandboxRequest | undefined): boolean => {
   const container = request?.containers?.find((found) => found !== null);
   return container !== undefined && container.security_context?.["user"] === undefined;
 };
@@ -61,7 +61,7 @@ const sortedEnv = (env: readonly string[]): { key: string; value: string }[] =>
     .filter(({ key }) => key !== "")
     .sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0));
 
-function annotationsOf(input: CreateRequestInput): Record<string, string> {
+function buildAnnotations(input: CreateRequestInput): Record<string, string> {
   const { request } = input;
   const ports = request.exposed_ports ?? [];
   return {
@@ -79,8 +79,8 @@ function annotationsOf(input: CreateRequestInput): Record<string, string> {
   };
 }
 
-function containerOf(input: CreateRequestInput): ContainerSpec {
-  const { request, image, isFormer = false } = input;
+function buildContainer(input: CreateRequestInput): ContainerSpec {
+  const { request, image, isLegacy = false } = input;
   const overrides = request.container_overrides ?? {};
   const { resources } = overrides;
   return {
@@ -98,7 +98,7 @@ function containerOf(input: CreateRequestInput): ContainerSpec {
     },
     command: overrides.command ?? [...image.entrypoint],
     // As in container engines, the image's arguments belong to its own command.
-    args: overrides.args ?? (overrides.command === undefined || isFormer ? [...image.cmd] : []),
+    args: overrides.args ?? (overrides.command === undefined || isLegacy ? [...image.cmd] : []),
     envs: overrides.envs ?? sortedEnv(image.env),
     working_dir: overrides.working_dir ?? image.working_dir,
     resources: {
@@ -107,7 +107,7 @@ function containerOf(input: CreateRequestInput): ContainerSpec {
       ...(resources?.limit === undefined ? {} : { limit: resources.limit }),
     },
     security_context: {
-      ...(isFormer ? {} : { user: image.user }),
+      ...(isLegacy ? {} : { user: image.user }),
       ...overrides.security_context,
       privileged: true,
       readonly_rootfs: false,
@@ -131,10 +131,10 @@ export function generateCreateRequest(input: CreateRequestInput): SandboxRequest
     template_id: input.templateId,
     instance_type: request.instance_type ?? "cubebox",
     network_type: request.network_type ?? "tap",
-    annotations: annotationsOf(input),
+    annotations: buildAnnotations(input),
     labels: request.labels ?? {},
     volumes: [{ name: "cube_rootfs_rw", empty_dir: { size_limit: sizeLimit } }],
-    containers: [containerOf(input)],
+    containers: [buildContainer(input)],
     ...(request.cube_network_config === undefined
       ? {}
       : { cube_network_config: request.cube_network_config }),
@@ -145,7 +145,7 @@ export function generateCreateRequest(input: CreateRequestInput): SandboxRequest
  * Reads the guest to run from the first container of a create request.
  * @param isolate cuts the guest off from the network whatever the request says
  */
-export function guestSpecOf(request: SandboxRequest, isolate = false): GuestSpec {
+export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec {
   const container: ContainerSpec = request.containers?.find((found) => found !== null) ?? {};
   const probe = container.probe;
   const ports = (request.annotations?.[KEY.exposedPorts] ?? "")
@@ -157,10 +157,10 @@ export function guestSpecOf(request: SandboxRequest, isolate = false): GuestSpec
     args: container.args ?? [],
     env: (container.envs ?? []).map(({ key, value }) => `${key}=${value}`),
     workingDir: container.working_dir || "/",
-    ...userOf(container.security_context?.["user"]),
+    ...userField(container.security_context?.["user"]),
     cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,
     memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
-    ...guestNetworkOf(request.cube_network_config, isolate),
+    ...toGuestNetwork(request.cube_network_config, isolate),
     ...(container.start === undefined ? {} : { start: container.start }),
     exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],
     ...(probe === undefined
@@ -178,7 +178,7 @@ export function guestSpecOf(request: SandboxRequest, isolate = false): GuestSpec
   };
 }
 
-const userOf = (user: unknown): { user?: string } =>
+const userField = (user: unknown): { user?: string } =>
   (typeof user === "string" && user !== "") || typeof user === "number"
     ? { user: String(user) }
     : {};
@@ -206,12 +206,12 @@ export function withAgentVersion(
   request: SandboxRequest,
   replicas: Iterable<{ readonly status: string; readonly agent_version?: string | undefined }>,
 ): { request: SandboxRequest; differing: readonly string[] } {
-  const told = new Set<string>();
+  const reported = new Set<string>();
   for (const { status, agent_version = "" } of replicas) {
     const version = status === "READY" ? /\d+\.\d+\.\d+/.exec(agent_version)?.[0] : undefined;
-    if (version !== undefined) told.add(version);
+    if (version !== undefined) reported.add(version);
   }
-  const [first, ...differing] = told;
+  const [first, ...differing] = reported;
   if (first === undefined || request.annotations?.[KEY.envdVersion] === first) {
     return { request, differing };
   }

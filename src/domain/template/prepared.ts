@@ -43,18 +43,18 @@ const NOT_STORED = [
 ];
 
 /** @throws AppError invalid_request naming every invalid field */
-export function prepareRequest(asked: CreateTemplateRequest, random: Random): PreparedRequest {
-  const { display_name = "", request_id, preferred_node_id, distribution_scope, ...rest } = asked;
-  const template_id = idOf(asked, random);
-  const artifact_id = artifactOf(asked);
+export function prepareRequest(request: CreateTemplateRequest, random: Random): PreparedRequest {
+  const { display_name = "", request_id, preferred_node_id, distribution_scope, ...rest } = request;
+  const template_id = chooseTemplateId(request, random);
+  const artifact_id = findArtifactId(request);
   assertNoProblems([
-    ...networkProblems(asked.cube_network_config),
-    ...containerProblems(asked),
-    ...labelProblems(asked.labels),
+    ...networkProblems(request.cube_network_config),
+    ...containerProblems(request),
+    ...labelProblems(request.labels),
     ...(artifact_id === "" ? [NO_ARTIFACT] : []),
   ]);
   const annotations = {
-    ...asked.annotations,
+    ...request.annotations,
     [ANNOTATIONS.templateId]: template_id,
     [ANNOTATIONS.artifactId]: artifact_id,
     [ANNOTATIONS.snapshotVersion]: DEFAULT_TEMPLATE_VERSION,
@@ -69,10 +69,10 @@ export function prepareRequest(asked: CreateTemplateRequest, random: Random): Pr
     request: {
       ...rest,
       template_id,
-      instance_type: asked.instance_type?.trim() || "cubebox",
-      ...(asked.containers === undefined
+      instance_type: request.instance_type?.trim() || "cubebox",
+      ...(request.containers === undefined
         ? {}
-        : { containers: asked.containers.map(withStoredSize) }),
+        : { containers: request.containers.map(withStoredSize) }),
       annotations: Object.fromEntries(kept),
     },
   };
@@ -94,7 +94,10 @@ const NO_ARTIFACT: FieldProblem = {
 };
 
 /** Takes the id from the annotation, else from the field, else generates one. */
-function idOf({ annotations, template_id }: CreateTemplateRequest, random: Random): string {
+function chooseTemplateId(
+  { annotations, template_id }: CreateTemplateRequest,
+  random: Random,
+): string {
   const key = ANNOTATIONS.templateId;
   const given = annotations?.[key];
   const isAnnotated = given !== undefined && given.trim() !== "";
@@ -107,7 +110,7 @@ function idOf({ annotations, template_id }: CreateTemplateRequest, random: Rando
   throw new AppError("invalid_request", detail, { meta: { errors: [{ pointer, detail }] } });
 }
 
-function artifactOf({ annotations, containers }: CreateTemplateRequest): string {
+function findArtifactId({ annotations, containers }: CreateTemplateRequest): string {
   const image = containers?.find((one) => one !== null)?.image;
   const named = [
     image?.annotations?.[ANNOTATIONS.artifactId],

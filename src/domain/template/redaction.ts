@@ -5,7 +5,7 @@
 import { ANNOTATIONS } from "./create-request.ts";
 
 /** Placeholder for a redacted value. */
-export const HIDDEN = "(hidden)";
+export const REDACTED = "(hidden)";
 
 /** Annotations that this product writes itself. They hold ids, digests and sizes. */
 const OWN_ANNOTATIONS = new Set<string>(Object.values(ANNOTATIONS));
@@ -80,7 +80,7 @@ function walk(value: unknown, rules: Rules, templateId: string, mayQuote = true)
   return mapFields(value, (one, name) => field(name, one, rules, id));
 }
 
-/** Lists the values that `hideValues` redacts. */
+/** Lists the values that `redactValues` redacts. */
 export function valuesIn(value: unknown): string[] {
   const found = new Set<string>();
   const note = (text: string): string => {
@@ -93,20 +93,20 @@ export function valuesIn(value: unknown): string[] {
 
 /**
  * Returns a copy without the values.
- * @param valuesOf lists a template's values. They are also removed from texts about it, such as
+ * @param listValues lists a template's values. They are also removed from texts about it, such as
  * the last lines of a guest's console in an error message.
  * @param templateId the template that the value is about, unless a part of it names another
  */
-export function hideValues<T>(
+export function redactValues<T>(
   value: T,
-  valuesOf: (templateId: string) => readonly string[] = () => [],
+  listValues: (templateId: string) => readonly string[] = () => [],
   templateId = "",
 ): T {
   const known = new Map<string, readonly string[]>();
-  const longOf = (id: string): readonly string[] => {
+  const longValues = (id: string): readonly string[] => {
     const values =
       known.get(id) ??
-      valuesOf(id)
+      listValues(id)
         .filter((one) => one.length >= LEAST_LENGTH_IN_TEXTS)
         // A value may be a part of another.
         .sort((a, b) => b.length - a.length);
@@ -116,6 +116,6 @@ export function hideValues<T>(
   const text = (given: string, id: string): string =>
     id === "" || given.length < LEAST_LENGTH_IN_TEXTS
       ? given
-      : longOf(id).reduce((rest, one) => rest.replaceAll(one, HIDDEN), given);
-  return walk(value, { value: () => HIDDEN, text }, templateId) as T;
+      : longValues(id).reduce((rest, one) => rest.replaceAll(one, REDACTED), given);
+  return walk(value, { value: () => REDACTED, text }, templateId) as T;
 }

@@ -4,7 +4,7 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
-import { shortText } from "../base/schema-fields.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
 import { frozenFor } from "../guest/frozen.ts";
 import type { JobPhase } from "../records/job.ts";
 import { isFailedReplica, latestGeneration, wantedGeneration } from "./replica.ts";
@@ -16,18 +16,22 @@ export const REDO_MODES = ["ALL", "NODES", "FAILED_ONLY", "FAILED_NODES"] as con
 export type RedoMode = (typeof REDO_MODES)[number];
 
 export const redoSchema = z.strictObject({
-  request_id: shortText.optional(),
+  request_id: shortTextSchema.optional(),
   redo_mode: z
     .enum(REDO_MODES)
     .optional()
     .describe("absent: derived from distribution_scope and failed_only"),
-  distribution_scope: z.array(shortText).max(1_000).optional().describe("node ids or addresses"),
+  distribution_scope: z
+    .array(shortTextSchema)
+    .max(1_000)
+    .optional()
+    .describe("node ids or addresses"),
   failed_only: z.boolean().optional(),
   memory_only: z
     .boolean()
     .optional()
     .describe("keep the root filesystem; fail if it would have to be rebuilt"),
-  registry_username: shortText.optional(),
+  registry_username: shortTextSchema.optional(),
   registry_password: z.string().max(4_096).optional(),
   wait: z.boolean().optional().describe("accepted and ignored: clients poll the job instead"),
 });
@@ -46,7 +50,7 @@ export interface RedoPreview {
  * Derives the mode of a request.
  * @throws AppError invalid_request when the mode contradicts the other fields
  */
-export function redoModeOf(request: RedoRequest): RedoMode {
+export function deriveRedoMode(request: RedoRequest): RedoMode {
   const isScoped = (request.distribution_scope ?? []).length > 0;
   const isFailed = request.failed_only === true;
   const byFields = isFailed
@@ -90,7 +94,7 @@ export function redoTargets(
 }
 
 /** Chooses the first phase to run, from the last job and the replicas' failures. */
-export function resumePhaseOf(
+export function chooseResumePhase(
   latest: Pick<JobRecord, "phase"> | undefined,
   targets: readonly ReplicaStatus[],
 ): JobPhase {
@@ -169,8 +173,8 @@ export function applyRedo(template: TemplateRecord, plan: RedoPlan, at: string):
   const desired = [...new Set([...template.desired_nodes, ...plan.targets])].sort();
   // ALL includes nodes that are down: they follow when they return.
   const generation = plan.mode === "ALL" ? plan.generation : template.generation;
-  const asked = plan.targets.map((node) => [node, plan.generation] as const);
-  const kept = [...Object.entries(before), ...asked].filter(([node]) => desired.includes(node));
+  const requested = plan.targets.map((node) => [node, plan.generation] as const);
+  const kept = [...Object.entries(before), ...requested].filter(([node]) => desired.includes(node));
   const generations = plan.mode === "ALL" ? {} : Object.fromEntries(kept);
   const isFailed = template.status === "FAILED";
   return {
@@ -194,11 +198,11 @@ export function applyRedo(template: TemplateRecord, plan: RedoPlan, at: string):
 export function giveUpRedo(
   template: TemplateRecord,
   replicas: Iterable<ReplicaStatus>,
-  asked: number | undefined,
+  requested: number | undefined,
 ): TemplateRecord {
   const generations = { ...template.generations };
   for (const { node_id, status, generation } of replicas) {
-    if (wantedGeneration(template, node_id) !== asked) continue;
+    if (wantedGeneration(template, node_id) !== requested) continue;
     if (status === "READY" && generation !== undefined) generations[node_id] = generation;
   }
   return Object.keys(generations).length === 0 ? template : { ...template, generations };

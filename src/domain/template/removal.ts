@@ -13,11 +13,11 @@ export interface OnlyCopy {
 export interface CopySight {
   readonly templates: Iterable<TemplateRecord>;
   /** Replicas on members only. */
-  readonly replicasOf: (templateId: string) => readonly ReplicaStatus[];
+  readonly listReplicas: (templateId: string) => readonly ReplicaStatus[];
   /** Build key of a root filesystem; blank when it does not exist. */
-  readonly buildKeyOf: (artifactId: string) => string;
+  readonly findBuildKey: (artifactId: string) => string;
   /** Members that hold all of its bytes. */
-  readonly holdersOf: (artifactId: string) => readonly string[];
+  readonly listHolders: (artifactId: string) => readonly string[];
   /** Ids of templates that are known as imported only from a job. */
   readonly imported: ReadonlySet<string>;
 }
@@ -26,7 +26,7 @@ export interface CopySight {
  * Lists the snapshots of sandboxes whose files only that node has, usable now or not, and the
  * templates whose only root filesystem it has, unless that can be rebuilt from an image.
  */
-export function onlyCopiesOf(nodeId: string, sight: CopySight): OnlyCopy[] {
+export function findOnlyCopies(nodeId: string, sight: CopySight): OnlyCopy[] {
   const isOnlyHere = (nodes: readonly string[]) =>
     nodes.length > 0 && nodes.every((node) => node === nodeId);
   const isImported = ({ template_id: id, imported_at }: TemplateRecord) =>
@@ -38,14 +38,14 @@ export function onlyCopiesOf(nodeId: string, sight: CopySight): OnlyCopy[] {
     // Files that another node can't use may be lost, so they don't count as a copy.
     const copies = () =>
       sight
-        .replicasOf(template_id)
+        .listReplicas(template_id)
         .filter((one) => one.status === "READY" || (one.kept === true && one.node_id === nodeId))
         .map((one) => one.node_id);
-    const isCommitted = () => sight.buildKeyOf(artifact_id).startsWith(COMMITTED);
+    const isCommitted = () => sight.findBuildKey(artifact_id).startsWith(COMMITTED);
     const isLost =
       kind === "snapshot"
         ? isOnlyHere(copies())
-        : (isImported(template) || isCommitted()) && isOnlyHere(sight.holdersOf(artifact_id));
+        : (isImported(template) || isCommitted()) && isOnlyHere(sight.listHolders(artifact_id));
     if (isLost) found.push({ kind, template_id, display_name });
   }
   return found.sort((a, b) => (a.template_id < b.template_id ? -1 : 1));

@@ -1,6 +1,6 @@
 /** Shows the request that a sandbox of a template would be started with, without starting one. */
 import { z } from "zod";
-import { guestSpecOf } from "./create-request.ts";
+import { toGuestSpec } from "./create-request.ts";
 import { networkWarning } from "../guest/network-rules.ts";
 import { mergeRequest } from "./resolve.ts";
 import type { RuntimeDriver } from "../guest/runtime-driver.ts";
@@ -46,7 +46,7 @@ export function renderRequest(
 ): RenderedRequest {
   const { template_id, kind } = template;
   const merged = { ...mergeRequest(request, template.request), template_id };
-  const guest = guestSpecOf(merged, isolateGuests);
+  const guest = toGuestSpec(merged, isolateGuests);
   const { isolated = false, network } = guest;
   const isEnforced = network === undefined || driver.capabilities.networkRules;
   const warning = networkWarning(merged.cube_network_config, driver, isolateGuests);

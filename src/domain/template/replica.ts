@@ -61,15 +61,15 @@ export const isFailedReplica = (replica: ReplicaStatus): boolean =>
 export function pendingReplicas(
   template: TemplateRecord,
   begun: readonly ReplicaStatus[],
-  nodeOf: (nodeId: string) => Pick<NodeFact, "node_ip"> | undefined,
+  findNode: (nodeId: string) => Pick<NodeFact, "node_ip"> | undefined,
 ): ReplicaStatus[] {
   if (template.status === "FAILED" || template.status === "DELETING") return [];
-  const told = new Set(begun.map((replica) => replica.node_id));
+  const reported = new Set(begun.map((replica) => replica.node_id));
   return template.desired_nodes
-    .filter((node_id) => !told.has(node_id))
+    .filter((node_id) => !reported.has(node_id))
     .map((node_id) => ({
       node_id,
-      node_ip: nodeOf(node_id)?.node_ip ?? "",
+      node_ip: findNode(node_id)?.node_ip ?? "",
       instance_type: template.instance_type,
       status: "FAILED",
       phase: "PENDING",

@@ -55,7 +55,7 @@ export const isRetentionOff = ({ keep_last, unused_ttl_ms }: RetentionPolicy): b
   keep_last === 0 && unused_ttl_ms === 0;
 
 /** Reads a node's configured retention from whichever field its release uses. */
-export function retentionOf({
+export function readRetention({
   retention,
   retention_rule: rule,
 }: Pick<NodeFact, "retention" | "retention_rule">): Pick<NodeFact, "retention"> {
@@ -69,8 +69,8 @@ export function retentionOf({
  * value. Therefore a node that an operator forgot to configure protects its templates.
  */
 export function policyInForce(nodes: readonly Pick<NodeFact, "retention">[]): RetentionPolicy {
-  const mildest = (of: (policy: RetentionPolicy) => number): number => {
-    const all = nodes.map(({ retention }) => (retention === undefined ? 0 : of(retention)));
+  const mildest = (select: (policy: RetentionPolicy) => number): number => {
+    const all = nodes.map(({ retention }) => (retention === undefined ? 0 : select(retention)));
     return all.includes(0) ? 0 : Math.max(0, ...all);
   };
   return {
@@ -84,7 +84,7 @@ export const graceInForce = (nodes: readonly Pick<NodeFact, "retention_rule">[])
   Math.max(0, ...nodes.map(({ retention_rule: rule }) => rule?.grace_ms ?? 0));
 
 /** The display name; else the image without tag and digest; else blank. */
-export function lineOf({
+export function templateLine({
   display_name: name = "",
   image_info: image = "",
 }: Pick<TemplateRecord, "display_name" | "image_info">): string {
@@ -139,7 +139,7 @@ function lastUse(
 
 /** A display name and an image are different lines, even when they are spelled alike. */
 export const lineKey = (template: TemplateRecord): string =>
-  `${template.display_name ? "name" : "image"} ${lineOf(template)}`;
+  `${template.display_name ? "name" : "image"} ${templateLine(template)}`;
 
 /** By `lineKey`: creation time of the last template to keep. Older ones are superseded. */
 export type LineLimits = ReadonlyMap<string, string>;
@@ -150,7 +150,7 @@ export function limitOfLine(
   line: readonly TemplateRecord[],
   now: number,
 ): string | undefined {
-  if (keep_last === 0 || line[0] === undefined || lineOf(line[0]) === "") return undefined;
+  if (keep_last === 0 || line[0] === undefined || templateLine(line[0]) === "") return undefined;
   const times = line
     .filter((one) => one.kind === "template" && isUsable(one))
     .map(({ created_at }) => created_at)
@@ -197,7 +197,7 @@ export function planRetention(
         {
           template_id: one.template_id,
           status: one.status,
-          line: lineOf(one),
+          line: templateLine(one),
           created_at: one.created_at,
           last_used_at: use.lastUsedAt,
           reason: superseded.has(one) ? "superseded" : "unused",

@@ -1,7 +1,7 @@
 /** The content of a backup, and the responses of a restore. docs/recovery.md describes the file. */
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
-import { shortText } from "../base/schema-fields.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
 import type { RecordValues } from "../catalog/entry.ts";
 import { splitLocalImage } from "../image/local-image.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
@@ -33,11 +33,11 @@ const count = z.number().int().nonnegative();
 export const backupHeaderSchema = z.object({
   format: z.literal(BACKUP_FORMAT),
   version: z.literal(BACKUP_VERSION),
-  created_at: shortText,
-  node_id: shortText,
+  created_at: shortTextSchema,
+  node_id: shortTextSchema,
   /** Blank for a node outside of a cluster. */
-  cluster_id: shortText,
-  program: shortText,
+  cluster_id: shortTextSchema,
+  program: shortTextSchema,
   files: z.enum(BACKUP_FILES),
   /** Keys of the node's configuration that differ from their defaults. */
   settings: z.record(
@@ -49,7 +49,7 @@ export const backupHeaderSchema = z.object({
 });
 export type BackupHeader = z.infer<typeof backupHeaderSchema>;
 
-const troubleSchema = z.object({ template_id: shortText, reason: z.string() });
+const troubleSchema = z.object({ template_id: shortTextSchema, reason: z.string() });
 export type BackupTrouble = z.infer<typeof troubleSchema>;
 
 /**

@@ -5,8 +5,8 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
-import { artifactIdOf, isSafeId } from "../base/ids.ts";
-import { shortText, text } from "../base/schema-fields.ts";
+import { toArtifactId, isSafeId } from "../base/ids.ts";
+import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sortKeys } from "../records/artifact.ts";
 import { provenanceSchema } from "../records/provenance.ts";
 import {
@@ -92,12 +92,12 @@ export const bundleManifestSchema = z.strictObject({
   kind: z.enum(["template", "snapshot"]),
   created_at: z.string().max(64),
   creator: z.strictObject({
-    node_id: shortText,
+    node_id: shortTextSchema,
     /** Blank when a lone node made the bundle. */
-    cluster_id: shortText,
+    cluster_id: shortTextSchema,
     /** Peer id of the node's key. It contains the public key. */
     key: z.string().min(1).max(128),
-    program: shortText,
+    program: shortTextSchema,
   }),
   template: templatePart,
   artifact: artifactPart,
@@ -110,14 +110,14 @@ export const bundleManifestSchema = z.strictObject({
   }),
   /** Snapshots only: the driver that made the files, and what it needs to know to load them. */
   snapshot: z
-    .strictObject({ driver: shortText, description: z.record(shortText, z.number()) })
+    .strictObject({ driver: shortTextSchema, description: z.record(shortTextSchema, z.number()) })
     .optional(),
   files: z.array(filePart).min(1).max(8),
 });
 export type BundleManifest = z.infer<typeof bundleManifestSchema>;
 
 /** Checks the rules that span several fields, which the schema cannot express. */
-function contradictionOf(manifest: BundleManifest): string | undefined {
+function findContradiction(manifest: BundleManifest): string | undefined {
   const { kind, template: record, artifact: made, files } = manifest;
   const [rootfs] = files;
   const names = files.map(({ name }) => name);
@@ -125,7 +125,7 @@ function contradictionOf(manifest: BundleManifest): string | undefined {
   if (record.template_id.startsWith("snap-") !== (kind === "snapshot")) {
     return "the id belongs to a different kind";
   }
-  if (artifactIdOf(made.template_spec_fingerprint) !== made.artifact_id) {
+  if (toArtifactId(made.template_spec_fingerprint) !== made.artifact_id) {
     return "the artifact's id does not match its fingerprint";
   }
   if (rootfs?.name !== ROOTFS_FILE || rootfs.digest !== made.digest) {
@@ -167,7 +167,7 @@ export function parseBundleManifest(content: Uint8Array): BundleManifest {
     const where = parsed.error.issues[0]?.path.join(".") ?? "";
     throw invalidBundle(`its manifest is invalid at ${JSON.stringify(where)}`);
   }
-  const contradiction = contradictionOf(parsed.data);
+  const contradiction = findContradiction(parsed.data);
   if (contradiction !== undefined)
     throw invalidBundle(`its manifest contradicts itself: ${contradiction}`);
   return parsed.data;
@@ -178,7 +178,7 @@ const defined = <T extends object>(value: T): T =>
 
 export const portableTemplate = (record: TemplateRecord): PortableTemplate => {
   const {
-    request_id: _asked,
+    request_id: _requested,
     preferred_node_id: _node,
     distribution_scope: _scope,
     ...request
@@ -263,7 +263,7 @@ export function renamedTemplate(from: PortableTemplate, id: string): PortableTem
 }
 
 /** Leaves out name and labels: each owner of the template chooses them. */
-const contentOf = (one: PortableTemplate, artifactDigest: string): string =>
+const comparableContent = (one: PortableTemplate, artifactDigest: string): string =>
   JSON.stringify(
     sortKeys({ ...one, display_name: undefined, labels: undefined, artifact: artifactDigest }),
   );
@@ -277,18 +277,19 @@ export const isSameTemplate = (
 ): boolean =>
   artifactHere !== undefined &&
   ["PENDING", "CREATING", "READY", "PARTIALLY_READY"].includes(here.status) &&
-  contentOf(portableTemplate(here), artifactHere.digest) === contentOf(wanted, artifactDigest);
+  comparableContent(portableTemplate(here), artifactHere.digest) ===
+    comparableContent(wanted, artifactDigest);
 
 /** Result of an import. */
 export const importedSchema = z.object({
-  template_id: text,
+  template_id: textSchema,
   kind: z.enum(["template", "snapshot"]),
-  artifact_id: text,
+  artifact_id: textSchema,
   /** `accepted`: a job prepares it; `imported`: it is READY; `present`: it already existed. */
   outcome: z.enum(["accepted", "imported", "present"]),
   /** Blank unless the outcome is `accepted`. */
-  job_id: text,
-  signed_by: z.object({ node_id: text, cluster_id: text, key: text }),
+  job_id: textSchema,
+  signed_by: z.object({ node_id: textSchema, cluster_id: textSchema, key: textSchema }),
 });
 export type Imported = z.infer<typeof importedSchema>;
 

@@ -1,5 +1,5 @@
 /** Decides what a record of a backup becomes in the cluster that restores it. Pure. */
-import { accessTokenOf } from "../access/access-token.ts";
+import { parseAccessToken } from "../access/access-token.ts";
 import type { ClusterConfig } from "../cluster/cluster.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
@@ -20,7 +20,7 @@ export const awaitsRestore = (template: TemplateRecord | undefined): boolean =>
   template?.status === "FAILED" && template.last_error === AWAITS_RESTORE;
 
 /** Reports whether a restore should rebuild the template: it had not failed before the backup. */
-export const isToRevive = (template: TemplateRecord): boolean =>
+export const needsRebuild = (template: TemplateRecord): boolean =>
   (template.deletion?.from_status ?? template.status) !== "FAILED" || awaitsRestore(template);
 
 /** Reports whether the template is limited to nodes of which this cluster has none. */
@@ -34,7 +34,7 @@ export function restoredTemplate(
   nodes: readonly NodeFact[],
 ): TemplateRecord {
   const { epoch: _epoch, deletion: _deletion, frozen: _frozen, ...rest } = saved;
-  const { generations: _asked, retention_notice: _notice, ...kept } = rest;
+  const { generations: _requested, retention_notice: _notice, ...kept } = rest;
   const { distribution_scope: _scope, ...request } = saved.request;
   const waits = saved.kind === "template" ? AWAITS_RESTORE : NOT_IN_BACKUP;
   return {
@@ -42,7 +42,7 @@ export function restoredTemplate(
     ...(isOutOfScope(saved, nodes) ? { distribution_scope: [], request } : {}),
     desired_nodes: [],
     status: "FAILED",
-    last_error: isToRevive(saved) ? waits : saved.last_error,
+    last_error: needsRebuild(saved) ? waits : saved.last_error,
   };
 }
 
@@ -67,6 +67,6 @@ export function restoredToken(
   mayAdd: boolean,
 ): ClusterConfig | undefined {
   if (here === undefined) return mayAdd ? saved : undefined;
-  const isRevoked = (record: ClusterConfig) => accessTokenOf(record)?.revoked_at !== undefined;
+  const isRevoked = (record: ClusterConfig) => parseAccessToken(record)?.revoked_at !== undefined;
   return isRevoked(saved) && !isRevoked(here) ? saved : undefined;
 }

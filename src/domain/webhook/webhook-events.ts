@@ -24,7 +24,7 @@ const pick = (from: EventData, names: readonly string[]): EventData =>
     names.flatMap((name) => (from[name] === undefined ? [] : [[name, from[name]]])),
   );
 
-const labelsOf = (labels: Readonly<Record<string, string>> = {}): EventData =>
+const labelFields = (labels: Readonly<Record<string, string>> = {}): EventData =>
   JSON.stringify(labels).length > WEBHOOK_LIMITS.labelCharacters
     ? { labels_omitted: true }
     : { labels };
@@ -41,7 +41,7 @@ export function observeTemplate(record: TemplateRecord | undefined, version: num
     protected: record.protected === true,
     ...pick(record, ["kind", "display_name", "image_info", "artifact_id", "job_id", "created_at"]),
     ...pick(record, ["parent_id", "origin_sandbox_id", "origin_node_id"]),
-    ...labelsOf(record.labels),
+    ...labelFields(record.labels),
   };
   return { of: "template", version, data };
 }
@@ -64,7 +64,7 @@ export function observeSandbox(info: Partial<SandboxInfo>): Observation {
   const data = {
     ...pick(info, ["sandbox_id", "name", "status", "node_id", "template_id", "snapshot_id"]),
     ...pick(info, ["forked_from", "cpu_count", "memory_mib", "created_at", "rolled_back_at"]),
-    ...(labels === undefined ? {} : labelsOf(labels)),
+    ...(labels === undefined ? {} : labelFields(labels)),
     ...(end === undefined ? {} : { end: pick(end, ["reason", "exit_code", "signal", "at"]) }),
   };
   return { of: "sandbox", data };
@@ -110,7 +110,7 @@ function sandboxEvents(before: EventData | undefined, now: EventData): WebhookEv
 /**
  * @param before the state that the subject's last event has reported; undefined for a new subject
  */
-export function eventsOf(before: EventData | undefined, seen: Observation): WebhookEventType[] {
+export function deriveEvents(before: EventData | undefined, seen: Observation): WebhookEventType[] {
   const { of, data } = seen;
   if (of === "build") {
     return [data["status"] === "READY" ? "template.build_succeeded" : "template.build_failed"];

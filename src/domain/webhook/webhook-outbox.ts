@@ -6,7 +6,7 @@
 import { z } from "zod";
 import { backoffMs } from "../base/backoff.ts";
 import type { ClusterConfig } from "../cluster/cluster.ts";
-import { eventsOf, isDeleted, type Observation } from "./webhook-events.ts";
+import { deriveEvents, isDeleted, type Observation } from "./webhook-events.ts";
 import { WEBHOOK_LIMITS } from "./webhook.ts";
 
 const dataSchema = z.record(z.string(), z.unknown());
@@ -63,7 +63,7 @@ export function restoredOutbox(record: ClusterConfig): ClusterConfig {
 export function isNews(outbox: Outbox, seen: Observation): boolean {
   if (seen.of === "template" && seen.version <= outbox.version) return false;
   if (seen.of === "build" && outbox.jobs.includes(seen.jobId)) return false;
-  return eventsOf(outbox.state, seen).length > 0;
+  return deriveEvents(outbox.state, seen).length > 0;
 }
 
 /** Marks the observation as reported, without an event. */
@@ -86,7 +86,7 @@ export function withObserved(
 ): Outbox {
   if (!isNews(outbox, seen)) return outbox;
   const data = isDeleted(seen.data) ? { ...outbox.state, ...seen.data } : seen.data;
-  const added = eventsOf(outbox.state, seen).map((type, index) => {
+  const added = deriveEvents(outbox.state, seen).map((type, index) => {
     const sequence = outbox.sequence + index + 1;
     return { ...address(type), type, sequence, data, failed: {}, claims: {} };
   });
@@ -114,10 +114,10 @@ export function withoutWebhook(event: QueuedEvent, webhookId: string): QueuedEve
  * Returns the pause after a failed attempt. It doubles each time, and up to a fifth is random
  * jitter, so that events which failed together are not retried together.
  * @param chance 0 to 1
- * @param askedMs the receiver's `Retry-After`
+ * @param retryAfterMs the receiver's `Retry-After`
  */
-export function retryPauseMs(attempts: number, chance: number, askedMs = 0): number {
+export function retryPauseMs(attempts: number, chance: number, retryAfterMs = 0): number {
   const { firstPauseMs, longestPauseMs } = WEBHOOK_LIMITS;
   const full = backoffMs({ firstMs: firstPauseMs, maxMs: longestPauseMs }, attempts);
-  return Math.ceil(Math.max(full * (1 - chance / 5), Math.min(askedMs, longestPauseMs)));
+  return Math.ceil(Math.max(full * (1 - chance / 5), Math.min(retryAfterMs, longestPauseMs)));
 }

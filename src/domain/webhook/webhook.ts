@@ -15,15 +15,15 @@ export const WEBHOOK_LIMITS = {
   firstPauseMs: 1_000,
   /** Longest pause between attempts, also where a receiver requests a longer pause. */
   longestPauseMs: 3_600_000,
-  answerMs: 10_000,
+  responseMs: 10_000,
   /** Events that wait for one webhook: in the cluster's records, and on each node. */
   pending: 10_000,
   /** Events that wait in one subject's outbox, which must fit into a message between members. */
   pendingPerSubject: 32,
   labelCharacters: 2_048,
-  failuresShown: 100,
+  listedFailures: 100,
   /** Time in which a replaced secret still signs, beside the new one. */
-  formerSecretMs: 24 * 3_600_000,
+  previousSecretMs: 24 * 3_600_000,
 } as const;
 
 const WEBHOOK_EVENTS = [
@@ -105,7 +105,7 @@ const settingsSchema = z.strictObject({
 export const createWebhookSchema = settingsSchema.extend({ name: tokenNameSchema });
 export const changeWebhookSchema = settingsSchema.partial();
 
-const shownFields = {
+const publicFields = {
   name: z.string(),
   events: z.array(z.string()),
   attempts: z.number().int(),
@@ -123,16 +123,16 @@ const webhookSchema = z.looseObject({
   revision: z.number().int(),
   /** Since when it wants events of sandboxes, if not since its creation. */
   sandboxes_since: z.string().optional(),
-  ...shownFields,
+  ...publicFields,
 });
 export type Webhook = z.infer<typeof webhookSchema>;
 
 /** Returns undefined if a newer release has written something else. */
-export const webhookOf = (record: ClusterConfig | undefined): Webhook | undefined =>
+export const parseWebhook = (record: ClusterConfig | undefined): Webhook | undefined =>
   webhookSchema.safeParse(record?.["webhook"]).data;
 
 export const webhookViewSchema = z.object({
-  ...shownFields,
+  ...publicFields,
   origin: z.string().describe("protocol, host and port of its address"),
 });
 type WebhookView = z.infer<typeof webhookViewSchema>;

@@ -5,12 +5,12 @@
  */
 import { z } from "zod";
 import { errorText, isAppError } from "../../domain/index.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import { decodeJson, encodeJson } from "../ports/json-body.ts";
 import type { Deps, PeerId } from "../ports/ports.ts";
-import type { Lane, Lanes } from "./data-channels.ts";
+import type { DataChannel, DataChannels } from "./data-channels.ts";
 
-const ASK_MS = 5_000;
+const REQUEST_MS = 5_000;
 const RETRY_MS = 60_000;
 const MAX_HOSTS = 8;
 
@@ -26,38 +26,38 @@ export const invitationSchema = z.object({
 });
 
 interface Known {
-  lane?: Lane;
+  channel?: DataChannel;
   opening: boolean;
   notBefore: number;
 }
 
 /** The hosts in the multiaddrs, each once. */
-const hostsOf = (addresses: readonly string[]): string[] =>
+const uniqueHosts = (addresses: readonly string[]): string[] =>
   [...new Set(addresses.map((address) => address.split("/")[2] ?? ""))]
     .filter((host) => host !== "")
     .slice(0, MAX_HOSTS);
 
-export class LaneBook {
+export class ConnectionPool {
   readonly #deps: Deps;
-  readonly #lanes: Lanes;
+  readonly #channels: DataChannels;
   readonly #known = new Map<PeerId, Known>();
 
-  constructor(deps: Deps, lanes: Lanes) {
+  constructor(deps: Deps, dataChannels: DataChannels) {
     this.#deps = deps;
-    this.#lanes = lanes;
+    this.#channels = dataChannels;
   }
 
   /** Lets members open data channels to this node, for as long as they are members. */
   start(): () => void {
     const { transport, members } = this.#deps;
     transport.handle("lane", async (from) => {
-      const invitation = await this.#lanes.invite(from);
-      return encodeJson({ v: 1, ...invitation, hosts: hostsOf(transport.addresses()) });
+      const invitation = await this.#channels.invite(from);
+      return encodeJson({ v: 1, ...invitation, hosts: uniqueHosts(transport.addresses()) });
     });
     let before = new Set<PeerId>();
     return members.onChange(() => {
-      const now = new Set(members.others().flatMap((nodeId) => members.peerOf(nodeId) ?? []));
-      for (const peer of before) if (!now.has(peer)) this.#lanes.drop(peer);
+      const now = new Set(members.others().flatMap((nodeId) => members.findPeer(nodeId) ?? []));
+      for (const peer of before) if (!now.has(peer)) this.#channels.drop(peer);
       for (const peer of this.#known.keys()) if (!now.has(peer)) this.#known.delete(peer);
       before = now;
     });
@@ -67,10 +67,10 @@ export class LaneBook {
    * Returns the open data channel to that peer. If none is open, starts to open one and returns
    * undefined.
    */
-  to(peer: PeerId): Lane | undefined {
+  to(peer: PeerId): DataChannel | undefined {
     const known = this.#known.get(peer) ?? { opening: false, notBefore: 0 };
     this.#known.set(peer, known);
-    if (known.lane?.isOpen === true) return known.lane;
+    if (known.channel?.isOpen === true) return known.channel;
     const now = this.#deps.clock.monotonic();
     if (!known.opening && now >= known.notBefore) void this.#open(peer, known);
     return undefined;
@@ -79,23 +79,23 @@ export class LaneBook {
   async #open(peer: PeerId, known: Known): Promise<void> {
     const { transport, clock, members, log } = this.#deps;
     known.opening = true;
-    const read = (answer: Uint8Array) =>
-      decodeJson(invitationSchema, answer, `the invitation of ${peer}`);
+    const read = (response: Uint8Array) =>
+      decodeJson(invitationSchema, response, `the invitation of ${peer}`);
     try {
-      const { port, ...invitation } = await ask(
+      const { port, ...invitation } = await requestPeer(
         transport,
         { to: peer, protocol: "lane", body: encodeJson({ v: 1 }), read },
-        { timeoutMs: ASK_MS },
+        { timeoutMs: REQUEST_MS },
       );
       if (port === undefined) throw new Error("the peer has no port for data channels");
-      known.lane = await this.#lanes.connect(peer, { ...invitation, port });
+      known.channel = await this.#channels.connect(peer, { ...invitation, port });
     } catch (error) {
       const isFirst = known.notBefore === 0;
       known.notBefore = clock.monotonic() + RETRY_MS;
       if (!isFirst) return;
       const cause = isAppError(error) && error.cause !== undefined ? error.cause : error;
       log.info("no data channel to a peer: chunks use the members' connection", {
-        node_id: members.nodeOf(peer) ?? peer,
+        node_id: members.findNode(peer) ?? peer,
         reason: errorText(cause),
       });
     } finally {

@@ -47,7 +47,7 @@ export class DiskFault extends Error {
   }
 }
 
-export interface Lane {
+export interface DataChannel {
   readonly isOpen: boolean;
   /**
    * Requests chunks, which are verified and written to the sink as they arrive.
@@ -58,7 +58,7 @@ export interface Lane {
   fetch(
     body: Uint8Array,
     sink: ChunkSink,
-    options: { asked?: readonly number[]; timeoutMs: number; signal: AbortSignal },
+    options: { requested?: readonly number[]; timeoutMs: number; signal: AbortSignal },
   ): Promise<Fetched>;
 }
 
@@ -72,14 +72,14 @@ export interface ChunkSink {
   close(): Promise<void>;
 }
 
-export interface Lanes {
+export interface DataChannels {
   /**
    * Returns what a peer needs to open a data channel to this node; undefined if this node has no
    * port for it.
    */
   invite(peer: PeerId): Promise<Omit<Invitation, "hosts"> | undefined>;
   /** @throws AppError peer_unreachable */
-  connect(peer: PeerId, invitation: Invitation): Promise<Lane>;
+  connect(peer: PeerId, invitation: Invitation): Promise<DataChannel>;
   open(path: string, manifest: ChunkManifest): Promise<ChunkSink>;
   /** Sets the handler for peers' requests, which returns the head of a swarm message. */
   serve(handler: Serve): void;
@@ -88,7 +88,7 @@ export interface Lanes {
   close(): Promise<void>;
 }
 
-export interface LanesDeps extends ThreadOptions {
+export interface DataChannelsDeps extends ThreadOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -96,7 +96,8 @@ export interface LanesDeps extends ThreadOptions {
   readonly entry: URL;
 }
 
-export const createLanes = (deps: LanesDeps): Lanes => new ThreadLanes(deps);
+export const createDataChannels = (deps: DataChannelsDeps): DataChannels =>
+  new ThreadDataChannels(deps);
 
 /** Offset of the port for data channels from the port of the members' own connections. */
 const PORTS_APART = 10;
@@ -106,12 +107,12 @@ const PORTS_APART = 10;
  * this file runs as TypeScript (under vitest), where a thread could not load its entry.
  * @param options.p2p_listen multiaddr
  */
-export function openLanes(
-  options: Pick<LanesDeps, "clock" | "random" | "log"> & {
+export function openDataChannels(
+  options: Pick<DataChannelsDeps, "clock" | "random" | "log"> & {
     readonly p2p_listen: string;
     readonly swarm_port: number | "auto" | "off";
   },
-): Lanes | undefined {
+): DataChannels | undefined {
   const { p2p_listen, swarm_port: wanted } = options;
   if (wanted === "off" || !import.meta.url.endsWith(".js")) return undefined;
   const [, , host = "", , port = "0"] = p2p_listen.split("/");
@@ -119,17 +120,22 @@ export function openLanes(
   // Another daemon on this host may have the port. Then any other port will do: invitations contain
   // it.
   const ports = wanted === "auto" ? [own, 0] : [wanted];
-  return createLanes({ ...options, host, ports, entry: new URL("./thread.js", import.meta.url) });
+  return createDataChannels({
+    ...options,
+    host,
+    ports,
+    entry: new URL("./thread.js", import.meta.url),
+  });
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
 }
 
-class ThreadLanes implements Lanes {
-  readonly #deps: LanesDeps;
-  readonly #calls = new Map<number, Waiting>();
+class ThreadDataChannels implements DataChannels {
+  readonly #deps: DataChannelsDeps;
+  readonly #calls = new Map<number, PendingRequest>();
   readonly #open = new Set<number>();
   readonly #sinks = new Set<number>();
   #worker: Worker | undefined;
@@ -142,7 +148,7 @@ class ThreadLanes implements Lanes {
   #idle: { cancel(): void } | undefined;
   #closed = false;
 
-  constructor(deps: LanesDeps) {
+  constructor(deps: DataChannelsDeps) {
     this.#deps = deps;
   }
 
@@ -162,21 +168,21 @@ class ThreadLanes implements Lanes {
     return { port, id, key };
   }
 
-  async connect(peer: PeerId, invitation: Invitation): Promise<Lane> {
-    const lane = this.#next++;
-    this.#open.add(lane);
+  async connect(peer: PeerId, invitation: Invitation): Promise<DataChannel> {
+    const channel = this.#next++;
+    this.#open.add(channel);
     try {
-      await this.#call({ kind: "connect", lane, invitation });
+      await this.#call({ kind: "connect", channel, invitation });
     } catch (error) {
-      this.#open.delete(lane);
+      this.#open.delete(channel);
       throw unreachable(peer, "did not accept a data channel", error);
     }
     const open = this.#open;
     return {
       get isOpen() {
-        return open.has(lane);
+        return open.has(channel);
       },
-      fetch: (body, sink, options) => this.#fetch(peer, lane, body, sink, options),
+      fetch: (body, sink, options) => this.#fetch(peer, channel, body, sink, options),
     };
   }
 
@@ -205,7 +211,7 @@ class ThreadLanes implements Lanes {
   }
 
   drop(peer: PeerId): void {
-    this.#tell({ kind: "drop", peer });
+    this.#post({ kind: "drop", peer });
   }
 
   async close(): Promise<void> {
@@ -216,10 +222,10 @@ class ThreadLanes implements Lanes {
 
   async #fetch(
     peer: PeerId,
-    lane: number,
+    channel: number,
     body: Uint8Array,
     sink: ChunkSink,
-    { asked, timeoutMs, signal }: Parameters<Lane["fetch"]>[2],
+    { requested, timeoutMs, signal }: Parameters<DataChannel["fetch"]>[2],
   ): Promise<Fetched> {
     signal.throwIfAborted();
     let settle: (error: unknown) => void = () => undefined;
@@ -230,14 +236,14 @@ class ThreadLanes implements Lanes {
     signal.addEventListener("abort", onAbort, { once: true });
     const timer = this.#deps.clock.after(timeoutMs, () => {
       // Closes the data channel, because anything that still arrives on it is too late.
-      this.#tell({ kind: "hang_up", lane });
+      this.#post({ kind: "hang_up", channel });
       settle(unreachable(peer, `did not answer within ${timeoutMs} ms`));
     });
-    const message = { kind: "fetch", lane, sink: sink.number, body, asked } as const;
+    const message = { kind: "fetch", channel, sink: sink.number, body, requested } as const;
     try {
       return (await Promise.race([this.#call(message), cut])) as Fetched;
     } catch (error) {
-      if (error instanceof LaneError) throw error.of(peer);
+      if (error instanceof ChannelError) throw error.toAppError(peer);
       throw error;
     } finally {
       timer.cancel();
@@ -286,7 +292,10 @@ class ThreadLanes implements Lanes {
     this.#sinks.clear();
     const waiting = [...this.#calls.values()];
     this.#calls.clear();
-    const error = new LaneError({ reason: "lane", message: "the data channel thread has exited" });
+    const error = new ChannelError({
+      reason: "channel",
+      message: "the data channel thread has exited",
+    });
     for (const { reject } of waiting) reject(error);
   }
 
@@ -305,11 +314,11 @@ class ThreadLanes implements Lanes {
   }
 
   /** Sends a message to the thread if it runs; a new thread would have no use for it. */
-  #tell(message: ToThread): void {
+  #post(message: ToThread): void {
     this.#worker?.postMessage(message);
   }
 
-  /** @throws LaneError, DiskFault */
+  /** @throws ChannelError, DiskFault */
   async #call(message: Call): Promise<unknown> {
     const worker = this.#start();
     const call = this.#next++;
@@ -326,36 +335,40 @@ class ThreadLanes implements Lanes {
         return void this.#calls.delete(message.call);
       case "failed": {
         const { call, error } = message;
-        const thrown = error.reason === "disk" ? new DiskFault(error) : new LaneError(error);
+        const thrown = error.reason === "disk" ? new DiskFault(error) : new ChannelError(error);
         this.#calls.get(call)?.reject(thrown);
         return void this.#calls.delete(call);
       }
-      case "lane_closed":
-        return void this.#open.delete(message.lane);
+      case "channel_closed":
+        return void this.#open.delete(message.channel);
       case "connections":
         this.#connections = message.count;
         return;
-      case "asked":
-        return void this.#answer(message);
+      case "request":
+        return void this.#respond(message);
     }
   }
 
-  async #answer({ asked, peer, body }: Extract<FromThread, { kind: "asked" }>): Promise<void> {
+  async #respond({
+    requestId,
+    peer,
+    body,
+  }: Extract<FromThread, { kind: "request" }>): Promise<void> {
     const pack: Pack = async (file, indexes) => {
-      const table = await this.#call({ kind: "pack", asked, file, indexes });
+      const table = await this.#call({ kind: "pack", requestId, file, indexes });
       return table as ChunkTable;
     };
     try {
       const head = await this.#serve(peer, body, pack);
-      this.#tell({ kind: "answer", asked, head });
+      this.#post({ kind: "respond", requestId, head });
     } catch (error) {
-      this.#tell({ kind: "refuse", asked, body: encodeFailure(error) });
+      this.#post({ kind: "refuse", requestId, body: encodeFailure(error) });
     }
   }
 }
 
 /** An error of the data channel or the peer, not of this node's disk. */
-class LaneError extends Error {
+class ChannelError extends Error {
   readonly #error: ThreadError;
 
   constructor(error: ThreadError) {
@@ -363,7 +376,7 @@ class LaneError extends Error {
     this.#error = error;
   }
 
-  of(peer: PeerId): AppError {
+  toAppError(peer: PeerId): AppError {
     const { body, message } = this.#error;
     return body === undefined ? unreachable(peer, message, this) : decodeFailure(peer, body);
   }

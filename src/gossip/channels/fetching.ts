@@ -3,7 +3,7 @@
  */
 import { connect, type TLSSocket } from "node:tls";
 import { inflateChunk, zlibCompressor } from "./compression.ts";
-import { ANSWER, FrameAssembler, REFUSAL, REQUEST, frameHead, type Frame } from "./frames.ts";
+import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead, type Frame } from "./frames.ts";
 import type { ChunkTable, Fetched, Invitation, Outcome } from "./messages.ts";
 import type { Sink } from "./sinks.ts";
 import { IDLE_MS, TLS } from "./tls.ts";
@@ -11,12 +11,12 @@ import { IDLE_MS, TLS } from "./tls.ts";
 const CONNECT_MS = 3_000;
 const READ_BYTES = 64 * 1024;
 /** Enough for a few chunks. A data channel is closed when its peer announces more. */
-const ANSWER_BYTES = 16 * 1024 * 1024;
+const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 
-export class LaneFault extends Error {}
+export class ChannelFault extends Error {}
 
 /** The peer's error response, still encoded. */
-export class Refusal extends Error {
+export class PeerError extends Error {
   readonly body: Uint8Array;
 
   constructor(body: Uint8Array) {
@@ -25,15 +25,18 @@ export class Refusal extends Error {
   }
 }
 
-interface Waiting {
+interface PendingRequest {
   readonly sink: Sink;
-  readonly asked: ReadonlySet<number> | undefined;
+  readonly requested: ReadonlySet<number> | undefined;
   readonly resolve: (fetched: Fetched) => void;
   readonly reject: (error: Error) => void;
 }
 
-/** Connects to the first host that proves to know the key. @throws LaneFault */
-async function dial({ hosts, port, id, key }: Invitation, lane: Lane): Promise<TLSSocket> {
+/** Connects to the first host that proves to know the key. @throws ChannelFault */
+async function dial(
+  { hosts, port, id, key }: Invitation,
+  channel: DataChannel,
+): Promise<TLSSocket> {
   const psk = Buffer.from(key, "hex");
   const sockets: TLSSocket[] = [];
   const attempts = hosts.map(
@@ -48,7 +51,8 @@ async function dial({ hosts, port, id, key }: Invitation, lane: Lane): Promise<T
           checkServerIdentity: () => undefined,
           onread: {
             buffer: Buffer.allocUnsafeSlow(READ_BYTES),
-            callback: (length: number, buffer: Uint8Array) => lane.read(buffer.subarray(0, length)),
+            callback: (length: number, buffer: Uint8Array) =>
+              channel.read(buffer.subarray(0, length)),
           },
         };
         // `onread` is passed on to the socket, which reads everything into one buffer.
@@ -67,17 +71,19 @@ async function dial({ hosts, port, id, key }: Invitation, lane: Lane): Promise<T
   } catch (cause) {
     const causes = cause instanceof AggregateError ? (cause.errors as Error[]) : [];
     const said = [...new Set(causes.map(({ message }) => message))].join("; ");
-    throw new LaneFault(`no data channel to ${hosts.join(", ")} port ${port}: ${said}`, { cause });
+    throw new ChannelFault(`no data channel to ${hosts.join(", ")} port ${port}: ${said}`, {
+      cause,
+    });
   }
 }
 
-export class Lane {
-  readonly #frames = new FrameAssembler(ANSWER_BYTES);
-  readonly #waiting = new Map<number, Waiting>();
+export class DataChannel {
+  readonly #frames = new FrameAssembler(MAX_RESPONSE_BYTES);
+  readonly #waiting = new Map<number, PendingRequest>();
   #socket: TLSSocket | undefined;
   #next = 1;
 
-  /** @throws LaneFault */
+  /** @throws ChannelFault */
   async open(invitation: Invitation, onClose: () => void): Promise<void> {
     const socket = await dial(invitation, this);
     this.#socket = socket;
@@ -87,7 +93,7 @@ export class Lane {
     socket.on("error", () => undefined);
     socket.once("close", () => {
       for (const { reject } of this.#waiting.values())
-        reject(new LaneFault("the data channel was closed"));
+        reject(new ChannelFault("the data channel was closed"));
       this.#waiting.clear();
       onClose();
     });
@@ -97,14 +103,19 @@ export class Lane {
     this.#socket?.destroy();
   }
 
-  /** @throws LaneFault, Refusal, DiskFault */
-  fetch(body: Uint8Array, sink: Sink, asked: readonly number[] | undefined): Promise<Fetched> {
+  /** @throws ChannelFault, Refusal, DiskFault */
+  fetch(body: Uint8Array, sink: Sink, requested: readonly number[] | undefined): Promise<Fetched> {
     return new Promise((resolve, reject) => {
       const socket = this.#socket;
       if (socket === undefined || socket.destroyed)
-        return reject(new LaneFault("the data channel is closed"));
+        return reject(new ChannelFault("the data channel is closed"));
       const number = this.#next++ >>> 0;
-      this.#waiting.set(number, { sink, asked: asked && new Set(asked), resolve, reject });
+      this.#waiting.set(number, {
+        sink,
+        requested: requested && new Set(requested),
+        resolve,
+        reject,
+      });
       socket.write(Buffer.concat([frameHead(REQUEST, number, body.length), body]));
     });
   }
@@ -122,28 +133,30 @@ export class Lane {
     const waiting = this.#waiting.get(number);
     if (waiting === undefined) return;
     this.#waiting.delete(number);
-    if (kind === REFUSAL) waiting.reject(new Refusal(Uint8Array.from(body)));
-    else if (kind === ANSWER) take(body, waiting).then(waiting.resolve, waiting.reject);
+    if (kind === FAILURE) waiting.reject(new PeerError(Uint8Array.from(body)));
+    else if (kind === RESPONSE) take(body, waiting).then(waiting.resolve, waiting.reject);
   }
 }
 
 /** Reads a message of swarm/messages.ts: the length of the head, the head, the chunks it lists. */
 export async function take(
-  answer: Buffer,
-  { sink, asked }: Pick<Waiting, "sink" | "asked">,
+  response: Buffer,
+  { sink, requested }: Pick<PendingRequest, "sink" | "requested">,
 ): Promise<Fetched> {
-  const headBytes = answer.length < 4 ? answer.length : 4 + answer.readUInt32LE(0);
-  const head = Uint8Array.from(answer.subarray(0, headBytes));
+  const headBytes = response.length < 4 ? response.length : 4 + response.readUInt32LE(0);
+  const head = Uint8Array.from(response.subarray(0, headBytes));
   let at = headBytes;
-  const chunks = tableOf(answer.subarray(4, headBytes)).map(([index, length, deflated]) => {
-    const sent = answer.subarray(at, at + length);
-    at += length;
-    return { index, sent, deflated };
-  });
+  const chunks = parseChunkTable(response.subarray(4, headBytes)).map(
+    ([index, length, deflated]) => {
+      const sent = response.subarray(at, at + length);
+      at += length;
+      return { index, sent, deflated };
+    },
+  );
   const outcomes = await Promise.all(
     chunks.map(async ({ index, sent, deflated }): Promise<Outcome> => {
-      const length = sink.lengthOf(index);
-      if (length === 0 || asked?.has(index) === false) return "unasked";
+      const length = sink.chunkLength(index);
+      if (length === 0 || requested?.has(index) === false) return "unrequested";
       const chunk = deflated ? await inflateChunk(zlibCompressor, sent, length) : sent;
       return chunk === undefined ? "wrong" : sink.put(index, chunk);
     }),
@@ -152,7 +165,7 @@ export async function take(
 }
 
 /** An invalid table counts as empty: the main thread checks the whole head against its schema. */
-function tableOf(head: Buffer): ChunkTable {
+function parseChunkTable(head: Buffer): ChunkTable {
   try {
     const { chunks } = JSON.parse(head.toString("utf8")) as { chunks?: unknown };
     const isRow = (row: unknown): row is [number, number, boolean] =>

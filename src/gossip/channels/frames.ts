@@ -3,8 +3,8 @@
  * A frame is assembled in one buffer of its size, so each byte is copied only once on arrival.
  */
 export const REQUEST = 1;
-export const ANSWER = 2;
-export const REFUSAL = 3;
+export const RESPONSE = 2;
+export const FAILURE = 3;
 const HEAD_BYTES = 9;
 
 export interface Frame {
@@ -22,14 +22,14 @@ export function frameHead(kind: number, number: number, length: number): Buffer 
 }
 
 export class FrameAssembler {
-  readonly #mostBytes: number;
+  readonly #maxBytes: number;
   readonly #head = Buffer.alloc(HEAD_BYTES);
   #headFilled = 0;
   #body: Buffer | undefined;
   #filled = 0;
 
-  constructor(mostBytes: number) {
-    this.#mostBytes = mostBytes;
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
   }
 
   /** Calls back with each frame that these bytes complete. @throws RangeError if one is too long */
@@ -42,7 +42,7 @@ export class FrameAssembler {
         at += part.length;
         if (this.#headFilled < HEAD_BYTES) return;
         const size = this.#head.readUInt32BE(0);
-        if (size > this.#mostBytes) throw new RangeError(`a frame of ${size} bytes is too long`);
+        if (size > this.#maxBytes) throw new RangeError(`a frame of ${size} bytes is too long`);
         // Not from Buffer's shared pool, because it may be handed to another thread.
         this.#body = Buffer.allocUnsafeSlow(size);
         this.#filled = 0;

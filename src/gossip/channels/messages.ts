@@ -25,7 +25,7 @@ export interface Invitation {
 export type ChunkTable = [index: number, length: number, deflated: boolean][];
 
 /** The result for each chunk that was to be written. */
-export type Outcome = "written" | "wrong" | "unasked";
+export type Outcome = "written" | "wrong" | "unrequested";
 
 export interface ThreadOptions {
   readonly host: string;
@@ -36,14 +36,14 @@ export interface ThreadOptions {
 /** The response to each call is `done` or `failed`, with the same `call` number. */
 export type Call =
   | { readonly kind: "invite"; readonly id: string; readonly key: string; readonly peer: string }
-  | { readonly kind: "connect"; readonly lane: number; readonly invitation: Invitation }
+  | { readonly kind: "connect"; readonly channel: number; readonly invitation: Invitation }
   | {
       readonly kind: "fetch";
-      readonly lane: number;
+      readonly channel: number;
       readonly sink: number;
       readonly body: Uint8Array;
       /** Indexes that the peer may send; absent: the peer chooses. */
-      readonly asked?: readonly number[];
+      readonly requested?: readonly number[];
     }
   | {
       readonly kind: "open";
@@ -62,7 +62,7 @@ export type Call =
   | {
       readonly kind: "pack";
       /** The request whose response the chunks belong to. */
-      readonly asked: number;
+      readonly requestId: number;
       readonly file: ChunkFile;
       readonly indexes: readonly number[];
     };
@@ -70,11 +70,11 @@ export type Call =
 export type ToThread =
   | (Call & { readonly call: number })
   /** Responds to a peer's request: sends `head`, then the chunks that were packed for it. */
-  | { readonly kind: "answer"; readonly asked: number; readonly head: Uint8Array }
-  | { readonly kind: "refuse"; readonly asked: number; readonly body: Uint8Array }
+  | { readonly kind: "respond"; readonly requestId: number; readonly head: Uint8Array }
+  | { readonly kind: "refuse"; readonly requestId: number; readonly body: Uint8Array }
   /** Closes the data channels that this peer has opened. */
   | { readonly kind: "drop"; readonly peer: string }
-  | { readonly kind: "hang_up"; readonly lane: number };
+  | { readonly kind: "hang_up"; readonly channel: number };
 
 /** A peer's response, without the bytes of its chunks. */
 export interface Fetched {
@@ -87,18 +87,18 @@ export type FromThread =
   | { readonly kind: "done"; readonly call: number; readonly result: unknown }
   | { readonly kind: "failed"; readonly call: number; readonly error: ThreadError }
   | {
-      readonly kind: "asked";
-      readonly asked: number;
+      readonly kind: "request";
+      readonly requestId: number;
       readonly peer: string;
       readonly body: Uint8Array;
     }
-  | { readonly kind: "lane_closed"; readonly lane: number }
+  | { readonly kind: "channel_closed"; readonly channel: number }
   /** Number of connections that peers have open to this node. */
   | { readonly kind: "connections"; readonly count: number };
 
 export interface ThreadError {
   /** `refused`: `body` has the peer's own error. `disk`: this node's file failed, not the peer. */
-  readonly reason: "lane" | "disk" | "refused";
+  readonly reason: "channel" | "disk" | "refused";
   readonly message: string;
   readonly code?: string;
   readonly body?: Uint8Array;

@@ -1,7 +1,7 @@
 /** The serving side of data channels, in their thread: sends chunks from disk to the connection. */
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import { Deflater, zlibCompressor } from "./compression.ts";
-import { ANSWER, FrameAssembler, REFUSAL, REQUEST, frameHead } from "./frames.ts";
+import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead } from "./frames.ts";
 import type { ChunkFile, ChunkTable, FromThread, ThreadOptions } from "./messages.ts";
 import { readChunks } from "./sinks.ts";
 import { IDLE_MS, TLS } from "./tls.ts";
@@ -11,24 +11,24 @@ const INVITATION_MS = 30_000;
 /** A request lists chunks, or has one bit for each. */
 const REQUEST_BYTES = 4 * 1024 * 1024;
 /** Open requests per connection: more than any peer has reason to send. */
-const MAX_QUESTIONS = 512;
+const MAX_OPEN_REQUESTS = 512;
 /** Reads no more chunks while this much waits for a peer that reads slowly. */
-const WAITING_BYTES = 8 * 1024 * 1024;
+const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
 /** Number of files for which the server remembers whether their chunks compress. */
 const MAX_DEFLATERS = 64;
 
-interface Question {
+interface OpenRequest {
   readonly socket: TLSSocket;
   readonly number: number;
   readonly parts: Uint8Array[];
 }
 
-export class LaneServer {
+export class ChannelServer {
   readonly #say: (message: FromThread) => void;
   readonly #invited = new Map<string, { readonly peer: string; readonly key: Buffer }>();
   readonly #peers = new WeakMap<TLSSocket, string>();
   readonly #sockets = new Map<TLSSocket, string>();
-  readonly #questions = new Map<number, Question>();
+  readonly #requests = new Map<number, OpenRequest>();
   readonly #deflaters = new Map<string, Deflater>();
   #server: Server | undefined;
   #next = 1;
@@ -58,9 +58,9 @@ export class LaneServer {
     const options = {
       ...TLS,
       handshakeTimeout: HANDSHAKE_MS,
-      pskCallback: (socket: TLSSocket, id: string) => this.#keyOf(socket, id),
+      pskCallback: (socket: TLSSocket, id: string) => this.#takeKey(socket, id),
     };
-    const server = createServer(options, (socket) => this.#onLane(socket));
+    const server = createServer(options, (socket) => this.#onChannel(socket));
     // Unauthenticated peers and port scans fail the handshake: that is not worth a log line.
     server.on("tlsClientError", (_error, socket) => socket.destroy());
     return new Promise((resolve, reject) => {
@@ -93,31 +93,31 @@ export class LaneServer {
    * Reads chunks, compresses them if that saves bytes, and buffers them for the response. @throws
    * disk errors
    */
-  async pack(asked: number, file: ChunkFile, indexes: readonly number[]): Promise<ChunkTable> {
-    const question = this.#questions.get(asked);
-    if (question === undefined) return [];
-    await hasRoom(question.socket);
+  async pack(requestId: number, file: ChunkFile, indexes: readonly number[]): Promise<ChunkTable> {
+    const request = this.#requests.get(requestId);
+    if (request === undefined) return [];
+    await waitForDrain(request.socket);
     const chunks = await readChunks(file, indexes);
-    const deflater = this.#deflaterOf(file.path);
+    const deflater = this.#getDeflater(file.path);
     const packed = await Promise.all(chunks.map((chunk) => deflater.deflate(chunk)));
-    question.parts.push(...packed.map(({ bytes }) => bytes));
+    request.parts.push(...packed.map(({ bytes }) => bytes));
     return packed.map(({ bytes, deflated }, n) => [indexes[n] as number, bytes.length, deflated]);
   }
 
-  answer(asked: number, head: Uint8Array): void {
-    const { parts = [] } = this.#questions.get(asked) ?? {};
-    this.#end(asked, ANSWER, [head, ...parts]);
+  respond(requestId: number, head: Uint8Array): void {
+    const { parts = [] } = this.#requests.get(requestId) ?? {};
+    this.#end(requestId, RESPONSE, [head, ...parts]);
   }
 
-  refuse(asked: number, body: Uint8Array): void {
-    this.#end(asked, REFUSAL, [body]);
+  refuse(requestId: number, body: Uint8Array): void {
+    this.#end(requestId, FAILURE, [body]);
   }
 
-  #end(asked: number, kind: number, parts: readonly Uint8Array[]): void {
-    const question = this.#questions.get(asked);
-    this.#questions.delete(asked);
-    if (question === undefined || question.socket.destroyed) return;
-    const { socket, number } = question;
+  #end(requestId: number, kind: number, parts: readonly Uint8Array[]): void {
+    const request = this.#requests.get(requestId);
+    this.#requests.delete(requestId);
+    if (request === undefined || request.socket.destroyed) return;
+    const { socket, number } = request;
     const length = parts.reduce((sum, part) => sum + part.length, 0);
     socket.cork();
     socket.write(frameHead(kind, number, length));
@@ -125,7 +125,7 @@ export class LaneServer {
     socket.uncork();
   }
 
-  #keyOf(socket: TLSSocket, id: string): Buffer | null {
+  #takeKey(socket: TLSSocket, id: string): Buffer | null {
     const invited = this.#invited.get(id);
     if (invited === undefined) return null;
     // An invitation works only once.
@@ -134,7 +134,7 @@ export class LaneServer {
     return invited.key;
   }
 
-  #onLane(socket: TLSSocket): void {
+  #onChannel(socket: TLSSocket): void {
     const peer = this.#peers.get(socket);
     if (peer === undefined) return void socket.destroy();
     this.#sockets.set(socket, peer);
@@ -146,33 +146,33 @@ export class LaneServer {
     socket.on("error", () => undefined);
     socket.once("close", () => {
       this.#sockets.delete(socket);
-      for (const [asked, question] of this.#questions) {
-        if (question.socket === socket) this.#questions.delete(asked);
+      for (const [requestId, request] of this.#requests) {
+        if (request.socket === socket) this.#requests.delete(requestId);
       }
-      this.#tellCount();
+      this.#reportCount();
     });
     socket.on("data", (bytes: Buffer) => {
       try {
         frames.push(bytes, ({ kind, number, body }) => {
           if (kind !== REQUEST) return;
-          const open = [...this.#questions.values()].filter((one) => one.socket === socket);
-          if (open.length >= MAX_QUESTIONS) throw new RangeError("too many requests");
-          const asked = this.#next++;
-          this.#questions.set(asked, { socket, number, parts: [] });
-          this.#say({ kind: "asked", asked, peer, body: Uint8Array.from(body) });
+          const open = [...this.#requests.values()].filter((one) => one.socket === socket);
+          if (open.length >= MAX_OPEN_REQUESTS) throw new RangeError("too many requests");
+          const requestId = this.#next++;
+          this.#requests.set(requestId, { socket, number, parts: [] });
+          this.#say({ kind: "request", requestId, peer, body: Uint8Array.from(body) });
         });
       } catch {
         socket.destroy();
       }
     });
-    this.#tellCount();
+    this.#reportCount();
   }
 
-  #tellCount(): void {
+  #reportCount(): void {
     this.#say({ kind: "connections", count: this.#sockets.size });
   }
 
-  #deflaterOf(path: string): Deflater {
+  #getDeflater(path: string): Deflater {
     let known = this.#deflaters.get(path);
     if (known === undefined) {
       known = new Deflater(zlibCompressor);
@@ -186,8 +186,8 @@ export class LaneServer {
   }
 }
 
-function hasRoom(socket: TLSSocket): Promise<void> {
-  if (socket.writableLength < WAITING_BYTES || socket.destroyed) return Promise.resolve();
+function waitForDrain(socket: TLSSocket): Promise<void> {
+  if (socket.writableLength < MAX_QUEUED_BYTES || socket.destroyed) return Promise.resolve();
   return new Promise((resolve) => {
     const go = () => {
       socket.off("drain", go);

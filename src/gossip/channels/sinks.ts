@@ -7,7 +7,7 @@ import type { ChunkFile, Outcome } from "./messages.ts";
 /** An error of this node's disk, not of a peer. */
 export class DiskFault extends Error {}
 
-const lengthOf = (file: { sizeBytes: number; chunkSizeBytes: number }, index: number): number =>
+const chunkLength = (file: { sizeBytes: number; chunkSizeBytes: number }, index: number): number =>
   Math.min(file.chunkSizeBytes, file.sizeBytes - index * file.chunkSizeBytes);
 
 /** @throws RangeError when the file ends before a chunk does, and errors of the disk */
@@ -19,7 +19,7 @@ export async function readChunks(
   try {
     return await Promise.all(
       indexes.map(async (index) => {
-        const length = lengthOf(file, index);
+        const length = chunkLength(file, index);
         if (length <= 0) throw new RangeError(`there is no chunk ${index}`);
         const chunk = Buffer.allocUnsafeSlow(length);
         const { bytesRead } = await handle.read(chunk, 0, length, index * file.chunkSizeBytes);
@@ -47,15 +47,15 @@ export class Sink {
   }
 
   /** Length of that chunk in bytes; 0 when the file has no such chunk. */
-  lengthOf(index: number): number {
+  chunkLength(index: number): number {
     if (!Number.isInteger(index) || index < 0 || index >= chunkCount(this.#manifest)) return 0;
-    return lengthOf(this.#manifest, index);
+    return chunkLength(this.#manifest, index);
   }
 
   /** @throws DiskFault */
   async put(index: number, chunk: Uint8Array): Promise<Outcome> {
     const isRight =
-      chunk.length === this.lengthOf(index) &&
+      chunk.length === this.chunkLength(index) &&
       hash("sha256", chunk, "buffer").equals(chunkHash(this.#manifest, index));
     if (!isRight) return "wrong";
     const writing = this.#write(chunk, index * this.#manifest.chunkSizeBytes);

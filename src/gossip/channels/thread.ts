@@ -5,36 +5,39 @@
  * daemon's is large.
  */
 import { parentPort, workerData } from "node:worker_threads";
-import { Lane, Refusal } from "./fetching.ts";
+import { DataChannel, PeerError } from "./fetching.ts";
 import type { Call, FromThread, ThreadError, ThreadOptions, ToThread } from "./messages.ts";
-import { LaneServer } from "./serving.ts";
+import { ChannelServer } from "./serving.ts";
 import { DiskFault, Sink, readChunks } from "./sinks.ts";
 
 /** Number of chunks that a copy reads and writes at a time. */
 const COPY_CHUNKS = 16;
 
 const say = (message: FromThread): void => parentPort?.postMessage(message);
-const server = new LaneServer(say);
-const lanes = new Map<number, Lane>();
+const server = new ChannelServer(say);
+const dataChannels = new Map<number, DataChannel>();
 const sinks = new Map<number, Sink>();
 
-function sinkOf(number: number): Sink {
+function getSink(number: number): Sink {
   const sink = sinks.get(number);
   if (sink === undefined) throw new DiskFault("the file was closed");
   return sink;
 }
 
-async function openLane(number: number, invitation: Parameters<Lane["open"]>[0]): Promise<void> {
-  const lane = new Lane();
-  await lane.open(invitation, () => {
-    lanes.delete(number);
-    say({ kind: "lane_closed", lane: number });
+async function openChannel(
+  number: number,
+  invitation: Parameters<DataChannel["open"]>[0],
+): Promise<void> {
+  const channel = new DataChannel();
+  await channel.open(invitation, () => {
+    dataChannels.delete(number);
+    say({ kind: "channel_closed", channel: number });
   });
-  lanes.set(number, lane);
+  dataChannels.set(number, channel);
 }
 
 async function copy({ sink: number, from, pairs }: Extract<Call, { kind: "copy" }>) {
-  const sink = sinkOf(number);
+  const sink = getSink(number);
   const outcomes = [];
   for (let at = 0; at < pairs.length; at += COPY_CHUNKS) {
     const some = pairs.slice(at, at + COPY_CHUNKS);
@@ -53,11 +56,11 @@ async function perform(call: Call): Promise<unknown> {
     case "invite":
       return server.invite(call.id, call.key, call.peer);
     case "connect":
-      return openLane(call.lane, call.invitation);
+      return openChannel(call.channel, call.invitation);
     case "fetch": {
-      const lane = lanes.get(call.lane);
-      if (lane === undefined) throw new Error("the data channel is closed");
-      return lane.fetch(call.body, sinkOf(call.sink), call.asked);
+      const channel = dataChannels.get(call.channel);
+      if (channel === undefined) throw new Error("the data channel is closed");
+      return channel.fetch(call.body, getSink(call.sink), call.requested);
     }
     case "open":
       return void sinks.set(call.sink, await Sink.open(call.path, call.manifest));
@@ -69,14 +72,14 @@ async function perform(call: Call): Promise<unknown> {
     case "copy":
       return copy(call);
     case "pack":
-      return server.pack(call.asked, call.file, call.indexes);
+      return server.pack(call.requestId, call.file, call.indexes);
   }
 }
 
-function errorOf(error: unknown): ThreadError {
+function toThreadError(error: unknown): ThreadError {
   const { message, cause } = error instanceof Error ? error : new Error(String(error));
-  if (error instanceof Refusal) return { reason: "refused", message, body: error.body };
-  if (!(error instanceof DiskFault)) return { reason: "lane", message };
+  if (error instanceof PeerError) return { reason: "refused", message, body: error.body };
+  if (!(error instanceof DiskFault)) return { reason: "channel", message };
   const inner = cause instanceof Error ? cause : undefined;
   const code = inner !== undefined && "code" in inner ? String(inner.code) : undefined;
   return { reason: "disk", message: inner?.message ?? message, ...(code && { code }) };
@@ -84,19 +87,19 @@ function errorOf(error: unknown): ThreadError {
 
 parentPort?.on("message", (message: ToThread) => {
   switch (message.kind) {
-    case "answer":
-      return server.answer(message.asked, message.head);
+    case "respond":
+      return server.respond(message.requestId, message.head);
     case "refuse":
-      return server.refuse(message.asked, message.body);
+      return server.refuse(message.requestId, message.body);
     case "drop":
       return server.drop(message.peer);
     case "hang_up":
-      return lanes.get(message.lane)?.close();
+      return dataChannels.get(message.channel)?.close();
     default: {
       const { call } = message;
       perform(message).then(
         (result) => say({ kind: "done", call, result }),
-        (error: unknown) => say({ kind: "failed", call, error: errorOf(error) }),
+        (error: unknown) => say({ kind: "failed", call, error: toThreadError(error) }),
       );
     }
   }
@@ -104,5 +107,5 @@ parentPort?.on("message", (message: ToThread) => {
 
 server.listen(workerData as ThreadOptions).then(
   (port) => say({ kind: "ready", port }),
-  (error: unknown) => say({ kind: "ready", port: undefined, reason: errorOf(error).message }),
+  (error: unknown) => say({ kind: "ready", port: undefined, reason: toThreadError(error).message }),
 );

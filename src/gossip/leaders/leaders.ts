@@ -144,7 +144,7 @@ class Leaders implements Leadership {
     const { catalog, members, clock } = this.#deps;
     if (this.#stopping || members.isDrained(members.self)) return undefined;
     const leader = catalog.get(CLUSTER, "leader", templateId)?.value;
-    const session = leader === undefined ? undefined : await this.#sessionOf(leader);
+    const session = leader === undefined ? undefined : await this.#findSession(leader);
     if (session === undefined) return this.#claim(templateId, leader);
     const watched = this.#watch(session);
     const leftMs = watchLeftMs(watched, session.term_ms, clock.monotonic());
@@ -158,7 +158,7 @@ class Leaders implements Leadership {
    * Returns the session under which a node may still believe it leads by that record; undefined
    * when no node can.
    */
-  async #sessionOf(leader: LeaderRecord): Promise<SessionRecord | undefined> {
+  async #findSession(leader: LeaderRecord): Promise<SessionRecord | undefined> {
     const { catalog, members, registers } = this.#deps;
     // This node has no lease for it any more, or claimed it before a restart.
     if (leader.released || leader.node_id === members.self) return undefined;
@@ -241,7 +241,7 @@ class Leaders implements Leadership {
     if (seen !== undefined && silent !== undefined && !(await this.#endSession(seen, silent))) {
       return undefined;
     }
-    const epoch = 1 + (seen?.epoch ?? this.#formerEpoch(templateId, clock.now()));
+    const epoch = 1 + (seen?.epoch ?? this.#previousEpoch(templateId, clock.now()));
     const claimed = await registers.update("leader", templateId, (current) => {
       // Another node was quicker.
       if (current?.epoch !== seen?.epoch || current?.node_id !== seen?.node_id) return undefined;
@@ -260,15 +260,15 @@ class Leaders implements Leadership {
       return this.#acquire(templateId);
     }
     const isOurs = record.incarnation === incarnation && !record.released;
-    if (!isOurs || !this.#session.holds(incarnation)) return undefined;
-    return this.#hold(templateId, incarnation, epoch);
+    if (!isOurs || !this.#session.isValid(incarnation)) return undefined;
+    return this.#createLease(templateId, incarnation, epoch);
   }
 
   /**
    * Bounds the epochs of a leader record that was dropped. The time alone does not, when this clock
    * is behind: what the previous leader wrote would fence the new one.
    */
-  #formerEpoch(templateId: string, nowMs: number): number {
+  #previousEpoch(templateId: string, nowMs: number): number {
     const { catalog } = this.#deps;
     const written = catalog.get(CLUSTER, "template", templateId)?.value?.epoch ?? 0;
     let epoch = Math.max(written, Math.floor(nowMs / 1_000));
@@ -280,12 +280,12 @@ class Leaders implements Leadership {
     return epoch;
   }
 
-  #hold(templateId: string, incarnation: number, epoch: number): Lease {
+  #createLease(templateId: string, incarnation: number, epoch: number): Lease {
     const controller = new AbortController();
     const lease: HeldLease = {
       templateId,
       epoch,
-      isValid: () => !controller.signal.aborted && this.#session.holds(incarnation),
+      isValid: () => !controller.signal.aborted && this.#session.isValid(incarnation),
       signal: controller.signal,
       end: (reason) => controller.abort(reason),
     };
@@ -315,10 +315,10 @@ class Leaders implements Leadership {
     if (entry.kind === "session") {
       const session = entry.value as SessionRecord | undefined;
       if (session === undefined) return void this.#watches.delete(entry.id);
-      const former = this.#watches.get(session.node_id);
+      const previous = this.#watches.get(session.node_id);
       this.#watch(session);
-      if (session.ended || (former?.incarnation ?? 0) < session.incarnation) {
-        this.#tellFreed(session);
+      if (session.ended || (previous?.incarnation ?? 0) < session.incarnation) {
+        this.#notifyFreed(session);
       }
     } else if (entry.kind === "leader") {
       const leader = entry.value as LeaderRecord | undefined;
@@ -328,7 +328,7 @@ class Leaders implements Leadership {
   }
 
   /** Wakes the listeners for the templates that the ended session led. */
-  #tellFreed(session: SessionRecord): void {
+  #notifyFreed(session: SessionRecord): void {
     for (const { value } of this.#deps.catalog.list("leader", { owner: CLUSTER })) {
       if (value?.node_id !== session.node_id || value.released) continue;
       if (isOver(value, session)) this.#wake(value.template_id, 0);

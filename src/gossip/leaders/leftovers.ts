@@ -5,7 +5,7 @@
  */
 import {
   CLUSTER,
-  CLUSTER_CHORES,
+  CLUSTER_MAINTENANCE,
   endWatched,
   isOver,
   watchLeftMs,
@@ -68,7 +68,7 @@ export class Leftovers {
   #leaders(): LeaderRecord[] {
     const { catalog } = this.#deps;
     const left = [...catalog.list("leader", { owner: CLUSTER })].flatMap(({ id, value }) => {
-      const isNeeded = id === CLUSTER_CHORES || catalog.get(CLUSTER, "template", id)?.value;
+      const isNeeded = id === CLUSTER_MAINTENANCE || catalog.get(CLUSTER, "template", id)?.value;
       return value === undefined || isNeeded || !this.#isFree(value) ? [] : [value];
     });
     if (left.length === 0) return left;

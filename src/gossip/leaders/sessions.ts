@@ -48,7 +48,7 @@ export class OwnSession {
   }
 
   /** True while this node may rely on that incarnation. Reads the clock itself each time. */
-  holds(incarnation: number): boolean {
+  isValid(incarnation: number): boolean {
     const held = this.#held;
     return held?.incarnation === incarnation && this.#deps.clock.monotonic() < held.validUntilMs;
   }
@@ -63,7 +63,7 @@ export class OwnSession {
    */
   ensure(): Promise<number> {
     const held = this.#held;
-    if (held !== undefined && this.holds(held.incarnation)) {
+    if (held !== undefined && this.isValid(held.incarnation)) {
       return Promise.resolve(held.incarnation);
     }
     this.#starting ??= this.#begin().finally(() => (this.#starting = undefined));
@@ -175,7 +175,7 @@ export class OwnSession {
     this.#expiry = clock.after(Math.max(0, held.validUntilMs - clock.monotonic()), () => {
       if (this.#held !== held) return;
       // A timer may fire early by a fraction of a millisecond.
-      if (this.holds(held.incarnation)) this.#watchExpiry();
+      if (this.isValid(held.incarnation)) this.#watchExpiry();
       else this.#lose();
     });
   }

@@ -13,7 +13,7 @@ import { TOPICS } from "./protocols.ts";
  * Limit for data that waits for a slow peer. The peer misses later messages and fetches the changes
  * itself.
  */
-const WAITING_BYTES = 1024 * 1024;
+const MAX_QUEUED_BYTES = 1024 * 1024;
 /** Number of messages that may wait for a stream to open. */
 const MAX_WAITING = 64;
 /** Pause after a stream could not be opened. The peer's version may not know the protocol. */
@@ -83,7 +83,7 @@ export class DirectStreams {
     const frame = encodeFrame(MESSAGE, TOPICS.indexOf(message.topic), message.body);
     for (const peer of peers) {
       const writer = this.#writers.get(peer);
-      if (writer?.isOpen === true) writer.offer(frame, WAITING_BYTES);
+      if (writer?.isOpen === true) writer.offer(frame, MAX_QUEUED_BYTES);
       else this.#wait(peer, message);
     }
     return true;
@@ -120,7 +120,7 @@ export class DirectStreams {
       };
       stream.addEventListener("close", forget, { once: true });
       for (const { topic, body } of waiting) {
-        writer.offer(encodeFrame(MESSAGE, TOPICS.indexOf(topic), body), WAITING_BYTES);
+        writer.offer(encodeFrame(MESSAGE, TOPICS.indexOf(topic), body), MAX_QUEUED_BYTES);
       }
     } catch {
       this.#refused.add(peer);

@@ -11,7 +11,7 @@ import { OversizedFrame } from "./oversized-frame.ts";
 import { send } from "./send.ts";
 
 const REQUEST = 1;
-const ANSWER = 2;
+const RESPONSE = 2;
 const FAILURE = 3;
 /** Frame without a response. Its number is the topic's. */
 export const MESSAGE = 4;
@@ -103,7 +103,7 @@ export class FrameWriter {
   #queue: Uint8Array[] = [];
   #queuedBytes = 0;
   #writing = false;
-  #room: (() => void)[] = [];
+  #drainWaiters: (() => void)[] = [];
 
   constructor(stream: Stream) {
     this.#stream = stream;
@@ -119,13 +119,13 @@ export class FrameWriter {
     }
     this.#put(encodeHead(kind, number, body.length), body);
     if (this.#queuedBytes > QUEUED_BYTES) {
-      await new Promise<void>((resolve) => this.#room.push(resolve));
+      await new Promise<void>((resolve) => this.#drainWaiters.push(resolve));
     }
   }
 
   /** Skips the frame if the queued bytes would exceed the given limit. */
-  offer(frame: Uint8Array, most: number): void {
-    if (this.#queuedBytes + frame.length <= most) this.#put(frame);
+  offer(frame: Uint8Array, max: number): void {
+    if (this.#queuedBytes + frame.length <= max) this.#put(frame);
   }
 
   get isOpen(): boolean {
@@ -147,13 +147,13 @@ export class FrameWriter {
         this.#queuedBytes = 0;
         if (this.#stream.status !== "open") return;
         await send(this.#stream, bytes);
-        for (const resolve of this.#room.splice(0)) resolve();
+        for (const resolve of this.#drainWaiters.splice(0)) resolve();
       }
     } catch (error) {
       this.#stream.abort(asError(error));
     } finally {
       this.#writing = false;
-      for (const resolve of this.#room.splice(0)) resolve();
+      for (const resolve of this.#drainWaiters.splice(0)) resolve();
     }
   }
 }
@@ -193,7 +193,7 @@ function follow(
 export const asError = (thrown: unknown): Error =>
   thrown instanceof Error ? thrown : new Error(String(thrown));
 
-interface Waiting {
+interface PendingRequest {
   readonly resolve: (body: Uint8Array) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -204,7 +204,7 @@ export class Caller {
   readonly #stream: Stream;
   readonly #writer: FrameWriter;
   readonly #clock: Clock;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, PendingRequest>();
   #next = 1;
   #ended = false;
 
@@ -252,7 +252,7 @@ export class Caller {
         signal.addEventListener("abort", onAbort);
       }
       this.#waiting.set(number, {
-        resolve: (answer) => finish(() => resolve(answer)),
+        resolve: (response) => finish(() => resolve(response)),
         reject: (error) => finish(() => reject(asError(error))),
       });
       if (!this.isOpen) {
@@ -270,7 +270,7 @@ export class Caller {
 
   #hear({ kind, number, body }: Frame): void {
     const waiting = this.#waiting.get(number);
-    if (kind === ANSWER) waiting?.resolve(body);
+    if (kind === RESPONSE) waiting?.resolve(body);
     else if (kind === FAILURE) waiting?.reject(decodeFailure(this.#peer, body));
   }
 }
@@ -285,9 +285,9 @@ export function serve(
   const writer = new FrameWriter(stream);
   const waiting: Frame[] = [];
   let served = 0;
-  const answer = async ({ number, body }: Frame): Promise<void> => {
+  const response = async ({ number, body }: Frame): Promise<void> => {
     try {
-      await writer.write(ANSWER, number, await handle(body));
+      await writer.write(RESPONSE, number, await handle(body));
     } catch (error) {
       await writer.write(FAILURE, number, encodeFailure(error));
     } finally {
@@ -298,7 +298,7 @@ export function serve(
   };
   const begin = (frame: Frame): void => {
     served++;
-    void answer(frame);
+    void response(frame);
   };
   follow(
     stream,
@@ -306,11 +306,8 @@ export function serve(
       if (frame.kind !== REQUEST) return;
       if (served < SERVED_AT_ONCE) return begin(frame);
       if (waiting.length < MAX_WAITING) return void waiting.push(frame);
-      const refusal = new AppError(
-        "too_many_requests",
-        "too many requests are waiting on this node",
-      );
-      void writer.write(FAILURE, frame.number, encodeFailure(refusal));
+      const error = new AppError("too_many_requests", "too many requests are waiting on this node");
+      void writer.write(FAILURE, frame.number, encodeFailure(error));
     },
     onEnd,
     limit,

@@ -7,7 +7,7 @@ import type { PrivateKey, PublicKey } from "@libp2p/interface";
 import { peerIdFromPrivateKey, peerIdFromString } from "@libp2p/peer-id";
 import { z } from "zod";
 import { AppError, isNoFile, type Log } from "../../domain/index.ts";
-import { ANOTHER_NODE, START_ALONE } from "../members/advice.ts";
+import { ANOTHER_NODE, START_STANDALONE } from "../members/advice.ts";
 
 const NAME = "identity.key";
 const MODE = 0o600;
@@ -37,7 +37,7 @@ export interface IdentityInput extends Home {
   readonly dataDir: string;
   readonly nodeId: string;
   /** True if no member could know about a second daemon with this identity. */
-  readonly isAlone?: boolean;
+  readonly isStandalone?: boolean;
   /** True while no cluster knows the node by its name. */
   readonly mayRename?: boolean;
   /** Finds the daemon that uses another data folder of this host, or returns undefined. */
@@ -104,7 +104,7 @@ export async function keepIdentity(input: IdentityInput): Promise<void> {
 async function isAtHome(path: string, stored: Stored, input: IdentityInput): Promise<boolean> {
   if (stored.host_mark === input.hostMark) return true;
   const { folder = "", machine = "" } = stored;
-  const daemon = await findTwin(stored, input);
+  const daemon = await findDuplicateDaemon(stored, input);
   if (daemon !== undefined) {
     throw new AppError(
       "identity_copied",
@@ -114,7 +114,7 @@ async function isAtHome(path: string, stored: Stored, input: IdentityInput): Pro
   }
   const isSameHost = machine !== "" && machine === input.machine;
   const fields = { from: folder === "" ? "not known" : folder, to: input.folder ?? input.dataDir };
-  if (isSameHost || input.isAlone === true) {
+  if (isSameHost || input.isStandalone === true) {
     input.log?.info("this node's data folder was moved; it continues as the same node", fields);
     return true;
   }
@@ -130,7 +130,7 @@ async function isAtHome(path: string, stored: Stored, input: IdentityInput): Pro
 /**
  * Returns the daemon in the folder where the identity belonged, if it still has the same identity.
  */
-async function findTwin(
+async function findDuplicateDaemon(
   { folder = "", key }: Stored,
   { findDaemon }: IdentityInput,
 ): Promise<string | undefined> {
@@ -143,7 +143,7 @@ const damaged = (path: string, cause: unknown): AppError =>
   new AppError(
     "config_invalid",
     `${path} is damaged: restore it, or move it and cluster.json out of the data folder: ` +
-      START_ALONE,
+      START_STANDALONE,
     { cause },
   );
 
@@ -174,10 +174,10 @@ async function writeIdentity(path: string, input: IdentityInput, key: string): P
   await rename(`${path}.new`, path);
 }
 
-export const peerIdOf = (key: PrivateKey): string => peerIdFromPrivateKey(key).toString();
+export const toPeerId = (key: PrivateKey): string => peerIdFromPrivateKey(key).toString();
 
 /** Extracts the public key from a peer id. Returns undefined if it has no Ed25519 key. */
-export function publicKeyOf(peerId: string): PublicKey | undefined {
+export function parsePublicKey(peerId: string): PublicKey | undefined {
   try {
     const peer = peerIdFromString(peerId);
     return peer.type === "Ed25519" && peer.toString() === peerId ? peer.publicKey : undefined;

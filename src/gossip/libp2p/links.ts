@@ -82,7 +82,7 @@ interface Member {
 export class Links {
   readonly #deps: LinkDeps;
   readonly #redials = new Map<PeerId, { cancel(): void }>();
-  readonly #mayTell: (key: string) => boolean;
+  readonly #mayLog: (key: string) => boolean;
   /** Addresses where another network key was found, with the monotonic time. */
   readonly #foreign = new Map<string, number>();
   /** Connected peers, with the monotonic time of their connection. */
@@ -92,7 +92,7 @@ export class Links {
 
   constructor(deps: LinkDeps) {
     this.#deps = deps;
-    this.#mayTell = createThrottle(deps.clock);
+    this.#mayLog = createThrottle(deps.clock);
   }
 
   /** @returns the members with a valid peer id; an invalid record must not end this process */
@@ -104,7 +104,7 @@ export class Links {
         const id = before.get(peer)?.id ?? peerIdFromString(peer);
         this.#members.set(peer, { id, addresses });
       } catch (error) {
-        if (!this.#mayTell(peer)) continue;
+        if (!this.#mayLog(peer)) continue;
         const fields = { peer, reason: errorText(error) };
         this.#deps.log.error("a member is ignored because its peer id is not valid", fields);
       }
@@ -217,7 +217,7 @@ export class Links {
     const plain = withoutPeer(multiaddr(address));
     if (direction === "outbound") this.#foreign.set(plain, this.#deps.clock.monotonic());
     // The port is left out, because callers use a new one each time.
-    if (!this.#mayTell(`foreign ${plain.replace(/\/tcp\/\d+$/, "")}`)) return;
+    if (!this.#mayLog(`foreign ${plain.replace(/\/tcp\/\d+$/, "")}`)) return;
     this.#deps.log.warn(
       "a connection was refused: the other side has another network key, so it belongs to another " +
         "cluster or is not a node",

@@ -10,7 +10,7 @@ import { AppError } from "../../domain/index.ts";
 const HELLO_TIMEOUT_MS = 10_000;
 const CLOSE_TIMEOUT_MS = 1_000;
 /** Header of multistream-select: a length, a name and a line feed. */
-const GREETING = new TextEncoder().encode("\x13/multistream/1.0.0\n");
+const PROTOCOL_HEADER = new TextEncoder().encode("\x13/multistream/1.0.0\n");
 
 const keyFile = (hex: string): Uint8Array =>
   new TextEncoder().encode(`/key/swarm/psk/1.0.0/\n/base16/\n${hex}`);
@@ -31,7 +31,7 @@ export function networkKey(
       [Symbol.toStringTag]: "templatecenter/network-key",
       async protect(connection, options) {
         const opened = await inner.protect(connection, options);
-        checkGreeting(opened, () => {
+        checkProtocolHeader(opened, () => {
           // libp2p only passes connections here, although the interface allows more.
           const { remoteAddr, direction } = connection as MultiaddrConnection;
           onForeign(remoteAddr.toString(), direction);
@@ -43,23 +43,23 @@ export function networkKey(
 }
 
 /** Checks the first bytes before any other reader sees them. */
-function checkGreeting(connection: MessageStream, onForeign: () => void): void {
+function checkProtocolHeader(connection: MessageStream, onForeign: () => void): void {
   const dispatch = connection.dispatchEvent.bind(connection);
   let seen = 0;
   connection.dispatchEvent = (event) => {
-    if (seen >= GREETING.length || event.type !== "message" || !("data" in event)) {
+    if (seen >= PROTOCOL_HEADER.length || event.type !== "message" || !("data" in event)) {
       return dispatch(event);
     }
     const { data } = event as { data: Uint8Array | { subarray(): Uint8Array } };
-    const expected = GREETING.subarray(seen);
+    const expected = PROTOCOL_HEADER.subarray(seen);
     const got = data.subarray().subarray(0, expected.length);
     seen += got.length;
     if (got.every((byte, at) => byte === expected[at])) return dispatch(event);
     // Ignores all further data.
-    seen = GREETING.length;
+    seen = PROTOCOL_HEADER.length;
     onForeign();
     // Sends the header to the caller, so that it can detect the other key as well.
-    if (connection.direction === "inbound") connection.send(GREETING);
+    if (connection.direction === "inbound") connection.send(PROTOCOL_HEADER);
     void refuse(connection);
     return true;
   };

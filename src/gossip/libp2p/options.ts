@@ -10,7 +10,7 @@ export interface TransportOptions {
   /** Addresses to publish instead of those that this node listens on. */
   readonly announce: readonly string[];
   /** True while there are join tokens. Peers that are not members may then request admission. */
-  readonly admitStrangers: () => boolean;
+  readonly admitUnauthenticated: () => boolean;
   readonly log: Log;
   readonly clock: Clock;
   readonly random: Random;

@@ -16,7 +16,7 @@ const VERDICTS: Readonly<Record<Verdict, TopicValidatorResult>> = {
  * Score of peers that are not members. It is below every threshold, so gossip is neither sent to
  * them nor accepted.
  */
-const STRANGER_SCORE = -1_000_000;
+const NON_MEMBER_SCORE = -1_000_000;
 /**
  * A small mesh is enough. Publishers send to every peer they see, and lost messages are fetched
  * after a comparison of state hashes. The mesh only helps peers that see a part of the others.
@@ -31,7 +31,7 @@ const DECAY_MS = 10 * 60_000;
 const UNWANTED_BYTES = 32 * 1024;
 
 /** Identifies a message, so that duplicates are recognised before their signature is checked. */
-const nameOf = ({ from, seqno }: { from?: Uint8Array; seqno?: Uint8Array }): string =>
+const messageId = ({ from, seqno }: { from?: Uint8Array; seqno?: Uint8Array }): string =>
   Buffer.concat([from ?? new Uint8Array(), seqno ?? new Uint8Array()]).toString("latin1");
 
 export const pubsub = (isMember: (peer: PeerId) => boolean) =>
@@ -39,7 +39,7 @@ export const pubsub = (isMember: (peer: PeerId) => boolean) =>
     globalSignaturePolicy: "StrictSign",
     allowPublishToZeroTopicPeers: true,
     floodPublish: true,
-    fastMsgIdFn: nameOf,
+    fastMsgIdFn: messageId,
     // A message is encoded once for all peers.
     batchPublish: true,
     emitSelf: false,
@@ -54,7 +54,7 @@ export const pubsub = (isMember: (peer: PeerId) => boolean) =>
     maxOutboundBufferSize: 16 * 1024 * 1024,
     scoreParams: {
       decayInterval: DECAY_MS,
-      appSpecificScore: (peer) => (isMember(peer) ? 0 : STRANGER_SCORE),
+      appSpecificScore: (peer) => (isMember(peer) ? 0 : NON_MEMBER_SCORE),
       appSpecificWeight: 1,
       // Members of a fleet share hosts and networks, so equal addresses are no reason for a bad
       // score.

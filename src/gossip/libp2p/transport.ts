@@ -6,13 +6,13 @@ import type { Connection, Stream } from "@libp2p/interface";
 import { multiaddr } from "@multiformats/multiaddr";
 import { createLibp2p, type Libp2p } from "libp2p";
 import { AppError, isAppError } from "../../domain/index.ts";
-import { addressesToTell } from "../members/addresses.ts";
+import { addressesToPublish } from "../members/addresses.ts";
 import { Counts } from "../ports/counts.ts";
 import type {
   PeerId,
   PeerRequestOptions,
   Protocol,
-  Refusal,
+  QuarantinedMessage,
   RequestOptions,
   Topic,
   Traffic,
@@ -43,9 +43,9 @@ const MESSAGE_BYTES = 256 * 1024;
  * clusters.
  */
 const MAX_CONNECTIONS = 10_000;
-const MAX_STRANGERS = 16;
-const STRANGER_MS = 30_000;
-const STRANGER_FRAME_BYTES = 64 * 1024;
+const MAX_UNAUTHENTICATED_PEERS = 16;
+const UNAUTHENTICATED_MS = 30_000;
+const UNAUTHENTICATED_FRAME_BYTES = 64 * 1024;
 /** Time for sending the remaining responses before an unwanted connection is closed. */
 const CUT_MS = 1_000;
 const STREAM_MS = 5_000;
@@ -83,7 +83,7 @@ class Libp2pTransport implements Transport {
   readonly #blamed = new WeakSet<Error>();
   #members: ReadonlySet<PeerId> = new Set();
   #removed: ReadonlyMap<PeerId, string> = new Map();
-  readonly #mayTell: (key: string) => boolean;
+  readonly #mayLog: (key: string) => boolean;
   readonly #direct: DirectStreams;
   readonly pipes: Libp2pPipes;
   #node: Node | undefined;
@@ -91,7 +91,7 @@ class Libp2pTransport implements Transport {
 
   constructor(options: TransportOptions) {
     this.#options = options;
-    this.#mayTell = createThrottle(options.clock);
+    this.#mayLog = createThrottle(options.clock);
     this.#quarantine = new Quarantine(options);
     this.#links = new Links({ ...options, node: () => this.node });
     this.pipes = new Libp2pPipes({
@@ -184,7 +184,7 @@ class Libp2pTransport implements Transport {
   addresses(): readonly string[] {
     const { announce } = this.#options;
     if (announce.length > 0) return announce.map((address) => withoutPeer(multiaddr(address)));
-    return addressesToTell(this.node.services.listeners.addresses().map(withoutPeer));
+    return addressesToPublish(this.node.services.listeners.addresses().map(withoutPeer));
   }
 
   async publish(topic: Topic, body: Uint8Array): Promise<void> {
@@ -223,10 +223,10 @@ class Libp2pTransport implements Transport {
     const leftMs = Math.max(1, timeoutMs - (clock.monotonic() - began));
     this.#counts.add(`request:${protocol}`);
     this.#traffic.add(protocol, "sent", body);
-    const answer = await caller.request(body, leftMs, signal);
+    const response = await caller.request(body, leftMs, signal);
     this.#direct.heard(to);
-    this.#traffic.add(protocol, "received", answer);
-    return answer;
+    this.#traffic.add(protocol, "received", response);
+    return response;
   }
 
   /** Waits for a shared opening, each caller with its own time limit. */
@@ -294,15 +294,15 @@ class Libp2pTransport implements Transport {
     return () => this.#listeners.delete(listener);
   }
 
-  refuse(from: PeerId, protocol: Protocol, answer: Uint8Array, why: unknown): void {
+  refuse(from: PeerId, protocol: Protocol, response: Uint8Array, why: unknown): void {
     // The error came from a third node, to which the handler had sent a request.
     if (why instanceof Error && this.#blamed.has(why)) return;
     if (why instanceof Error) this.#blamed.add(why);
     this.#counts.add(`wire_invalid:${protocol}`);
-    this.#quarantine.add(from, protocol, answer, why);
+    this.#quarantine.add(from, protocol, response, why);
   }
 
-  refusals(): readonly Refusal[] {
+  quarantinedMessages(): readonly QuarantinedMessage[] {
     return this.#quarantine.all();
   }
 
@@ -406,7 +406,7 @@ class Libp2pTransport implements Transport {
   }
 
   /** Closes the connection to a peer that sends frames over the limit. */
-  #onStreamEnd(from: PeerId, channel: Refusal["channel"], reason: unknown): void {
+  #onStreamEnd(from: PeerId, channel: QuarantinedMessage["channel"], reason: unknown): void {
     if (!(reason instanceof OversizedFrame)) return;
     this.#counts.add(`wire_invalid:${channel}`);
     this.#quarantine.add(from, channel, reason.start, "the message is over the limit", reason.size);
@@ -419,15 +419,17 @@ class Libp2pTransport implements Transport {
       async (body) => {
         this.#direct.heard(from);
         this.#traffic.add(protocol, "received", body);
-        const answer = await this.#handle(protocol, from, body);
-        this.#traffic.add(protocol, "sent", answer);
-        return answer;
+        const response = await this.#handle(protocol, from, body);
+        this.#traffic.add(protocol, "sent", response);
+        return response;
       },
       (reason) => this.#onStreamEnd(from, protocol, reason),
       // Peers that are not members only get a small limit. They may become members while the stream
       // is open.
       () =>
-        this.#members.has(from) || this.#members.size === 0 ? FRAME_BYTES : STRANGER_FRAME_BYTES,
+        this.#members.has(from) || this.#members.size === 0
+          ? FRAME_BYTES
+          : UNAUTHENTICATED_FRAME_BYTES,
     );
   }
 
@@ -436,15 +438,15 @@ class Libp2pTransport implements Transport {
     if (!isMember && protocol !== "join") {
       this.#counts.add(`request:refused:stranger`);
       const removed = this.#removed.get(from);
-      const refusal =
+      const error =
         removed === undefined
           ? new AppError("not_a_member", `${from} is not a member of this cluster`)
           : new AppError("node_removed", removed);
-      if (this.#mayTell(`${from} ${refusal.code}`)) {
-        const fields = { peer: from, protocol, code: refusal.code, reason: refusal.message };
+      if (this.#mayLog(`${from} ${error.code}`)) {
+        const fields = { peer: from, protocol, code: error.code, reason: error.message };
         this.#options.log.warn("a request of a node that is not a member was refused", fields);
       }
-      throw refusal;
+      throw error;
     }
     const handler = this.#handlers.get(protocol);
     if (handler === undefined) {
@@ -464,11 +466,14 @@ class Libp2pTransport implements Transport {
     if (this.#members.has(peer)) return false;
     // A node without members is about to join. It dials itself, so it accepts no unauthenticated
     // peers.
-    const strangers = this.connections().filter((one) => !this.#members.has(one));
-    const removed = strangers.filter((one) => this.#removed.has(one)).length;
+    const nonMembers = this.connections().filter((one) => !this.#members.has(one));
+    const removed = nonMembers.filter((one) => this.#removed.has(one)).length;
     // Removed members that return to learn of their removal must not block joining nodes.
-    if (this.#removed.has(peer)) return removed >= MAX_STRANGERS;
-    return strangers.length - removed >= MAX_STRANGERS || !this.#options.admitStrangers();
+    if (this.#removed.has(peer)) return removed >= MAX_UNAUTHENTICATED_PEERS;
+    return (
+      nonMembers.length - removed >= MAX_UNAUTHENTICATED_PEERS ||
+      !this.#options.admitUnauthenticated()
+    );
   }
 
   #onPeer(peer: PeerId, connected: boolean): void {
@@ -477,7 +482,7 @@ class Libp2pTransport implements Transport {
     this.#direct.onPeer(peer, connected);
     this.#links.onPeer(peer, connected);
     if (connected && this.#members.size > 0 && !this.#members.has(peer)) {
-      this.#cutLater(peer, STRANGER_MS);
+      this.#cutLater(peer, UNAUTHENTICATED_MS);
     }
     if (!connected) {
       for (const key of [...this.#callers.keys()]) {

@@ -7,15 +7,15 @@ import { isIPv4, isIPv6 } from "node:net";
 import { AppError } from "../../domain/index.ts";
 
 /** Other nodes try the addresses one after the other. A record can have 32. */
-const MAX_TOLD = 8;
+const MAX_PUBLISHED = 8;
 
 /**
  * The system lists interfaces in the order of their creation: the host's own first, those of its
  * sandboxes last. Loopback addresses are only published if there are no others.
  */
-export function addressesToTell(own: readonly string[]): string[] {
+export function addressesToPublish(own: readonly string[]): string[] {
   const outside = own.filter((address) => !/^\/(ip4\/127\.|ip6\/::1\/)/.test(address));
-  return (outside.length > 0 ? outside : own).slice(0, MAX_TOLD);
+  return (outside.length > 0 ? outside : own).slice(0, MAX_PUBLISHED);
 }
 
 /** Default port of members. */
@@ -26,12 +26,12 @@ const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,251}[a-z0-9_.])?$/i;
  * Parses an address as people write it: a host or IP address, with or without a port, or a
  * multiaddr.
  */
-function partsOf(place: string): { host: string; port: string } {
+function parseAddress(address: string): { host: string; port: string } {
   const multiaddr = /^\/(?:ip4|ip6|dns|dns4|dns6)\/([^/]+)\/tcp\/([^/]+)(?:\/p2p\/[^/]+)?$/;
-  const [, of, port = ""] = multiaddr.exec(place) ?? [];
-  if (of !== undefined) return { host: of, port };
-  if (isIPv6(place)) return { host: place, port: PORT };
-  const [, inner, name = "", given = PORT] = /^(?:\[(.*)\]|([^:]*))(?::(.*))?$/.exec(place) ?? [];
+  const [, multiaddrHost, port = ""] = multiaddr.exec(address) ?? [];
+  if (multiaddrHost !== undefined) return { host: multiaddrHost, port };
+  if (isIPv6(address)) return { host: address, port: PORT };
+  const [, inner, name = "", given = PORT] = /^(?:\[(.*)\]|([^:]*))(?::(.*))?$/.exec(address) ?? [];
   return { host: inner ?? name, port: given };
 }
 
@@ -40,13 +40,13 @@ function partsOf(place: string): { host: string; port: string } {
  * address authenticates with its own peer id.
  * @throws AppError invalid_request
  */
-export function addressToDial(place: string): string {
-  const { host, port } = partsOf(place.trim());
+export function addressToDial(address: string): string {
+  const { host, port } = parseAddress(address.trim());
   const kind = isIPv4(host) ? "ip4" : isIPv6(host) ? "ip6" : NAME.test(host) ? "dns" : undefined;
   const isPort = /^\d{1,5}$/.test(port) && Number(port) > 0 && Number(port) < 65_536;
   if (kind !== undefined && isPort && !host.includes("%")) return `/${kind}/${host}/tcp/${port}`;
   throw new AppError(
     "invalid_request",
-    `"${place}" is not an address: use HOST, HOST:PORT, [IPV6]:PORT or a multiaddr`,
+    `"${address}" is not an address: use HOST, HOST:PORT, [IPV6]:PORT or a multiaddr`,
   );
 }

@@ -16,7 +16,7 @@ import {
   type CreatedToken,
   type Entry,
 } from "../../domain/index.ts";
-import { addressesToTell } from "./addresses.ts";
+import { addressesToPublish } from "./addresses.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import {
   admit,
@@ -26,8 +26,14 @@ import {
   removeMember,
   revokeToken,
 } from "./admit.ts";
-import { ask } from "../ports/request.ts";
-import { createHello, helloSchema, type HelloAnswer, type Hello, type HelloDeps } from "./hello.ts";
+import { requestPeer } from "../ports/request.ts";
+import {
+  createHello,
+  helloSchema,
+  type HelloResponse,
+  type Hello,
+  type HelloDeps,
+} from "./hello.ts";
 import { decodeJoinToken, encodeJoinToken, type JoinToken, type Sha256Hex } from "./join-token.ts";
 import type { PeerId, Registers, RequestOptions } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
@@ -83,7 +89,7 @@ export interface Admission {
    * @throws AppError node_removed, cluster_mismatch, identity_copied, clock_skew, not_a_member,
    *   peer_unreachable
    */
-  hello(peer: PeerId, options?: RequestOptions): Promise<HelloAnswer>;
+  hello(peer: PeerId, options?: RequestOptions): Promise<HelloResponse>;
   /** Calls `listener` with the problem of a member that said hello, or undefined. */
   onHello(listener: Hello["onHeard"]): void;
   leave(): Promise<void>;
@@ -103,7 +109,7 @@ export interface Admission {
 export function createAdmission(deps: AdmissionDeps): Admission {
   const { transport, members, clock, log, registers, sha256Hex } = deps;
   const hello = createHello(deps);
-  const mayTell = createThrottle(clock);
+  const mayLog = createThrottle(clock);
   const stamp = () => timestampNow(clock);
 
   const change = async (
@@ -158,7 +164,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
 
   const refused = (from: PeerId, body: JoinBody, error: unknown): void => {
     const code = isAppError(error) ? error.code : "internal";
-    if (!mayTell(`${from} ${code}`)) return;
+    if (!mayLog(`${from} ${code}`)) return;
     log.warn("a node was refused admission", {
       node: body.node_id,
       peer: from,
@@ -170,7 +176,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
 
   transport.handle("join", async (from, bytes) => {
     const body = decodeAdmission(requestSchema, bytes);
-    if (body.type === "hello") return hello.answer(from, body);
+    if (body.type === "hello") return hello.respond(from, body);
     try {
       return await onJoin(from, body);
     } catch (error) {
@@ -197,7 +203,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
 
   return {
     async createToken({ ttlSeconds, uses }) {
-      const addresses = addressesToTell(transport.addresses()).map(
+      const addresses = addressesToPublish(transport.addresses()).map(
         (at) => `${at}/p2p/${transport.peerId}`,
       );
       if (addresses.length === 0) {
@@ -248,24 +254,28 @@ export function createAdmission(deps: AdmissionDeps): Admission {
         token_id: token.token_id,
         secret: token.secret,
         node_id: self.nodeId,
-        addresses: addressesToTell(self.addresses),
+        addresses: addressesToPublish(self.addresses),
         wire: WIRE,
         now: clock.now(),
       });
-      const read = (answer: Uint8Array) => decodeAdmission(joinedSchema, answer, JOINED_BYTES);
-      const joined = await ask(transport, { to: peer, protocol: "join", body, read }, options);
+      const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);
+      const joined = await requestPeer(
+        transport,
+        { to: peer, protocol: "join", body, read },
+        options,
+      );
       checkSkew(clock.now(), joined.now);
       const { version, config } = joined;
       return { owner: CLUSTER, kind: "cluster", id: CONFIG_ID, version, value: config };
     },
-    hello: (peer, options = { timeoutMs: JOIN_TIMEOUT_MS }) => hello.ask(peer, options),
+    hello: (peer, options = { timeoutMs: JOIN_TIMEOUT_MS }) => hello.request(peer, options),
     onHello: (listener) => void (hello.onHeard = listener),
     leave: () => takeOut(members.self),
     removeMember: takeOut,
     setDrained: (nodeId, drained) => editMember(nodeId, { drained }),
     async bootstrap({ clusterId, nodeId, peerId, addresses, inherited }) {
       const at = stamp();
-      const member = { node_id: nodeId, peer_id: peerId, addresses: addressesToTell(addresses) };
+      const member = { node_id: nodeId, peer_id: peerId, addresses: addressesToPublish(addresses) };
       const entry = await registers.update("cluster", CONFIG_ID, (current) => {
         if (current !== undefined) throw new AppError("already_clustered");
         return {
@@ -282,6 +292,6 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       return entry;
     },
     updateAddresses: (addresses) =>
-      editMember(members.self, { addresses: addressesToTell(addresses) }),
+      editMember(members.self, { addresses: addressesToPublish(addresses) }),
   };
 }

@@ -1,5 +1,5 @@
 /** Advice for operators about data folders with a problem. Following it never loses data. */
-export const START_ALONE =
+export const START_STANDALONE =
   "the node then starts alone, with all its records and snapshots, and can join again";
 
 export const ANOTHER_NODE =

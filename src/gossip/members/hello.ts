@@ -7,7 +7,7 @@ import { z } from "zod";
 import { AppError } from "../../domain/index.ts";
 import { checkSkew } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import type { Deps, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
 import { createDuplicateCheck } from "./duplicate-identity.ts";
 
@@ -25,7 +25,7 @@ export const helloSchema = z.looseObject({
   check: z.boolean().optional(),
 });
 type HelloBody = z.infer<typeof helloSchema>;
-export const answerSchema = z.looseObject({
+export const responseSchema = z.looseObject({
   v: z.literal(1),
   status: z.enum(["member", "removed", "unknown"]),
   cluster_id: z.string(),
@@ -40,7 +40,7 @@ export const answerSchema = z.looseObject({
   newcomer: z.boolean().optional(),
   now: z.number().optional(),
 });
-export type HelloAnswer = z.infer<typeof answerSchema>;
+export type HelloResponse = z.infer<typeof responseSchema>;
 
 export interface HelloDeps extends Deps {
   /** Random id of each start of the daemon. */
@@ -54,8 +54,8 @@ export interface Hello {
    * @throws AppError node_removed, cluster_mismatch, identity_copied, clock_skew, not_a_member,
    *   peer_unreachable
    */
-  ask(peer: PeerId, options: RequestOptions): Promise<HelloAnswer>;
-  answer(from: PeerId, body: HelloBody): Promise<Uint8Array>;
+  request(peer: PeerId, options: RequestOptions): Promise<HelloResponse>;
+  respond(from: PeerId, body: HelloBody): Promise<Uint8Array>;
   /** Called after a member's hello, with the problem or undefined. */
   onHeard: (peer: PeerId, problem: AppError | undefined) => void;
 }
@@ -76,18 +76,18 @@ export function createHello(deps: HelloDeps): Hello {
       now: clock.now(),
       check,
     };
-    const read = (answer: Uint8Array) => decodeAdmission(answerSchema, answer);
-    const question = { to: peer, protocol: "join", body: encodeAdmission(body), read } as const;
-    return ask(transport, question, options);
+    const read = (response: Uint8Array) => decodeAdmission(responseSchema, response);
+    const request = { to: peer, protocol: "join", body: encodeAdmission(body), read } as const;
+    return requestPeer(transport, request, options);
   };
 
   const findDuplicate = createDuplicateCheck(deps, (peer, connection) =>
     exchange(peer, { timeoutMs: CHECK_TIMEOUT_MS, connection }, true),
   );
 
-  const problemOf = (from: PeerId, body: HelloBody, conflict: boolean): AppError | undefined => {
+  const findProblem = (from: PeerId, body: HelloBody, conflict: boolean): AppError | undefined => {
     if (conflict) {
-      const node = members.nodeOf(from) ?? from;
+      const node = members.findNode(from) ?? from;
       return new AppError("identity_copied", `two daemons run with the identity of ${node}`);
     }
     try {
@@ -100,35 +100,35 @@ export function createHello(deps: HelloDeps): Hello {
 
   const hello: Hello = {
     onHeard: () => undefined,
-    async ask(peer, options) {
-      const answer = await exchange(peer, options);
-      if (answer.status === "removed") {
+    async request(peer, options) {
+      const response = await exchange(peer, options);
+      if (response.status === "removed") {
         throw new AppError("node_removed", "this node was removed from the cluster");
       }
-      if (answer.cluster_id === "") {
+      if (response.cluster_id === "") {
         // The node was admitted a moment ago and is restarting.
         throw new AppError("peer_unreachable", "the node is joining the cluster and restarts");
       }
       const clusterId = members.config()?.cluster_id ?? "";
-      if (answer.cluster_id !== clusterId) throw new AppError("cluster_mismatch");
-      if (answer.conflict) {
+      if (response.cluster_id !== clusterId) throw new AppError("cluster_mismatch");
+      if (response.conflict) {
         throw new AppError("identity_copied", "another daemon runs with this node's identity", {
-          meta: { newcomer: answer.newcomer === true },
+          meta: { newcomer: response.newcomer === true },
         });
       }
-      if (answer.now !== undefined) checkSkew(clock.now(), answer.now);
-      return answer;
+      if (response.now !== undefined) checkSkew(clock.now(), response.now);
+      return response;
     },
-    async answer(from, body) {
+    async respond(from, body) {
       const config = members.config();
-      const isKnown = members.nodeOf(from) !== undefined;
+      const isKnown = members.findNode(from) !== undefined;
       // Only members are checked, so that unauthenticated peers can't fill this node's memory.
       const isJudged = isKnown && body.check !== true;
       const duplicate = isJudged ? await findDuplicate(from, body.boot_id) : undefined;
       const conflict = duplicate !== undefined;
       // The hello of a daemon that may have exited neither raises a warning nor clears one.
       const isCurrent = duplicate?.isConfirmed !== false;
-      if (isJudged && isCurrent) hello.onHeard(from, problemOf(from, body, conflict));
+      if (isJudged && isCurrent) hello.onHeard(from, findProblem(from, body, conflict));
       const isRemoved = config?.removed[from] !== undefined;
       return encodeAdmission({
         status: isKnown ? "member" : isRemoved ? "removed" : "unknown",

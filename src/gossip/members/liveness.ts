@@ -17,10 +17,10 @@ import {
   type LivenessClaim,
   type LivenessState,
 } from "../../domain/index.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import { decodeJson, encodeJson } from "../ports/json-body.ts";
 import type { Liveness, Deps, PeerId, ProbeLoad, Verdict } from "../ports/ports.ts";
-import { stateAnswerSchema } from "../sync/messages.ts";
+import { stateResponseSchema } from "../sync/messages.ts";
 
 const PERIOD_MS = 1_000;
 /** A longer gap between two rounds means that this process was suspended, not just slow. */
@@ -29,7 +29,7 @@ const STOOD_STILL_MS = 5_000;
  * Time for a response. It ends with the next tick, because a separate timer would wake the process
  * even if it was cancelled.
  */
-const ANSWER_MS = 1_000;
+const RESPONSE_MS = 1_000;
 const HELPER_MS = 500;
 const HELPERS = 3;
 const CLAIMS_PER_MESSAGE = 8;
@@ -66,14 +66,14 @@ export const probeSchema = z.looseObject({
     .max(2 ** 48),
   /** Node to probe on behalf of the sender. */
   target: z.string().max(256).optional(),
-  state: stateAnswerSchema.optional(),
+  state: stateResponseSchema.optional(),
   claims: z.array(claimSchema).max(CLAIMS_PER_MESSAGE + 1),
 });
 export const ackSchema = z.looseObject({
   v: z.literal(1),
   /** For an indirect probe: whether the target responded. */
   ok: z.boolean(),
-  state: stateAnswerSchema.optional(),
+  state: stateResponseSchema.optional(),
   incarnation: z
     .number()
     .int()
@@ -125,7 +125,7 @@ class Detector implements Liveness {
     deps.transport.subscribe("liveness", (from, body) => this.#onNews(from, body));
   }
 
-  stateOf(nodeId: string): LivenessState {
+  getState(nodeId: string): LivenessState {
     if (nodeId === this.#deps.members.self) return "alive";
     return this.#peers.get(nodeId)?.state ?? "dead";
   }
@@ -135,7 +135,7 @@ class Detector implements Liveness {
   }
 
   isUp(nodeId: string): boolean {
-    return this.stateOf(nodeId) !== "dead";
+    return this.getState(nodeId) !== "dead";
   }
 
   onChange(listener: (nodeId: string, state: LivenessState) => void): () => void {
@@ -155,7 +155,7 @@ class Detector implements Liveness {
     this.#off = [
       members.onChange(() => this.#syncMembers()),
       transport.onConnection((peer, connected) => {
-        const node = members.nodeOf(peer);
+        const node = members.findNode(peer);
         if (!connected && node !== undefined && this.isUp(node)) void this.#probe(node);
       }),
     ];
@@ -266,7 +266,7 @@ class Detector implements Liveness {
     const { clock, members } = this.#deps;
     try {
       const begun = clock.monotonic();
-      const limit = ANSWER_MS * (1 + this.#health);
+      const limit = RESPONSE_MS * (1 + this.#health);
       const helperLimit = HELPER_MS * (1 + this.#health);
       if (await this.#ping(node, limit)) {
         this.#health = Math.max(0, this.#health - 1);
@@ -276,16 +276,16 @@ class Detector implements Liveness {
         [...this.#peers.keys()].filter((other) => other !== node && this.isUp(other)).sort(),
         HELPERS,
       );
-      const answers = await Promise.all(
-        helpers.map((helper) => this.#ask(helper, node, helperLimit)),
+      const responses = await Promise.all(
+        helpers.map((helper) => this.#pingIndirectly(helper, node, helperLimit)),
       );
       // No helper responded, so this node may be the one that is slow or cut off.
-      if (helpers.length > 0 && answers.every((answer) => answer === undefined)) {
+      if (helpers.length > 0 && responses.every((response) => response === undefined)) {
         this.#health = Math.min(HEALTH_MAX, this.#health + 1);
       }
       const peer = this.#peers.get(node);
       const paused = clock.monotonic() - begun > limit + helperLimit + PERIOD_MS;
-      if (peer === undefined || paused || !this.#ready || answers.includes(true)) return;
+      if (peer === undefined || paused || !this.#ready || responses.includes(true)) return;
       if (!peer.heard && clock.monotonic() - peer.knownAt < GRACE_MS) return;
       const { incarnation } = peer;
       this.#apply({ node, state: "suspect", incarnation, origin: members.self });
@@ -300,25 +300,29 @@ class Detector implements Liveness {
   }
 
   /** Undefined if the helper itself did not respond. */
-  async #ask(helper: string, target: string, timeoutMs: number): Promise<boolean | undefined> {
+  async #pingIndirectly(
+    helper: string,
+    target: string,
+    timeoutMs: number,
+  ): Promise<boolean | undefined> {
     const ack = await this.#send(helper, target, timeoutMs);
     return ack?.ok;
   }
 
   async #send(node: string, target: string | undefined, timeoutMs: number) {
     const { members, transport, log } = this.#deps;
-    const peerId = members.peerOf(node);
+    const peerId = members.findPeer(node);
     if (peerId === undefined) return undefined;
     try {
       const body = encode({
         incarnation: this.#incarnation,
         target,
         claims: this.#claimsFor(node),
-        state: this.#load?.tell(),
+        state: this.#load?.report(),
       });
-      const read = (answer: Uint8Array) => decode(ackSchema, answer);
-      const question = { to: peerId, protocol: "probe", body, read } as const;
-      const ack = await ask(transport, question, { timeoutMs });
+      const read = (response: Uint8Array) => decode(ackSchema, response);
+      const request = { to: peerId, protocol: "probe", body, read } as const;
+      const ack = await requestPeer(transport, request, { timeoutMs });
       this.#heard(node, ack.incarnation);
       if (ack.state !== undefined) this.#load?.hear(peerId, ack.state);
       ack.claims.forEach((claim) => this.#apply(claim));
@@ -330,7 +334,7 @@ class Detector implements Liveness {
   }
 
   async #onProbe(from: PeerId, body: Uint8Array): Promise<Uint8Array> {
-    const node = this.#deps.members.nodeOf(from);
+    const node = this.#deps.members.findNode(from);
     if (node === undefined)
       throw new AppError("not_a_member", "a probe came from a node that is not a member");
     if (!this.#ready)
@@ -349,12 +353,12 @@ class Detector implements Liveness {
       ok,
       incarnation: this.#incarnation,
       claims,
-      state: this.#load?.tell(),
+      state: this.#load?.report(),
     });
   }
 
   #onNews(from: PeerId, body: Uint8Array): Verdict {
-    if (this.#deps.members.nodeOf(from) === undefined) return "ignore";
+    if (this.#deps.members.findNode(from) === undefined) return "ignore";
     try {
       const news = this.#decoded(from, () => decode(newsSchema, body));
       news.claims.forEach((claim) => this.#apply(claim));

@@ -27,8 +27,8 @@ export function createMembers(catalog: Catalog, self: string): Members & { stop(
     nodes: () => nodes,
     others: () => nodes.filter((node) => node !== self),
     has: (nodeId) => nodes.includes(nodeId),
-    peerOf: (nodeId) => config?.members[nodeId]?.peer_id,
-    nodeOf: (peer) => byPeer.get(peer),
+    findPeer: (nodeId) => config?.members[nodeId]?.peer_id,
+    findNode: (peer) => byPeer.get(peer),
     isDrained: (nodeId) => config?.members[nodeId]?.drained === true,
     voters: () => config?.voters,
     onChange(listener) {

@@ -29,8 +29,8 @@ export interface Warnings {
 export function createWarnings({ clock, log }: { clock: Clock; log: Log }): Warnings {
   const standing = new Map<string, ClusterWarning>();
   const listeners = new Set<() => void>();
-  const maySay = createThrottle(clock);
-  const tell = () => {
+  const mayLog = createThrottle(clock);
+  const notify = () => {
     for (const listener of listeners) listener();
   };
   const clear = (key: string): void => {
@@ -39,7 +39,7 @@ export function createWarnings({ clock, log }: { clock: Clock; log: Log }): Warn
     standing.delete(key);
     const { node_id: node, code } = before;
     log.info("a problem with another node was resolved", { node, code });
-    tell();
+    notify();
   };
   return {
     raise(key, warning) {
@@ -47,9 +47,9 @@ export function createWarnings({ clock, log }: { clock: Clock; log: Log }): Warn
       const isSame = before?.code === warning.code;
       const since = isSame ? before.since : timestampNow(clock);
       standing.set(key, { ...warning, since });
-      if (!isSame) tell();
+      if (!isSame) notify();
       const { code, node_id: node, detail: reason, advice } = warning;
-      if (!maySay(`${node} ${code}`)) return;
+      if (!mayLog(`${node} ${code}`)) return;
       const fields = { node, code, reason, advice };
       // This resolves itself when the other voters are up.
       if (code === "voter_restored") log.warn("a voter has forgotten its promises", fields);

@@ -11,7 +11,7 @@ import {
   type ErrorCode,
 } from "../../domain/index.ts";
 import { ANOTHER_NODE } from "./advice.ts";
-import { addressesToTell } from "./addresses.ts";
+import { addressesToPublish } from "./addresses.ts";
 import type { Admission } from "./admission.ts";
 import { pickOne } from "../ports/pick.ts";
 import type { Deps, PeerId } from "../ports/ports.ts";
@@ -30,7 +30,7 @@ const CHECK_MS = 5_000;
 /**
  * Shortest time between two changes of the published addresses, because every member stores them.
  */
-const RETELL_MS = 10 * 60_000;
+const REPUBLISH_MS = 10 * 60_000;
 
 const LEAVE = "`templatecenter cluster leave` lets this node continue alone, with its snapshots";
 const ADVICE: Partial<Record<ErrorCode, string>> = {
@@ -49,24 +49,24 @@ export interface WelcomeDeps extends Deps {
   readonly warnings: Warnings;
   /** Called when another daemon ran with this node's identity before this one started. */
   readonly onCopy: (error: AppError) => void;
-  readonly identity: IdentityProof;
+  readonly identity: IdentityCheck;
 }
 
 /** Reports whether this is certainly the only daemon with this node's identity. */
-export interface IdentityProof {
-  isProven(): boolean;
+export interface IdentityCheck {
+  isVerified(): boolean;
   /** Call this after a member has confirmed that no other daemon has the identity. */
-  prove(): Promise<void>;
+  markVerified(): Promise<void>;
 }
 
 export function createWelcome(deps: WelcomeDeps): {
   start(): void;
   stop(): void;
   /** Addresses of this node that the cluster's record lacks. Its fact contains them. */
-  untold(): readonly string[];
+  unpublished(): readonly string[];
 } {
   const { transport, members, clock, log, admission, warnings, identity } = deps;
-  const asked = new Map<PeerId, number>();
+  const helloSentAt = new Map<PeerId, number>();
   let off: (() => void)[] = [];
   let timers: { cancel(): void }[] = [];
   let stopped = false;
@@ -77,20 +77,20 @@ export function createWelcome(deps: WelcomeDeps): {
       every(index, milliseconds, work);
     });
   };
-  let toldAt = -RETELL_MS;
-  const untold = (): readonly string[] => {
-    const own = addressesToTell(transport.addresses());
+  let publishedAt = -REPUBLISH_MS;
+  const unpublished = (): readonly string[] => {
+    const own = addressesToPublish(transport.addresses());
     const known = members.config()?.members[members.self]?.addresses ?? own;
     if (isSameSet(own, known)) return [];
     const isFound = own.some((address) => known.includes(address));
-    return isFound && clock.monotonic() - toldAt < RETELL_MS ? [] : own;
+    return isFound && clock.monotonic() - publishedAt < REPUBLISH_MS ? [] : own;
   };
-  const tellAddresses = async (): Promise<void> => {
-    const own = untold();
+  const publishAddresses = async (): Promise<void> => {
+    const own = unpublished();
     if (own.length === 0) return;
     try {
       await admission.updateAddresses(own);
-      toldAt = clock.monotonic();
+      publishedAt = clock.monotonic();
     } catch (error) {
       log.debug("this node's addresses could not be published yet", { reason: errorText(error) });
     }
@@ -103,41 +103,41 @@ export function createWelcome(deps: WelcomeDeps): {
     const seconds = Math.round((offsetMs - before) / 1_000);
     if (Math.abs(offsetMs - before) <= LIMITS.clockSkewMs) return;
     log.warn("the clock of this host was set", { by_seconds: seconds });
-    asked.clear();
-    askAll();
+    helloSentAt.clear();
+    sendHelloToAll();
   };
-  const askAll = (): void => {
-    for (const peer of transport.connections()) void ask(peer);
+  const sendHelloToAll = (): void => {
+    for (const peer of transport.connections()) void sendHello(peer);
   };
-  const askSome = (): void => {
+  const sendHelloToSome = (): void => {
     const peers = transport.connections();
     const doubtful = new Set(warnings.list().map(({ node_id }) => node_id));
-    const chosen = new Set(peers.filter((peer) => doubtful.has(members.nodeOf(peer) ?? peer)));
+    const chosen = new Set(peers.filter((peer) => doubtful.has(members.findNode(peer) ?? peer)));
     const one = pickOne(deps.random, peers);
     if (one !== undefined) chosen.add(one);
-    for (const peer of chosen) void ask(peer);
+    for (const peer of chosen) void sendHello(peer);
   };
-  const ask = async (peer: PeerId): Promise<void> => {
-    const last = asked.get(peer);
+  const sendHello = async (peer: PeerId): Promise<void> => {
+    const last = helloSentAt.get(peer);
     // A joining node has nothing to report yet.
-    if (members.nodeOf(peer) === undefined || peer === transport.peerId) return;
+    if (members.findNode(peer) === undefined || peer === transport.peerId) return;
     if (last !== undefined && clock.monotonic() - last < AGAIN_MS) return;
-    asked.set(peer, clock.monotonic());
-    const node = members.nodeOf(peer) ?? peer;
+    helloSentAt.set(peer, clock.monotonic());
+    const node = members.findNode(peer) ?? peer;
     try {
       await admission.hello(peer);
-      await prove();
+      await markVerified();
       warnings.clear(`asked ${node}`);
     } catch (error) {
       // The identity was checked even if the clocks differ too much.
-      if (isAppError(error, "clock_skew")) await prove();
+      if (isAppError(error, "clock_skew")) await markVerified();
       if (judge("asked", node, error)) return;
       log.debug("a peer did not respond to the hello", { node, reason: errorText(error) });
     }
   };
-  const prove = async (): Promise<void> => {
-    if (identity.isProven()) return;
-    await identity.prove().catch((error: unknown) => {
+  const markVerified = async (): Promise<void> => {
+    if (identity.isVerified()) return;
+    await identity.markVerified().catch((error: unknown) => {
       log.warn("the identity check could not be stored: the next start repeats it", {
         reason: errorText(error),
       });
@@ -153,35 +153,35 @@ export function createWelcome(deps: WelcomeDeps): {
     if (advice === undefined || !members.has(node)) return false;
     warnings.raise(`${side} ${node}`, { code, node_id: node, detail, advice });
     // If two daemons run, the daemon at an unverified location is the copy.
-    const isCopy = side === "asked" && code === "identity_copied" && !identity.isProven();
+    const isCopy = side === "asked" && code === "identity_copied" && !identity.isVerified();
     if (error.meta["newcomer"] === true || isCopy) {
       deps.onCopy(new AppError(code, `${detail}. ${ANOTHER_NODE}`, { cause: error }));
     }
     return true;
   };
   return {
-    untold,
+    unpublished,
     start() {
       off = [
         transport.onConnection((peer, connected) => {
-          if (connected) void ask(peer);
+          if (connected) void sendHello(peer);
         }),
         members.onChange(() => warnings.keepOnly((node) => members.has(node))),
       ];
       admission.onHello((peer, problem) => {
-        const node = members.nodeOf(peer) ?? peer;
+        const node = members.findNode(peer) ?? peer;
         if (problem === undefined) warnings.clear(`heard ${node}`);
         else judge("heard", node, problem);
       });
-      every(0, ROUND_MS, askSome);
+      every(0, ROUND_MS, sendHelloToSome);
       // These peers connected before this listener existed.
-      askAll();
+      sendHelloToAll();
       every(1, CHECK_MS, () => {
-        if (!identity.isProven()) askAll();
+        if (!identity.isVerified()) sendHelloToAll();
         checkClock();
-        return tellAddresses();
+        return publishAddresses();
       });
-      void tellAddresses();
+      void publishAddresses();
     },
     stop() {
       stopped = true;

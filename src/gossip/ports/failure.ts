@@ -1,6 +1,6 @@
 /** Carries errors between members: what a peer's handler throws is thrown here, with its code. */
 import { z } from "zod";
-import { AppError, ERRORS, errorCodeOf, isAppError, type ErrorCode } from "../../domain/index.ts";
+import { AppError, ERRORS, toErrorCode, isAppError, type ErrorCode } from "../../domain/index.ts";
 import { decodeJson } from "./json-body.ts";
 import type { PeerId } from "./ports.ts";
 
@@ -21,7 +21,7 @@ export const unreachable = (peer: PeerId, why: string, cause?: unknown): AppErro
 export function encodeFailure(error: unknown): Uint8Array {
   const known = isAppError(error)
     ? error
-    : new AppError(errorCodeOf(error), "the peer failed to answer");
+    : new AppError(toErrorCode(error), "the peer failed to answer");
   const { code, message, meta } = known;
   try {
     const text = encoder.encode(JSON.stringify({ code, message, meta }));

@@ -72,7 +72,7 @@ export interface Traffic {
 }
 
 /** An invalid message from a peer that was refused. Equal messages from a peer share one entry. */
-export interface Refusal {
+export interface QuarantinedMessage {
   /** Wall-clock milliseconds of the latest message. */
   readonly at: number;
   readonly peer: PeerId;
@@ -155,9 +155,9 @@ export interface Transport {
    * Counts a response that does not fit its schema, and keeps it for the operator. The transport
    * itself does so for requests and messages that their handler refuses.
    */
-  refuse(from: PeerId, protocol: Protocol, answer: Uint8Array, why: unknown): void;
+  refuse(from: PeerId, protocol: Protocol, response: Uint8Array, why: unknown): void;
   /** The latest invalid messages, newest first. */
-  refusals(): readonly Refusal[];
+  quarantinedMessages(): readonly QuarantinedMessage[];
   /** Since start, by outcome: `changes:accepted`, `wire_invalid:feed`, `request:feed`, … */
   counters(): Readonly<Record<string, number>>;
   /** Requests and responses count alike, as one message each. */
@@ -175,8 +175,8 @@ export interface Members {
   nodes(): readonly string[];
   others(): readonly string[];
   has(nodeId: string): boolean;
-  peerOf(nodeId: string): PeerId | undefined;
-  nodeOf(peer: PeerId): string | undefined;
+  findPeer(nodeId: string): PeerId | undefined;
+  findNode(peer: PeerId): string | undefined;
   isDrained(nodeId: string): boolean;
   voters(): VoterConfig | undefined;
   onChange(listener: () => void): () => void;
@@ -197,13 +197,13 @@ export interface StateMark {
 /** Data that probes and their responses carry along. */
 export interface ProbeLoad {
   /** The current state of this node's catalog; undefined when there is nothing to send. */
-  tell(): StateMark | undefined;
+  report(): StateMark | undefined;
   hear(peer: PeerId, mark: StateMark): void;
 }
 
 /** This node's view of the others, from its failure detector. */
 export interface Liveness {
-  stateOf(nodeId: string): LivenessState;
+  getState(nodeId: string): LivenessState;
   /** Wall-clock milliseconds. */
   since(nodeId: string): number;
   /** Alive, or only suspected. Always true for this node itself. */

@@ -3,37 +3,37 @@
  * hostile peer sends. Kept only in memory, and never passed on.
  */
 import { WEBHOOK_SECRET_PREFIX, errorText, type Clock, type Log } from "../../domain/index.ts";
-import type { PeerId, Refusal } from "./ports.ts";
+import type { PeerId, QuarantinedMessage } from "./ports.ts";
 import { createThrottle } from "./throttle.ts";
 
 const KEPT = 64;
 const CONTENT_BYTES = 4_096;
 const REASON_CHARACTERS = 500;
 /** Channels that carry tokens, keys and registry passwords: their content is not kept. */
-const SECRET: ReadonlySet<Refusal["channel"]> = new Set(["join", "ask", "lane"]);
+const SECRET: ReadonlySet<QuarantinedMessage["channel"]> = new Set(["join", "ask", "lane"]);
 
 export class Quarantine {
   readonly #clock: Clock;
   readonly #log: Log;
-  readonly #mayTell: (key: string) => boolean;
+  readonly #mayLog: (key: string) => boolean;
   /** Oldest first. Repeats from a peer share one entry. */
-  readonly #kept = new Map<string, Refusal>();
+  readonly #kept = new Map<string, QuarantinedMessage>();
 
   constructor({ clock, log }: { readonly clock: Clock; readonly log: Log }) {
     this.#clock = clock;
     this.#log = log;
-    this.#mayTell = createThrottle(clock);
+    this.#mayLog = createThrottle(clock);
   }
 
   /** @param sizeBytes size of the whole message, when `body` is only its beginning */
   add(
     peer: PeerId,
-    channel: Refusal["channel"],
+    channel: QuarantinedMessage["channel"],
     body: Uint8Array,
     why: unknown,
     sizeBytes = body.length,
   ): void {
-    const reason = reasonOf(why);
+    const reason = describeReason(why);
     const key = `${peer} ${channel} ${reason}`;
     const count = (this.#kept.get(key)?.count ?? 0) + 1;
     const start = body.slice(0, CONTENT_BYTES);
@@ -45,19 +45,19 @@ export class Quarantine {
     this.#kept.set(key, { at, peer, channel, reason, count, sizeBytes, content });
     const oldest = this.#kept.keys().next().value;
     if (this.#kept.size > KEPT && oldest !== undefined) this.#kept.delete(oldest);
-    if (!this.#mayTell(`${peer} ${channel}`)) return;
+    if (!this.#mayLog(`${peer} ${channel}`)) return;
     const fields = { peer, channel, reason, size_bytes: sizeBytes };
     this.#log.warn("refused an invalid message from a peer", fields);
   }
 
   /** Newest first. */
-  all(): readonly Refusal[] {
+  all(): readonly QuarantinedMessage[] {
     return [...this.#kept.values()].reverse();
   }
 }
 
 /** Leaves out the text of a JSON.parse error: it quotes the message, which may hold a secret. */
-function reasonOf(why: unknown): string {
+function describeReason(why: unknown): string {
   const isNoJson = why instanceof Error && why.cause instanceof SyntaxError;
   return (isNoJson ? `${why.message}: it is not JSON` : errorText(why)).slice(0, REASON_CHARACTERS);
 }

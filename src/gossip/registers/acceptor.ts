@@ -21,15 +21,15 @@ import {
   type RegisterRow,
   type VoterConfig,
 } from "../../domain/index.ts";
-import { DumpPages, type DumpPage, type DumpQuestion } from "./dumps.ts";
+import { DumpPages, type DumpPage, type DumpRequest } from "./dumps.ts";
 import type { VoteGate } from "./gate.ts";
-import type { Lives } from "./incarnations.ts";
+import type { Incarnations } from "./incarnations.ts";
 import type { WireOperation, WireResult } from "./messages.ts";
 import {
   fromAccepted,
   fromBallot,
   fromStored,
-  keysOf,
+  dumpKeys,
   merge,
   toAccepted,
   toBallot,
@@ -87,7 +87,7 @@ export class Acceptor {
   /** Serializes writes of the state. */
   #writing: Promise<void> = Promise.resolve();
   readonly #pages = new DumpPages();
-  readonly #lives: Pick<Lives, "step">;
+  readonly #incarnations: Pick<Incarnations, "step">;
   /** True once the disk was found to be an older copy, even before that is written. */
   #isRestored = false;
   #floor: Floor = { number: 0, counter: 0 };
@@ -96,12 +96,12 @@ export class Acceptor {
     catalog: Catalog,
     clock: Pick<Clock, "monotonic" | "sleep">,
     gate: Pick<VoteGate, "isOpen">,
-    lives: Pick<Lives, "step">,
+    incarnations: Pick<Incarnations, "step">,
   ) {
     this.#catalog = catalog;
     this.#clock = clock;
     this.#gate = gate;
-    this.#lives = lives;
+    this.#incarnations = incarnations;
     this.#loadedAt = clock.monotonic();
   }
 
@@ -155,7 +155,7 @@ export class Acceptor {
   /** By dump: registers with a newer version than here whose value was left out. */
   async lacking(dumps: readonly Dump[]): Promise<ReadonlyMap<Dump, readonly string[]>> {
     const lacking = new Map(dumps.map((dump): [Dump, string[]] => [dump, []]));
-    for await (const keys of slicesInTurns(this.#clock, keysOf(dumps), TAKEN_PER_TURN)) {
+    for await (const keys of slicesInTurns(this.#clock, dumpKeys(dumps), TAKEN_PER_TURN)) {
       for (const key of keys) {
         const { from } = this.#merged(key, dumps);
         if (from !== undefined) lacking.get(from)?.push(key);
@@ -221,7 +221,7 @@ export class Acceptor {
    * @throws AppError peer_unreachable while a value is missing
    */
   async #takeOver(dumps: readonly Dump[]): Promise<void> {
-    for await (const keys of slicesInTurns(this.#clock, keysOf(dumps), TAKEN_PER_TURN)) {
+    for await (const keys of slicesInTurns(this.#clock, dumpKeys(dumps), TAKEN_PER_TURN)) {
       await this.#take(keys, dumps);
     }
   }
@@ -272,7 +272,7 @@ export class Acceptor {
     if (local.length === 0) return results;
     const nowMs = this.#clock.monotonic();
     for (const key of changed) this.#touched.set(key, nowMs);
-    const { write, done } = this.#lives.step();
+    const { write, done } = this.#incarnations.step();
     await this.#persist([...local, write]);
     done();
     // The disk was found to be an older copy meanwhile. This response must not count towards a
@@ -323,7 +323,7 @@ export class Acceptor {
   dump(
     from: string,
     number: number,
-    question: DumpQuestion,
+    request: DumpRequest,
     isRecovery = false,
   ): DumpPage | undefined {
     const { installed } = this.#state;
@@ -334,7 +334,7 @@ export class Acceptor {
     if (installed?.number !== number || !this.#gate.isOpen) return undefined;
     // A voter that has forgotten data itself may only help others to recover.
     if (this.#isRestored && !isRecovery) return undefined;
-    return this.#pages.page(from, number, question, {
+    return this.#pages.page(from, number, request, {
       keys: () => this.#allKeys(),
       row: (key) => this.row(key),
     });

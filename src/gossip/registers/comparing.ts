@@ -18,21 +18,21 @@ import {
 } from "../../domain/index.ts";
 import type { Members, Transport } from "../ports/ports.ts";
 import type { VoteGate } from "./gate.ts";
-import type { Life, Lives } from "./incarnations.ts";
-import type { Meeting, RegisterAnswer } from "./messages.ts";
+import type { Incarnation, Incarnations } from "./incarnations.ts";
+import type { Meeting, RegisterResponse } from "./messages.ts";
 
 /** Time for voters to respond at the start. Running ones take a few milliseconds. */
 const FIRST_MS = 500;
-const ANSWER_MS = 500;
+const RESPONSE_MS = 500;
 const AGAIN_MS = 1_000;
-const TELL_MS = 60_000;
+const REPORT_MS = 60_000;
 
 export interface ComparingDeps {
-  readonly members: Pick<Members, "self" | "peerOf" | "nodeOf" | "onChange">;
+  readonly members: Pick<Members, "self" | "findPeer" | "findNode" | "onChange">;
   readonly transport: Pick<Transport, "onConnection">;
   readonly clock: Clock;
   readonly log: Log;
-  readonly lives: Lives;
+  readonly incarnations: Incarnations;
   readonly gate: VoteGate;
   readonly isUp: (voter: string) => boolean;
   /** Voters that have reported that they don't vote. They are polled until they do. */
@@ -40,9 +40,9 @@ export interface ComparingDeps {
   /** Newest configuration that this node knows. */
   readonly voters: () => VoterConfig | undefined;
   /** @throws AppError peer_unreachable */
-  readonly ask: (voter: string, meet: Meeting, timeoutMs: number) => Promise<RegisterAnswer>;
+  readonly request: (voter: string, meet: Meeting, timeoutMs: number) => Promise<RegisterResponse>;
   /** Called with incarnations of this node that its own disk does not know. */
-  readonly onForgotten: (lives: readonly Life[]) => void;
+  readonly onForgotten: (incarnations: readonly Incarnation[]) => void;
 }
 
 export class Comparing {
@@ -50,10 +50,10 @@ export class Comparing {
   /** Voters that have reported what they remember about this node since its start. */
   readonly #met = new Set<string>();
   /** Voters that are known to have heard of this node's current incarnation. */
-  readonly #told = new Set<string>();
-  readonly #asking = new Set<string>();
+  readonly #informed = new Set<string>();
+  readonly #inProgress = new Set<string>();
   #timer: { cancel(): void } | undefined;
-  #toldAt = 0;
+  #reportedAt = 0;
   #off: (() => void)[] = [];
   #stopped = false;
 
@@ -64,8 +64,8 @@ export class Comparing {
   /** Closes the gate at once, and opens it when the reachable voters have responded. */
   start(): void {
     const { clock, gate, members, transport } = this.#deps;
-    const open = gate.hold("this voter is still comparing its state with the other voters");
-    const patience = clock.after(FIRST_MS, open);
+    const open = gate.close("this voter is still comparing its state with the other voters");
+    const timeout = clock.after(FIRST_MS, open);
     const again = () => {
       this.again();
       this.plan();
@@ -73,12 +73,12 @@ export class Comparing {
     this.#off = [
       members.onChange(again),
       transport.onConnection((peer, isConnected) => {
-        const voter = members.nodeOf(peer);
+        const voter = members.findNode(peer);
         if (isConnected && this.#awaited().some((one) => one === voter)) again();
       }),
     ];
-    void this.#tell().finally(() => {
-      patience.cancel();
+    void this.#report().finally(() => {
+      timeout.cancel();
       open();
       this.plan();
     });
@@ -100,23 +100,23 @@ export class Comparing {
    * vote yet.
    */
   #awaited(): string[] {
-    const { members, restored, isUp, lives } = this.#deps;
+    const { members, restored, isUp, incarnations } = this.#deps;
     // A comparison may be over before the new incarnation is on the disk, and so before it may be
     // reported.
-    const untold = this.#others().filter(
-      (one) => lives.present !== undefined && !this.#told.has(one),
+    const uninformed = this.#others().filter(
+      (one) => incarnations.present !== undefined && !this.#informed.has(one),
     );
-    const all = new Set([...this.unmet(), ...untold, ...restored()]);
+    const all = new Set([...this.unmet(), ...uninformed, ...restored()]);
     all.delete(members.self);
-    return [...all].filter((voter) => members.peerOf(voter) !== undefined && isUp(voter));
+    return [...all].filter((voter) => members.findPeer(voter) !== undefined && isUp(voter));
   }
 
   /** Processes what another voter reports in a request or a response. */
-  hear(voter: string, { life, of }: Meeting): void {
-    const { lives, members, gate } = this.#deps;
-    const peer = members.peerOf(voter);
-    if (peer !== undefined) lives.hear(peer, life);
-    const forgotten = lives.forgotten(of);
+  hear(voter: string, { life: incarnation, of }: Meeting): void {
+    const { incarnations, members, gate } = this.#deps;
+    const peer = members.findPeer(voter);
+    if (peer !== undefined) incarnations.hear(peer, incarnation);
+    const forgotten = incarnations.forgotten(of);
     if (forgotten.length > 0) this.#deps.onForgotten(forgotten);
     this.#met.add(voter);
     gate.compared();
@@ -124,10 +124,10 @@ export class Comparing {
 
   /** Returns what this node has to report to that voter. */
   meeting(voter: string): Meeting {
-    const { lives, members } = this.#deps;
-    const { present } = lives;
-    const peer = members.peerOf(voter);
-    const of = peer === undefined ? [] : [...lives.of(peer)];
+    const { incarnations, members } = this.#deps;
+    const { present } = incarnations;
+    const peer = members.findPeer(voter);
+    const of = peer === undefined ? [] : [...incarnations.heardFrom(peer)];
     return { ...(present === undefined ? {} : { life: present }), of };
   }
 
@@ -142,12 +142,12 @@ export class Comparing {
     return all.delete(members.self) ? [...all] : [];
   }
 
-  async #tell(): Promise<void> {
-    const { lives, log, clock, gate } = this.#deps;
-    this.#toldAt = clock.monotonic();
+  async #report(): Promise<void> {
+    const { incarnations, log, clock, gate } = this.#deps;
+    this.#reportedAt = clock.monotonic();
     const others = this.#others();
     if (others.length === 0) return gate.compared();
-    await lives.advance().catch((error: unknown) => {
+    await incarnations.advance().catch((error: unknown) => {
       log.debug("this voter's incarnation could not be written yet", { reason: errorText(error) });
     });
     const present = others.filter((voter) => this.#deps.isUp(voter));
@@ -155,18 +155,18 @@ export class Comparing {
   }
 
   async #meet(voter: string): Promise<void> {
-    if (this.#asking.has(voter) || this.#stopped) return;
-    this.#asking.add(voter);
+    if (this.#inProgress.has(voter) || this.#stopped) return;
+    this.#inProgress.add(voter);
     try {
       const meeting = this.meeting(voter);
-      const answer = await this.#deps.ask(voter, meeting, ANSWER_MS);
-      if (meeting.life !== undefined) this.#told.add(voter);
+      const response = await this.#deps.request(voter, meeting, RESPONSE_MS);
+      if (meeting.life !== undefined) this.#informed.add(voter);
       // Voters of earlier releases remember nothing.
-      if (!this.#stopped) this.hear(voter, { ...answer, of: answer.of ?? [] });
+      if (!this.#stopped) this.hear(voter, { ...response, of: response.of ?? [] });
     } catch {
       // The request is retried as long as the voter is up.
     } finally {
-      this.#asking.delete(voter);
+      this.#inProgress.delete(voter);
     }
   }
 
@@ -180,9 +180,9 @@ export class Comparing {
     const { clock } = this.#deps;
     this.#timer?.cancel();
     if (this.#stopped) return;
-    const pauseMs = this.#awaited().length === 0 ? TELL_MS : AGAIN_MS;
+    const pauseMs = this.#awaited().length === 0 ? REPORT_MS : AGAIN_MS;
     this.#timer = clock.after(untilTick(clock, pauseMs), () => {
-      if (clock.monotonic() - this.#toldAt >= TELL_MS / 2) void this.#tell();
+      if (clock.monotonic() - this.#reportedAt >= REPORT_MS / 2) void this.#report();
       this.again();
       this.plan();
     });

@@ -1,10 +1,10 @@
 /** Sends a voter's registers page by page to voters that take them over. */
 import type { RegisterRow } from "../../domain/index.ts";
-import type { RegisterAnswer, RegisterRequest, WireRow } from "./messages.ts";
+import type { RegisterResponse, RegisterRequest, WireRow } from "./messages.ts";
 import { fromAccepted, fromBallot } from "./rows.ts";
 
-export type DumpQuestion = NonNullable<RegisterRequest["dump"]>;
-export type DumpPage = Pick<RegisterAnswer, "rows" | "next">;
+export type DumpRequest = NonNullable<RegisterRequest["dump"]>;
+export type DumpPage = Pick<RegisterResponse, "rows" | "next">;
 
 /** Size of a page in characters, so that it fits into a frame and a short turn. */
 const PAGE_CHARACTERS = 100_000;
@@ -27,7 +27,7 @@ export class DumpPages {
   page(
     from: string,
     number: number,
-    { after, bare = false, keys: only }: DumpQuestion,
+    { after, bare = false, keys: only }: DumpRequest,
     source: DumpSource,
   ): DumpPage {
     const known = this.#underWay.get(from);

@@ -9,11 +9,11 @@ import type { Clock } from "../../domain/index.ts";
  * Shorter than the time that a voter has for its response, so that a gate that opens soon costs no
  * round.
  */
-const PATIENCE_MS = 1_000;
+const MAX_WAIT_MS = 1_000;
 
 export class VoteGate {
   readonly #clock: Clock;
-  readonly #holds = new Set<{ readonly reason: string }>();
+  readonly #closures = new Set<{ readonly reason: string }>();
   readonly #untilCompared: (() => void)[] = [];
   #waiting: (() => void)[] = [];
 
@@ -26,11 +26,11 @@ export class VoteGate {
    * @param reason reason why this node does not vote, for operators
    * @returns a function that withdraws this reason; it may be called several times
    */
-  hold(reason: string): () => void {
+  close(reason: string): () => void {
     const held = { reason };
-    this.#holds.add(held);
+    this.#closures.add(held);
     return () => {
-      this.#holds.delete(held);
+      this.#closures.delete(held);
       if (this.isOpen) for (const go of this.#waiting.splice(0)) go();
     };
   }
@@ -39,8 +39,8 @@ export class VoteGate {
    * Closes the gate until another voter has reported what it remembers about this node, however
    * long that takes (see comparing.ts). The only voter of a cluster needs nobody.
    */
-  holdUntilCompared(reason: string): void {
-    this.#untilCompared.push(this.hold(reason));
+  closeUntilCompared(reason: string): void {
+    this.#untilCompared.push(this.close(reason));
   }
 
   /** Call this when another voter's memory was compared with this node's disk. */
@@ -49,19 +49,19 @@ export class VoteGate {
   }
 
   get isOpen(): boolean {
-    return this.#holds.size === 0;
+    return this.#closures.size === 0;
   }
 
   /** Reasons why the gate is closed; empty if it is open. */
   reasons(): readonly string[] {
-    return [...this.#holds].map(({ reason }) => reason);
+    return [...this.#closures].map(({ reason }) => reason);
   }
 
   /** Resolves when the gate is open, or after the time that a requesting node waits. */
   async pass(): Promise<void> {
     if (this.isOpen) return;
     await new Promise<void>((resolve) => {
-      const timer = this.#clock.after(PATIENCE_MS, resolve);
+      const timer = this.#clock.after(MAX_WAIT_MS, resolve);
       this.#waiting.push(() => {
         timer.cancel();
         resolve();

@@ -11,7 +11,7 @@
 import type { Catalog, Clock, LocalWrite } from "../../domain/index.ts";
 import type { PeerId } from "../ports/ports.ts";
 
-export type Life = [id: string, number: number];
+export type Incarnation = [id: string, number: number];
 
 const TABLE = "setting";
 const OWN_ROW = "voter.lives";
@@ -31,21 +31,21 @@ const SAVE_MS = 1_000;
 /** Exceeds any number of a lost incarnation that may have been reported. */
 const LEAP = 2 ** 20;
 
-export interface LifeStep {
+export interface IncarnationStep {
   readonly write: LocalWrite;
   /** Call this once the number is on the disk. */
   readonly done: () => void;
 }
 
-export class Lives {
+export class Incarnations {
   readonly #catalog: Catalog;
   readonly #clock: Clock;
   readonly #id: string;
   /** The current incarnation is last. Numbers never fall. */
-  #own: Life[] = [["", 0]];
+  #own: Incarnation[] = [["", 0]];
   /** Number of the current incarnation that is on the disk; 0 if there is none. */
   #durable = 0;
-  #heard = new Map<PeerId, readonly Life[]>();
+  #heard = new Map<PeerId, readonly Incarnation[]>();
   #saving: { cancel(): void } | undefined;
 
   /** @param id unique id of this incarnation */
@@ -57,21 +57,21 @@ export class Lives {
 
   async load(): Promise<void> {
     const table = this.#catalog.table(TABLE);
-    const own = ((await table.get(OWN_ROW)) ?? this.#own) as Life[];
-    const present: Life = [this.#id, own.at(-1)?.[1] ?? 0];
+    const own = ((await table.get(OWN_ROW)) ?? this.#own) as Incarnation[];
+    const present: Incarnation = [this.#id, own.at(-1)?.[1] ?? 0];
     this.#own = [...own, present].slice(-OWN_KEPT);
-    this.#heard = new Map(((await table.get(HEARD_ROW)) ?? []) as [PeerId, Life[]][]);
+    this.#heard = new Map(((await table.get(HEARD_ROW)) ?? []) as [PeerId, Incarnation[]][]);
   }
 
   /**
    * The current incarnation as far as it may be reported. Undefined before any of it is durable.
    */
-  get present(): Life | undefined {
+  get present(): Incarnation | undefined {
     return this.#durable === 0 ? undefined : [this.#id, this.#durable];
   }
 
   /** Returns a higher number for a batch that is about to be written. */
-  step(): LifeStep {
+  step(): IncarnationStep {
     const number = (this.#own.at(-1)?.[1] ?? 0) + 1;
     this.#own = [...this.#own.slice(0, -1), [this.#id, number]];
     return {
@@ -90,8 +90,8 @@ export class Lives {
   /**
    * Returns the incarnations of this node that another voter remembers and this disk does not know.
    */
-  forgotten(remembered: readonly Life[]): readonly Life[] {
-    const [, oldest] = this.#own[0] as Life;
+  forgotten(remembered: readonly Incarnation[]): readonly Incarnation[] {
+    const [, oldest] = this.#own[0] as Incarnation;
     return remembered.filter(([id, number]) => {
       const known = this.#own.find(([own]) => own === id);
       return number > (known?.[1] ?? oldest);
@@ -99,31 +99,34 @@ export class Lives {
   }
 
   /** Takes over these incarnations, and raises the current incarnation above them. */
-  async adopt(lives: readonly Life[]): Promise<void> {
-    const ids = new Set(lives.map(([id]) => id));
+  async adopt(incarnations: readonly Incarnation[]): Promise<void> {
+    const ids = new Set(incarnations.map(([id]) => id));
     const others = this.#own.slice(0, -1).filter(([id]) => !ids.has(id));
-    const highest = Math.max(this.#own.at(-1)?.[1] ?? 0, ...lives.map(([, number]) => number));
-    const all = [...others, ...[...ids].map((id): Life => [id, highest + LEAP])];
+    const highest = Math.max(
+      this.#own.at(-1)?.[1] ?? 0,
+      ...incarnations.map(([, number]) => number),
+    );
+    const all = [...others, ...[...ids].map((id): Incarnation => [id, highest + LEAP])];
     this.#own = [...all, [this.#id, highest + LEAP]];
     await this.advance();
   }
 
   /** Remembers what another voter reports about its incarnation. */
-  hear(peer: PeerId, life: Life | undefined): void {
-    if (life === undefined) return;
-    const [id, number] = life;
+  hear(peer: PeerId, incarnation: Incarnation | undefined): void {
+    if (incarnation === undefined) return;
+    const [id, number] = incarnation;
     const known = this.#heard.get(peer) ?? [];
     if (known.some(([one, before]) => one === id && before >= number)) return;
-    const lives = [...known.filter(([one]) => one !== id), life];
+    const incarnations = [...known.filter(([one]) => one !== id), incarnation];
     this.#heard.delete(peer);
-    this.#heard.set(peer, lives.sort(([, a], [, b]) => b - a).slice(0, HEARD_KEPT));
+    this.#heard.set(peer, incarnations.sort(([, a], [, b]) => b - a).slice(0, HEARD_KEPT));
     const [first] = this.#heard.keys();
     if (this.#heard.size > PEERS_KEPT && first !== undefined) this.#heard.delete(first);
     this.#saving ??= this.#clock.after(SAVE_MS, () => void this.save().catch(() => undefined));
   }
 
   /** Returns what this node remembers about another voter. */
-  of(peer: PeerId): readonly Life[] {
+  heardFrom(peer: PeerId): readonly Incarnation[] {
     return this.#heard.get(peer) ?? [];
   }
 

@@ -30,13 +30,13 @@ const operationSchema = z.object({
 export type WireOperation = z.infer<typeof operationSchema>;
 
 /** See incarnations.ts. */
-const lifeSchema = z.tuple([z.string().max(64), z.number().int().nonnegative()]);
-const livesSchema = z.array(lifeSchema).max(16);
+const incarnationSchema = z.tuple([z.string().max(64), z.number().int().nonnegative()]);
+const incarnationsSchema = z.array(incarnationSchema).max(16);
 const meetingSchema = z.object({
   /** Incarnation of the sender. */
-  life: lifeSchema.optional(),
+  life: incarnationSchema.optional(),
   /** Incarnations of the receiver that the sender remembers. */
-  of: livesSchema,
+  of: incarnationsSchema,
 });
 export type Meeting = z.infer<typeof meetingSchema>;
 
@@ -82,7 +82,7 @@ const rowSchema = z.object({
 });
 export type WireRow = z.infer<typeof rowSchema>;
 
-export const answerSchema = z.looseObject({
+export const responseSchema = z.looseObject({
   v: z.literal(1),
   /** Newest configuration that the voter knows. */
   voters: voterConfigSchema.optional(),
@@ -91,8 +91,8 @@ export const answerSchema = z.looseObject({
   results: z.array(resultSchema).optional(),
   rows: z.array(rowSchema).optional(),
   next: z.string().optional(),
-  life: lifeSchema.optional(),
-  of: livesSchema.optional(),
+  life: incarnationSchema.optional(),
+  of: incarnationsSchema.optional(),
   /** Voters that must not count together with this one yet. Absent if there are none. */
   unmet: z.array(z.string().max(256)).max(32).optional(),
   /** The voter's disk is an older copy, and it has not read the missing data again. */
@@ -100,9 +100,9 @@ export const answerSchema = z.looseObject({
   /** Response to `recover`: the highest counter that was ever promised. */
   highest: z.number().int().nonnegative().optional(),
 });
-export type RegisterAnswer = z.infer<typeof answerSchema>;
+export type RegisterResponse = z.infer<typeof responseSchema>;
 
-export const encodeMessage = (message: RegisterRequest | RegisterAnswer): Uint8Array =>
+export const encodeMessage = (message: RegisterRequest | RegisterResponse): Uint8Array =>
   encodeJson(message);
 
 /** @throws AppError wire_invalid */

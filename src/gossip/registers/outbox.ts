@@ -10,7 +10,7 @@ import type { WireOperation, WireResult } from "./messages.ts";
 /** A voter's result, with the voters that it must not count together with yet (see together.ts). */
 export type VotedResult = WireResult & { readonly unmet?: readonly string[] };
 
-interface Waiting {
+interface PendingOperation {
   readonly voters: VoterConfig;
   readonly operation: WireOperation;
   readonly resolve: (result: VotedResult | undefined) => void;
@@ -29,11 +29,11 @@ type Send = (
 const MESSAGES_AT_ONCE = 4;
 const OPERATIONS_A_MESSAGE = 500;
 /** Twenty full messages, more than any responsive voter leaves waiting. */
-const OPERATIONS_WAITING = 10_000;
+const MAX_WAITING_OPERATIONS = 10_000;
 
 export class Outbox {
   readonly #send: Send;
-  #waiting: Waiting[] = [];
+  #waiting: PendingOperation[] = [];
   #underWay = 0;
   #scheduled = false;
 
@@ -49,10 +49,10 @@ export class Outbox {
    * @throws errors of `send`; AppError peer_unreachable after `close`, or when too many operations
    * wait
    */
-  ask(voters: VoterConfig, operation: WireOperation): Promise<VotedResult | undefined> {
+  request(voters: VoterConfig, operation: WireOperation): Promise<VotedResult | undefined> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ voters, operation, resolve, reject });
-      if (this.#waiting.length > OPERATIONS_WAITING) this.#waiting.shift()?.reject(tooMany());
+      if (this.#waiting.length > MAX_WAITING_OPERATIONS) this.#waiting.shift()?.reject(tooMany());
       if (this.#scheduled) return;
       this.#scheduled = true;
       // Groups operations of the same moment.
@@ -70,8 +70,8 @@ export class Outbox {
 
   #pump(): void {
     while (this.#underWay < MESSAGES_AT_ONCE && this.#waiting.length > 0) {
-      const { voters } = this.#waiting[0] as Waiting;
-      const isTogether = (one: Waiting) => one.voters.number === voters.number;
+      const { voters } = this.#waiting[0] as PendingOperation;
+      const isTogether = (one: PendingOperation) => one.voters.number === voters.number;
       const message = this.#waiting.filter(isTogether).slice(0, OPERATIONS_A_MESSAGE);
       const chosen = new Set(message);
       this.#waiting = this.#waiting.filter((one) => !chosen.has(one));
@@ -83,7 +83,7 @@ export class Outbox {
     }
   }
 
-  async #deliver(voters: VoterConfig, message: readonly Waiting[]): Promise<void> {
+  async #deliver(voters: VoterConfig, message: readonly PendingOperation[]): Promise<void> {
     try {
       const results = await this.#send(
         voters,
@@ -99,5 +99,5 @@ export class Outbox {
 const tooMany = (): AppError =>
   new AppError(
     "peer_unreachable",
-    `the voter is too slow: more than ${OPERATIONS_WAITING} operations wait for it`,
+    `the voter is too slow: more than ${MAX_WAITING_OPERATIONS} operations wait for it`,
   );

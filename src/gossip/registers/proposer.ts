@@ -11,7 +11,7 @@ import {
   LIMITS,
   isSameBallot,
   latestAccepted,
-  majorityOf,
+  majoritySize,
   type Accepted,
   type Ballot,
   type Clock,
@@ -37,7 +37,7 @@ export interface ProposerDeps {
    * Performs one operation at one voter. Undefined if it does not serve `voters`. @throws without a
    * response
    */
-  readonly ask: (
+  readonly request: (
     voter: string,
     voters: VoterConfig,
     operation: WireOperation,
@@ -71,7 +71,7 @@ interface Round {
   /** True if no other node knows the register, and nothing was ever proposed for it. */
   readonly isNew: boolean;
   /** Whether each voter responded to the last request of this update. */
-  readonly answered: Map<string, boolean>;
+  readonly responded: Map<string, boolean>;
 }
 
 const BACKOFF = { firstMs: 10, maxMs: 400 };
@@ -111,14 +111,14 @@ export class Proposer {
     options: { untilMs: number; signal?: AbortSignal; everywhere?: boolean; isNew?: boolean },
   ): Promise<Decision> {
     const { clock } = this.#deps;
-    const answered = new Map<string, boolean>();
+    const responded = new Map<string, boolean>();
     let isNew = options.isNew === true;
     for (let attempt = 1; ; attempt++) {
       const pauseMs = backoffMs(BACKOFF, attempt);
       options.signal?.throwIfAborted();
       const voters = this.#deps.voters();
       const { untilMs, everywhere = false } = options;
-      const round: Round = { key, voters, untilMs, everywhere, isNew, answered };
+      const round: Round = { key, voters, untilMs, everywhere, isNew, responded };
       isNew = false;
       const startedMs = clock.monotonic();
       try {
@@ -131,8 +131,8 @@ export class Proposer {
       // Random, so that two proposers of one register don't collide again and again. Long enough
       // for one of them to finish before the other one begins, however slow a round is.
       const tookMs = clock.monotonic() - startedMs;
-      const mostMs = Math.max(pauseMs, Math.min(2 * tookMs, SLOW_BACK_OFF_MS));
-      await clock.sleep(this.#chance() * mostMs, options);
+      const maxMs = Math.max(pauseMs, Math.min(2 * tookMs, SLOW_BACK_OFF_MS));
+      await clock.sleep(this.#chance() * maxMs, options);
     }
   }
 
@@ -156,8 +156,8 @@ export class Proposer {
       if (first !== undefined) return this.#write(round, firstBallot(this.#name), 0, first);
     }
     const ballot: Ballot = { counter: this.#nextCounter(), node: this.#name };
-    const answers = await this.#gather(round, { k: round.key, p: fromBallot(ballot) });
-    const reports = answers.map(({ accepted, in: acceptedIn }) => ({
+    const responses = await this.#gather(round, { k: round.key, p: fromBallot(ballot) });
+    const reports = responses.map(({ accepted, in: acceptedIn }) => ({
       accepted: accepted === undefined ? EMPTY_ROW.accepted : toAccepted(accepted),
       acceptedIn,
     }));
@@ -179,7 +179,7 @@ export class Proposer {
       ({ accepted: one, acceptedIn }) =>
         isSameBallot(one.ballot, latest.ballot) && acceptedIn === round.voters.number,
     );
-    const isChosen = agreeing.length >= majorityOf(round.voters.nodes.length);
+    const isChosen = agreeing.length >= majoritySize(round.voters.nodes.length);
     if (isChosen && !round.everywhere) return decision(latest, false);
     // Only a few voters may have accepted the value. It is final once a majority has.
     if (latest.version === 0 && !round.everywhere) return decision(latest, false);
@@ -191,11 +191,11 @@ export class Proposer {
   async #write(
     round: Round,
     ballot: Ballot,
-    formerVersion: number,
+    previousVersion: number,
     value: unknown,
   ): Promise<Decision> {
     // A register that was forgotten after its tombstone must not restart at a lower version.
-    const version = formerVersion === 0 ? this.#firstVersion() : formerVersion + 1;
+    const version = previousVersion === 0 ? this.#firstVersion() : previousVersion + 1;
     const accepted = { ballot, version, ...(value === null ? {} : { value }) };
     await this.#accept(round, accepted);
     const later = this.#deps.votersIn(round.key, value);
@@ -245,9 +245,9 @@ export class Proposer {
   }
 
   /** Collects results of a majority. @throws Refused when that is impossible or takes too long */
-  #gather({ voters, untilMs, answered }: Round, operation: WireOperation): Promise<VotedResult[]> {
-    const { clock, ask } = this.#deps;
-    const needed = majorityOf(voters.nodes.length);
+  #gather({ voters, untilMs, responded }: Round, operation: WireOperation): Promise<VotedResult[]> {
+    const { clock, request } = this.#deps;
+    const needed = majoritySize(voters.nodes.length);
     return new Promise((resolve, reject) => {
       const votes: { voter: string; unmet: readonly string[]; result: VotedResult }[] = [];
       const silent = new Set(voters.nodes);
@@ -270,9 +270,9 @@ export class Proposer {
         reject(new Refused(reason));
       };
       for (const voter of voters.nodes) {
-        ask(voter, voters, operation).then(
+        request(voter, voters, operation).then(
           (result) => {
-            answered.set(voter, true);
+            responded.set(voter, true);
             if (result?.promised !== undefined) {
               this.#highest = Math.max(this.#highest, toBallot(result.promised).counter);
             }
@@ -285,7 +285,7 @@ export class Proposer {
             resolve(majority.map((vote) => vote.result));
           },
           () => {
-            answered.set(voter, false);
+            responded.set(voter, false);
             fail();
           },
         );
@@ -321,8 +321,8 @@ const decision = ({ version, value }: Accepted, changed: boolean): Decision => (
 /**
  * Creates the error. It names the voters without a response, so that operators know where to look.
  */
-function noQuorum({ key, voters, answered }: Round, cause: Error): AppError {
-  const silent = voters.nodes.filter((voter) => answered.get(voter) !== true);
+function noQuorum({ key, voters, responded }: Round, cause: Error): AppError {
+  const silent = voters.nodes.filter((voter) => responded.get(voter) !== true);
   const missing = silent.length === 0 ? "" : `; no answer from ${silent.join(", ")}`;
   return new AppError(
     "no_quorum",

@@ -4,8 +4,8 @@
  */
 import { isHigher, shareEqual, type Clock, type VoterConfig } from "../../domain/index.ts";
 import type { Acceptor } from "./acceptor.ts";
-import type { DumpQuestion } from "./dumps.ts";
-import type { RegisterAnswer } from "./messages.ts";
+import type { DumpRequest } from "./dumps.ts";
+import type { RegisterResponse } from "./messages.ts";
 import { toAccepted, toBallot, type HeldRow } from "./rows.ts";
 
 /** Number of registers whose values are requested in one message. */
@@ -25,11 +25,11 @@ export interface ReaderDeps {
   readonly acceptor: Acceptor;
   readonly clock: Pick<Clock, "sleep">;
   /** Requests one page of a voter's registers. @throws AppError peer_unreachable */
-  readonly askDump: (
+  readonly requestDump: (
     voter: string,
     voters: VoterConfig,
-    question: DumpQuestion,
-  ) => Promise<RegisterAnswer>;
+    request: DumpRequest,
+  ) => Promise<RegisterResponse>;
   /** Reports whether no more data is needed. */
   readonly isOver: () => boolean;
 }
@@ -45,28 +45,28 @@ export class Reader {
   async pull(
     reading: Reading,
     voters: VoterConfig,
-    question: DumpQuestion,
+    request: DumpRequest,
     isEnough: () => boolean = () => false,
   ): Promise<boolean> {
-    const { acceptor, askDump, clock, isOver } = this.#deps;
+    const { acceptor, requestDump, clock, isOver } = this.#deps;
     const { voter, rows } = reading;
     let latest: unknown;
-    for (let { after } = question; !isOver() && !isEnough();) {
-      const answer = await askDump(voter, voters, { ...question, after });
-      if (!answer.served || answer.rows === undefined) {
-        if (answer.voters !== undefined) await acceptor.install(answer.voters);
+    for (let { after } = request; !isOver() && !isEnough();) {
+      const response = await requestDump(voter, voters, { ...request, after });
+      if (!response.served || response.rows === undefined) {
+        if (response.voters !== undefined) await acceptor.install(response.voters);
         return false;
       }
-      for (const { k, p, a, bare } of answer.rows) {
+      for (const { k, p, a, bare } of response.rows) {
         latest = shareEqual(a.x, latest);
         const row = { promised: toBallot(p), accepted: toAccepted(a), isBare: bare === true };
         const known = rows.get(k);
         if (known !== undefined && isHigher(known.accepted.ballot, row.accepted.ballot)) continue;
         rows.set(k, row);
       }
-      reading.unmet = answer.unmet ?? [];
-      if (answer.next === undefined) return true;
-      after = answer.next;
+      reading.unmet = response.unmet ?? [];
+      if (response.next === undefined) return true;
+      after = response.next;
       // This node responds to itself without a turn of the event loop.
       await clock.sleep(0);
     }

@@ -24,14 +24,14 @@ import {
   LIMITS,
   errorText,
   isAppError,
-  majorityOf,
+  majoritySize,
   type Clock,
   type Log,
   type VoterConfig,
 } from "../../domain/index.ts";
 import type { Acceptor } from "./acceptor.ts";
-import type { Life, Lives } from "./incarnations.ts";
-import type { RegisterAnswer, RegisterRequest } from "./messages.ts";
+import type { Incarnation, Incarnations } from "./incarnations.ts";
+import type { RegisterResponse, RegisterRequest } from "./messages.ts";
 import { Reader, emptyReading } from "./reading.ts";
 import { together, type Vote } from "./together.ts";
 
@@ -47,21 +47,21 @@ const COUNTER_LEAP = 1_000_000;
 
 /** Number of other voters that must be up for the recovery. */
 export const neededToRecover = ({ nodes }: VoterConfig): number =>
-  nodes.length - majorityOf(nodes.length) + 1;
+  nodes.length - majoritySize(nodes.length) + 1;
 
 export interface RecoveryDeps {
   readonly nodeId: string;
   readonly acceptor: Acceptor;
-  readonly lives: Lives;
+  readonly incarnations: Incarnations;
   readonly clock: Clock;
   readonly log: Log;
   readonly isMember: (voter: string) => boolean;
   /** @throws AppError peer_unreachable */
-  readonly ask: (
+  readonly request: (
     voter: string,
     request: RegisterRequest,
     timeoutMs: number,
-  ) => Promise<RegisterAnswer>;
+  ) => Promise<RegisterResponse>;
   /** Called when the recovery begins and ends. */
   readonly onChange: (isRestored: boolean) => void;
 }
@@ -83,15 +83,15 @@ export class Recovery {
   }
 
   /** Begins the recovery. This disk does not know these incarnations of its own voter. */
-  async found(forgotten: readonly Life[]): Promise<void> {
-    const { acceptor, lives } = this.#deps;
+  async found(forgotten: readonly Incarnation[]): Promise<void> {
+    const { acceptor, incarnations } = this.#deps;
     // Everything forgotten is older than this start, so a recovery in progress covers it.
     if (!acceptor.isRestored) {
       const marked = acceptor.markRestored();
       this.#deps.onChange(true);
       await marked;
     }
-    await lives.adopt(forgotten);
+    await incarnations.adopt(forgotten);
   }
 
   /** Continues an unfinished recovery. */
@@ -134,8 +134,12 @@ export class Recovery {
     const reader = new Reader({
       acceptor,
       clock,
-      askDump: (voter, _voters, dump) =>
-        this.#deps.ask(voter, { v: 1, voters, dump, recover: floor }, LIMITS.registerDumpTimeoutMs),
+      requestDump: (voter, _voters, dump) =>
+        this.#deps.request(
+          voter,
+          { v: 1, voters, dump, recover: floor },
+          LIMITS.registerDumpTimeoutMs,
+        ),
       isOver: () => this.#stopped,
     });
     const readings = sources.map(({ voter }) => emptyReading(voter));
@@ -182,7 +186,7 @@ export class Recovery {
         if (left === 0 || enough() !== undefined) resolve();
       };
       for (const voter of all) {
-        this.#look(voter, voters).then((source) => {
+        this.#queryVoter(voter, voters).then((source) => {
           if (source !== undefined) found.push(source);
           done();
         }, done);
@@ -191,14 +195,14 @@ export class Recovery {
     return enough() ?? (found.length === all.size ? found : undefined);
   }
 
-  async #look(voter: string, voters: VoterConfig): Promise<Source | undefined> {
-    const { acceptor, ask, clock } = this.#deps;
-    const question = { v: 1 as const, voters, ops: [], recover: 0 };
-    const answer = await ask(voter, question, LIMITS.registerRequestTimeoutMs);
-    if (answer.voters !== undefined) await acceptor.install(answer.voters);
-    const isFormer = answer.highest === undefined;
-    if (isFormer && clock.monotonic() - this.#startedAt < UNDER_WAY_MS) return undefined;
-    const { served: isHealthy, unmet = [], highest = 0 } = answer;
+  async #queryVoter(voter: string, voters: VoterConfig): Promise<Source | undefined> {
+    const { acceptor, request, clock } = this.#deps;
+    const query = { v: 1 as const, voters, ops: [], recover: 0 };
+    const response = await request(voter, query, LIMITS.registerRequestTimeoutMs);
+    if (response.voters !== undefined) await acceptor.install(response.voters);
+    const isLegacy = response.highest === undefined;
+    if (isLegacy && clock.monotonic() - this.#startedAt < UNDER_WAY_MS) return undefined;
+    const { served: isHealthy, unmet = [], highest = 0 } = response;
     return { voter, isHealthy, unmet, highest };
   }
 }

@@ -7,7 +7,7 @@ import {
   LIMITS,
   errorText,
   isAppError,
-  majorityOf,
+  majoritySize,
   type ClusterConfig,
   type Entry,
   type EntryKind,
@@ -15,20 +15,20 @@ import {
   type VoterConfig,
 } from "../../domain/index.ts";
 import { Acceptor } from "./acceptor.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import { Counts } from "../ports/counts.ts";
 import type { Change, Liveness, Deps, RegisterCounts, Registers } from "../ports/ports.ts";
 import { Comparing } from "./comparing.ts";
 import { VoteGate } from "./gate.ts";
 import { Learner } from "./learner.ts";
-import { Lives } from "./incarnations.ts";
+import { Incarnations } from "./incarnations.ts";
 import { Proposer, type RegisterChange } from "./proposer.ts";
 import {
-  answerSchema,
+  responseSchema,
   decodeMessage,
   encodeMessage,
   requestSchema,
-  type RegisterAnswer,
+  type RegisterResponse,
   type RegisterRequest,
   type WireOperation,
   type WireResult,
@@ -71,7 +71,7 @@ export function createRegisters(deps: RegisterDeps): OpenedRegisters {
 class NodeRegisters implements OpenedRegisters {
   readonly gate: VoteGate;
   readonly restored = new RestoredVoters();
-  readonly #lives: Lives;
+  readonly #incarnations: Incarnations;
   readonly #comparing: Comparing;
   readonly #recovery: Recovery;
   readonly #deps: RegisterDeps;
@@ -93,15 +93,15 @@ class NodeRegisters implements OpenedRegisters {
     const { catalog, clock, random, log, members, transport } = deps;
     this.#deps = deps;
     this.gate = new VoteGate(clock);
-    this.#lives = new Lives(catalog, clock, random.uuid().slice(0, 13));
-    this.#acceptor = new Acceptor(catalog, clock, this.gate, this.#lives);
+    this.#incarnations = new Incarnations(catalog, clock, random.uuid().slice(0, 13));
+    this.#acceptor = new Acceptor(catalog, clock, this.gate, this.#incarnations);
     this.#loaded = new Promise((resolve) => (this.#load = resolve));
     this.#voters = new Voters({
       nodeId: members.self,
       acceptor: this.#acceptor,
       clock,
       log,
-      askDump: (voter, voters, dump) =>
+      requestDump: (voter, voters, dump) =>
         this.#send(voter, { v: 1, voters, dump }, LIMITS.registerDumpTimeoutMs),
     });
     this.#proposer = new Proposer({
@@ -112,16 +112,16 @@ class NodeRegisters implements OpenedRegisters {
       votersIn: (key, value) =>
         key === CONFIG_KEY ? (value as ClusterConfig | undefined)?.voters : undefined,
       learn: (voters) => this.#voters.hear(voters),
-      ask: (voter, voters, operation) => this.#outbox(voter).ask(voters, operation),
+      request: (voter, voters, operation) => this.#outbox(voter).request(voters, operation),
     });
     this.#recovery = new Recovery({
       nodeId: members.self,
       acceptor: this.#acceptor,
-      lives: this.#lives,
+      incarnations: this.#incarnations,
       clock,
       log,
       isMember: (voter) => members.has(voter),
-      ask: (voter, request, timeoutMs) => this.#send(voter, request, timeoutMs),
+      request: (voter, request, timeoutMs) => this.#send(voter, request, timeoutMs),
       onChange: (isRestored) => this.restored.note(members.self, isRestored),
     });
     this.#comparing = new Comparing({
@@ -129,15 +129,15 @@ class NodeRegisters implements OpenedRegisters {
       transport,
       clock,
       log,
-      lives: this.#lives,
+      incarnations: this.#incarnations,
       gate: this.gate,
       isUp: (voter) => deps.liveness.isUp(voter),
       restored: () => this.restored.list(),
       voters: () => this.#known(),
-      ask: (voter, meet, timeoutMs) =>
+      request: (voter, meet, timeoutMs) =>
         this.#send(voter, { v: 1, voters: this.#newest(), meet }, timeoutMs),
-      onForgotten: (lives) => {
-        this.#recovery.found(lives).catch((error: unknown) => {
+      onForgotten: (incarnations) => {
+        this.#recovery.found(incarnations).catch((error: unknown) => {
           log.warn("could not store that this disk is an older copy", {
             reason: errorText(error),
           });
@@ -156,14 +156,14 @@ class NodeRegisters implements OpenedRegisters {
     this.#acceptor.onAccepted = (key) => this.#learner.later(key);
     transport.handle("register", async (from, body) => {
       const request = decodeMessage(requestSchema, body);
-      return encodeMessage(await this.#serve(members.nodeOf(from) ?? from, request));
+      return encodeMessage(await this.#serve(members.findNode(from) ?? from, request));
     });
   }
 
   async start(): Promise<void> {
     const { members, log } = this.#deps;
     await this.#acceptor.load();
-    await this.#lives.load();
+    await this.#incarnations.load();
     this.#comparing.start();
     this.#load();
     this.#recovery.resume();
@@ -187,7 +187,7 @@ class NodeRegisters implements OpenedRegisters {
     this.#comparing.stop();
     for (const outbox of this.#outboxes.values()) outbox.close();
     this.#recovery.stop();
-    await this.#lives.save().catch(() => undefined);
+    await this.#incarnations.save().catch(() => undefined);
     await this.#voters.stop();
   }
 
@@ -247,16 +247,16 @@ class NodeRegisters implements OpenedRegisters {
   ): Promise<Entry<K> | undefined> {
     const { catalog, members } = this.#deps;
     signal?.throwIfAborted();
-    if (members.voters() === undefined) return this.#updateAlone(kind, id, change);
+    if (members.voters() === undefined) return this.#updateStandalone(kind, id, change);
     await this.#loaded;
     // Without a reachable majority, skipping the first step could leave a value with a minority
     // that is completed later, although the update is refused now.
-    const isUnasked = isNew && this.#isMajorityUp();
+    const skipsPrepare = isNew && this.#isMajorityUp();
     const decided = await this.#proposer
       .update(`${kind}/${id}`, change as RegisterChange, {
         untilMs,
         everywhere,
-        isNew: isUnasked,
+        isNew: skipsPrepare,
         ...(signal === undefined ? {} : { signal }),
       })
       .catch((error: unknown) => {
@@ -266,7 +266,7 @@ class NodeRegisters implements OpenedRegisters {
       });
     this.#updates.add(decided.changed ? "written" : "unchanged");
     if (decided.version === 0) return undefined;
-    const entry = entryOf(kind, id, decided.version, decided.value);
+    const entry = toEntry(kind, id, decided.version, decided.value);
     const held = catalog.get(CLUSTER, kind, id);
     // Updates this node's catalog before the caller gets the result.
     if ((held?.version ?? 0) < entry.version) await catalog.merge([entry]);
@@ -276,11 +276,11 @@ class NodeRegisters implements OpenedRegisters {
   #isMajorityUp(): boolean {
     const { members, liveness } = this.#deps;
     const voters = members.voters()?.nodes ?? [];
-    return voters.filter((node) => liveness.isUp(node)).length >= majorityOf(voters.length);
+    return voters.filter((node) => liveness.isUp(node)).length >= majoritySize(voters.length);
   }
 
   /** Updates a record on a node outside of a cluster, which needs no other voter. */
-  async #updateAlone<K extends RecordKind>(
+  async #updateStandalone<K extends RecordKind>(
     kind: K,
     id: string,
     change: Change<K>,
@@ -293,7 +293,7 @@ class NodeRegisters implements OpenedRegisters {
       return current;
     }
     const version = (current?.version ?? Math.max(0, Math.floor(clock.now()))) + 1;
-    const entry = entryOf(kind, id, version, next ?? undefined);
+    const entry = toEntry(kind, id, version, next ?? undefined);
     await catalog.merge([entry]);
     this.#updates.add("written");
     return entry;
@@ -317,32 +317,39 @@ class NodeRegisters implements OpenedRegisters {
     if (known !== undefined) return known;
     const outbox = new Outbox(async (voters, operations) => {
       const request: RegisterRequest = { v: 1, voters, ops: [...operations] };
-      const answer = await this.#send(voter, request, LIMITS.registerRequestTimeoutMs);
-      if (answer.voters !== undefined && answer.voters.number > voters.number) {
-        await this.#voters.hear(answer.voters);
+      const response = await this.#send(voter, request, LIMITS.registerRequestTimeoutMs);
+      if (response.voters !== undefined && response.voters.number > voters.number) {
+        await this.#voters.hear(response.voters);
       }
-      const { unmet = [] } = answer;
-      return answer.served ? answer.results?.map((result) => ({ ...result, unmet })) : undefined;
+      const { unmet = [] } = response;
+      return response.served
+        ? response.results?.map((result) => ({ ...result, unmet }))
+        : undefined;
     });
     this.#outboxes.set(voter, outbox);
     return outbox;
   }
 
-  async #send(voter: string, request: RegisterRequest, timeoutMs: number): Promise<RegisterAnswer> {
+  async #send(
+    voter: string,
+    request: RegisterRequest,
+    timeoutMs: number,
+  ): Promise<RegisterResponse> {
     const { members, transport } = this.#deps;
     if (voter === members.self) return this.#serve(voter, request);
-    const peer = members.peerOf(voter);
+    const peer = members.findPeer(voter);
     if (peer === undefined) throw new AppError("peer_unreachable", `${voter} is not a member`);
     const body = encodeMessage(request);
-    const read = (answer: Uint8Array) => decodeMessage(answerSchema, answer);
-    const question = { to: peer, protocol: "register", body, read } as const;
-    const answer = await ask(transport, question, { timeoutMs });
-    this.restored.note(voter, answer.restored === true);
-    if (this.#known()?.nodes.includes(members.self) === true) this.#lives.hear(peer, answer.life);
-    return answer;
+    const read = (response: Uint8Array) => decodeMessage(responseSchema, response);
+    const query = { to: peer, protocol: "register", body, read } as const;
+    const response = await requestPeer(transport, query, { timeoutMs });
+    this.restored.note(voter, response.restored === true);
+    if (this.#known()?.nodes.includes(members.self) === true)
+      this.#incarnations.hear(peer, response.life);
+    return response;
   }
 
-  async #serve(from: string, request: RegisterRequest): Promise<RegisterAnswer> {
+  async #serve(from: string, request: RegisterRequest): Promise<RegisterResponse> {
     await this.#loaded;
     const { meet, recover, dump, ops = [] } = request;
     if (meet === undefined) await this.gate.pass();
@@ -357,13 +364,13 @@ class NodeRegisters implements OpenedRegisters {
     // Determined before any promise, because a voter that is compared only later may know better.
     const unmet = this.#comparing.unmet();
     if (unmet.length > 0 && meet === undefined) this.#comparing.again();
-    const about = (): RegisterAnswer => ({
+    const about = (): RegisterResponse => ({
       v: 1,
       served: false,
       ...(acceptor.installed === undefined ? {} : { voters: acceptor.installed }),
       ...(meet === undefined ? {} : { of: this.#comparing.meeting(from).of }),
       ...(unmet.length === 0 ? {} : { unmet }),
-      ...(this.#lives.present === undefined ? {} : { life: this.#lives.present }),
+      ...(this.#incarnations.present === undefined ? {} : { life: this.#incarnations.present }),
       ...(acceptor.isRestored ? { restored: true } : {}),
       ...(recover === undefined ? {} : { highest: acceptor.highestCounter() }),
     });
@@ -405,7 +412,7 @@ const fittingChange =
   };
 
 /** Kind and value match at every call site, which the union type can't express. */
-const entryOf = <K extends RecordKind>(
+const toEntry = <K extends RecordKind>(
   kind: K,
   id: string,
   version: number,

@@ -2,14 +2,14 @@
 import { AppError, type VoterConfig } from "../../domain/index.ts";
 import { neededToRecover } from "./recovery.ts";
 
-const listOf = (names: readonly string[]): string =>
+const formatNames = (names: readonly string[]): string =>
   names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 
 /** Describes what that voter needs before it votes again. */
 export function recoveryNeeds(voters: VoterConfig, voter: string): string {
   const others = voters.nodes.filter((node) => node !== voter);
   const needed = neededToRecover(voters);
-  const who = needed < others.length ? `${needed} of ${others.join(", ")}` : listOf(others);
+  const who = needed < others.length ? `${needed} of ${others.join(", ")}` : formatNames(others);
   return `${voter} was restored from an older copy of its disk and votes again once ${who} ${
     needed > 1 ? "are" : "is"
   } up`;

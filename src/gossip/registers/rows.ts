@@ -34,7 +34,7 @@ export interface StoredRow {
   readonly in?: number;
 }
 
-export const keysOf = (dumps: readonly Dump[]): ReadonlySet<string> =>
+export const dumpKeys = (dumps: readonly Dump[]): ReadonlySet<string> =>
   new Set(dumps.flatMap((dump) => [...dump.keys()]));
 
 export const toStored = ({ promised, accepted, acceptedIn }: RegisterRow): StoredRow => ({

@@ -13,9 +13,9 @@ import {
   type Catalog,
   type Entry,
 } from "../../domain/index.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import type { Deps } from "../ports/ports.ts";
-import { answerSchema, decodeMessage, encodeMessage, type WireAccepted } from "./messages.ts";
+import { responseSchema, decodeMessage, encodeMessage, type WireAccepted } from "./messages.ts";
 import type { StoredRow } from "./rows.ts";
 
 type SalvageDeps = Pick<Deps, "catalog" | "members" | "transport">;
@@ -49,18 +49,22 @@ export async function salvageOwn(catalog: Catalog): Promise<Entry[]> {
 /** Reads a member's registers, which include its catalog's records, as a new voter would. */
 async function readMember(deps: SalvageDeps, node: string, found: Salvage): Promise<void> {
   const { catalog, members, transport } = deps;
-  const to = members.peerOf(node);
+  const to = members.findPeer(node);
   let voters = members.voters();
   if (to === undefined || voters === undefined) return;
-  const read = (answer: Uint8Array) => decodeMessage(answerSchema, answer);
+  const read = (response: Uint8Array) => decodeMessage(responseSchema, response);
   for (let after: string | undefined = ""; after !== undefined;) {
     const body = encodeMessage({ v: 1, voters, dump: { after } });
     const options = { timeoutMs: LIMITS.registerDumpTimeoutMs };
-    const answer = await ask(transport, { to, protocol: "register", body, read }, options);
-    if (answer.served) {
-      for (const { k, a } of answer.rows ?? []) found.entries.push(...newerEntry(catalog, k, a));
-      after = answer.next;
-    } else if (answer.voters && answer.voters.number > voters.number) voters = answer.voters;
+    const response = await requestPeer(
+      transport,
+      { to, protocol: "register", body, read },
+      options,
+    );
+    if (response.served) {
+      for (const { k, a } of response.rows ?? []) found.entries.push(...newerEntry(catalog, k, a));
+      after = response.next;
+    } else if (response.voters && response.voters.number > voters.number) voters = response.voters;
     else return;
   }
   found.nodes.push(node);
@@ -70,7 +74,7 @@ async function readMember(deps: SalvageDeps, node: string, found: Salvage): Prom
 export async function salvageOthers(deps: SalvageDeps): Promise<Salvage> {
   const { members, transport } = deps;
   const found: Salvage = { nodes: [], entries: [] };
-  const connected = new Set(transport.connections().map((peer) => members.nodeOf(peer)));
+  const connected = new Set(transport.connections().map((peer) => members.findNode(peer)));
   const others = members.others().filter((node) => connected.has(node));
   await Promise.allSettled(others.map((node) => readMember(deps, node, found)));
   return found;

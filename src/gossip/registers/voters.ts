@@ -26,7 +26,7 @@ import {
   backoffMs,
   errorText,
   isAppError,
-  majorityOf,
+  majoritySize,
   type Clock,
   type Log,
   type VoterConfig,
@@ -40,7 +40,7 @@ export interface VotersDeps {
   readonly acceptor: Acceptor;
   readonly clock: Clock;
   readonly log: Log;
-  readonly askDump: ReaderDeps["askDump"];
+  readonly requestDump: ReaderDeps["requestDump"];
 }
 
 const BACKOFF = { firstMs: 50, maxMs: 2_000 };
@@ -147,4 +147,4 @@ export class Voters {
  * cluster.
  */
 const neededDumps = ({ previous }: VoterConfig): number =>
-  previous.length === 0 ? 0 : majorityOf(previous.length);
+  previous.length === 0 ? 0 : majoritySize(previous.length);

@@ -3,22 +3,22 @@
  * transport.
  */
 import { AppError, chunkLength, type ChunkManifest } from "../../domain/index.ts";
-import type { LaneBook } from "../channels/connection-pool.ts";
-import type { ChunkSink, Lane } from "../channels/data-channels.ts";
+import type { ConnectionPool } from "../channels/connection-pool.ts";
+import type { ChunkSink, DataChannel } from "../channels/data-channels.ts";
 import { inflateChunk, type Compressor } from "../channels/compression.ts";
-import type { Asker } from "./manifest.ts";
+import type { Requester } from "./manifest.ts";
 import {
-  chunksAnswerSchema,
+  chunksResponseSchema,
   decodeMessage,
   encodeMessage,
-  type ChunksAnswer,
+  type ChunksResponse,
   type SwarmRequest,
 } from "./messages.ts";
 import type { Neighbour } from "./neighbour.ts";
 import { matchesHash, type Chunk } from "./reuse.ts";
 
 export interface Arrival {
-  readonly head: ChunksAnswer;
+  readonly head: ChunksResponse;
   /** Returns the n-th of `head.chunks`; undefined when its bytes are wrong. */
   readonly chunk: (n: number) => Promise<Chunk | undefined>;
 }
@@ -35,11 +35,11 @@ interface ChunkRequest {
 }
 
 interface Ways {
-  readonly asker: Asker;
+  readonly requester: Requester;
   readonly manifest: ChunkManifest;
   readonly compress: Compressor | undefined;
   readonly sink: ChunkSink | undefined;
-  readonly book?: LaneBook;
+  readonly pool?: ConnectionPool;
 }
 
 /**
@@ -47,27 +47,31 @@ interface Ways {
  * @throws AppError peer_unreachable, wire_invalid, what the peer threw; DiskFault; the signal's
  * reason
  */
-export function askChunks(ways: Ways, asking: ChunkRequest): Promise<Arrival> {
-  const { sink, book } = ways;
-  const lane = sink?.isOpen === true ? book?.to(asking.neighbour.peerId) : undefined;
-  return sink === undefined || lane === undefined
-    ? overStream(ways, asking)
-    : overLane(lane, sink, asking);
+export function fetchChunks(ways: Ways, request: ChunkRequest): Promise<Arrival> {
+  const { sink, pool } = ways;
+  const channel = sink?.isOpen === true ? pool?.to(request.neighbour.peerId) : undefined;
+  return sink === undefined || channel === undefined
+    ? overStream(ways, request)
+    : overChannel(channel, sink, request);
 }
 
-function requestOf({ neighbour, digest, indexes, limit = 1 }: ChunkRequest): SwarmRequest {
+function toSwarmRequest({ neighbour, digest, indexes, limit = 1 }: ChunkRequest): SwarmRequest {
   const { log, cursor } = neighbour;
   return indexes === undefined
     ? { v: 1, kind: "fresh", digest, limit }
     : { v: 1, kind: "chunks", digest, indexes: [...indexes], log, cursor };
 }
 
-async function overLane(lane: Lane, sink: ChunkSink, asking: ChunkRequest): Promise<Arrival> {
-  const { exclude, indexes: asked, timeoutMs, signal } = asking;
-  const message = encodeMessage(requestOf(asking), exclude === undefined ? [] : [exclude]);
-  const options = { ...(asked && { asked }), timeoutMs, signal };
-  const { head: bytes, outcomes } = await lane.fetch(message, sink, options);
-  const { head } = decodeMessage(chunksAnswerSchema, bytes);
+async function overChannel(
+  channel: DataChannel,
+  sink: ChunkSink,
+  request: ChunkRequest,
+): Promise<Arrival> {
+  const { exclude, indexes: requested, timeoutMs, signal } = request;
+  const message = encodeMessage(toSwarmRequest(request), exclude === undefined ? [] : [exclude]);
+  const options = { ...(requested && { requested }), timeoutMs, signal };
+  const { head: bytes, outcomes } = await channel.fetch(message, sink, options);
+  const { head } = decodeMessage(chunksResponseSchema, bytes);
   if (outcomes.length !== head.chunks.length) {
     throw new AppError(
       "wire_invalid",
@@ -78,13 +82,13 @@ async function overLane(lane: Lane, sink: ChunkSink, asking: ChunkRequest): Prom
 }
 
 async function overStream(
-  { asker, manifest, compress }: Ways,
-  asking: ChunkRequest,
+  { requester, manifest, compress }: Ways,
+  request: ChunkRequest,
 ): Promise<Arrival> {
-  const { neighbour, exclude, timeoutMs } = asking;
+  const { neighbour, exclude, timeoutMs } = request;
   const options = { timeoutMs, ...(exclude && { body: exclude }) };
-  const answer = await asker.ask(neighbour, requestOf(asking), options);
-  const { head, body: bytes } = decodeMessage(chunksAnswerSchema, answer);
+  const response = await requester.request(neighbour, toSwarmRequest(request), options);
+  const { head, body: bytes } = decodeMessage(chunksResponseSchema, response);
   const starts: number[] = [];
   let at = 0;
   for (const [, length] of head.chunks) {

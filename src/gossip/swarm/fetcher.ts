@@ -11,7 +11,7 @@ import {
   chunkRetryPauseMs,
   chunkLength,
   errorText,
-  holesOf,
+  findHoles,
   isAppError,
   LackingChunks,
   pickRarest,
@@ -19,19 +19,19 @@ import {
   type ChunkManifest,
   type PartialArtifact,
 } from "../../domain/index.ts";
-import type { LaneBook } from "../channels/connection-pool.ts";
-import { DiskFault, type ChunkSink, type Lanes } from "../channels/data-channels.ts";
+import type { ConnectionPool } from "../channels/connection-pool.ts";
+import { DiskFault, type ChunkSink, type DataChannels } from "../channels/data-channels.ts";
 import type { Liveness, Deps } from "../ports/ports.ts";
-import { askChunks, type Arrival } from "./arrival.ts";
+import { fetchChunks, type Arrival } from "./arrival.ts";
 import type { Compressor } from "../channels/compression.ts";
 import type { Limiter } from "./limiter.ts";
 import { Holders } from "./holders.ts";
-import { fetchManifest, type Asker } from "./manifest.ts";
-import { decodeMessage, encodeMessage, haveAnswerSchema, type SwarmRequest } from "./messages.ts";
+import { fetchManifest, type Requester } from "./manifest.ts";
+import { decodeMessage, encodeMessage, haveResponseSchema, type SwarmRequest } from "./messages.ts";
 import { excludeSharesOfOthers, type Neighbour } from "./neighbour.ts";
 import { Neighbours } from "./neighbours.ts";
 import { hashKey, lackingByHash, reuseChunks, type Chunk } from "./reuse.ts";
-import type { Room, SwarmStore } from "./store.ts";
+import type { SpaceReservation, SwarmStore } from "./store.ts";
 
 /** A fetch looks for new neighbours, and for work that was lost, this often. */
 const TICK_MS = 250;
@@ -48,8 +48,8 @@ export interface FetchDeps extends Deps {
   readonly liveness: Pick<Liveness, "isUp">;
   readonly compress: Compressor | undefined;
   /** Absent: chunks travel over the transport. */
-  readonly lanes?: Pick<Lanes, "open">;
-  readonly book?: LaneBook;
+  readonly dataChannels?: Pick<DataChannels, "open">;
+  readonly pool?: ConnectionPool;
   readonly rng: () => number;
   readonly download: Limiter;
   readonly onReceived: (digest: string, nodeId: string, bytes: number) => void;
@@ -64,7 +64,7 @@ interface InFlight {
   readonly from: Neighbour[];
 }
 
-export class FetchTask implements Asker {
+export class FetchTask implements Requester {
   readonly artifact: ArtifactRecord;
   readonly #deps: FetchDeps;
   readonly #holders: Holders;
@@ -79,7 +79,7 @@ export class FetchTask implements Asker {
   /** Chunks that have been subtracted from `#chunksLeft`. */
   #counted = new Bitfield(0);
   #limited = false;
-  #room: Room | undefined;
+  #reservation: SpaceReservation | undefined;
   #sink: ChunkSink | undefined;
   manifest: ChunkManifest | undefined;
   partial: PartialArtifact | undefined;
@@ -134,25 +134,27 @@ export class FetchTask implements Asker {
     this.manifest = manifest;
     const partial = await store.openPartial(this.artifact, manifest);
     try {
-      const holes = holesOf(manifest);
+      const holes = findHoles(manifest);
       this.chunkTotal = holes.length - holes.count;
       this.#chunksLeft = holes.length - partial.have.count;
       this.#counted = new Bitfield(holes.length, partial.have.bytes);
       this.#neighbours = new Neighbours(this.#holders, this.#deps.clock, holes.length);
-      this.#room = await store.holdSpace?.(this.#chunksLeft * manifest.chunkSizeBytes);
+      this.#reservation = await store.reserveSpace?.(this.#chunksLeft * manifest.chunkSizeBytes);
       this.#lacking = lackingByHash(partial);
       this.#missing = new LackingChunks(partial.have);
       this.partial = partial;
       this.#deps.onProgress(this);
       // Without a sink, chunks pass through this thread, which then gets the disk's error itself.
-      this.#sink = await this.#deps.lanes?.open(partial.path, manifest).catch(() => undefined);
+      this.#sink = await this.#deps.dataChannels
+        ?.open(partial.path, manifest)
+        .catch(() => undefined);
       await this.#reuse(partial);
       if (!partial.have.isFull) await this.#exchange();
       await this.#sink?.close();
       await partial.finish();
     } finally {
       await this.#sink?.close().catch(() => undefined);
-      await partial.close().finally(() => this.#room?.release());
+      await partial.close().finally(() => this.#reservation?.release());
     }
   }
 
@@ -184,7 +186,7 @@ export class FetchTask implements Asker {
       // Two responses may write the same chunk: it counts once.
       if (!this.#counted.set(same)) continue;
       this.order.push(same);
-      this.#room?.wrote(chunkLength(partial.manifest, same));
+      this.#reservation?.wrote(chunkLength(partial.manifest, same));
       this.#chunksLeft--;
     }
     this.#lacking.delete(key);
@@ -193,7 +195,7 @@ export class FetchTask implements Asker {
 
   /* ---- requests ------------------------------------------------------------------------------ */
 
-  async ask(
+  async request(
     neighbour: { readonly peerId: string },
     request: SwarmRequest,
     options: { timeoutMs: number; body?: Uint8Array },
@@ -253,7 +255,7 @@ export class FetchTask implements Asker {
     if (missing.size === 0 || this.#neighbours.isAnyWithin(missing)) this.#holders.saw();
     this.#holders.assertAny(() => missing.indexes());
     this.#neighbours.meet(missing);
-    this.#lookAgain();
+    this.#rescan();
     const now = this.#deps.clock.monotonic();
     if (now - this.#checkpointAt >= CHECKPOINT_MS) {
       this.#checkpointAt = now;
@@ -279,11 +281,11 @@ export class FetchTask implements Asker {
   /** Sends requests to a neighbour as far as its window allows. */
   #fill(neighbour: Neighbour, partial: PartialArtifact): void {
     const { chunkSizeBytes } = partial.manifest;
-    while (neighbour.room(chunkSizeBytes) > 0 && neighbour.notBefore === 0) {
-      const most = neighbour.perRequest(chunkSizeBytes);
-      const limit = Math.min(neighbour.room(chunkSizeBytes), most);
+    while (neighbour.capacity(chunkSizeBytes) > 0 && neighbour.notBefore === 0) {
+      const max = neighbour.perRequest(chunkSizeBytes);
+      const limit = Math.min(neighbour.capacity(chunkSizeBytes), max);
       // Waits until the window allows a whole request.
-      if (limit < most && neighbour.requests > 0) return;
+      if (limit < max && neighbour.requests > 0) return;
       let fresh = neighbour.seed && neighbour.complete && !neighbour.freshDone;
       if (fresh && this.#chunksLeft <= this.#inFlight.size + neighbour.outstanding) {
         // All missing chunks have been requested, but this neighbour may still help out slow ones.
@@ -344,11 +346,11 @@ export class FetchTask implements Asker {
       if (known === undefined) this.#inFlight.set(index, { since, from: [neighbour] });
       else known.from.push(neighbour);
     }
-    neighbour.asked(plan.count);
+    neighbour.requested(plan.count);
     let bytes = 0;
     try {
-      const arrival = await askChunks(
-        { ...this.#deps, asker: this, sink: this.#sink, manifest: partial.manifest },
+      const arrival = await fetchChunks(
+        { ...this.#deps, requester: this, sink: this.#sink, manifest: partial.manifest },
         {
           neighbour,
           digest,
@@ -359,8 +361,8 @@ export class FetchTask implements Asker {
       );
       const { head } = arrival;
       if (plan.fresh && head.exhausted) neighbour.exhausted();
-      const asked = plan.fresh ? undefined : new Set(plan.indexes);
-      bytes = await this.#take(neighbour, arrival, asked);
+      const requested = plan.fresh ? undefined : new Set(plan.indexes);
+      bytes = await this.#take(neighbour, arrival, requested);
       neighbour.failures = 0;
       neighbour.learn(head, this.#neighbours.availability.length);
       for (const index of head.missing) neighbour.lacks(index);
@@ -368,7 +370,7 @@ export class FetchTask implements Asker {
       if (error instanceof DiskFault) this.#settle?.reject(error);
       this.#failed(neighbour, error);
     } finally {
-      neighbour.answered(plan.count, bytes);
+      neighbour.responded(plan.count, bytes);
       this.#land(neighbour, plan.indexes);
       this.#pump();
     }
@@ -378,7 +380,7 @@ export class FetchTask implements Asker {
    * Searches all neighbours again for chunks to request. `hasNothing` saves that search, which
    * walks through all missing chunks, while nothing has changed.
    */
-  #lookAgain(): void {
+  #rescan(): void {
     for (const neighbour of this.#neighbours) neighbour.hasNothing = false;
   }
 
@@ -391,7 +393,7 @@ export class FetchTask implements Asker {
       if (at >= 0) from.splice(at, 1);
       if (from.length > 0) continue;
       this.#inFlight.delete(index);
-      if (this.partial?.have.has(index) !== true) this.#lookAgain();
+      if (this.partial?.have.has(index) !== true) this.#rescan();
     }
   }
 
@@ -410,7 +412,7 @@ export class FetchTask implements Asker {
   async #take(
     neighbour: Neighbour,
     { head, chunk: arrived }: Arrival,
-    asked: ReadonlySet<number> | undefined,
+    requested: ReadonlySet<number> | undefined,
   ): Promise<number> {
     const { onReceived } = this.#deps;
     const partial = this.partial;
@@ -419,7 +421,7 @@ export class FetchTask implements Asker {
       onReceived(this.artifact.digest, neighbour.nodeId, length);
       neighbour.receivedBytes += length;
       if (partial === undefined || this.signal.aborted) return bytes;
-      if (index >= partial.have.length || asked?.has(index) === false) {
+      if (index >= partial.have.length || requested?.has(index) === false) {
         throw new AppError(
           "wire_invalid",
           `${neighbour.nodeId} sent a chunk that was not requested`,
@@ -471,25 +473,25 @@ export class FetchTask implements Asker {
   #poll(neighbour: Neighbour, now: number): void {
     if (neighbour.polling || now < neighbour.pollAt) return;
     neighbour.polling = true;
-    void this.#askHave(neighbour).finally(() => {
+    void this.#requestHave(neighbour).finally(() => {
       neighbour.polling = false;
       this.#pump();
     });
   }
 
-  async #askHave(neighbour: Neighbour): Promise<void> {
+  async #requestHave(neighbour: Neighbour): Promise<void> {
     const { digest } = this.artifact;
     const { log, cursor } = neighbour;
     const before = neighbour.have?.count ?? 0;
     try {
       const request = { v: 1, kind: "have", digest, log, cursor } as const;
-      const answer = await this.ask(neighbour, request, { timeoutMs: HAVE_TIMEOUT_MS });
-      const { head, body } = decodeMessage(haveAnswerSchema, answer);
+      const response = await this.request(neighbour, request, { timeoutMs: HAVE_TIMEOUT_MS });
+      const { head, body } = decodeMessage(haveResponseSchema, response);
       const whole = head.haves === undefined ? body : undefined;
       if (this.#holders.isBanned(neighbour.nodeId)) return;
       neighbour.learn(head, this.#neighbours.availability.length, whole);
       neighbour.failures = 0;
-      this.#holders.hearOf(head.fetchers);
+      this.#holders.addReported(head.fetchers);
       const isNew = (neighbour.have?.count ?? 0) > before;
       const pause = isNew || this.#chunksLeft > 0 ? POLL_MS.busy : POLL_MS.idle;
       neighbour.pollAt = this.#deps.clock.monotonic() + pause;

@@ -25,7 +25,7 @@ export class Holders {
   readonly #random: () => number;
   readonly #banned = new Set<string>();
   /** Nodes reported by peers; the catalog may not know them yet. */
-  readonly #heardOf = new Set<string>();
+  readonly #reported = new Set<string>();
   #lastSeenAt: number;
 
   constructor(artifact: ArtifactRecord, deps: HolderDeps, random: () => number) {
@@ -47,8 +47,8 @@ export class Holders {
     return this.#deps.liveness.isUp(nodeId);
   }
 
-  hearOf(nodeIds: readonly string[]): void {
-    for (const nodeId of nodeIds) this.#heardOf.add(nodeId);
+  addReported(nodeIds: readonly string[]): void {
+    for (const nodeId of nodeIds) this.#reported.add(nodeId);
   }
 
   /** Notes that a live node has some of the missing chunks. */
@@ -70,11 +70,11 @@ export class Holders {
       .filter((nodeId) => nodeId !== members.self && !this.isUp(nodeId))
       .sort();
     const what = chunks.length === 0 ? "the chunk manifest" : describeChunks(chunks);
-    const told =
+    const hint =
       away.length === 0 ? "" : `; it may be on ${away.join(", ")}, which cannot be reached`;
     throw new AppError(
       "fetch_failed",
-      `no node that is up has ${what} of artifact ${artifact_id}${told}`,
+      `no node that is up has ${what} of artifact ${artifact_id}${hint}`,
       {
         meta: {
           artifact_id,
@@ -90,10 +90,10 @@ export class Holders {
   candidates(): Candidate[] {
     const { members } = this.#deps;
     const found = new Map(this.#facts());
-    for (const nodeId of this.#heardOf) if (!found.has(nodeId)) found.set(nodeId, false);
+    for (const nodeId of this.#reported) if (!found.has(nodeId)) found.set(nodeId, false);
     return [...found]
       .flatMap(([nodeId, complete]) => {
-        const peerId = members.peerOf(nodeId);
+        const peerId = members.findPeer(nodeId);
         if (peerId === undefined || nodeId === members.self || this.#banned.has(nodeId)) return [];
         return [{ nodeId, peerId, complete, tie: this.#random(), up: this.isUp(nodeId) }];
       })

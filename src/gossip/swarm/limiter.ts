@@ -50,7 +50,7 @@ export class Limiter {
     return count;
   }
 
-  waitingOf(queue: string): number {
+  countWaiting(queue: string): number {
     return this.#queues.get(queue)?.waiting.length ?? 0;
   }
 

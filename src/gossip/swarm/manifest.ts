@@ -7,14 +7,14 @@ import {
   type ArtifactRecord,
   type ChunkManifest,
 } from "../../domain/index.ts";
-import { decodeMessage, manifestAnswerSchema, type SwarmRequest } from "./messages.ts";
+import { decodeMessage, manifestResponseSchema, type SwarmRequest } from "./messages.ts";
 
 const TIMEOUT_MS = 10_000;
 /** 64 MiB describe an artifact of 128 GiB. */
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface Asker {
-  ask(
+export interface Requester {
+  request(
     peer: { readonly peerId: string },
     request: SwarmRequest,
     options: { timeoutMs: number; body?: Uint8Array },
@@ -23,7 +23,7 @@ export interface Asker {
 
 /** @throws AppError wire_invalid, artifact_corrupt when the manifest is wrong; what `ask` throws */
 export async function fetchManifest(
-  asker: Asker,
+  requester: Requester,
   peer: { readonly peerId: string },
   artifact: ArtifactRecord,
 ): Promise<ChunkManifest> {
@@ -33,8 +33,8 @@ export async function fetchManifest(
   let bytes: Uint8Array | undefined;
   for (let offset = 0; ;) {
     const request = { v: 1, kind: "manifest", digest, offset } as const;
-    const answer = await asker.ask(peer, request, { timeoutMs: TIMEOUT_MS });
-    const { head, body } = decodeMessage(manifestAnswerSchema, answer);
+    const response = await requester.request(peer, request, { timeoutMs: TIMEOUT_MS });
+    const { head, body } = decodeMessage(manifestResponseSchema, response);
     const end = offset + body.length;
     const isWrong =
       head.total > MANIFEST_BYTES_MAX ||

@@ -45,7 +45,7 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
 ]);
 export type SwarmRequest = z.infer<typeof swarmRequestSchema>;
 
-export const manifestAnswerSchema = z.object({ v: version, total: cursor });
+export const manifestResponseSchema = z.object({ v: version, total: cursor });
 
 const haves = {
   complete: z.boolean(),
@@ -56,15 +56,15 @@ const haves = {
 };
 
 /** Without `haves`, the binary part is the whole bitfield. */
-export const haveAnswerSchema = z.object({
+export const haveResponseSchema = z.object({
   v: version,
   ...haves,
   /** Node ids that have requested this artifact recently. */
   fetchers: z.array(z.string().max(256)).max(FETCHERS_MAX),
 });
-export type HaveAnswer = z.infer<typeof haveAnswerSchema>;
+export type HaveResponse = z.infer<typeof haveResponseSchema>;
 
-export const chunksAnswerSchema = z.object({
+export const chunksResponseSchema = z.object({
   v: version,
   ...haves,
   /** In the order of their bytes: index, bytes in this message, whether deflated. */
@@ -74,9 +74,9 @@ export const chunksAnswerSchema = z.object({
   /** True when no fresh chunk is left for the requester. */
   exhausted: z.boolean(),
 });
-export type ChunksAnswer = z.infer<typeof chunksAnswerSchema>;
+export type ChunksResponse = z.infer<typeof chunksResponseSchema>;
 
-export type HavesPart = Pick<HaveAnswer, "complete" | "log" | "cursor" | "haves">;
+export type HavesPart = Pick<HaveResponse, "complete" | "log" | "cursor" | "haves">;
 
 export function encodeMessage(head: unknown, body: readonly Uint8Array[] = []): Uint8Array {
   const text = new TextEncoder().encode(JSON.stringify(head));

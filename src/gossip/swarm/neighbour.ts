@@ -63,14 +63,14 @@ export class Neighbour {
   }
 
   /** True when the node has reported one of the missing chunks. */
-  hasAnyOf(missing: LackingChunks): boolean {
+  hasAny(missing: LackingChunks): boolean {
     if (this.have === undefined) return false;
     for (let at = 0; at < missing.size; at++) if (this.have.has(missing.at(at))) return true;
     return false;
   }
 
   /** Number of chunks that may be requested now. */
-  room(chunkSizeBytes: number): number {
+  capacity(chunkSizeBytes: number): number {
     return windowChunks(this.#rateBps, chunkSizeBytes) - this.outstanding;
   }
 
@@ -78,7 +78,7 @@ export class Neighbour {
     return requestChunks(windowChunks(this.#rateBps, chunkSizeBytes));
   }
 
-  asked(chunks: number): void {
+  requested(chunks: number): void {
     if (this.requests === 0) {
       this.#spanFrom = this.#clock.monotonic();
       this.#spanBytes = 0;
@@ -88,7 +88,7 @@ export class Neighbour {
   }
 
   /** @param bytes size of the chunks without compression */
-  answered(chunks: number, bytes: number): void {
+  responded(chunks: number, bytes: number): void {
     this.requests--;
     this.outstanding -= chunks;
     this.#spanBytes += bytes;

@@ -50,7 +50,7 @@ export class Neighbours {
       const { nodeId, peerId } = candidate;
       if (this.#byNode.has(nodeId)) continue;
       if (candidate.complete && complete >= NEIGHBOURS_MAX / 2) continue;
-      if (this.#byNode.size >= NEIGHBOURS_MAX && !this.#makeRoom(missing)) return;
+      if (this.#byNode.size >= NEIGHBOURS_MAX && !this.#freeSlot(missing)) return;
       if (candidate.complete) complete++;
       const about = { nodeId, peerId, clock: this.#clock, availability: this.availability };
       this.#byNode.set(nodeId, new Neighbour(about));
@@ -58,10 +58,10 @@ export class Neighbours {
   }
 
   /** Drops a neighbour that has sent its have-map and has none of the missing chunks. */
-  #makeRoom(missing: LackingChunks): boolean {
+  #freeSlot(missing: LackingChunks): boolean {
     for (const neighbour of this) {
       const { have, requests, polling } = neighbour;
-      if (have === undefined || requests > 0 || polling || neighbour.hasAnyOf(missing)) continue;
+      if (have === undefined || requests > 0 || polling || neighbour.hasAny(missing)) continue;
       this.drop(neighbour.nodeId);
       return true;
     }
@@ -71,7 +71,7 @@ export class Neighbours {
   /** True when a live neighbour has reported one of the missing chunks. */
   isAnyWithin(missing: LackingChunks): boolean {
     for (const neighbour of this) {
-      if (this.#holders.isUp(neighbour.nodeId) && neighbour.hasAnyOf(missing)) return true;
+      if (this.#holders.isUp(neighbour.nodeId) && neighbour.hasAny(missing)) return true;
     }
     return false;
   }

@@ -8,7 +8,7 @@ import {
   FreshPool,
   chunkCount,
   encodeChunkManifest,
-  holesOf,
+  findHoles,
   isHole,
   type ChunkManifest,
 } from "../../domain/index.ts";
@@ -27,8 +27,8 @@ import {
   decodeMessage,
   encodeMessage,
   swarmRequestSchema,
-  type ChunksAnswer,
-  type HaveAnswer,
+  type ChunksResponse,
+  type HaveResponse,
   type HavesPart,
   type SwarmRequest,
 } from "./messages.ts";
@@ -38,15 +38,15 @@ import type { SwarmStore } from "./store.ts";
 /** Forgets a served artifact after this long without requests. */
 const IDLE_MS = 30_000;
 /** Maximum number of requests of one peer that may wait for the limiter. */
-const WAITING_PER_PEER = 64;
+const MAX_WAITING_PER_PEER = 64;
 const COMPLETE_LOG = "complete";
 /** When a peer reports wrong chunks from here, at most one is read again in this time. */
 const RECHECK_MS = 10_000;
 
 interface Served {
-  askedAt: number;
+  requestedAt: number;
   /** Time of the last request by node id. */
-  readonly askers: Map<string, number>;
+  readonly requesters: Map<string, number>;
   readonly deflater: Deflater;
   manifest: ChunkManifest | undefined;
   encoded: Uint8Array | undefined;
@@ -74,7 +74,7 @@ interface Taker {
 }
 
 interface Sent {
-  readonly chunks: ChunksAnswer["chunks"];
+  readonly chunks: ChunksResponse["chunks"];
   readonly bytes: Uint8Array[];
 }
 
@@ -100,9 +100,9 @@ export class SwarmServer {
    * @param pack sends the chunks after the response by itself; absent: the response contains them
    * @throws AppError wire_invalid, artifact_source_missing, too_many_requests
    */
-  async answer(from: PeerId, bytes: Uint8Array, pack?: Pack): Promise<Uint8Array> {
+  async respond(from: PeerId, bytes: Uint8Array, pack?: Pack): Promise<Uint8Array> {
     const { head, body } = decodeMessage(swarmRequestSchema, bytes);
-    const nodeId = this.#deps.members.nodeOf(from) ?? from;
+    const nodeId = this.#deps.members.findNode(from) ?? from;
     const served = this.#touch(head.digest, nodeId);
     switch (head.kind) {
       case "manifest":
@@ -122,7 +122,7 @@ export class SwarmServer {
   sweep(): void {
     const now = this.#deps.clock.monotonic();
     for (const [digest, served] of this.#served) {
-      if (now - served.askedAt > IDLE_MS) this.#served.delete(digest);
+      if (now - served.requestedAt > IDLE_MS) this.#served.delete(digest);
     }
   }
 
@@ -131,8 +131,8 @@ export class SwarmServer {
     let served = this.#served.get(digest);
     if (served === undefined) {
       served = {
-        askedAt: now,
-        askers: new Map(),
+        requestedAt: now,
+        requesters: new Map(),
         deflater: new Deflater(this.#deps.compress),
         manifest: undefined,
         encoded: undefined,
@@ -141,9 +141,9 @@ export class SwarmServer {
       // Requests for artifacts that are not here leave no trace.
       if (this.#isKnown(digest)) this.#served.set(digest, served);
     }
-    served.askedAt = now;
-    served.askers.delete(nodeId);
-    served.askers.set(nodeId, now);
+    served.requestedAt = now;
+    served.requesters.delete(nodeId);
+    served.requesters.set(nodeId, now);
     return served;
   }
 
@@ -161,7 +161,7 @@ export class SwarmServer {
       const { store, task, onChunksKnown } = this.#deps;
       const manifest = task(digest)?.manifest ?? (await store.manifest(digest));
       served.manifest = manifest;
-      onChunksKnown(digest, chunkCount(manifest) - holesOf(manifest).count);
+      onChunksKnown(digest, chunkCount(manifest) - findHoles(manifest).count);
     }
     return served.manifest;
   }
@@ -212,11 +212,11 @@ export class SwarmServer {
     this.#source(request.digest);
     const part = this.#haves(request.digest, request);
     const now = this.#deps.clock.monotonic();
-    const fetchers = [...served.askers]
+    const fetchers = [...served.requesters]
       .filter(([id, at]) => id !== nodeId && now - at < IDLE_MS)
       .slice(-FETCHERS_MAX)
       .map(([id]) => id);
-    const head: HaveAnswer = { v: 1, ...part, fetchers };
+    const head: HaveResponse = { v: 1, ...part, fetchers };
     const whole = this.#deps.task(request.digest)?.partial?.have.bytes;
     return encodeMessage(head, part.haves === undefined && whole !== undefined ? [whole] : []);
   }
@@ -233,7 +233,7 @@ export class SwarmServer {
     const missing = request.indexes.filter((index) => !there.includes(index));
     const sent = await this.#send(served, request.digest, taker, () => there, there.length);
     const part = this.#haves(request.digest, request);
-    const head: ChunksAnswer = { v: 1, ...part, chunks: sent.chunks, missing, exhausted: false };
+    const head: ChunksResponse = { v: 1, ...part, chunks: sent.chunks, missing, exhausted: false };
     return encodeMessage(head, sent.bytes);
   }
 
@@ -254,7 +254,7 @@ export class SwarmServer {
     let wanted = 0;
     let sent: Sent = { chunks: [], bytes: [] };
     if (this.#source(digest).complete) {
-      served.fresh ??= new FreshPool(holesOf(manifest), this.#deps.random);
+      served.fresh ??= new FreshPool(findHoles(manifest), this.#deps.random);
       const pool = served.fresh;
       if (pool.size > 0) {
         // Chosen when it is this peer's turn, not when its request arrived.
@@ -300,7 +300,7 @@ export class SwarmServer {
   ): Promise<Sent> {
     const { limiter, onSent } = this.#deps;
     if (limit === 0) return { chunks: [], bytes: [] };
-    if (limiter.waitingOf(nodeId) >= WAITING_PER_PEER) {
+    if (limiter.countWaiting(nodeId) >= MAX_WAITING_PER_PEER) {
       throw new AppError("too_many_requests", `${nodeId} has too many requests waiting`);
     }
     const manifest = await this.#manifest(served, digest);
@@ -339,7 +339,7 @@ export class SwarmServer {
     digest: string,
     indexes: readonly number[],
     pack: Pack,
-  ): Promise<ChunksAnswer["chunks"]> {
+  ): Promise<ChunksResponse["chunks"]> {
     const file = (): ChunkFile => ({ path: this.#source(digest).path, sizeBytes, chunkSizeBytes });
     const { path } = file();
     try {

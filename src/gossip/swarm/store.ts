@@ -2,7 +2,7 @@
 import type { ArtifactStore } from "../../domain/index.ts";
 
 /** Disk space reserved for a write. */
-export interface Room {
+export interface SpaceReservation {
   /** Releases the space of bytes that are written, as it is no longer free. */
   wrote(bytes: number): void;
   /** May be called twice. */
@@ -25,5 +25,5 @@ export type SwarmStore = Pick<
    * Reserves disk space until it is released. Absent: space is not checked.
    * @throws AppError disk_space_low, storage_not_writable
    */
-  holdSpace?(bytes: number): Promise<Room>;
+  reserveSpace?(bytes: number): Promise<SpaceReservation>;
 };

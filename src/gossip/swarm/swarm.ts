@@ -13,7 +13,7 @@ import {
   AppError,
   chunkCount,
   errorText,
-  holesOf,
+  findHoles,
   isAppError,
   seededRandom,
   timestampNow,
@@ -22,8 +22,8 @@ import {
   type Holding,
   type SwarmView,
 } from "../../domain/index.ts";
-import { LaneBook } from "../channels/connection-pool.ts";
-import type { Lanes, Pack } from "../channels/data-channels.ts";
+import { ConnectionPool } from "../channels/connection-pool.ts";
+import type { DataChannels, Pack } from "../channels/data-channels.ts";
 import type { Liveness, Deps, PeerId, Swarm } from "../ports/ports.ts";
 import type { Compressor } from "../channels/compression.ts";
 import { FetchTask } from "./fetcher.ts";
@@ -51,7 +51,7 @@ export interface SwarmDeps extends Deps {
   /** Absent: chunks are sent uncompressed. */
   readonly compress?: Compressor;
   /** Absent: chunks travel over the transport. */
-  readonly lanes?: Lanes;
+  readonly dataChannels?: DataChannels;
   /** Writes this node's holding fact, or deletes it. */
   readonly publishHolding: (artifactId: string, holding: Holding | undefined) => Promise<void>;
 }
@@ -79,7 +79,7 @@ function assertFetchable({ artifact_id: id, digest, ext4_size_bytes }: ArtifactR
   throw new AppError("artifact_not_ready", `artifact ${id} lacks ${missing.join(" and ")}`);
 }
 
-const limitOf = (bps: number | undefined): number =>
+const toRateLimit = (bps: number | undefined): number =>
   bps === undefined || bps <= 0 ? Infinity : bps;
 
 export const createSwarm = (deps: SwarmDeps): RunningSwarm => new NodeSwarm(deps);
@@ -97,7 +97,7 @@ class NodeSwarm implements RunningSwarm {
   readonly #undo: (() => void)[] = [];
   readonly #damaged = new Set<(digest: string) => void>();
   #sweep: { cancel(): void } | undefined;
-  readonly #book: LaneBook | undefined;
+  readonly #pool: ConnectionPool | undefined;
   #stopped = false;
 
   constructor(deps: SwarmDeps) {
@@ -106,10 +106,10 @@ class NodeSwarm implements RunningSwarm {
     const seed = new DataView(Uint8Array.from(deps.random.bytes(4)).buffer).getUint32(0);
     const random = seededRandom(seed);
     this.#rng = random;
-    this.#upload = new Limiter(clock, limitOf(deps.uploadLimitBps));
-    this.#download = new Limiter(clock, limitOf(deps.downloadLimitBps));
+    this.#upload = new Limiter(clock, toRateLimit(deps.uploadLimitBps));
+    this.#download = new Limiter(clock, toRateLimit(deps.downloadLimitBps));
     this.#tallies = new Tallies(clock);
-    this.#book = deps.lanes && new LaneBook(deps, deps.lanes);
+    this.#pool = deps.dataChannels && new ConnectionPool(deps, deps.dataChannels);
     this.#server = new SwarmServer({
       store,
       members,
@@ -125,17 +125,17 @@ class NodeSwarm implements RunningSwarm {
   }
 
   start(): void {
-    const { transport, liveness, members, clock, lanes } = this.#deps;
-    const answer = (from: PeerId, body: Uint8Array, pack?: Pack) => {
+    const { transport, liveness, members, clock, dataChannels } = this.#deps;
+    const response = (from: PeerId, body: Uint8Array, pack?: Pack) => {
       if (this.#stopped) throw new AppError("daemon_draining", "the swarm is stopping");
-      return this.#server.answer(from, body, pack).catch((error: unknown) => {
+      return this.#server.respond(from, body, pack).catch((error: unknown) => {
         if (isAppError(error, "wire_invalid")) this.#onInvalid(from);
         throw error;
       });
     };
-    transport.handle("swarm", (from, body) => answer(from, body));
-    lanes?.serve(answer);
-    if (this.#book !== undefined) this.#undo.push(this.#book.start());
+    transport.handle("swarm", (from, body) => response(from, body));
+    dataChannels?.serve(response);
+    if (this.#pool !== undefined) this.#undo.push(this.#pool.start());
     const wake = (nodeId: string) => {
       for (const { task } of this.#running.values()) task.wake(nodeId);
     };
@@ -144,7 +144,7 @@ class NodeSwarm implements RunningSwarm {
         if (state === "alive") wake(nodeId);
       }),
       transport.onConnection((peer, connected) => {
-        if (connected) wake(members.nodeOf(peer) ?? "");
+        if (connected) wake(members.findNode(peer) ?? "");
       }),
     );
     const sweep = () => {
@@ -172,7 +172,7 @@ class NodeSwarm implements RunningSwarm {
     const { members, transport, log } = this.#deps;
     const body = encodeMessage({ v: 1, kind: "mismatch", digest, index });
     transport
-      .request(members.peerOf(nodeId) ?? "", "swarm", body, { timeoutMs: ACCUSE_TIMEOUT_MS })
+      .request(members.findPeer(nodeId) ?? "", "swarm", body, { timeoutMs: ACCUSE_TIMEOUT_MS })
       .catch((error: unknown) => {
         log.debug("a peer could not be notified of its wrong chunk", {
           node_id: nodeId,
@@ -207,7 +207,7 @@ class NodeSwarm implements RunningSwarm {
     this.#upload.close();
     this.#download.close();
     await Promise.allSettled(running.map(({ done }) => done));
-    await this.#deps.lanes?.close();
+    await this.#deps.dataChannels?.close();
   }
 
   async fetch(
@@ -239,11 +239,11 @@ class NodeSwarm implements RunningSwarm {
   ): Promise<void> {
     const { signal, onProgress } = options;
     const { task } = running;
-    const tell = () => {
+    const notify = () => {
       const size = task.manifest?.chunkSizeBytes ?? 0;
       onProgress?.(task.chunksHere * size, task.chunkTotal * size);
     };
-    running.listeners.add(tell);
+    running.listeners.add(notify);
     running.waiting++;
     let onAbort: () => void = () => undefined;
     const aborted = new Promise<never>((_, reject) => {
@@ -263,7 +263,7 @@ class NodeSwarm implements RunningSwarm {
       throw error;
     } finally {
       signal.removeEventListener("abort", onAbort);
-      running.listeners.delete(tell);
+      running.listeners.delete(notify);
     }
   }
 
@@ -273,7 +273,7 @@ class NodeSwarm implements RunningSwarm {
     const task = new FetchTask(artifact, {
       ...this.#deps,
       compress: this.#deps.compress,
-      book: this.#book,
+      pool: this.#pool,
       rng: this.#rng,
       download: this.#download,
       onReceived: (_digest, nodeId, bytes) => this.#tallies.received(digest, nodeId, bytes),
@@ -343,11 +343,11 @@ class NodeSwarm implements RunningSwarm {
         byArtifact.set(id, view);
       }
       const task = this.#running.get(digest)?.task;
-      const told = [...(task?.known() ?? [])].find(([nodeId]) => nodeId === owner);
+      const reported = [...(task?.known() ?? [])].find(([nodeId]) => nodeId === owner);
       const isSelf = owner === members.self;
       const own = isSelf ? this.#tallies.view(digest) : undefined;
-      const here = isSelf && task !== undefined ? task.chunksHere : told?.[1];
-      const complete = value.complete || told?.[2] === true;
+      const here = isSelf && task !== undefined ? task.chunksHere : reported?.[1];
+      const complete = value.complete || reported?.[2] === true;
       view.nodes.push({
         node_id: owner,
         have_chunks: complete ? chunk_count : Math.max(here ?? 0, value.have_chunks ?? 0),
@@ -364,10 +364,10 @@ class NodeSwarm implements RunningSwarm {
 
   /** Leaves out holes if the manifest has been seen since the start. */
   #chunkCount(digest: string, sizeBytes: number): number {
-    const known = this.#tallies.chunkCountOf(digest);
+    const known = this.#tallies.getChunkCount(digest);
     if (known !== undefined) return known;
     const manifest = this.#running.get(digest)?.task.manifest;
-    if (manifest !== undefined) return chunkCount(manifest) - holesOf(manifest).count;
+    if (manifest !== undefined) return chunkCount(manifest) - findHoles(manifest).count;
     return chunkCount({ sizeBytes, chunkSizeBytes: 65_536 });
   }
 }

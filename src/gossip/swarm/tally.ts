@@ -27,25 +27,25 @@ export class Tallies {
   }
 
   sent(digest: string, bytes: number): void {
-    const tally = this.#of(digest);
+    const tally = this.#getTally(digest);
     tally.sentBytes += bytes;
     tally.up.add(bytes);
     this.#sent += bytes;
   }
 
   received(digest: string, nodeId: string, bytes: number): void {
-    const tally = this.#of(digest);
+    const tally = this.#getTally(digest);
     tally.sources.set(nodeId, (tally.sources.get(nodeId) ?? 0) + bytes);
     tally.down.add(bytes);
     this.#received += bytes;
   }
 
   reused(digest: string, chunks: number): void {
-    this.#of(digest).reused += chunks;
+    this.#getTally(digest).reused += chunks;
   }
 
   chunks(digest: string, chunks: number): void {
-    this.#of(digest).chunks = chunks;
+    this.#getTally(digest).chunks = chunks;
   }
 
   invalid(): void {
@@ -56,7 +56,7 @@ export class Tallies {
     this.#mismatches++;
   }
 
-  chunkCountOf(digest: string): number | undefined {
+  getChunkCount(digest: string): number | undefined {
     return this.#byDigest.get(digest)?.chunks;
   }
 
@@ -80,7 +80,7 @@ export class Tallies {
     };
   }
 
-  #of(digest: string): Tally {
+  #getTally(digest: string): Tally {
     let tally = this.#byDigest.get(digest);
     if (tally === undefined) {
       const clock = this.#clock;

@@ -18,7 +18,7 @@ const ECHO_MS = 1_000;
 /** Kinds that are written often, so that the next write publishes the hash anyway. */
 const RECURRING: ReadonlySet<string> = new Set(["session", "job-progress"]);
 
-const keyOf = ({ owner, kind, id }: Entry): string => `${kind}\0${id}\0${owner}`;
+const entryKey = ({ owner, kind, id }: Entry): string => `${kind}\0${id}\0${owner}`;
 
 export class Eager {
   readonly #deps: Deps;
@@ -51,7 +51,7 @@ export class Eager {
   }
 
   #pushNow(entry: Entry): void {
-    const key = keyOf(entry);
+    const key = entryKey(entry);
     this.#pending.delete(key);
     this.#pending.set(key, toWire(entry, this.#deps.clock.now()));
     this.#schedule();
@@ -63,7 +63,7 @@ export class Eager {
    */
   #pushSlowly(entry: Entry): void {
     const { clock } = this.#deps;
-    const key = keyOf(entry);
+    const key = entryKey(entry);
     const held = this.#heldBack.get(key);
     if (held !== undefined) return void (held.entry = entry);
     const leftMs =

@@ -13,7 +13,7 @@ import {
   supersedes,
   type EntryKind,
 } from "../../domain/index.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import { Counts } from "../ports/counts.ts";
 import type { Deps, PeerId, RequestOptions, StateMark } from "../ports/ports.ts";
 import type { Intake } from "./intake.ts";
@@ -21,12 +21,12 @@ import type { Lags } from "./lags.ts";
 import {
   decode,
   encode,
-  headersAnswerSchema,
-  questionSchema,
-  stateAnswerSchema,
+  headersResponseSchema,
+  feedRequestSchema,
+  stateResponseSchema,
   toWire,
-  valuesAnswerSchema,
-  type Question,
+  valuesResponseSchema,
+  type FeedRequest,
   type WireEntry,
   type WireHeader,
 } from "./messages.ts";
@@ -101,7 +101,7 @@ export class Feed {
   #feedId: Promise<string> | undefined;
   #feedName: string | undefined;
   /** By peer: its last checkpoint, if that is stored. Mostly nothing has changed. */
-  readonly #told = new Map<PeerId, Checkpoint>();
+  readonly #storedCheckpoints = new Map<PeerId, Checkpoint>();
 
   constructor(deps: FeedDeps, listener: FeedListener) {
     this.#deps = deps;
@@ -109,7 +109,7 @@ export class Feed {
     this.#trail = deps.trail;
     this.#listener = listener;
     deps.transport.handle("feed", async (from, body) => {
-      return encode(await this.#answer(from, decode(questionSchema, body)));
+      return encode(await this.#respond(from, decode(feedRequestSchema, body)));
     });
   }
 
@@ -144,10 +144,10 @@ export class Feed {
     if (h !== this.#deps.catalog.stateHash()) return false;
     this.#comparisons.add("in_sync");
     this.settle(peer);
-    const told = this.#told.get(peer);
-    if (told?.feed === feed && told.seq === seq) return true;
+    const reported = this.#storedCheckpoints.get(peer);
+    if (reported?.feed === feed && reported.seq === seq) return true;
     this.#advance(peer, { feed, seq }).then(
-      () => this.#told.set(peer, { feed, seq }),
+      () => this.#storedCheckpoints.set(peer, { feed, seq }),
       (error: unknown) => {
         this.#deps.log.debug("a checkpoint was not stored", { peer, err: error });
       },
@@ -201,14 +201,14 @@ export class Feed {
   async #compare(peer: PeerId, options: RequestOptions): Promise<Comparison> {
     const atMs = this.#deps.clock.monotonic();
     if (!this.#agreedAtMs.has(peer)) this.#agreedAtMs.set(peer, atMs);
-    const told = await this.#askState(peer, options);
-    if (await this.#isReached(peer, told, atMs)) return { inSync: true, pulled: 0 };
+    const reported = await this.#requestState(peer, options);
+    if (await this.#isReached(peer, reported, atMs)) return { inSync: true, pulled: 0 };
     const hasToWait = this.#exchanges++ > 0;
     const turn = this.#turn.then(async () => {
-      if (!hasToWait) return this.#exchange(peer, told, options);
+      if (!hasToWait) return this.#exchange(peer, reported, options);
       // Earlier exchanges may have fetched everything meanwhile.
       const againMs = this.#deps.clock.monotonic();
-      const now = await this.#askState(peer, options);
+      const now = await this.#requestState(peer, options);
       if (await this.#isReached(peer, now, againMs)) return { inSync: true, pulled: 0 };
       return this.#exchange(peer, now, options);
     });
@@ -238,7 +238,7 @@ export class Feed {
     const seq = isLasting || known?.feed !== before.feed ? 0 : known.seq;
     const seen = isLasting ? new PeerVersions(catalog) : undefined;
     const pulled = await this.#pull(peer, { feed: before.feed, seq }, seen, options);
-    const after = await this.#askState(peer, options);
+    const after = await this.#requestState(peer, options);
     if (this.#trail.had(after.h, beganMs)) {
       this.settle(peer);
       return { inSync: true, pulled };
@@ -271,8 +271,8 @@ export class Feed {
   ): Promise<number> {
     let pulled = 0;
     for (let at = seq; ;) {
-      const question = { v: 1, q: "headers", since: at } as const;
-      const page = await this.#ask(peer, question, headersAnswerSchema, options);
+      const request = { v: 1, q: "headers", since: at } as const;
+      const page = await this.#request(peer, request, headersResponseSchema, options);
       for (const [o, k, i, n] of page.headers) if (isHeld(k)) seen?.add(o, k, i, n);
       const wanted = page.headers.filter((header) => this.#wants(header));
       this.#isCatchingUp ||= wanted.length > (page.more ? 0 : PAGE_KEYS);
@@ -299,11 +299,11 @@ export class Feed {
     let pulled = 0;
     let left = headers.map(([o, k, i]): [string, string, string] => [o, k, i]);
     while (left.length > 0) {
-      const question = { v: 1, q: "values", keys: left } as const;
-      const { e } = await this.#ask(peer, question, valuesAnswerSchema, options);
-      const asked = new Set(left.map(([o, k, i]) => `${k}\0${i}\0${o}`));
+      const request = { v: 1, q: "values", keys: left } as const;
+      const { e } = await this.#request(peer, request, valuesResponseSchema, options);
+      const requested = new Set(left.map(([o, k, i]) => `${k}\0${i}\0${o}`));
       // Ignores entries that were not requested, so that a response can't prolong this loop.
-      const usable = e.filter(({ o, k, i }) => asked.delete(`${k}\0${i}\0${o}`));
+      const usable = e.filter(({ o, k, i }) => requested.delete(`${k}\0${i}\0${o}`));
       if (usable.length === 0) break;
       const isCold = this.#isCatchingUp && this.#checked < COLD.entries;
       this.#checked += usable.length;
@@ -311,7 +311,7 @@ export class Feed {
         const { good } = this.#intake.check(some, peer, undefined);
         pulled += (await this.#intake.merge(good)).length;
       }
-      left = left.filter(([o, k, i]) => asked.has(`${k}\0${i}\0${o}`));
+      left = left.filter(([o, k, i]) => requested.has(`${k}\0${i}\0${o}`));
     }
     return pulled;
   }
@@ -342,40 +342,40 @@ export class Feed {
     await catalog.merge([], { local, sync: false });
   }
 
-  async #askState(peer: PeerId, options: RequestOptions): Promise<StateMark> {
+  async #requestState(peer: PeerId, options: RequestOptions): Promise<StateMark> {
     const { catalog, clock, lags } = this.#deps;
-    const question: Question = { v: 1, q: "state", h: catalog.stateHash() };
-    const askedMs = clock.monotonic();
-    const answer = await this.#ask(peer, question, stateAnswerSchema, options);
-    if (answer.now !== undefined) {
-      lags.answered(peer, answer.now, askedMs, clock.monotonic());
+    const request: FeedRequest = { v: 1, q: "state", h: catalog.stateHash() };
+    const sentMs = clock.monotonic();
+    const response = await this.#request(peer, request, stateResponseSchema, options);
+    if (response.now !== undefined) {
+      lags.responded(peer, response.now, sentMs, clock.monotonic());
     }
-    return answer;
+    return response;
   }
 
-  #ask<T>(
+  #request<T>(
     to: PeerId,
-    question: Question,
+    request: FeedRequest,
     schema: z.ZodType<T>,
     options: RequestOptions,
   ): Promise<T> {
-    const read = (answer: Uint8Array) => decode(schema, answer);
-    const asked = { to, protocol: "feed", body: encode(question), read } as const;
-    return ask(this.#deps.transport, asked, options);
+    const read = (response: Uint8Array) => decode(schema, response);
+    const requested = { to, protocol: "feed", body: encode(request), read } as const;
+    return requestPeer(this.#deps.transport, requested, options);
   }
 
   /* ---- serving ----------------------------------------------------------------------------- */
 
-  async #answer(from: PeerId, question: Question): Promise<object> {
-    switch (question.q) {
+  async #respond(from: PeerId, request: FeedRequest): Promise<object> {
+    switch (request.q) {
       case "state":
-        return this.#state(from, question.h);
+        return this.#state(from, request.h);
       case "headers":
-        return this.#headers(question.since);
+        return this.#headers(request.since);
       case "values":
-        return { e: this.#values(question.keys) };
+        return { e: this.#values(request.keys) };
       case "settled":
-        return { ok: this.#listener.settled(question.keys) };
+        return { ok: this.#listener.settled(request.keys) };
       case "pull":
         this.#listener.onPoke(from);
         return {};
@@ -383,16 +383,16 @@ export class Feed {
   }
 
   /** Hash and sequence must belong to the same moment, so nothing may be awaited between them. */
-  async #state(from: PeerId, asked: string): Promise<object> {
+  async #state(from: PeerId, requested: string): Promise<object> {
     const { catalog, clock } = this.#deps;
     const feed = await this.#ownFeed();
     const now = clock.now();
-    const answer = { h: catalog.stateHash(), feed, seq: catalog.sequence(), now };
-    if (this.#trail.had(asked)) {
+    const response = { h: catalog.stateHash(), feed, seq: catalog.sequence(), now };
+    if (this.#trail.had(requested)) {
       this.settle(from);
       this.#listener.onAgreement(from);
     }
-    return answer;
+    return response;
   }
 
   async #headers(since: number): Promise<object> {

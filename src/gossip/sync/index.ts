@@ -94,7 +94,7 @@ class Replicator implements Replication {
     );
     deps.transport.subscribe("changes", (from, body) => this.#receive(from, body));
     deps.liveness.carry({
-      tell: () => (this.#stopped ? undefined : this.#feed.mark()),
+      report: () => (this.#stopped ? undefined : this.#feed.mark()),
       hear: (peer, mark) => this.#hear(peer, mark),
     });
   }
@@ -111,13 +111,13 @@ class Replicator implements Replication {
       }),
       members.onChange(() => {
         this.#feed.forgetFruitless();
-        void this.#dropStrangers();
+        void this.#dropRemovedNodeFacts();
       }),
     );
     for (const peer of transport.connections()) this.#plan(peer);
     this.#nextRound();
     this.#purge.start();
-    void this.#dropStrangers();
+    void this.#dropRemovedNodeFacts();
   }
 
   async stop(): Promise<void> {
@@ -139,7 +139,7 @@ class Replicator implements Replication {
         comparedAt: state?.comparedAt ?? 0,
         divergedSince: state?.divergedSince ?? 0,
         isApart: state !== undefined && (this.#isLasting(state) || isSinceStart(state)),
-        lagMs: this.#lags.median(this.#deps.members.peerOf(nodeId)),
+        lagMs: this.#lags.median(this.#deps.members.findPeer(nodeId)),
       };
     });
   }
@@ -156,7 +156,7 @@ class Replicator implements Replication {
     const { members } = this.#deps;
     return members.others().flatMap((nodeId) => {
       const state = this.#peers.get(nodeId);
-      const peer = members.peerOf(nodeId);
+      const peer = members.findPeer(nodeId);
       const since = state?.divergedSince ?? 0;
       if (peer === undefined || state === undefined || !this.#isLasting(state)) return [];
       const { count, entries } = this.#feed.difference(peer) ?? { count: 0, entries: [] };
@@ -178,13 +178,13 @@ class Replicator implements Replication {
   }
 
   async syncWith(nodeId: string, options: RequestOptions): Promise<void> {
-    const peer = assertPeer(this.#deps.members.peerOf(nodeId), nodeId);
+    const peer = assertPeer(this.#deps.members.findPeer(nodeId), nodeId);
     await this.#compare(peer, options, true);
   }
 
   #receive(from: PeerId, body: Uint8Array): "accept" | "ignore" | "reject" {
     const { members, log } = this.#deps;
-    const signer = members.nodeOf(from);
+    const signer = members.findNode(from);
     if (signer === undefined) return "ignore";
     let batch;
     try {
@@ -198,7 +198,7 @@ class Replicator implements Replication {
       .merge(good)
       .then((merged) => {
         this.#noteLags(from, batch.e, merged);
-        this.#look(from, batch.h);
+        this.#checkPeerState(from, batch.h);
       })
       .catch((error: unknown) => log.debug("a batch could not be merged", { err: error }));
     return bad ? "reject" : "accept";
@@ -232,7 +232,7 @@ class Replicator implements Replication {
   /** Compares with the peer as soon as the pause between comparisons allows. */
   #plan(peer: PeerId): void {
     const { members, clock, log } = this.#deps;
-    const nodeId = members.nodeOf(peer);
+    const nodeId = members.findNode(peer);
     if (this.#stopped || nodeId === undefined || this.#planned.has(peer)) return;
     const pauseMs = this.#feed.pauseMs(peer, PULL_GAP_MS);
     const gapMs = this.#state(nodeId).pulledAtMs + pauseMs - clock.monotonic();
@@ -254,11 +254,11 @@ class Replicator implements Replication {
     // A comparison also measures the offset of the peer's clock.
     if (mark.now !== undefined && !this.#lags.fits(peer, mark.now, nowMs)) this.#plan(peer);
     if (this.#feed.heard(peer, mark)) this.#agreed(peer);
-    else this.#look(peer, mark.h);
+    else this.#checkPeerState(peer, mark.h);
   }
 
   /** Compares with the peer after a delay, unless this catalog reaches the peer's state before. */
-  #look(peer: PeerId, hash: string): void {
+  #checkPeerState(peer: PeerId, hash: string): void {
     if (this.#agrees(peer, hash)) return;
     if (this.#stopped || this.#doubt !== undefined || this.#planned.has(peer)) return;
     const { clock } = this.#deps;
@@ -281,7 +281,7 @@ class Replicator implements Replication {
   }
 
   #agreed(peer: PeerId): void {
-    const nodeId = this.#deps.members.nodeOf(peer);
+    const nodeId = this.#deps.members.findNode(peer);
     if (nodeId === undefined) return;
     const state = this.#state(nodeId);
     state.comparedAt = this.#deps.clock.now();
@@ -293,7 +293,7 @@ class Replicator implements Replication {
 
   async #compare(peer: PeerId, options: RequestOptions, isAnew = false): Promise<void> {
     const { members, clock } = this.#deps;
-    const nodeId = members.nodeOf(peer);
+    const nodeId = members.findNode(peer);
     if (nodeId === undefined) return;
     const state = this.#state(nodeId);
     state.pulledAtMs = clock.monotonic();
@@ -322,9 +322,9 @@ class Replicator implements Replication {
     const [byte = 0] = random.bytes(1);
     const waitMs = ROUND_MS * (0.75 + byte / 512);
     // While probes report states, this timer has little to do and need not wake the process.
-    const isTold = () => clock.monotonic() - this.#heardAtMs < ROUND_MS;
-    this.#round = clock.after(isTold() ? untilTick(clock, waitMs) : waitMs, () => {
-      const peer = isTold() ? undefined : pickOne(random, this.#reachable());
+    const hasRecentProbe = () => clock.monotonic() - this.#heardAtMs < ROUND_MS;
+    this.#round = clock.after(hasRecentProbe() ? untilTick(clock, waitMs) : waitMs, () => {
+      const peer = hasRecentProbe() ? undefined : pickOne(random, this.#reachable());
       if (peer !== undefined) this.#plan(peer);
       this.#nextRound();
     });
@@ -334,16 +334,16 @@ class Replicator implements Replication {
     const { members, liveness, transport } = this.#deps;
     const connected = new Set(transport.connections());
     return members.others().flatMap((nodeId) => {
-      const peer = members.peerOf(nodeId);
+      const peer = members.findPeer(nodeId);
       return peer !== undefined && connected.has(peer) && liveness.isUp(nodeId) ? [peer] : [];
     });
   }
 
   /** Deletes the facts of removed nodes. */
-  async #dropStrangers(): Promise<void> {
+  async #dropRemovedNodeFacts(): Promise<void> {
     const { catalog, members, log } = this.#deps;
     if (members.config() === undefined) return;
-    const isStranger = ({ owner }: Entry) => !members.has(owner) && owner !== members.self;
+    const isOfRemovedNode = ({ owner }: Entry) => !members.has(owner) && owner !== members.self;
     const facts = function* () {
       for (const kind of FACT_KINDS) yield* catalog.list(kind);
     };
@@ -351,7 +351,7 @@ class Replicator implements Replication {
       // Each slice is filtered when its turn comes, because a node may have joined again.
       for (const some of slices(facts(), FACTS_PER_TURN)) {
         await catalog.purge(
-          some.filter(isStranger).map(({ owner, kind, id }) => ({ owner, kind, id })),
+          some.filter(isOfRemovedNode).map(({ owner, kind, id }) => ({ owner, kind, id })),
         );
         if (some.length === FACTS_PER_TURN) await this.#deps.clock.sleep(0);
       }

@@ -25,7 +25,7 @@ export interface IntakeDeps extends Deps {
   readonly onForgotten?: (heard: Heard) => void;
 }
 
-export type Refusal = "schema" | "owner" | "unknown" | "self" | "stranger";
+export type RejectReason = "schema" | "owner" | "unknown" | "self" | "stranger";
 
 export class Intake {
   readonly #deps: IntakeDeps;
@@ -70,13 +70,14 @@ export class Intake {
     let bad = false;
     for (const one of wire) {
       const parsed = fromWire(one);
-      const refusal = typeof parsed === "string" ? reasonOf(parsed) : this.#refuse(parsed, signer);
+      const rejection =
+        typeof parsed === "string" ? toRejectReason(parsed) : this.#refuse(parsed, signer);
       if (typeof parsed === "string") {
-        this.refused.add(one, signer ?? this.#deps.members.nodeOf(from) ?? from);
+        this.refused.add(one, signer ?? this.#deps.members.findNode(from) ?? from);
       }
-      if (refusal === undefined && typeof parsed !== "string") good.push(parsed.entry);
-      else this.#complain(refusal ?? "schema", one, from);
-      bad ||= refusal === "schema" || refusal === "owner";
+      if (rejection === undefined && typeof parsed !== "string") good.push(parsed.entry);
+      else this.#complain(rejection ?? "schema", one, from);
+      bad ||= rejection === "schema" || rejection === "owner";
     }
     return { good, bad };
   }
@@ -99,7 +100,7 @@ export class Intake {
     }
   }
 
-  #refuse({ entry }: { entry: Entry }, signer: string | undefined): Refusal | undefined {
+  #refuse({ entry }: { entry: Entry }, signer: string | undefined): RejectReason | undefined {
     const { members, catalog } = this.#deps;
     if (isRecordKind(entry.kind)) return entry.owner === CLUSTER ? undefined : "owner";
     if (entry.owner === CLUSTER) return "owner";
@@ -124,23 +125,23 @@ export class Intake {
     this.#deps.onForgotten?.(heard);
   }
 
-  #complain(refusal: Refusal, { o, k, i }: WireEntry, from: string): void {
+  #complain(rejection: RejectReason, { o, k, i }: WireEntry, from: string): void {
     const { clock, log } = this.#deps;
-    this.#counts.add(refusal);
+    this.#counts.add(rejection);
     // Facts of a removed node still circulate for a while.
-    if (refusal === "stranger" || refusal === "unknown") return;
-    const key = `${from} ${refusal}`;
+    if (rejection === "stranger" || rejection === "unknown") return;
+    const key = `${from} ${rejection}`;
     const nowMs = clock.monotonic();
     if (nowMs - (this.#complained.get(key) ?? -Infinity) < COMPLAIN_MS) return;
     this.#complained.set(key, nowMs);
-    const fields = { from, entry: `${k}/${i}`, owner: o, reason: refusal };
-    if (refusal === "self")
+    const fields = { from, entry: `${k}/${i}`, owner: o, reason: rejection };
+    if (rejection === "self")
       log.warn("other nodes have a fact of this node that it does not know", fields);
     else log.warn("an entry of a peer was refused", fields);
   }
 }
 
-const reasonOf = (parsed: "unknown" | "invalid"): Refusal =>
+const toRejectReason = (parsed: "unknown" | "invalid"): RejectReason =>
   parsed === "unknown" ? "unknown" : "schema";
 
 const mark = ({ owner, kind, id, version }: Entry): string =>

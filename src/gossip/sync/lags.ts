@@ -27,10 +27,10 @@ export class Lags {
   /**
    * Notes that the peer's clock showed `there` at some time between the two given monotonic times.
    */
-  answered(peer: PeerId, there: number, askedMs: number, heardMs: number): void {
+  responded(peer: PeerId, there: number, sentMs: number, heardMs: number): void {
     const known = this.#offsets.get(peer);
-    const roundMs = heardMs - askedMs;
-    const ms = there - (askedMs + heardMs) / 2;
+    const roundMs = heardMs - sentMs;
+    const ms = there - (sentMs + heardMs) / 2;
     const shiftMs = Math.abs(ms - (known?.ms ?? ms));
     if (shiftMs > PLAUSIBLE_MS) this.#lags.delete(peer);
     const isFresh = known !== undefined && heardMs - known.atMs < FRESH_MS;

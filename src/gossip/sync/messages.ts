@@ -32,7 +32,7 @@ export const batchSchema = z.looseObject({
   e: z.array(wireEntrySchema).max(10_000),
 });
 
-export const questionSchema = z.discriminatedUnion("q", [
+export const feedRequestSchema = z.discriminatedUnion("q", [
   z.looseObject({ v: z.literal(1), q: z.literal("state"), h: z.string().max(128) }),
   z.looseObject({
     v: z.literal(1),
@@ -53,9 +53,9 @@ export const questionSchema = z.discriminatedUnion("q", [
   /** Notifies the receiver that it lacks something and should fetch it. */
   z.looseObject({ v: z.literal(1), q: z.literal("pull") }),
 ]);
-export type Question = z.infer<typeof questionSchema>;
+export type FeedRequest = z.infer<typeof feedRequestSchema>;
 
-export const stateAnswerSchema = z.looseObject({
+export const stateResponseSchema = z.looseObject({
   h: z.string().max(128),
   /** Id of the feed. It changes when the peer's catalog is replaced. */
   feed: z.string().max(128),
@@ -63,14 +63,14 @@ export const stateAnswerSchema = z.looseObject({
   /** Wall-clock time of the peer. Earlier versions don't send it. */
   now: z.number().optional(),
 });
-export const headersAnswerSchema = z.looseObject({
+export const headersResponseSchema = z.looseObject({
   headers: z.array(headerSchema),
   /** Last sequence of this page, and whether there are more pages. */
   seq: z.number().int().nonnegative(),
   more: z.boolean(),
 });
-export const settledAnswerSchema = z.looseObject({ ok: z.array(z.boolean()) });
-export const valuesAnswerSchema = z.looseObject({ e: z.array(wireEntrySchema) });
+export const settledResponseSchema = z.looseObject({ ok: z.array(z.boolean()) });
+export const valuesResponseSchema = z.looseObject({ e: z.array(wireEntrySchema) });
 
 /** @throws AppError wire_invalid */
 export const decode = <T>(schema: z.ZodType<T>, body: Uint8Array): T =>

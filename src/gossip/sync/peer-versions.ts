@@ -8,7 +8,7 @@ import {
 } from "../../domain/index.ts";
 
 const COMPARED_PER_TURN = 5_000;
-const ENTRIES_SHOWN = 10;
+const MAX_LISTED_ENTRIES = 10;
 
 export type Difference = Pick<Divergence, "count" | "entries">;
 
@@ -38,7 +38,7 @@ export class PeerVersions {
     const entries: Divergence["entries"] = [];
     let [count, compared] = [0, 0];
     for (const pair of this.#pairs()) {
-      if (pair !== undefined && ++count <= ENTRIES_SHOWN) entries.push(pair);
+      if (pair !== undefined && ++count <= MAX_LISTED_ENTRIES) entries.push(pair);
       if (++compared % COMPARED_PER_TURN === 0) await clock.sleep(0);
     }
     return { count, entries };

@@ -7,9 +7,9 @@
  * is kept.
  */
 import { LIMITS, errorText, isRecordKind, type Entry, type EntryKind } from "../../domain/index.ts";
-import { ask } from "../ports/request.ts";
+import { requestPeer } from "../ports/request.ts";
 import type { Deps, PeerId, RequestOptions } from "../ports/ports.ts";
-import { decode, encode, settledAnswerSchema } from "./messages.ts";
+import { decode, encode, settledResponseSchema } from "./messages.ts";
 
 export interface PurgeTimes {
   /** Shortest time to keep a tombstone. */
@@ -150,22 +150,26 @@ export class Purge {
   async #agreed(tombstones: readonly Entry[]): Promise<readonly Entry[]> {
     const { members } = this.#deps;
     const keys = tombstones.map(({ owner, kind, id, version }) => [owner, kind, id, version]);
-    const peers = members.others().map((nodeId) => members.peerOf(nodeId));
-    const answers = await Promise.all(
+    const peers = members.others().map((nodeId) => members.findPeer(nodeId));
+    const responses = await Promise.all(
       peers.map((peer) => {
         if (peer === undefined) throw new Error("a member's peer id is not known");
-        return this.#ask(peer, keys, { timeoutMs: 5_000 });
+        return this.#request(peer, keys, { timeoutMs: 5_000 });
       }),
     );
     // A member that joined meanwhile got no request.
-    const asked = new Set(peers);
-    if (members.others().some((nodeId) => !asked.has(members.peerOf(nodeId)))) return [];
-    return tombstones.filter((_, index) => answers.every((answer) => answer[index] === true));
+    const requested = new Set(peers);
+    if (members.others().some((nodeId) => !requested.has(members.findPeer(nodeId)))) return [];
+    return tombstones.filter((_, index) => responses.every((response) => response[index] === true));
   }
 
-  async #ask(peer: PeerId, keys: unknown, options: RequestOptions): Promise<readonly boolean[]> {
+  async #request(
+    peer: PeerId,
+    keys: unknown,
+    options: RequestOptions,
+  ): Promise<readonly boolean[]> {
     const body = encode({ v: 1, q: "settled", keys });
-    const read = (answer: Uint8Array) => decode(settledAnswerSchema, answer).ok;
-    return ask(this.#deps.transport, { to: peer, protocol: "feed", body, read }, options);
+    const read = (response: Uint8Array) => decode(settledResponseSchema, response).ok;
+    return requestPeer(this.#deps.transport, { to: peer, protocol: "feed", body, read }, options);
   }
 }

@@ -10,7 +10,7 @@ import type { WireEntry } from "./messages.ts";
 /** Limit for remembered entries. */
 const MAX_REFUSED = 1_000;
 
-const keyOf = ({ o, k, i }: Pick<WireEntry, "o" | "k" | "i">): string => `${k}\0${i}\0${o}`;
+const entryKey = ({ o, k, i }: Pick<WireEntry, "o" | "k" | "i">): string => `${k}\0${i}\0${o}`;
 
 export class RefusedEntries {
   readonly #deps: Pick<Deps, "catalog" | "members">;
@@ -23,7 +23,7 @@ export class RefusedEntries {
   /** @param from member that sent the entry */
   add(entry: WireEntry, from: string): void {
     const { o: owner, k: kind, i: id, n: version } = entry;
-    const key = keyOf(entry);
+    const key = entryKey(entry);
     const known = this.#held.get(key);
     if (known !== undefined && known.version > version) return;
     // A deletion can be read even if its kind is unknown.

@@ -12,7 +12,7 @@ export class Trail {
   readonly #catalog: Pick<Catalog, "stateHash">;
   readonly #clock: Pick<Clock, "monotonic">;
   /** Earlier states with the time when each ended, oldest first. */
-  readonly #former = new Map<string, number>();
+  readonly #previous = new Map<string, number>();
   #current: string;
 
   constructor(catalog: Pick<Catalog, "stateHash">, clock: Pick<Clock, "monotonic">) {
@@ -26,18 +26,18 @@ export class Trail {
     const hash = this.#catalog.stateHash();
     if (hash === this.#current) return;
     const nowMs = this.#clock.monotonic();
-    this.#former.delete(this.#current);
-    this.#former.set(this.#current, nowMs);
+    this.#previous.delete(this.#current);
+    this.#previous.set(this.#current, nowMs);
     this.#current = hash;
-    for (const [former, endedMs] of this.#former) {
+    for (const [previous, endedMs] of this.#previous) {
       if (endedMs >= nowMs - LATELY_MS) break;
-      this.#former.delete(former);
+      this.#previous.delete(previous);
     }
   }
 
   /** Reports whether this is the present state, or one that ended after `sinceMs` (monotonic). */
   had(hash: string, sinceMs = this.#clock.monotonic() - LATELY_MS): boolean {
     if (hash === this.#catalog.stateHash()) return true;
-    return (this.#former.get(hash) ?? -Infinity) >= sinceMs;
+    return (this.#previous.get(hash) ?? -Infinity) >= sinceMs;
   }
 }

@@ -27,7 +27,7 @@ export class CheckedFile {
   }
 
   /** Reports whether the part matches its checksum, after the correction of at most one bit. */
-  mend(part: Summed): boolean {
+  repair(part: Summed): boolean {
     const sum = this.#sum(part);
     const stored = () => this.bytes.readUInt32LE(part.sumAt);
     if (this.tryBits(part.sumAt, 4, () => masked(sum) === stored())) return true;
@@ -40,11 +40,11 @@ export class CheckedFile {
   /**
    * Reports whether the predicate is true, if necessary after flipping one bit of a short field.
    */
-  tryBits(start: number, length: number, holds: () => boolean): boolean {
-    if (holds()) return true;
+  tryBits(start: number, length: number, predicate: () => boolean): boolean {
+    if (predicate()) return true;
     for (let bit = 0; bit < length * 8; bit++) {
       const at = this.#flip(start, bit);
-      if (holds()) {
+      if (predicate()) {
         this.corrected.push(at);
         return true;
       }

@@ -37,11 +37,11 @@ function isValidAt(file: CheckedFile, at: number): boolean {
   return fragment !== undefined && file.matches(fragment);
 }
 
-function mendedAt(file: CheckedFile, at: number): Summed | undefined {
+function repairFragmentAt(file: CheckedFile, at: number): Summed | undefined {
   // The checksum does not cover the length.
   const isValid = file.tryBits(at + 4, 2, () => isValidAt(file, at));
   const fragment = fragmentAt(file, at);
-  return fragment !== undefined && (isValid || file.mend(fragment)) ? fragment : undefined;
+  return fragment !== undefined && (isValid || file.repair(fragment)) ? fragment : undefined;
 }
 
 function gapAt(file: CheckedFile, at: number): Pick<LogContent, "gap"> {
@@ -60,7 +60,7 @@ export function checkLog(file: CheckedFile): LogContent {
   const records: Buffer[][] = [];
   let parts: Buffer[] = [];
   for (let at = 0; at + HEAD_BYTES <= file.bytes.length;) {
-    const fragment = mendedAt(file, at);
+    const fragment = repairFragmentAt(file, at);
     if (fragment === undefined) return { records, ...gapAt(file, at) };
     const type = file.bytes[fragment.start];
     if (type === TYPES.full || type === TYPES.first) parts = [];

@@ -43,7 +43,7 @@ function createReader(): (path: string) => Promise<Buffer> {
 }
 
 /** Runs a check and stores its corrections. LevelDB itself reports a file that is missing. */
-async function mendFile<T>(
+async function checkAndRepair<T>(
   path: string,
   check: (file: CheckedFile) => T,
   log: Log | undefined,
@@ -72,8 +72,8 @@ async function mendFile<T>(
  * Truncates a log at a hole. Without the later writes the catalog is in an earlier state, which the
  * other voters can detect; with them it would only seem complete.
  */
-async function mendLog(path: string, log: Log | undefined): Promise<void> {
-  const gap = (await mendFile(path, checkLog, log))?.gap;
+async function repairLog(path: string, log: Log | undefined): Promise<void> {
+  const gap = (await checkAndRepair(path, checkLog, log))?.gap;
   if (gap === undefined) return;
   if (!gap.isHole) throw damaged(path, gap.at, log);
   const copy = `${path}.damaged`;
@@ -86,7 +86,7 @@ async function mendLog(path: string, log: Log | undefined): Promise<void> {
  * @param isOpen leaves out the logs, which LevelDB reads only when it opens
  * @throws AppError catalog_corrupt, and errors of the disk
  */
-export async function mendFiles(dir: string, log?: Log, isOpen = false): Promise<void> {
+export async function repairFiles(dir: string, log?: Log, isOpen = false): Promise<void> {
   const names = await readdir(dir);
   const readCurrent = (file: CheckedFile) => {
     // Checks the folder again, because a second daemon may just have opened the catalog with a new
@@ -98,18 +98,18 @@ export async function mendFiles(dir: string, log?: Log, isOpen = false): Promise
     file.tryBits(0, file.bytes.length, () => named() !== undefined);
     return named();
   };
-  const current = await mendFile(join(dir, "CURRENT"), readCurrent, log);
+  const current = await checkAndRepair(join(dir, "CURRENT"), readCurrent, log);
   if (current === undefined) return;
-  const manifest = await mendFile(join(dir, current), checkLog, log);
+  const manifest = await checkAndRepair(join(dir, current), checkLog, log);
   if (manifest === undefined) return;
   if (manifest.gap !== undefined) throw damaged(join(dir, current), manifest.gap.at, log);
   const { tables, firstLog } = filesInUse(manifest.records);
   const read = createReader();
   for (const name of names) {
     const [path, number] = [join(dir, name), Number.parseInt(name, 10)];
-    if (name.endsWith(".log") && number >= firstLog && !isOpen) await mendLog(path, log);
+    if (name.endsWith(".log") && number >= firstLog && !isOpen) await repairLog(path, log);
     if (!name.endsWith(".ldb") || !tables.has(number)) continue;
-    const at = await mendFile(path, checkTable, log, read);
+    const at = await checkAndRepair(path, checkTable, log, read);
     if (at !== undefined) throw damaged(path, at, log);
   }
 }

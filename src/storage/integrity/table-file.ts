@@ -64,11 +64,11 @@ export function checkTable(file: CheckedFile): number | undefined {
     const isInPlace = meta.sumAt + 4 === index.start && index.sumAt + 4 === footerAt;
     return isInPlace && MAGIC.equals(bytes.subarray(-MAGIC.length));
   };
-  const isProven = () => fits() && lists().every((list) => file.matches(list));
-  if (!fits() && !file.tryBits(footerAt, FOOTER_BYTES, isProven)) return footerAt;
+  const isValid = () => fits() && lists().every((list) => file.matches(list));
+  if (!fits() && !file.tryBits(footerAt, FOOTER_BYTES, isValid)) return footerAt;
   for (const list of lists()) {
-    if (!file.mend(list)) return list.start;
-    for (const block of listedIn(bytes, list)) if (!file.mend(block)) return block.start;
+    if (!file.repair(list)) return list.start;
+    for (const block of listedIn(bytes, list)) if (!file.repair(block)) return block.start;
   }
   return undefined;
 }

@@ -27,7 +27,7 @@ import {
 import { shareBars } from "./swarm-bars.ts";
 import { table } from "./tables.ts";
 
-const LEADERS_SHOWN = 50;
+const MAX_LEADERS = 50;
 
 export const quorumCard = (view: ClusterView): Html =>
   html`<div id="quorum" class="card">
@@ -155,7 +155,7 @@ export const leaderTable = (view: ClusterView, now: number): Html => {
         : table(
             "Leaders",
             ["Template", "Leader", "Epoch", "Since"],
-            valid.slice(0, LEADERS_SHOWN).map(
+            valid.slice(0, MAX_LEADERS).map(
               (leader) =>
                 html`<tr>
                   <th scope="row">
@@ -171,8 +171,8 @@ export const leaderTable = (view: ClusterView, now: number): Html => {
           )
     }
     ${
-      valid.length > LEADERS_SHOWN
-        ? html`<p class="dim">and ${count(valid.length - LEADERS_SHOWN, "leader")} more</p>`
+      valid.length > MAX_LEADERS
+        ? html`<p class="dim">and ${count(valid.length - MAX_LEADERS, "leader")} more</p>`
         : nothing
     }
   </div>`;

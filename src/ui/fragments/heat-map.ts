@@ -1,6 +1,6 @@
 /** Table of templates by nodes. Every cell shows its state as text and symbol. */
 import type { TemplateCompatRow, TemplateNodeCompat } from "../../domain/index.ts";
-import { cellReason, columnsOf, MEANINGS } from "../models/compat.ts";
+import { cellReason, matrixColumns, MEANINGS } from "../models/compat.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { status } from "../frame/status.ts";
@@ -37,7 +37,7 @@ function head(node: string, rows: readonly TemplateCompatRow[]): Html {
 
 /** Id: `heat-map`. */
 export function heatMap(rows: readonly TemplateCompatRow[]): Html {
-  const nodes = columnsOf(rows);
+  const nodes = matrixColumns(rows);
   const short = nodes.length > WORDY;
   return html`<div id="heat-map" class="tbl" role="region" aria-label="Compat matrix" tabindex="0">
     <table class="heat ${short ? "short" : ""}">

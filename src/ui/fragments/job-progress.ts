@@ -12,7 +12,7 @@ const STEP_ICONS: Readonly<Record<PhaseStep["state"], IconName>> = {
   waiting: "waiting",
   skipped: "missing",
 };
-const STEP_WORDS: Readonly<Record<PhaseStep["state"], string>> = {
+const STEP_LABELS: Readonly<Record<PhaseStep["state"], string>> = {
   done: "done",
   now: "now",
   failed: "failed",
@@ -28,7 +28,7 @@ function step(entry: PhaseStep): Html {
   const share = entry.share > 0 && entry.state === "done" ? `${entry.share} % of the time` : "";
   return html`<li class="${entry.state}" title="${share}">
     ${icon(STEP_ICONS[entry.state])}<span class="w">${entry.word}</span
-    ><span class="vh">${STEP_WORDS[entry.state]}</span>${time}
+    ><span class="vh">${STEP_LABELS[entry.state]}</span>${time}
   </li>`;
 }
 

@@ -8,7 +8,7 @@ import { statusMark, timeAgo } from "./bits.ts";
 import { progressBar } from "./job-progress.ts";
 
 /** Returns the name of the job's template or snapshot, blank if it has none. */
-export type NameOf = (job: JobInfo) => string;
+export type JobNameLookup = (job: JobInfo) => string;
 
 /** Duration of the job, so far or in total. */
 function tookCell(job: JobInfo, now: number): Html {

@@ -2,24 +2,24 @@
 import type { LineageEntry } from "../../domain/index.ts";
 import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { treesOf, type TreeNode } from "../models/snapshots.ts";
+import { buildTrees, type TreeNode } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
 import { statusMark, timeAgo } from "./bits.ts";
 
-const SHOWN = 300;
+const MAX_LISTED = 300;
 
 function leaf({ entry, children }: TreeNode, current: string, now: number): Html {
   const { id, kind, display_name: name } = entry;
   const path = `/ui/${kind === "snapshot" ? "snapshots" : "templates"}/${encodeURIComponent(id)}`;
-  const shown = name === "" ? id : name;
-  const words =
+  const label = name === "" ? id : name;
+  const link =
     kind === "gone"
       ? html`<span class="dim">${id}, deleted</span>`
       : id === current
-        ? html`<b aria-current="true">${shown}</b>`
-        : html`<a href="${path}">${shown}</a>`;
+        ? html`<b aria-current="true">${label}</b>`
+        : html`<a href="${path}">${label}</a>`;
   return html`<li>
-    ${words}
+    ${link}
     ${
       kind === "gone"
         ? nothing
@@ -43,10 +43,10 @@ const branches = (nodes: readonly TreeNode[], current: string, now: number): Htm
 /** Empty if there are neither parents nor children. */
 export function lineageTree(id: string, entries: readonly LineageEntry[], now: number): Html {
   if (entries.length < 2) return nothing;
-  const more = entries.length - SHOWN;
+  const more = entries.length - MAX_LISTED;
   return html`<section class="lineage" id="lineage-${id}">
     <h2>Lineage</h2>
-    ${branches(treesOf(entries.slice(0, SHOWN)), id, now)}
+    ${branches(buildTrees(entries.slice(0, MAX_LISTED)), id, now)}
     ${more > 0 ? html`<p class="dim">${count(more, "more entry", "more entries")}.</p>` : nothing}
   </section>`;
 }

@@ -6,7 +6,7 @@ import { count } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { commandBox, emptyState, prose, statusMark, tile, timeAgo } from "./bits.ts";
-import type { NameOf } from "./job-row.ts";
+import type { JobNameLookup } from "./job-row.ts";
 import { jobTable, templateTable } from "./tables.ts";
 
 /** For example `ended: 3 ready · 1 failed`. */
@@ -78,10 +78,10 @@ function settledList({ settled = [] }: Overview, now: number): Html {
   return html`<details id="settled">
     <summary>${count(settled.length, "earlier failure")}, settled by later builds</summary>
     <ul>
-      ${join(settled.slice(0, SETTLED_SHOWN).map((entry) => problem(entry, now, "ready")))}
+      ${join(settled.slice(0, MAX_SETTLED).map((entry) => problem(entry, now, "ready")))}
     </ul>
     ${
-      settled.length > SETTLED_SHOWN
+      settled.length > MAX_SETTLED
         ? html`<p class="sub">
             <a href="/ui/templates?status=FAILED">Show all failed templates</a>
           </p>`
@@ -90,7 +90,7 @@ function settledList({ settled = [] }: Overview, now: number): Html {
   </details>`;
 }
 
-const SETTLED_SHOWN = 20;
+const MAX_SETTLED = 20;
 
 /** Problems that need an operator, with time, reason and next step. Id: `attention`. */
 export function attentionList(overview: Overview, now: number): Html {
@@ -111,25 +111,25 @@ export function attentionList(overview: Overview, now: number): Html {
 }
 
 /** Id: `active-jobs`. */
-export const activeJobs = (jobs: readonly JobInfo[], nameOf: NameOf, now: number): Html =>
+export const activeJobs = (jobs: readonly JobInfo[], getName: JobNameLookup, now: number): Html =>
   html`<section id="active-jobs">
     <h2>Running jobs</h2>
     ${
       jobs.length === 0
         ? html`<p class="dim">No jobs are running. <a href="/ui/jobs">See ended jobs</a></p>`
-        : jobTable(jobs, nameOf, now)
+        : jobTable(jobs, getName, now)
     }
   </section>`;
 
 /** Id: `recent-templates`. */
 export function recentTemplates(
   templates: readonly TemplateInfo[],
-  jobOf: (template: TemplateInfo) => JobInfo | undefined,
+  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   now: number,
 ): Html {
   return html`<section id="recent-templates">
     <h2>Templates, last changed first</h2>
-    ${templates.length === 0 ? noTemplates() : templateTable(templates, jobOf, now)}
+    ${templates.length === 0 ? noTemplates() : templateTable(templates, findTemplateJob, now)}
   </section>`;
 }
 

@@ -14,16 +14,16 @@ export function redoOnNode(
   job: JobInfo | undefined,
   kind = "",
 ): Html {
-  const words = `Redo on ${node}`;
+  const text = `Redo on ${node}`;
   if (job !== undefined && isActiveJob(job)) {
-    return html`<button type="button" class="btn ${kind}" disabled>${words}</button>
+    return html`<button type="button" class="btn ${kind}" disabled>${text}</button>
       <span class="sub"
         >not while <a href="/ui/jobs/${job.job_id}">job ${job.job_id.slice(0, 8)}</a> is at work on
         it</span
       >`;
   }
   const query = new URLSearchParams({ redo_mode: "NODES", node }).toString();
-  return confirmLink(`/ui/templates/${template}/redo/confirm?${query}`, words, kind);
+  return confirmLink(`/ui/templates/${template}/redo/confirm?${query}`, text, kind);
 }
 
 const whyLink = (template: string, node: string): Html =>

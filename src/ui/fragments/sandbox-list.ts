@@ -35,7 +35,7 @@ export const timeLeft = (box: SandboxInfo, now: number): Html =>
 
 export interface SandboxRows {
   readonly boxes: readonly SandboxInfo[];
-  readonly nameOf: (templateId: string) => string;
+  readonly getName: (templateId: string) => string;
   /** Measurements of this node's sandboxes by id; empty at first. */
   readonly use: ReadonlyMap<string, SandboxStats>;
   readonly visit: Visit;
@@ -54,7 +54,7 @@ const HEADS = [
   actionsHead,
 ];
 
-const labelsOf = ({ labels }: SandboxInfo): Html => {
+const sandboxLabels = ({ labels }: SandboxInfo): Html => {
   const all = Object.entries(labels);
   if (all.length === 0) return nothing;
   return html`<span class="labels"
@@ -67,7 +67,7 @@ const labelsOf = ({ labels }: SandboxInfo): Html => {
   >`;
 };
 
-const noteOf = ({ end, note, warning }: SandboxInfo): Html => {
+const sandboxNote = ({ end, note, warning }: SandboxInfo): Html => {
   const text = end === undefined ? note : endText(end);
   return html`${text === undefined ? nothing : html`<div class="sub">${text}</div>`}${
     warning === undefined ? nothing : html`<div class="sub">Warning: ${warning}</div>`
@@ -75,15 +75,15 @@ const noteOf = ({ end, note, warning }: SandboxInfo): Html => {
 };
 
 /** Id: `sandbox-SANDBOX`. */
-function row(box: SandboxInfo, { nameOf, use, visit, now }: SandboxRows): Html {
+function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html {
   const id = box.sandbox_id;
   const used = use.get(id);
-  const template = nameOf(box.template_id) || box.template_id;
+  const template = getName(box.template_id) || box.template_id;
   return html`<tr id="sandbox-${id}">
-    <td class="why">${statusMark(sandboxStatus(box.status))}${noteOf(box)}</td>
+    <td class="why">${statusMark(sandboxStatus(box.status))}${sandboxNote(box)}</td>
     <th scope="row">
       <a class="row" href="${sandboxPath(id)}">${sandboxName(box)}</a>
-      ${box.name === undefined ? nothing : html`<span class="sub">${id}</span>`}${labelsOf(box)}
+      ${box.name === undefined ? nothing : html`<span class="sub">${id}</span>`}${sandboxLabels(box)}
     </th>
     <td><a href="/ui/templates/${box.template_id}">${template}</a></td>
     <td><a href="/ui/nodes/${box.node_id}">${box.node_id}</a></td>

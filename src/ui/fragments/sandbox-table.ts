@@ -62,7 +62,7 @@ const row = (box: SandboxInfo, name: string, now: number): Html =>
 /** Id: `sandboxes`. A page has only one such table. */
 export const sandboxTable = (
   boxes: readonly SandboxInfo[],
-  nameOf: (templateId: string) => string,
+  getName: (templateId: string) => string,
   now: number,
 ): Html =>
   boxes.length === 0
@@ -80,7 +80,7 @@ export const sandboxTable = (
           </caption>
           ${HEAD}
           <tbody>
-            ${join(boxes.map((box) => row(box, nameOf(box.template_id), now)))}
+            ${join(boxes.map((box) => row(box, getName(box.template_id), now)))}
           </tbody>
         </table>
       </div>`;

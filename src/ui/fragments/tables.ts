@@ -1,7 +1,7 @@
 /** Tables of rows. The rows have the ids. */
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
 import { html, join, type Html } from "../frame/html.ts";
-import { jobRow, type NameOf } from "./job-row.ts";
+import { jobRow, type JobNameLookup } from "./job-row.ts";
 import { templateRow } from "./template-row.ts";
 
 const heads = (names: readonly (string | Html)[]): Html =>
@@ -34,7 +34,7 @@ export const table = (
 
 export const templateTable = (
   templates: readonly TemplateInfo[],
-  jobOf: (template: TemplateInfo) => JobInfo | undefined,
+  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   now: number,
 ): Html =>
   html`<div class="tbl">
@@ -44,12 +44,12 @@ export const templateTable = (
       </caption>
       ${heads(["Status", "Template", "Image", "Replicas", "Size", "Changed"])}
       <tbody>
-        ${join(templates.map((template) => templateRow(template, jobOf(template), now)))}
+        ${join(templates.map((template) => templateRow(template, findTemplateJob(template), now)))}
       </tbody>
     </table>
   </div>`;
 
-export const jobTable = (jobs: readonly JobInfo[], nameOf: NameOf, now: number): Html =>
+export const jobTable = (jobs: readonly JobInfo[], getName: JobNameLookup, now: number): Html =>
   html`<div class="tbl">
     <table class="rows">
       <caption class="vh">
@@ -57,7 +57,7 @@ export const jobTable = (jobs: readonly JobInfo[], nameOf: NameOf, now: number):
       </caption>
       ${heads(["Status", "Job", "About", "Outcome", "Took", "Started"])}
       <tbody>
-        ${join(jobs.map((job) => jobRow(job, nameOf(job), now)))}
+        ${join(jobs.map((job) => jobRow(job, getName(job), now)))}
       </tbody>
     </table>
   </div>`;

@@ -2,7 +2,7 @@
 import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
-import { beforeOf, taggedText, type FindTemplate } from "../models/tags.ts";
+import { previousTemplateId, taggedText, type FindTemplate } from "../models/tags.ts";
 import { confirmLink, statusMark, timeAgo } from "./bits.ts";
 import { table } from "./tables.ts";
 
@@ -24,7 +24,7 @@ export const actorLink = (actor: string): Html =>
     : html`<code>${actor}</code>`;
 
 const rollbackLink = (tag: TagRecord): Html =>
-  beforeOf(tag) === undefined
+  previousTemplateId(tag) === undefined
     ? nothing
     : confirmLink(`${tagPath(tag.name)}/rollback`, "Roll back", "small");
 
@@ -37,7 +37,7 @@ export function templateTags(
 ): Html {
   const id = template.template_id;
   const here = tags.filter((tag) => tag.template_id === id);
-  const back = tags.filter((tag) => tag.template_id !== id && beforeOf(tag) === id);
+  const back = tags.filter((tag) => tag.template_id !== id && previousTemplateId(tag) === id);
   return html`<div id="tags-${id}" class="answer">
     <p class="lead">${taggedText(here.length)}</p>
     ${
@@ -78,7 +78,7 @@ export const tagTable = (tags: readonly TagRecord[], find: FindTemplate, now: nu
     "Tags",
     ["Tag", "Points to", "Status", "Before that", "Moved", "By", "Action"],
     tags.map((tag) => {
-      const before = beforeOf(tag);
+      const before = previousTemplateId(tag);
       const template = find(tag.template_id);
       return html`<tr>
         <th scope="row"><a class="row" href="${tagPath(tag.name)}">${tag.name}</a></th>

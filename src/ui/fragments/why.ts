@@ -10,13 +10,13 @@ import { notReady, phaseWord } from "../models/templates.ts";
 import { statusMark, timeAgo } from "./bits.ts";
 import { table } from "./tables.ts";
 
-const ask = (id: string, path: string, words: string): Html =>
+const loadLink = (id: string, path: string, text: string): Html =>
   html`<a href="${path}" hx-get="${path}" hx-select="#${id}" hx-target="#${id}" hx-swap="outerHTML"
-    >${words}</a
+    >${text}</a
   >`;
 
 /** An element that loads its content by itself. Without script it is a link to the report. */
-export const lazy = (id: string, path: string, words: string): Html =>
+export const lazy = (id: string, path: string, text: string): Html =>
   html`<div
     id="${id}"
     hx-get="${path}"
@@ -25,22 +25,22 @@ export const lazy = (id: string, path: string, words: string): Html =>
     hx-target="this"
     hx-swap="outerHTML"
   >
-    <p><a href="${path}">${words}</a></p>
+    <p><a href="${path}">${text}</a></p>
   </div>`;
 
 /** An element that loads its content on request. */
-export const onDemand = (id: string, path: string, words: string): Html =>
-  html`<div id="${id}" hx-morph-skip><p>${ask(id, path, words)}</p></div>`;
+export const onDemand = (id: string, path: string, text: string): Html =>
+  html`<div id="${id}" hx-morph-skip><p>${loadLink(id, path, text)}</p></div>`;
 
 /** A loaded report. Live updates of the page leave it unchanged. */
-const answer = (id: string, path: string, content: Html): Html =>
+const report = (id: string, path: string, content: Html): Html =>
   html`<div class="answer" id="${id}" hx-morph-skip>
     ${content}
-    <p class="pager">${ask(id, path, "Check again")}</p>
+    <p class="pager">${loadLink(id, path, "Check again")}</p>
   </div>`;
 
-export const refusedAnswer = (id: string, path: string, why: string): Html =>
-  answer(id, path, html`<p class="err">${why}</p>`);
+export const errorReport = (id: string, path: string, why: string): Html =>
+  report(id, path, html`<p class="err">${why}</p>`);
 
 const silent = (nodes: readonly { node_id: string; reason: string }[]): Html =>
   join(
@@ -52,18 +52,18 @@ const silent = (nodes: readonly { node_id: string; reason: string }[]): Html =>
     ),
   );
 
-const place = (kind: "template" | "snapshot" | "job", id: string): string =>
+const resourcePath = (kind: "template" | "snapshot" | "job", id: string): string =>
   `/ui/${kind}s/${encodeURIComponent(id)}`;
 
 /** Rows of a table, and ids in one of its cells. The JSON has all of them. */
-const SHOWN = { rows: 100, ids: 20 };
+const MAX_LISTED = { rows: 100, ids: 20 };
 
 const andMore = (all: number, shown: number): Html =>
   all > shown ? html`<p class="dim">and ${all - shown} more</p>` : nothing;
 
 /** Explains why an artifact is kept: its references, and the nodes that have it. */
 export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =>
-  answer(
+  report(
     `why-${why.artifact_id}`,
     path,
     html`<p class="lead">
@@ -76,18 +76,18 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
           : table(
               "References",
               ["What", "Id", "Status", "Why"],
-              why.references.slice(0, SHOWN.rows).map(
+              why.references.slice(0, MAX_LISTED.rows).map(
                 (one) =>
                   html`<tr>
                     <td>${one.kind}</td>
-                    <th scope="row"><a href="${place(one.kind, one.id)}">${one.id}</a></th>
+                    <th scope="row"><a href="${resourcePath(one.kind, one.id)}">${one.id}</a></th>
                     <td>${statusMark(status(one.status))}</td>
                     <td>${one.why}</td>
                   </tr>`,
               ),
             )
       }
-      ${andMore(why.references.length, SHOWN.rows)}
+      ${andMore(why.references.length, MAX_LISTED.rows)}
       ${
         why.nodes.length === 0
           ? html`<p>No node has a copy.</p>`
@@ -112,7 +112,7 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
                       ${
                         node.runtime_ref_count === 0
                           ? "–"
-                          : `${node.runtime_ref_count}: ${node.sandboxes.slice(0, SHOWN.ids).join(", ")}`
+                          : `${node.runtime_ref_count}: ${node.sandboxes.slice(0, MAX_LISTED.ids).join(", ")}`
                       }
                     </td>
                   </tr>`,
@@ -126,16 +126,16 @@ const links = (ids: readonly string[]): Html =>
     ? html`–`
     : join([
         ...ids
-          .slice(0, SHOWN.ids)
+          .slice(0, MAX_LISTED.ids)
           .map((id) => html`<div><a href="/ui/templates/${id}">${id}</a></div>`),
-        andMore(ids.length, SHOWN.ids),
+        andMore(ids.length, MAX_LISTED.ids),
       ]);
 
 /**
  * Explains why a template or snapshot is not ready on some nodes, and what prevents its deletion.
  */
 export const templateWhy = (why: TemplateWhy, path: string): Html =>
-  answer(
+  report(
     `why-${why.template_id}`,
     path,
     html`<p class="lead">${notReady(why)}</p>
@@ -197,7 +197,7 @@ const SOURCES = { driver: "this daemon", runtime: "another runtime" } as const;
 
 /** Sandboxes that use a template or snapshot, with node, state and generation. */
 export const refTable = (id: string, list: RuntimeRefList, path: string, now: number): Html =>
-  answer(
+  report(
     `refs-${id}`,
     path,
     html`${silent(list.unanswered)}

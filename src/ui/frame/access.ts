@@ -12,7 +12,7 @@ export interface Access {
   /** The visitor, as far as known. */
   readonly caller?: Caller | undefined;
   /** Why a signed-in visitor may not do it. */
-  readonly refusal?: string;
+  readonly denial?: string;
 }
 
 /** Accepts only addresses of the status page, so that the sign-in can't redirect elsewhere. */

@@ -36,9 +36,9 @@ function asset(stem: string, extension: string, type: string, body: string): Ass
   };
 }
 
-const scriptOf = (stem: string, parts: readonly string[]): Asset =>
+const scriptAsset = (stem: string, parts: readonly string[]): Asset =>
   asset(stem, "js", "text/javascript; charset=utf-8", parts.join(";\n"));
-const styleOf = (stem: string, parts: readonly string[]): Asset =>
+const styleAsset = (stem: string, parts: readonly string[]): Asset =>
   asset(stem, "css", "text/css; charset=utf-8", parts.join(""));
 
 export interface Assets {
@@ -60,17 +60,17 @@ export function loadAssets(roleSheet: string): Assets {
   const library = (path: string): string =>
     readFileSync(require.resolve(path), "utf8").replace(/\n\/\/# source.*$/m, "");
   return {
-    script: scriptOf("app", [
+    script: scriptAsset("app", [
       library("htmx.org/dist/htmx.min.js"),
       library("htmx.org/dist/ext/hx-sse.min.js"),
       own("app.js"),
     ]),
-    style: styleOf("app", [...SHEETS.map(own), roleSheet]),
-    sandboxScript: scriptOf("sandbox", [own("sandbox.js")]),
-    terminalScript: scriptOf("terminal", [
+    style: styleAsset("app", [...SHEETS.map(own), roleSheet]),
+    sandboxScript: scriptAsset("sandbox", [own("sandbox.js")]),
+    terminalScript: scriptAsset("terminal", [
       library("@xterm/xterm/lib/xterm.js"),
       library("@xterm/addon-fit/lib/addon-fit.js"),
     ]),
-    terminalStyle: styleOf("terminal", [library("@xterm/xterm/css/xterm.css")]),
+    terminalStyle: styleAsset("terminal", [library("@xterm/xterm/css/xterm.css")]),
   };
 }

@@ -87,7 +87,7 @@ const POINTERS: readonly [RegExp, Field][] = [
 ];
 
 /** Returns the form's field for a JSON pointer into the request. */
-export function fieldOf(pointer: string): Field | "form" {
+export function findField(pointer: string): Field | "form" {
   const special = POINTERS.find(([pattern]) => pattern.test(pointer));
   const first = pointer.split("/")[1] ?? "";
   return special?.[1] ?? FIELDS.find((field) => field === first) ?? "form";
@@ -96,7 +96,7 @@ export function fieldOf(pointer: string): Field | "form" {
 /** Assigns the API's errors to fields. Each field shows its first error. */
 export function problemsByField(problems: readonly FieldProblem[]): FormProblems {
   const byField: Partial<Record<Field | "form", string>> = {};
-  for (const { pointer, detail } of problems) byField[fieldOf(pointer)] ??= detail;
+  for (const { pointer, detail } of problems) byField[findField(pointer)] ??= detail;
   return byField;
 }
 

@@ -78,8 +78,8 @@ function visitor({ access, here }: PageContext): Html {
 export const submitButton = (page: PageContext, verb: string, kind: string): Html =>
   page.access.mayChange
     ? html`<button type="submit" class="btn ${kind}">${verb}</button>`
-    : page.access.refusal !== undefined
-      ? html`<span class="err">${page.access.refusal}</span>`
+    : page.access.denial !== undefined
+      ? html`<span class="err">${page.access.denial}</span>`
       : html`<a class="btn primary" href="${signInUrl(page.here)}"
           >Sign in to ${verb.charAt(0).toLowerCase()}${verb.slice(1)}</a
         >`;

@@ -26,7 +26,7 @@ const digest = (text: string): string => createHash("sha256").update(text).diges
 /** `tc-session-` and eight characters that identify the node. */
 export const cookieName = (nodeId: string): string => `tc-session-${digest(nodeId).slice(0, 8)}`;
 
-const tokenOf = (id: string): string => digest(`form token of ${id}`).slice(0, 32);
+const formToken = (id: string): string => digest(`form token of ${id}`).slice(0, 32);
 
 const pick = <T extends string>(value: string | undefined, values: readonly [T, ...T[]]): T =>
   values.find((entry) => entry === value) ?? values[0];
@@ -49,7 +49,7 @@ export function openSession(c: Context, nodeId: string, random: Random): Session
     setCookie(c, name, id, ATTRIBUTES);
   }
   const stored = new URLSearchParams(getCookie(c, `${name}-settings`) ?? "");
-  return { id, token: tokenOf(id), settings: readSettings(Object.fromEntries(stored)) };
+  return { id, token: formToken(id), settings: readSettings(Object.fromEntries(stored)) };
 }
 
 /** Stores the settings in the browser for a year. */
@@ -59,7 +59,7 @@ export function keepSettings(c: Context, nodeId: string, settings: Settings): vo
 }
 
 /** Reports whether the form's token belongs to the session. */
-export function isTokenOf(session: Session, sent: string | undefined): boolean {
+export function isSessionToken(session: Session, sent: string | undefined): boolean {
   const given = Buffer.from(digest(sent ?? ""));
   return timingSafeEqual(given, Buffer.from(digest(session.token)));
 }

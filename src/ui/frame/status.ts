@@ -63,8 +63,8 @@ const SHAPES: Readonly<Record<string, Shape>> = {
 
 /** Converts `PARTIALLY_READY` to `Partially ready`. */
 export function sentenceCase(constant: string): string {
-  const words = constant.toLowerCase().replaceAll("_", " ");
-  return words.charAt(0).toUpperCase() + words.slice(1);
+  const text = constant.toLowerCase().replaceAll("_", " ");
+  return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 /** Returns word, shape and colour for the state of a template, replica, job, node or storage. */
@@ -86,17 +86,17 @@ export function nodeStatus(node: { healthy: boolean; drained: boolean }): Status
 }
 
 /** In the order of the legend and the help page. */
-export const LEGEND: readonly { shape: Shape; tone: Tone; words: string }[] = [
-  { shape: "ready", tone: "ok", words: "ready, healthy, OK: nothing to do" },
-  { shape: "building", tone: "busy", words: "running, building, warming: in progress" },
-  { shape: "waiting", tone: "idle", words: "pending, paused: waiting" },
-  { shape: "stale", tone: "warn", words: "partially ready, stale, drained: usable, but check it" },
+export const LEGEND: readonly { shape: Shape; tone: Tone; text: string }[] = [
+  { shape: "ready", tone: "ok", text: "ready, healthy, OK: nothing to do" },
+  { shape: "building", tone: "busy", text: "running, building, warming: in progress" },
+  { shape: "waiting", tone: "idle", text: "pending, paused: waiting" },
+  { shape: "stale", tone: "warn", text: "partially ready, stale, drained: usable, but check it" },
   {
     shape: "failed",
     tone: "bad",
-    words: "failed, unhealthy, dead, no quorum: needs your attention",
+    text: "failed, unhealthy, dead, no quorum: needs your attention",
   },
-  { shape: "deleting", tone: "warn", words: "deleting, cleaning: being removed" },
-  { shape: "missing", tone: "idle", words: "missing, stopped: does not exist" },
-  { shape: "unknown", tone: "idle", words: "unknown: not determined" },
+  { shape: "deleting", tone: "warn", text: "deleting, cleaning: being removed" },
+  { shape: "missing", tone: "idle", text: "missing, stopped: does not exist" },
+  { shape: "unknown", tone: "idle", text: "unknown: not determined" },
 ];

@@ -27,7 +27,7 @@ import {
   sessionTable,
   swarmList,
 } from "../fragments/cluster-parts.ts";
-import { clusterSentence, leaderOf } from "../models/cluster.ts";
+import { clusterSentence, findLeader } from "../models/cluster.ts";
 import { compatSentence } from "../models/compat.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
 import { tokenTable } from "../fragments/token-table.ts";
@@ -183,7 +183,7 @@ function jobsTopic(services: Services): Topic {
 
 function templateTopic(services: Services, id: string): Topic {
   const current = () => findTemplate(services, id);
-  const jobOf = () => findJob(services, current()?.job_id ?? "");
+  const findTemplateJob = () => findJob(services, current()?.job_id ?? "");
   const of = (name: string, render: (template: TemplateInfo, now: number) => Html | undefined) => ({
     id: `${name}-${id}`,
     render: (now: number) => {
@@ -191,19 +191,21 @@ function templateTopic(services: Services, id: string): Topic {
       return template === undefined ? undefined : render(template, now);
     },
   });
-  const head = of("template-head", (template, now) => templateHead(template, jobOf(), now));
+  const head = of("template-head", (template, now) =>
+    templateHead(template, findTemplateJob(), now),
+  );
   const factList = of("template-facts", (template, now) =>
-    templateFacts(template, leaderOf(services.cluster.view(), template), now),
+    templateFacts(template, findLeader(services.cluster.view(), template), now),
   );
   const swarm = of("swarm", (template) =>
-    templateSwarm(template, jobOf(), services.artifacts.swarms()),
+    templateSwarm(template, findTemplateJob(), services.artifacts.swarms()),
   );
-  const replicas = of("replicas", (template) => replicaTable(template, jobOf()));
+  const replicas = of("replicas", (template) => replicaTable(template, findTemplateJob()));
   const tags = of("tags", (template, now) =>
     templateTags(template, allTags(services), (other) => findTemplate(services, other), now),
   );
   const progress = (): Region[] => {
-    const job = jobOf();
+    const job = findTemplateJob();
     if (job === undefined) return [];
     return [{ id: `progress-${job.job_id}`, render: (now) => jobProgress(job, now) }];
   };
@@ -224,7 +226,7 @@ function templateTopic(services: Services, id: string): Topic {
     },
     sentence: (now) => {
       const template = current();
-      return template === undefined ? "" : templateSentence(template, jobOf(), now);
+      return template === undefined ? "" : templateSentence(template, findTemplateJob(), now);
     },
   };
 }
@@ -365,7 +367,7 @@ const refetchTopic = (type: ChangeEvent["type"], name: string, id?: string): Top
 });
 
 /** Returns the topic of that name, such as `jobs` or `template:tpl-…`, or undefined. */
-export function topicOf(services: Services, name: string): Topic | undefined {
+export function findTopic(services: Services, name: string): Topic | undefined {
   const [kind = "", id = ""] = name.split(":", 2);
   switch (kind) {
     case "overview":

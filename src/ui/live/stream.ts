@@ -8,7 +8,7 @@ import { LIMITS } from "../../domain/index.ts";
 import type { ChangeEvent, Clock, Log, Services } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { logLines } from "../fragments/log-view.ts";
-import { topicOf } from "./regions.ts";
+import { findTopic } from "./regions.ts";
 import type { Region, Topic } from "./topic.ts";
 
 const FLUSH_MS = 250;
@@ -32,7 +32,7 @@ interface Reader {
   logReadTo: string;
   logDirty: boolean;
   /** True while other nodes are being queried for their log lines. */
-  logAsked: boolean;
+  isReadingLog: boolean;
   said: string;
   saidAt: number;
   refetchedAt: number;
@@ -125,7 +125,7 @@ export function createStreamHub(deps: { services: Services; clock: Clock; log: L
       return readers.size;
     },
     open(request) {
-      const topic = topicOf(services, request.topic);
+      const topic = findTopic(services, request.topic);
       if (topic === undefined) return "unknown";
       if (readers.size >= LIMITS.eventStreams) return "full";
       const mine = [...readers].filter((reader) => reader.session === request.session);
@@ -174,7 +174,7 @@ function openReader(
           events: new Set(),
           logReadTo: parsePosition(request.since).log,
           logDirty: false,
-          logAsked: false,
+          isReadingLog: false,
           said: topic.sentence(clock.now()),
           saidAt: clock.monotonic(),
           refetchedAt: -REFETCH_MS,
@@ -221,7 +221,7 @@ async function flushReader(
     body += await text;
   }
   // Not awaited, because a node that does not respond must not delay other updates.
-  if (reader.logDirty && !reader.logAsked) void sendLog(deps, reader);
+  if (reader.logDirty && !reader.isReadingLog) void sendLog(deps, reader);
   body += await speech(clock, reader);
   const id = `${lastEvent}~${reader.logReadTo}`;
   if (body !== "") reader.send(message(id, body));
@@ -254,7 +254,7 @@ async function sendLog(deps: { services: Services; log: Log }, reader: Reader): 
   const job = reader.topic.logJob;
   reader.logDirty = false;
   if (job === undefined) return;
-  reader.logAsked = true;
+  reader.isReadingLog = true;
   try {
     for (let isMore = true; isMore;) {
       const range = { after: reader.logReadTo, limit: LOG_LINES };
@@ -269,7 +269,7 @@ async function sendLog(deps: { services: Services; log: Log }, reader: Reader): 
     log.debug("page stream: the log of a job could not be read", { job_id: job, error });
     reader.end();
   } finally {
-    reader.logAsked = false;
+    reader.isReadingLog = false;
   }
 }
 

@@ -7,8 +7,8 @@ import type {
 import { formatDuration, parseTime, shellWord } from "../frame/format.ts";
 import { status, type Status } from "../frame/status.ts";
 
-const line = (...words: readonly string[]): string =>
-  ["templatecenter", ...words.map(shellWord)].join(" ");
+const line = (...argv: readonly string[]): string =>
+  ["templatecenter", ...argv.map(shellWord)].join(" ");
 
 const flag = (name: string, value: string | undefined): string[] =>
   value === undefined || value === "" ? [] : [`--${name}`, value];

@@ -24,7 +24,7 @@ export interface Holder {
 const LOOPBACK = /^https?:\/\/(localhost|127\.|\[::1\])/;
 
 /** Returns the address of the same page on that node. */
-export function holderOf(
+export function holderLink(
   nodeId: string,
   node: Pick<NodeFact, "address"> | undefined,
   path: string,
@@ -105,15 +105,15 @@ export function exportPlan(
 /** Submitted fields of the form. */
 export type ImportFields = Readonly<Record<string, string>>;
 
-const words = (text: string | undefined): string[] =>
+const splitList = (text: string | undefined): string[] =>
   (text ?? "").split(/[\s,]+/).filter((part) => part !== "");
 
 /** Converts the fields to an import request. Blank fields are left out. */
-export function importRequestOf(fields: ImportFields): ImportRequest {
+export function toImportRequest(fields: ImportFields): ImportRequest {
   const id = (fields["template_id"] ?? "").trim();
   const name = (fields["display_name"] ?? "").trim();
-  const nodes = words(fields["nodes"]);
-  const trust = words(fields["trust"]);
+  const nodes = splitList(fields["nodes"]);
+  const trust = splitList(fields["trust"]);
   return {
     ...(id === "" ? {} : { template_id: id }),
     ...(fields["new_id"] === "on" ? { new_id: true } : {}),
@@ -131,7 +131,7 @@ const TITLES: Readonly<Record<string, string>> = {
 };
 
 /** Explains why the bundle was refused, and what to try. */
-export const refusalText = (error: AppError): string =>
+export const importErrorText = (error: AppError): string =>
   [TITLES[error.code], sentence(error.message), adviceFor(error.code)]
     .filter((part) => part !== undefined && part !== "")
     .join(" ");

@@ -200,7 +200,7 @@ export function messagesSentence({ messages }: ClusterView): string {
 export type LeaderView = ClusterView["leaders"][number];
 
 /** Returns the template's leader, or undefined. */
-export const leaderOf = (view: ClusterView, template: TemplateInfo): LeaderView | undefined =>
+export const findLeader = (view: ClusterView, template: TemplateInfo): LeaderView | undefined =>
   view.leaders.find((one) => one.template_id === template.template_id && one.valid);
 
 /* ---- join tokens ----------------------------------------------------------------------------- */

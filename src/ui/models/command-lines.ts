@@ -4,8 +4,8 @@ import { shellWord } from "../frame/format.ts";
 import type { RetentionForm } from "./retention.ts";
 import type { RedoForm } from "./redo.ts";
 
-const line = (...words: readonly string[]): string =>
-  ["templatecenter", ...words.map(shellWord)].join(" ");
+const line = (...argv: readonly string[]): string =>
+  ["templatecenter", ...argv.map(shellWord)].join(" ");
 
 export const commandLines = {
   create: (image = "", size = "1Gi"): string =>
@@ -62,7 +62,7 @@ export const commandLines = {
   allSandboxes: (all: boolean): string =>
     line("sandbox", "list", "--cluster", ...(all ? ["--all"] : [])),
   sandbox: (id: string): string => line("sandbox", "info", id),
-  sandboxAction: (...words: readonly string[]): string => line("sandbox", ...words),
+  sandboxAction: (...argv: readonly string[]): string => line("sandbox", ...argv),
   shell: (id: string): string => line("sandbox", "exec", "-it", id, "--", "sh"),
   sandboxLog: (id: string): string => line("sandbox", "logs", "-f", id),
   copyFrom: (id: string, path: string): string => line("sandbox", "cp", `${id}:${path}`, "."),
@@ -103,7 +103,7 @@ export const commandLines = {
     ),
   nodes: (): string => line("node", "list"),
   compat: (): string => line("compat", "matrix"),
-  compatOf: (id: string): string => line("compat", "matrix", "--template", id),
+  templateCompat: (id: string): string => line("compat", "matrix", "--template", id),
   rescan: (): string => line("compat", "rescan", "--all"),
   adopt: (id: string): string => line("compat", "adopt", id),
   resume: (): string => line("compat", "resnapshot", "--resume"),

@@ -61,7 +61,7 @@ export function cellReason(cell: TemplateNodeCompat): string {
 }
 
 /** Ids of the nodes on this page of the matrix. */
-export const columnsOf = (rows: readonly TemplateCompatRow[]): string[] =>
+export const matrixColumns = (rows: readonly TemplateCompatRow[]): string[] =>
   [...new Set(rows.flatMap(({ nodes }) => nodes.map(({ node_id }) => node_id)))].sort();
 
 const nodesThat = (

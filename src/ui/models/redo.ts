@@ -31,7 +31,7 @@ export const redoRequest = (form: RedoForm): RedoRequest => ({
 });
 
 /** Describes each mode. */
-export const MODE_WORDS: Readonly<Record<RedoMode, string>> = {
+export const MODE_LABELS: Readonly<Record<RedoMode, string>> = {
   ALL: "All nodes that should have a replica",
   NODES: "Only the selected nodes",
   FAILED_ONLY: "Only nodes whose replica has failed",

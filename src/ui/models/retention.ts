@@ -148,9 +148,9 @@ export interface RetentionForm {
 
 /** Reads untrusted text. Invalid numbers are ignored. */
 export function readRetention(form: RetentionForm): Partial<RetentionPolicy> {
-  const whole = (text: string, most: number): number | undefined => {
+  const whole = (text: string, max: number): number | undefined => {
     const value = text.trim() === "" ? Number.NaN : Number(text);
-    return Number.isInteger(value) && value >= 0 ? Math.min(value, most) : undefined;
+    return Number.isInteger(value) && value >= 0 ? Math.min(value, max) : undefined;
   };
   const keep_last = whole(form.keepLast, 1_000);
   const days = whole(form.unusedDays, 36_500);

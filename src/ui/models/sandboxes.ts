@@ -98,11 +98,11 @@ export const ROWS = 100;
 
 /**
  * Reads the filter from the address.
- * @param idOf gives the id of a template by its name
+ * @param findTemplateId gives the id of a template by its name
  */
 export function readSandboxQuery(
   query: (name: string) => string | undefined,
-  idOf: (template: string) => string,
+  findTemplateId: (template: string) => string,
 ): SandboxQuery {
   const word = (name: string): string => (query(name) ?? "").trim().slice(0, 4_400);
   const [label, template, next] = [word("label"), word("template"), word("next_token")];
@@ -120,7 +120,7 @@ export function readSandboxQuery(
       limit: ROWS,
       ...(status === "" ? {} : { statuses: [status] }),
       ...(label === "" ? {} : { labels: [label] }),
-      ...(template === "" ? {} : { template: idOf(template) }),
+      ...(template === "" ? {} : { template: findTemplateId(template) }),
       ...(next === "" ? {} : { next_token: next }),
     },
   };
@@ -137,7 +137,7 @@ export const TIMES = [
 ] as const;
 
 /** The folder above a path; `/` has none. */
-export const parentOf = (path: string): string | undefined =>
+export const parentPath = (path: string): string | undefined =>
   path === "/" ? undefined : path.slice(0, path.lastIndexOf("/")) || "/";
 
 /** Path of an entry in a folder. */
@@ -164,7 +164,7 @@ export function modeText(mode: number, isFolder: boolean): string {
 }
 
 /** The text of a file's beginning, or undefined if it is not text. */
-export function textOf(bytes: Uint8Array): string | undefined {
+export function decodeText(bytes: Uint8Array): string | undefined {
   if (bytes.includes(0)) return undefined;
   try {
     // A character may be cut at the end.

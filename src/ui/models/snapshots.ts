@@ -48,7 +48,7 @@ export interface SnapshotQuery {
  * @throws AppError invalid_request for an unknown status
  */
 export function readSnapshotQuery(query: (name: string) => string | undefined): SnapshotQuery {
-  const words = FIELDS.flatMap((name) => {
+  const entries = FIELDS.flatMap((name) => {
     const value = (query(name) ?? "").trim().slice(0, 256);
     return value === "" ? [] : [[name, value] as const];
   });
@@ -57,12 +57,12 @@ export function readSnapshotQuery(query: (name: string) => string | undefined): 
   const next = query("next_token") ?? "";
   return {
     filter: {
-      ...Object.fromEntries(words),
+      ...Object.fromEntries(entries),
       ...(status === undefined ? {} : { status }),
       limit,
       ...(next === "" ? {} : { next_token: next }),
     },
-    isFiltered: words.length > 0 || status !== undefined,
+    isFiltered: entries.length > 0 || status !== undefined,
   };
 }
 
@@ -72,7 +72,7 @@ export interface TreeNode {
 }
 
 /** Entries as trees, parents first. */
-export function treesOf(entries: readonly LineageEntry[]): TreeNode[] {
+export function buildTrees(entries: readonly LineageEntry[]): TreeNode[] {
   const ids = new Set(entries.map((entry) => entry.id));
   const below = (id: string): TreeNode[] =>
     entries

@@ -23,15 +23,16 @@ const ACTORS: readonly (readonly [RegExp, (name: string) => string])[] = [
 
 /** Converts an actor such as `token:ci` to words. */
 export function actorText(actor: string): string {
-  for (const [pattern, words] of ACTORS) {
+  for (const [pattern, describe] of ACTORS) {
     const name = pattern.exec(actor)?.[1];
-    if (name !== undefined) return words(name);
+    if (name !== undefined) return describe(name);
   }
   return actor === "" ? "somebody" : actor;
 }
 
 /** Returns the target of a rollback, or undefined without a previous template. */
-export const beforeOf = (tag: TagRecord): string | undefined => tag.history.at(-2)?.template_id;
+export const previousTemplateId = (tag: TagRecord): string | undefined =>
+  tag.history.at(-2)?.template_id;
 
 /** Describes the last change of the tag, for a visitor whose change was refused. */
 export function movedText(
@@ -84,7 +85,7 @@ export function promotePlan(
 
 /** Lists the effects of a rollback, and the reason if it is impossible. */
 export function rollbackTagPlan(tag: TagRecord, find: FindTemplate) {
-  const before = beforeOf(tag);
+  const before = previousTemplateId(tag);
   if (before === undefined) {
     return { effects: [], blocked: `Tag ${tag.name} has no previous template.` };
   }

@@ -31,7 +31,7 @@ import {
 } from "../frame/format.ts";
 import { sentenceCase, status, type Status } from "../frame/status.ts";
 
-const PHASE_WORDS: Readonly<Record<string, string>> = {
+const PHASE_LABELS: Readonly<Record<string, string>> = {
   PULLING: "Pulling",
   UNPACKING: "Unpacking",
   BUILDING_EXT4: "Building ext4",
@@ -43,7 +43,7 @@ const PHASE_WORDS: Readonly<Record<string, string>> = {
   READY: "Ready",
 };
 
-export const phaseWord = (phase: string): string => PHASE_WORDS[phase] ?? sentenceCase(phase);
+export const phaseWord = (phase: string): string => PHASE_LABELS[phase] ?? sentenceCase(phase);
 
 /** Returns the display name, or the id if there is none. */
 export const templateName = (template: Pick<TemplateInfo, "template_id" | "display_name">) =>
@@ -142,15 +142,15 @@ export function jobSentence(job: JobInfo, now: number): string {
       return "Waiting for a free build slot on this node.";
     case "RUNNING": {
       const ordinal = phaseOrdinal(job.phase);
-      const place = ordinal === 0 ? "" : ` (${ordinal} of ${IMAGE_JOB_PHASES.length})`;
+      const position = ordinal === 0 ? "" : ` (${ordinal} of ${IMAGE_JOB_PHASES.length})`;
       return job.cancel_requested === true
         ? `Being cancelled; it stops at the next safe point of ${phaseWord(job.phase).toLowerCase()}.`
-        : `${phaseWord(job.phase)}${place} on ${count(job.expected_node_count, "node")}.`;
+        : `${phaseWord(job.phase)}${position} on ${count(job.expected_node_count, "node")}.`;
     }
     case "READY":
       return isOperation(job) && job.operation !== "SNAPSHOT_DELIVER"
         ? `${sentenceCase(outcomeText(job))} in ${took}.`
-        : `Finished in ${took}. Ready on ${readyOf(job)}.`;
+        : `Finished in ${took}. Ready on ${readyNodesText(job)}.`;
     case "FAILED":
       return job.error_code === "job_cancelled"
         ? `Cancelled at ${phaseWord(job.phase).toLowerCase()} after ${took}.`
@@ -161,7 +161,7 @@ export function jobSentence(job: JobInfo, now: number): string {
 const failure = (message: string): string =>
   message === "" ? "no reason was recorded" : message.replace(/\.+$/, "");
 
-const readyOf = (job: JobInfo): string =>
+const readyNodesText = (job: JobInfo): string =>
   `${job.ready_node_count} of ${count(job.expected_node_count, "node")}`;
 
 const AFTER: Readonly<Partial<Record<JobInfo["operation"], string>>> = {

@@ -1,5 +1,5 @@
 /** Pages about access tokens: the list, the form, and the only page that shows a token. */
-import { ROLES, ROLE_WORDS } from "../../domain/index.ts";
+import { ROLES, ROLE_DESCRIPTIONS } from "../../domain/index.ts";
 import type {
   AccessTokenList,
   AccessTokenView,
@@ -88,14 +88,14 @@ export interface AccessTokenForm {
 
 const options = (all: readonly (readonly [string, string])[], chosen: string): Html =>
   join(
-    all.map(([value, words]) =>
+    all.map(([value, text]) =>
       value === chosen
-        ? html`<option value="${value}" selected>${words}</option>`
-        : html`<option value="${value}">${words}</option>`,
+        ? html`<option value="${value}" selected>${text}</option>`
+        : html`<option value="${value}">${text}</option>`,
     ),
   );
 
-const roleText = (role: Role): [string, string] => [role, `${role}: ${ROLE_WORDS[role]}`];
+const roleText = (role: Role): [string, string] => [role, `${role}: ${ROLE_DESCRIPTIONS[role]}`];
 
 export const newAccessTokenPage = (
   page: PageContext,

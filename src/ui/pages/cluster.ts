@@ -27,9 +27,9 @@ export const clusterPage = (view: ClusterView, swarms: readonly SwarmView[], now
         ><a class="btn" href="/ui/audit">Audit trail</a>
       </div>
     </div>
-    ${view.clustered ? partsOf(view, swarms, now) : memberTable(view, now)}`;
+    ${view.clustered ? clusterSections(view, swarms, now) : memberTable(view, now)}`;
 
-const partsOf = (view: ClusterView, swarms: readonly SwarmView[], now: number): Html =>
+const clusterSections = (view: ClusterView, swarms: readonly SwarmView[], now: number): Html =>
   html`${quorumCard(view)}
     <section>
       <h2>Members</h2>

@@ -44,7 +44,7 @@ export const upgradeSection = (view: UpgradeView): Html =>
       <div class="grid">${join(UPGRADE_FIELDS.map((name) => field(name, view)))}</div>
       <div class="acts"><button type="submit" class="btn primary">Preview</button></div>
     </form>
-    ${view.preview === undefined ? nothing : answer(view.preview, view.form)}
+    ${view.preview === undefined ? nothing : previewResult(view.preview, view.form)}
   </section>`;
 
 function field(name: keyof UpgradeForm, { form, now }: UpgradeView): Html {
@@ -67,7 +67,7 @@ function field(name: keyof UpgradeForm, { form, now }: UpgradeView): Html {
   </div>`;
 }
 
-function answer(preview: CompatPreview, form: UpgradeForm): Html {
+function previewResult(preview: CompatPreview, form: UpgradeForm): Html {
   const { templates } = preview;
   const notes = previewNotes(preview);
   return html`<div role="status" class="calm">

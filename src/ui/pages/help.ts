@@ -68,7 +68,7 @@ export const helpPage = (page: PageContext): Html =>
             LEGEND.map(
               (entry) =>
                 html`<li>
-                  <span class="st ${entry.tone}">${icon(entry.shape)}</span> ${entry.words}
+                  <span class="st ${entry.tone}">${icon(entry.shape)}</span> ${entry.text}
                 </li>`,
             ),
           )}

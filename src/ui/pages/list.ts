@@ -8,7 +8,7 @@ import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
-import type { NameOf } from "../fragments/job-row.ts";
+import type { JobNameLookup } from "../fragments/job-row.ts";
 import { noTemplates } from "../fragments/overview-parts.ts";
 import { jobTable, templateTable } from "../fragments/tables.ts";
 
@@ -103,14 +103,14 @@ const clearLink = (action: string): Html => html`<p><a href="${action}">Clear th
 
 export function templatesPage(
   page: Page<TemplateInfo>,
-  jobOf: (template: TemplateInfo) => JobInfo | undefined,
+  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   filter: ListFilter,
   now: number,
 ): Html {
   const filtered = filter.text !== "" || filter.status !== "" || filter.label !== "";
   const content =
     page.items.length > 0
-      ? join([templateTable(page.items, jobOf, now), pager(filter.path, page.next_token)])
+      ? join([templateTable(page.items, findTemplateJob, now), pager(filter.path, page.next_token)])
       : filtered
         ? noMatch("/ui/templates")
         : noTemplates();
@@ -138,7 +138,7 @@ export function templatesPage(
 
 export function jobsPage(
   page: Page<JobInfo>,
-  nameOf: NameOf,
+  getName: JobNameLookup,
   filter: ListFilter,
   now: number,
 ): Html {
@@ -153,7 +153,7 @@ export function jobsPage(
   const content =
     page.items.length === 0
       ? empty
-      : join([jobTable(page.items, nameOf, now), pager(filter.path, page.next_token)]);
+      : join([jobTable(page.items, getName, now), pager(filter.path, page.next_token)]);
   const states = html`<label for="state" class="vh">Status</label
     ><select id="state" name="status">
       <option value="">Any status</option>

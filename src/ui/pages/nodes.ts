@@ -34,11 +34,11 @@ export const nodesPage = (nodes: readonly NodeFact[], now: number): Html =>
 export const nodePage = (
   node: NodeFact,
   boxes: readonly SandboxInfo[],
-  nameOf: (templateId: string) => string,
+  getName: (templateId: string) => string,
   now: number,
 ): Html =>
   html`${nodeFacts(node, now)}
     <section>
       <h2>Sandboxes</h2>
-      ${sandboxTable(boxes, nameOf, now)}
+      ${sandboxTable(boxes, getName, now)}
     </section>`;

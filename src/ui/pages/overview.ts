@@ -1,6 +1,6 @@
 import type { ClusterView, Overview, TemplateInfo, JobInfo } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
-import type { NameOf } from "../fragments/job-row.ts";
+import type { JobNameLookup } from "../fragments/job-row.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
 import { nodeSentence } from "../models/templates.ts";
 import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/overview-parts.ts";
@@ -9,8 +9,8 @@ export const overviewPage = (
   overview: Overview,
   cluster: ClusterView,
   recent: readonly TemplateInfo[],
-  jobOf: (template: TemplateInfo) => JobInfo | undefined,
-  nameOf: NameOf,
+  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
+  getName: JobNameLookup,
   now: number,
 ): Html =>
   html`<div class="head">
@@ -21,4 +21,4 @@ export const overviewPage = (
       <div class="acts"><a class="btn primary" href="/ui/templates/new">New template</a></div>
     </div>
     ${attentionList(overview, now)}${healthStrip(cluster, now)}${tiles(overview)}
-    ${activeJobs(overview.active_jobs, nameOf, now)}${recentTemplates(recent, jobOf, now)}`;
+    ${activeJobs(overview.active_jobs, getName, now)}${recentTemplates(recent, findTemplateJob, now)}`;

@@ -4,7 +4,7 @@ import type { RedoMode, RedoPreview, TemplateInfo } from "../../domain/index.ts"
 import { statusMark } from "../fragments/bits.ts";
 import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { MODE_WORDS, type NodeChoice, type RedoForm } from "../models/redo.ts";
+import { MODE_LABELS, type NodeChoice, type RedoForm } from "../models/redo.ts";
 import { templateName } from "../models/templates.ts";
 
 export interface RedoModel {
@@ -40,7 +40,7 @@ function modeRow(mode: RedoMode, model: RedoModel): Html {
       ${isClosed ? html` disabled` : nothing}
     />
     <label for="${id}"
-      >${MODE_WORDS[mode]} <code>${mode}</code>${
+      >${MODE_LABELS[mode]} <code>${mode}</code>${
         said === "" ? nothing : html`<span class="hint"> ${said}</span>`
       }</label
     >

@@ -1,7 +1,7 @@
 import { onlyCopyName, type OnlyCopy } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 
-const placeOf = ({ kind, template_id }: OnlyCopy): string =>
+const resourcePath = ({ kind, template_id }: OnlyCopy): string =>
   `/ui/${kind}s/${encodeURIComponent(template_id)}`;
 
 /** Lists data that is lost with the node. The visitor must agree before the form can be sent. */
@@ -11,7 +11,9 @@ export const lossFields = (nodeId: string, copies: readonly OnlyCopy[]): Html =>
     : html`<p class="err">Only ${nodeId} has these, and they cannot be made again:</p>
         <ul>
           ${join(
-            copies.map((one) => html`<li><a href="${placeOf(one)}">${onlyCopyName(one)}</a></li>`),
+            copies.map(
+              (one) => html`<li><a href="${resourcePath(one)}">${onlyCopyName(one)}</a></li>`,
+            ),
           )}
         </ul>
         <div class="pick">

@@ -49,22 +49,22 @@ const ruleTable = ({ nodes, inForce }: RetentionModel): Html =>
     ),
   );
 
-const ITEMS_SHOWN = 250;
+const MAX_ITEMS = 250;
 
 /** Returns all items, or the first of many. Those that would be deleted then come first. */
-const shownOf = ({ items: all }: RetentionReport): RetentionReport["items"] =>
-  all.length <= ITEMS_SHOWN
+const listedItems = ({ items: all }: RetentionReport): RetentionReport["items"] =>
+  all.length <= MAX_ITEMS
     ? all
     : [
         ...all.filter(({ kept_by }) => kept_by === ""),
         ...all.filter(({ kept_by }) => kept_by !== ""),
-      ].slice(0, ITEMS_SHOWN);
+      ].slice(0, MAX_ITEMS);
 
 const items = ({ report, now }: RetentionModel): Html =>
   table(
     "Templates that the rule applies to",
     ["Template", "Action", "Why", "Line", "Status", "Made", "Last used"],
-    shownOf(report).map(
+    listedItems(report).map(
       (one) =>
         html`<tr>
           <th scope="row"><a href="/ui/templates/${one.template_id}">${one.template_id}</a></th>
@@ -78,10 +78,10 @@ const items = ({ report, now }: RetentionModel): Html =>
     ),
   );
 
-const numberField = (name: string, label: string, value: string, most: number): Html =>
+const numberField = (name: string, label: string, value: string, max: number): Html =>
   html`<span class="pair"
     ><label for="r-${name}">${label}</label
-    ><input id="r-${name}" name="${name}" type="number" min="0" max="${most}" value="${value}"
+    ><input id="r-${name}" name="${name}" type="number" min="0" max="${max}" value="${value}"
   /></span>`;
 
 const tryForm = ({ form, isTried }: RetentionModel): Html =>
@@ -116,9 +116,9 @@ const dryRun = (model: RetentionModel): Html => {
     }
     ${report.items.length === 0 ? nothing : items(model)}
     ${
-      report.items.length > ITEMS_SHOWN
+      report.items.length > MAX_ITEMS
         ? html`<p class="dim">
-            and ${report.items.length - ITEMS_SHOWN} more, which the command line lists
+            and ${report.items.length - MAX_ITEMS} more, which the command line lists
           </p>`
         : nothing
     }

@@ -28,7 +28,7 @@ export interface SandboxAction<Code extends string = string> {
   readonly link: (box: SandboxInfo) => { text: string; kind: string } | undefined;
   /** Messages about the result, by the code that the redirect carries. */
   readonly notices: Readonly<Record<Code, string>>;
-  readonly words: (box: SandboxInfo) => Words;
+  readonly text: (box: SandboxInfo) => Words;
   /** Returns the page that shows the result. */
   readonly run: (
     call: Call,
@@ -55,7 +55,7 @@ const stop = defineAction({
   notices: {
     "sandbox-stopped": "The sandbox was stopped.",
   },
-  words: (box) => ({
+  text: (box) => ({
     title: `${hasEnded(box) ? "Delete" : "Stop"} sandbox ${sandboxName(box)}?`,
     effects: hasEnded(box)
       ? ["Its disk is deleted. Its log and the reason of its end stay for a day."]
@@ -78,7 +78,7 @@ const pause = defineAction({
   notices: {
     "sandbox-paused": "The sandbox is paused. It takes no memory until it is resumed.",
   },
-  words: (box) => ({
+  text: (box) => ({
     title: `Pause ${sandboxName(box)}?`,
     effects: [
       "Its memory is saved on the disk of its node, and its process ends.",
@@ -101,7 +101,7 @@ const resume = defineAction({
   notices: {
     "sandbox-resumed": "The sandbox runs again.",
   },
-  words: (box) => ({
+  text: (box) => ({
     title: `Resume ${sandboxName(box)}?`,
     effects: ["It continues where it was paused. Its timeout starts again."],
     verb: "Resume",
@@ -136,7 +136,7 @@ const fork = defineAction({
     "sandbox-partly-forked":
       "Only some of the copies have started. The node had no capacity for the others.",
   },
-  words: (box) => ({
+  text: (box) => ({
     title: `Start copies of ${sandboxName(box)}?`,
     effects: [
       "Each copy has its memory, disk, labels and environment, and an id of its own.",
@@ -166,7 +166,7 @@ const fork = defineAction({
 const timeField: Html = html`<div class="field">
   <label for="box-time">Time from now</label
   ><select id="box-time" name="time">
-    ${join(TIMES.map(([value, words]) => html`<option value="${value}">${words}</option>`))}
+    ${join(TIMES.map(([value, text]) => html`<option value="${value}">${text}</option>`))}
   </select>
 </div>`;
 
@@ -177,7 +177,7 @@ const timeout = defineAction({
   notices: {
     "sandbox-end-changed": "The end of the sandbox was changed.",
   },
-  words: (box) => ({
+  text: (box) => ({
     title: `When does ${sandboxName(box)} end?`,
     effects: [sandboxSentence(box)],
     verb: "Set its end",

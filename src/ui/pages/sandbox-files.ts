@@ -5,7 +5,7 @@ import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 import { commandBox, confirmLink, emptyState, timeAgo } from "../fragments/bits.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { modeText, parentOf, sandboxPath, within } from "../models/sandboxes.ts";
+import { modeText, parentPath, sandboxPath, within } from "../models/sandboxes.ts";
 
 /** A file as the API describes it. */
 export interface SandboxFile {
@@ -18,7 +18,7 @@ export interface SandboxFile {
   readonly target?: string;
 }
 
-const SHOWN = 2_000;
+const MAX_LISTED = 2_000;
 
 /** Address of a page about a path. */
 export const filesPath = (id: string, path: string, action = ""): string =>
@@ -111,8 +111,8 @@ export interface FolderModel {
 }
 
 export function folderPage({ page, id, path, files }: FolderModel): Html {
-  const up = parentOf(path);
-  const rows = files.slice(0, SHOWN).map((file) => row(id, path, file, page.now));
+  const up = parentPath(path);
+  const rows = files.slice(0, MAX_LISTED).map((file) => row(id, path, file, page.now));
   return html`${head(id, path, "Files")}
     <form class="filter" method="get" action="${sandboxPath(id, "/files")}">
       <label for="filter" class="vh">Folder</label
@@ -134,8 +134,8 @@ export function folderPage({ page, id, path, files }: FolderModel): Html {
         : html`<div class="files">${table("Files", HEADS, rows)}</div>`
     }
     ${
-      files.length > SHOWN
-        ? html`<p class="pager">The first ${SHOWN} of ${files.length} are shown.</p>`
+      files.length > MAX_LISTED
+        ? html`<p class="pager">The first ${MAX_LISTED} of ${files.length} are shown.</p>`
         : nothing
     }
     <section>${uploadForm(page, id, path)}</section>
@@ -156,7 +156,7 @@ export const filePage = ({ id, path, text, isCut }: FileModel): Html =>
   html`${head(id, path, path.slice(path.lastIndexOf("/") + 1))}
     <p class="acts">
       <a class="btn primary" href="${filesPath(id, path, "/download")}" download>Download</a
-      ><a class="btn" href="${filesPath(id, parentOf(path) ?? "/")}">Its folder</a
+      ><a class="btn" href="${filesPath(id, parentPath(path) ?? "/")}">Its folder</a
       >${confirmLink(filesPath(id, path, "/remove"), "Remove", "danger")}
     </p>
     <section>

@@ -31,7 +31,7 @@ export interface SandboxModel {
   readonly templateName: string;
   readonly visit: Visit;
   /** Absent if the visitor may work in it; otherwise the reason. */
-  readonly refusal: Html | undefined;
+  readonly denial: Html | undefined;
   readonly now: number;
 }
 
@@ -103,12 +103,12 @@ const keyBar = html`<div class="keys" role="group" aria-label="Keys" id="keys" h
   )}
 </div>`;
 
-const terminal = ({ box, refusal }: SandboxModel): Html => {
+const terminal = ({ box, denial }: SandboxModel): Html => {
   if (hasEnded(box)) return nothing;
   return html`<section id="terminal-part" hx-morph-skip>
     <h2>Terminal</h2>
     ${
-      refusal ??
+      denial ??
       html`<div class="acts">
           <button type="button" class="btn primary" id="terminal-open" hidden>
             Open a terminal
@@ -123,13 +123,13 @@ const terminal = ({ box, refusal }: SandboxModel): Html => {
   </section>`;
 };
 
-const log = ({ box, refusal }: SandboxModel): Html => {
+const log = ({ box, denial }: SandboxModel): Html => {
   const path = sandboxPath(box.sandbox_id, "/log");
   return html`<section id="log-part" hx-morph-skip>
     <div class="log-head">
       <h2 id="log-title">Log</h2>
       ${
-        refusal === undefined
+        denial === undefined
           ? html`<span class="acts"
               ><a href="${path}">As text</a
               ><label class="follow" hidden
@@ -140,7 +140,7 @@ const log = ({ box, refusal }: SandboxModel): Html => {
       }
     </div>
     ${
-      refusal ??
+      denial ??
       html`<div
           class="log"
           role="log"
@@ -156,20 +156,20 @@ const log = ({ box, refusal }: SandboxModel): Html => {
   </section>`;
 };
 
-const files = ({ box, refusal }: SandboxModel): Html =>
+const files = ({ box, denial }: SandboxModel): Html =>
   hasEnded(box)
     ? nothing
     : html`<section>
         <h2>Files</h2>
         ${
-          refusal ??
+          denial ??
           html`<p>
             <a class="btn" href="${sandboxPath(box.sandbox_id, "/files")}">Open its files</a>
           </p>`
         }
       </section>`;
 
-const factsOf = (model: SandboxModel): Html => {
+const sandboxFacts = (model: SandboxModel): Html => {
   const { box, templateName, visit, now } = model;
   const labels = Object.entries(box.labels).map(([key, value]) => `${key}=${value}`);
   const memory = box.memory_mib === undefined ? "" : `, ${formatSize(box.memory_mib * 1_048_576)}`;
@@ -249,7 +249,7 @@ export const sandboxPage = (model: SandboxModel): Html => {
   const name = sandboxName(box);
   return html`${head(model)}${terminal(model)}${log(model)}${files(model)}
     <section class="split">
-      ${factsOf(model)}
+      ${sandboxFacts(model)}
       <div class="card">
         ${
           box.status === "RUNNING"

@@ -68,7 +68,7 @@ export interface SandboxListModel {
   readonly hasOthers: boolean;
 }
 
-const ASKED_AGAIN = ", every 10s";
+const POLL_TRIGGER = ", every 10s";
 
 export function sandboxesPage(model: SandboxListModel): Html {
   const { page, query, rows, path, measured, hasOthers } = model;
@@ -96,7 +96,7 @@ export function sandboxesPage(model: SandboxListModel): Html {
     <div
       id="sandboxes"
       hx-get="${url.pathname + url.search}"
-      hx-trigger="sandboxes-changed from:body${hasOthers ? ASKED_AGAIN : ""}"
+      hx-trigger="sandboxes-changed from:body${hasOthers ? POLL_TRIGGER : ""}"
       hx-select="#sandboxes"
       hx-target="#sandboxes"
       hx-swap="outerMorph"

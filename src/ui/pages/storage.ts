@@ -5,7 +5,7 @@ import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
 import { storageMeaning } from "../models/templates.ts";
 
-const tableOf = (caption: string, heads: readonly string[], rows: readonly Html[]): Html =>
+const storageTable = (caption: string, heads: readonly string[], rows: readonly Html[]): Html =>
   html`<div class="tbl" role="region" aria-label="${caption}" tabindex="0">
     <table class="rows">
       <caption class="vh">
@@ -23,7 +23,7 @@ const tableOf = (caption: string, heads: readonly string[], rows: readonly Html[
   </div>`;
 
 const disks = ({ items }: StorageList, now: number): Html =>
-  tableOf(
+  storageTable(
     "Storage of the nodes",
     ["Node", "Mode", "In use", "Free", "Checked"],
     items.map(
@@ -57,7 +57,7 @@ const notListed = ({ items }: GcReport): Html =>
       </p>`;
 
 const artifacts = ({ items }: GcReport, now: number): Html =>
-  tableOf(
+  storageTable(
     "Unreferenced artifacts",
     ["Artifact", "Status", "Why", "Due", "On nodes"],
     items.slice(0, LISTED).map(
@@ -77,7 +77,7 @@ const artifacts = ({ items }: GcReport, now: number): Html =>
   );
 
 const orphans = ({ orphans: found }: GcReport, now: number): Html =>
-  tableOf(
+  storageTable(
     "Orphan files",
     ["File", "Node", "Size", "Due"],
     found.map(
@@ -92,7 +92,7 @@ const orphans = ({ orphans: found }: GcReport, now: number): Html =>
   );
 
 const unusable = (found: readonly Unusable[]): Html =>
-  tableOf(
+  storageTable(
     "Unusable data that is kept",
     ["Name", "Node", "Reason", "What to do"],
     found.map(
@@ -109,7 +109,7 @@ const unusable = (found: readonly Unusable[]): Html =>
 const shortName = (name: string): string => (name.length > 24 ? `${name.slice(0, 23)}…` : name);
 
 const evictions = ({ evictions: due }: GcReport): Html =>
-  tableOf(
+  storageTable(
     "Copies to be removed for disk space",
     ["Artifact", "Node", "Size", "Why"],
     due.map(

@@ -4,7 +4,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { commandBox, confirmLink, emptyState } from "../fragments/bits.ts";
 import { tagHistory, tagPath, tagTable } from "../fragments/tag-parts.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
-import { beforeOf, pointsAt, type FindTemplate } from "../models/tags.ts";
+import { previousTemplateId, pointsAt, type FindTemplate } from "../models/tags.ts";
 import { block, pager } from "./list.ts";
 
 export const tagsPage = (
@@ -49,7 +49,7 @@ export const tagBody = (tag: TagRecord, find: FindTemplate, now: number): Html =
       <div class="acts">
         <a class="btn primary" href="/ui/promote?tag=${tag.name}">Move</a>
         ${
-          beforeOf(tag) === undefined
+          previousTemplateId(tag) === undefined
             ? html`<button type="button" class="btn" disabled>Roll back</button>
                 <span class="sub">it has no previous template</span>`
             : confirmLink(`${path}/rollback`, "Roll back")

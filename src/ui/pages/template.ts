@@ -34,16 +34,16 @@ export interface TemplateModel {
   /** Ancestry of the template. */
   readonly lineage: readonly LineageEntry[];
   /** The node is not in a cluster, so there are no other nodes to report on. */
-  readonly isAlone: boolean;
+  readonly isStandalone: boolean;
   readonly now: number;
 }
 
 /** Loaded at once if there is a problem, otherwise on request. */
-function whyBlock({ template_id: id, status }: TemplateInfo, isAlone: boolean): Html {
+function whyBlock({ template_id: id, status }: TemplateInfo, isStandalone: boolean): Html {
   const isOff = status === "PARTIALLY_READY" || status === "FAILED";
-  if (status === "READY" && isAlone) return nothing;
-  const words = "Why is it not ready on a node?";
-  return (isOff ? lazy : onDemand)(`why-${id}`, `/ui/templates/${id}/why`, words);
+  if (status === "READY" && isStandalone) return nothing;
+  const text = "Why is it not ready on a node?";
+  return (isOff ? lazy : onDemand)(`why-${id}`, `/ui/templates/${id}/why`, text);
 }
 
 export const templatePage = (model: TemplateModel): Html => {
@@ -53,7 +53,7 @@ export const templatePage = (model: TemplateModel): Html => {
     ${job === undefined ? nothing : jobProgress(job, now)} ${templateSwarm(template, job, swarms)}
     <section>
       <h2>Replicas</h2>
-      ${replicaTable(template, job)} ${whyBlock(template, model.isAlone)}
+      ${replicaTable(template, job)} ${whyBlock(template, model.isStandalone)}
     </section>
     <section>
       <h2>Who uses it</h2>

@@ -52,10 +52,10 @@ export const newTokenPage = (
         <label for="t-ttl">Good for</label>
         <select id="t-ttl" name="ttl_seconds">
           ${join(
-            LIFETIMES.map(([seconds, words]) =>
+            LIFETIMES.map(([seconds, text]) =>
               String(seconds) === values.ttl_seconds
-                ? html`<option value="${seconds}" selected>${words}</option>`
-                : html`<option value="${seconds}">${words}</option>`,
+                ? html`<option value="${seconds}" selected>${text}</option>`
+                : html`<option value="${seconds}">${text}</option>`,
             ),
           )}
         </select>

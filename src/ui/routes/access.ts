@@ -11,8 +11,15 @@ import {
   newAccessTokenPage,
   type AccessTokenForm,
 } from "../pages/access-tokens.ts";
-import { act, ask, contextOf, readForm, withNotice, type FormBody } from "./actions.ts";
-import { pathOf, twin } from "./addresses.ts";
+import {
+  act,
+  showConfirmation,
+  callContext,
+  readForm,
+  withNotice,
+  type FormBody,
+} from "./actions.ts";
+import { pagePath, redirectToJson } from "./addresses.ts";
 import { submissionKey } from "./cluster.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { createSubmissions } from "./submissions.ts";
@@ -25,7 +32,7 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   app.get("/tokens", (c) => {
     return (
-      twin(c, "/v1/tokens") ??
+      redirectToJson(c, "/v1/tokens") ??
       ui.show(c, {
         title: "Access tokens",
         tone: "idle",
@@ -42,7 +49,7 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
   registerAudit(app, ui);
 }
 
-const valuesOf = (form: FormBody): AccessTokenForm => ({
+const readFormValues = (form: FormBody): AccessTokenForm => ({
   name: (form["name"] ?? "").trim(),
   role: form["role"] ?? "",
   templates: form["templates"] ?? "",
@@ -50,7 +57,7 @@ const valuesOf = (form: FormBody): AccessTokenForm => ({
   e2b: form["e2b"] ?? "",
 });
 
-function requestOf({ name, role, templates, ttl_seconds: ttl, e2b }: AccessTokenForm) {
+function parseRequest({ name, role, templates, ttl_seconds: ttl, e2b }: AccessTokenForm) {
   const patterns = templates.split(/[\s,]+/).filter((one) => one !== "");
   return createAccessTokenSchema.safeParse({
     role,
@@ -71,16 +78,16 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui): void {
         tone: problem === "" ? "idle" : "bad",
         section: "cluster",
         path: "/ui/tokens/new",
-        body: newAccessTokenPage(ui.pageOf(c), values, problem),
+        body: newAccessTokenPage(ui.pageContext(c), values, problem),
       },
       problem === "" ? 200 : 422,
     );
-  const initial = valuesOf({ role: "read", ttl_seconds: String(30 * 86_400) });
+  const initial = readFormValues({ role: "read", ttl_seconds: String(30 * 86_400) });
   app.get("/tokens/new", (c) => show(c, initial));
   app.post("/tokens", async (c) => {
     const form = await readForm(c);
-    const values = valuesOf(form);
-    const { data, error: wrong } = requestOf(values);
+    const values = readFormValues(form);
+    const { data, error: wrong } = parseRequest(values);
     if (data === undefined) {
       const [issue] = wrong.issues;
       return show(c, values, sentence(`${String(issue?.path[0] ?? "")} ${issue?.message ?? ""}`));
@@ -88,7 +95,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui): void {
     const key = submissionKey(c, form);
     let token: CreatedAccessToken;
     try {
-      token = await made.once(key, () => ui.services.accessTokens.create(data, contextOf(c)));
+      token = await made.once(key, () => ui.services.accessTokens.create(data, callContext(c)));
     } catch (error) {
       if (!isAppError(error) || !["no_quorum", "access_token_name_taken"].includes(error.code)) {
         throw error;
@@ -112,7 +119,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/tokens/:id/revoke", (c) => {
     const id = c.req.param("id");
     const token = ui.services.accessTokens.list().items.find((one) => one.token_id === id);
-    return ask(ui, c, "cluster", {
+    return showConfirmation(ui, c, "cluster", {
       title: `Revoke the token ${token?.name ?? id}?`,
       effects: [
         "Requests with it are refused at every node, and sign-ins with it end.",
@@ -151,7 +158,7 @@ function registerAudit(app: Hono<UiEnv>, ui: Ui): void {
     return services.audit.search({ ...rest, ...from, limit: ROWS });
   };
   app.get("/audit", async (c) => {
-    const json = twin(c, `/v1/audit${new URL(c.req.url).search}`);
+    const json = redirectToJson(c, `/v1/audit${new URL(c.req.url).search}`);
     if (json !== undefined) return json;
     const request = given(c);
     let page: AuditPage = { items: [], read_to: "", unanswered: [] };
@@ -168,7 +175,7 @@ function registerAudit(app: Hono<UiEnv>, ui: Ui): void {
         title: "Audit trail",
         tone: problem === "" ? "idle" : "bad",
         section: "cluster",
-        path: pathOf(c),
+        path: pagePath(c),
         jsonUrl: `/v1/audit${new URL(c.req.url).search}`,
         command: accessLines.audit(request),
         body: auditPage(page, request, problem, clock.now()),

@@ -88,7 +88,7 @@ export function actionRole(method: string, path: string): ActionNeed {
 export const readingRole = (path: string): Role => (PRIVATE.test(path) ? "admin" : "read");
 
 /** Selects links to the address: by its beginning, or by its end if that is all that is fixed. */
-function selectorOf(path: string): string {
+function linkSelector(path: string): string {
   const [start = "", ...rest] = path.split(/:\w+/);
   return rest.length === 0 ? `[href^="/ui${start}"]` : `[href$="${rest.join("")}"]`;
 }
@@ -97,7 +97,7 @@ function selectorOf(path: string): string {
 export function roleSheet(): string {
   const rules = ROLES.slice(1).map((need) => {
     const links = Object.entries(ACTION_ROLES).flatMap(([path, role]) =>
-      role === need && !LISTS.has(path) ? [selectorOf(path)] : [],
+      role === need && !LISTS.has(path) ? [linkSelector(path)] : [],
     );
     const roles = ROLES.filter((role) => !reaches(role, need));
     const bodies = roles.map((role) => `[data-role="${role}"]`).join();

@@ -16,7 +16,7 @@ import { confirmPage, type Confirmation } from "../pages/confirm.ts";
 import { collectionEffects } from "../pages/storage.ts";
 import { newTemplatePage } from "../pages/new-template.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { isTokenOf, keepSettings, readSettings } from "../frame/session.ts";
+import { isSessionToken, keepSettings, readSettings } from "../frame/session.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import { count } from "../frame/format.ts";
 import { html } from "../frame/html.ts";
@@ -47,14 +47,14 @@ export async function readForm(c: UiContext): Promise<FormBody> {
 
 /** @throws AppError forbidden if the token does not belong to this session */
 export function assertToken(c: UiContext, sent: string | undefined): void {
-  if (isTokenOf(c.get("session"), sent)) return;
+  if (isSessionToken(c.get("session"), sent)) return;
   throw new AppError(
     "forbidden",
     "the form is from an older session; reload the page and send it again",
   );
 }
 
-export function contextOf(c: UiContext): CallContext {
+export function callContext(c: UiContext): CallContext {
   const { name, caller } = c.get("access");
   return {
     requestId: c.get("requestId"),
@@ -74,7 +74,7 @@ export async function act(
   const form = await readForm(c);
   const sent = form["idempotency_key"] ?? "";
   const key = sent === "" ? "" : `${c.get("session").id} ${c.req.path} ${sent}`;
-  return c.redirect(await submissions.once(key, () => run(form, contextOf(c))), 303);
+  return c.redirect(await submissions.once(key, () => run(form, callContext(c))), 303);
 }
 
 /**
@@ -92,16 +92,16 @@ export async function actOrAgain(
     return await act(c, submissions, run);
   } catch (error) {
     if (!isAppError(error) || error.row.status >= 500 || error.code === "forbidden") throw error;
-    const shown = again(error, await readForm(c));
-    if (shown === undefined) throw error;
+    const response = again(error, await readForm(c));
+    if (response === undefined) throw error;
     // Set for the audit row, because the request was refused although the response is a page.
     c.set("failure", error);
-    return shown;
+    return response;
   }
 }
 
 /** Shows the confirmation page, with status 409 or 422 after a refused request. */
-export const ask = (
+export const showConfirmation = (
   ui: Ui,
   c: UiContext,
   section: PageView["section"],
@@ -115,7 +115,7 @@ export const ask = (
       tone: code === 200 ? "warn" : "bad",
       section,
       path: c.req.path,
-      body: confirmPage(ui.pageOf(c), what),
+      body: confirmPage(ui.pageContext(c), what),
     },
     code,
   );
@@ -143,7 +143,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
         tone: Object.keys(problems).length === 0 ? "idle" : "bad",
         section: "templates",
         path: "/ui/templates/new",
-        body: newTemplatePage(ui.pageOf(c), values, problems),
+        body: newTemplatePage(ui.pageContext(c), values, problems),
       },
       Object.keys(problems).length === 0 ? 200 : 422,
     );
@@ -169,7 +169,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 }
 
 /** Explains that protection prevents a deletion, with a link that ends it. */
-export const guardOf = (id: string, guard: string) => ({
+export const protectionBlock = (id: string, guard: string) => ({
   blocked: guard,
   wayOut: html`<a class="btn" href="/ui/templates/${id}/unprotect">Unprotect</a>`,
 });
@@ -181,7 +181,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
     const plan = deletePlan(template, services.sandboxes.listLocal());
     const users = plan.users.map((box) => box.sandbox_id).join(", ");
     const guard = guardText(template);
-    return ask(ui, c, "templates", {
+    return showConfirmation(ui, c, "templates", {
       title: `Delete ${templateName(template)}?`,
       effects: plan.effects,
       action: `/ui/templates/${template.template_id}/delete`,
@@ -189,7 +189,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
       kind: "danger",
       command: commandLines.deleteTemplate(template.template_id),
       back: `/ui/templates/${template.template_id}`,
-      ...(guard === undefined ? {} : guardOf(template.template_id, guard)),
+      ...(guard === undefined ? {} : protectionBlock(template.template_id, guard)),
       ...(plan.users.length === 0 || guard !== undefined
         ? {}
         : { blocked: `In use by ${count(plan.users.length, "sandbox", "sandboxes")}: ${users}.` }),
@@ -204,7 +204,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
   app.get("/templates/:id/run", (c) => {
     const template = services.templates.get(c.req.param("id"));
     const path = `/ui/templates/${template.template_id}`;
-    return ask(ui, c, "templates", {
+    return showConfirmation(ui, c, "templates", {
       title: `Run a sandbox from ${templateName(template)}?`,
       effects: ["The sandbox starts on this node and runs until you stop it."],
       action: `${path}/run`,
@@ -226,7 +226,7 @@ function registerJobActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
   app.get("/jobs/:id/cancel", (c) => {
     const job = ui.services.jobs.get(c.req.param("id"));
     const phase = phaseWord(job.phase).toLowerCase();
-    return ask(ui, c, "jobs", {
+    return showConfirmation(ui, c, "jobs", {
       title: `Cancel job ${job.job_id.slice(0, 8)}?`,
       effects: [
         `It stops at ${phase}, ${Math.floor(job.progress)} % done, and ends as failed.`,
@@ -251,8 +251,8 @@ function registerJobActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
 function registerGcActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   const { services, clock } = ui;
   app.get("/storage/collect", async (c) => {
-    const plan = await services.artifacts.collectGarbage({ dryRun: true }, contextOf(c));
-    return ask(ui, c, "storage", {
+    const plan = await services.artifacts.collectGarbage({ dryRun: true }, callContext(c));
+    return showConfirmation(ui, c, "storage", {
       title: "Run garbage collection now?",
       effects: collectionEffects(plan, clock.now()),
       action: "/ui/storage/collect",

@@ -2,14 +2,14 @@
 import type { Ui, UiContext } from "./context.ts";
 
 /** Redirects clients that accept JSON but no HTML to the API. */
-export function twin(c: UiContext, url: string): Response | undefined {
+export function redirectToJson(c: UiContext, url: string): Response | undefined {
   const accept = c.req.header("accept") ?? "";
   const wantsJson = accept.includes("application/json") && !accept.includes("text/html");
   return wantsJson ? c.redirect(url, 303) : undefined;
 }
 
 /** Address of the page with its query. */
-export const pathOf = (c: UiContext): string => {
+export const pagePath = (c: UiContext): string => {
   const url = new URL(c.req.url);
   url.searchParams.delete("notice");
   return url.pathname + url.search;

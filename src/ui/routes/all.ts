@@ -10,11 +10,11 @@ import { AppError, errorText, isAppError, isActiveJob } from "../../domain/index
 import type { JobLogPage, Services } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
 import { registerActions } from "./actions.ts";
-import { pathOf, streamUrl, twin } from "./addresses.ts";
+import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import { loadAssets, type Asset, type Assets } from "../frame/assets.ts";
 import { registerBundles } from "./bundles.ts";
 import { registerClusterActions } from "./cluster.ts";
-import { leaderOf } from "../models/cluster.ts";
+import { findLeader } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { registerCompat } from "./compat.ts";
 import { registerEdits } from "./edits.ts";
@@ -47,7 +47,7 @@ import { registerSandboxActions } from "./sandbox-actions.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
 import { registerSandboxes } from "./sandboxes.ts";
 import { registerSnapshotActions } from "./snapshot-actions.ts";
-import { lineageOf, registerSnapshots } from "./snapshots.ts";
+import { findLineage, registerSnapshots } from "./snapshots.ts";
 import { nodeStatus, status } from "../frame/status.ts";
 import { registerStorage } from "./storage.ts";
 import { registerTags } from "./tags.ts";
@@ -70,9 +70,9 @@ const POLICY = {
   trustedTypes: ["htmx", "default"],
 };
 
-const LOG_SHOWN = 500;
+const MAX_LOG_LINES = 500;
 
-const urlsOf = (assets: Assets): PageContext["assetUrls"] => ({
+const toAssetUrls = (assets: Assets): PageContext["assetUrls"] => ({
   script: assets.script.url,
   style: assets.style.url,
   sandboxScript: assets.sandboxScript.url,
@@ -83,10 +83,10 @@ const urlsOf = (assets: Assets): PageContext["assetUrls"] => ({
 /** @throws Error if the package lacks a file of the page */
 export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: readonly string[] } {
   const assets = loadAssets(roleSheet());
-  const assetUrls = urlsOf(assets);
+  const assetUrls = toAssetUrls(assets);
   const visitors = createVisitorServices(deps);
   deps.signal?.addEventListener("abort", () => visitors.close());
-  const pageOf = (c: UiContext): PageContext => ({
+  const pageContext = (c: UiContext): PageContext => ({
     nodeId: deps.services.nodeId,
     version: deps.version,
     now: deps.clock.now(),
@@ -94,7 +94,7 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
     submissionKey: () => deps.random.uuid(),
     settings: c.get("session").settings,
     access: c.get("access"),
-    here: pathOf(c),
+    here: pagePath(c),
     assetUrls,
     notice: noticeText(c.req.query("notice")) ?? sandboxNoticeText(c.req.query("notice")),
   });
@@ -103,15 +103,15 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
     ...deps,
     services: visitors.services,
     visitors,
-    pageOf,
+    pageContext,
     uploadPath(path) {
       uploadPaths.push(path);
       return path;
     },
-    show: async (c, view, code = 200) => c.html(await layout(view, pageOf(c)), code),
+    show: async (c, view, code = 200) => c.html(await layout(view, pageContext(c)), code),
   };
   const app = new Hono<UiEnv>();
-  app.onError((error, c) => answerProblem(ui, c, error));
+  app.onError((error, c) => showProblem(ui, c, error));
   app.use(secureHeaders({ ...HEADERS, contentSecurityPolicy: POLICY }));
   for (const asset of Object.values<Asset>({ ...assets })) {
     app.get(asset.url.slice("/ui".length), (c) => {
@@ -165,7 +165,11 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
   registerWhy(app, ui);
   registerSignIn(app, ui);
   registerSnapshotActions(app, ui);
-  registerSnapshots(app, ui, { twin, pathOf, streamUrl: (topic) => streamUrl(ui, topic) });
+  registerSnapshots(app, ui, {
+    redirectToJson,
+    pagePath,
+    streamUrl: (topic) => streamUrl(ui, topic),
+  });
   registerDetails(app, ui);
   registerStream(app, ui);
   app.all("*", (c) => {
@@ -208,7 +212,7 @@ async function overview(ui: Ui, c: UiContext): Promise<Response> {
   });
 }
 
-function filterOf(c: UiContext): ListFilter & { request: Record<string, string | number> } {
+function readFilter(c: UiContext): ListFilter & { request: Record<string, string | number> } {
   const text = (c.req.query("text") ?? "").slice(0, 200);
   const state = (c.req.query("status") ?? "").slice(0, 40);
   const label = (c.req.query("label") ?? "").slice(0, 4_400);
@@ -221,19 +225,19 @@ function filterOf(c: UiContext): ListFilter & { request: Record<string, string |
     ...(label === "" ? {} : { label }),
     ...(token === undefined ? {} : { next_token: token }),
   };
-  return { text, status: state, label, path: pathOf(c), request };
+  return { text, status: state, label, path: pagePath(c), request };
 }
 
 function registerPages(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   app.get("/", (c) => overview(ui, c));
   app.get("/templates", async (c) => {
-    const filter = filterOf(c);
+    const filter = readFilter(c);
     const stream = streamUrl(ui, "templates");
     const json = new URL(c.req.url);
     json.searchParams.set("kind", "template");
     return (
-      twin(c, `/v1/templates${json.search}`) ??
+      redirectToJson(c, `/v1/templates${json.search}`) ??
       ui.show(c, {
         title: "Templates",
         tone: "idle",
@@ -252,9 +256,9 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
     );
   });
   app.get("/jobs", async (c) => {
-    const filter = filterOf(c);
+    const filter = readFilter(c);
     return (
-      twin(c, "/v1/jobs") ??
+      redirectToJson(c, "/v1/jobs") ??
       ui.show(c, {
         title: "Jobs",
         tone: "idle",
@@ -274,7 +278,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.get("/nodes", async (c) => {
     return (
-      twin(c, "/v1/nodes") ??
+      redirectToJson(c, "/v1/nodes") ??
       ui.show(c, {
         title: "Nodes",
         tone: "idle",
@@ -292,7 +296,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
     const view = services.cluster.view();
     const isWell = view.quorum.available && view.divergence.length === 0;
     return (
-      twin(c, "/v1/cluster") ??
+      redirectToJson(c, "/v1/cluster") ??
       ui.show(c, {
         title: view.quorum.available ? "Cluster" : "No quorum: cluster",
         tone: view.quorum.available ? (isWell ? "idle" : "warn") : "bad",
@@ -311,13 +315,13 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
       tone: "idle",
       section: "help",
       path: "/ui/help",
-      body: helpPage(ui.pageOf(c)),
+      body: helpPage(ui.pageContext(c)),
     }),
   );
 }
 
 /** Returns the latest lines of a job's log, or nothing if the job was deleted. */
-async function tailOf(services: Services, jobId: string, limit: number): Promise<JobLogPage> {
+async function readLogTail(services: Services, jobId: string, limit: number): Promise<JobLogPage> {
   if (findJob(services, jobId) === undefined) return { items: [], read_to: "", unanswered: [] };
   const log = await services.jobs.log(jobId, { limit: 100_000 });
   return { ...log, items: log.items.slice(-limit) };
@@ -331,10 +335,10 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
       return c.redirect(`/ui/snapshots/${template.template_id}${new URL(c.req.url).search}`, 303);
     }
     const url = `/v1/templates/${template.template_id}`;
-    const json = twin(c, url);
+    const json = redirectToJson(c, url);
     if (json !== undefined) return json;
     const job = findJob(services, template.job_id);
-    const log = await tailOf(services, template.job_id, LOG_SHOWN);
+    const log = await readLogTail(services, template.job_id, MAX_LOG_LINES);
     const name = templateTitle(template);
     return ui.show(c, {
       title: name,
@@ -350,28 +354,28 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         job,
         log,
         request: requestText(services, template.template_id),
-        leader: leaderOf(services.cluster.view(), template),
-        lineage: lineageOf(services, template.template_id),
+        leader: findLeader(services.cluster.view(), template),
+        lineage: findLineage(services, template.template_id),
         tags: allTags(services),
         find: (id) => findTemplate(services, id),
         swarms: services.artifacts.swarms(),
-        isAlone: !services.cluster.view().clustered,
+        isStandalone: !services.cluster.view().clustered,
         now: clock.now(),
       }),
     });
   });
   app.get("/jobs/:id", async (c) => {
     const job = services.jobs.get(c.req.param("id"));
-    const json = twin(c, `/v1/jobs/${job.job_id}`);
+    const json = redirectToJson(c, `/v1/jobs/${job.job_id}`);
     if (json !== undefined) return json;
-    const limit = c.req.query("log") === "all" ? 100_000 : LOG_SHOWN;
-    const log = await tailOf(services, job.job_id, limit);
-    const more = log.items.length === LOG_SHOWN ? `/ui/jobs/${job.job_id}?log=all` : undefined;
+    const limit = c.req.query("log") === "all" ? 100_000 : MAX_LOG_LINES;
+    const log = await readLogTail(services, job.job_id, limit);
+    const more = log.items.length === MAX_LOG_LINES ? `/ui/jobs/${job.job_id}?log=all` : undefined;
     return ui.show(c, {
       title: jobTitle(job),
       tone: status(job.status).tone,
       section: "jobs",
-      path: pathOf(c),
+      path: pagePath(c),
       jsonUrl: `/v1/jobs/${job.job_id}`,
       command: commandLines.watch(job),
       streamUrl: streamUrl(ui, `job:${job.job_id}`, log.read_to),
@@ -383,7 +387,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
     const node = services.nodes.get(c.req.param("id"));
     const name = node.node_id === services.nodeId ? "self" : node.node_id;
     return (
-      twin(c, `/v1/nodes/${name}`) ??
+      redirectToJson(c, `/v1/nodes/${name}`) ??
       ui.show(c, {
         title: `${nodeStatus(node).word}: node ${node.node_id}`,
         tone: nodeStatus(node).tone,
@@ -426,7 +430,7 @@ function registerStream(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 /** Shows an error as a page with title, detail, code, request id and advice. */
-async function answerProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Response> {
+async function showProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Response> {
   const error =
     thrown instanceof HTTPException
       ? new AppError(
@@ -452,12 +456,12 @@ async function answerProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Respo
     status: error.row.status,
     requestId: c.get("requestId"),
   });
-  const answer = await ui.show(c, {
+  const response = await ui.show(c, {
     title: error.row.title,
     tone: "bad",
     section: "help",
-    path: pathOf(c),
+    path: pagePath(c),
     body,
   });
-  return new Response(answer.body, { status: error.row.status, headers: answer.headers });
+  return new Response(response.body, { status: error.row.status, headers: response.headers });
 }

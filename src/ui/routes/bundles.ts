@@ -2,14 +2,14 @@
 import type { Hono } from "hono";
 import { AppError, isAppError, parseTemplateId } from "../../domain/index.ts";
 import type { ArtifactInfo, NodeFact } from "../../domain/index.ts";
-import { ask, assertToken, contextOf, withNotice } from "./actions.ts";
+import { showConfirmation, assertToken, callContext, withNotice } from "./actions.ts";
 import {
   exportPlan,
   exportedSnapshot,
   exportedTemplate,
-  holderOf,
-  importRequestOf,
-  refusalText,
+  holderLink,
+  toImportRequest,
+  importErrorText,
   type Exported,
   type ImportFields,
 } from "../models/bundles.ts";
@@ -25,32 +25,32 @@ export function registerBundles(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 /** Returns the result of the query, or undefined if it throws. */
-function known<T>(look: () => T): T | undefined {
+function known<T>(query: () => T): T | undefined {
   try {
-    return look();
+    return query();
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
   }
 }
 
-const SHOWN = 3;
+const MAX_LISTED = 3;
 
 function registerExport(app: Hono<UiEnv>, ui: Ui): void {
   const { services, bundleFiles } = ui;
   const links = (holders: readonly string[], path: string): Html =>
     join(
-      holders.slice(0, SHOWN).map((id) => {
+      holders.slice(0, MAX_LISTED).map((id) => {
         const node = known<NodeFact>(() => services.nodes.get(id));
-        const { href, isItsOwn } = holderOf(id, node, path);
+        const { href, isItsOwn } = holderLink(id, node, path);
         return html`<a class="btn" href="${href}">${isItsOwn ? "Export on" : "See"} ${id}</a>`;
       }),
     );
   for (const section of ["templates", "snapshots"] as const) {
     const find = (c: UiContext): Exported => {
-      const asked = c.req.param("id") ?? "";
-      if (section === "snapshots") return exportedSnapshot(services.snapshots.get(asked));
-      const template = services.templates.get(asked);
+      const requested = c.req.param("id") ?? "";
+      if (section === "snapshots") return exportedSnapshot(services.snapshots.get(requested));
+      const template = services.templates.get(requested);
       const artifact = known<ArtifactInfo>(() => services.artifacts.get(template.artifact_id));
       return exportedTemplate(template, artifact);
     };
@@ -58,7 +58,7 @@ function registerExport(app: Hono<UiEnv>, ui: Ui): void {
       const what = find(c);
       const base = `/ui/${section}/${what.id}`;
       const { effects, blocked } = exportPlan(what, services.nodeId);
-      return ask(ui, c, section, {
+      return showConfirmation(ui, c, section, {
         title: `Export ${what.name}`,
         effects,
         action: `${base}/export/file`,
@@ -77,7 +77,7 @@ function registerExport(app: Hono<UiEnv>, ui: Ui): void {
         throw new AppError("unauthorized", "a bundle contains the whole template: sign in first");
       }
       const { id } = find(c);
-      const context = { ...contextOf(c), signal: c.req.raw.signal };
+      const context = { ...callContext(c), signal: c.req.raw.signal };
       return bundleFiles.send(ui, id, context, {}, c.env?.outgoing);
     });
   }
@@ -93,9 +93,13 @@ function registerImport(app: Hono<UiEnv>, ui: Ui): void {
         tone: error === undefined ? "idle" : "bad",
         section: "templates",
         path: "/ui/import",
-        body: importPage(ui.pageOf(c), fields, error === undefined ? "" : refusalText(error)),
+        body: importPage(
+          ui.pageContext(c),
+          fields,
+          error === undefined ? "" : importErrorText(error),
+        ),
       },
-      error === undefined ? 200 : codeOf(error),
+      error === undefined ? 200 : formStatus(error),
     );
   app.get("/import", (c) => show(c, {}));
   app.post(ui.uploadPath("/import"), async (c) => {
@@ -114,7 +118,7 @@ function registerImport(app: Hono<UiEnv>, ui: Ui): void {
   });
 }
 
-const codeOf = ({ row }: AppError): 403 | 409 | 422 | 429 =>
+const formStatus = ({ row }: AppError): 403 | 409 | 422 | 429 =>
   row.status === 403 || row.status === 409 || row.status === 429 ? row.status : 422;
 
 /** Imports the bundle, and returns the address of the result. */
@@ -127,9 +131,9 @@ function takeIn(
   const key = fields["idempotency_key"] ?? "";
   return submissions.once(key === "" ? "" : `${c.get("session").id} ${key}`, async () => {
     if (file === undefined) throw new AppError("invalid_request", "choose a bundle file");
-    const request = importRequestOf(fields);
+    const request = toImportRequest(fields);
     if (request.template_id !== undefined) parseTemplateId(request.template_id);
-    const context = { ...contextOf(c), signal: c.req.raw.signal };
+    const context = { ...callContext(c), signal: c.req.raw.signal };
     const done = await ui.services.bundles.import(file, request, context);
     if (done.outcome === "accepted")
       return withNotice(`/ui/jobs/${done.job_id}`, "bundle-accepted");

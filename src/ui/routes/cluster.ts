@@ -2,7 +2,7 @@
 import type { Hono } from "hono";
 import { createTokenSchema, isAppError, isReadyOnlyAt, removalCost } from "../../domain/index.ts";
 import type { CreatedToken, TemplateInfo } from "../../domain/index.ts";
-import { act, actOrAgain, ask, contextOf, readForm, withNotice } from "./actions.ts";
+import { act, actOrAgain, showConfirmation, callContext, readForm, withNotice } from "./actions.ts";
 import { removalEffects, tokenState } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -34,7 +34,7 @@ function registerTokenForm(app: Hono<UiEnv>, ui: Ui): void {
         tone: problem === "" ? "idle" : "bad",
         section: "cluster",
         path: "/ui/cluster/tokens/new",
-        body: newTokenPage(ui.pageOf(c), ui.services.cluster.view(), values, problem),
+        body: newTokenPage(ui.pageContext(c), ui.services.cluster.view(), values, problem),
       },
       problem === "" ? 200 : 422,
     );
@@ -42,18 +42,18 @@ function registerTokenForm(app: Hono<UiEnv>, ui: Ui): void {
   app.post("/cluster/tokens", async (c) => {
     const form = await readForm(c);
     const values = { ttl_seconds: form["ttl_seconds"] ?? "", uses: form["uses"] ?? "" };
-    const asked = createTokenSchema.safeParse({
+    const parsed = createTokenSchema.safeParse({
       ttl_seconds: Number(values.ttl_seconds),
       uses: Number(values.uses),
     });
-    if (!asked.success) {
+    if (!parsed.success) {
       return show(c, values, "Choose a lifetime, and a number of nodes from 1 to 1000.");
     }
     const key = submissionKey(c, form);
     let token: CreatedToken;
     try {
       token = await made.once(key, () =>
-        ui.services.cluster.createJoinToken(asked.data, contextOf(c)),
+        ui.services.cluster.createJoinToken(parsed.data, callContext(c)),
       );
     } catch (error) {
       if (!isAppError(error) || error.code !== "no_quorum") throw error;
@@ -80,7 +80,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     const id = c.req.param("id");
     const token = ui.services.cluster.view().tokens.find((one) => one.token_id === id);
     const state = token === undefined ? undefined : tokenState(token, ui.clock.now());
-    return ask(ui, c, "cluster", {
+    return showConfirmation(ui, c, "cluster", {
       title: `Revoke join token ${id.slice(0, 8)}?`,
       effects: [
         "No node can join with it any more. Nodes that joined with it stay members.",
@@ -139,7 +139,7 @@ function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       ...(cost.blocked === "" ? {} : { blocked: cost.blocked }),
       ...(problem === undefined ? {} : { problem }),
     };
-    return ask(ui, c, "cluster", what, problem === undefined ? 200 : 409);
+    return showConfirmation(ui, c, "cluster", what, problem === undefined ? 200 : 409);
   };
   app.get("/cluster/members/:id/remove", (c) => show(c, c.req.param("id")));
   app.post("/cluster/members/:id/remove", (c) =>
@@ -164,7 +164,7 @@ function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string
     const verb = drained ? "drain" : "undrain";
     app.get(`/nodes/:id/${verb}`, (c) => {
       const node = ui.services.nodes.get(c.req.param("id"));
-      return ask(ui, c, "cluster", {
+      return showConfirmation(ui, c, "cluster", {
         title: drained ? `Drain ${node.node_id}?` : `End the drain of ${node.node_id}?`,
         effects: drained
           ? [

@@ -4,12 +4,12 @@ import {
   AppError,
   COMPAT_STATUSES,
   knownStatus,
-  upgradeOf,
+  parseUpgrade,
   upgradeQuerySchema,
 } from "../../domain/index.ts";
 import type { Services, TemplateCompatRow } from "../../domain/index.ts";
-import { act, ask, withNotice } from "./actions.ts";
-import { pathOf, streamUrl, twin } from "./addresses.ts";
+import { act, showConfirmation, withNotice } from "./actions.ts";
+import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { adoptPlan, resnapshotPlan } from "../models/compat.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -41,28 +41,28 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
   registerClusterForms(app, ui, submissions);
   registerTemplateForms(app, ui, submissions);
   app.get("/compat/:id", (c) => {
-    const row = rowOf(ui.services, c.req.param("id"));
+    const row = findCompatRow(ui.services, c.req.param("id"));
     const json = `/v1/compat?template_id=${encodeURIComponent(row.template_id)}`;
     return (
-      twin(c, json) ??
+      redirectToJson(c, json) ??
       ui.show(c, {
         title: `${status(row.overall).word}: compat of ${templateName(row)}`,
         tone: status(row.overall).tone,
         section: "compat",
         path: compatHref(row.template_id),
         jsonUrl: json,
-        command: commandLines.compatOf(row.template_id),
-        body: compatRowPage(row, drainedOf(ui.services)),
+        command: commandLines.templateCompat(row.template_id),
+        body: compatRowPage(row, drainedNodes(ui.services)),
       })
     );
   });
 }
 
-const drainedOf = (services: Services): ReadonlySet<string> =>
+const drainedNodes = (services: Services): ReadonlySet<string> =>
   new Set(services.nodes.list().flatMap((node) => (node.drained ? [node.node_id] : [])));
 
 /** @throws AppError template_not_found */
-function rowOf(services: Services, idOrName: string): TemplateCompatRow {
+function findCompatRow(services: Services, idOrName: string): TemplateCompatRow {
   const [row] = services.compat.matrix({ template_id: idOrName }).templates;
   if (row !== undefined) return row;
   const { template_id, status, last_error } = services.templates.get(idOrName);
@@ -81,8 +81,8 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
     const status = knownStatus(c.req.query("status"), COMPAT_STATUSES);
     const next_token = c.req.query("next_token");
     const json = `/v1/compat${status === undefined ? "" : `?status=${status}`}`;
-    const answer = twin(c, json);
-    if (answer !== undefined) return answer;
+    const response = redirectToJson(c, json);
+    if (response !== undefined) return response;
     const stream = streamUrl(ui, "compat");
     const matrix = services.compat.matrix({
       status,
@@ -96,7 +96,7 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
       title: stale === 0 ? "Compat" : `(${stale} stale) Compat`,
       tone: resnapshot.state === "stopped" ? "bad" : stale > 0 ? "warn" : "idle",
       section: "compat",
-      path: pathOf(c),
+      path: pagePath(c),
       jsonUrl: json,
       command: commandLines.compat(),
       streamUrl: stream,
@@ -106,7 +106,7 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
         nodes,
         status,
         upgrade: { form: readUpgrade(c), now: currentVersions(services) },
-        path: pathOf(c),
+        path: pagePath(c),
         now: clock.now(),
       }),
     });
@@ -142,33 +142,33 @@ function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
     const form = readUpgrade(c);
     const given = Object.fromEntries(Object.entries(form).filter(([, value]) => value !== ""));
     const json = `/v1/compat/preview?${new URLSearchParams(given).toString()}`;
-    const answer = twin(c, json);
-    if (answer !== undefined) return answer;
-    const asked = upgradeQuerySchema.safeParse(given);
+    const response = redirectToJson(c, json);
+    if (response !== undefined) return response;
+    const parsed = upgradeQuerySchema.safeParse(given);
     const view: UpgradeView = {
       form,
       now: currentVersions(services),
-      ...(asked.success
-        ? { preview: await services.compat.preview(upgradeOf(asked.data)) }
-        : { problem: problemOf(asked.error.issues[0]) }),
+      ...(parsed.success
+        ? { preview: await services.compat.preview(parseUpgrade(parsed.data)) }
+        : { problem: describeProblem(parsed.error.issues[0]) }),
     };
     return ui.show(
       c,
       {
-        title: asked.success ? "Preview of an upgrade" : "Not accepted: preview of an upgrade",
-        tone: asked.success ? "idle" : "bad",
+        title: parsed.success ? "Preview of an upgrade" : "Not accepted: preview of an upgrade",
+        tone: parsed.success ? "idle" : "bad",
         section: "compat",
-        path: pathOf(c),
-        ...(asked.success ? { jsonUrl: json } : {}),
+        path: pagePath(c),
+        ...(parsed.success ? { jsonUrl: json } : {}),
         command: commandLines.upgrade(form),
         body: upgradePage(view),
       },
-      asked.success ? 200 : 422,
+      parsed.success ? 200 : 422,
     );
   });
 }
 
-function problemOf(issue: { path: PropertyKey[]; message: string } | undefined): string {
+function describeProblem(issue: { path: PropertyKey[]; message: string } | undefined): string {
   const field = UPGRADE_FIELDS.find((name) => name === issue?.path[0]);
   const text = issue?.message ?? "";
   return field === undefined ? `Not accepted: ${text}.` : `Not accepted: ${LABELS[field]} ${text}.`;
@@ -178,7 +178,7 @@ function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions
   const { services } = ui;
   app.get("/compat/rescan", (c) => {
     const healthy = services.nodes.list().filter((node) => node.healthy);
-    return ask(ui, c, "compat", {
+    return showConfirmation(ui, c, "compat", {
       title: "Scan all nodes?",
       effects: [
         "Each healthy node reads its versions and checks its replicas again, one node after the " +
@@ -200,7 +200,7 @@ function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions
   );
   app.get("/compat/resnapshot/resume", (c) => {
     const { failure, pending } = services.compat.resnapshot();
-    return ask(ui, c, "compat", {
+    return showConfirmation(ui, c, "compat", {
       title: "Continue to make stale replicas again?",
       effects: [
         `To be made again, one at a time: ${count(pending, "stale replica")}, the failed one last.`,
@@ -225,10 +225,10 @@ function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions
 function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   const { services } = ui;
   app.get("/compat/:id/adopt", (c) => {
-    const row = rowOf(services, c.req.param("id"));
+    const row = findCompatRow(services, c.req.param("id"));
     const { effects, blocked } = adoptPlan(row);
     const href = compatHref(row.template_id);
-    return ask(ui, c, "compat", {
+    return showConfirmation(ui, c, "compat", {
       title: `Adopt the baseline of ${templateName(row)}?`,
       effects,
       action: `${href}/adopt`,
@@ -247,10 +247,10 @@ function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submission
   );
   app.get("/compat/:id/resnapshot", async (c) => {
     await services.status.caughtUp?.();
-    const row = rowOf(services, c.req.param("id"));
-    const { nodes, effects, blocked } = resnapshotPlan(row, drainedOf(services));
+    const row = findCompatRow(services, c.req.param("id"));
+    const { nodes, effects, blocked } = resnapshotPlan(row, drainedNodes(services));
     const href = compatHref(row.template_id);
-    return ask(ui, c, "compat", {
+    return showConfirmation(ui, c, "compat", {
       title: `Make stale replicas of ${templateName(row)} again?`,
       effects,
       action: `${href}/resnapshot`,
@@ -263,8 +263,8 @@ function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submission
   });
   app.post("/compat/:id/resnapshot", (c) =>
     act(c, submissions, async (_form, context) => {
-      const row = rowOf(services, c.req.param("id"));
-      const { nodes, blocked } = resnapshotPlan(row, drainedOf(services));
+      const row = findCompatRow(services, c.req.param("id"));
+      const { nodes, blocked } = resnapshotPlan(row, drainedNodes(services));
       if (blocked !== undefined) throw new AppError("invalid_request", blocked);
       const job = await services.templates.redo(
         row.template_id,

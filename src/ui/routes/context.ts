@@ -107,7 +107,7 @@ export type UiContext = Context<UiEnv>;
 /** Shared by all routes. */
 export interface Ui extends UiDependencies {
   readonly visitors: VisitorServices;
-  pageOf(c: UiContext): PageContext;
+  pageContext(c: UiContext): PageContext;
   /** Declares that a form posts files to the path, so that the server does not limit its size. */
   uploadPath<Path extends string>(path: Path): Path;
   show(c: UiContext, view: PageView, code?: 200 | 401 | 403 | 409 | 422 | 429): Promise<Response>;

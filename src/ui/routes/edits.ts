@@ -1,7 +1,14 @@
 /** Forms that change a template's name, labels and protection. */
 import type { Hono } from "hono";
 import type { TemplateInfo } from "../../domain/index.ts";
-import { act, actOrAgain, ask, readForm, withNotice, type FormBody } from "./actions.ts";
+import {
+  act,
+  actOrAgain,
+  showConfirmation,
+  readForm,
+  withNotice,
+  type FormBody,
+} from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { html } from "../frame/html.ts";
@@ -18,7 +25,7 @@ export function registerEdits(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 const pathOfTemplate = ({ kind, template_id: id }: TemplateInfo): string => `/ui/${kind}s/${id}`;
-const sectionOf = ({ kind }: TemplateInfo) => `${kind}s` as const;
+const templateSection = ({ kind }: TemplateInfo) => `${kind}s` as const;
 
 function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   const { services } = ui;
@@ -53,8 +60,8 @@ function registerRename(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       </div>`,
     };
     return problem === undefined
-      ? ask(ui, c, sectionOf(template), what)
-      : ask(ui, c, sectionOf(template), { ...what, problem }, 422);
+      ? showConfirmation(ui, c, templateSection(template), what)
+      : showConfirmation(ui, c, templateSection(template), { ...what, problem }, 422);
   };
   app.get("/templates/:id/rename", (c) => show(c));
   app.post("/templates/:id/rename", (c) =>
@@ -96,8 +103,8 @@ ${sent?.["labels"] ?? lines}</textarea>
         </div>`,
     };
     return problem === undefined
-      ? ask(ui, c, sectionOf(template), what)
-      : ask(ui, c, sectionOf(template), { ...what, problem }, 422);
+      ? showConfirmation(ui, c, templateSection(template), what)
+      : showConfirmation(ui, c, templateSection(template), { ...what, problem }, 422);
   };
   app.get("/templates/:id/labels", (c) => show(c));
   app.post("/templates/:id/labels", async (c) => {
@@ -123,7 +130,7 @@ function registerProtection(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
     app.get(`/templates/:id/${verb}`, (c) => {
       const template = services.templates.get(c.req.param("id"));
       const id = template.template_id;
-      return ask(ui, c, sectionOf(template), {
+      return showConfirmation(ui, c, templateSection(template), {
         title: `${isProtected ? "Protect" : "Unprotect"} ${templateName(template)}?`,
         effects: isProtected
           ? [

@@ -1,6 +1,6 @@
 /** Pages for a redo: the choice, the preview of its effects, and the form that starts it. */
 import type { Hono } from "hono";
-import { act, ask, withNotice } from "./actions.ts";
+import { act, showConfirmation, withNotice } from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { join } from "../frame/html.ts";
@@ -44,7 +44,7 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
     const form = readQuery(c);
     const preview = tryPreview(() => services.templates.previewRedo(id, redoRequest(form)));
     const isBlocked = typeof preview === "string";
-    return ask(ui, c, "templates", {
+    return showConfirmation(ui, c, "templates", {
       title: `Make replicas of ${templateName(template)} again?`,
       effects: isBlocked ? [] : redoEffects(form, preview),
       action: `/ui/templates/${id}/redo`,

@@ -2,7 +2,7 @@
 import type { Hono } from "hono";
 import { policyInForce } from "../../domain/index.ts";
 import type { RetentionReport } from "../../domain/index.ts";
-import { act, ask, contextOf, withNotice } from "./actions.ts";
+import { act, showConfirmation, callContext, withNotice } from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { html } from "../frame/html.ts";
@@ -18,14 +18,14 @@ import { createSubmissions } from "./submissions.ts";
 export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   const submissions = createSubmissions<string>();
-  const formOf = (c: UiContext): RetentionForm => ({
+  const readRetentionForm = (c: UiContext): RetentionForm => ({
     keepLast: (c.req.query("keep_last") ?? "").slice(0, 10),
     unusedDays: (c.req.query("unused_days") ?? "").slice(0, 10),
   });
   const preview = (c: UiContext, form: RetentionForm): Promise<RetentionReport> =>
-    services.retention.apply({ dryRun: true, policy: readRetention(form) }, contextOf(c));
+    services.retention.apply({ dryRun: true, policy: readRetention(form) }, callContext(c));
   app.get("/storage/retention", async (c) => {
-    const form = formOf(c);
+    const form = readRetentionForm(c);
     const report = await preview(c, form);
     return ui.show(c, {
       title: "Retention",
@@ -44,9 +44,9 @@ export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
     });
   });
   app.get("/storage/retention/apply", async (c) => {
-    const form = formOf(c);
+    const form = readRetentionForm(c);
     const report = await preview(c, form);
-    return ask(ui, c, "storage", {
+    return showConfirmation(ui, c, "storage", {
       title: "Delete the listed templates?",
       effects: retentionEffects(report),
       action: "/ui/storage/retention/apply",

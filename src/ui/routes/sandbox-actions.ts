@@ -2,9 +2,9 @@
 import type { Hono } from "hono";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { SANDBOX_ACTIONS, type SandboxAction } from "../pages/sandbox-actions.ts";
-import { act, ask } from "./actions.ts";
+import { act, showConfirmation } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { boxOf, callApi } from "./sandbox-calls.ts";
+import { fetchSandbox, callApi } from "./sandbox-calls.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 
 export function registerSandboxActions(app: Hono<UiEnv>, ui: Ui): void {
@@ -16,16 +16,16 @@ function register(
   app: Hono<UiEnv>,
   ui: Ui,
   submissions: Submissions<string>,
-  { name, words, run }: SandboxAction,
+  { name, text, run }: SandboxAction,
 ): void {
   app.get(`/sandboxes/:id/${name}`, async (c: UiContext) => {
-    const box = await boxOf(ui, c);
+    const box = await fetchSandbox(ui, c);
     const path = sandboxPath(box.sandbox_id);
-    return ask(ui, c, "sandboxes", {
+    return showConfirmation(ui, c, "sandboxes", {
       kind: "primary",
       action: `${path}/${name}`,
       back: path,
-      ...words(box),
+      ...text(box),
     });
   });
   app.post(`/sandboxes/:id/${name}`, (c: UiContext) => {

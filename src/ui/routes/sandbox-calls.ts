@@ -3,44 +3,44 @@ import { AppError, isErrorCode, mayWorkIn, reaches } from "../../domain/index.ts
 import type { Caller, SandboxInfo } from "../../domain/index.ts";
 import { signInUrl } from "../frame/access.ts";
 import { html, type Html } from "../frame/html.ts";
-import { contextOf } from "./actions.ts";
+import { callContext } from "./actions.ts";
 import type { SandboxApi, Ui, UiContext } from "./context.ts";
 
 type Call = Omit<Parameters<SandboxApi["send"]>[1], "caller" | "from">;
 
 /** The visitor as the API knows callers. Everybody is an admin where no token is needed. */
-export function visitorOf(c: UiContext): { readonly caller: Caller; readonly from: string } {
+export function identifyVisitor(c: UiContext): { readonly caller: Caller; readonly from: string } {
   const { required, mayRead, caller } = c.get("access");
-  const stranger: Caller = { actor: "anonymous", role: mayRead ? "read" : undefined };
+  const anonymous: Caller = { actor: "anonymous", role: mayRead ? "read" : undefined };
   const known: Caller = required
-    ? (caller ?? stranger)
-    : { actor: contextOf(c).actor, role: "admin" };
+    ? (caller ?? anonymous)
+    : { actor: callContext(c).actor, role: "admin" };
   return { caller: known, from: c.get("from") ?? "" };
 }
 
 /** @throws AppError of the API */
-async function refuse(answer: Response): Promise<never> {
-  const { code, detail } = (await answer.json().catch(() => ({}))) as Record<string, unknown>;
+async function refuse(response: Response): Promise<never> {
+  const { code, detail } = (await response.json().catch(() => ({}))) as Record<string, unknown>;
   const known = typeof code === "string" && isErrorCode(code) ? code : "internal";
   throw new AppError(known, typeof detail === "string" ? detail : undefined);
 }
 
 /** Sends a request to the sandbox's node. @throws AppError of the API */
 export async function callApi(ui: Ui, c: UiContext, id: string, call: Call): Promise<Response> {
-  const answer = await ui.sandboxApi.send(id, { ...visitorOf(c), ...call });
-  if (!answer.ok) return refuse(answer);
+  const response = await ui.sandboxApi.send(id, { ...identifyVisitor(c), ...call });
+  if (!response.ok) return refuse(response);
   c.set("passedOn", true);
-  return answer;
+  return response;
 }
 
 /** Finds a sandbox of any node, also one that has ended. @throws AppError sandbox_not_found */
-export async function boxOf(ui: Ui, c: UiContext): Promise<SandboxInfo> {
-  const answer = await callApi(ui, c, c.req.param("id") ?? "", { path: "?all=true" });
-  return (await answer.json()) as SandboxInfo;
+export async function fetchSandbox(ui: Ui, c: UiContext): Promise<SandboxInfo> {
+  const response = await callApi(ui, c, c.req.param("id") ?? "", { path: "?all=true" });
+  return (await response.json()) as SandboxInfo;
 }
 
 /** The reason why the visitor may not work in the sandbox; undefined if that is allowed. */
-export function refusalOf(c: UiContext, box: SandboxInfo): Html | undefined {
+export function describeDenial(c: UiContext, box: SandboxInfo): Html | undefined {
   const { required, caller, name } = c.get("access");
   if (!required) return undefined;
   if (caller !== undefined && reaches(caller.role, "use")) {

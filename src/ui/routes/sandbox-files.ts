@@ -2,9 +2,9 @@
 import type { Hono } from "hono";
 import { AppError, attachment } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { cleanPath, parentOf, textOf, within } from "../models/sandboxes.ts";
+import { cleanPath, parentPath, decodeText, within } from "../models/sandboxes.ts";
 import { filePage, filesPath, folderPage, type SandboxFile } from "../pages/sandbox-files.ts";
-import { act, ask, assertToken } from "./actions.ts";
+import { act, showConfirmation, assertToken } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
@@ -15,12 +15,12 @@ const BYTES = "application/octet-stream";
 
 const query = (path: string, more: Record<string, string> = {}): string =>
   `?${new URLSearchParams({ path, ...more }).toString()}`;
-const idOf = (c: UiContext): string => c.req.param("id") ?? "";
+const sandboxIdParam = (c: UiContext): string => c.req.param("id") ?? "";
 const pathIn = (c: UiContext): string => cleanPath(c.req.query("path"));
 
-async function infoOf(ui: Ui, c: UiContext, path: string): Promise<SandboxFile> {
-  const answer = await callApi(ui, c, idOf(c), { path: `/files/info${query(path)}` });
-  return (await answer.json()) as SandboxFile;
+async function fetchFileInfo(ui: Ui, c: UiContext, path: string): Promise<SandboxFile> {
+  const response = await callApi(ui, c, sandboxIdParam(c), { path: `/files/info${query(path)}` });
+  return (await response.json()) as SandboxFile;
 }
 
 /** Reads the beginning of a stream, and ends it. */
@@ -42,10 +42,10 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/sandboxes/:id/files", (c) => showFolder(ui, c));
   app.post(ui.uploadPath("/sandboxes/:id/files"), (c) => takeFiles(ui, c));
   app.get("/sandboxes/:id/files/view", async (c) => {
-    const [id, path] = [idOf(c), pathIn(c)];
-    const answer = await callApi(ui, c, id, { path: `/files${query(path)}` });
-    const bytes = await beginning(answer.body);
-    const text = textOf(bytes.subarray(0, VIEW_BYTES));
+    const [id, path] = [sandboxIdParam(c), pathIn(c)];
+    const response = await callApi(ui, c, id, { path: `/files${query(path)}` });
+    const bytes = await beginning(response.body);
+    const text = decodeText(bytes.subarray(0, VIEW_BYTES));
     return ui.show(c, {
       title: path,
       tone: "idle",
@@ -57,31 +57,34 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.get("/sandboxes/:id/files/download", async (c) => {
     const path = pathIn(c);
-    const isFolder = (await infoOf(ui, c, path)).type === "folder";
+    const isFolder = (await fetchFileInfo(ui, c, path)).type === "folder";
     const more: Record<string, string> = isFolder ? { archive: "true" } : {};
     const { signal } = c.req.raw;
-    const answer = await callApi(ui, c, idOf(c), { path: `/files${query(path, more)}`, signal });
-    const name = path.slice(path.lastIndexOf("/") + 1) || idOf(c);
+    const response = await callApi(ui, c, sandboxIdParam(c), {
+      path: `/files${query(path, more)}`,
+      signal,
+    });
+    const name = path.slice(path.lastIndexOf("/") + 1) || sandboxIdParam(c);
     const headers = {
       "content-type": isFolder ? "application/x-tar" : BYTES,
       "content-disposition": attachment(isFolder ? `${name}.tar` : name),
     };
-    return new Response(answer.body, { headers });
+    return new Response(response.body, { headers });
   });
   registerRemoval(app, ui);
 }
 
 async function showFolder(ui: Ui, c: UiContext): Promise<Response> {
-  const [id, path] = [idOf(c), pathIn(c)];
-  const answer = await callApi(ui, c, id, { path: `/files/list${query(path)}` });
-  const { items } = (await answer.json()) as { items: readonly SandboxFile[] };
+  const [id, path] = [sandboxIdParam(c), pathIn(c)];
+  const response = await callApi(ui, c, id, { path: `/files/list${query(path)}` });
+  const { items } = (await response.json()) as { items: readonly SandboxFile[] };
   return ui.show(c, {
     title: `Files of ${id}`,
     tone: "idle",
     section: "sandboxes",
     path: filesPath(id, path),
     extras: ["sandboxScript"],
-    body: folderPage({ page: ui.pageOf(c), id, path, files: items }),
+    body: folderPage({ page: ui.pageContext(c), id, path, files: items }),
   });
 }
 
@@ -94,7 +97,7 @@ const baseName = (name: string): string => {
 
 /** Writes each file while it arrives. */
 async function takeFiles(ui: Ui, c: UiContext): Promise<Response> {
-  const id = idOf(c);
+  const id = sandboxIdParam(c);
   const form = await ui.bundleFiles.openForm(c.req.raw);
   try {
     assertToken(c, form.fields["csrf_token"]);
@@ -116,9 +119,9 @@ async function takeFiles(ui: Ui, c: UiContext): Promise<Response> {
 function registerRemoval(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   app.get("/sandboxes/:id/files/remove", async (c) => {
-    const [id, path] = [idOf(c), pathIn(c)];
-    const isFolder = (await infoOf(ui, c, path)).type === "folder";
-    return ask(ui, c, "sandboxes", {
+    const [id, path] = [sandboxIdParam(c), pathIn(c)];
+    const isFolder = (await fetchFileInfo(ui, c, path)).type === "folder";
+    return showConfirmation(ui, c, "sandboxes", {
       title: `Remove ${path}?`,
       effects: [
         isFolder ? "The folder is removed with everything in it." : "The file is removed.",
@@ -128,16 +131,16 @@ function registerRemoval(app: Hono<UiEnv>, ui: Ui): void {
       verb: "Remove",
       kind: "danger",
       command: commandLines.removeFile(id, path),
-      back: filesPath(id, parentOf(path) ?? "/"),
+      back: filesPath(id, parentPath(path) ?? "/"),
       ...(path === "/" ? { blocked: "The root folder cannot be removed." } : {}),
     });
   });
   app.post("/sandboxes/:id/files/remove", (c) =>
     act(c, submissions, async () => {
-      const [id, path] = [idOf(c), pathIn(c)];
+      const [id, path] = [sandboxIdParam(c), pathIn(c)];
       if (path === "/") throw new AppError("invalid_request", "the root folder stays");
       await callApi(ui, c, id, { method: "DELETE", path: `/files${query(path)}` });
-      return `${filesPath(id, parentOf(path) ?? "/")}&notice=file-removed`;
+      return `${filesPath(id, parentPath(path) ?? "/")}&notice=file-removed`;
     }),
   );
 }

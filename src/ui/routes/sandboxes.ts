@@ -9,11 +9,11 @@ import { readSandboxQuery, sandboxPath, type Visit } from "../models/sandboxes.t
 import { sandboxPage, sandboxTitle, sandboxUse } from "../pages/sandbox.ts";
 import { sandboxesPage } from "../pages/sandboxes.ts";
 import { assertToken } from "./actions.ts";
-import { pathOf, streamUrl, twin } from "./addresses.ts";
+import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { boxOf, callApi, refusalOf, visitorOf } from "./sandbox-calls.ts";
+import { fetchSandbox, callApi, describeDenial, identifyVisitor } from "./sandbox-calls.ts";
 
-const visitOf = (ui: Ui, c: UiContext): Visit => ({
+const readVisit = (ui: Ui, c: UiContext): Visit => ({
   url: c.req.url,
   needsToken: c.get("access").required,
   nodeId: ui.services.nodeId,
@@ -38,7 +38,7 @@ async function measure(
 
 function registerList(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
-  const idOf = (template: string): string => {
+  const findTemplateId = (template: string): string => {
     try {
       return services.templates.get(template).template_id;
     } catch (error) {
@@ -47,13 +47,13 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
     }
   };
   app.get("/sandboxes", async (c) => {
-    const url = new URL(pathOf(c), "http://page");
+    const url = new URL(pagePath(c), "http://page");
     const isMeasured = url.searchParams.has("use");
     url.searchParams.delete("use");
     const path = url.pathname + url.search;
-    const query = readSandboxQuery((name) => c.req.query(name), idOf);
+    const query = readSandboxQuery((name) => c.req.query(name), findTemplateId);
     const jsonUrl = `/v1/sandboxes?cluster=true${query.all ? "&all=true" : ""}`;
-    const json = twin(c, jsonUrl);
+    const json = redirectToJson(c, jsonUrl);
     if (json !== undefined) return json;
     const stream = streamUrl(ui, "sandboxes");
     const page = await services.sandboxes.list(query.filter);
@@ -74,9 +74,9 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
         query,
         path,
         rows: {
-          nameOf: nameOfTemplate(services),
+          getName: nameOfTemplate(services),
           use: isMeasured ? await measure(ui, own) : new Map(),
-          visit: visitOf(ui, c),
+          visit: readVisit(ui, c),
           now: clock.now(),
         },
         hasOthers: services.cluster.view().clustered,
@@ -91,11 +91,11 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
   registerList(app, ui);
   app.get("/sandboxes/:id", async (c) => {
     const stream = streamUrl(ui, "sandbox:");
-    const box = await boxOf(ui, c);
+    const box = await fetchSandbox(ui, c);
     const id = box.sandbox_id;
-    const refusal = refusalOf(c, box);
+    const denial = describeDenial(c, box);
     return (
-      twin(c, `/v1/sandboxes/${id}`) ??
+      redirectToJson(c, `/v1/sandboxes/${id}`) ??
       ui.show(c, {
         title: sandboxTitle(box),
         tone: sandboxStatus(box.status).tone,
@@ -104,12 +104,12 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/sandboxes/${id}?all=true`,
         command: commandLines.sandbox(id),
         streamUrl: stream.replace("sandbox%3A", `sandbox%3A${encodeURIComponent(id)}`),
-        extras: refusal === undefined ? ["terminalStyle", "terminalScript", "sandboxScript"] : [],
+        extras: denial === undefined ? ["terminalStyle", "terminalScript", "sandboxScript"] : [],
         body: sandboxPage({
           box,
-          refusal,
+          denial,
           templateName: nameOfTemplate(services)(box.template_id) || box.template_id,
-          visit: visitOf(ui, c),
+          visit: readVisit(ui, c),
           now: clock.now(),
         }),
       })
@@ -117,19 +117,19 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.get("/sandboxes/:id/use", async (c) => {
     const id = c.req.param("id");
-    const answer = await callApi(ui, c, id, { path: "/stats" });
+    const response = await callApi(ui, c, id, { path: "/stats" });
     return ui.show(c, {
       title: `Use of ${id}`,
       tone: "idle",
       section: "sandboxes",
       path: sandboxPath(id, "/use"),
-      body: sandboxUse(id, (await answer.json()) as SandboxStats),
+      body: sandboxUse(id, (await response.json()) as SandboxStats),
     });
   });
   app.get("/sandboxes/:id/log", async (c) => {
-    const answer = await callApi(ui, c, c.req.param("id"), { path: "/log" });
+    const response = await callApi(ui, c, c.req.param("id"), { path: "/log" });
     const headers = { "content-type": "text/plain; charset=utf-8" };
-    return new Response(answer.body, { headers });
+    return new Response(response.body, { headers });
   });
   app.post("/sandboxes/:id/connect", (c) => connect(ui, c));
 }
@@ -138,14 +138,14 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
 async function connect(ui: Ui, c: UiContext): Promise<Response> {
   try {
     assertToken(c, c.req.header("x-csrf-token"));
-    const asked = await c.req.json<Record<string, unknown> | null>().catch(() => null);
-    if (asked === null) throw new AppError("invalid_request", "the body is no JSON object");
-    const size = terminalSchema.optional().safeParse(asked.terminal);
+    const body = await c.req.json<Record<string, unknown> | null>().catch(() => null);
+    if (body === null) throw new AppError("invalid_request", "the body is no JSON object");
+    const size = terminalSchema.optional().safeParse(body.terminal);
     if (!size.success) throw new AppError("invalid_request", "the terminal has no valid size");
-    const pid = typeof asked.pid === "number" ? { pid: asked.pid } : {};
+    const pid = typeof body.pid === "number" ? { pid: body.pid } : {};
     // The API checks the role when the socket is opened.
     const address = ui.sandboxSockets.prepare({
-      ...visitorOf(c),
+      ...identifyVisitor(c),
       sandboxId: c.req.param("id") ?? "",
       ...(size.data === undefined ? {} : { terminal: { ...size.data, ...pid } }),
     });

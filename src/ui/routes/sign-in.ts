@@ -8,18 +8,18 @@ import { AppError, LIMITS, isAppError, reaches } from "../../domain/index.ts";
 import type { SignIns } from "../../domain/index.ts";
 import { readNext, signInUrl, type Access } from "../frame/access.ts";
 import { actionRole, readingRole } from "./action-roles.ts";
-import { pathOf } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import { readForm, withNotice } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { signInPage } from "../pages/sign-in.ts";
 import { cookieName } from "../frame/session.ts";
 
-const nameOf = (nodeId: string): string => `${cookieName(nodeId)}-signin`;
+const signInCookieName = (nodeId: string): string => `${cookieName(nodeId)}-signin`;
 const ATTRIBUTES = { path: "/ui", httpOnly: true, sameSite: "Strict" } as const;
 const isSecure = (c: UiContext): boolean => new URL(c.req.url).protocol === "https:";
 
-const secretOf = (c: UiContext, nodeId: string): string => {
-  const value = getCookie(c, nameOf(nodeId)) ?? "";
+const readSecret = (c: UiContext, nodeId: string): string => {
+  const value = getCookie(c, signInCookieName(nodeId)) ?? "";
   return /^[0-9a-f]{64}$/.test(value) ? value : "";
 };
 
@@ -30,8 +30,8 @@ const secretOf = (c: UiContext, nodeId: string): string => {
 export function findAccess(c: UiContext, nodeId: string, signIns: SignIns): Access {
   const { required } = signIns;
   if (!required) return { required, mayChange: true, mayRead: true };
-  const secret = secretOf(c, nodeId);
-  const session = secret === "" ? undefined : signIns.callerOf(secret);
+  const secret = readSecret(c, nodeId);
+  const session = secret === "" ? undefined : signIns.findCaller(secret);
   const caller = session ?? c.get("caller");
   const name = session?.actor.replace(/^token:/, "");
   const need = actionRole(c.req.method, new URL(c.req.url).pathname);
@@ -45,7 +45,7 @@ export function findAccess(c: UiContext, nodeId: string, signIns: SignIns): Acce
     ...(mayChange || name === undefined
       ? {}
       : {
-          refusal: `This needs the role ${need}, and ${name} has the role ${caller?.role ?? ""}.`,
+          denial: `This needs the role ${need}, and ${name} has the role ${caller?.role ?? ""}.`,
         }),
   };
 }
@@ -58,7 +58,7 @@ const isRead = (c: UiContext): boolean => ["GET", "HEAD", "OPTIONS"].includes(c.
  */
 export function assertMayChange(c: UiContext, access: Access): void {
   if (access.mayChange || isRead(c)) return;
-  if (access.refusal !== undefined) throw new AppError("forbidden", access.refusal);
+  if (access.denial !== undefined) throw new AppError("forbidden", access.denial);
   throw new AppError("unauthorized", "changes need a token: sign in, then send the form again");
 }
 
@@ -76,7 +76,7 @@ export function turnAway(c: UiContext, access: Access): Response | undefined {
     throw new AppError("forbidden", `this page needs the role ${need}`);
   }
   if (/\btext\/html\b/.test(c.req.header("accept") ?? "") && pathname !== "/ui/stream") {
-    return c.redirect(signInUrl(pathOf(c)), 303);
+    return c.redirect(signInUrl(pagePath(c)), 303);
   }
   throw new AppError("unauthorized", "reading needs a token: sign in first");
 }
@@ -91,7 +91,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
         tone: error === undefined ? "idle" : "bad",
         section: "help",
         path: "/ui/sign-in",
-        body: signInPage(ui.pageOf(c), next, error),
+        body: signInPage(ui.pageContext(c), next, error),
       },
       error === undefined ? 200 : error.code === "unauthorized" ? 401 : 429,
     );
@@ -101,7 +101,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
     const next = readNext(form["next"]);
     try {
       const { secret, name } = signIns.signIn(form["api_token"] ?? "", c.get("from") ?? "");
-      setCookie(c, nameOf(services.nodeId), secret, {
+      setCookie(c, signInCookieName(services.nodeId), secret, {
         ...ATTRIBUTES,
         secure: isSecure(c),
         maxAge: LIMITS.pageSessionMs / 1_000,
@@ -119,8 +119,8 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.post("/sign-out", async (c) => {
     await readForm(c);
-    signIns.signOut(secretOf(c, services.nodeId));
-    deleteCookie(c, nameOf(services.nodeId), { path: "/ui", secure: isSecure(c) });
+    signIns.signOut(readSecret(c, services.nodeId));
+    deleteCookie(c, signInCookieName(services.nodeId), { path: "/ui", secure: isSecure(c) });
     return c.redirect(withNotice("/ui/", "signed-out"), 303);
   });
 }

@@ -2,7 +2,7 @@
 import type { Hono } from "hono";
 import { AppError, errorText, isAppError } from "../../domain/index.ts";
 import type { SandboxInfo, SnapshotOperation } from "../../domain/index.ts";
-import { act, ask, guardOf, withNotice } from "./actions.ts";
+import { act, showConfirmation, protectionBlock, withNotice } from "./actions.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { html } from "../frame/html.ts";
@@ -16,8 +16,8 @@ import {
   snapshotName,
 } from "../models/snapshots.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
-import { boxOf } from "./sandbox-calls.ts";
-import { lineageOf } from "./snapshots.ts";
+import { fetchSandbox } from "./sandbox-calls.ts";
+import { findLineage } from "./snapshots.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import { guardText } from "../models/templates.ts";
 
@@ -61,14 +61,14 @@ async function soon(
 }
 
 /** Address of the filtered list, to which a notice can be added. */
-const listOf = (sandbox: string): string =>
+const snapshotListPath = (sandbox: string): string =>
   `/ui/snapshots?${new URLSearchParams({ sandbox_id: sandbox, notice: "snapshot-goes-on" }).toString()}`;
 
 function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   const { services } = ui;
   app.get("/sandboxes/:id/snapshot", async (c) => {
-    const box = await boxOf(ui, c);
-    return ask(ui, c, "snapshots", {
+    const box = await fetchSandbox(ui, c);
+    return showConfirmation(ui, c, "snapshots", {
       title: `Take a snapshot of ${box.sandbox_id}?`,
       effects: createEffects(box),
       action: `/ui/sandboxes/${box.sandbox_id}/snapshot`,
@@ -92,7 +92,7 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
         ui,
         services.snapshots.create(id, request, context),
         (done) => withNotice(`/ui/snapshots/${done.snapshot_id}`, "snapshot-taken"),
-        listOf(id),
+        snapshotListPath(id),
       );
     }),
   );
@@ -112,7 +112,7 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
     const snapshot = services.snapshots.get(c.req.param("id"));
     const { snapshot_id: id, origin_sandbox_id: sandbox } = snapshot;
     const { effects, blocked } = rollbackPlan(snapshot, findBox(sandbox), services.nodeId);
-    return ask(ui, c, "snapshots", {
+    return showConfirmation(ui, c, "snapshots", {
       title: `Roll ${sandbox} back?`,
       effects,
       action: `/ui/snapshots/${id}/rollback`,
@@ -132,7 +132,7 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
         ui,
         services.snapshots.rollback(sandbox, { snapshot_id: id }, context),
         () => withNotice(`/ui/snapshots/${id}`, "sandbox-rolled-back"),
-        listOf(sandbox),
+        snapshotListPath(sandbox),
       );
     }),
   );
@@ -144,7 +144,7 @@ function registerDeliver(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<stri
     const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
     const { effects, blocked, choices } = deliveryPlan(snapshot, services.nodes.list());
-    return ask(ui, c, "snapshots", {
+    return showConfirmation(ui, c, "snapshots", {
       title: `Deliver ${snapshotName(snapshot)} to other nodes?`,
       effects,
       action: `/ui/snapshots/${id}/deliver`,
@@ -178,10 +178,10 @@ function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
   app.get("/snapshots/:id/delete", async (c) => {
     const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
-    const children = lineageOf(services, id).filter((entry) => entry.parent_id === id);
+    const children = findLineage(services, id).filter((entry) => entry.parent_id === id);
     const guard = guardText(snapshot);
     const { effects, blocked } = deletionPlan(snapshot, await services.refs.list(id), children);
-    return ask(ui, c, "snapshots", {
+    return showConfirmation(ui, c, "snapshots", {
       title: `Delete snapshot ${snapshotName(snapshot)}?`,
       effects,
       action: `/ui/snapshots/${id}/delete`,
@@ -190,7 +190,7 @@ function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
       command: commandLines.deleteSnapshot(id),
       back: `/ui/snapshots/${id}`,
       ...(blocked === undefined ? {} : { blocked }),
-      ...(guard === undefined ? {} : guardOf(id, guard)),
+      ...(guard === undefined ? {} : protectionBlock(id, guard)),
     });
   });
   app.post("/snapshots/:id/delete", (c) =>

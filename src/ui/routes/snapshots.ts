@@ -10,13 +10,13 @@ import { status } from "../frame/status.ts";
 
 interface PageTools {
   /** Redirects clients that accept JSON but no HTML to the API. */
-  twin(c: UiContext, url: string): Response | undefined;
-  pathOf(c: UiContext): string;
+  redirectToJson(c: UiContext, url: string): Response | undefined;
+  pagePath(c: UiContext): string;
   streamUrl(topic: string): string;
 }
 
 /** Returns the ancestry. Empty if nothing is recorded. */
-export function lineageOf(services: Services, id: string): readonly LineageEntry[] {
+export function findLineage(services: Services, id: string): readonly LineageEntry[] {
   try {
     return services.snapshots.lineage(id);
   } catch (error) {
@@ -28,23 +28,23 @@ export function lineageOf(services: Services, id: string): readonly LineageEntry
 export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): void {
   const { services, clock } = ui;
   app.get("/snapshots", (c) => {
-    const search = new URL(tools.pathOf(c), "http://page").search;
+    const search = new URL(tools.pagePath(c), "http://page").search;
     const jsonUrl = `/v1/snapshots${search}`;
     const query = readSnapshotQuery((name) => c.req.query(name));
     return (
-      tools.twin(c, jsonUrl) ??
+      tools.redirectToJson(c, jsonUrl) ??
       ui.show(c, {
         title: "Snapshots",
         tone: "idle",
         section: "snapshots",
-        path: tools.pathOf(c),
+        path: tools.pagePath(c),
         jsonUrl,
         command: commandLines.snapshots(),
         streamUrl: tools.streamUrl("snapshots"),
         body: snapshotsPage(
           services.snapshots.list(query.filter),
           query,
-          tools.pathOf(c),
+          tools.pagePath(c),
           clock.now(),
         ),
       })
@@ -55,7 +55,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
     const id = snapshot.snapshot_id;
     const jsonUrl = `/v1/snapshots/${id}`;
     return (
-      tools.twin(c, jsonUrl) ??
+      tools.redirectToJson(c, jsonUrl) ??
       ui.show(c, {
         title: snapshotTitle(snapshot),
         tone: status(snapshot.status).tone,
@@ -64,7 +64,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
         jsonUrl,
         command: commandLines.snapshot(id),
         streamUrl: tools.streamUrl(`snapshot:${id}`),
-        body: snapshotPage({ snapshot, lineage: lineageOf(services, id), now: clock.now() }),
+        body: snapshotPage({ snapshot, lineage: findLineage(services, id), now: clock.now() }),
       })
     );
   });

@@ -2,8 +2,8 @@
 import type { Hono } from "hono";
 import { nameSchema } from "../../domain/index.ts";
 import type { TagRecord } from "../../domain/index.ts";
-import { actOrAgain, act, ask, withNotice, type FormBody } from "./actions.ts";
-import { pathOf, streamUrl, twin } from "./addresses.ts";
+import { actOrAgain, act, showConfirmation, withNotice, type FormBody } from "./actions.ts";
+import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { tagPath } from "../fragments/tag-parts.ts";
@@ -11,7 +11,7 @@ import { html } from "../frame/html.ts";
 import { promotePage, tagPage, tagsPage, type PromoteForm } from "../pages/tags.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import {
-  beforeOf,
+  previousTemplateId,
   movedText,
   promotePlan,
   rollbackTagPlan,
@@ -35,16 +35,16 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
       ...(token === undefined ? {} : { next_token: token }),
     });
     return (
-      twin(c, "/v1/tags") ??
+      redirectToJson(c, "/v1/tags") ??
       ui.show(c, {
         title: "Tags",
         tone: "idle",
         section: "templates",
-        path: pathOf(c),
+        path: pagePath(c),
         jsonUrl: "/v1/tags",
         command: commandLines.tags(),
         streamUrl: streamUrl(ui, "tags"),
-        body: tagsPage(page, pathOf(c), find, clock.now()),
+        body: tagsPage(page, pagePath(c), find, clock.now()),
       })
     );
   });
@@ -52,7 +52,7 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
     const tag = services.tags.get(c.req.param("name"));
     const jsonUrl = `/v1/tags/${tag.name}`;
     return (
-      twin(c, jsonUrl) ??
+      redirectToJson(c, jsonUrl) ??
       ui.show(c, {
         title: `Tag ${tag.name}`,
         tone: "idle",
@@ -94,7 +94,7 @@ function registerPromote(
       problem === "" ? 200 : 422,
     );
   /** Returns the error in the choice; blank if there is none. */
-  const problemOf = ({ tag, template }: PromoteForm): string => {
+  const describeProblem = ({ tag, template }: PromoteForm): string => {
     const { error } = nameSchema.safeParse(tag);
     if (error !== undefined) return `A tag's name ${error.issues[0]?.message ?? "is refused"}.`;
     return find(template) === undefined ? `There is no template ${template}.` : "";
@@ -105,13 +105,13 @@ function registerPromote(
       template: (c.req.query("template") ?? "").trim().slice(0, 256),
     };
     if (form.tag === "" || form.template === "") return choose(c, form, "");
-    const problem = problemOf(form);
+    const problem = describeProblem(form);
     const template = find(form.template);
     if (problem !== "" || template === undefined) return choose(c, form, problem);
     const tag = findTag(services, form.tag);
     const { effects, blocked } = promotePlan(form.tag, tag, template, find);
     const id = template.template_id;
-    return ask(ui, c, "templates", {
+    return showConfirmation(ui, c, "templates", {
       title: `Promote ${form.tag}?`,
       effects,
       action: "/ui/promote",
@@ -128,7 +128,7 @@ function registerPromote(
     });
   });
   const refused = (c: UiContext, { tag: name = "", template = "" }: FormBody) =>
-    ask(
+    showConfirmation(
       ui,
       c,
       "templates",
@@ -179,17 +179,17 @@ function registerRollback(
   find: FindTemplate,
 ): void {
   const { services, clock } = ui;
-  const show = (c: UiContext, tag: TagRecord, refusal?: string) => {
+  const show = (c: UiContext, tag: TagRecord, failure?: string) => {
     const { effects, blocked } = rollbackTagPlan(tag, find);
-    const why = refusal ?? blocked;
+    const why = failure ?? blocked;
     const path = tagPath(tag.name);
-    return ask(
+    return showConfirmation(
       ui,
       c,
       "templates",
       {
-        title: refusal === undefined ? `Roll ${tag.name} back?` : `Tag ${tag.name} was not moved`,
-        effects: refusal === undefined ? effects : [],
+        title: failure === undefined ? `Roll ${tag.name} back?` : `Tag ${tag.name} was not moved`,
+        effects: failure === undefined ? effects : [],
         action: `${path}/rollback`,
         verb: "Roll back",
         kind: "danger",
@@ -197,11 +197,11 @@ function registerRollback(
         back: path,
         fields: html`<input type="hidden" name="expected" value="${tag.template_id}" />`,
         ...(why === undefined ? {} : { blocked: why }),
-        ...(refusal === undefined || beforeOf(tag) === undefined
+        ...(failure === undefined || previousTemplateId(tag) === undefined
           ? {}
           : { wayOut: html`<a class="btn primary" href="${path}/rollback">Check again</a>` }),
       },
-      refusal === undefined ? 200 : 409,
+      failure === undefined ? 200 : 409,
     );
   };
   app.get("/tags/:name/rollback", (c) => show(c, services.tags.get(c.req.param("name"))));
@@ -219,8 +219,8 @@ function registerRollback(
         const tag = findTag(services, c.req.param("name"));
         if (tag === undefined) return undefined;
         const moved = error.code === "tag_moved";
-        const words = moved ? movedText(tag.name, tag, find, clock.now()) : sentence(error.message);
-        return show(c, tag, words);
+        const text = moved ? movedText(tag.name, tag, find, clock.now()) : sentence(error.message);
+        return show(c, tag, text);
       },
     ),
   );
@@ -236,7 +236,7 @@ function registerDelete(
   app.get("/tags/:name/delete", (c) => {
     const tag = services.tags.get(c.req.param("name"));
     const isName = find(tag.template_id)?.display_name === tag.name;
-    return ask(ui, c, "templates", {
+    return showConfirmation(ui, c, "templates", {
       title: `Delete tag ${tag.name}?`,
       effects: [
         `The name ${tag.name} and its history are deleted. This cannot be undone.`,

@@ -5,17 +5,17 @@ import type { Hono } from "hono";
 import { AppError, isAppError } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { artifactWhy, refTable, refusedAnswer, templateWhy } from "../fragments/why.ts";
+import { artifactWhy, refTable, errorReport, templateWhy } from "../fragments/why.ts";
 import { redoOnNode } from "../fragments/replica-table.ts";
 import { nothing, type Html } from "../frame/html.ts";
 import type { PageView } from "../frame/layout.ts";
 import { artifactPage } from "../pages/artifact.ts";
-import { answerPage, nodeWhyPage } from "../pages/why.ts";
+import { reportPage, nodeWhyPage } from "../pages/why.ts";
 import { findJob } from "../live/regions.ts";
 import { status } from "../frame/status.ts";
 import { nodeWhy, sentence } from "../models/templates.ts";
 
-interface Answered {
+interface ReportView {
   readonly id: string;
   readonly path: string;
   readonly title: string;
@@ -26,13 +26,13 @@ interface Answered {
 }
 
 /** Shows the report, or the error in its place. */
-async function showAnswer(ui: Ui, c: UiContext, what: Answered, ask: () => Promise<Html>) {
+async function showReport(ui: Ui, c: UiContext, what: ReportView, load: () => Promise<Html>) {
   let body: Html;
   try {
-    body = await ask();
+    body = await load();
   } catch (error) {
     if (!isAppError(error)) throw error;
-    body = refusedAnswer(what.id, what.path, sentence(error.message));
+    body = errorReport(what.id, what.path, sentence(error.message));
   }
   return ui.show(c, {
     title: what.title,
@@ -41,7 +41,7 @@ async function showAnswer(ui: Ui, c: UiContext, what: Answered, ask: () => Promi
     path: what.path,
     jsonUrl: what.jsonUrl,
     command: what.command,
-    body: answerPage(what.title, what.back, body),
+    body: reportPage(what.title, what.back, body),
   });
 }
 
@@ -64,7 +64,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/artifacts/:id/why", (c) => {
     const { artifact_id: id } = services.artifacts.get(c.req.param("id"));
     const path = `/ui/artifacts/${id}/why`;
-    const what: Answered = {
+    const what: ReportView = {
       id: `why-${id}`,
       path,
       title: "Why is it kept?",
@@ -73,7 +73,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
       jsonUrl: `/v1/artifacts/${id}/why`,
       command: commandLines.whyArtifact(id),
     };
-    return showAnswer(ui, c, what, async () =>
+    return showReport(ui, c, what, async () =>
       artifactWhy(await services.artifacts.explain(id), path, clock.now()),
     );
   });
@@ -85,19 +85,21 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   for (const section of ["templates", "snapshots"] as const) {
     const find = (c: UiContext, name: string) => {
-      const asked = c.req.param("id") ?? "";
+      const requested = c.req.param("id") ?? "";
       const found =
-        section === "snapshots" ? services.snapshots.get(asked) : services.templates.get(asked);
+        section === "snapshots"
+          ? services.snapshots.get(requested)
+          : services.templates.get(requested);
       const id = "snapshot_id" in found ? found.snapshot_id : found.template_id;
       const href = `/ui/${section}/${id}`;
-      const shown = found.display_name === "" ? id : found.display_name;
-      return { id, path: `${href}/${name}`, back: { href, name: shown } };
+      const label = found.display_name === "" ? id : found.display_name;
+      return { id, path: `${href}/${name}`, back: { href, name: label } };
     };
     app.get(`/${section}/:id/why`, async (c) => {
       const { id, path, back } = find(c, "why");
       const node = c.req.query("node") ?? "";
       if (node !== "") return showNode(ui, c, { id, node, section, href: back.href });
-      const what: Answered = {
+      const what: ReportView = {
         id: `why-${id}`,
         path,
         title: "Why is it not ready on a node?",
@@ -106,13 +108,13 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/templates/${id}/why`,
         command: commandLines.whyTemplate(id),
       };
-      return showAnswer(ui, c, what, async () =>
+      return showReport(ui, c, what, async () =>
         templateWhy(await services.templates.explain(id), path),
       );
     });
     app.get(`/${section}/:id/refs`, (c) => {
       const { id, path, back } = find(c, "refs");
-      const what: Answered = {
+      const what: ReportView = {
         id: `refs-${id}`,
         path,
         title: "Users",
@@ -121,7 +123,7 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: `/v1/snapshots/${id}/runtime-refs`,
         command: commandLines.whyTemplate(id),
       };
-      return showAnswer(ui, c, what, async () =>
+      return showReport(ui, c, what, async () =>
         refTable(id, await services.refs.list(id), path, clock.now()),
       );
     });

@@ -92,8 +92,8 @@ function describeCore(on: Subject, traits: Traits): void {
     expect(await driver.probe()).toMatchObject({ available: true });
     expect(template).toMatchObject({ driver: driver.name, versions: await driver.versions() });
     expect(template).not.toHaveProperty("snapshotId");
-    expect(await driver.lackOf(template)).toBeUndefined();
-    expect(await driver.lackOf(missing())).toBeTypeOf("string");
+    expect(await driver.verifySnapshot(template)).toBeUndefined();
+    expect(await driver.verifySnapshot(missing())).toBeTypeOf("string");
     await driver.removeSnapshot(missing());
   });
 
@@ -111,7 +111,7 @@ function describeCore(on: Subject, traits: Traits): void {
     expect(await on.driver.list()).toEqual([second]);
     expect(await on.driver.ended()).toEqual([]);
     expect(existsSync(on.sandboxDir("first"))).toBe(false);
-    expect(await on.driver.lackOf(on.template)).toBeUndefined();
+    expect(await on.driver.verifySnapshot(on.template)).toBeUndefined();
     await expectNote(second, "second");
   });
 
@@ -338,8 +338,8 @@ export function describeCapabilities(on: Subject, traits: Traits): void {
 
   const access = () => on.driver.guest(sandboxId);
   const echo = async (script: string) => {
-    const words = ["/bin/sh", "-c", script];
-    return (await access()).start({ words, env: [], user: "", workingDir: "/" });
+    const argv = ["/bin/sh", "-c", script];
+    return (await access()).start({ argv, env: [], user: "", workingDir: "/" });
   };
   const title = traits.hasAgent ? "runs commands in a guest" : "refuses a guest without the agent";
   capability("guestAccess", title, {

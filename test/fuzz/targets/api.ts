@@ -1,19 +1,19 @@
 /** Requests to the three HTTP APIs, and their way into records. */
 import { translated } from "../../../src/daemon/cli/cubemastercli/request-file.ts";
 import {
-  artifactOf,
-  imageRequestOf,
+  readArtifact,
+  toImageRequest,
   notesOn,
   readOldRequest,
 } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
 import { parseBody } from "../../../src/daemon/http/kit/body.ts";
-import { buildRequestOf, startBuildSchema } from "../../../src/daemon/http/e2b/build-request.ts";
+import { toBuildRequest, startBuildSchema } from "../../../src/daemon/http/e2b/build-request.ts";
 import {
   assertBuild,
   buildTemplateSchema,
   createFromImageSchema,
   createWebhookSchema,
-  guestSpecOf,
+  toGuestSpec,
   neededStages,
   normalizeFromImage,
   sandboxRequestSchema,
@@ -21,8 +21,8 @@ import {
 import { FIELDS, parseForm } from "../../../src/ui/frame/form.ts";
 import { apiCalls } from "../../support/api-calls.ts";
 import { httpFixture } from "../../support/http-app.ts";
-import { examplesOf } from "../examples.ts";
-import { codes, jsonOf, mapValues, shortText, type Parser, type Target } from "../target.ts";
+import { generateExamples } from "../examples.ts";
+import { codes, parseJson, mapValues, shortText, type Parser, type Target } from "../target.ts";
 import { FORM_TYPE, part } from "./http.ts";
 
 const TEMPLATE = "tpl-000000000000000000000001";
@@ -81,27 +81,27 @@ const HEADER_SAMPLES = {
 const GUESTS = { guests: { tokens: () => ({}) } as never };
 
 /** Calls the real application in this thread. The service behind it only records calls. */
-function createAsk() {
+function createRequester() {
   let fixture = httpFixture(GUESTS);
-  let asked = 0;
+  let requested = 0;
   return async (method: string, path: string, body?: Buffer, headers = {}) => {
     // The fixture records every call.
-    if (++asked % 1_000 === 0) fixture = httpFixture(GUESTS);
+    if (++requested % 1_000 === 0) fixture = httpFixture(GUESTS);
     const options = { method, body, headers: { ...HEADERS, ...headers } };
-    const answer = await fixture.app.fetch(
+    const response = await fixture.app.fetch(
       new Request(`http://localhost/${path.slice(1)}`, options),
     );
-    const text = await answer.text();
+    const text = await response.text();
     const failure = fixture.logs.splice(0).find(({ level }) => level === "error");
     if (failure !== undefined) throw failure.fields["error"];
-    if (answer.status === 500) throw new Error(text);
-    const isRefused = [400, 403, 405, 415, 421, 422].includes(answer.status);
-    return isRefused || /"ret_code":130400|"not_found"/.test(text) ? undefined : answer.status;
+    if (response.status === 500) throw new Error(text);
+    const isRefused = [400, 403, 405, 415, 421, 422].includes(response.status);
+    return isRefused || /"ret_code":130400|"not_found"/.test(text) ? undefined : response.status;
   };
 }
 
 export const api: Target = () => {
-  const ask = createAsk();
+  const request = createRequester();
   const bodies: Record<string, object> = { ...OTHER_BODIES };
   const addresses = [...OTHER_ADDRESSES];
   for (const { method, url, query, body, isEndless } of apiCalls("web")) {
@@ -116,15 +116,15 @@ export const api: Target = () => {
   const parsers: Record<string, Parser> = {};
   for (const [line, body] of Object.entries(bodies)) {
     const [method = "", path = ""] = line.split(" ");
-    parsers[line] = { samples: [body], read: ({ bytes }) => ask(method, path, bytes) };
+    parsers[line] = { samples: [body], read: ({ bytes }) => request(method, path, bytes) };
   }
   for (const line of addresses) {
     const [method = "", path = ""] = line.split(" ");
-    parsers[line] = shortText((text) => ask(method, text), [path]);
+    parsers[line] = shortText((text) => request(method, text), [path]);
   }
   const withHeader = (name: string) => (text: string) =>
     // Node.js refuses control characters before the application sees them.
-    ask("POST", "/v1/compat/rescan", Buffer.from("{}"), {
+    request("POST", "/v1/compat/rescan", Buffer.from("{}"), {
       [name]: text.replaceAll(/[^ -~]/g, "ü"),
     });
   return {
@@ -134,7 +134,7 @@ export const api: Target = () => {
         `${part('name="request"', JSON.stringify({ requestID: "r", ...IMAGE }))}--cut--\r\n`,
       ],
       read: ({ bytes }) =>
-        ask("POST", "/cube/template/from-image", bytes, { "content-type": FORM_TYPE }),
+        request("POST", "/cube/template/from-image", bytes, { "content-type": FORM_TYPE }),
     },
     ...mapValues(HEADER_SAMPLES, (value, name) => shortText(withHeader(name), [value])),
   };
@@ -163,22 +163,24 @@ export const requests: Target = () => ({
     ],
     (text) => normalizeFromImage(parseBody(text, createFromImageSchema)),
   ),
-  sandbox: body(examplesOf(sandboxRequestSchema), (text) =>
-    guestSpecOf(parseBody(text, sandboxRequestSchema)),
+  sandbox: body(generateExamples(sandboxRequestSchema), (text) =>
+    toGuestSpec(parseBody(text, sandboxRequestSchema)),
   ),
-  build: body([buildRequestOf({ fromImage: "web", steps: E2B_STEPS as never })], (text) => {
+  build: body([toBuildRequest({ fromImage: "web", steps: E2B_STEPS as never })], (text) => {
     const request = parseBody(text, buildTemplateSchema);
     assertBuild(request);
     return neededStages(request);
   }),
   "E2B's build": body(
     [{ fromImage: "web", steps: E2B_STEPS, startCmd: "a", readyCmd: "b" }],
-    (text) => buildRequestOf(parseBody(text, startBuildSchema)),
+    (text) => toBuildRequest(parseBody(text, startBuildSchema)),
   ),
   "CubeSandbox's template": body([CUBE], (text) => {
-    const old = readOldRequest(jsonOf(text));
+    const old = readOldRequest(parseJson(text));
     const image = { reference: "web", digest: "" };
-    return old && [translated(old), artifactOf(old), notesOn(old), imageRequestOf(old, image, "1")];
+    return (
+      old && [translated(old), readArtifact(old), notesOn(old), toImageRequest(old, image, "1")]
+    );
   }),
   webhook: body(
     [

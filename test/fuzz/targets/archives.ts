@@ -24,11 +24,18 @@ import {
   encodeChunkManifest,
   parseBundleManifest,
 } from "../../../src/domain/index.ts";
-import { aManifest, bundleOf } from "../../support/bundle.ts";
+import { aManifest, createBundle } from "../../support/bundle.ts";
 import { sha256 } from "../../support/layers.ts";
 import { MemoryTree, listTree } from "../../support/memory-tree.ts";
 import { TarBuilder } from "../../support/tar-builder.ts";
-import { codes, fileOf, scratchPath, streamOf, type Input, type Target } from "../target.ts";
+import {
+  codes,
+  writeInputFile,
+  scratchPath,
+  toStream,
+  type Input,
+  type Target,
+} from "../target.ts";
 
 const SPARSE = { "GNU.sparse.major": "1", "GNU.sparse.minor": "0", "GNU.sparse.realsize": "900" };
 const OLD_SPARSE = [
@@ -77,7 +84,7 @@ async function unpack(tree: RootfsTree, { bytes, pieces }: Input): Promise<void>
   const limits = LAYER_LIMITS;
   const run = { tree, limits, overlay: new Overlay(tree, limits), expandedBytes: 0, blobBytes: 0 };
   const facts = { digest: sha256(bytes), diffId: "", sizeBytes: bytes.length };
-  await applyLayer(run, 0, layerContent(facts, streamOf(pieces), ownMemory()));
+  await applyLayer(run, 0, layerContent(facts, toStream(pieces), ownMemory()));
 }
 
 export const tar: Target = () => ({
@@ -94,12 +101,12 @@ export const tar: Target = () => ({
     ...layer,
     isStream: true,
     refuses: codes("invalid_request"),
-    read: ({ pieces }) => listArchive(streamOf(pieces)),
+    read: ({ pieces }) => listArchive(toStream(pieces)),
   },
   "image archive": {
     ...layer,
     async read({ bytes }) {
-      const archive = await openArchive(fileOf(bytes), scratchPath(""));
+      const archive = await openArchive(writeInputFile(bytes), scratchPath(""));
       await archive.close();
       return archive;
     },
@@ -114,7 +121,7 @@ export const ext4: Target = () => ({
     samples: [SUPERBLOCK],
     refuses: codes("artifact_corrupt"),
     async read({ bytes }) {
-      const found = await readExt4(fileOf(bytes));
+      const found = await readExt4(writeInputFile(bytes));
       assert.ok(Object.values(found).every((value) => Number.isFinite(value) && value >= 0));
       return found;
     },
@@ -138,22 +145,22 @@ export const ext4: Target = () => ({
 
 export const compression: Target = () => {
   const input = Buffer.concat(TARS);
-  const parserOf = (packed: Buffer) => ({
+  const createParser = (packed: Buffer) => ({
     samples: [packed, Buffer.concat([packed, packed])],
     isStream: true,
     refuses: codes("image_refused"),
     async read({ pieces }: Input) {
       const hash = createHash("sha256");
-      for await (const bytes of decompress(streamOf(pieces))) hash.update(bytes);
+      for await (const bytes of decompress(toStream(pieces))) hash.update(bytes);
       return hash.digest("hex");
     },
   });
   const zstd = execFileSync("zstd", ["--no-check", `--stream-size=${input.length}`], { input });
-  return { gzip: parserOf(gzipSync(input)), zstd: parserOf(zstd) };
+  return { gzip: createParser(gzipSync(input)), zstd: createParser(zstd) };
 };
 
 export const bundle: Target = async () => {
-  const path = fileOf(Buffer.alloc(70_000, "words "));
+  const path = writeInputFile(Buffer.alloc(70_000, "words "));
   const handle = await open(path);
   const file = {
     dir: "",
@@ -162,7 +169,7 @@ export const bundle: Target = async () => {
     close: () => handle.close(),
     ...(await readManifest(path)),
   };
-  const whole = await bundleOf(file).finally(file.close);
+  const whole = await createBundle(file).finally(file.close);
   const ignore = async () => undefined;
   const reader = { onManifest: ignore, onFile: async () => ({ write: ignore }) };
   const refuses = codes("bundle_invalid");
@@ -172,7 +179,7 @@ export const bundle: Target = async () => {
       repair,
       refuses,
       isStream: true,
-      read: ({ pieces }) => readBundle(streamOf(pieces), reader),
+      read: ({ pieces }) => readBundle(toStream(pieces), reader),
     },
     manifest: {
       samples: [aManifest(file)],

@@ -6,14 +6,14 @@ import { readBackup } from "../../../src/daemon/control/backups/read.ts";
 import { member, withEnd } from "../../../src/daemon/control/bundles/write.ts";
 import { backupHeaderSchema } from "../../../src/domain/index.ts";
 import { templateValue } from "../../support/storage.ts";
-import { examplesOf } from "../examples.ts";
-import { bytesOf, codes, mapValues, streamOf, type Target } from "../target.ts";
+import { generateExamples } from "../examples.ts";
+import { toBytes, codes, mapValues, toStream, type Target } from "../target.ts";
 
 export const backup: Target = async () => {
   const documents = {
-    [HEADER]: bytesOf(examplesOf(backupHeaderSchema)[0]!),
-    [RECORDS]: bytesOf({ kind: "template", id: "tpl-a", value: templateValue("tpl-a") }),
-    [END]: bytesOf({ missing: [{ template_id: "tpl-a", reason: "gone" }] }),
+    [HEADER]: toBytes(generateExamples(backupHeaderSchema)[0]!),
+    [RECORDS]: toBytes({ kind: "template", id: "tpl-a", value: templateValue("tpl-a") }),
+    [END]: toBytes({ missing: [{ template_id: "tpl-a", reason: "gone" }] }),
   };
   async function* members(changed: Record<string, Buffer>) {
     for (const [name, bytes] of Object.entries({ ...documents, ...changed })) {
@@ -26,7 +26,7 @@ export const backup: Target = async () => {
       samples: [await buffer(withEnd(members({}), BACKUP_SUM))],
       isStream: true,
       refuses,
-      read: ({ pieces }) => readBackup(streamOf(pieces)),
+      read: ({ pieces }) => readBackup(toStream(pieces)),
     },
     ...mapValues(documents, (sample, name) => ({
       samples: [sample],

@@ -1,14 +1,14 @@
 /** The address and the responses of the service in `import cubesandbox`. */
 import assert from "node:assert/strict";
 import type { Client } from "../../../src/daemon/cli/kit/client.ts";
-import { planFor, rebuildRequestOf } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
-import { sandboxRequestOf } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
+import { planFor, toRebuildRequest } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
+import { toSandboxRequest } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
 import {
   openCubeService,
   serviceAddress,
 } from "../../../src/daemon/cli/import-cubesandbox/service.ts";
 import { AppError } from "../../../src/domain/index.ts";
-import { bytesOf, codes, mapValues, shortText, type Target } from "../target.ts";
+import { toBytes, codes, mapValues, shortText, type Target } from "../target.ts";
 
 const HEX = "ab".repeat(32);
 const ARTIFACT = "cube.master.rootfs.artifact";
@@ -27,7 +27,7 @@ const REQUEST = {
   ],
 };
 const FILE = { source_image_digest: `b@sha256:${HEX}`, ext4_sha256: HEX, ext4_size_bytes: 4_096 };
-const ANSWERS = {
+const RESPONSES = {
   list: { ret, data: [LISTED] },
   template: { ret, ...LISTED, create_request: REQUEST },
   "from-image": { ret, job: { operation: "CREATE" } },
@@ -45,9 +45,9 @@ const client = {
 } as unknown as Client;
 
 /** Lets `use` call a service that runs in this thread. */
-async function served<T>(answer: (url: URL) => Response, use: () => Promise<T>): Promise<T> {
+async function served<T>(respond: (url: URL) => Response, use: () => Promise<T>): Promise<T> {
   const real = globalThis.fetch;
-  globalThis.fetch = (url) => Promise.resolve(answer(new URL(url as string)));
+  globalThis.fetch = (url) => Promise.resolve(respond(new URL(url as string)));
   return use().finally(() => (globalThis.fetch = real));
 }
 
@@ -60,17 +60,18 @@ async function planFirst(): Promise<unknown> {
   const plan = first && (await planFor({ client, service, rebuild: true, signal }, first, true));
   if (plan === undefined || !("found" in plan)) return undefined;
   const { found } = plan;
-  return [rebuildRequestOf(found), sandboxRequestOf(found.request, found.templateId, OWN)];
+  return [toRebuildRequest(found), toSandboxRequest(found.request, found.templateId, OWN)];
 }
 
 export const cubesandbox: Target = () => ({
-  ...mapValues(ANSWERS, (sample, changed) => ({
+  ...mapValues(RESPONSES, (sample, changed) => ({
     samples: [sample],
     refuses: codes("config_invalid", "fetch_failed", "template_not_found"),
     read: ({ bytes }) =>
       served(({ pathname, search }) => {
-        const name = search === "" ? "list" : (pathname.split("/").at(-1) as keyof typeof ANSWERS);
-        return new Response(name === changed ? bytes : bytesOf(ANSWERS[name]));
+        const name =
+          search === "" ? "list" : (pathname.split("/").at(-1) as keyof typeof RESPONSES);
+        return new Response(name === changed ? bytes : toBytes(RESPONSES[name]));
       }, planFirst),
   })),
   range: shortText(

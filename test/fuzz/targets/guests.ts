@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { Duplex, PassThrough } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { entryOf } from "../../../src/daemon/http/envd/entries.ts";
+import { toEntry } from "../../../src/daemon/http/envd/entries.ts";
 import { VERBS } from "../../../src/daemon/runtime/exec/contract.ts";
 import { readEntries } from "../../../src/daemon/runtime/agent/entries.ts";
 import {
@@ -25,12 +25,12 @@ import { joinStates } from "../../../src/daemon/runtime/qemu/device-state.ts";
 import { readForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
-import { examplesOf } from "../examples.ts";
+import { generateExamples } from "../examples.ts";
 import {
   codes,
   collect,
   isPlainError,
-  jsonOf,
+  parseJson,
   mapValues,
   shortText,
   some,
@@ -62,18 +62,21 @@ const openChannel = () =>
   new Duplex({ read: () => undefined, write: (_bytes, _encoding, done) => done() });
 
 /** Runs the callback with a connection that delivers one response a turn, and then closes. */
-async function overLink<T>(answers: readonly Buffer[], ask: (link: AgentConnection) => Promise<T>) {
+async function overConnection<T>(
+  responses: readonly Buffer[],
+  use: (connection: AgentConnection) => Promise<T>,
+) {
   const channel = openChannel();
   const random = { bytes: (length: number) => new Uint8Array(length), uuid: () => "" };
-  const link = new AgentConnection(channel, { clock, random, onLog: () => undefined });
-  const answer = async () => {
-    for (const bytes of answers) {
+  const connection = new AgentConnection(channel, { clock, random, onLog: () => undefined });
+  const respond = async () => {
+    for (const bytes of responses) {
       channel.push(bytes);
       await nextTurn();
     }
-    link.close();
+    connection.close();
   };
-  const [result] = await Promise.all([ask(link), answer()]);
+  const [result] = await Promise.all([use(connection), respond()]);
   return result;
 }
 
@@ -83,18 +86,21 @@ const whole = (stream: number, bytes: Buffer): Buffer =>
     frame(RESPONSE.done, stream, 0, 0),
   );
 
-const COMMAND = { words: ["sh"], env: [], user: "", workingDir: "" };
+const COMMAND = { argv: ["sh"], env: [], user: "", workingDir: "" };
 
-const LINKED: Parsers = {
+const AGENT_PARSERS: Parsers = {
   session: {
     samples: [SESSION],
     refuses: (error) => codes("sandbox_unavailable")(error) || "errno" in (error as Error),
-    read: ({ pieces }) => overLink(pieces, (link) => Promise.all([link.ready, link.clockOffset()])),
+    read: ({ pieces }) =>
+      overConnection(pieces, (connection) =>
+        Promise.all([connection.ready, connection.clockOffset()]),
+      ),
   },
   usage: {
     samples: ["MemTotal:  900 kB\nMemFree: 100 kB\n  eth0: 1 2 3 4 5 6 7 8 9\n lo: 1\n"],
     async read({ bytes }) {
-      const use = await overLink(
+      const use = await overConnection(
         [WELCOME, ...[1, 2, 3].map((id) => whole(id, bytes))],
         measureGuest,
       );
@@ -104,18 +110,20 @@ const LINKED: Parsers = {
   },
   start: {
     samples: [encode(42)],
-    mostBytes: FRAME_BYTES,
+    maxBytes: FRAME_BYTES,
     read: ({ bytes }) =>
-      overLink(
+      overConnection(
         [WELCOME, ...[1, 2].map((id) => whole(id, Buffer.of())), frame(RESPONSE.started, 3, bytes)],
-        async (link) => (await startCommand(link, COMMAND)).pid || undefined,
+        async (connection) => (await startCommand(connection, COMMAND)).pid || undefined,
       ),
   },
   watch: {
     samples: [encode(1, 0x100, 0, 4, "new", 1, 0x200, 0, 4, "old")],
     read: ({ bytes }) =>
-      overLink([WELCOME, frame(RESPONSE.watched, 1, 0, 1), whole(1, bytes)], async (link) =>
-        some(await collect((await watchFolder(link, "/srv", false)).changes())),
+      overConnection(
+        [WELCOME, frame(RESPONSE.watched, 1, 0, 1), whole(1, bytes)],
+        async (connection) =>
+          some(await collect((await watchFolder(connection, "/srv", false)).changes())),
       ),
   },
 };
@@ -127,11 +135,11 @@ const entry = (mode: number, ...texts: string[]): Buffer => {
 const ACCOUNTS = { find: () => findUser("", "", ""), userName: String, groupName: String };
 
 export const agent: Target = () => ({
-  ...LINKED,
+  ...AGENT_PARSERS,
   frames: {
     samples: [SESSION],
     isStream: true,
-    mostBytes: 4 * FRAME_BYTES,
+    maxBytes: 4 * FRAME_BYTES,
     refuses: isPlainError,
     read({ pieces }) {
       const reader = new FrameReader(({ type }) => type === RESPONSE.welcome);
@@ -140,7 +148,7 @@ export const agent: Target = () => ({
   },
   entries: {
     samples: [encode(entry(0o100644, "a", "", "user.e2b.k", "v"), entry(0o120777, "l", "a"))],
-    read: ({ bytes }) => some(readEntries(bytes, "/srv").map((file) => entryOf(file, ACCOUNTS))),
+    read: ({ bytes }) => some(readEntries(bytes, "/srv").map((file) => toEntry(file, ACCOUNTS))),
   },
   note: {
     samples: [{ command: ["sh", "-c"], note: { tag: "a" } }],
@@ -166,9 +174,9 @@ const STATE = Buffer.from(
 );
 
 export const drivers: Target = () => ({
-  ...mapValues(VERBS, ({ response: answer }) => ({
-    samples: examplesOf(answer),
-    read: ({ text }) => answer.safeParse(jsonOf(text)).data,
+  ...mapValues(VERBS, ({ response: respond }) => ({
+    samples: generateExamples(respond),
+    read: ({ text }) => respond.safeParse(parseJson(text)).data,
   })),
   console: {
     samples: ["[ 0.1] Linux\r\n\x1b[1;32mgrün\x1b[0m\n\nlast"],
@@ -192,9 +200,9 @@ export const drivers: Target = () => ({
     async read({ pieces }) {
       const channel = openChannel();
       const qmp = new Qmp(channel, clock);
-      const answers = Promise.allSettled([qmp.execute("stop"), qmp.execute("cont")]);
+      const responses = Promise.allSettled([qmp.execute("stop"), qmp.execute("cont")]);
       for (const piece of [...pieces, '\n{"id":2,"return":true}\n', null]) channel.push(piece);
-      const [first, second] = await answers;
+      const [first, second] = await responses;
       return second.status === "fulfilled" ? first.status : undefined;
     },
   },

@@ -12,26 +12,31 @@ import { RpcError } from "../../../src/daemon/http/envd/errors.ts";
 import * as messages from "../../../src/daemon/http/envd/messages.ts";
 import { readFormFiles } from "../../../src/daemon/http/envd/files.ts";
 import { basicUser } from "../../../src/daemon/http/envd/user.ts";
-import { signedFileOf } from "../../../src/daemon/http/gateway/signed-request.ts";
-import { targetOf } from "../../../src/daemon/http/gateway/target.ts";
-import { readPassedCaller } from "../../../src/daemon/http/forward/forwarded-caller.ts";
+import { parseSignedFile } from "../../../src/daemon/http/gateway/signed-request.ts";
+import { parseTarget } from "../../../src/daemon/http/gateway/target.ts";
+import { parseForwardedCaller } from "../../../src/daemon/http/forward/forwarded-caller.ts";
 import { waitSeconds } from "../../../src/daemon/http/middleware/prefer-wait.ts";
 import { parseRange } from "../../../src/daemon/http/kit/range.ts";
 import { parseChallenges } from "../../../src/daemon/images/source/challenge.ts";
 import { parseRetryAfter } from "../../../src/daemon/images/source/retry.ts";
-import { decodeText, passwordOf, retryPauseMs, tokenOf } from "../../../src/domain/index.ts";
+import {
+  decodeText,
+  parsePassword,
+  retryPauseMs,
+  parseBearerToken,
+} from "../../../src/domain/index.ts";
 import { decodeJoinToken, encodeJoinToken } from "../../../src/gossip/members/join-token.ts";
 import { readNext } from "../../../src/ui/frame/access.ts";
 import { openUpload } from "../../../src/daemon/http/page/upload-form.ts";
 import { tokenHash } from "../../support/http-app.ts";
-import { examplesOf, schemasIn } from "../examples.ts";
-import { codes, collect, mapValues, shortText, some, streamOf, type Target } from "../target.ts";
+import { generateExamples, schemasIn } from "../examples.ts";
+import { codes, collect, mapValues, shortText, some, toStream, type Target } from "../target.ts";
 
 const isRpcError = (error: unknown): boolean => error instanceof RpcError;
-const requestOf = (pieces: readonly Buffer[], headers = {}) =>
+const createRequest = (pieces: readonly Buffer[], headers = {}) =>
   Object.assign(Readable.from(pieces), { headers }) as IncomingMessage;
 
-function rangeOf(text: string): unknown {
+function parseByteRange(text: string): unknown {
   const choice = parseRange(text, 1_000);
   if (choice.kind !== "range") return undefined;
   const { start, end } = choice.range;
@@ -39,35 +44,38 @@ function rangeOf(text: string): unknown {
   return choice;
 }
 
-function nextOf(text: string): unknown {
+function parseNextLink(text: string): unknown {
   assert.equal(new URL(readNext(text), "http://own.test").host, "own.test");
   return readNext(text) === text || undefined;
 }
 
 /** `Retry-After` is all that is read of a webhook's response, beside its status. */
-function pauseOf(text: string): unknown {
-  const askedMs = parseRetryAfter(text, 0);
-  const pauseMs = retryPauseMs(1, 0.5, askedMs);
+function parsePause(text: string): unknown {
+  const requestedMs = parseRetryAfter(text, 0);
+  const pauseMs = retryPauseMs(1, 0.5, requestedMs);
   assert.ok(Number.isInteger(pauseMs) && pauseMs > 0 && pauseMs <= 3_600_000);
-  return askedMs;
+  return requestedMs;
 }
 
 export const headers: Target = () => ({
-  range: shortText(rangeOf, ["bytes=10-99", "bytes=-5", "bytes = 7-"]),
+  range: shortText(parseByteRange, ["bytes=10-99", "bytes=-5", "bytes = 7-"]),
   challenge: shortText(
     (text) => some(parseChallenges([text])),
     ['Bearer realm="https://a.test/token",scope="a:\\"b", Basic realm=c'],
   ),
-  "retry-after": shortText(pauseOf, ["12", "Fri, 02 Jan 2026 03:04:05 GMT"]),
+  "retry-after": shortText(parsePause, ["12", "Fri, 02 Jan 2026 03:04:05 GMT"]),
   prefer: shortText(waitSeconds, ['respond-async, wait="30"; a']),
   "page token": shortText(
     (text) => keyOfToken(text, BY_AGE),
     [Buffer.from(`${BY_AGE}2026-01-02 tpl-a`).toString("base64url")],
     codes("invalid_request"),
   ),
-  host: shortText((host) => targetOf({ headers: { host } }, new Set()), ["8080-sb-1.a.test:7330"]),
+  host: shortText(
+    (host) => parseTarget({ headers: { host } }, new Set()),
+    ["8080-sb-1.a.test:7330"],
+  ),
   "event id": shortText(parseEventId, ["12~a=3&b=4"]),
-  next: shortText(nextOf, ["/ui/templates?q=a%20b"]),
+  next: shortText(parseNextLink, ["/ui/templates?q=a%20b"]),
 });
 
 const JOIN = {
@@ -78,12 +86,12 @@ const JOIN = {
   addresses: ["/ip4/127.0.0.1/tcp/7331/p2p/12D3"],
   expires_at: "2026-01-02T03:04:05Z",
 };
-const joinOf = (text: string) => decodeJoinToken(text, tokenHash);
+const parseJoinToken = (text: string) => decodeJoinToken(text, tokenHash);
 
 export const tokens: Target = () => ({
   join: {
     samples: [`> > join "${encodeJoinToken(JOIN, tokenHash)}" \\\n`],
-    read: ({ text }) => joinOf(text),
+    read: ({ text }) => parseJoinToken(text),
     refuses: codes("join_token_invalid"),
   },
   "join content": {
@@ -91,7 +99,7 @@ export const tokens: Target = () => ({
     refuses: codes("join_token_invalid"),
     read({ bytes }) {
       const body = bytes.toString("base64url");
-      return joinOf(`tcj1.${body}.${tokenHash(body).slice(0, 8)}`);
+      return parseJoinToken(`tcj1.${body}.${tokenHash(body).slice(0, 8)}`);
     },
   },
   bearer: shortText(
@@ -100,20 +108,20 @@ export const tokens: Target = () => ({
     codes("unauthorized"),
   ),
   basic: shortText(
-    (authorization) => basicUser(requestOf([], { authorization })),
+    (authorization) => basicUser(createRequest([], { authorization })),
     ["Basic YXBwOg=="],
     isRpcError,
   ),
   "signed address": shortText(
-    (url) => signedFileOf({ method: "GET", url }),
+    (url) => parseSignedFile({ method: "GET", url }),
     ["/files?path=%2Fa&username=b&signature=v1_c&signature_expiration=1"],
   ),
   "passed caller": {
     samples: [{ actor: "a", role: "use", templates: ["web*"], from: "::1", via: "b" }],
-    read: ({ bytes }) => readPassedCaller(bytes.toString("base64url")),
+    read: ({ bytes }) => parseForwardedCaller(bytes.toString("base64url")),
     refuses: codes("wire_invalid"),
   },
-  ...mapValues({ "token file": tokenOf, "password file": passwordOf }, (read) => ({
+  ...mapValues({ "token file": parseBearerToken, "password file": parsePassword }, (read) => ({
     samples: ["secret\r\n", Buffer.from("\ufeffsecret\n", "utf16le")],
     read: ({ bytes }) => read(decodeText(bytes, "the file"), "the file"),
     refuses: codes("invalid_request", "config_invalid"),
@@ -132,7 +140,7 @@ const FORM = [
 
 type File = ({ name: string } | { fileName: string }) & { content: AsyncIterable<unknown> };
 
-async function contentsOf(files: AsyncIterable<File>) {
+async function readContents(files: AsyncIterable<File>) {
   const found: unknown[] = [];
   for await (const { content, ...file } of files) {
     const name = "name" in file ? file.name : file.fileName;
@@ -148,15 +156,15 @@ export const multipart: Target = () => ({
     isStream: true,
     refuses: codes("invalid_request"),
     async read({ pieces }) {
-      const { fields, files } = await openUpload(streamOf(pieces), FORM_TYPE);
-      return [fields, await contentsOf(files())];
+      const { fields, files } = await openUpload(toStream(pieces), FORM_TYPE);
+      return [fields, await readContents(files())];
     },
   },
   envd: {
     samples: [FORM],
     isStream: true,
     refuses: isRpcError,
-    read: ({ pieces }) => contentsOf(readFormFiles(Readable.from(pieces), FORM_TYPE)),
+    read: ({ pieces }) => readContents(readFormFiles(Readable.from(pieces), FORM_TYPE)),
   },
 });
 
@@ -171,12 +179,12 @@ export const connect: Target = () => {
       samples: [Buffer.concat([envelope(0, body), envelope(1, gzipSync(body)), envelope(2, body)])],
       isStream: true,
       refuses: isRpcError,
-      read: ({ pieces }) => collect(readMessages(requestOf(pieces, encoding))).then(some),
+      read: ({ pieces }) => collect(readMessages(createRequest(pieces, encoding))).then(some),
     },
     ...mapValues(schemasIn(messages), (schema) => ({
-      samples: examplesOf(schema),
+      samples: generateExamples(schema),
       refuses: isRpcError,
-      read: async ({ pieces }) => parse(schema, await readMessage(requestOf(pieces))),
+      read: async ({ pieces }) => parse(schema, await readMessage(createRequest(pieces))),
     })),
   };
 };

@@ -3,7 +3,7 @@ import { createPrivateKey, createPublicKey } from "node:crypto";
 import { rootCertificates } from "node:tls";
 import { readCertificates } from "../../../src/daemon/host/certificates.ts";
 import { readPublicKeys } from "../../../src/daemon/host/public-keys.ts";
-import { bundleHolds, parseCa } from "../../../src/daemon/images/layers/ca.ts";
+import { bundleContains, parseCa } from "../../../src/daemon/images/layers/ca.ts";
 import { openArchive, type ArchiveFiles } from "../../../src/daemon/images/source/archive.ts";
 import { readDockerArchive } from "../../../src/daemon/images/source/docker-archive.ts";
 import {
@@ -19,9 +19,9 @@ import { signatureBundle, signatureImage } from "../../support/cosign.ts";
 import { sha256 } from "../../support/layers.ts";
 import { TarBuilder } from "../../support/tar-builder.ts";
 import {
-  bytesOf,
+  toBytes,
   codes,
-  fileOf,
+  writeInputFile,
   scratchPath,
   type Parser,
   type Parsers,
@@ -36,12 +36,12 @@ const describe = (type: string, bytes: Buffer) => ({
 });
 const blobPath = (bytes: Buffer): string => `blobs/${sha256(bytes).replace(":", "/")}`;
 const LAYER = new TarBuilder().file("a").build();
-const CONFIG = bytesOf({
+const CONFIG = toBytes({
   ...PLATFORM,
   config: { Cmd: ["sh"], Entrypoint: "/init", Env: ["A=1"], ExposedPorts: { "80/tcp": {} } },
   rootfs: { type: "layers", diff_ids: [sha256(LAYER)] },
 });
-const MANIFEST = bytesOf({
+const MANIFEST = toBytes({
   schemaVersion: 2,
   config: describe("config.v1+json", CONFIG),
   layers: [describe("layer.v1.tar", LAYER)],
@@ -66,7 +66,7 @@ const member = (
     const tar = new TarBuilder().file(name, bytes);
     tar.file("oci-layout", '{"imageLayoutVersion":"1.0.0"}');
     for (const blob of [LAYER, CONFIG, MANIFEST]) tar.file(blobPath(blob), blob);
-    const files = await openArchive(fileOf(tar.build()), scratchPath(""));
+    const files = await openArchive(writeInputFile(tar.build()), scratchPath(""));
     return read(files).finally(() => files.close());
   },
 });
@@ -78,7 +78,10 @@ const publicKey = createPublicKey(privateKey).export({ type: "spki", format: "pe
 
 function signatures(): Parsers {
   const digest = sha256(MANIFEST);
-  const rule = { pattern: parseImagePattern("*"), files: [fileOf(publicKey, "cosign.pub")] };
+  const rule = {
+    pattern: parseImagePattern("*"),
+    files: [writeInputFile(publicKey, "cosign.pub")],
+  };
   const check = async (manifest: Buffer, blob: Buffer) => {
     const documents = {
       findManifest: async () => manifest,
@@ -88,7 +91,7 @@ function signatures(): Parsers {
     await assertSigned(documents, rule, [digest], "app");
     return true;
   };
-  const parserOf = (sample: Buffer, read: Parser["read"]): Parser => ({
+  const createParser = (sample: Buffer, read: Parser["read"]): Parser => ({
     samples: [sample],
     read,
     refuses: codes("image_unsigned", "image_signature_invalid"),
@@ -96,9 +99,9 @@ function signatures(): Parsers {
   const plain = signatureImage(digest, [{ publicKey, privateKey }]);
   const bundle = signatureBundle(digest, { publicKey, privateKey });
   return {
-    signature: parserOf(plain.manifest, ({ bytes }) => check(bytes, plain.blobs[1]!)),
-    "signed payload": parserOf(plain.blobs[1]!, ({ bytes }) => check(plain.manifest, bytes)),
-    "signed bundle": parserOf(bundle.blobs[1]!, ({ bytes }) => check(bundle.manifest, bytes)),
+    signature: createParser(plain.manifest, ({ bytes }) => check(bytes, plain.blobs[1]!)),
+    "signed payload": createParser(plain.blobs[1]!, ({ bytes }) => check(plain.manifest, bytes)),
+    "signed bundle": createParser(bundle.blobs[1]!, ({ bytes }) => check(bundle.manifest, bytes)),
   };
 }
 
@@ -132,17 +135,17 @@ export const certificates: Target = () => {
     },
     "image's CAs": {
       samples: [pem + pem],
-      mostBytes: 1024 ** 2,
-      read: ({ bytes }) => bundleHolds(bytes, der) || undefined,
+      maxBytes: 1024 ** 2,
+      read: ({ bytes }) => bundleContains(bytes, der) || undefined,
     },
     "registry CAs": {
       samples: [pem, der],
-      read: ({ bytes }) => readCertificates("registry_ca_file", fileOf(bytes)),
+      read: ({ bytes }) => readCertificates("registry_ca_file", writeInputFile(bytes)),
       refuses: codes("config_invalid"),
     },
     "public keys": {
       samples: [publicKey],
-      read: ({ bytes }) => readPublicKeys("image_keys", fileOf(bytes)),
+      read: ({ bytes }) => readPublicKeys("image_keys", writeInputFile(bytes)),
       refuses: codes("config_invalid"),
     },
   };

@@ -19,9 +19,9 @@ import * as registers from "../../../src/gossip/registers/messages.ts";
 import * as swarm from "../../../src/gossip/swarm/messages.ts";
 import * as sync from "../../../src/gossip/sync/messages.ts";
 import { canonicalValue, entryCodec } from "../../../src/storage/codec.ts";
-import { manifestOf } from "../../support/storage.ts";
-import { examplesOf, schemasIn } from "../examples.ts";
-import { codes, fileOf, mapValues, some, type Parser, type Target } from "../target.ts";
+import { createManifest } from "../../support/storage.ts";
+import { generateExamples, schemasIn } from "../examples.ts";
+import { codes, writeInputFile, mapValues, some, type Parser, type Target } from "../target.ts";
 
 const FRAMES = Buffer.concat(
   ["first", "", "x".repeat(40)].map((body, at) => encodeFrame(MESSAGE, at, Buffer.from(body))),
@@ -62,7 +62,7 @@ const refuses = codes("wire_invalid");
 
 /** Members pass on and store what they accept, so writing it again must not fail. */
 export const jsonMessage = (schema: ZodType): Parser => ({
-  samples: examplesOf(schema),
+  samples: generateExamples(schema),
   refuses,
   read: ({ bytes }) => encodeJson(decodeJson(schema, bytes, "the message")),
 });
@@ -80,10 +80,10 @@ function chunkTable(): Parser {
       },
     ],
     async read({ bytes }) {
-      const sink = await Sink.open(fileOf(""), manifestOf(chunk));
-      const answer = Buffer.concat([Buffer.alloc(4), bytes, chunk, packed]);
-      answer.writeUInt32LE(bytes.length);
-      const { outcomes } = await take(answer, { sink, asked: undefined }).finally(() =>
+      const sink = await Sink.open(writeInputFile(""), createManifest(chunk));
+      const response = Buffer.concat([Buffer.alloc(4), bytes, chunk, packed]);
+      response.writeUInt32LE(bytes.length);
+      const { outcomes } = await take(response, { sink, requested: undefined }).finally(() =>
         sink.close(),
       );
       return outcomes.includes("written") || undefined;
@@ -95,7 +95,9 @@ export const wire: Target = () => ({
   ...mapValues({ ...schemasIn(sync), ...schemasIn(registers) }, jsonMessage),
   "table of chunks": chunkTable(),
   ...mapValues(schemasIn(swarm), (schema) => ({
-    samples: examplesOf(schema).map((head) => swarm.encodeMessage(head, [Buffer.from("data")])),
+    samples: generateExamples(schema).map((head) =>
+      swarm.encodeMessage(head, [Buffer.from("data")]),
+    ),
     refuses,
     repair: (bytes) => {
       if (bytes.length >= 8) bytes.writeUInt32LE(bytes.length - 8);
@@ -103,7 +105,7 @@ export const wire: Target = () => ({
     read: ({ bytes }) => swarm.decodeMessage(schema, bytes),
   })),
   ...mapValues(ENTRY_SCHEMAS, (schema, k) => ({
-    samples: examplesOf(schema).map((x) => ({ o: "a", k, i: "id", n: 1, x })),
+    samples: generateExamples(schema).map((x) => ({ o: "a", k, i: "id", n: 1, x })),
     refuses,
     read({ bytes }) {
       const parsed = sync.fromWire(sync.decode(sync.wireEntrySchema, bytes));
@@ -125,7 +127,7 @@ export const wire: Target = () => ({
 
 export const rows: Target = () =>
   mapValues(ENTRY_SCHEMAS, (schema, kind) => ({
-    samples: examplesOf(schema).map(
+    samples: generateExamples(schema).map(
       (value) => `1:${JSON.stringify({ version: 2, sequence: 3, value })}`,
     ),
     refuses: codes("catalog_corrupt", "catalog_too_new"),

@@ -32,7 +32,7 @@ const PROTOCOLS = [
 const MODULES = {
   terminal,
   registry,
-  lanes,
+  dataChannels: lanes,
   admission,
   hello,
   liveness,

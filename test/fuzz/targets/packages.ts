@@ -70,7 +70,7 @@ export const packages: Target = () => {
       read: ({ text }) => parseDistribution(text) || undefined,
     },
     rpm,
-    "real rpm": { ...rpm, samples: [real], mostBytes: real.length },
+    "real rpm": { ...rpm, samples: [real], maxBytes: real.length },
     go: {
       samples: [goProgram()],
       read: ({ bytes }) =>

@@ -23,18 +23,18 @@ const v6 = (protocol: string, load: string): Buffer => {
 const NAME = "0161 0474657374 00 0001 0001";
 const RECORDS = `c00c 0001 0001 0000003c 0004 c0000201 016100 001c 0001 0000003c 0010 ${"20".repeat(16)}`;
 const SYN = "9000 0050 00000001 00000000 5002 ffff 0000 0000";
-const QUESTION = v4(
+const QUERY = v4(
   "11",
   `0a00020f 0a000203 9000 0035 0020 1234 0001 0100 0001 0000 00000000 ${NAME}`,
 );
-const ANSWER = `0035 9000 004d 1234 0707 8180 0001 0002 00000000 ${NAME} ${RECORDS}`;
+const RESPONSE = `0035 9000 004d 1234 0707 8180 0001 0002 00000000 ${NAME} ${RECORDS}`;
 const FRAMES = [
-  QUESTION,
-  v4("11", `0a000203 0a00020f ${ANSWER}`),
+  QUERY,
+  v4("11", `0a000203 0a00020f ${RESPONSE}`),
   v4("06", `0a00020f c0000201 ${SYN}`),
   v4("06", `0a000202 0a000202 ${SYN}`),
-  v4("01", `0a000202 0a00020f 0303 0000 00000000 ${QUESTION.toString("hex", 14, 42)}`),
-  ...[v6("06", SYN), v6("11", ANSWER), v6("3a", "01".repeat(48))],
+  v4("01", `0a000202 0a00020f 0303 0000 00000000 ${QUERY.toString("hex", 14, 42)}`),
+  ...[v6("06", SYN), v6("11", RESPONSE), v6("3a", "01".repeat(48))],
 ];
 
 function compile(): string {
@@ -60,18 +60,18 @@ export const packets: Target = () => {
   const send = (frame: Buffer) =>
     child.stdin.write(Buffer.concat([Buffer.of(frame.length >> 8, frame.length), frame]));
   const handles = [child, child.stdout as Socket, child.stderr as Socket];
-  send(QUESTION);
+  send(QUERY);
   return {
     frame: {
       samples: FRAMES,
       repair,
-      mostBytes: 65_535,
+      maxBytes: 65_535,
       async read({ bytes }) {
         for (const handle of handles) handle.ref();
         send(bytes);
-        const answer = await new Promise<Buffer>((resolve) => child.stdout.once("data", resolve));
+        const response = await new Promise<Buffer>((resolve) => child.stdout.once("data", resolve));
         for (const handle of handles) handle.unref();
-        return answer[0] === 1 || undefined;
+        return response[0] === 1 || undefined;
       },
     },
   };

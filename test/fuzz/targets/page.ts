@@ -20,7 +20,7 @@ export const page: Target = async () => {
     cookie: first.headers.get("set-cookie")?.split(";")[0] ?? "",
     "x-csrf-token": /name="csrf_token" value="(\w+)"/.exec(await first.text())?.[1] ?? "",
   };
-  const ask = async (path: string, options: RequestInit = { headers }) => {
+  const request = async (path: string, options: RequestInit = { headers }) => {
     const { status } = await app.request(`/ui/${path}`, options);
     service.calls.length = 0;
     assert.notEqual(status, 500);
@@ -29,12 +29,14 @@ export const page: Target = async () => {
   const form = (path: string, type: string, sample: string): Parser => ({
     samples: [sample],
     read: ({ bytes: body }) =>
-      ask(path, { method: "POST", headers: { ...headers, "content-type": type }, body }),
+      request(path, { method: "POST", headers: { ...headers, "content-type": type }, body }),
   });
   return {
-    ...mapValues(QUERIES, (query, path) => shortText((text) => ask(`${path}?${text}`), [query])),
+    ...mapValues(QUERIES, (query, path) =>
+      shortText((text) => request(`${path}?${text}`), [query]),
+    ),
     cookie: shortText(
-      (text) => ask("help", { headers: { cookie: text.replaceAll(/[^ -~]/g, "ü") } }),
+      (text) => request("help", { headers: { cookie: text.replaceAll(/[^ -~]/g, "ü") } }),
       [`${headers.cookie}; ${headers.cookie.split("=")[0]}-settings=theme%3Ddark`],
     ),
     settings: form("settings", FORM_TYPE, `${part('name="theme"', "dark")}--cut--\r\n`),

@@ -1,6 +1,6 @@
 /** Files and values that people write. */
 import assert from "node:assert/strict";
-import { labelsOf } from "../../../src/daemon/cli/kit/pair-files.ts";
+import { readLabels } from "../../../src/daemon/cli/kit/pair-files.ts";
 import { describeConfig, exampleConfig, loadConfig } from "../../../src/daemon/host/config.ts";
 import { traceTarget } from "../../../src/daemon/host/tracing/target.ts";
 import { findLogin } from "../../../src/daemon/images/source/credentials.ts";
@@ -21,7 +21,7 @@ import {
 } from "../../../src/domain/index.ts";
 import { addressToDial } from "../../../src/gossip/members/addresses.ts";
 import { recordingLog } from "../../support/http-app.ts";
-import { codes, fileOf, shortText, type Parser, type Target } from "../target.ts";
+import { codes, writeInputFile, shortText, type Parser, type Target } from "../target.ts";
 
 const load = (given: Partial<Parameters<typeof loadConfig>[0]>): string =>
   describeConfig(loadConfig({ flags: {}, environment: {}, hostname: "a", ...given }));
@@ -46,7 +46,7 @@ export const configuration: Target = () => ({
   },
   pairs: {
     samples: ["# text\nA=b=c\r\n  D=\n"],
-    read: ({ bytes }) => labelsOf({ labelFile: [fileOf(bytes)] }),
+    read: ({ bytes }) => readLabels({ labelFile: [writeInputFile(bytes)] }),
     refuses: codes("invalid_request"),
   },
   // The sample names no credential helper, because that would be started.
@@ -57,13 +57,13 @@ export const configuration: Target = () => ({
     async read({ bytes }) {
       const reference = parseReference("a.test/b") as RegistryReference;
       const { signal } = new AbortController();
-      const places = { files: [fileOf(bytes)] };
-      return (await findLogin({ reference, places, signal, log: recordingLog([]) })).login;
+      const paths = { files: [writeInputFile(bytes)] };
+      return (await findLogin({ reference, paths, signal, log: recordingLog([]) })).login;
     },
   },
 });
 
-function referenceOf(text: string): unknown {
+function parseImageReference(text: string): unknown {
   const reference = parseReference(text);
   assert.deepEqual(parseReference(normalizedReference(reference)), reference);
   if (reference.kind === "registry") assert.ok(URL.canParse(`https://${reference.host}/`));
@@ -79,7 +79,7 @@ const amount = (parse: (text: string) => number | undefined, ...samples: string[
 
 export const values: Target = () => ({
   reference: shortText(
-    referenceOf,
+    parseImageReference,
     ["a.test:5000/b/c-d:1.2", `http://[::1]/a@sha256:${"a".repeat(64)}`, "oci:/srv/a:b", "busybox"],
     codes("invalid_image_reference"),
   ),

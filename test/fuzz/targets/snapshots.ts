@@ -15,7 +15,14 @@ import { importFiles, describeCopy } from "../../../src/daemon/runtime/vm/transf
 import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
 import { frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
-import { codes, fileOf, jsonOf, scratchPath, type Parser, type Target } from "../target.ts";
+import {
+  codes,
+  writeInputFile,
+  parseJson,
+  scratchPath,
+  type Parser,
+  type Target,
+} from "../target.ts";
 
 /** Ends within a cluster. */
 const DISK_BYTES = 4 * CLUSTER + 512;
@@ -54,8 +61,8 @@ function unusedPath(): string {
 const BELOW = Buffer.alloc(DISK_BYTES, "below");
 
 /** Returns the disk that the overlays show, lowest first. */
-async function diskOf(...overlays: string[]): Promise<Buffer> {
-  const raw = fileOf(BELOW, "raw");
+async function readDisk(...overlays: string[]): Promise<Buffer> {
+  const raw = writeInputFile(BELOW, "raw");
   for (const overlay of overlays) await applyOverlay(overlay, raw, DISK_BYTES);
   const disk = readFileSync(raw);
   assert.equal(disk.length, DISK_BYTES);
@@ -64,23 +71,23 @@ async function diskOf(...overlays: string[]): Promise<Buffer> {
 
 const overlay = (read: (path: string) => Promise<unknown>): Parser => ({
   samples: [overlayWith()],
-  mostBytes: 16 * START_BYTES,
+  maxBytes: 16 * START_BYTES,
   refuses: (error) => error instanceof Error && error.message.startsWith("a layer "),
   read: ({ bytes }) => read(overlayFile(bytes)),
 });
 
 export const overlays: Target = () => ({
-  apply: overlay(diskOf),
+  apply: overlay(readDisk),
   merge: overlay(async (path) => {
     const merged = unusedPath();
     await mergeOverlays([path], merged, DISK_BYTES, ROOTFS_BACKING);
-    assert.ok((await diskOf(merged)).equals(await diskOf(path)), "the merged disk differs");
+    assert.ok((await readDisk(merged)).equals(await readDisk(path)), "the merged disk differs");
     return true;
   }),
   keep: overlay(async (path) => {
     const kept = unusedPath();
-    await keepBelow(path, fileOf(BELOW, "raw"), kept, DISK_BYTES, ROOTFS_BACKING);
-    assert.ok((await diskOf(path, kept)).equals(BELOW), "the former disk is not kept");
+    await keepBelow(path, writeInputFile(BELOW, "raw"), kept, DISK_BYTES, ROOTFS_BACKING);
+    assert.ok((await readDisk(path, kept)).equals(BELOW), "the former disk is not kept");
     return true;
   }),
 });
@@ -103,11 +110,11 @@ export const snapshots: Target = () => {
   const given = {
     templateId: "snap-a",
     dir: scratchPath("snapshot"),
-    rootfsPath: fileOf("rootfs", "ext4"),
+    rootfsPath: writeInputFile("rootfs", "ext4"),
     versions: { guest_image_version: "1", agent_version: "1", kernel_version: "1", extra },
   };
-  const memory = { name: VM_FILES.memory, path: fileOf(Buffer.alloc(1024 ** 2), "memory") };
-  const state = { name: VM_FILES.state, path: fileOf("state", "state") };
+  const memory = { name: VM_FILES.memory, path: writeInputFile(Buffer.alloc(1024 ** 2), "memory") };
+  const state = { name: VM_FILES.state, path: writeInputFile("state", "state") };
   const refuses = codes("snapshot_failed");
   const intoQemu = async (description: Import["description"], disk: Buffer) => {
     const files = [memory, state, { name: VM_FILES.disk, path: overlayFile(disk) }];
@@ -121,13 +128,13 @@ export const snapshots: Target = () => {
     samples: [sample],
     refuses,
     read({ text }) {
-      const { data } = frozenSchema.shape.description.safeParse(jsonOf(text));
+      const { data } = frozenSchema.shape.description.safeParse(parseJson(text));
       return data && take(data);
     },
   });
   const rootfs = createRootfsDriver({ sandboxesDir: scratchPath("none"), clock, readManifest });
   return {
-    disk: { ...overlay(diskOf), refuses, read: ({ bytes }) => intoQemu(DESCRIPTION, bytes) },
+    disk: { ...overlay(readDisk), refuses, read: ({ bytes }) => intoQemu(DESCRIPTION, bytes) },
     qemu: described(DESCRIPTION, (description) => intoQemu(description, overlayWith())),
     rootfs: described({ format: 1, rootfs_bytes: 6 }, (description) =>
       rootfs.importSnapshot({ ...given, description, files: [state] }),

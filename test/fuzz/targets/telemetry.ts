@@ -1,9 +1,9 @@
 /** Trace contexts of callers and members, and the log files that a debug bundle takes in. */
 import assert from "node:assert/strict";
-import { shownLogLine } from "../../../src/daemon/debug/log-lines.ts";
+import { redactLogLine } from "../../../src/daemon/debug/log-lines.ts";
 import { createCleanText } from "../../../src/daemon/debug/texts.ts";
 import { openOtlpTracer } from "../../../src/daemon/host/tracing/otlp.ts";
-import { HIDDEN, traceIdField } from "../../../src/domain/index.ts";
+import { REDACTED, traceIdField } from "../../../src/domain/index.ts";
 import { recordingLog } from "../../support/http-app.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
 import { mapValues, shortText, type Target } from "../target.ts";
@@ -40,8 +40,8 @@ export const logs: Target = () => {
   return mapValues(LINES, (sample) => ({
     samples: [sample],
     read({ text }) {
-      const { msg } = JSON.parse(shownLogLine(text, clean)) as { msg?: unknown };
-      return msg === HIDDEN ? undefined : msg;
+      const { msg } = JSON.parse(redactLogLine(text, clean)) as { msg?: unknown };
+      return msg === REDACTED ? undefined : msg;
     },
   }));
 };

@@ -7,7 +7,7 @@ import { storedBytes } from "../../../src/daemon/control/bundles/format.ts";
 import { BLOCK_BYTES, tarHeader } from "../../../src/daemon/control/bundles/tar.ts";
 import {
   aManifest,
-  bundleOf,
+  createBundle,
   fakeSignature,
   sparseFile,
   type TestFile,
@@ -18,7 +18,7 @@ let bundle: Buffer;
 
 beforeAll(async () => {
   file = await sparseFile();
-  bundle = await bundleOf(file);
+  bundle = await createBundle(file);
 });
 afterAll(() => file.close());
 
@@ -51,14 +51,14 @@ async function read(bytes: Uint8Array, path: string): Promise<void> {
     await target.close();
   }
 }
-const refusal = (bytes: Uint8Array): Promise<string> =>
+const rejection = (bytes: Uint8Array): Promise<string> =>
   read(bytes, join(file.dir, "refused")).then(
     () => "taken",
     (error: unknown) => String(error),
   );
 
 /** Members by name, with their offset and length. */
-function membersOf(bytes: Buffer) {
+function listMembers(bytes: Buffer) {
   const found = [];
   for (let at = 0; bytes[at] !== 0;) {
     const name = bytes.toString("latin1", at, bytes.indexOf(0, at));
@@ -77,14 +77,14 @@ describe("a bundle", () => {
     expect(storedBytes(file.manifest)).toBe(41 * 65_536 + 1_000);
     // Neither holes nor repeated words take space.
     expect(bundle.length).toBeLessThan(37 * 65_536);
-    expect((await bundleOf(file)).equals(bundle)).toBe(true);
+    expect((await createBundle(file)).equals(bundle)).toBe(true);
   });
 
   it("is an archive that tar can list and extract", async () => {
     const path = join(file.dir, "it.tar");
     await writeFile(path, bundle);
     const names = execFileSync("tar", ["tf", path], { encoding: "utf8" }).trim().split("\n");
-    expect(names).toEqual(membersOf(bundle).map(({ name }) => name));
+    expect(names).toEqual(listMembers(bundle).map(({ name }) => name));
     expect(names.slice(0, 3)).toEqual(["manifest.json", "manifest.sig", "files/0/chunks"]);
     const text = execFileSync("tar", ["xOf", path, "manifest.json"], { encoding: "utf8" });
     expect(JSON.parse(text)).toEqual(aManifest(file));
@@ -94,47 +94,53 @@ describe("a bundle", () => {
 
 describe("a damaged bundle is refused", () => {
   it("with one flipped bit in each part of each member", async () => {
-    const places = membersOf(bundle).flatMap(({ name, at, sizeBytes }) => {
+    const offsets = listMembers(bundle).flatMap(({ name, at, sizeBytes }) => {
       const body = at + BLOCK_BYTES;
       const padding = sizeBytes % BLOCK_BYTES === 0 ? [] : [body + sizeBytes];
       // Name, mode, owner, size, time, checksum, type, link name, magic, user, prefix, end.
       const header = [0, 99, 101, 110, 120, 134, 140, 150, 156, 160, 258, 266, 350, 511];
       const inside = [body, body + Math.floor(sizeBytes / 2), body + sizeBytes - 1];
-      return [...header.map((place) => at + place), ...inside, ...padding].map((place) => ({
-        name,
-        place,
-      }));
+      return [...header.map((location) => at + location), ...inside, ...padding].map(
+        (location) => ({
+          name,
+          place: location,
+        }),
+      );
     });
-    places.push({ name: "the end", place: bundle.length - 1 });
-    for (const { name, place } of places) {
+    offsets.push({ name: "the end", place: bundle.length - 1 });
+    for (const { name, place: location } of offsets) {
       const damaged = Buffer.from(bundle);
-      damaged[place] = (damaged[place] ?? 0) ^ 1;
-      expect(await refusal(damaged), `${name} at ${place}`).toMatch(/^(App)?Error: /);
+      damaged[location] = (damaged[location] ?? 0) ^ 1;
+      expect(await rejection(damaged), `${name} at ${location}`).toMatch(/^(App)?Error: /);
     }
   });
 
   it("if truncated anywhere, also between two members", async () => {
-    const ends = membersOf(bundle).flatMap(({ at }) => [at, at + 1, at + BLOCK_BYTES]);
+    const ends = listMembers(bundle).flatMap(({ at }) => [at, at + 1, at + BLOCK_BYTES]);
     for (const end of [...ends, bundle.length - 1_024, bundle.length - 1]) {
-      expect(await refusal(bundle.subarray(0, end)), String(end)).toMatch(/the file is truncated/);
+      expect(await rejection(bundle.subarray(0, end)), String(end)).toMatch(
+        /the file is truncated/,
+      );
     }
   });
 
   it("with extra bytes at its end or between members", async () => {
-    expect(await refusal(Buffer.concat([bundle, Buffer.alloc(1)]))).toMatch(/data follows its end/);
-    const [, second] = membersOf(bundle);
+    expect(await rejection(Buffer.concat([bundle, Buffer.alloc(1)]))).toMatch(
+      /data follows its end/,
+    );
+    const [, second] = listMembers(bundle);
     const more = Buffer.concat([
       bundle.subarray(0, second?.at),
       tarHeader("../../etc/passwd", 0),
       bundle.subarray(second?.at),
     ]);
-    expect(await refusal(more)).toMatch(/manifest.sig is missing at its position/);
+    expect(await rejection(more)).toMatch(/manifest.sig is missing at its position/);
   });
 
   it("with swapped members", async () => {
-    const segments = membersOf(bundle).filter(({ name }) => /files\/0\/\d/.test(name));
+    const segments = listMembers(bundle).filter(({ name }) => /files\/0\/\d/.test(name));
     const [one, two] = segments;
-    const [end] = membersOf(bundle).filter(({ name }) => name === "bundle.sha256");
+    const [end] = listMembers(bundle).filter(({ name }) => name === "bundle.sha256");
     const swapped = Buffer.concat([
       bundle.subarray(0, one?.at),
       bundle.subarray(two?.at, end?.at),
@@ -142,12 +148,12 @@ describe("a damaged bundle is refused", () => {
       bundle.subarray(end?.at),
     ]);
     expect(segments).toHaveLength(2);
-    expect(await refusal(swapped)).toMatch(/is missing at its position/);
+    expect(await rejection(swapped)).toMatch(/is missing at its position/);
   });
 
   it("if a member's declared size is above the limit", async () => {
     const big = Buffer.concat([tarHeader("manifest.json", 4 * 2 ** 30), Buffer.alloc(512)]);
-    expect(await refusal(big)).toMatch(/manifest.json has 4294967296 bytes/);
+    expect(await rejection(big)).toMatch(/manifest.json has 4294967296 bytes/);
   });
 });
 
@@ -162,7 +168,7 @@ describe("a manifest is refused", () => {
   ];
   it.each(cases)("%s", async (_name, over) => {
     const manifest = aManifest(file, over);
-    expect(await refusal(await bundleOf(file, manifest))).toMatch(
+    expect(await rejection(await createBundle(file, manifest))).toMatch(
       /the file is damaged or not a bundle/,
     );
   });
@@ -174,7 +180,7 @@ describe("a manifest is refused", () => {
   ])("with the id %s: %s", async (template_id) => {
     const { template } = aManifest(file);
     const manifest = aManifest(file, { template: { ...template, template_id } });
-    expect(await refusal(await bundleOf(file, manifest))).toMatch(
+    expect(await rejection(await createBundle(file, manifest))).toMatch(
       /the file is damaged or not a bundle/,
     );
   });
@@ -182,11 +188,11 @@ describe("a manifest is refused", () => {
   it("if the artifact differs from the file or has another fingerprint", async () => {
     const { artifact } = aManifest(file);
     const other = { ...artifact, digest: `sha256:${"0".repeat(64)}` };
-    expect(await refusal(await bundleOf(file, aManifest(file, { artifact: other })))).toMatch(
+    expect(await rejection(await createBundle(file, aManifest(file, { artifact: other })))).toMatch(
       /the first file is not the artifact/,
     );
     const named = { ...artifact, artifact_id: "rfs-000000000000000000000000" };
-    expect(await refusal(await bundleOf(file, aManifest(file, { artifact: named })))).toMatch(
+    expect(await rejection(await createBundle(file, aManifest(file, { artifact: named })))).toMatch(
       /does not match its fingerprint/,
     );
   });

@@ -45,7 +45,7 @@ beforeEach(async () => {
     createRelay({
       transport,
       members: {
-        peerOf: (id: string) => transports[Number(id.slice(1))]?.peerId,
+        findPeer: (id: string) => transports[Number(id.slice(1))]?.peerId,
       } as RelayDeps["members"],
       clock: realClock,
       random: { uuid: () => randomUUID(), bytes: (count) => randomBytes(count) },
@@ -94,11 +94,11 @@ it("is refused with the first reason and the response of each holder", async () 
 
 it("is not requested from a node that is down", async () => {
   up.delete("n1");
-  let asked = 0;
+  let requested = 0;
   holder = async () => {
-    asked++;
+    requested++;
     return exported();
   };
   await expect(relay.open("tpl-1")).rejects.toThrow("it is not on this node");
-  expect(asked).toBe(0);
+  expect(requested).toBe(0);
 });

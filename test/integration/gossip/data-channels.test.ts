@@ -6,11 +6,20 @@ import { connect } from "node:tls";
 import { pathToFileURL } from "node:url";
 import { afterAll, describe, expect, it } from "vitest";
 import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
-import { createLanes, type Lanes } from "../../../src/gossip/channels/data-channels.ts";
+import {
+  createDataChannels,
+  type DataChannels,
+} from "../../../src/gossip/channels/data-channels.ts";
 import { TLS } from "../../../src/gossip/channels/tls.ts";
 import { compileSource } from "../../support/compile.ts";
 import { realClock } from "../../support/real-clock.ts";
-import { imageBytes, manifestOf, recordedLog, waitFor, withFolder } from "../../support/storage.ts";
+import {
+  imageBytes,
+  createManifest,
+  recordedLog,
+  waitFor,
+  withFolder,
+} from "../../support/storage.ts";
 import { SwarmNet, type SwarmNode } from "../../support/swarm.ts";
 
 const MIB = 1024 * 1024;
@@ -18,8 +27,8 @@ const never = new AbortController().signal;
 const compiled = await compileSource("gossip/channels/thread.ts");
 afterAll(() => compiled.remove());
 
-const lanesOf = (ports: readonly number[] = [0], entry = compiled.entry): Lanes =>
-  createLanes({
+const createChannels = (ports: readonly number[] = [0], entry = compiled.entry): DataChannels =>
+  createDataChannels({
     clock: realClock,
     random: { bytes: (length) => randomBytes(length), uuid: () => randomUUID() },
     log: recordedLog(),
@@ -47,7 +56,11 @@ const streamed = (net: SwarmNet): number =>
   [...net.nodes.values()].reduce((sum, { sentBytes }) => sum + sentBytes, 0);
 
 /** The first artifact opens the data channels. Until then chunks travel over the transport. */
-async function openLanes(net: SwarmNet, from: SwarmNode, to: readonly SwarmNode[]): Promise<void> {
+async function openChannels(
+  net: SwarmNet,
+  from: SwarmNode,
+  to: readonly SwarmNode[],
+): Promise<void> {
   let made = 0;
   await waitFor(async () => {
     const artifact = await net.seed(from, `warm-${made++}`, randomBytes(2 * CHUNK_SIZE_BYTES));
@@ -61,10 +74,12 @@ describe("data channels", () => {
   it("carry an artifact to several nodes; the members' connections only carry small messages", () =>
     withNet(async (net) => {
       const ids = ["a", "b", "c", "d"];
-      const opened = await Promise.all(ids.map((id) => net.open(id, { lanes: lanesOf() })));
+      const opened = await Promise.all(
+        ids.map((id) => net.open(id, { dataChannels: createChannels() })),
+      );
       const [builder, ...others] = opened;
       if (builder === undefined) throw new Error("no builder");
-      await openLanes(net, builder, others);
+      await openChannels(net, builder, others);
       // One data channel per pair, because each node has chunks that the others need.
       const before = streamed(net);
       const bytes = Buffer.concat([
@@ -82,8 +97,8 @@ describe("data channels", () => {
 
   it("reuse existing chunks, in an artifact with holes and equal chunks", () =>
     withNet(async (net) => {
-      const a = await net.open("a", { lanes: lanesOf() });
-      const b = await net.open("b", { lanes: lanesOf() });
+      const a = await net.open("a", { dataChannels: createChannels() });
+      const b = await net.open("b", { dataChannels: createChannels() });
       const bytes = imageBytes(1, 60);
       await b.swarm.fetch(await net.seed(a, "rfs-1", bytes), { signal: never });
       await expectBytes(b, "rfs-1", bytes);
@@ -98,9 +113,9 @@ describe("data channels", () => {
 
   it("a peer with a damaged file gets no more requests, and the chunks come from others", () =>
     withNet(async (net) => {
-      const enter = (id: string) => net.open(id, { lanes: lanesOf() });
+      const enter = (id: string) => net.open(id, { dataChannels: createChannels() });
       const [good, bad, taker] = [await enter("good"), await enter("bad"), await enter("taker")];
-      await openLanes(net, bad, [taker]);
+      await openChannels(net, bad, [taker]);
       let made = 0;
       // All chunks of an artifact may come from the good peer before the other one has responded.
       await waitFor(async () => {
@@ -119,10 +134,10 @@ describe("data channels", () => {
 
   it("chunks travel over the transport when no data channel can be opened", () =>
     withNet(async (net) => {
-      const taken = lanesOf();
+      const taken = createChannels();
       const { port = 0 } = (await taken.invite("peer-x")) ?? {};
-      const a = await net.open("a", { lanes: lanesOf([port]) });
-      const b = await net.open("b", { lanes: lanesOf() });
+      const a = await net.open("a", { dataChannels: createChannels([port]) });
+      const b = await net.open("b", { dataChannels: createChannels() });
       const bytes = randomBytes(2 * MIB);
       await b.swarm.fetch(await net.seed(a, "rfs-1", bytes), { signal: never });
       await expectBytes(b, "rfs-1", bytes);
@@ -137,8 +152,8 @@ describe("data channels whose thread dies during a transfer", () => {
       const dying = join(net.root, "dying.mjs");
       const start = `import ${JSON.stringify(compiled.entry.href)};`;
       await writeFile(dying, `${start} setTimeout(() => process.exit(1), 700);`);
-      const a = await net.open("a", { lanes: lanesOf(), uploadLimitBps: 8 * MIB });
-      const b = await net.open("b", { lanes: lanesOf([0], pathToFileURL(dying)) });
+      const a = await net.open("a", { dataChannels: createChannels(), uploadLimitBps: 8 * MIB });
+      const b = await net.open("b", { dataChannels: createChannels([0], pathToFileURL(dying)) });
       const bytes = randomBytes(12 * MIB);
       await b.swarm.fetch(await net.seed(a, "rfs-1", bytes), { signal: never });
       await expectBytes(b, "rfs-1", bytes);
@@ -147,19 +162,19 @@ describe("data channels whose thread dies during a transfer", () => {
 });
 
 describe("an invitation to a data channel", () => {
-  const sinkOf = async (lanes: Lanes, root: string) => {
-    const manifest = manifestOf(randomBytes(CHUNK_SIZE_BYTES));
+  const openSink = async (dataChannels: DataChannels, root: string) => {
+    const manifest = createManifest(randomBytes(CHUNK_SIZE_BYTES));
     await writeFile(`${root}/sink`, "");
-    return lanes.open(`${root}/sink`, manifest);
+    return dataChannels.open(`${root}/sink`, manifest);
   };
 
   it("admits the owner of its key once; others get no response; removed members are cut off", () =>
     withFolder(async (root) => {
-      const [host, guest] = [lanesOf(), lanesOf()];
+      const [host, guest] = [createChannels(), createChannels()];
       try {
-        const asked: string[] = [];
+        const requested: string[] = [];
         host.serve(async (from) => {
-          asked.push(from);
+          requested.push(from);
           return Uint8Array.from([2, 0, 0, 0, 123, 125]);
         });
         const invited = await host.invite("peer-guest");
@@ -174,14 +189,14 @@ describe("an invitation to a data channel", () => {
           code: "peer_unreachable",
         });
         const again = { ...(await host.invite("peer-guest")), hosts: ["127.0.0.1"] };
-        const lane = await guest.connect("peer-host", again as typeof invitation);
-        const sink = await sinkOf(guest, root);
+        const channel = await guest.connect("peer-host", again as typeof invitation);
+        const sink = await openSink(guest, root);
         const fetch = () =>
-          lane.fetch(new Uint8Array(3), sink, { timeoutMs: 9_000, signal: never });
+          channel.fetch(new Uint8Array(3), sink, { timeoutMs: 9_000, signal: never });
         expect((await fetch()).outcomes).toEqual([]);
-        expect(asked).toEqual(["peer-guest"]);
+        expect(requested).toEqual(["peer-guest"]);
         host.drop("peer-guest");
-        await waitFor(async () => !lane.isOpen);
+        await waitFor(async () => !channel.isOpen);
         await expect(fetch()).rejects.toMatchObject({ code: "peer_unreachable" });
       } finally {
         await Promise.all([host.close(), guest.close()]);
@@ -189,7 +204,7 @@ describe("an invitation to a data channel", () => {
     }));
 
   it("is required: an uninvited peer's handshake fails", async () => {
-    const host = lanesOf();
+    const host = createChannels();
     try {
       const { port = 0 } = (await host.invite("peer-guest")) ?? {};
       const outcome = await new Promise<string>((resolve) => {

@@ -17,17 +17,18 @@ test("a small request and its response are one message each, and open no window"
   two.setMembers(new Map([[one.peerId, []]]), none);
   one.setMembers(new Map([[two.peerId, [address]]]), none);
   two.handle("probe", (_from, body) => Promise.resolve(body));
-  const ask = () => one.request(two.peerId, "probe", bytes("0123456789"), { timeoutMs: 10_000 });
+  const request = () =>
+    one.request(two.peerId, "probe", bytes("0123456789"), { timeoutMs: 10_000 });
   // All initial messages of the new connection have been sent.
   await until(async () => {
     const before = there() + back();
-    await ask();
+    await request();
     await new Promise((resolve) => setTimeout(resolve, 50));
     return there() + back() - before < 150;
   });
   const before = { there: there(), back: back() };
   const count = 500;
-  for (let at = 0; at < count; at++) expect(text(await ask())).toBe("0123456789");
+  for (let at = 0; at < count; at++) expect(text(await request())).toBe("0123456789");
   // Header sizes: frame 9, yamux 12, noise 18. A window's frame would add 30.
   const least = count * (10 + 9 + 12 + 18);
   for (const sum of [there() - before.there, back() - before.back]) {

@@ -15,7 +15,7 @@ import { SwarmNet, type SwarmNode } from "../../support/swarm.ts";
 
 const MIB = 1024 * 1024;
 
-function scrubOf(
+function createScrubber(
   net: SwarmNet,
   node: SwarmNode,
   states: ScrubState[] = [],
@@ -55,7 +55,7 @@ describe("scrubbing", () => {
       const artifact = await net.seed(a, "rfs-1", bytes);
       await net.seed(b, "rfs-1", bytes);
       const states: ScrubState[] = [];
-      const scrub = scrubOf(net, b, states);
+      const scrub = createScrubber(net, b, states);
       await scrub.round();
       expect(scrub.state).toMatchObject({ rounds: 1, checkedBytes: 3 * MIB, damagedChunks: 0 });
       await flip(b, 2 * MIB + 77);
@@ -80,7 +80,7 @@ describe("scrubbing", () => {
       await net.seed(good, "rfs-1", bytes);
       for (let at = 7; at < bytes.length; at += 65_536) await flip(damaged, at);
       const states: ScrubState[] = [];
-      const scrub = scrubOf(net, damaged, states);
+      const scrub = createScrubber(net, damaged, states);
       scrub.start();
       await taker.swarm.fetch(artifact, { signal: new AbortController().signal });
       await waitFor(() => states.some(({ repairedArtifacts }) => repairedArtifacts === 1));
@@ -111,7 +111,7 @@ describe("scrubbing", () => {
       await flip(a, 5);
       const put = () => Promise.reject(new Error("the disk is full"));
       const facts = { nodeId: "a", get: () => ({}) as never, put };
-      const scrub = scrubOf(net, a, [], { facts, retryMs: 10 });
+      const scrub = createScrubber(net, a, [], { facts, retryMs: 10 });
       await scrub.round();
       await net.seed(b, "rfs-1", bytes);
       await expect.poll(() => scrub.state.repairedArtifacts).toBe(1);
@@ -127,7 +127,7 @@ describe("scrubbing", () => {
       const bytes = randomBytes(MIB);
       const artifact = await net.seed(a, "rfs-1", bytes);
       await flip(a, 5);
-      const scrub = scrubOf(net, a);
+      const scrub = createScrubber(net, a);
       await scrub.round();
       await scrub.stop();
       await net.seed(b, "rfs-1", bytes);
@@ -154,7 +154,7 @@ describe("scrubbing", () => {
       const a = await net.open("a");
       await net.seed(a, "rfs-1", randomBytes(MIB));
       await flip(a, 5);
-      const scrub = scrubOf(net, a);
+      const scrub = createScrubber(net, a);
       await scrub.round();
       expect(scrub.state).toMatchObject({ damaged: ["rfs-1"], repairedArtifacts: 0 });
       expect(net.holdings.get("rfs-1")?.get("a")).toBeUndefined();

@@ -49,7 +49,7 @@ async function expectBytes(node: SwarmNode, artifactId: string, bytes: Uint8Arra
 const openAll = (net: SwarmNet, ids: string[], options: Parameters<SwarmNet["open"]>[1] = {}) =>
   Promise.all(ids.map((id) => net.open(id, options)));
 
-const countOf = (net: SwarmNet, id: string) => net.nodes.get(id)?.swarm.counters();
+const readCounters = (net: SwarmNet, id: string) => net.nodes.get(id)?.swarm.counters();
 
 describe("the swarm", () => {
   it("brings an artifact with holes to several nodes, which publish that they hold it", () =>
@@ -67,9 +67,9 @@ describe("the swarm", () => {
         expect(await readdir(join(net.root, node.id, "artifacts", "partial"))).toEqual([]);
       }
       expect(Math.max(...seen)).toBe(41 * CHUNK_SIZE_BYTES);
-      const before = countOf(net, "b");
+      const before = readCounters(net, "b");
       await others[0]?.swarm.fetch(artifact, { signal: never });
-      expect(countOf(net, "b")).toEqual(before);
+      expect(readCounters(net, "b")).toEqual(before);
     }));
 
   it("sends no request for an artifact without digest or size, and lists what is missing", () =>
@@ -98,7 +98,7 @@ describe("the swarm", () => {
       await Promise.all(others.map((node) => node.swarm.fetch(artifact, { signal: never })));
       const seconds = (performance.now() - start) / 1_000;
       for (const node of others) await expectBytes(node, "rfs-1", bytes);
-      const sent = countOf(net, "a")?.["sent_bytes"] ?? 0;
+      const sent = readCounters(net, "a")?.["sent_bytes"] ?? 0;
       expect(sent / bytes.length).toBeLessThanOrEqual(1.5);
       for (const { swarm } of [builder, ...others]) {
         const { sent_bytes = 0 } = swarm.counters();
@@ -113,7 +113,7 @@ describe("the swarm", () => {
       const bytes = randomBytes(6 * MIB);
       const first = await net.seed(a, "rfs-1", bytes);
       await b.swarm.fetch(first, { signal: never });
-      const before = countOf(net, "b")?.["received_bytes"] ?? 0;
+      const before = readCounters(net, "b")?.["received_bytes"] ?? 0;
       const changed = Uint8Array.from(bytes);
       for (const chunk of [3, 50, 77]) {
         const at = chunk * CHUNK_SIZE_BYTES + 5;
@@ -122,7 +122,7 @@ describe("the swarm", () => {
       const second = await net.seed(a, "rfs-2", changed);
       await b.swarm.fetch(second, { signal: never });
       await expectBytes(b, "rfs-2", changed);
-      const received = (countOf(net, "b")?.["received_bytes"] ?? 0) - before;
+      const received = (readCounters(net, "b")?.["received_bytes"] ?? 0) - before;
       expect(received).toBeLessThanOrEqual(3 * CHUNK_SIZE_BYTES);
       const view = b.swarm.views().find(({ artifact_id }) => artifact_id === "rfs-2");
       expect(view?.nodes.find(({ node_id }) => node_id === "b")?.reused_chunks).toBe(93);
@@ -135,15 +135,15 @@ describe("the swarm", () => {
       const bytes = randomBytes(4 * MIB);
       const artifact = await net.seed(good, "rfs-1", bytes);
       await net.seed(bad, "rfs-1", bytes);
-      net.tamper = (from, _to, answer) => {
-        if (from !== "bad" || answer.length < CHUNK_SIZE_BYTES) return answer;
-        const changed = Uint8Array.from(answer);
+      net.tamper = (from, _to, response) => {
+        if (from !== "bad" || response.length < CHUNK_SIZE_BYTES) return response;
+        const changed = Uint8Array.from(response);
         changed[changed.length - 1] = (changed[changed.length - 1] ?? 0) ^ 1;
         return changed;
       };
       await taker.swarm.fetch(artifact, { signal: never });
       await expectBytes(taker, "rfs-1", bytes);
-      expect(countOf(net, "taker")?.["chunk_mismatch"]).toBeGreaterThanOrEqual(1);
+      expect(readCounters(net, "taker")?.["chunk_mismatch"]).toBeGreaterThanOrEqual(1);
       // Both sides log it. The sender checks its disk, where nothing is wrong.
       const text = "a peer got a wrong chunk from this node: the chunk on this disk is intact";
       await waitFor(() => bad.log.lines.some(({ message }) => message === text));
@@ -160,14 +160,14 @@ describe("the swarm", () => {
       await net.seed(silent, "rfs-1", bytes);
       let swallowed = 0;
       let exhausted = false;
-      net.tamper = (from, _to, answer) => {
-        if (from !== "silent") return answer;
-        if (exhausted && answer.length > CHUNK_SIZE_BYTES) {
+      net.tamper = (from, _to, response) => {
+        if (from !== "silent") return response;
+        if (exhausted && response.length > CHUNK_SIZE_BYTES) {
           swallowed++;
           return undefined;
         }
-        exhausted ||= Buffer.from(answer.subarray(0, 400)).includes('"exhausted":true');
-        return answer;
+        exhausted ||= Buffer.from(response.subarray(0, 400)).includes('"exhausted":true');
+        return response;
       };
       net.timeouts = false;
       await taker.swarm.fetch(artifact, { signal: never });
@@ -183,7 +183,7 @@ describe("the swarm", () => {
       const bytes = randomBytes(4 * MIB);
       const artifact = await net.seed(builder, "rfs-1", bytes);
       const fetches = others.map((node) => node.swarm.fetch(artifact, { signal: never }));
-      await waitFor(() => (countOf(net, "a")?.["sent_bytes"] ?? 0) >= bytes.length);
+      await waitFor(() => (readCounters(net, "a")?.["sent_bytes"] ?? 0) >= bytes.length);
       // These chunks were sent but may not have arrived. The receivers' chunks decide.
       await waitFor(() => {
         const got = others.map(({ swarm }) => {
@@ -206,7 +206,7 @@ describe("the swarm", () => {
       const bytes = randomBytes(4 * MIB);
       const artifact = await net.seed(builder, "rfs-1", bytes);
       const fetches = others.map((node) => node.swarm.fetch(artifact, { signal: never }));
-      await waitFor(() => (countOf(net, "a")?.["sent_bytes"] ?? 0) >= MIB);
+      await waitFor(() => (readCounters(net, "a")?.["sent_bytes"] ?? 0) >= MIB);
       await builder.kill();
       await net.open("a", options);
       await Promise.all(fetches);
@@ -221,13 +221,13 @@ describe("the swarm", () => {
       const artifact = await net.seed(builder, "rfs-1", bytes);
       const fetching = taker.swarm.fetch(artifact, { signal: never });
       const failed = expect(fetching).rejects.toMatchObject({ code: "daemon_draining" });
-      await waitFor(() => (countOf(net, "b")?.["received_bytes"] ?? 0) >= 2 * MIB);
+      await waitFor(() => (readCounters(net, "b")?.["received_bytes"] ?? 0) >= 2 * MIB);
       await taker.kill();
       await failed;
       const again = await net.open("b");
       await again.swarm.fetch(artifact, { signal: never });
       await expectBytes(again, "rfs-1", bytes);
-      expect(countOf(net, "b")?.["received_bytes"]).toBeLessThanOrEqual(2.5 * MIB);
+      expect(readCounters(net, "b")?.["received_bytes"]).toBeLessThanOrEqual(2.5 * MIB);
     }));
 
   it("stops on request, and can be started again", () =>
@@ -239,7 +239,7 @@ describe("the swarm", () => {
       const abort = new AbortController();
       const fetching = taker.swarm.fetch(artifact, { signal: abort.signal });
       const failed = expect(fetching).rejects.toThrow("enough");
-      await waitFor(() => (countOf(net, "b")?.["received_bytes"] ?? 0) > 0);
+      await waitFor(() => (readCounters(net, "b")?.["received_bytes"] ?? 0) > 0);
       abort.abort(new Error("enough"));
       await failed;
       await taker.swarm.fetch(artifact, { signal: never });
@@ -265,13 +265,13 @@ describe("the swarm", () => {
       const [dead, ...others] = await openAll(net, ["dead", "b", "c"]);
       if (dead === undefined) throw new Error("no nodes");
       const artifact = await net.seed(dead, "rfs-1", randomBytes(4 * MIB));
-      let told = 0;
+      let reported = 0;
       let killed: Promise<void> | undefined;
-      net.tamper = (from, _to, answer) => {
-        if (from === "dead") told += answer.length;
-        if (told < MIB) return answer;
+      net.tamper = (from, _to, response) => {
+        if (from === "dead") reported += response.length;
+        if (reported < MIB) return response;
         killed ??= dead.kill();
-        return from === "dead" ? undefined : answer;
+        return from === "dead" ? undefined : response;
       };
       const start = net.clock.monotonic();
       const fetches = others.map(({ swarm }) => swarm.fetch(artifact, { signal: never }));
@@ -300,7 +300,7 @@ describe("the swarm", () => {
       const artifact = await net.seed(a, "rfs-1", bytes);
       await b.swarm.fetch(artifact, { signal: never });
       await expectBytes(b, "rfs-1", bytes);
-      expect(countOf(net, "b")?.["received_bytes"]).toBeLessThan(bytes.length / 4);
+      expect(readCounters(net, "b")?.["received_bytes"]).toBeLessThan(bytes.length / 4);
     }));
 
   it("repairs damaged bytes from a peer by fetching only the damaged chunks", () =>
@@ -310,7 +310,7 @@ describe("the swarm", () => {
       const bytes = randomBytes(4 * MIB);
       const artifact = await net.seed(a, "rfs-1", bytes);
       await b.swarm.fetch(artifact, { signal: never });
-      const before = countOf(net, "b")?.["received_bytes"] ?? 0;
+      const before = readCounters(net, "b")?.["received_bytes"] ?? 0;
       const file = await open(b.store.find("rfs-1")?.path ?? "", "r+");
       await file.write(Buffer.from([1 ^ (bytes[700_000] ?? 0)]), 0, 1, 700_000);
       await file.close();
@@ -320,6 +320,6 @@ describe("the swarm", () => {
       await b.swarm.fetch(artifact, { signal: never });
       await expectBytes(b, "rfs-1", bytes);
       await b.store.verify(artifact.digest);
-      expect((countOf(net, "b")?.["received_bytes"] ?? 0) - before).toBe(CHUNK_SIZE_BYTES);
+      expect((readCounters(net, "b")?.["received_bytes"] ?? 0) - before).toBe(CHUNK_SIZE_BYTES);
     }));
 });

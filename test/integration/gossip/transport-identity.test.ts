@@ -8,12 +8,13 @@ const world = new PeerWorld();
 afterEach(() => world.end());
 
 const input = async () => ({ dataDir: await world.folder(), nodeId: "n1", hostMark: "here" });
-const modeOf = async (dataDir: string) => (await stat(join(dataDir, "identity.key"))).mode & 0o777;
+const fileMode = async (dataDir: string) =>
+  (await stat(join(dataDir, "identity.key"))).mode & 0o777;
 
 test("the identity is created once, readable for the owner only, and stays the same", async () => {
   const where = await input();
   const made = await openIdentity(where);
-  expect(await modeOf(where.dataDir)).toBe(0o600);
+  expect(await fileMode(where.dataDir)).toBe(0o600);
   expect((await openIdentity(where)).equals(made)).toBe(true);
   const stored = JSON.parse(await readFile(join(where.dataDir, "identity.key"), "utf8")) as object;
   expect(stored).toMatchObject({ version: 1, node_id: "n1", host_mark: "here" });
@@ -24,16 +25,16 @@ test("a wider file mode is narrowed again", async () => {
   await openIdentity(where);
   await chmod(join(where.dataDir, "identity.key"), 0o644);
   await openIdentity(where);
-  expect(await modeOf(where.dataDir)).toBe(0o600);
+  expect(await fileMode(where.dataDir)).toBe(0o600);
 });
 
 test("another node's identity is refused, and the error says how to keep all data", async () => {
   const where = await input();
   await openIdentity(where);
-  const refusal = await openIdentity({ ...where, nodeId: "n2" }).catch((error: unknown) => error);
-  expect(refusal).toMatchObject({ code: "identity_copied" });
-  expect(String(refusal)).toContain("belongs to node n1, but this node is n2");
-  expect(String(refusal)).toContain("with all its records and snapshots");
+  const rejection = await openIdentity({ ...where, nodeId: "n2" }).catch((error: unknown) => error);
+  expect(rejection).toMatchObject({ code: "identity_copied" });
+  expect(String(rejection)).toContain("belongs to node n1, but this node is n2");
+  expect(String(rejection)).toContain("with all its records and snapshots");
 });
 
 /** A node's data folder, and a copy of it at another path of the same host. */
@@ -45,20 +46,20 @@ async function moved() {
   const doubts: string[] = [];
   const onDoubt = () => void doubts.push("doubt");
   const to = { ...from, dataDir, folder: dataDir, hostMark: "new", onDoubt };
-  const markOf = async () =>
+  const markFor = async () =>
     (JSON.parse(await readFile(join(dataDir, "identity.key"), "utf8")) as { host_mark: string })
       .host_mark;
-  return { folder, to, key, doubts, markOf };
+  return { folder, to, key, doubts, markFor };
 }
 
 test("a folder that was moved on its host continues as the same node", async () => {
-  const { folder, to, key, doubts, markOf } = await moved();
-  const asked: string[] = [];
-  const findDaemon = async (at: string) => void asked.push(at);
+  const { folder, to, key, doubts, markFor } = await moved();
+  const requested: string[] = [];
+  const findDaemon = async (at: string) => void requested.push(at);
   expect((await openIdentity({ ...to, findDaemon })).equals(key)).toBe(true);
-  expect(asked).toEqual([folder]);
+  expect(requested).toEqual([folder]);
   expect(doubts).toEqual([]);
-  expect(await markOf()).toBe("new");
+  expect(await markFor()).toBe("new");
   // A restored folder at the old path no longer owns the key.
   await rm(folder, { recursive: true });
   expect((await openIdentity(to)).equals(key)).toBe(true);
@@ -66,33 +67,33 @@ test("a folder that was moved on its host continues as the same node", async () 
 });
 
 test("a copy is refused while the daemon of the other folder runs", async () => {
-  const { folder, to, markOf } = await moved();
+  const { folder, to, markFor } = await moved();
   const refused = openIdentity({ ...to, findDaemon: async () => "process 7" });
   await expect(refused).rejects.toMatchObject({
     code: "identity_copied",
     message: expect.stringContaining(`process 7 runs with it in ${folder}`) as string,
   });
-  expect(await markOf()).toBe("old");
+  expect(await markFor()).toBe("old");
 });
 
 test("a folder from another host or an older release is left to the members' judgement", async () => {
-  const { to, key, doubts, markOf } = await moved();
+  const { to, key, doubts, markFor } = await moved();
   const elsewhere = { ...to, machine: "m2" };
   expect((await openIdentity(elsewhere)).equals(key)).toBe(true);
   expect((await openIdentity(elsewhere)).equals(key)).toBe(true);
   expect(doubts).toEqual(["doubt", "doubt"]);
-  expect(await markOf()).toBe("old");
+  expect(await markFor()).toBe("old");
   await keepIdentity(elsewhere);
-  expect(await markOf()).toBe("new");
+  expect(await markFor()).toBe("new");
   expect((await openIdentity(elsewhere)).equals(key)).toBe(true);
   expect(doubts).toHaveLength(2);
 });
 
 test("a lone node may have been moved from anywhere", async () => {
-  const { to, doubts, markOf } = await moved();
-  await openIdentity({ ...to, machine: "", isAlone: true });
+  const { to, doubts, markFor } = await moved();
+  await openIdentity({ ...to, machine: "", isStandalone: true });
   expect(doubts).toEqual([]);
-  expect(await markOf()).toBe("new");
+  expect(await markFor()).toBe("new");
 });
 
 test("a damaged identity is refused and not replaced", async () => {

@@ -119,8 +119,8 @@ test("a member with an invalid peer id is skipped and reported, and the others a
   process.on("uncaughtException", onThrown);
   closers.push(() => process.off("uncaughtException", onThrown));
   echo(two);
-  const book = new Map([["no peer id", ["/ip4/127.0.0.1/tcp/1"]], ...addressBook([one, two])]);
-  one.setMembers(book, none);
+  const addresses = new Map([["no peer id", ["/ip4/127.0.0.1/tcp/1"]], ...addressBook([one, two])]);
+  one.setMembers(addresses, none);
   two.setMembers(addressBook([one, two]), none);
   await until(() => one.connections().length === 1);
   expect(text(await one.request(two.peerId, "ask", bytes("x"), SOON))).toBe("x");

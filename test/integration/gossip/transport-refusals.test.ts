@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "vitest";
 import { z } from "zod";
 import { AppError } from "../../../src/domain/index.ts";
-import { ask } from "../../../src/gossip/ports/request.ts";
+import { requestPeer } from "../../../src/gossip/ports/request.ts";
 import { decodeJson } from "../../../src/gossip/ports/json-body.ts";
 import type { Transport } from "../../../src/gossip/ports/ports.ts";
 import { PeerWorld, addressBook, bytes, text, until } from "../../support/p2p.ts";
@@ -19,8 +19,8 @@ const SOON = { timeoutMs: 10_000 };
 async function setUp(): Promise<{ one: Transport; two: Transport; raw: RawPeer }> {
   const [one, two, raw] = [await world.peer(), await world.peer(), await rawPeer()];
   strange.push(raw);
-  const book = new Map([...addressBook([one, two]), [raw.peerId, []]]);
-  for (const peer of [one, two]) peer.setMembers(book, new Map());
+  const addresses = new Map([...addressBook([one, two]), [raw.peerId, []]]);
+  for (const peer of [one, two]) peer.setMembers(addresses, new Map());
   one.handle("feed", (_from, body) => Promise.resolve(body));
   return { one, two, raw };
 }
@@ -38,7 +38,7 @@ test("the receiver refuses a message over the limit, and serves others as before
   await raw.send(one, "messages", [good, frame(message, 0, size, bytes("too much of it"))]);
   expect(heard).toEqual(["good"]);
   expect(one.counters()["wire_invalid:messages"]).toBe(1);
-  expect(one.refusals()).toMatchObject([
+  expect(one.quarantinedMessages()).toMatchObject([
     {
       peer: raw.peerId,
       channel: "messages",
@@ -46,7 +46,7 @@ test("the receiver refuses a message over the limit, and serves others as before
       reason: "the message is over the limit",
     },
   ]);
-  expect(text(one.refusals()[0]?.content ?? new Uint8Array())).toBe("too much of it");
+  expect(text(one.quarantinedMessages()[0]?.content ?? new Uint8Array())).toBe("too much of it");
   await until(async () => {
     await two.publish("changes", bytes("from two"));
     return heard.includes("from two");
@@ -62,18 +62,26 @@ test("the receiver refuses a request over the limit, and serves others as before
   const { one, two, raw } = await setUp();
   await raw.send(one, "feed", [frame(1, 1, 8 * 1024 * 1024 + 1, bytes("x"))]);
   expect(one.counters()["wire_invalid:feed"]).toBe(1);
-  expect(one.refusals()).toMatchObject([{ channel: "feed", sizeBytes: 8 * 1024 * 1024 + 1 }]);
+  expect(one.quarantinedMessages()).toMatchObject([
+    { channel: "feed", sizeBytes: 8 * 1024 * 1024 + 1 },
+  ]);
   expect(text(await two.request(one.peerId, "feed", bytes("on"), SOON))).toBe("on");
 });
 
 test("an unreadable response is counted and kept by the requesting node", async () => {
   const { one, two } = await setUp();
   one.handle("refs", () => Promise.resolve(bytes("[]")));
-  const read = (answer: Uint8Array) => decodeJson(z.object({}), answer, "the answer");
-  const asked = ask(two, { to: one.peerId, protocol: "refs", body: bytes(""), read }, SOON);
-  await expect(asked).rejects.toMatchObject({ code: "wire_invalid" });
+  const read = (response: Uint8Array) => decodeJson(z.object({}), response, "the answer");
+  const requested = requestPeer(
+    two,
+    { to: one.peerId, protocol: "refs", body: bytes(""), read },
+    SOON,
+  );
+  await expect(requested).rejects.toMatchObject({ code: "wire_invalid" });
   expect(two.counters()["wire_invalid:refs"]).toBe(1);
-  expect(two.refusals()).toMatchObject([{ peer: one.peerId, channel: "refs", sizeBytes: 2 }]);
+  expect(two.quarantinedMessages()).toMatchObject([
+    { peer: one.peerId, channel: "refs", sizeBytes: 2 },
+  ]);
 });
 
 test("a request that its handler finds invalid is counted and kept, without content that may be secret", async () => {
@@ -90,11 +98,11 @@ test("a request that its handler finds invalid is counted and kept, without cont
   one.subscribe("liveness", () => "reject");
   await until(async () => {
     await two.publish("liveness", bytes("nonsense"));
-    return one.refusals()[0]?.channel === "liveness";
+    return one.quarantinedMessages()[0]?.channel === "liveness";
   });
   expect(one.counters()).toMatchObject({ "wire_invalid:join": 2, "wire_invalid:register": 2 });
   const about = { peer: two.peerId, reason: "that is no question", count: 2 };
-  const [news, register, join] = one.refusals();
+  const [news, register, join] = one.quarantinedMessages();
   expect(text(news?.content ?? new Uint8Array())).toBe("nonsense");
   expect(register).toMatchObject({ ...about, channel: "register", sizeBytes: 6 });
   expect(text(register?.content ?? new Uint8Array())).toBe("second");

@@ -6,25 +6,27 @@ afterEach(() => world.end());
 const SOON = { timeoutMs: 10_000 };
 
 test("an unauthenticated peer can only join, and only while such peers are admitted", async () => {
-  const member = await world.peer({ admitStrangers: () => true });
-  const stranger = await world.peer();
+  const member = await world.peer({ admitUnauthenticated: () => true });
+  const nonMember = await world.peer();
   member.setMembers(addressBook([member]), new Map());
   member.handle("join", (_from, body) => Promise.resolve(body));
   member.handle("ask", (_from, body) => Promise.resolve(body));
-  await stranger.dial(member.addresses(), SOON);
-  expect(text(await stranger.request(member.peerId, "join", bytes("me too"), SOON))).toBe("me too");
-  await expect(stranger.request(member.peerId, "ask", bytes(""), SOON)).rejects.toMatchObject({
+  await nonMember.dial(member.addresses(), SOON);
+  expect(text(await nonMember.request(member.peerId, "join", bytes("me too"), SOON))).toBe(
+    "me too",
+  );
+  await expect(nonMember.request(member.peerId, "ask", bytes(""), SOON)).rejects.toMatchObject({
     code: "not_a_member",
   });
 });
 
 test("an unauthenticated peer is disconnected when none are admitted", async () => {
   const member = await world.peer();
-  const stranger = await world.peer();
+  const nonMember = await world.peer();
   member.setMembers(addressBook([member]), new Map());
-  await stranger.dial(member.addresses(), { timeoutMs: 3_000 }).catch(() => undefined);
+  await nonMember.dial(member.addresses(), { timeoutMs: 3_000 }).catch(() => undefined);
   await expect(
-    stranger.request(member.peerId, "join", bytes(""), { timeoutMs: 3_000 }),
+    nonMember.request(member.peerId, "join", bytes(""), { timeoutMs: 3_000 }),
   ).rejects.toMatchObject({ code: "peer_unreachable" });
   expect(member.connections()).toEqual([]);
 });
@@ -50,9 +52,9 @@ test("a removed member is disconnected, and its messages are ignored", async () 
     heard.push(text(body));
     return "accept";
   });
-  const book = addressBook([one, two]);
-  one.setMembers(book, new Map([[three.peerId, "removed"]]));
-  two.setMembers(book, new Map([[three.peerId, "removed"]]));
+  const addresses = addressBook([one, two]);
+  one.setMembers(addresses, new Map([[three.peerId, "removed"]]));
+  two.setMembers(addresses, new Map([[three.peerId, "removed"]]));
   await three.publish("changes", bytes("from outside"));
   await until(() => one.connections().length === 1);
   await two.publish("changes", bytes("from inside"));
@@ -61,29 +63,29 @@ test("a removed member is disconnected, and its messages are ignored", async () 
 });
 
 test("a peer that is joining stays connected when another one is admitted", async () => {
-  const member = await world.peer({ admitStrangers: () => true });
+  const member = await world.peer({ admitUnauthenticated: () => true });
   const [first, second] = [await world.peer(), await world.peer()];
   member.setMembers(addressBook([member]), new Map());
-  let answer: () => void = () => undefined;
-  const held = new Promise<void>((resolve) => (answer = resolve));
-  let asked = 0;
+  let response: () => void = () => undefined;
+  const held = new Promise<void>((resolve) => (response = resolve));
+  let requested = 0;
   member.handle("join", async (_from, body) => {
-    asked++;
+    requested++;
     await held;
     return body;
   });
   await second.dial(member.addresses(), SOON);
   const joining = second.request(member.peerId, "join", bytes("me too"), SOON);
   const outcome = joining.then(text, (error: unknown) => String(error));
-  await until(() => asked === 1);
+  await until(() => requested === 1);
   makeMembers([member, first]);
   await new Promise((resolve) => setTimeout(resolve, 2_000));
-  answer();
+  response();
   expect(await outcome).toBe("me too");
 });
 
 test("a peer that becomes a member can send large requests on its open streams", async () => {
-  const member = await world.peer({ admitStrangers: () => true });
+  const member = await world.peer({ admitUnauthenticated: () => true });
   const joiner = await world.peer();
   const third = await world.peer();
   member.handle("ask", (_from, body) => Promise.resolve(body));
@@ -98,16 +100,16 @@ test("a peer that becomes a member can send large requests on its open streams",
 });
 
 test("at most sixteen unauthenticated peers are connected at once", async () => {
-  const member = await world.peer({ admitStrangers: () => true });
+  const member = await world.peer({ admitUnauthenticated: () => true });
   member.setMembers(addressBook([member]), new Map());
-  const strangers = await Promise.all(Array.from({ length: 20 }, () => world.peer()));
-  for (const one of strangers) await one.dial(member.addresses(), SOON).catch(() => undefined);
+  const nonMembers = await Promise.all(Array.from({ length: 20 }, () => world.peer()));
+  for (const one of nonMembers) await one.dial(member.addresses(), SOON).catch(() => undefined);
   await until(() => member.connections().length >= 16);
   expect(member.connections().length).toBe(16);
 });
 
 test("both sides report it when a peer has another network key", async () => {
-  const member = await world.peer({ admitStrangers: () => true });
+  const member = await world.peer({ admitUnauthenticated: () => true });
   const foreign = await world.peer({ presharedKey: "cd".repeat(32) });
   member.setMembers(addressBook([member]), new Map());
   await expect(foreign.dial(member.addresses(), SOON)).rejects.toMatchObject({

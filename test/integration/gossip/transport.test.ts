@@ -66,8 +66,8 @@ test("a message takes a detour while two members cannot reach each other", async
   const [one, two] = await world.cluster(2);
   const away = await world.peer();
   if (one === undefined || two === undefined) throw new Error("two were asked for");
-  const book = new Map([...addressBook([one, two]), [away.peerId, []]]);
-  for (const peer of [one, two]) peer.setMembers(book, new Map());
+  const addresses = new Map([...addressBook([one, two]), [away.peerId, []]]);
+  for (const peer of [one, two]) peer.setMembers(addresses, new Map());
   let count = 0;
   two.subscribe("changes", () => {
     count++;
@@ -106,25 +106,27 @@ test("many concurrent requests in both directions each get their own response", 
   const [one, two] = await pair();
   echo(one);
   echo(two);
-  const asked = Array.from({ length: 500 }, (_, at) => String(at));
-  const ask = async (from: Transport, to: Transport) =>
-    Promise.all(asked.map(async (n) => text(await from.request(to.peerId, "ask", bytes(n), SOON))));
-  const [there, back] = await Promise.all([ask(one, two), ask(two, one)]);
-  expect(there).toEqual(asked);
-  expect(back).toEqual(asked);
+  const requested = Array.from({ length: 500 }, (_, at) => String(at));
+  const request = async (from: Transport, to: Transport) =>
+    Promise.all(
+      requested.map(async (n) => text(await from.request(to.peerId, "ask", bytes(n), SOON))),
+    );
+  const [there, back] = await Promise.all([request(one, two), request(two, one)]);
+  expect(there).toEqual(requested);
+  expect(back).toEqual(requested);
 });
 
 longTest("fifty responses of one mebibyte arrive completely", async () => {
   const [one, two] = await pair();
   two.handle("swarm", (_from, body) => Promise.resolve(new Uint8Array(1 << 20).fill(body[0] ?? 0)));
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     Array.from({ length: 50 }, (_, at) =>
       one.request(two.peerId, "swarm", new Uint8Array([at]), { timeoutMs: 25_000 }),
     ),
   );
-  answers.forEach((answer, at) => {
-    expect(answer.length).toBe(1 << 20);
-    expect(answer.every((byte) => byte === at)).toBe(true);
+  responses.forEach((response, at) => {
+    expect(response.length).toBe(1 << 20);
+    expect(response.every((byte) => byte === at)).toBe(true);
   });
 });
 
@@ -202,7 +204,7 @@ test("a refused member pauses, and its request succeeds once it is admitted", as
   const [one, two] = await pair();
   echo(two);
   const connectedAt: number[] = [];
-  const answer = new Promise<Uint8Array>((resolve, reject) => {
+  const response = new Promise<Uint8Array>((resolve, reject) => {
     one.onConnection((_peer, connected) => {
       if (connected) connectedAt.push(performance.now());
       // The first two attempts are refused. By then the other side has changed its mind.
@@ -212,7 +214,7 @@ test("a refused member pauses, and its request succeeds once it is admitted", as
     });
   });
   two.setMembers(addressBook([two]), new Map());
-  expect(text(await answer)).toBe("let in");
+  expect(text(await response)).toBe("let in");
   const [first = 0, second = 0] = connectedAt;
   expect(second - first).toBeGreaterThan(900);
 });
@@ -232,8 +234,8 @@ test("requests in progress fail at once when the other side closes", async () =>
     arrived++;
     return new Promise(() => undefined);
   });
-  const asked = one.request(two.peerId, "ask", bytes(""), { timeoutMs: 60_000 });
-  const refused = expect(asked).rejects.toMatchObject({ code: "peer_unreachable" });
+  const requested = one.request(two.peerId, "ask", bytes(""), { timeoutMs: 60_000 });
+  const refused = expect(requested).rejects.toMatchObject({ code: "peer_unreachable" });
   await until(() => arrived === 1);
   const began = performance.now();
   await two.close();
@@ -251,7 +253,7 @@ test("an address in use is a configuration error that names the address", async 
 });
 
 test("an address may end with the peer id, both for dialling and in members' records", async () => {
-  const [one, two] = [await world.peer(), await world.peer({ admitStrangers: () => true })];
+  const [one, two] = [await world.peer(), await world.peer({ admitUnauthenticated: () => true })];
   echo(two);
   const full = two.addresses().map((address) => `${address}/p2p/${two.peerId}`);
   expect(await one.dial(full, SOON)).toBe(two.peerId);

@@ -59,21 +59,25 @@ beforeEach(async () => {
   fixture = httpFixture({ services, auth, ui });
   dir = await mkdtemp(join(tmpdir(), "tc-access-"));
   const socketPath = join(dir, "s");
-  const door = { app: fixture.app, host: "127.0.0.1", port: 0, socketPath };
-  server = await listen({ ...door, log, clock: realClock });
+  const listenOptions = { app: fixture.app, host: "127.0.0.1", port: 0, socketPath };
+  server = await listen({ ...listenOptions, log, clock: realClock });
 });
 afterEach(async () => {
   await server.close(0);
   await rm(dir, { recursive: true });
 });
 
-interface Asked {
+interface RequestOptions {
   readonly method?: string;
   readonly body?: unknown;
   readonly headers?: Record<string, string>;
 }
-const ask = async (path: string, token?: string, { method = "GET", body, headers }: Asked = {}) => {
-  const answer = await fetch(server.url + path, {
+const send = async (
+  path: string,
+  token?: string,
+  { method = "GET", body, headers }: RequestOptions = {},
+) => {
+  const response = await fetch(server.url + path, {
     method,
     redirect: "manual",
     headers: {
@@ -83,25 +87,25 @@ const ask = async (path: string, token?: string, { method = "GET", body, headers
     },
     ...(body === undefined ? {} : { body: JSON.stringify(body) }),
   });
-  const text = await answer.text();
-  const isJson = answer.headers.get("content-type")?.includes("json") === true;
+  const text = await response.text();
+  const isJson = response.headers.get("content-type")?.includes("json") === true;
   const json = (isJson && text !== "" ? JSON.parse(text) : {}) as Record<string, unknown>;
-  return { status: answer.status, detail: String(json["detail"]), json, answer, text };
+  return { status: response.status, detail: String(json["detail"]), json, answer: response, text };
 };
 const post = { method: "POST" };
 const rows = () => fixture.audit.map(({ actor, action, result }) => [actor, action, result]);
 
 describe("a request over TCP", () => {
   it("needs a token, also for reading, but not for probes and metrics", async () => {
-    expect(await ask("/v1/templates")).toMatchObject({
+    expect(await send("/v1/templates")).toMatchObject({
       status: 401,
       detail: "requests over TCP need a bearer token",
     });
     const request = { ...post, body: { template_id: TPL } };
-    expect((await ask("/v1/resolve", undefined, request)).status).toBe(401);
-    expect((await ask("/v1/resolve", "tct_read", request)).status).toBe(200);
+    expect((await send("/v1/resolve", undefined, request)).status).toBe(401);
+    expect((await send("/v1/resolve", "tct_read", request)).status).toBe(200);
     for (const path of ["/healthz", "/readyz", "/metrics", "/v1/openapi.json"]) {
-      expect([path, (await ask(path)).status]).toEqual([path, 200]);
+      expect([path, (await send(path)).status]).toEqual([path, 200]);
     }
     expect(rows()).toEqual([
       ["anonymous", "GET /v1/templates", "unauthorized"],
@@ -111,10 +115,10 @@ describe("a request over TCP", () => {
 
   it("may carry the token as X-API-Key, as E2B's SDKs send it", async () => {
     const headers = { "x-api-key": "tct_read" };
-    expect((await ask("/v1/templates", undefined, { headers })).status).toBe(200);
+    expect((await send("/v1/templates", undefined, { headers })).status).toBe(200);
     const wrong = { "x-api-key": "e2b_00" };
-    expect((await ask("/v1/templates", undefined, { headers: wrong })).status).toBe(401);
-    expect((await ask("/v1/jobs/job-1/cancel", FILE_TOKEN, post)).status).toBe(202);
+    expect((await send("/v1/templates", undefined, { headers: wrong })).status).toBe(401);
+    expect((await send("/v1/jobs/job-1/cancel", FILE_TOKEN, post)).status).toBe(202);
     expect(used).toEqual(["read"]);
   });
 
@@ -124,13 +128,13 @@ describe("a request over TCP", () => {
     ["tct_foreign", "the token is unknown"],
     ["%00", "the token is unknown"],
   ])("with %s is refused: %s", async (token, detail) => {
-    expect(await ask("/v1/templates", token)).toMatchObject({ status: 401, detail });
+    expect(await send("/v1/templates", token)).toMatchObject({ status: 401, detail });
     const basic = { headers: { authorization: "Basic dDp0" } };
-    expect((await ask("/v1/templates", undefined, basic)).status).toBe(401);
+    expect((await send("/v1/templates", undefined, basic)).status).toBe(401);
   });
 
   it("is refused with the needed role if the token's is too small", async () => {
-    const refusals = [
+    const rejections = [
       ["read", "POST", "/v1/sandboxes", "use"],
       ["read", "GET", "/v1/sandboxes/sb-1/files?path=/a", "use"],
       ["use", "DELETE", `/v1/templates/${TPL}`, "write"],
@@ -138,26 +142,26 @@ describe("a request over TCP", () => {
       ["write", "GET", "/v1/audit", "admin"],
       ["write", "GET", "/v1/tokens", "admin"],
     ] as const;
-    for (const [role, method, path, needed] of refusals) {
-      expect(await ask(path, `tct_${role}`, { method })).toMatchObject({
+    for (const [role, method, path, needed] of rejections) {
+      expect(await send(path, `tct_${role}`, { method })).toMatchObject({
         status: 403,
         detail: `this needs the role ${needed}, and token:${role} has the role ${role}`,
         json: { role_needed: needed },
       });
     }
     expect(service.calls).toEqual([]);
-    expect(fixture.audit.map(({ result }) => result)).toEqual(refusals.map(() => "forbidden"));
+    expect(fixture.audit.map(({ result }) => result)).toEqual(rejections.map(() => "forbidden"));
     expect(fixture.audit.map(({ subject }) => subject)).toEqual(["", "sb-1", TPL, "", "", ""]);
-    expect((await ask("/v1/audit", "tct_admin")).status).toBe(200);
+    expect((await send("/v1/audit", "tct_admin")).status).toBe(200);
   });
 
   it("waits after too many wrong tokens, but known tokens of that address go on", async () => {
-    expect((await ask("/v1/templates", "tct_read")).status).toBe(200);
+    expect((await send("/v1/templates", "tct_read")).status).toBe(200);
     for (let time = 0; time < LIMITS.wrongTokensPerMinute; time++) {
-      expect((await ask("/v1/templates", `guess-${time}`)).status).toBe(401);
+      expect((await send("/v1/templates", `guess-${time}`)).status).toBe(401);
     }
-    expect((await ask("/v1/templates", "tct_write")).status).toBe(429);
-    expect((await ask("/v1/templates", "tct_read")).status).toBe(200);
+    expect((await send("/v1/templates", "tct_write")).status).toBe(429);
+    expect((await send("/v1/templates", "tct_read")).status).toBe(200);
     // Equal denials share one row.
     expect(rows()).toEqual([
       ["anonymous", "GET /v1/templates", "unauthorized"],
@@ -179,20 +183,20 @@ it("a token for running sandboxes works only in those that it has started", asyn
   const [own] = service.sandboxes;
   service.sandboxes.push({ ...own!, sandbox_id: "sb-own", token_id: "use" });
   const remove = { method: "DELETE" };
-  expect(await ask(`/v1/sandboxes/${own!.sandbox_id}`, "tct_use", remove)).toMatchObject({
+  expect(await send(`/v1/sandboxes/${own!.sandbox_id}`, "tct_use", remove)).toMatchObject({
     status: 403,
     detail: expect.stringContaining("did not start") as string,
   });
-  expect((await ask(`/v1/sandboxes/${own!.sandbox_id}`, "tct_use")).status).toBe(200);
+  expect((await send(`/v1/sandboxes/${own!.sandbox_id}`, "tct_use")).status).toBe(200);
   const log = `/v1/sandboxes/${own!.sandbox_id}/log`;
-  expect((await ask(log, "tct_use")).status).toBe(403);
-  expect((await ask("/v1/sandboxes/sb-own", "tct_use", remove)).status).toBe(204);
+  expect((await send(log, "tct_use")).status).toBe(403);
+  expect((await send("/v1/sandboxes/sb-own", "tct_use", remove)).status).toBe(204);
   expect(service.calls.at(-1)?.context?.caller).toMatchObject({ role: "use", token_id: "use" });
   expect(fixture.audit.at(-1)?.details).toMatchObject({ token_id: "use", from: "127.0.0.1" });
 });
 
 it("reads inside sandboxes are in the audit trail, with the file", async () => {
-  await ask("/v1/sandboxes/sb-1/files?path=/etc/shadow", "tct_write");
+  await send("/v1/sandboxes/sb-1/files?path=/etc/shadow", "tct_write");
   expect(fixture.audit.at(-1)).toMatchObject({
     actor: "token:write",
     action: "GET /v1/sandboxes/{id}/files",
@@ -203,11 +207,11 @@ it("reads inside sandboxes are in the audit trail, with the file", async () => {
 
 describe("tokens", () => {
   it("are created, listed and revoked, and invalid requests are explained", async () => {
-    const make = (body: unknown) => ask("/v1/tokens", "tct_admin", { ...post, body });
+    const make = (body: unknown) => send("/v1/tokens", "tct_admin", { ...post, body });
     const made = await make({ role: "use", name: "sdk", templates: ["py-*"], ttl_seconds: 60 });
     expect([made.status, made.json["token"]]).toEqual([201, "tct_secret"]);
-    expect((await ask("/v1/tokens", "tct_admin")).json).toMatchObject({ required: true });
-    expect((await ask("/v1/tokens/sdk", "tct_admin", { method: "DELETE" })).status).toBe(204);
+    expect((await send("/v1/tokens", "tct_admin")).json).toMatchObject({ required: true });
+    expect((await send("/v1/tokens/sdk", "tct_admin", { method: "DELETE" })).status).toBe(204);
     for (const [body, field] of [
       [{}, "/role"],
       [{ role: "root" }, "/role"],
@@ -223,7 +227,7 @@ describe("tokens", () => {
 
   it("are never kept with an Idempotency-Key", async () => {
     const headers = { "idempotency-key": "k" };
-    await ask("/v1/tokens", "tct_admin", { ...post, body: { role: "read" }, headers });
+    await send("/v1/tokens", "tct_admin", { ...post, body: { role: "read" }, headers });
     expect(fixture.idempotencyKeys()).toEqual([]);
   });
 });
@@ -231,20 +235,20 @@ describe("tokens", () => {
 describe("the page", () => {
   const html = { accept: "text/html" };
   const signIn = async (token: string) => {
-    const opened = await ask("/ui/sign-in", undefined, { headers: html });
+    const opened = await send("/ui/sign-in", undefined, { headers: html });
     const session = opened.answer.headers.getSetCookie()[0]?.split(";")[0] ?? "";
     const csrf = /name="csrf_token" value="(\w+)"/.exec(opened.text)?.[1] ?? "";
-    const answer = await fetch(`${server.url}/ui/sign-in`, {
+    const response = await fetch(`${server.url}/ui/sign-in`, {
       method: "POST",
       redirect: "manual",
       headers: { cookie: session, origin: server.url },
       body: new URLSearchParams({ csrf_token: csrf, api_token: token }),
     });
-    const cookies = answer.headers.getSetCookie().map((one) => one.split(";")[0]);
-    return { cookie: [session, ...cookies].join("; "), csrf, status: answer.status };
+    const cookies = response.headers.getSetCookie().map((one) => one.split(";")[0]);
+    return { cookie: [session, ...cookies].join("; "), csrf, status: response.status };
   };
   const open = (path: string, cookie = "") =>
-    ask(path, undefined, { headers: { ...html, cookie } });
+    send(path, undefined, { headers: { ...html, cookie } });
 
   it("asks visitors to sign in before they can read", async () => {
     const away = await open("/ui/templates?status=READY");
@@ -252,7 +256,7 @@ describe("the page", () => {
       303,
       "/ui/sign-in?next=%2Fui%2Ftemplates%3Fstatus%3DREADY",
     ]);
-    expect((await ask("/ui/stream?topic=overview")).status).toBe(401);
+    expect((await send("/ui/stream?topic=overview")).status).toBe(401);
     expect((await open("/ui/sign-in")).text).toContain("requires a token from everybody");
   });
 
@@ -312,8 +316,8 @@ describe("the page", () => {
 it("without access tokens, the token of the file works as it did", async () => {
   isRequired = false;
   issued.clear();
-  expect((await ask("/v1/templates")).status).toBe(200);
-  expect((await ask("/v1/tokens")).status).toBe(401);
-  expect((await ask("/v1/tokens", FILE_TOKEN)).status).toBe(200);
-  expect((await ask("/ui/", undefined, { headers: { accept: "text/html" } })).status).toBe(200);
+  expect((await send("/v1/templates")).status).toBe(200);
+  expect((await send("/v1/tokens")).status).toBe(401);
+  expect((await send("/v1/tokens", FILE_TOKEN)).status).toBe(200);
+  expect((await send("/ui/", undefined, { headers: { accept: "text/html" } })).status).toBe(200);
 });

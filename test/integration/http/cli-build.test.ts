@@ -18,8 +18,8 @@ let shell: CliShell;
 beforeEach(async () => {
   dir = mkdtempSync(join(tmpdir(), "tc-cli-build-"));
   writeFiles(dir, { "uploads/.keep": "", "app/main.js": "1;\n" });
-  const room = { wrote: () => undefined, release: () => undefined };
-  const space = { hold: async () => room };
+  const reservation = { wrote: () => undefined, release: () => undefined };
+  const space = { reserve: async () => reservation };
   const deps = { clock: realClock, random: realRandom, log: recordingLog([]), space };
   shell = await openCliShell({ uploads: new Uploads({ ...deps, dir: join(dir, "uploads") }) });
 });
@@ -38,8 +38,8 @@ CMD ["node", "/app/main.js"]
 /** Runs `tpl build` in the folder `app`, with that Dockerfile. */
 function build(dockerfile: string, options = "", env: Record<string, string> = {}) {
   writeFiles(dir, { "app/Dockerfile": dockerfile });
-  const words = options.split(" ").filter((word) => word !== "");
-  return shell.run(["tpl", "build", join(dir, "app"), ...words], "", { env });
+  const args = options.split(" ").filter((word) => word !== "");
+  return shell.run(["tpl", "build", join(dir, "app"), ...args], "", { env });
 }
 
 const sent = (): BuildTemplateRequest[] =>
@@ -47,7 +47,7 @@ const sent = (): BuildTemplateRequest[] =>
     name === "buildTemplate" ? [argument as BuildTemplateRequest] : [],
   );
 
-async function requestOf(dockerfile: string, options: string): Promise<BuildTemplateRequest> {
+async function createRequest(dockerfile: string, options: string): Promise<BuildTemplateRequest> {
   const done = await build(dockerfile, options);
   expect(done.code, done.err).toBe(0);
   const request = sent().at(-1);
@@ -60,7 +60,7 @@ describe("tpl build", () => {
     const options =
       "--name web -t web-v2 --tag latest --label team=a --cpu 500 --memory 1g " +
       "--writable-layer-size 512m --expose 9000 --node node-a --no-cache";
-    expect(await requestOf(WEB, options)).toMatchObject({
+    expect(await createRequest(WEB, options)).toMatchObject({
       display_name: "web",
       tags: ["web-v2", "latest"],
       labels: { team: "a" },
@@ -86,8 +86,8 @@ describe("tpl build", () => {
   ])("with %j waits for what can respond", async (options, start, probe) => {
     const done = await build(WEB, options);
     const isFromCheck = probe !== undefined && probe.port === 3000;
-    const told = "Dockerfile:4: HEALTHCHECK is the readiness probe: port 3000/up must respond;";
-    expect(done.err.includes(`note: ${told}`)).toBe(isFromCheck);
+    const reported = "Dockerfile:4: HEALTHCHECK is the readiness probe: port 3000/up must respond;";
+    expect(done.err.includes(`note: ${reported}`)).toBe(isFromCheck);
     const [request] = sent();
     expect([request?.start, request?.probe]).toEqual([start, probe]);
   });
@@ -150,9 +150,9 @@ describe("tpl build", () => {
     expect(sent()[0]?.stages[0]?.steps).toMatchObject([{ sources: ["main.js"], to: "/" }]);
     const twice = await shell.run([...line, "--registry-password-stdin"], "FROM node\n");
     expect(twice.err).toMatch(/^error: standard input has the Dockerfile: give the password with/);
-    const alone = await shell.run("tpl build -", "FROM node\n");
-    expect(alone).toMatchObject({ code: 2 });
-    expect(alone.err).toMatch(/^error: - is no folder: -f - reads the Dockerfile from/);
+    const single = await shell.run("tpl build -", "FROM node\n");
+    expect(single).toMatchObject({ code: 2 });
+    expect(single.err).toMatch(/^error: - is no folder: -f - reads the Dockerfile from/);
   });
 
   it("returns at once with --detach", async () => {

@@ -94,9 +94,9 @@ describe("leaving", () => {
       "cluster join t --discard --accept-data-loss",
       { token: "t", discard: true, accept_data_loss: true },
     ],
-  ])("%s accepts a data loss only with the flag", async (line, asked) => {
+  ])("%s accepts a data loss only with the flag", async (line, requested) => {
     expect((await shell.run(line)).code).toBe(0);
-    expect(lastBody()).toEqual(asked);
+    expect(lastBody()).toEqual(requested);
   });
 });
 

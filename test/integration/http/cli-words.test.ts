@@ -15,21 +15,21 @@ import { realClock } from "../../support/real-clock.ts";
 let shell: CliShell;
 let dir: string;
 /** Responds with a web page, and never responds below /v1/nodes. */
-let stranger: Server;
+let foreignServer: Server;
 let url: string;
 
 beforeAll(async () => {
   shell = await openCliShell();
   dir = await mkdtemp(join(tmpdir(), "tc-words-"));
-  stranger = createServer((request, answer) => {
-    if (request.url?.startsWith("/v1/nodes") !== true) answer.end("<html>hello</html>");
+  foreignServer = createServer((request, response) => {
+    if (request.url?.startsWith("/v1/nodes") !== true) response.end("<html>hello</html>");
   });
-  await new Promise<void>((done) => stranger.listen(0, "127.0.0.1", done));
-  url = `http://127.0.0.1:${(stranger.address() as AddressInfo).port}`;
+  await new Promise<void>((done) => foreignServer.listen(0, "127.0.0.1", done));
+  url = `http://127.0.0.1:${(foreignServer.address() as AddressInfo).port}`;
 });
 afterAll(async () => {
-  stranger.closeAllConnections();
-  stranger.close();
+  foreignServer.closeAllConnections();
+  foreignServer.close();
   await shell.close();
   await rm(dir, { recursive: true });
 });
@@ -86,7 +86,7 @@ describe("errors", () => {
       },
       { version: "1" },
     );
-    await new Promise((asked) => stranger.once("request", asked));
+    await new Promise((requested) => foreignServer.once("request", requested));
     interrupt.abort();
     expect(await run).toBe(130);
     expect(err).toBe("");

@@ -60,8 +60,8 @@ async function run(line: string | readonly string[], shell: Shell = {}): Promise
     interrupted: shell.interrupted ?? new AbortController().signal,
     clock: realClock,
   };
-  const words = typeof line === "string" ? line.split(" ").filter((word) => word !== "") : line;
-  ran.code = await runCli(words, io, { version: "1.2.3" });
+  const args = typeof line === "string" ? line.split(" ").filter((word) => word !== "") : line;
+  ran.code = await runCli(args, io, { version: "1.2.3" });
   return ran;
 }
 
@@ -133,11 +133,14 @@ describe("tpl", () => {
       ],
     ]);
     expect(fixture.service.calls[0]?.argument).toMatchObject({ force: true });
-    const alone = await run("tpl delete tpl-3");
-    expect([alone.code, alone.err.split("\n")[0]]).toEqual([3, "error: template tpl-3 not found"]);
+    const single = await run("tpl delete tpl-3");
+    expect([single.code, single.err.split("\n")[0]]).toEqual([
+      3,
+      "error: template tpl-3 not found",
+    ]);
     fixture.service.templates.push({ ...one, template_id: "tpl-5" });
-    const told = await run("tpl delete tpl-3 tpl-5 --json");
-    expect([told.code, JSON.parse(told.out)]).toEqual([
+    const reported = await run("tpl delete tpl-3 tpl-5 --json");
+    expect([reported.code, JSON.parse(reported.out)]).toEqual([
       3,
       {
         deleted: ["tpl-5"],
@@ -246,8 +249,8 @@ describe("compat", () => {
 });
 
 describe("tpl create-from-image", () => {
-  const words = ["tpl", "create-from-image", "--image", "r.example/web:1"];
-  const asked = () => fixture.service.calls.at(-1)?.argument as CreateFromImageRequest;
+  const args = ["tpl", "create-from-image", "--image", "r.example/web:1"];
+  const requested = () => fixture.service.calls.at(-1)?.argument as CreateFromImageRequest;
 
   it("sends each flag as the request's field", async () => {
     const flags =
@@ -255,10 +258,10 @@ describe("tpl create-from-image", () => {
       " --cmd /bin/sh --arg -c --dns 10.0.0.1 --probe 8080 --probe-path /up --cpu 500" +
       " --memory 256 --node node-a --allow-internet-access --allow-out-cidr 10.0.0.0/8" +
       " --deny-out-cidr 0.0.0.0/0 --name web --label team=blue --no-with-cube-ca --detach";
-    const { code, out, err } = await run([...words, ...flags.split(" ")]);
+    const { code, out, err } = await run([...args, ...flags.split(" ")]);
     expect([code, err]).toEqual([0, "hint: follow it: templatecenter tpl watch job-2\n"]);
     expect(out).toContain("job_id: job-2\n");
-    expect(asked()).toEqual({
+    expect(requested()).toEqual({
       source_image_ref: "r.example/web:1",
       writable_layer_size: "2Gi",
       display_name: "web",
@@ -293,8 +296,8 @@ describe("tpl create-from-image", () => {
   });
 
   it("probes the first exposed port, and has the Go package's defaults", async () => {
-    await run([...words, "--expose-port", "80", "--detach"]);
-    expect(asked().container_overrides).toMatchObject({
+    await run([...args, "--expose-port", "80", "--detach"]);
+    expect(requested().container_overrides).toMatchObject({
       resources: { cpu: "2000m", mem: "2000Mi" },
       probe: { port: 80 },
     });
@@ -307,7 +310,7 @@ describe("tpl create-from-image", () => {
     ["--cpu 0", "must be a whole number above 0"],
     ["--imag x", "(Did you mean --image?)"],
   ])("refuses %s with exit 2 and sends no request", async (flags, text) => {
-    const { code, err } = await run([...words, ...flags.split(" ")]);
+    const { code, err } = await run([...args, ...flags.split(" ")]);
     expect(code).toBe(2);
     expect(err).toContain(text);
     expect(fixture.service.calls).toEqual([]);
@@ -315,8 +318,8 @@ describe("tpl create-from-image", () => {
 
   it("takes the registry password from stdin, a file, the environment, and a flag with a warning", async () => {
     const password = async (flags: string[], shell: Shell = {}) => {
-      const { err } = await run([...words, "--detach", ...flags], shell);
-      return [asked().registry_password, err.includes("warning: --registry-password shows")];
+      const { err } = await run([...args, "--detach", ...flags], shell);
+      return [requested().registry_password, err.includes("warning: --registry-password shows")];
     };
     const file = join(dir, "pw");
     await writeFile(file, "from-file\n");
@@ -329,11 +332,11 @@ describe("tpl create-from-image", () => {
     expect(await password([], { env })).toEqual(["from-env", false]);
     expect(await password(["--registry-password", "x"])).toEqual(["x", true]);
     const both = ["--registry-password", "x", "--registry-password-stdin"];
-    expect((await run([...words, ...both])).code).toBe(2);
+    expect((await run([...args, ...both])).code).toBe(2);
   });
 
   it("shows the daemon's field errors", async () => {
-    const { code, err } = await run([...words, "--name", "Not Valid", "--detach"]);
+    const { code, err } = await run([...args, "--name", "Not Valid", "--detach"]);
     expect(code).toBe(2);
     expect(err).toContain("/display_name: must be lower-case letters, digits and dashes");
   });
@@ -350,7 +353,7 @@ describe("tpl create-from-image", () => {
     const onOut = (all: string) => {
       turn = turn.then(() => finish(all));
     };
-    const { code, out } = await run([...words, "--wait"], { onOut });
+    const { code, out } = await run([...args, "--wait"], { onOut });
     expect(code).toBe(0);
     const lines = out.split("\n");
     expect(lines[0]).toBe(
@@ -368,7 +371,7 @@ describe("tpl create-from-image", () => {
       }
     };
     const onOut = (all: string) => void Promise.resolve().then(() => ended(all));
-    const ran = await run(words, { isTty: true, env: { NO_COLOR: "1" }, onOut });
+    const ran = await run(args, { isTty: true, env: { NO_COLOR: "1" }, onOut });
     expect(ran.code).toBe(0);
     expect(ran.err).toContain("100% [9/9] READY");
     expect(ran.err).not.toContain("\u001b[36m");
@@ -380,7 +383,7 @@ describe("tpl create-from-image", () => {
     const onOut = (all: string) => {
       if (all.includes("PULLING")) stop.abort();
     };
-    const { code, err } = await run([...words, "--wait"], { interrupted: stop.signal, onOut });
+    const { code, err } = await run([...args, "--wait"], { interrupted: stop.signal, onOut });
     expect(code).toBe(130);
     expect(err).toContain("the job continues; follow it with: templatecenter tpl watch job-2");
     expect(fixture.service.jobs[1]?.status).toBe("PENDING");

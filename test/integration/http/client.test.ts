@@ -18,13 +18,13 @@ beforeAll(async () => {
 afterAll(() => rm(dir, { recursive: true, force: true }));
 
 /** Returns the call as a programmer would write it. */
-function codeOf({ method, url, path, query, headers, body }: ApiCall): string {
+function generateCall({ method, url, path, query, headers, body }: ApiCall): string {
   const params = { ...(path && { path }), ...(query && { query }) };
   const options = { params, ...(headers && { headers }), ...(body !== undefined && { body }) };
   return `  shown((await client.${method}("${url}", ${JSON.stringify(options)})).error);`;
 }
 
-async function errorsOf(source: string): Promise<string[]> {
+async function compileErrors(source: string): Promise<string[]> {
   const file = join(dir, "client.ts");
   await writeFile(file, source);
   const options: ts.CompilerOptions = {
@@ -59,8 +59,8 @@ it("uses every operation, with numbers and truth values as such", async () => {
   shown(page?.items[0]?.replicas[0]?.node_id ?? page?.next_token);
   const health = await client.GET("/healthz", { params: { query: { verbose: true } } });
   shown(health.data?.checks?.[0]?.detail);`;
-  const main = `export async function main() {\n${calls.map(codeOf).join("\n")}\n${fields}\n}\n`;
-  expect(await errorsOf(HEAD + main)).toEqual([]);
+  const main = `export async function main() {\n${calls.map(generateCall).join("\n")}\n${fields}\n}\n`;
+  expect(await compileErrors(HEAD + main)).toEqual([]);
   const wrong = `void client.GET("/v1/templates", { params: { query: { limit: "2" } } });`;
-  expect(await errorsOf(HEAD + wrong)).toEqual([expect.stringContaining("'number'")]);
+  expect(await compileErrors(HEAD + wrong)).toEqual([expect.stringContaining("'number'")]);
 });

@@ -8,9 +8,9 @@ import { httpFixture, tokenHash } from "../../support/http-app.ts";
 const CA = { name: "cube-root-ca.crt", pem: "-----BEGIN CERTIFICATE-----\n" };
 const fixture = httpFixture({ egressCa: async () => CA });
 const { service } = fixture;
-const clientOf = ({ app }: typeof fixture) =>
+const createClient = ({ app }: typeof fixture) =>
   cubeClient((path, options) => app.fetch(new Request(`http://localhost${path}`, options)));
-const ask = clientOf(fixture);
+const send = createClient(fixture);
 const TPL = "tpl-000000000000000000000001";
 const called = () => service.calls.at(-1);
 
@@ -26,7 +26,7 @@ const image = {
 
 describe("a request for a template of an image", () => {
   it("reaches the command with today's names, whichever way its fields are written", async () => {
-    const { code, body } = await ask("POST /cube/template/from-image", {
+    const { code, body } = await send("POST /cube/template/from-image", {
       ...image,
       template_id: "tpl-mine",
       registry_username: "",
@@ -90,7 +90,7 @@ describe("a request for a template of an image", () => {
     [{ run_as_user: null, run_as_username: "" }, undefined],
   ])("reads the user from %j", async (security_context, user) => {
     const request = { ...image, container_overrides: { security_context } };
-    await ask("POST /cube/template/from-image", request);
+    await send("POST /cube/template/from-image", request);
     const { container_overrides: read } = called()?.argument as {
       container_overrides?: { security_context?: { user?: unknown } };
     };
@@ -107,7 +107,7 @@ describe("a request for a template of an image", () => {
         cubevs_context: { denyOut: ["10.0.0.0/8"] },
       });
       const type = { "content-type": "application/x-www-form-urlencoded" };
-      const made = await ask("POST /cube/template/from-image", body, type);
+      const made = await send("POST /cube/template/from-image", body, type);
       expect([made.code, made.body["requestID"]]).toEqual([200, "r-1"]);
       expect(made.headers.get("x-request-id")).toBe("r-1");
       expect(called()?.argument).toMatchObject({
@@ -118,7 +118,7 @@ describe("a request for a template of an image", () => {
 
   it("loses fields that nobody has ever read, and the log names them", async () => {
     const more = { size_mb: 1_024, flavour: "", container_overrides: { tty: true, probe: {} } };
-    expect((await ask("POST /cube/template/from-image", { ...image, ...more })).code).toBe(200);
+    expect((await send("POST /cube/template/from-image", { ...image, ...more })).code).toBe(200);
     expect(called()?.argument).toMatchObject({ container_overrides: {} });
     expect(fixture.logs.findLast(({ fields }) => "fields" in fields)?.fields).toMatchObject({
       fields: ["/size_mb", "/container_overrides/tty"],
@@ -158,7 +158,7 @@ describe("a request for a template of an image", () => {
     ["exposed_ports/0", { exposed_ports: [70_000] }],
   ])("is refused with 130400 for what it can't have: %s", async (name, more) => {
     const before = service.calls.length;
-    const refused = await ask("POST /cube/template/from-image", { ...image, ...more });
+    const refused = await send("POST /cube/template/from-image", { ...image, ...more });
     expect([refused.status, refused.code]).toEqual([200, 130_400]);
     expect(refused.message).toContain(name);
     expect(service.calls.length).toBe(before);
@@ -187,14 +187,14 @@ describe("a request for a template of an image", () => {
 });
 
 it("has its id in the response as it was sent, also in a query", async () => {
-  const made = await ask("POST /cube/template/from-image", { ...image, requestID: "my build #1" });
+  const made = await send("POST /cube/template/from-image", { ...image, requestID: "my build #1" });
   expect(made.body["requestID"]).toBe("my build #1");
   expect(called()?.argument).toMatchObject({ request_id: "my build #1" });
-  expect((await ask("GET /cube/snapshot?request_id=q-1")).body["requestID"]).toBe("q-1");
+  expect((await send("GET /cube/snapshot?request_id=q-1")).body["requestID"]).toBe("q-1");
 });
 
 it("deletes a template that is still being built only with force", async () => {
-  await ask("DELETE /cube/template", { RequestID: "r", template_id: "tpl-x", force: true });
+  await send("DELETE /cube/template", { RequestID: "r", template_id: "tpl-x", force: true });
   expect(called()).toMatchObject({
     name: "deleteTemplate",
     argument: { id: "tpl-x", force: true },
@@ -220,7 +220,7 @@ describe("a request for a sandbox", () => {
   };
 
   it("becomes a template with its containers, volumes and ports", async () => {
-    const made = await ask("POST /cube/template", sandbox);
+    const made = await send("POST /cube/template", sandbox);
     expect(made.code).toBe(200);
     expect(made.body).toMatchObject({
       version: "v2",
@@ -252,17 +252,17 @@ describe("a request for a sandbox", () => {
   it("is refused for a volume that would be missing, and without its id", async () => {
     const source = { host_dir_volumes: { path: "/srv" } };
     const volumes = [{ name: "w", volume_source: source }];
-    const refused = await ask("POST /cube/template", { ...sandbox, volumes });
+    const refused = await send("POST /cube/template", { ...sandbox, volumes });
     expect(refused.code).toBe(130_400);
     expect(refused.message).toContain("volumes/0/volume_source/host_dir_volumes");
-    const nameless = await ask("POST /cube/template", { ...sandbox, requestID: undefined });
+    const nameless = await send("POST /cube/template", { ...sandbox, requestID: undefined });
     expect([nameless.code, nameless.message]).toEqual([130_400, "requestID is required"]);
   });
 
   it("comes with a commit, which responds with the new template and its build", async () => {
     const create_request = { ...sandbox, requestID: "other" };
     const body = { requestID: "r-3", sandbox_id: "sb-1", template_id: "tpl-x", create_request };
-    const made = await ask("POST /cube/sandbox/commit", body);
+    const made = await send("POST /cube/sandbox/commit", body);
     expect(made.body).toMatchObject({ template_id: TPL, build_id: service.jobs.at(-1)?.job_id });
     expect(called()?.argument).toMatchObject({
       request_id: "r-3",
@@ -270,13 +270,13 @@ describe("a request for a sandbox", () => {
       create_request: { containers: [{ probe: { port: 80 } }] },
     });
     for (const name of ["requestID", "sandbox_id"]) {
-      const refused = await ask("POST /cube/sandbox/commit", { ...body, [name]: "" });
+      const refused = await send("POST /cube/sandbox/commit", { ...body, [name]: "" });
       expect([refused.code, refused.message]).toEqual([130_400, `${name} is required`]);
     }
   });
 
   it("is shown merged with its template's, in the form in which it was sent", async () => {
-    const { code, body } = await ask("POST /cube/sandbox/preview", sandbox);
+    const { code, body } = await send("POST /cube/sandbox/preview", sandbox);
     expect(code).toBe(200);
     const { exposed_ports: _ports, timeout: _timeout, ...same } = sandbox;
     expect(body["api_request"]).toMatchObject({
@@ -288,10 +288,10 @@ describe("a request for a sandbox", () => {
       exposed_ports: [80, 8080],
       containers: [{ resources: { cpu: "2000m", mem: "2000Mi" } }],
     });
-    const nobody = await ask("POST /cube/sandbox/preview", { requestID: "r" });
+    const nobody = await send("POST /cube/sandbox/preview", { requestID: "r" });
     expect([nobody.code, nobody.message]).toEqual([130_400, "template_id is required"]);
     const unknown = { annotations: { "cube.master.appsnapshot.template.id": "tpl-none" } };
-    expect((await ask("POST /cube/sandbox/preview", unknown)).code).toBe(130_404);
+    expect((await send("POST /cube/sandbox/preview", unknown)).code).toBe(130_404);
   });
 });
 
@@ -318,7 +318,7 @@ describe("an error", () => {
   ])("of %s, %s, has the code %i", async (route, error, code) => {
     service.failWith = new AppError(error, "because");
     const body = route.endsWith("/from-image") ? image : request;
-    const refused = await ask(route, body);
+    const refused = await send(route, body);
     expect(refused).toMatchObject({ status: 200, code, message: "because" });
     // Two conflicts have one code, and different reasons.
     expect(refused.body["ret"]).toMatchObject({ error_code: error });
@@ -327,15 +327,15 @@ describe("an error", () => {
   it("of the compat routes has the code -1, unless the request is wrong", async () => {
     const adopt = { action: "adopt_baseline", template_id: TPL };
     service.failWith = new Error("disk");
-    expect((await ask("POST /cube/template/compat", adopt)).code).toBe(-1);
-    const wrong = await ask("POST /cube/template/compat", { action: "forget" });
+    expect((await send("POST /cube/template/compat", adopt)).code).toBe(-1);
+    const wrong = await send("POST /cube/template/compat", { action: "forget" });
     expect([wrong.code, wrong.message]).toEqual([130_400, "unsupported template compat action"]);
-    expect((await ask("POST /cube/template/compat", { action: "rescan" })).code).toBe(130_400);
+    expect((await send("POST /cube/template/compat", { action: "rescan" })).code).toBe(130_400);
   });
 
   it("hides what the client must not see, and is in log and audit trail", async () => {
     service.failWith = new Error("secret path");
-    const refused = await ask("DELETE /cube/template", request);
+    const refused = await send("DELETE /cube/template", request);
     expect([refused.code, refused.message]).toEqual([130_593, "internal error"]);
     expect(fixture.logs.findLast(({ level }) => level === "error")?.fields["error"]).toContain(
       "secret path",
@@ -350,7 +350,7 @@ describe("an error", () => {
 
   it("of a route that is not served is a real 404, and the log names the client", async () => {
     const agent = { "user-agent": "old-script/1" };
-    const unknown = await ask("POST /cube/sandbox/list", undefined, agent);
+    const unknown = await send("POST /cube/sandbox/list", undefined, agent);
     expect([unknown.status, unknown.body["ret"]]).toEqual([404, undefined]);
     const warned = fixture.logs.findLast(({ level }) => level === "warn");
     expect(warned?.fields).toMatchObject({ client: "old-script/1", path: "/cube/sandbox/list" });
@@ -363,8 +363,8 @@ describe("a download", () => {
   it("has the bytes for the token in the address or in the header", async () => {
     const header = { "x-cube-artifact-token": "the-token" };
     for (const got of [
-      await ask(`${path}rfs-1&token=the-token`),
-      await ask(`${path}rfs-1`, undefined, header),
+      await send(`${path}rfs-1&token=the-token`),
+      await send(`${path}rfs-1`, undefined, header),
     ]) {
       expect(got.status).toBe(200);
       expect(Object.fromEntries(got.headers)).toMatchObject({
@@ -373,15 +373,15 @@ describe("a download", () => {
         "x-cube-artifact-id": "rfs-1",
       });
     }
-    const part = await ask(`${path}rfs-1&token=the-token`, undefined, { range: "bytes=0-9" });
+    const part = await send(`${path}rfs-1&token=the-token`, undefined, { range: "bytes=0-9" });
     expect([part.status, part.headers.get("content-range")]).toEqual([206, "bytes 0-9/1000"]);
-    const head = await ask(`${path.replace("GET", "HEAD")}rfs-1&token=the-token`);
+    const head = await send(`${path.replace("GET", "HEAD")}rfs-1&token=the-token`);
     expect([head.status, head.headers.get("content-length")]).toEqual([200, "1000"]);
   });
 
   it("that fails has a real status, so that no host takes the error for the file", async () => {
     const outcome = async (rest: string) => {
-      const { status, code } = await ask(`${path}${rest}`);
+      const { status, code } = await send(`${path}${rest}`);
       return [status, code];
     };
     expect(await outcome("")).toEqual([400, 130_400]);
@@ -396,25 +396,25 @@ describe("a download", () => {
   });
 
   it("of the CA finds the operator's file, and nothing else", async () => {
-    const found = await ask("GET /cube/ca/cube-root-ca.crt");
+    const found = await send("GET /cube/ca/cube-root-ca.crt");
     expect([found.status, found.body["text"]]).toEqual([200, CA.pem]);
-    expect((await ask("GET /cube/ca/other.crt")).status).toBe(404);
-    const without = clientOf(httpFixture());
+    expect((await send("GET /cube/ca/other.crt")).status).toBe(404);
+    const without = createClient(httpFixture());
     expect((await without("GET /cube/ca/cube-root-ca.crt")).status).toBe(404);
   });
 });
 
 it("needs a token for changes as everywhere, which may be in X-API-Key", async () => {
   const guarded = httpFixture({ auth: { tokens: [{ name: "ci", sha256: tokenHash("right") }] } });
-  const guardedAsk = clientOf(guarded);
-  const refused = await guardedAsk("POST /cube/template/from-image", image);
+  const guardedRequest = createClient(guarded);
+  const refused = await guardedRequest("POST /cube/template/from-image", image);
   expect([refused.status, refused.code]).toEqual([200, 130_401]);
   expect(guarded.audit.at(-1)).toMatchObject({ result: "unauthorized" });
   for (const [name, value] of [
     ["authorization", "Bearer right"],
     ["x-api-key", "right"],
   ] as const) {
-    const made = await guardedAsk("POST /cube/template/from-image", image, { [name]: value });
+    const made = await guardedRequest("POST /cube/template/from-image", image, { [name]: value });
     expect(made.code).toBe(200);
     expect(guarded.audit.at(-1)).toMatchObject({
       action: "POST /cube/template/from-image",
@@ -422,7 +422,7 @@ it("needs a token for changes as everywhere, which may be in X-API-Key", async (
       result: "ok",
     });
   }
-  expect((await guardedAsk("GET /cube/template")).code).toBe(200);
+  expect((await guardedRequest("GET /cube/template")).code).toBe(200);
 });
 
 it("numbers of a job are whole, and a failed one says why", async () => {
@@ -433,7 +433,7 @@ it("numbers of a job are whole, and a failed one says why", async () => {
     operation: "BUILD",
   } as const;
   service.jobs.push(aJob({ job_id: "job-odd", ...more }));
-  const { body } = await ask("GET /cube/template/from-image?job_id=job-odd");
+  const { body } = await send("GET /cube/template/from-image?job_id=job-odd");
   expect(body["job"]).toMatchObject({
     progress: 30,
     pull_speed_bps: 13,

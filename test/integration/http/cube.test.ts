@@ -18,11 +18,11 @@ let template: string;
 let node: string;
 let artifact: string;
 
-const ask = cubeClient((path, options) => daemon.fetch(daemon.url, path, options as object));
+const send = cubeClient((path, options) => daemon.fetch(daemon.url, path, options as object));
 const right = async (route: string, body?: unknown): Promise<Row> => {
-  const { status, code, message, body: answer } = await ask(route, body);
+  const { status, code, message, body: response } = await send(route, body);
   expect([status, code, message], route).toEqual([200, 200, "success"]);
-  return answer;
+  return response;
 };
 const ended = (id: unknown) =>
   waitFor("the job", async () => {
@@ -66,7 +66,10 @@ afterAll(async () => {
 });
 
 const run = async (sandbox_id: string, template_id = template) => {
-  const { status, body } = await daemon.ask("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  const { status, body } = await daemon.request("POST", "/v1/sandboxes", {
+    template_id,
+    sandbox_id,
+  });
   expect(status, JSON.stringify(body)).toBe(201);
 };
 
@@ -170,8 +173,8 @@ describe("a template", () => {
       });
     }
     for (const flag of ["true", "1"]) {
-      const shown = await right(`GET /cube/template?template_id=web&include_request=${flag}`);
-      expect(shown["create_request"]).toMatchObject({
+      const view = await right(`GET /cube/template?template_id=web&include_request=${flag}`);
+      expect(view["create_request"]).toMatchObject({
         requestID: TEXT,
         annotations: { "cube.master.appsnapshot.template.id": template },
         volumes: [{ name: "cube_rootfs_rw", volume_source: { empty_dir: { size_limit: "64Mi" } } }],
@@ -184,12 +187,12 @@ describe("a template", () => {
         ],
       });
     }
-    expect((await ask("GET /cube/template?template_id=tpl-none")).code).toBe(130_404);
+    expect((await send("GET /cube/template?template_id=tpl-none")).code).toBe(130_404);
   });
 
   it("is made of another one's request, which nothing is lost of", async () => {
-    const shown = await right("GET /cube/template?template_id=web&include_request=true");
-    const create = shown["create_request"] as Row;
+    const view = await right("GET /cube/template?template_id=web&include_request=true");
+    const create = view["create_request"] as Row;
     const annotations = {
       ...(create["annotations"] as Row),
       "cube.master.appsnapshot.template.id": "tpl-copied",
@@ -210,7 +213,7 @@ describe("a template", () => {
       containers: [container],
       volumes: create["volumes"],
     });
-    const twice = await ask("POST /cube/template", copied);
+    const twice = await send("POST /cube/template", copied);
     expect([twice.code, twice.message]).toEqual([130_400, "template tpl-copied already exists"]);
     const gone = {
       RequestID: "r",
@@ -219,8 +222,8 @@ describe("a template", () => {
       sync: true,
     };
     expect(await right("DELETE /cube/template", gone)).toMatchObject({ template_id: "tpl-copied" });
-    expect((await ask("DELETE /cube/template", gone)).code).toBe(130_404);
-    const nameless = await ask("DELETE /cube/template", { RequestID: "r" });
+    expect((await send("DELETE /cube/template", gone)).code).toBe(130_404);
+    const nameless = await send("DELETE /cube/template", { RequestID: "r" });
     expect([nameless.code, nameless.message]).toEqual([130_400, "template_id is required"]);
   });
 
@@ -231,16 +234,16 @@ describe("a template", () => {
     });
     for (const alias of [{}, { alias: null }, { alias: "" }]) {
       await right(`PUT /cube/template/${template}/alias`, alias);
-      expect((await ask("GET /cube/template?template_id=site")).code).toBe(130_404);
+      expect((await send("GET /cube/template?template_id=site")).code).toBe(130_404);
     }
-    const wrong = await ask(`PUT /cube/template/${template}/alias`, { alias: "tpl-x" });
+    const wrong = await send(`PUT /cube/template/${template}/alias`, { alias: "tpl-x" });
     expect(wrong.code).toBe(130_400);
     await right(`PUT /cube/template/${template}/alias`, { alias: "web" });
   });
 
   it("is redone, by a job whose progress has a short form", async () => {
     const body = { requestID: "redo-1", template_id: template, failed_only: true };
-    const none = await ask("POST /cube/template/redo", body);
+    const none = await send("POST /cube/template/redo", body);
     expect([none.code, none.message]).toEqual([
       130_400,
       "no failed template replicas matched redo request",
@@ -272,26 +275,26 @@ describe("a template", () => {
       progress: 100,
       message: "READY",
     });
-    expect((await ask("GET /cube/template/build/none/status")).code).toBe(130_404);
+    expect((await send("GET /cube/template/build/none/status")).code).toBe(130_404);
   });
 
   it("has an artifact, whose bytes match what is said of them", async () => {
-    const { job: shown } = await right(`GET /cube/rootfs-artifact?artifact_id=${artifact}`);
-    expect(shown).toEqual({ artifact_id: artifact, artifact_status: "READY", artifact: stored() });
-    expect((await ask("GET /cube/rootfs-artifact")).message).toBe("artifact_id is required");
-    expect((await ask("GET /cube/rootfs-artifact?artifact_id=none")).code).toBe(130_404);
+    const { job: view } = await right(`GET /cube/rootfs-artifact?artifact_id=${artifact}`);
+    expect(view).toEqual({ artifact_id: artifact, artifact_status: "READY", artifact: stored() });
+    expect((await send("GET /cube/rootfs-artifact")).message).toBe("artifact_id is required");
+    expect((await send("GET /cube/rootfs-artifact?artifact_id=none")).code).toBe(130_404);
     const { download_token: token } = await daemon.get(`/v1/artifacts/${artifact}?include_token=1`);
     const path = `/cube/template/artifact/download?artifact_id=${artifact}&token=${String(token)}`;
     const got = await daemon.fetch(daemon.url, path);
     const bytes = Buffer.from(await got.arrayBuffer());
-    const { ext4_size_bytes, ext4_sha256 } = (shown as Row)["artifact"] as Row;
+    const { ext4_size_bytes, ext4_sha256 } = (view as Row)["artifact"] as Row;
     expect(bytes.length).toBe(ext4_size_bytes);
     expect(createHash("sha256").update(bytes).digest("hex")).toBe(ext4_sha256);
   });
 
   it("is not found as a job by what is none, and a missing id is named", async () => {
-    expect((await ask("GET /cube/template/from-image")).message).toBe("job_id is required");
-    expect((await ask("GET /cube/template/from-image?job_id=none")).code).toBe(130_404);
+    expect((await send("GET /cube/template/from-image")).message).toBe("job_id is required");
+    expect((await send("GET /cube/template/from-image?job_id=none")).code).toBe(130_404);
   });
 });
 
@@ -349,7 +352,7 @@ describe("compat", () => {
     });
     const adopt = { action: "adopt_baseline", template_id: template };
     expect(await right("POST /cube/template/compat", adopt)).toMatchObject({ updated: 0 });
-    expect((await ask("POST /cube/template/compat", { ...adopt, template_id: "x" })).code).toBe(
+    expect((await send("POST /cube/template/compat", { ...adopt, template_id: "x" })).code).toBe(
       130_404,
     );
     await right("POST /cube/template/compat", { action: "rescan", all_nodes: true });
@@ -395,11 +398,11 @@ describe("a snapshot", () => {
 
   beforeAll(async () => {
     await run("sb-1");
-    const used = await ask("DELETE /cube/template", { template_id: template });
+    const used = await send("DELETE /cube/template", { template_id: template });
     const { error_code: reason } = used.body["ret"] as Row;
     expect([used.code, reason]).toEqual([130_409, "template_in_use"]);
   });
-  afterAll(() => daemon.ask("DELETE", "/v1/sandboxes/sb-1"));
+  afterAll(() => daemon.request("DELETE", "/v1/sandboxes/sb-1"));
 
   it("is taken once for each request id", async () => {
     const body = {
@@ -417,17 +420,17 @@ describe("a snapshot", () => {
       operation: operation("CREATE", "snap-it"),
     });
     expect(await right("POST /cube/snapshot", body)).toEqual(made);
-    const other = await ask("POST /cube/snapshot", { ...body, display_name: "other" });
+    const other = await send("POST /cube/snapshot", { ...body, display_name: "other" });
     expect([other.code, (other.body["ret"] as Row)["error_code"]]).toEqual([
       130_409,
       "request_id_conflict",
     ]);
     for (const name of ["request_id", "sandbox_id"]) {
-      const refused = await ask("POST /cube/snapshot", { ...body, [name]: "" });
+      const refused = await send("POST /cube/snapshot", { ...body, [name]: "" });
       expect([refused.code, refused.message]).toEqual([130_400, `${name} is required`]);
     }
     const nobody = { request_id: "other", sandbox_id: "sb-none" };
-    expect((await ask("POST /cube/snapshot", nobody)).code).toBe(130_404);
+    expect((await send("POST /cube/snapshot", nobody)).code).toBe(130_404);
   });
 
   it("is listed by filters in any case, in pages, and shown", async () => {
@@ -449,7 +452,7 @@ describe("a snapshot", () => {
       expect((await right(`GET /cube/snapshot?${filter}`))["data"]).toEqual([]);
     }
     for (const token of ["x", "-1"]) {
-      const wrong = await ask(`GET /cube/snapshot?next_token=${token}`);
+      const wrong = await send(`GET /cube/snapshot?next_token=${token}`);
       expect([wrong.code, wrong.message]).toEqual([
         130_400,
         expect.stringMatching("invalid next_token"),
@@ -458,7 +461,7 @@ describe("a snapshot", () => {
     expect((await right(`GET /cube/snapshot/${snapshot}`))["snapshot"]).toEqual(view());
     const whole = await right(`GET /cube/snapshot/${snapshot}?include_request=1`);
     expect(whole["snapshot"]).toMatchObject({ create_request: { containers: [{}] } });
-    expect((await ask(`GET /cube/snapshot/${template}`)).code).toBe(130_404);
+    expect((await send(`GET /cube/snapshot/${template}`)).code).toBe(130_404);
     // Snapshots are templates, too: the last changed is the first of the list.
     const { data } = await right("GET /cube/template");
     expect((data as Row[]).map(({ template_id }) => template_id).slice(0, 1)).toEqual([snapshot]);
@@ -492,37 +495,37 @@ describe("a snapshot", () => {
     const two = await right("POST /cube/sandbox/rollback", named);
     const id = String((two["operation"] as Row)["operation_id"]);
     expect((await right(`GET /cube/operation/${id}`))["operation"]).toEqual(two["operation"]);
-    const other = await ask("POST /cube/sandbox/sb-2/rollback", named);
+    const other = await send("POST /cube/sandbox/sb-2/rollback", named);
     expect([other.code, other.message]).toEqual([
       130_400,
       "sandbox_id in path does not match request body",
     ]);
-    expect((await ask(`GET /cube/operation/${String(job["job_id"])}`)).code).toBe(130_404);
-    const used = await ask(`DELETE /cube/snapshot/${snapshot}`, { request_id: "early" });
+    expect((await send(`GET /cube/operation/${String(job["job_id"])}`)).code).toBe(130_404);
+    const used = await send(`DELETE /cube/snapshot/${snapshot}`, { request_id: "early" });
     const refused = [130_409, expect.stringContaining("active runtime ref of sb-1@")];
     expect([used.code, used.message]).toEqual(refused);
     // The rules are those for snapshots, whichever route is used to delete one.
-    const asTemplate = await ask("DELETE /cube/template", { template_id: snapshot });
+    const asTemplate = await send("DELETE /cube/template", { template_id: snapshot });
     expect([asTemplate.code, asTemplate.message]).toEqual(refused);
   });
 
   it("is deleted once its sandbox is gone, and then not found", async () => {
-    await daemon.ask("DELETE", "/v1/sandboxes/sb-1");
+    await daemon.request("DELETE", "/v1/sandboxes/sb-1");
     const gone = await right(`DELETE /cube/snapshot/${snapshot}?request_id=end-1`);
     expect(gone).toMatchObject({ requestID: "end-1", operation: operation("DELETE", "end-1") });
-    const again = await ask(`DELETE /cube/snapshot/${snapshot}`, { request_id: "end-1" });
+    const again = await send(`DELETE /cube/snapshot/${snapshot}`, { request_id: "end-1" });
     expect(again.code).toBe(130_404);
   });
 });
 
 it("a commit that the driver cannot finish is refused with the reason", async () => {
   await run("sb-2");
-  const shown = await right("GET /cube/template?template_id=web&include_request=true");
-  const { create_request } = shown;
+  const view = await right("GET /cube/template?template_id=web&include_request=true");
+  const { create_request } = view;
   const body = { requestID: "commit-1", sandbox_id: "sb-2", create_request };
-  const refused = await ask("POST /cube/sandbox/commit", body);
+  const refused = await send("POST /cube/sandbox/commit", body);
   expect(refused.message).toContain(`the driver exec of node ${node} cannot commit sandboxes`);
-  await daemon.ask("DELETE", "/v1/sandboxes/sb-2");
+  await daemon.request("DELETE", "/v1/sandboxes/sb-2");
 });
 
 it("a build that fails says why", async () => {
@@ -551,5 +554,5 @@ it("nodes are shown with their versions and templates", async () => {
   ]);
   const one = await right(`GET /internal/meta/nodes/${node}`);
   expect(one["data"]).toMatchObject({ local_templates: [{ template_id: template }] });
-  expect((await ask("GET /internal/meta/nodes/none")).code).toBe(130_404);
+  expect((await send("GET /internal/meta/nodes/none")).code).toBe(130_404);
 });

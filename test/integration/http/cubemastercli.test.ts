@@ -7,7 +7,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { cubeOutput } from "../../../src/daemon/cli/cubemastercli/output.ts";
-import { readOldWords, takeAddress } from "../../../src/daemon/cli/cubemastercli/arguments.ts";
+import {
+  translateLegacyArgs,
+  takeAddress,
+} from "../../../src/daemon/cli/cubemastercli/arguments.ts";
 import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
@@ -36,7 +39,7 @@ async function old(line: string | readonly string[]) {
   const details = lines.filter((one) => timed.test(one)).map((one) => one.replace(timed, ""));
   return { code, out, details, errors: lines.filter((one) => !timed.test(one)) };
 }
-const jsonOf = async (line: string) => {
+const parseJson = async (line: string) => {
   const { code, out } = await old(line);
   expect(code).toBe(0);
   expect(out).toMatch(/^\{\n {4}"requestID"/);
@@ -96,7 +99,7 @@ describe("jobs", () => {
       details: WHOLE,
       errors: [],
     });
-    expect(await jsonOf("template status -job-id=job-9 -json")).toMatchObject({
+    expect(await parseJson("template status -job-id=job-9 -json")).toMatchObject({
       job: {
         job_id: "job-9",
         redo_scope: ["a", "b"],
@@ -144,7 +147,7 @@ describe("jobs", () => {
       ...["progress: 100%", "message: gone"],
     ];
     expect((await old("tpl build-status --build-id job-9")).details).toEqual(lines);
-    expect(await jsonOf("tpl build-status --build-id job-9 --json")).toMatchObject({
+    expect(await parseJson("tpl build-status --build-id job-9 --json")).toMatchObject({
       build_id: "job-9",
       status: "error",
       progress: 100,
@@ -175,7 +178,7 @@ describe("templates", () => {
       ...["CREATED_AT", "IMAGE_INFO"],
     ]);
     expect(wide[2]).toEqual(["tpl-2", "-", "READY", "v2", "-", AT, image_info]);
-    expect(await jsonOf("tpl list --json")).toMatchObject({
+    expect(await parseJson("tpl list --json")).toMatchObject({
       data: [{ template_id: TPL, display_name: "web", created_at: AT, job_id: "job-1" }, {}],
     });
   });
@@ -207,7 +210,7 @@ describe("templates", () => {
     expect(details.at(-1)).toBe(
       "cube_network_config: allow_internet_access=default(true) allow_out=[] deny_out=[] rules=0",
     );
-    expect(await jsonOf("tpl info web --json --include-request")).toMatchObject({
+    expect(await parseJson("tpl info web --json --include-request")).toMatchObject({
       template_id: TPL,
       status: "READY",
       cube_egress_ca_baked: true,
@@ -235,7 +238,7 @@ describe("templates", () => {
     const file = join(dir, "render.json");
     const annotations = { "cube.master.appsnapshot.template.id": "web" };
     await writeFile(file, JSON.stringify({ requestID: "x", annotations, containers: [] }));
-    const json = await jsonOf(`tpl render --json -f ${file}`);
+    const json = await parseJson(`tpl render --json -f ${file}`);
     expect(Object.keys(json)).toEqual(["ret", "api_request", "merged_request", "cubelet_request"]);
   });
   test("tpl set-alias changes and removes the name", async () => {
@@ -313,9 +316,9 @@ describe("making templates", () => {
     [`${image} --dns example`, "IP address"],
     [`${image} --expose-port 70000`, "1 to 65535"],
     [`${image} --probe 0`, "1 to 65535"],
-  ])("create-from-image %s ends with 1", async (flags, words) => {
+  ])("create-from-image %s ends with 1", async (flags, message) => {
     const { code, errors } = await old(`tpl create-from-image ${flags}`);
-    expect([code, errors.join()]).toEqual([1, expect.stringContaining(words)]);
+    expect([code, errors.join()]).toEqual([1, expect.stringContaining(message)]);
     expect(shell.fixture.service.calls).toEqual([]);
   });
   test("create reads a request as it was written, and takes its flags", async () => {
@@ -359,7 +362,7 @@ describe("making templates", () => {
     stop();
     expect([code, details]).toEqual([1, [`template_id: ${TPL}`, "build_id: job-2"]]);
     expect(errors).toEqual(["cubemastercli run fail: the sandbox is gone"]);
-    expect(await jsonOf("tpl commit --sandbox-id sb-1 --json")).toMatchObject({
+    expect(await parseJson("tpl commit --sandbox-id sb-1 --json")).toMatchObject({
       template_id: TPL,
       build_id: "job-3",
     });
@@ -403,7 +406,7 @@ describe("snapshots", () => {
     expect((await old("snapshot ls -o wide")).out).toContain("RUNTIME_REFS");
     const gone = await old("snapshot delete --snapshot-id snap-1 --instance-type cubebox");
     expect(gone.details[3]).toBe("operation: DELETE");
-    expect(await jsonOf("snapshot list --json")).toMatchObject({ data: [{}, {}] });
+    expect(await parseJson("snapshot list --json")).toMatchObject({ data: [{}, {}] });
   });
   test("are what a sandbox returns to, and have operations", async () => {
     for (const name of ["rollback", "sandbox rollback", "cubebox rollback"]) {
@@ -440,7 +443,7 @@ describe("under its own name, the program", () => {
     const line = "tpl create-from-image --image a --alias b --with-cube-ca=false --no-wait";
     expect((await own(line)).code).toBe(0);
     expect(lastCall()?.argument).toMatchObject({ display_name: "b", with_cube_ca: false });
-    for (const [words, text] of [
+    for (const [message, text] of [
       ["tpl build-status --build-id job-9", "status: error\n"],
       ["rollback --sandbox-id sb-1 --snapshot-id snap-1", "operation: ROLLBACK\n"],
       ["operation status --operation-id op-1", "operation_id: op-1\n"],
@@ -449,7 +452,7 @@ describe("under its own name, the program", () => {
       ["snapshot info --snapshot-id snap-1", "snapshot_id: snap-1\n"],
       ["snapshot delete --snapshot-id snap-1", "snapshot deleted: snap-1\n"],
     ] as const) {
-      expect([words, (await own(words)).out]).toEqual([words, expect.stringContaining(text)]);
+      expect([message, (await own(message)).out]).toEqual([message, expect.stringContaining(text)]);
     }
   });
   test("keeps them out of its help and completion", async () => {
@@ -488,12 +491,21 @@ describe("the address", () => {
       words: ["--data-dir", "/d", "runtime", "--port", "2"],
     });
     const line = ["sandbox", "exec", "sb-1", "tpl", "-json", "--wait=false"];
-    expect(readOldWords(line)).toEqual(line);
+    expect(translateLegacyArgs(line)).toEqual(line);
     const others = ["tpl", "list", "--text", "-json", "-o", "wide"];
-    expect(readOldWords(others)).toEqual(others);
-    expect(readOldWords(["tpl", "create", "--version"])).toEqual(["tpl", "create", "--version"]);
-    expect(readOldWords(["tpl", "info", "--", "-json"])).toEqual(["tpl", "info", "--", "-json"]);
-    expect(readOldWords(["tpl", "x", "--arg", "-json", "-json=false", "-json=T"])).toEqual([
+    expect(translateLegacyArgs(others)).toEqual(others);
+    expect(translateLegacyArgs(["tpl", "create", "--version"])).toEqual([
+      "tpl",
+      "create",
+      "--version",
+    ]);
+    expect(translateLegacyArgs(["tpl", "info", "--", "-json"])).toEqual([
+      "tpl",
+      "info",
+      "--",
+      "-json",
+    ]);
+    expect(translateLegacyArgs(["tpl", "x", "--arg", "-json", "-json=false", "-json=T"])).toEqual([
       ...["tpl", "x", "--arg", "-json", "--json"],
     ]);
   });

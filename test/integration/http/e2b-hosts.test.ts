@@ -19,11 +19,11 @@ beforeAll(async () => {
 afterAll(() => server.close(0));
 
 async function get(host: string, path: string): Promise<{ status: number; body: string }> {
-  const asked = request({ host: "127.0.0.1", port: server.port, path, headers: { host } });
-  const answer = await new Promise<IncomingMessage>((resolve, reject) =>
-    asked.once("response", resolve).once("error", reject).end(),
+  const requested = request({ host: "127.0.0.1", port: server.port, path, headers: { host } });
+  const response = await new Promise<IncomingMessage>((resolve, reject) =>
+    requested.once("response", resolve).once("error", reject).end(),
   );
-  return { status: answer.statusCode ?? 0, body: await text(answer) };
+  return { status: response.statusCode ?? 0, body: await text(response) };
 }
 
 it("api.DOMAIN has E2B's API at its root, with or without a version, and nothing else", async () => {

@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterEach, beforeEach, expect, it, onTestFinished } from "vitest";
 import { QUEUE_LIMITS } from "../../../src/daemon/http/server/overload/queue.ts";
-import { createRefusal } from "../../../src/daemon/http/server/overload/error-response.ts";
+import { createReject } from "../../../src/daemon/http/server/overload/error-response.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { steppedClock } from "../../support/stepped-clock.ts";
 
@@ -40,13 +40,13 @@ afterEach(async () => {
   await closed;
 });
 
-async function ask(method: string, path: string, headers = {}, body?: string) {
-  const answer = await new Promise<IncomingMessage>((resolve, reject) =>
+async function callApi(method: string, path: string, headers = {}, body?: string) {
+  const response = await new Promise<IncomingMessage>((resolve, reject) =>
     request(shell.url + path, { method, headers, agent }, resolve)
       .on("error", reject)
       .end(body),
   );
-  return { status: answer.statusCode, headers: answer.headers, body: await text(answer) };
+  return { status: response.statusCode, headers: response.headers, body: await text(response) };
 }
 
 async function metric(name: string): Promise<number> {
@@ -55,8 +55,8 @@ async function metric(name: string): Promise<number> {
 }
 
 /** Sends changes that stay in progress, and waits until all have arrived and none can start. */
-async function hold(count: number, headers = {}) {
-  const send = () => ask("POST", "/v1/gc", { "x-request-id": "held", ...headers });
+async function occupy(count: number, headers = {}) {
+  const send = () => callApi("POST", "/v1/gc", { "x-request-id": "held", ...headers });
   const statuses = Array.from({ length: count }, () => send().then(({ status }) => status, String));
   await expect.poll(() => started).toBe(running);
   await expect.poll(() => metric("waiting")).toBe(count - running);
@@ -64,7 +64,7 @@ async function hold(count: number, headers = {}) {
 }
 
 async function overload() {
-  const { statuses } = await hold(slow + waiting);
+  const { statuses } = await occupy(slow + waiting);
   for (let count = running; count <= slow; count += running) {
     await expect.poll(() => started).toBe(count);
     clock.advance(runningMs);
@@ -83,18 +83,20 @@ it("refuses with Retry-After in the error form of each API, and counts it", asyn
     ["/cube/template", {}, { requestID: "mine", ret: { ret_code: 130_429 } }],
   ] as const;
   for (const [path, headers, body] of forms) {
-    const answer = await ask("POST", path, { ...headers, "x-request-id": "mine" });
-    expect(answer).toMatchObject({ status: 429, headers: { "retry-after": "1" } });
-    expect(JSON.parse(answer.body)).toMatchObject(body);
-    expect(answer.headers["should-retry"]).toBe(body === e2b ? "true" : undefined);
+    const response = await callApi("POST", path, { ...headers, "x-request-id": "mine" });
+    expect(response).toMatchObject({ status: 429, headers: { "retry-after": "1" } });
+    expect(JSON.parse(response.body)).toMatchObject(body);
+    expect(response.headers["should-retry"]).toBe(body === e2b ? "true" : undefined);
   }
-  expect((await ask("POST", "/ui/templates")).body).toMatch(/^the node is overloaded/);
-  expect((await ask("GET", "/metrics")).body).toContain('shed_total{door="tcp",kind="change"} 5');
+  expect((await callApi("POST", "/ui/templates")).body).toMatch(/^the node is overloaded/);
+  expect((await callApi("GET", "/metrics")).body).toContain(
+    'shed_total{door="tcp",kind="change"} 5',
+  );
   expect(shell.fixture.logs.filter(({ level }) => level === "warn")).toHaveLength(1);
 });
 
 it("refuses requests for sandboxes in the forms that E2B's clients read", async () => {
-  const refuse = createRefusal(shell.fixture.deps);
+  const refuse = createReject(shell.fixture.deps);
   const server = createServer((request, response) =>
     refuse({ request, response, path: "/cube/of-the-guest", isForPort: true }),
   );
@@ -108,12 +110,12 @@ it("refuses requests for sandboxes in the forms that E2B's clients read", async 
 
 it("serves resolves, probes, reads and the unix socket while it refuses changes", async () => {
   await overload();
-  expect((await ask("POST", "/v1/gc")).status).toBe(429);
+  expect((await callApi("POST", "/v1/gc")).status).toBe(429);
   for (const path of ["/healthz", "/readyz", "/v1/templates"]) {
-    expect((await ask("GET", path)).status).toBe(200);
+    expect((await callApi("GET", path)).status).toBe(200);
   }
   const json = { "content-type": "application/json" };
-  const resolved = await ask("POST", "/v1/resolve", json, '{"template_id":"unknown"}');
+  const resolved = await callApi("POST", "/v1/resolve", json, '{"template_id":"unknown"}');
   expect(JSON.parse(resolved.body)).toMatchObject({ code: "template_not_found" });
   expect(await shell.run("gc")).toMatchObject({ code: 0 });
 });
@@ -131,7 +133,7 @@ it("starts no refused request, and serves a command that has waited for the reco
 
 it("does not count requests that wait for their job", async () => {
   const count = slow + 2 * running;
-  const { statuses } = await hold(count, { prefer: "wait=60" });
+  const { statuses } = await occupy(count, { prefer: "wait=60" });
   for (let expected = 2 * running; expected <= count; expected += running) {
     clock.advance(runningMs);
     await expect.poll(() => started).toBe(expected);
@@ -141,10 +143,10 @@ it("does not count requests that wait for their job", async () => {
 });
 
 it("never starts a waiting request whose client has gone", async () => {
-  await hold(running + 10);
+  await occupy(running + 10);
   agent.destroy();
   await expect.poll(() => metric("waiting")).toBe(0);
   release();
-  expect((await ask("POST", "/v1/gc")).status).toBe(200);
+  expect((await callApi("POST", "/v1/gc")).status).toBe(200);
   expect(started).toBe(running);
 });

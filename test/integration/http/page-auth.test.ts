@@ -67,9 +67,9 @@ afterEach(async () => {
   await server.close(1_000);
 });
 
-const cookieOf = (answer: Response): string =>
-  answer.headers.getSetCookie().find((one) => one.includes("-signin=")) ?? "";
-const textOf = async (path: string, cookie = "") =>
+const readCookie = (response: Response): string =>
+  response.headers.getSetCookie().find((one) => one.includes("-signin=")) ?? "";
+const readText = async (path: string, cookie = "") =>
   (await site.request(path, { headers: { accept: "text/html", cookie } })).text();
 const signIn = async (token: string, next = "") => {
   const opened = await openForm(site, `/ui/sign-in?next=${encodeURIComponent(next)}`);
@@ -77,13 +77,13 @@ const signIn = async (token: string, next = "") => {
 };
 
 it("can be read without signing in, but shows a link for that instead of its buttons", async () => {
-  expect(await textOf(`/ui/templates/${TPL}`)).toContain(
+  expect(await readText(`/ui/templates/${TPL}`)).toContain(
     "Changes need a token, and so do the values of environment variables",
   );
-  const asked = await textOf(`/ui/templates/${TPL}/run`);
-  expect(asked).toContain("Sign in to run sandbox");
-  expect(asked).toContain(`/ui/sign-in?next=%2Fui%2Ftemplates%2F${TPL}%2Frun`);
-  expect(asked).not.toMatch(/<button type="submit"/);
+  const requested = await readText(`/ui/templates/${TPL}/run`);
+  expect(requested).toContain("Sign in to run sandbox");
+  expect(requested).toContain(`/ui/sign-in?next=%2Fui%2Ftemplates%2F${TPL}%2Frun`);
+  expect(requested).not.toMatch(/<button type="submit"/);
 });
 
 it("hides values of the environment in pages and their streams until the visitor signs in", async () => {
@@ -91,17 +91,17 @@ it("hides values of the environment in pages and their streams until the visitor
   service.updateJob("job-1", said);
   const pages = [`/ui/templates/${TPL}`, "/ui/jobs/job-1"];
   for (const page of pages) {
-    const text = await textOf(page);
+    const text = await readText(page);
     expect(text).toContain("(hidden)");
     expect(text).not.toContain(SECRET);
   }
-  const pair = cookieOf(await signIn(TOKEN)).split(";")[0] ?? "";
-  for (const page of pages) expect(await textOf(page, pair)).toContain(SECRET);
+  const pair = readCookie(await signIn(TOKEN)).split(";")[0] ?? "";
+  for (const page of pages) expect(await readText(page, pair)).toContain(SECRET);
   const streamed = async (cookie: string): Promise<string> => {
     const stop = new AbortController();
     const url = `${server.url}/ui/stream?topic=job:job-1`;
-    const answer = await fetch(url, { headers: { cookie }, signal: stop.signal });
-    const reader = answer.body!.getReader();
+    const response = await fetch(url, { headers: { cookie }, signal: stop.signal });
+    const reader = response.body!.getReader();
     let text = "";
     while (!text.includes("hx-partial")) {
       text += Buffer.from((await reader.read()).value ?? []).toString();
@@ -121,27 +121,27 @@ it("refuses every form without a session, and changes nothing", async () => {
     .map(({ path }) => path.replaceAll(/:\w+/g, TPL));
   expect(paths.length).toBeGreaterThan(12);
   for (const path of new Set(paths)) {
-    const answer = await site.request(`/ui${path}`, { method: "POST", body: "" });
-    expect([path, answer.status]).toEqual([path, 401]);
-    expect(await answer.text()).toContain("Sign in with the node");
+    const response = await site.request(`/ui${path}`, { method: "POST", body: "" });
+    expect([path, response.status]).toEqual([path, 401]);
+    expect(await response.text()).toContain("Sign in with the node");
   }
   expect(service.calls).toEqual([]);
   expect(fixture.audit.at(-1)).toMatchObject({ actor: "anonymous", result: "unauthorized" });
 });
 
 it("accepts forms after signing in, and names the user in the audit log", async () => {
-  const answer = await signIn(TOKEN, `/ui/templates/${TPL}/run`);
-  expect([answer.status, answer.headers.get("location")]).toEqual([
+  const response = await signIn(TOKEN, `/ui/templates/${TPL}/run`);
+  expect([response.status, response.headers.get("location")]).toEqual([
     303,
     `/ui/templates/${TPL}/run`,
   ]);
-  const cookie = cookieOf(answer);
+  const cookie = readCookie(response);
   expect(cookie).toMatch(/HttpOnly/);
   expect(cookie).toMatch(/SameSite=Strict/);
   expect(cookie).toMatch(/Path=\/ui/);
   expect(cookie).not.toContain(TOKEN);
   const pair = cookie.split(";")[0] ?? "";
-  expect(await textOf("/ui/", pair)).toContain("You are signed in as ci");
+  expect(await readText("/ui/", pair)).toContain("You are signed in as ci");
   const opened = await openForm(site, `/ui/templates/${TPL}/run`, pair);
   expect((await opened.send()).status).toBe(303);
   expect(service.calls.map(({ name }) => name)).toEqual(["runSandbox"]);
@@ -158,22 +158,22 @@ it("accepts forms after signing in, and names the user in the audit log", async 
   const out = await openForm(site, "/ui/sign-in", pair);
   const left = await out.send();
   expect(left.headers.get("location")).toBe("/ui/?notice=signed-out");
-  expect(cookieOf(left)).toMatch(/Max-Age=0/);
+  expect(readCookie(left)).toMatch(/Max-Age=0/);
   // A kept cookie is useless after signing out.
   expect((await (await openForm(site, "/ui/sign-in", pair)).send()).status).toBe(401);
 });
 
 it("reports a wrong token, limits the number of attempts, and never shows a token", async () => {
   for (let time = 0; time < LIMITS.wrongTokensPerMinute; time += 1) {
-    const answer = await signIn("tc_wrong_token");
-    expect([answer.status, cookieOf(answer)]).toEqual([401, ""]);
-    const text = await answer.text();
+    const response = await signIn("tc_wrong_token");
+    expect([response.status, readCookie(response)]).toEqual([401, ""]);
+    const text = await response.text();
     expect(text).toContain("The token is unknown.");
     expect(text).not.toContain("tc_wrong_token");
   }
-  const answer = await signIn(TOKEN);
-  expect([answer.status, cookieOf(answer)]).toEqual([429, ""]);
-  expect(await answer.text()).toContain("Too many wrong tokens from this address");
+  const response = await signIn(TOKEN);
+  expect([response.status, readCookie(response)]).toEqual([429, ""]);
+  expect(await response.text()).toContain("Too many wrong tokens from this address");
   expect(fixture.audit.at(-1)).toMatchObject({ result: "too_many_requests" });
   expect(JSON.stringify([fixture.audit, fixture.logs])).not.toMatch(/tc_wrong|tc_right/);
 });
@@ -188,5 +188,5 @@ it.each(["https://evil.example/", "//evil.example", "/ui//evil.example", "/v1/jo
 it("requires the form's own token for signing in and out", async () => {
   const opened = await openForm(site, "/ui/sign-in");
   const forged = await opened.send({ api_token: TOKEN, csrf_token: "0".repeat(32) });
-  expect([forged.status, cookieOf(forged)]).toEqual([403, ""]);
+  expect([forged.status, readCookie(forged)]).toEqual([403, ""]);
 });

@@ -10,11 +10,11 @@ it("takes a broken escape in an upload's address for the name of an unknown node
   const incoming = new IncomingMessage(new Socket());
   const options = { method: "PUT", headers: { host: "localhost" } };
   const request = new Request("http://localhost/e2b/uploads/a%zz", options);
-  const answer = await app.fetch(request, {
+  const response = await app.fetch(request, {
     listener: "unix",
     incoming,
     outgoing: new ServerResponse(incoming),
   });
-  expect(answer.status).toBe(404);
+  expect(response.status).toBe(404);
   expect(connect).toHaveBeenCalledWith("a%zz");
 });

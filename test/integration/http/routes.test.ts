@@ -18,14 +18,14 @@ interface Body extends Record<string, unknown> {
   job_id: string;
 }
 
-interface Answer {
+interface ApiResponse {
   status: number;
   headers: Record<string, string | string[] | undefined>;
   text: string;
   json: Body;
 }
 
-interface Asked {
+interface RequestOptions {
   method?: "GET" | "HEAD" | "POST" | "DELETE" | "PUT";
   body?: unknown;
   raw?: string;
@@ -43,30 +43,33 @@ async function serve(over: Parameters<typeof httpFixture>[0] = {}): Promise<void
   pool = new Pool(server.url);
 }
 
-async function ask(path: string, { method, body, raw, headers = {} }: Asked = {}): Promise<Answer> {
+async function request(
+  path: string,
+  { method, body, raw, headers = {} }: RequestOptions = {},
+): Promise<ApiResponse> {
   const text = raw ?? (body === undefined ? undefined : JSON.stringify(body));
-  const answer = await pool.request({
+  const response = await pool.request({
     path,
     method: method ?? (text === undefined ? "GET" : "POST"),
     headers: { ...(text === undefined ? {} : { "content-type": "application/json" }), ...headers },
     body: text,
   });
-  const bytes = Buffer.from(await answer.body.arrayBuffer());
-  const type = String(answer.headers["content-type"] ?? "");
+  const bytes = Buffer.from(await response.body.arrayBuffer());
+  const type = String(response.headers["content-type"] ?? "");
   return {
-    status: answer.statusCode,
-    headers: answer.headers,
+    status: response.statusCode,
+    headers: response.headers,
     text: bytes.toString("latin1"),
     json:
       type.includes("json") && bytes.length > 0 ? JSON.parse(bytes.toString("utf8")) : undefined,
   };
 }
 
-const problemOf = (answer: Answer): [number, string] => {
-  expect(answer.headers["content-type"]).toBe("application/problem+json");
-  expect(answer.json.status).toBe(answer.status);
-  expect(answer.json.instance).toBe(answer.headers["x-request-id"]);
-  return [answer.status, answer.json.code];
+const describeProblem = (response: ApiResponse): [number, string] => {
+  expect(response.headers["content-type"]).toBe("application/problem+json");
+  expect(response.json.status).toBe(response.status);
+  expect(response.json.instance).toBe(response.headers["x-request-id"]);
+  return [response.status, response.json.code];
 };
 
 beforeAll(() => serve());
@@ -82,16 +85,16 @@ const createBody = { source_image_ref: "registry.example/web:1", writable_layer_
 
 describe("templates", () => {
   it("accepts an image with 202, Location and the job", async () => {
-    const answer = await ask("/v1/templates/from-image", { body: createBody });
-    expect(answer.status).toBe(202);
-    expect(answer.headers["location"]).toBe(`/v1/jobs/${answer.json.job_id}`);
+    const response = await request("/v1/templates/from-image", { body: createBody });
+    expect(response.status).toBe(202);
+    expect(response.headers["location"]).toBe(`/v1/jobs/${response.json.job_id}`);
     const call = fixture.service.calls.at(-1)!;
-    expect(call.context?.requestId).toBe(answer.headers["x-request-id"]);
+    expect(call.context?.requestId).toBe(response.headers["x-request-id"]);
     expect(call.context?.signal).toBeUndefined();
   });
 
   it("lists every invalid field of a create request with its JSON pointer", async () => {
-    const answer = await ask("/v1/templates/from-image", {
+    const response = await request("/v1/templates/from-image", {
       body: {
         writable_layer_size: "1Gi",
         exposed_ports: [70_000],
@@ -99,8 +102,8 @@ describe("templates", () => {
         imagee: "x",
       },
     });
-    expect(problemOf(answer)).toEqual([400, "invalid_request"]);
-    const pointers = answer.json.errors.map((one) => one.pointer);
+    expect(describeProblem(response)).toEqual([400, "invalid_request"]);
+    const pointers = response.json.errors.map((one) => one.pointer);
     expect(new Set(pointers)).toEqual(
       new Set([
         "/source_image_ref",
@@ -110,39 +113,39 @@ describe("templates", () => {
         "/imagee",
       ]),
     );
-    expect(answer.json.errors).toContainEqual({
+    expect(response.json.errors).toContainEqual({
       pointer: "/imagee",
       detail: "is not a known field",
     });
-    expect(answer.json.detail).toContain("/source_image_ref is required");
+    expect(response.json.detail).toContain("/source_image_ref is required");
   });
 
   it("accepts a redo with 202, Location and the job, and refuses an unknown mode", async () => {
     const path = `/v1/templates/${TPL}/redo`;
-    const answer = await ask(path, { body: { redo_mode: "FAILED_ONLY" } });
-    expect(answer.status).toBe(202);
-    expect(answer.headers["location"]).toBe(`/v1/jobs/${answer.json.job_id}`);
-    const wrong = await ask(path, { body: { redo_mode: "SOME" } });
-    expect(problemOf(wrong)).toEqual([400, "invalid_request"]);
+    const response = await request(path, { body: { redo_mode: "FAILED_ONLY" } });
+    expect(response.status).toBe(202);
+    expect(response.headers["location"]).toBe(`/v1/jobs/${response.json.job_id}`);
+    const wrong = await request(path, { body: { redo_mode: "SOME" } });
+    expect(describeProblem(wrong)).toEqual([400, "invalid_request"]);
     expect(wrong.json.errors.map((one) => one.pointer)).toEqual(["/redo_mode"]);
   });
 
   it("lists with filters and pages", async () => {
-    const all = await ask("/v1/templates?limit=1&status=READY");
+    const all = await request("/v1/templates?limit=1&status=READY");
     expect(all.json.items.map((one) => one.template_id)).toEqual([TPL]);
-    expect((await ask("/v1/templates?status=FAILED")).json.items).toEqual([]);
-    const bad = await ask("/v1/templates?limit=0&colour=red");
-    expect(problemOf(bad)).toEqual([400, "invalid_request"]);
+    expect((await request("/v1/templates?status=FAILED")).json.items).toEqual([]);
+    const bad = await request("/v1/templates?limit=0&colour=red");
+    expect(describeProblem(bad)).toEqual([400, "invalid_request"]);
     expect(bad.json.errors.map((one) => one.pointer)).toEqual(["/limit", "/colour"]);
   });
 
   it("shows one by id and by name, with its request on demand", async () => {
-    expect((await ask(`/v1/templates/${TPL}`)).json.create_request).toBeUndefined();
-    const named = await ask("/v1/templates/web?include_request=true");
+    expect((await request(`/v1/templates/${TPL}`)).json.create_request).toBeUndefined();
+    const named = await request("/v1/templates/web?include_request=true");
     expect(named.json.create_request.request_id).toBe("fresh");
-    expect((await ask(`/v1/templates/${TPL}/request`)).json.template_id).toBe(TPL);
-    expect((await ask("/v1/templates/web/replicas")).json.items[0]?.node_id).toBe("node-a");
-    expect((await ask("/v1/templates/web/kind")).json).toEqual({
+    expect((await request(`/v1/templates/${TPL}/request`)).json.template_id).toBe(TPL);
+    expect((await request("/v1/templates/web/replicas")).json.items[0]?.node_id).toBe("node-a");
+    expect((await request("/v1/templates/web/kind")).json).toEqual({
       template_id: TPL,
       kind: "template",
     });
@@ -150,7 +153,7 @@ describe("templates", () => {
 
   it("returns 404 with its own code for an unknown template", async () => {
     for (const path of ["", "/request", "/replicas", "/kind"]) {
-      expect(problemOf(await ask(`/v1/templates/tpl-none${path}`))).toEqual([
+      expect(describeProblem(await request(`/v1/templates/tpl-none${path}`))).toEqual([
         404,
         "template_not_found",
       ]);
@@ -160,29 +163,31 @@ describe("templates", () => {
   it("returns the command's conflict, and passes force to the command", async () => {
     fixture.service.failWith = new AppError("template_in_use", "template is used by 2 sandboxes");
     const path = `/v1/templates/${TPL}?force=true`;
-    const refused = await ask(path, { method: "DELETE" });
-    expect(problemOf(refused)).toEqual([409, "template_in_use"]);
+    const refused = await request(path, { method: "DELETE" });
+    expect(describeProblem(refused)).toEqual([409, "template_in_use"]);
     expect(refused.json.detail).toBe("template is used by 2 sandboxes");
     expect(fixture.service.calls.at(-1)?.argument).toEqual({ id: TPL, force: true });
     fixture.service.templates.push({ ...fixture.service.templates[0]!, template_id: "tpl-2" });
-    expect((await ask("/v1/templates/tpl-2", { method: "DELETE" })).json.template_id).toBe("tpl-2");
+    expect((await request("/v1/templates/tpl-2", { method: "DELETE" })).json.template_id).toBe(
+      "tpl-2",
+    );
   });
 });
 
 describe("jobs", () => {
   it("lists, shows, logs and cancels", async () => {
-    expect((await ask("/v1/jobs?status=RUNNING")).json.items[0]?.job_id).toBe("job-1");
-    expect((await ask("/v1/jobs/job-1")).json.phase).toBe("UNPACKING");
-    expect(problemOf(await ask("/v1/jobs/nope"))).toEqual([404, "job_not_found"]);
+    expect((await request("/v1/jobs?status=RUNNING")).json.items[0]?.job_id).toBe("job-1");
+    expect((await request("/v1/jobs/job-1")).json.phase).toBe("UNPACKING");
+    expect(describeProblem(await request("/v1/jobs/nope"))).toEqual([404, "job_not_found"]);
     fixture.service.addLog("job-1", "one");
     fixture.service.addLog("job-1", "two");
-    const log = await ask("/v1/jobs/job-1/log?after=1");
+    const log = await request("/v1/jobs/job-1/log?after=1");
     expect(log.json.items.map((line) => line.message)).toEqual(["two"]);
-    const cancelled = await ask("/v1/jobs/job-1/cancel", { method: "POST" });
+    const cancelled = await request("/v1/jobs/job-1/cancel", { method: "POST" });
     expect([cancelled.status, cancelled.json.cancel_requested]).toEqual([202, true]);
     fixture.service.jobs.push(aJob({ job_id: "job-done", status: "READY" }));
-    const late = await ask("/v1/jobs/job-done/cancel", { method: "POST" });
-    expect(problemOf(late)).toEqual([409, "job_not_active"]);
+    const late = await request("/v1/jobs/job-done/cancel", { method: "POST" });
+    expect(describeProblem(late)).toEqual([409, "job_not_active"]);
   });
 });
 
@@ -191,10 +196,10 @@ describe("artifacts", () => {
   const token = { "x-cube-artifact-token": "the-token" };
 
   it("serves all bytes with length, tag and id", async () => {
-    const answer = await ask(`${content}?token=the-token`);
-    expect(answer.status).toBe(200);
-    expect(Buffer.from(answer.text, "latin1")).toEqual(Buffer.from(fixture.service.bytes));
-    expect(answer.headers).toMatchObject({
+    const response = await request(`${content}?token=the-token`);
+    expect(response.status).toBe(200);
+    expect(Buffer.from(response.text, "latin1")).toEqual(Buffer.from(fixture.service.bytes));
+    expect(response.headers).toMatchObject({
       "content-length": "1000",
       "content-type": "application/octet-stream",
       "accept-ranges": "bytes",
@@ -205,8 +210,8 @@ describe("artifacts", () => {
 
   it("responds to HEAD with the same headers, without opening the file", async () => {
     const before = fixture.service.calls.length;
-    const answer = await ask(content, { method: "HEAD", headers: token });
-    expect([answer.status, answer.headers["content-length"], answer.text]).toEqual([
+    const response = await request(content, { method: "HEAD", headers: token });
+    expect([response.status, response.headers["content-length"], response.text]).toEqual([
       200,
       "1000",
       "",
@@ -220,110 +225,115 @@ describe("artifacts", () => {
     ["bytes=-5", 995, 999],
     ["bytes=150-5000", 150, 999],
   ])("serves the range %s", async (range, start, end) => {
-    const answer = await ask(content, { headers: { ...token, range } });
-    expect(answer.status).toBe(206);
-    expect(answer.headers["content-range"]).toBe(`bytes ${start}-${end}/1000`);
-    expect(answer.headers["content-length"]).toBe(String(end - start + 1));
+    const response = await request(content, { headers: { ...token, range } });
+    expect(response.status).toBe(206);
+    expect(response.headers["content-range"]).toBe(`bytes ${start}-${end}/1000`);
+    expect(response.headers["content-length"]).toBe(String(end - start + 1));
     const expected = fixture.service.bytes.subarray(start, end + 1);
-    expect(Buffer.from(answer.text, "latin1")).toEqual(Buffer.from(expected));
+    expect(Buffer.from(response.text, "latin1")).toEqual(Buffer.from(expected));
   });
 
   it("refuses a range past the end with 416 and the size", async () => {
-    const answer = await ask(content, { headers: { ...token, range: "bytes=1000-" } });
-    expect(problemOf(answer)).toEqual([416, "range_not_satisfiable"]);
-    expect(answer.headers["content-range"]).toBe("bytes */1000");
+    const response = await request(content, { headers: { ...token, range: "bytes=1000-" } });
+    expect(describeProblem(response)).toEqual([416, "range_not_satisfiable"]);
+    expect(response.headers["content-range"]).toBe("bytes */1000");
   });
 
   it("ignores several ranges, and a range whose If-Range does not match", async () => {
-    const several = await ask(content, { headers: { ...token, range: "bytes=0-1,4-5" } });
+    const several = await request(content, { headers: { ...token, range: "bytes=0-1,4-5" } });
     expect([several.status, several.text.length]).toEqual([200, 1_000]);
     const other = { ...token, range: "bytes=0-1", "if-range": '"other"' };
-    expect((await ask(content, { headers: other })).status).toBe(200);
+    expect((await request(content, { headers: other })).status).toBe(200);
     const same = { ...token, range: "bytes=0-1", "if-range": `"${SHA}"` };
-    expect((await ask(content, { headers: same })).status).toBe(206);
+    expect((await request(content, { headers: same })).status).toBe(206);
   });
 
   it("returns 304 to a client that has the bytes", async () => {
-    const answer = await ask(content, { headers: { ...token, "if-none-match": `"${SHA}"` } });
-    expect([answer.status, answer.text]).toEqual([304, ""]);
+    const response = await request(content, { headers: { ...token, "if-none-match": `"${SHA}"` } });
+    expect([response.status, response.text]).toEqual([304, ""]);
   });
 
   it("has its own status code for a wrong token, a missing artifact and a missing file", async () => {
-    expect(problemOf(await ask(content))).toEqual([401, "artifact_token_invalid"]);
-    expect(problemOf(await ask(`${content}?token=x`))).toEqual([401, "artifact_token_invalid"]);
-    expect(problemOf(await ask("/v1/artifacts/none/content"))).toEqual([404, "artifact_not_found"]);
+    expect(describeProblem(await request(content))).toEqual([401, "artifact_token_invalid"]);
+    expect(describeProblem(await request(`${content}?token=x`))).toEqual([
+      401,
+      "artifact_token_invalid",
+    ]);
+    expect(describeProblem(await request("/v1/artifacts/none/content"))).toEqual([
+      404,
+      "artifact_not_found",
+    ]);
     fixture.service.failWith = new AppError("artifact_source_missing");
-    const gone = await ask(content, { headers: token });
-    expect(problemOf(gone)).toEqual([410, "artifact_source_missing"]);
+    const gone = await request(content, { headers: token });
+    expect(describeProblem(gone)).toEqual([410, "artifact_source_missing"]);
     fixture.service.failWith = new Error("disk");
-    expect(problemOf(await ask(content, { headers: token }))).toEqual([500, "internal"]);
+    expect(describeProblem(await request(content, { headers: token }))).toEqual([500, "internal"]);
     fixture.service.artifacts.push(anArtifact({ artifact_id: "rfs-b", status: "BUILDING" }));
-    const early = await ask("/v1/artifacts/rfs-b/content", { headers: token });
-    expect(problemOf(early)).toEqual([409, "artifact_not_ready"]);
+    const early = await request("/v1/artifacts/rfs-b/content", { headers: token });
+    expect(describeProblem(early)).toEqual([409, "artifact_not_ready"]);
   });
 
   it("lists, shows, and returns the token only on request", async () => {
-    expect((await ask("/v1/artifacts")).json.items[0]?.artifact_id).toBe("rfs-1");
-    expect((await ask("/v1/artifacts/rfs-1")).json.download_token).toBeUndefined();
-    const shown = await ask("/v1/artifacts/rfs-1?include_token=true");
-    expect(shown.json.download_token).toBe("the-token");
+    expect((await request("/v1/artifacts")).json.items[0]?.artifact_id).toBe("rfs-1");
+    expect((await request("/v1/artifacts/rfs-1")).json.download_token).toBeUndefined();
+    const view = await request("/v1/artifacts/rfs-1?include_token=true");
+    expect(view.json.download_token).toBe("the-token");
   });
 });
 
 describe("resolve, sandboxes, nodes", () => {
   it("resolves and keeps unknown fields of the request", async () => {
-    const answer = await ask("/v1/resolve", { body: { template_id: TPL, extra: { a: 1 } } });
-    expect(answer.status).toBe(200);
-    expect(answer.json).toMatchObject({ template_id: TPL, request: { extra: { a: 1 } } });
-    expect(answer.headers).toMatchObject({
+    const response = await request("/v1/resolve", { body: { template_id: TPL, extra: { a: 1 } } });
+    expect(response.status).toBe(200);
+    expect(response.json).toMatchObject({ template_id: TPL, request: { extra: { a: 1 } } });
+    expect(response.headers).toMatchObject({
       "x-content-type-options": "nosniff",
       "cache-control": "no-store",
     });
   });
 
   it("returns resolve's errors as problems with the request id", async () => {
-    expect(problemOf(await ask("/v1/resolve", { body: { template_id: "x" } }))).toEqual([
+    expect(describeProblem(await request("/v1/resolve", { body: { template_id: "x" } }))).toEqual([
       404,
       "template_not_found",
     ]);
-    expect(problemOf(await ask("/v1/resolve", { body: { template_id: 5 } }))).toEqual([
+    expect(describeProblem(await request("/v1/resolve", { body: { template_id: 5 } }))).toEqual([
       400,
       "invalid_request",
     ]);
     fixture.service.failWith = new AppError("template_stale_needs_redo", "stale", {
       meta: { nodes: ["node-a"] },
     });
-    const stale = await ask("/v1/resolve", { body: { template_id: TPL } });
-    expect(problemOf(stale)).toEqual([409, "template_stale_needs_redo"]);
+    const stale = await request("/v1/resolve", { body: { template_id: TPL } });
+    expect(describeProblem(stale)).toEqual([409, "template_stale_needs_redo"]);
     expect(stale.json.nodes).toEqual(["node-a"]);
   });
 
   it("runs, shows and ends a sandbox", async () => {
-    const made = await ask("/v1/sandboxes", { body: { template_id: TPL, sandbox_id: "s1" } });
+    const made = await request("/v1/sandboxes", { body: { template_id: TPL, sandbox_id: "s1" } });
     expect([made.status, made.headers["location"]]).toEqual([201, "/v1/sandboxes/s1"]);
-    expect((await ask("/v1/sandboxes")).json.items.length).toBe(2);
-    expect((await ask("/v1/sandboxes/s1")).json.status).toBe("RUNNING");
-    const gone = await ask("/v1/sandboxes/s1", { method: "DELETE" });
+    expect((await request("/v1/sandboxes")).json.items.length).toBe(2);
+    expect((await request("/v1/sandboxes/s1")).json.status).toBe("RUNNING");
+    const gone = await request("/v1/sandboxes/s1", { method: "DELETE" });
     expect([gone.status, gone.text]).toEqual([204, ""]);
-    expect(problemOf(await ask("/v1/sandboxes/s1"))).toEqual([404, "sandbox_not_found"]);
+    expect(describeProblem(await request("/v1/sandboxes/s1"))).toEqual([404, "sandbox_not_found"]);
   });
 
   it("takes, lists, shows and releases runtime refs", async () => {
     const body = { snapshot_id: TPL, sandbox_id: "outside-1" };
-    const made = await ask("/v1/runtime-refs", { body });
+    const made = await request("/v1/runtime-refs", { body });
     expect([made.status, made.json.status]).toEqual([201, "ACTIVE"]);
-    const listed = await ask(`/v1/snapshots/${TPL}/runtime-refs`);
+    const listed = await request(`/v1/snapshots/${TPL}/runtime-refs`);
     expect(listed.json).toMatchObject({ count: 1, items: [{ sandbox_id: "outside-1" }] });
-    const one = await ask("/v1/runtime-refs?sandbox_id=outside-1");
+    const one = await request("/v1/runtime-refs?sandbox_id=outside-1");
     expect(one.json.snapshot_id).toBe(TPL);
-    expect(problemOf(await ask("/v1/runtime-refs"))).toEqual([400, "invalid_request"]);
-    expect(problemOf(await ask("/v1/runtime-refs", { body: { snapshot_id: " " } }))).toEqual([
-      400,
-      "invalid_request",
-    ]);
-    const gone = await ask("/v1/runtime-refs?sandbox_id=outside-1", { method: "DELETE" });
+    expect(describeProblem(await request("/v1/runtime-refs"))).toEqual([400, "invalid_request"]);
+    expect(
+      describeProblem(await request("/v1/runtime-refs", { body: { snapshot_id: " " } })),
+    ).toEqual([400, "invalid_request"]);
+    const gone = await request("/v1/runtime-refs?sandbox_id=outside-1", { method: "DELETE" });
     expect(gone.json).toEqual({ released: 1 });
-    expect(problemOf(await ask("/v1/runtime-refs?sandbox_id=outside-1"))).toEqual([
+    expect(describeProblem(await request("/v1/runtime-refs?sandbox_id=outside-1"))).toEqual([
       404,
       "runtime_ref_not_found",
     ]);
@@ -332,35 +342,35 @@ describe("resolve, sandboxes, nodes", () => {
   it("accepts a runtime's report, or why its scan failed, and nothing else", async () => {
     const path = "/v1/nodes/self/runtime-refs";
     const observed = { observed: [{ snapshot_id: TPL, sandbox_id: "outside-2" }] };
-    expect((await ask(path, { method: "PUT", body: observed })).status).toBe(204);
+    expect((await request(path, { method: "PUT", body: observed })).status).toBe(204);
     expect(fixture.service.calls.at(-1)).toMatchObject({
       name: "observeRuntimeRefs",
       argument: observed,
     });
     const failed = { error: "cannot list" };
-    expect((await ask(path, { method: "PUT", body: failed })).status).toBe(204);
-    expect(problemOf(await ask(path, { method: "PUT", body: {} }))).toEqual([
+    expect((await request(path, { method: "PUT", body: failed })).status).toBe(204);
+    expect(describeProblem(await request(path, { method: "PUT", body: {} }))).toEqual([
       400,
       "invalid_request",
     ]);
   });
 
   it("shows nodes", async () => {
-    expect((await ask("/v1/nodes")).json.items[0]?.node_id).toBe("node-a");
-    expect((await ask("/v1/nodes/self")).json.node_id).toBe("node-a");
-    expect(problemOf(await ask("/v1/nodes/zz"))).toEqual([404, "node_not_found"]);
+    expect((await request("/v1/nodes")).json.items[0]?.node_id).toBe("node-a");
+    expect((await request("/v1/nodes/self")).json.node_id).toBe("node-a");
+    expect(describeProblem(await request("/v1/nodes/zz"))).toEqual([404, "node_not_found"]);
   });
 });
 
 describe("operations", () => {
   it("responds to probes with one word, and with lines on request", async () => {
-    expect((await ask("/healthz")).json).toEqual({ status: "ok" });
-    expect((await ask("/readyz?verbose")).text).toBe("[+]catalog ok\nok\n");
+    expect((await request("/healthz")).json).toEqual({ status: "ok" });
+    expect((await request("/readyz?verbose")).text).toBe("[+]catalog ok\nok\n");
   });
 
   it("labels metrics by route pattern, never by id", async () => {
-    await ask("/v1/some-unknown-path");
-    const { text } = await ask("/metrics");
+    await request("/v1/some-unknown-path");
+    const { text } = await request("/metrics");
     expect(text).toMatch(
       /_http_requests_total\{route="\/v1\/jobs\/\{id\}",method="GET",status="200"\}/,
     );
@@ -370,21 +380,21 @@ describe("operations", () => {
   });
 
   it("redirects the root to the page", async () => {
-    const answer = await ask("/");
-    expect([answer.status, answer.headers["location"]]).toEqual([302, "/ui/"]);
+    const response = await request("/");
+    expect([response.status, response.headers["location"]]).toEqual([302, "/ui/"]);
   });
 
   it("serves the OpenAPI document that the routes generate", async () => {
-    const answer = await ask("/v1/openapi.json");
-    expect(answer.json).toEqual(JSON.parse(JSON.stringify(openApiDocument("0.1.0"))));
+    const response = await request("/v1/openapi.json");
+    expect(response.json).toEqual(JSON.parse(JSON.stringify(openApiDocument("0.1.0"))));
   });
 
   it("responds to an unknown path with 404 and a wrong method with 405 and Allow", async () => {
-    expect(problemOf(await ask("/v1/nothing"))).toEqual([404, "not_found"]);
-    const wrong = await ask("/v1/templates/x", { method: "PUT" });
-    expect(problemOf(wrong)).toEqual([405, "method_not_allowed"]);
+    expect(describeProblem(await request("/v1/nothing"))).toEqual([404, "not_found"]);
+    const wrong = await request("/v1/templates/x", { method: "PUT" });
+    expect(describeProblem(wrong)).toEqual([405, "method_not_allowed"]);
     expect(wrong.headers["allow"]).toBe("DELETE, GET, HEAD");
-    expect((await ask("/v1/resolve")).headers["allow"]).toBe("POST");
+    expect((await request("/v1/resolve")).headers["allow"]).toBe("POST");
   });
 });
 
@@ -395,20 +405,20 @@ function* pieces(bytes: number): Generator<Buffer> {
 describe("bodies", () => {
   it("refuses anything but JSON, without quoting it", async () => {
     const raw = '{"registry_password": hunter2}';
-    const answer = await ask("/v1/templates/from-image", { raw });
-    expect(problemOf(answer)).toEqual([400, "invalid_request"]);
-    expect(answer.json.detail).toContain("not well-formed JSON");
-    expect(answer.text).not.toContain("hunter2");
+    const response = await request("/v1/templates/from-image", { raw });
+    expect(describeProblem(response)).toEqual([400, "invalid_request"]);
+    expect(response.json.detail).toContain("not well-formed JSON");
+    expect(response.text).not.toContain("hunter2");
     const type = { "content-type": "text/plain" };
-    const other = await ask("/v1/templates/from-image", { raw: "{}", headers: type });
-    expect(problemOf(other)).toEqual([415, "unsupported_media_type"]);
+    const other = await request("/v1/templates/from-image", { raw: "{}", headers: type });
+    expect(describeProblem(other)).toEqual([415, "unsupported_media_type"]);
   });
 
   it.each(["/v1/templates/from-image", "/v1/resolve"])(
     "refuses too large a body on %s, declared or not",
     async (path) => {
       const raw = "x".repeat(LIMITS.requestBodyBytes + 1);
-      expect(problemOf(await ask(path, { raw }))).toEqual([413, "payload_too_large"]);
+      expect(describeProblem(await request(path, { raw }))).toEqual([413, "payload_too_large"]);
       const chunked = await pool.request({
         path,
         method: "POST",
@@ -421,43 +431,43 @@ describe("bodies", () => {
   );
 
   it("reads a chunked body within the size limit", async () => {
-    const answer = await pool.request({
+    const response = await pool.request({
       path: "/v1/resolve",
       method: "POST",
       headers: { "content-type": "application/json" },
       body: Readable.from([Buffer.from('{"template_id":'), Buffer.from(`"${TPL}"}`)]),
     });
-    expect(answer.statusCode).toBe(200);
-    await answer.body.dump();
+    expect(response.statusCode).toBe(200);
+    await response.body.dump();
   });
 
   it("keeps a registry password out of logs, audit rows and responses", async () => {
     fixture.service.failWith = new Error("boom");
     const body = { ...createBody, registry_username: "u", registry_password: "s3cr3t-pw" };
-    const answer = await ask("/v1/templates/from-image", {
+    const response = await request("/v1/templates/from-image", {
       body,
       headers: { "idempotency-key": "pw" },
     });
-    expect(problemOf(answer)).toEqual([500, "internal"]);
-    const written = JSON.stringify([fixture.logs, fixture.audit, answer.text]);
+    expect(describeProblem(response)).toEqual([500, "internal"]);
+    const written = JSON.stringify([fixture.logs, fixture.audit, response.text]);
     expect(written).not.toContain("s3cr3t-pw");
   });
 
   it("hides the cause of an internal error and logs its chain", async () => {
     fixture.service.failWith = new Error("outer", { cause: new Error("inner detail") });
-    const answer = await ask("/v1/resolve", { body: {} });
-    expect(answer.json.detail).toBe("internal error");
+    const response = await request("/v1/resolve", { body: {} });
+    expect(response.json.detail).toBe("internal error");
     const logged = fixture.logs.findLast((record) => record.level === "error");
     expect(logged?.fields["error"]).toContain("inner detail");
-    expect(logged?.fields["request_id"]).toBe(answer.json.instance);
+    expect(logged?.fields["request_id"]).toBe(response.json.instance);
   });
 });
 
 describe("request id, host, origin, audit", () => {
   it("keeps a valid request id and replaces others", async () => {
-    const kept = await ask("/v1/jobs", { headers: { "x-request-id": "abc-1" } });
+    const kept = await request("/v1/jobs", { headers: { "x-request-id": "abc-1" } });
     expect(kept.headers["x-request-id"]).toBe("abc-1");
-    const made = await ask("/v1/jobs", { headers: { "x-request-id": "a b<script>" } });
+    const made = await request("/v1/jobs", { headers: { "x-request-id": "a b<script>" } });
     expect(made.headers["x-request-id"]).toMatch(/^[0-9a-f-]{36}$/);
   });
 
@@ -465,15 +475,18 @@ describe("request id, host, origin, audit", () => {
     "refuses the Host %s on every door of the API",
     async (host) => {
       const headers = { host };
-      expect(problemOf(await ask("/v1/jobs", { headers }))).toEqual([421, "host_not_allowed"]);
+      expect(describeProblem(await request("/v1/jobs", { headers }))).toEqual([
+        421,
+        "host_not_allowed",
+      ]);
       const body = { template_id: TPL };
-      expect((await ask("/v1/resolve", { body, headers })).status).toBe(421);
+      expect((await request("/v1/resolve", { body, headers })).status).toBe(421);
     },
   );
 
   it.each(["localhost:1", "[::1]:7330", "10.0.0.1", "CP1.example:7330"])(
     "takes the Host %s",
-    async (host) => expect((await ask("/v1/jobs", { headers: { host } })).status).toBe(200),
+    async (host) => expect((await request("/v1/jobs", { headers: { host } })).status).toBe(200),
   );
 
   it("refuses changes from pages of other sites", async () => {
@@ -483,18 +496,21 @@ describe("request id, host, origin, audit", () => {
       { origin: "http://evil.example" },
     ];
     for (const headers of foreign) {
-      expect(problemOf(await ask(path, { method: "POST", headers }))).toEqual([403, "forbidden"]);
+      expect(describeProblem(await request(path, { method: "POST", headers }))).toEqual([
+        403,
+        "forbidden",
+      ]);
     }
     const own = { "sec-fetch-site": "same-origin", origin: server.url };
-    expect((await ask(path, { method: "POST", headers: own })).status).toBe(202);
+    expect((await request(path, { method: "POST", headers: own })).status).toBe(202);
   });
 
   it("writes an audit row for each change, also a refused one, but not for reads", async () => {
     const before = fixture.audit.length;
-    await ask("/v1/jobs");
-    await ask("/v1/resolve", { body: { template_id: TPL } });
-    const done = await ask("/v1/templates/from-image", { body: createBody });
-    await ask("/v1/templates/none", { method: "DELETE" });
+    await request("/v1/jobs");
+    await request("/v1/resolve", { body: { template_id: TPL } });
+    const done = await request("/v1/templates/from-image", { body: createBody });
+    await request("/v1/templates/none", { method: "DELETE" });
     expect(fixture.audit.slice(before)).toMatchObject([
       {
         action: "POST /v1/templates/from-image",
@@ -511,7 +527,7 @@ describe("request id, host, origin, audit", () => {
 
 describe("Idempotency-Key", () => {
   const post = (key: string, body: unknown) =>
-    ask("/v1/templates/from-image", { body, headers: { "idempotency-key": key } });
+    request("/v1/templates/from-image", { body, headers: { "idempotency-key": key } });
   const made = () => fixture.service.calls.filter((call) => call.name === "createFromImage").length;
 
   it("replays the first response, and the command runs once", async () => {
@@ -531,7 +547,7 @@ describe("Idempotency-Key", () => {
   it("refuses the key with another body", async () => {
     await post("k2", createBody);
     const other = await post("k2", { ...createBody, display_name: "other" });
-    expect(problemOf(other)).toEqual([422, "idempotency_mismatch"]);
+    expect(describeProblem(other)).toEqual([422, "idempotency_mismatch"]);
   });
 
   it("forgets the key of a failed request", async () => {
@@ -544,8 +560,8 @@ describe("Idempotency-Key", () => {
   it("replays a deletion's 204", async () => {
     fixture.service.sandboxes.push({ ...fixture.service.sandboxes[0]!, sandbox_id: "sb-del" });
     const headers = { "idempotency-key": "k4" };
-    const first = await ask("/v1/sandboxes/sb-del", { method: "DELETE", headers });
-    const again = await ask("/v1/sandboxes/sb-del", { method: "DELETE", headers });
+    const first = await request("/v1/sandboxes/sb-del", { method: "DELETE", headers });
+    const again = await request("/v1/sandboxes/sb-del", { method: "DELETE", headers });
     expect([first.status, again.status]).toEqual([204, 204]);
     expect(again.headers["idempotency-replayed"]).toBe("true");
   });
@@ -554,53 +570,53 @@ describe("Idempotency-Key", () => {
 describe("Prefer: wait", () => {
   it("delays the response until the job ends", async () => {
     const before = fixture.service.jobs.length;
-    const held = ask("/v1/templates/from-image", {
+    const held = request("/v1/templates/from-image", {
       body: createBody,
       headers: { prefer: "wait=60" },
     });
     await expect.poll(() => fixture.service.jobs.length).toBe(before + 1);
     await expect.poll(() => fixture.service.listeners()).toBeGreaterThan(0);
     fixture.service.updateJob(fixture.service.jobs.at(-1)!.job_id, { status: "READY" });
-    const answer = await held;
-    expect([answer.status, answer.json.status]).toEqual([200, "READY"]);
-    expect(answer.headers["preference-applied"]).toBe("wait=60");
-    expect(answer.headers["location"]).toBe(`/v1/jobs/${answer.json.job_id}`);
+    const response = await held;
+    expect([response.status, response.json.status]).toEqual([200, "READY"]);
+    expect(response.headers["preference-applied"]).toBe("wait=60");
+    expect(response.headers["location"]).toBe(`/v1/jobs/${response.json.job_id}`);
     expect(fixture.service.listeners()).toBe(0);
   });
 
   it("returns 202 after the timeout", async () => {
-    const answer = await ask("/v1/templates/from-image", {
+    const response = await request("/v1/templates/from-image", {
       body: createBody,
       headers: { prefer: "respond-async, wait=0" },
     });
-    expect([answer.status, answer.json.status]).toEqual([202, "PENDING"]);
+    expect([response.status, response.json.status]).toEqual([202, "PENDING"]);
   });
 });
 
 describe("with tokens configured", () => {
   const auth = { tokens: [{ name: "ci", sha256: tokenHash("tc_right") }] };
   const cancel = (headers: Record<string, string>) =>
-    ask("/v1/jobs/job-1/cancel", { method: "POST", headers });
+    request("/v1/jobs/job-1/cancel", { method: "POST", headers });
 
   it("requires a token for changes over TCP, but not for reads and resolve", async () => {
     await pool.close();
     await server.close(1_000);
     await serve({ auth });
-    expect((await ask("/v1/jobs")).status).toBe(200);
-    expect((await ask("/v1/resolve", { body: { template_id: TPL } })).status).toBe(200);
+    expect((await request("/v1/jobs")).status).toBe(200);
+    expect((await request("/v1/resolve", { body: { template_id: TPL } })).status).toBe(200);
     const without = await cancel({});
-    expect(problemOf(without)).toEqual([401, "unauthorized"]);
+    expect(describeProblem(without)).toEqual([401, "unauthorized"]);
     expect(without.headers["www-authenticate"]).toContain("Bearer");
-    expect(problemOf(await cancel({ authorization: "Bearer tc_wrong" }))).toEqual([
+    expect(describeProblem(await cancel({ authorization: "Bearer tc_wrong" }))).toEqual([
       401,
       "unauthorized",
     ]);
     expect((await cancel({ authorization: "Bearer tc_right" })).status).toBe(202);
     expect(fixture.audit.at(-1)?.actor).toBe("token:ci");
     expect(fixture.audit.at(-2)).toMatchObject({ result: "unauthorized" });
-    const hidden = await ask("/v1/artifacts/rfs-1?include_token=true");
-    expect(problemOf(hidden)).toEqual([401, "unauthorized"]);
-    const trusted = await ask("/v1/artifacts/rfs-1/content", {
+    const hidden = await request("/v1/artifacts/rfs-1?include_token=true");
+    expect(describeProblem(hidden)).toEqual([401, "unauthorized"]);
+    const trusted = await request("/v1/artifacts/rfs-1/content", {
       headers: { authorization: "Bearer tc_right" },
     });
     expect(trusted.status).toBe(200);

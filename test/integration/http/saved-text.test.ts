@@ -36,7 +36,7 @@ function send(
   path: string,
   body: string | Buffer,
   { method = "POST", isChunked = false, headers = {} }: Sent = {},
-): Promise<{ status: number; answer: string }> {
+): Promise<{ status: number; text: string }> {
   const bytes = Buffer.from(body);
   const length = isChunked
     ? { "transfer-encoding": "chunked" }
@@ -46,11 +46,11 @@ function send(
       method,
       headers: { "content-type": "application/json", ...length, ...headers },
     };
-    const sent = request(`${shell.url}${path}`, options, (answer) => {
+    const sent = request(`${shell.url}${path}`, options, (response) => {
       const parts: Buffer[] = [];
-      answer.on("data", (part: Buffer) => parts.push(part));
-      answer.on("end", () =>
-        resolve({ status: answer.statusCode ?? 0, answer: Buffer.concat(parts).toString() }),
+      response.on("data", (part: Buffer) => parts.push(part));
+      response.on("end", () =>
+        resolve({ status: response.statusCode ?? 0, text: Buffer.concat(parts).toString() }),
       );
     });
     sent.on("error", reject);
@@ -70,10 +70,14 @@ describe.each([
     ["UTF-8 with a byte-order mark", Buffer.from(`\ufeff${text}`)],
     ["UTF-16", utf16],
   ])("is read in %s", async (name, bytes) => {
-    const { status, answer } = await send("/v1/templates/from-image", bytes, key(name.slice(0, 6)));
-    expect(status, answer).toBe(202);
-    const asked = lastRequest();
-    expect(asked).toMatchObject({ labels: { city: "Köln" } });
+    const { status, text: response } = await send(
+      "/v1/templates/from-image",
+      bytes,
+      key(name.slice(0, 6)),
+    );
+    expect(status, response).toBe(202);
+    const requested = lastRequest();
+    expect(requested).toMatchObject({ labels: { city: "Köln" } });
   });
 
   it.each(["/v1/resolve", `/v1/templates/${TPL}/render`, "/v1/templates/from-image"])(
@@ -81,7 +85,7 @@ describe.each([
     async (path) => {
       const sent = await send(path, Buffer.from(text, "latin1"), key("latin"));
       expect(sent.status).toBe(400);
-      expect(sent.answer).toContain("the byte 0xf6 in line 5");
+      expect(sent.text).toContain("the byte 0xf6 in line 5");
     },
   );
 });
@@ -94,9 +98,9 @@ describe("JSON with 5,000 levels", () => {
   ]);
 
   it.each(routes)("%s %s returns 400", async (method, path) => {
-    const { status, answer } = await send(path, deep, { method });
-    expect(status, answer).toBe(400);
-    expect(answer).toContain("levels");
+    const { status, text: response } = await send(path, deep, { method });
+    expect(status, response).toBe(400);
+    expect(response).toContain("levels");
   });
 
   it("is refused by the commands, too", async () => {
@@ -118,20 +122,20 @@ describe("variables that no process could have", () => {
     ["/v1/sandboxes", { template_id: "web", env: { "A=B": "1" } }],
     ["/v1/sandboxes/sb-1/processes", { command: ["ls"], env: { A: "\0" } }],
   ])("are refused by %s", async (path, body) => {
-    const { status, answer } = await send(path, JSON.stringify(body));
-    expect(status, answer).toBe(400);
-    expect(answer).toMatch(/must be a name|NUL/);
+    const { status, text: response } = await send(path, JSON.stringify(body));
+    expect(status, response).toBe(400);
+    expect(response).toMatch(/must be a name|NUL/);
   });
 });
 
 describe("mistyped names", () => {
   it("of fields and query parameters are recognised", async () => {
     const body = { ...BODY, lables: {}, container_overrides: { resources: { memm: "1g" } } };
-    const { answer } = await send("/v1/templates/from-image", JSON.stringify(body));
-    expect(answer).toContain("did you mean labels?");
-    expect(answer).toContain("did you mean mem?");
+    const { text: response } = await send("/v1/templates/from-image", JSON.stringify(body));
+    expect(response).toContain("did you mean labels?");
+    expect(response).toContain("did you mean mem?");
     const query = await send("/v1/templates?lable=a", "", { method: "GET" });
-    expect(query.answer).toContain("did you mean label?");
+    expect(query.text).toContain("did you mean label?");
   });
 
   it.each([
@@ -163,8 +167,8 @@ describe("files that commands read", () => {
     const flags = `--env-file ${variables} --env NAME=c --label-file ${labels} --detach`;
     const ran = await shell.run(`tpl create-from-image --image app --memory 1g ${flags}`);
     expect(ran.code, ran.err).toBe(0);
-    const asked = lastRequest();
-    expect(asked).toMatchObject({
+    const requested = lastRequest();
+    expect(requested).toMatchObject({
       labels: { team: "Süd" },
       container_overrides: {
         resources: { mem: "1024Mi" },
@@ -188,7 +192,7 @@ describe("files that commands read", () => {
     await writeFile(file, content);
     const login = `--registry-username anna --registry-password-file ${file}`;
     await shell.run(`tpl create-from-image --image app ${login} --detach`);
-    const asked = lastRequest();
-    expect(asked).toMatchObject({ registry_password: "geh3im" });
+    const requested = lastRequest();
+    expect(requested).toMatchObject({ registry_password: "geh3im" });
   });
 });

@@ -22,7 +22,7 @@ interface Frame {
 }
 
 /** Reads an event stream. `frames` grows with each frame; `done` resolves at the stream's end. */
-function readFrames(answer: Dispatcher.ResponseData): { frames: Frame[]; done: Promise<void> } {
+function readFrames(response: Dispatcher.ResponseData): { frames: Frame[]; done: Promise<void> } {
   const frames: Frame[] = [];
   const parser = createParser({
     onEvent: ({ event, id, data }) => {
@@ -30,7 +30,7 @@ function readFrames(answer: Dispatcher.ResponseData): { frames: Frame[]; done: P
     },
   });
   const done = (async () => {
-    for await (const chunk of answer.body) parser.feed(String(chunk));
+    for await (const chunk of response.body) parser.feed(String(chunk));
   })();
   // The test itself closes the connection.
   done.catch(() => undefined);
@@ -66,18 +66,18 @@ afterEach(async () => {
 it("serves requests that offer another protocol in the usual one, with their body", async () => {
   const { url } = await serve();
   const body = JSON.stringify({ template_id: "tpl-000000000000000000000001" });
-  const ask = (headers: Record<string, string>) =>
+  const send = (headers: Record<string, string>) =>
     new Promise<number | undefined>((resolve, reject) => {
-      const asked = request(`${url}/v1/resolve`, { method: "POST", headers });
-      asked.once("response", ({ statusCode }) => resolve(statusCode));
-      asked.once("error", reject);
+      const requested = request(`${url}/v1/resolve`, { method: "POST", headers });
+      requested.once("response", ({ statusCode }) => resolve(statusCode));
+      requested.once("error", reject);
       // The second part arrives after the server has seen the offer.
-      asked.write(body.slice(0, 5), () => setImmediate(() => asked.end(body.slice(5))));
+      requested.write(body.slice(0, 5), () => setImmediate(() => requested.end(body.slice(5))));
     });
   const type = { "content-type": "application/json", "content-length": String(body.length) };
-  const usual = await ask(type);
+  const usual = await send(type);
   const offer = { connection: "Upgrade, HTTP2-Settings", upgrade: "h2c", "http2-settings": "AA" };
-  expect(await ask({ ...type, ...offer })).toBe(usual);
+  expect(await send({ ...type, ...offer })).toBe(usual);
   expect(usual).toBeLessThan(500);
 });
 
@@ -85,9 +85,9 @@ describe("a job's events", () => {
   it("start with a snapshot, report states and log lines, and end with the job", async () => {
     const { url } = await serve();
     const client = new Client(url);
-    const answer = await get(client, "/v1/jobs/job-1/events");
-    expect(answer.headers["content-type"]).toBe("text/event-stream");
-    const { frames, done } = readFrames(answer);
+    const response = await get(client, "/v1/jobs/job-1/events");
+    expect(response.headers["content-type"]).toBe("text/event-stream");
+    const { frames, done } = readFrames(response);
     await expect.poll(() => frames.length).toBe(1);
     fixture.service.addLog("job-1", "unpacking");
     fixture.service.publish("job-progress", "job-1");
@@ -140,7 +140,7 @@ describe("a job's events", () => {
     const { service } = fixture;
     const line = (sequence: number, message: string) =>
       service.logs.get("job-1")?.push({ sequence, at: "", level: "info", message });
-    const told = (frames: readonly Frame[]) =>
+    const reported = (frames: readonly Frame[]) =>
       frames.filter(({ event }) => event === "log").map(({ data }) => data["message"]);
     service.logs.set("job-1", []);
     line(1, "before the stream");
@@ -151,18 +151,18 @@ describe("a job's events", () => {
     // There is no event for the line itself on this node.
     line(2, "unpacking");
     service.updateJob("job-1", { progress: 31 });
-    await expect.poll(() => told(first.frames)).toEqual(["unpacking"]);
+    await expect.poll(() => reported(first.frames)).toEqual(["unpacking"]);
     const last = first.frames.at(-1)?.id ?? "";
     await client.destroy();
     line(3, "missed");
     const second = new Client(url);
     const headers = { "last-event-id": last };
     const { frames, done } = readFrames(await get(second, "/v1/jobs/job-1/events", headers));
-    await expect.poll(() => told(frames)).toEqual(["missed"]);
+    await expect.poll(() => reported(frames)).toEqual(["missed"]);
     line(4, "the last one");
     service.updateJob("job-1", { status: "READY" });
     await done;
-    expect(told(frames)).toEqual(["missed", "the last one"]);
+    expect(reported(frames)).toEqual(["missed", "the last one"]);
     expect(frames.at(-1)?.event).toBe("end");
     await second.close();
   });
@@ -201,23 +201,23 @@ describe("/v1/events", () => {
 
   it("reports an unknown type", async () => {
     const client = new Client((await serve()).url);
-    const answer = await get(client, "/v1/events?types=job,nope");
-    const body = (await answer.body.json()) as { errors: { pointer: string }[] };
-    expect([answer.statusCode, body.errors[0]?.pointer]).toEqual([400, "/types"]);
+    const response = await get(client, "/v1/events?types=job,nope");
+    const body = (await response.body.json()) as { errors: { pointer: string }[] };
+    expect([response.statusCode, body.errors[0]?.pointer]).toEqual([400, "/types"]);
     await client.close();
   });
 
   it("are refused with 429 above the limit of open streams", async () => {
     const { url } = await serve();
     const clients = Array.from({ length: LIMITS.eventStreams }, () => new Client(url));
-    const answers = await Promise.all(clients.map((client) => get(client, "/v1/events")));
-    expect(answers.every((answer) => answer.statusCode === 200)).toBe(true);
+    const responses = await Promise.all(clients.map((client) => get(client, "/v1/events")));
+    expect(responses.every((response) => response.statusCode === 200)).toBe(true);
     const late = new Client(url);
-    const answer = await get(late, "/v1/events");
-    expect(answer.statusCode).toBe(429);
-    expect(answer.headers["retry-after"]).toBe("1");
-    await answer.body.dump();
-    for (const one of answers) one.body.on("error", () => undefined);
+    const response = await get(late, "/v1/events");
+    expect(response.statusCode).toBe(429);
+    expect(response.headers["retry-after"]).toBe("1");
+    await response.body.dump();
+    for (const one of responses) one.body.on("error", () => undefined);
     await Promise.all(clients.map((client) => client.destroy()));
     await expect.poll(() => fixture.app.streams.size()).toBe(0);
     const again = await get(late, "/v1/jobs");
@@ -243,9 +243,9 @@ describe("listening", () => {
     await expect.poll(() => fixture.service.listeners()).toBe(2);
     await server.close(60_000);
     await done;
-    const answer = await held;
-    expect(answer.statusCode).toBe(202);
-    await answer.body.dump();
+    const response = await held;
+    expect(response.statusCode).toBe(202);
+    await response.body.dump();
     await Promise.all([client.destroy(), other.destroy()]);
   });
 

@@ -57,15 +57,15 @@ it("a template can be renamed, and its name removed", async () => {
     { id: "tpl-2", name: "www" },
     { id: "www", name: "" },
   ]);
-  const ask = (alias: unknown) =>
+  const request = (alias: unknown) =>
     fetch(`${shell.url}/v1/templates/${TPL}/alias`, {
       method: "PUT",
       headers: { "content-type": "application/json" },
       body: JSON.stringify({ alias }),
     });
-  expect((await ask(null)).status).toBe(200);
+  expect((await request(null)).status).toBe(200);
   expect(calls().at(-1)?.argument).toEqual({ id: TPL, name: "" });
-  expect((await ask(7)).status).toBe(400);
+  expect((await request(7)).status).toBe(400);
 });
 
 it("labels can be set and removed, with = in values", async () => {

@@ -47,11 +47,11 @@ afterAll(async () => {
 const ca = () => readFileSync(files.tls_cert_file);
 
 async function overHttp1(headers: Record<string, string> = {}): Promise<unknown> {
-  const asked = request(`https://localhost:${server.port}/v1/templates`, { ca: ca(), headers });
-  const answer = await new Promise<import("node:http").IncomingMessage>((resolve, reject) =>
-    asked.once("response", resolve).once("error", reject).end(),
+  const requested = request(`https://localhost:${server.port}/v1/templates`, { ca: ca(), headers });
+  const response = await new Promise<import("node:http").IncomingMessage>((resolve, reject) =>
+    requested.once("response", resolve).once("error", reject).end(),
   );
-  return JSON.parse(await text(answer));
+  return JSON.parse(await text(response));
 }
 
 async function overHttp2(): Promise<unknown> {
@@ -66,14 +66,14 @@ async function overHttp2(): Promise<unknown> {
 describe("with a certificate", () => {
   it("HTTP/1.1 and HTTP/2 give the same responses, also when another protocol is offered", async () => {
     expect(server.url).toBe(`https://127.0.0.1:${server.port}`);
-    const answer = await overHttp1();
-    expect(answer).toHaveProperty("items");
-    expect(await overHttp2()).toEqual(answer);
-    expect(await overHttp1({ connection: "Upgrade", upgrade: "h2c" })).toEqual(answer);
+    const response = await overHttp1();
+    expect(response).toHaveProperty("items");
+    expect(await overHttp2()).toEqual(response);
+    expect(await overHttp1({ connection: "Upgrade", upgrade: "h2c" })).toEqual(response);
   });
 
   it("a renewed one is taken up without a restart, and an unfitting one is not", async () => {
-    const shown = () =>
+    const view = () =>
       new Promise<DetailedPeerCertificate>((resolve, reject) => {
         const socket = connect({ port: server.port, host: "127.0.0.1", rejectUnauthorized: false });
         socket.once("error", reject).once("secureConnect", () => {
@@ -83,7 +83,7 @@ describe("with a certificate", () => {
       });
     make("other", at("other.pem"), files.tls_key_file);
     make("second");
-    await waitFor("the new one", async () => (await shown()).subject.CN === "second");
+    await waitFor("the new one", async () => (await view()).subject.CN === "second");
     expect(await overHttp2()).toHaveProperty("items");
   });
 });

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished } from "vitest";
 import { openCliShell } from "../../support/cli-shell.ts";
-import { RULES, evaluate, shownLabels, textOf } from "./files.ts";
+import { RULES, evaluate, usedLabels, readText } from "./files.ts";
 
 /** Every fault begins after this many minutes, which is longer than any rule waits. */
 const MINUTES = 80;
@@ -64,13 +64,13 @@ it("keeps each alert silent before its fault, and fires it with the labels that 
   );
   const scenarios = FAULTS.map(([name, series]) => {
     const { alert, annotations } = RULES.find((rule) => shortName(rule.alert) === name)!;
-    const shown = shownLabels(JSON.stringify(annotations)).map((label) => `${label}!=""`);
+    const labels = usedLabels(JSON.stringify(annotations)).map((label) => `${label}!=""`);
     const named = Object.entries(series).map(
       ([key, values]) => [key === "up" ? key : `templatecenter_${key}`, values] as const,
     );
     const found = [
       [`absent(ALERTS{alertname="${alert}"})`, MINUTES],
-      [`ALERTS{alertname="${alert}",alertstate="firing",${shown.join()}}`, 2 * MINUTES],
+      [`ALERTS{alertname="${alert}",alertstate="firing",${labels.join()}}`, 2 * MINUTES],
     ] as const;
     return { series: Object.fromEntries(named), found };
   });
@@ -78,7 +78,7 @@ it("keeps each alert silent before its fault, and fires it with the labels that 
 });
 
 it("has each alert with its advice in the manual", () => {
-  const rows = textOf("docs/monitoring.md")
+  const rows = readText("docs/monitoring.md")
     .split("\n")
     .filter((line) => line.startsWith("| `"))
     .map((line) => line.split(/ *\| */))
@@ -105,5 +105,7 @@ it("advises only commands that exist", async () => {
 });
 
 it("ships the files in the package", () => {
-  expect((JSON.parse(textOf("package.json")) as { files: string[] }).files).toContain("monitoring");
+  expect((JSON.parse(readText("package.json")) as { files: string[] }).files).toContain(
+    "monitoring",
+  );
 });

@@ -20,12 +20,12 @@ interface Dashboard {
 }
 
 const root = join(import.meta.dirname, "../../..");
-export const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
+export const readText = (path: string): string => readFileSync(join(root, path), "utf8");
 
-const { groups } = parse(textOf("monitoring/alerts.yml")) as { groups: { rules: Rule[] }[] };
+const { groups } = parse(readText("monitoring/alerts.yml")) as { groups: { rules: Rule[] }[] };
 export const RULES = groups.flatMap(({ rules }) => rules);
 
-const { panels, templating } = JSON.parse(textOf("monitoring/dashboard.json")) as Dashboard;
+const { panels, templating } = JSON.parse(readText("monitoring/dashboard.json")) as Dashboard;
 const variables = templating.list
   .filter(({ type }) => type === "query")
   .map(({ query }) => ({
@@ -44,7 +44,7 @@ export const QUERIES = [...panels.flatMap(({ targets = [] }) => targets), ...var
 );
 
 /** Returns the labels that a legend or an annotation shows. */
-export const shownLabels = (text: string): string[] =>
+export const usedLabels = (text: string): string[] =>
   text.match(/(?<=\{\{ ?(?:\$labels\.)?)\w+/g) ?? [];
 
 export interface Scenario {

@@ -5,7 +5,7 @@ import { ERRORS, JOB_STATUSES, TEMPLATE_STATUSES } from "../../../src/domain/ind
 import { TestCluster } from "../../support/cluster.ts";
 import { waitFor, type TestDaemon } from "../../support/daemon.ts";
 import { withFolder } from "../../support/storage.ts";
-import { QUERIES, RULES, evaluate, shownLabels, textOf } from "./files.ts";
+import { QUERIES, RULES, evaluate, usedLabels, readText } from "./files.ts";
 
 /** Values that only faults bring, from the lists that the daemon takes them from. */
 const FAULT_VALUES: Readonly<Record<string, readonly unknown[]>> = {
@@ -22,14 +22,15 @@ const scrape = async (node: TestDaemon) => (await node.fetch(node.url, "/metrics
 async function work(node: TestDaemon, dir: string): Promise<void> {
   // No snapshot is made, so nothing is sent.
   const webhook = { name: "ci", url: "http://127.0.0.1:0/", events: ["snapshot.*"] };
-  expect((await node.ask("POST", "/v1/webhooks", webhook)).status).toBe(201);
+  expect((await node.request("POST", "/v1/webhooks", webhook)).status).toBe(201);
   const { reference } = await assembleDemoImage(dir);
   const job = await node.submit({ source_image_ref: reference, writable_layer_size: "64Mi" });
   const { status, template_id } = await node.ended(job.job_id);
   expect(status).toBe("READY");
-  const asked = async (path: string) => (await node.ask("POST", path, { template_id })).status;
-  await waitFor("resolve", async () => (await asked("/v1/resolve")) === 200);
-  await waitFor("sandboxes", async () => (await asked("/v1/sandboxes")) === 201);
+  const requested = async (path: string) =>
+    (await node.request("POST", path, { template_id })).status;
+  await waitFor("resolve", async () => (await requested("/v1/resolve")) === 200);
+  await waitFor("sandboxes", async () => (await requested("/v1/sandboxes")) === 201);
 }
 
 beforeAll(async () => {
@@ -43,38 +44,38 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.remove());
 
-const samplesOf = (metric: string): string =>
+const listSamples = (metric: string): string =>
   (exposed.match(new RegExp(`^${metric}[{ ].*`, "gm")) ?? []).join("\n");
 
 /** A metric without samples shows no labels: the page generated from the registry has them. */
-function labelsOf(metric: string): string[] {
-  if (samplesOf(metric) !== "") return samplesOf(metric).match(/\w+(?==")/g) ?? [];
-  const row = textOf("docs/metrics.md").split(`| \`${metric}\``)[1];
+function listLabels(metric: string): string[] {
+  if (listSamples(metric) !== "") return listSamples(metric).match(/\w+(?==")/g) ?? [];
+  const row = readText("docs/metrics.md").split(`| \`${metric}\``)[1];
   return row?.split("|")[2]?.match(/\w+/g) ?? [];
 }
 
 function* unknownValues(metric: string, matchers: string): Generator<string> {
   for (const [, label = "", values = ""] of matchers.matchAll(/(\w+)[=!~]+"([^"]*)"/g)) {
     if (OF_PROMETHEUS.includes(label)) continue;
-    const rare = labelsOf(metric).includes(label) ? FAULT_VALUES[`${metric} ${label}`] : [];
+    const rare = listLabels(metric).includes(label) ? FAULT_VALUES[`${metric} ${label}`] : [];
     for (const value of values.split("|")) {
       const pair = `${label}="${value}"`;
-      if (!samplesOf(metric).includes(pair) && !rare?.map(String).includes(value)) yield pair;
+      if (!listSamples(metric).includes(pair) && !rare?.map(String).includes(value)) yield pair;
     }
   }
 }
 
 /** Returns the metrics, labels and values of a query that the daemons do not have. */
-function unknownIn(expr: string, shown: string): string[] {
+function unknownIn(expr: string, visibleLabels: string): string[] {
   const grouped = expr.match(/(?<=\b(?:by|on|without) \([\w, ]*)\w+/g) ?? [];
   const selectors = [...expr.matchAll(/(templatecenter_\w+|\bup\b)(?:\{([^}]*)\})?/g)];
   if (selectors.length === 0) return [expr];
   return selectors.flatMap(([, metric = "", matchers = ""], at) => {
-    const isKnown = metric === "up" || samplesOf(metric) || exposed.includes(`# TYPE ${metric} `);
+    const isKnown = metric === "up" || listSamples(metric) || exposed.includes(`# TYPE ${metric} `);
     if (!isKnown) return [metric];
-    const labels = [...OF_PROMETHEUS, ...labelsOf(metric)];
+    const labels = [...OF_PROMETHEUS, ...listLabels(metric)];
     // A result has the labels of its first metric.
-    const used = at === 0 ? [...grouped, ...shownLabels(shown)] : grouped;
+    const used = at === 0 ? [...grouped, ...usedLabels(visibleLabels)] : grouped;
     const missing = used.filter((one) => !labels.includes(one));
     return [...missing, ...unknownValues(metric, matchers)];
   });

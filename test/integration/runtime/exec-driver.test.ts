@@ -98,7 +98,7 @@ describe("with the reference", () => {
       cause: { meta: { driver_error: "snapshot_unusable" } },
     });
     truncateSync(path, 1);
-    expect(await driver.lackOf(template)).toBeTypeOf("string");
+    expect(await driver.verifySnapshot(template)).toBeTypeOf("string");
     await driver.removeSnapshot(template);
   });
 
@@ -178,7 +178,7 @@ test("a socket in the instance's folder leads to the agent in its guest", async 
   await new Promise<void>((done) =>
     server.listen(join(sandboxesDir, "sb-a/instance/agent.sock"), done),
   );
-  const command = { words: ["echo", "here"], env: [], user: "", workingDir: "/" };
+  const command = { argv: ["echo", "here"], env: [], user: "", workingDir: "/" };
   const output = (await (await driver.guest("sb-a")).start(command)).output();
   const first = await output.next();
   expect(Buffer.from((first.value as { bytes: Uint8Array }).bytes).toString()).toBe("here\n");

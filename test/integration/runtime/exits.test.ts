@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { toExitStatus } from "../../../src/daemon/runtime/vm/exits.ts";
-import type { DriverEnd } from "../../../src/domain/index.ts";
+import type { DriverExit } from "../../../src/domain/index.ts";
 import { longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
@@ -18,11 +18,11 @@ async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) 
   const { driver } = on;
   const [sandbox] = await driver.list();
   const ended = new Promise<[string, number]>((resolve) =>
-    driver.watchEnds?.((...end) => resolve(end)),
+    driver.watchExits?.((...end) => resolve(end)),
   );
   await act(sandbox!.pid!);
   expect(await ended).toEqual([sandboxId, sandbox!.pid]);
-  return driver.endOf?.(sandboxId);
+  return driver.exitStatus?.(sandboxId);
 }
 
 const tell = (sandboxId: string, script: string) => async () => {
@@ -33,7 +33,7 @@ const tell = (sandboxId: string, script: string) => async () => {
   // The guest may be gone before it has answered.
   await guest.write("/srv/end", content, { user: "" }).catch(() => undefined);
 };
-const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial<DriverEnd>][] = [
+const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial<DriverExit>][] = [
   ["its command's exit code", (id) => tell(id, "exit 7"), { reason: "exited", exitCode: 7 }],
   ["a lack of memory", (id) => tell(id, HUNGRY), { reason: "out_of_memory", signal: 9 }],
   [
@@ -41,7 +41,7 @@ const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial
     (id) => async () => {
       const guest = await on.driver.guest(id);
       const words = ["/bin/busybox", "poweroff", "-f"];
-      await guest.start({ words, env: [], user: "", workingDir: "/" }).catch(() => undefined);
+      await guest.start({ argv: words, env: [], user: "", workingDir: "/" }).catch(() => undefined);
     },
     { reason: "powered_off" },
   ],
@@ -86,11 +86,11 @@ test("the next driver finds out as well, and what ended without one is unknown",
   process.kill(pid!, "SIGKILL");
   await expect.poll(on.processes).toEqual([]);
   await on.openAgain();
-  expect(await on.driver.endOf?.("three")).toEqual({ reason: "unknown" });
+  expect(await on.driver.exitStatus?.("three")).toEqual({ reason: "unknown" });
   // As if the host had booted since.
   const path = join(on.sandboxDir("three"), "vm.json");
   writeFileSync(path, readFileSync(path, "utf8").replace(/"boot":"[^"]*"/, '"boot":"earlier"'));
-  expect(await on.driver.endOf?.("three")).toEqual({ reason: "node_lost" });
+  expect(await on.driver.exitStatus?.("three")).toEqual({ reason: "node_lost" });
 });
 
 test("an earlier lack of memory explains only an end by force", () => {

@@ -8,7 +8,7 @@ import { shareGuests } from "./guests.ts";
 const on = shareGuests("scripted");
 
 const command = (script: string, more: Partial<GuestCommand> = {}): GuestCommand => ({
-  words: ["/bin/sh", "-c", script],
+  argv: ["/bin/sh", "-c", script],
   env: [],
   user: "",
   workingDir: "/",
@@ -41,7 +41,7 @@ describe("a command in a sandbox", () => {
     expect(Number(pid)).toBeLessThan(100);
     const names = await run(guest, "/bin/busybox cat /etc/hosts /etc/hostname /etc/machine-id");
     expect(names.text).toMatch(/10\.0\.2\.15\tnamed sandbox\nnamed\n[0-9a-f]{32}\n$/);
-    await expect(guest.start(command("", { words: ["none"] }))).rejects.toMatchObject({
+    await expect(guest.start(command("", { argv: ["none"] }))).rejects.toMatchObject({
       code: "command_not_found",
     });
   });

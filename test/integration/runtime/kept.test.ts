@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../../src/domain/index.ts";
-import { askState, openDriver } from "../../support/guest.ts";
+import { fetchState, openDriver } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
@@ -37,7 +37,7 @@ describe("a sandbox", () => {
     expect(await next.reap()).toEqual([]);
     process.kill(sandbox.pid!, "SIGCONT");
     await expect.poll(() => next.list()).toEqual([sandbox]);
-    expect((await askState(sandbox)).note).toBe("as built");
+    expect((await fetchState(sandbox)).note).toBe("as built");
 
     process.kill(sandbox.pid!, "SIGSTOP");
     await next.stop("hung");
@@ -56,7 +56,7 @@ describe("a sandbox", () => {
     await qmp.execute("cont");
     qmp.close();
     await expect.poll(() => seen(on.driver)).toEqual([["paused", undefined]]);
-    expect((await askState(sandbox)).note).toBe("as built");
+    expect((await fetchState(sandbox)).note).toBe("as built");
   });
 
   test("is identified by its process if its record is damaged", async () => {
@@ -68,7 +68,7 @@ describe("a sandbox", () => {
     expect(found).toMatchObject({ sandboxId: "unread", pid: sandbox.pid, hasLostRecord: true });
     await expectRefusals(next, "unread");
     expect(await next.reap()).toEqual([]);
-    expect((await askState(sandbox)).note).toBe("as built");
+    expect((await fetchState(sandbox)).note).toBe("as built");
     await next.stop("unread");
     expect(await processes()).toEqual([]);
     await next.close({ keepSandboxes: true });
@@ -77,7 +77,7 @@ describe("a sandbox", () => {
   test("keeps its disk after its process has died, until it is ended", async () => {
     const written: DriverSandbox = await restore("written");
     // Taking a snapshot makes the guest write out its data.
-    await askState(written, "mine");
+    await fetchState(written, "mine");
     const dir = templateDir("synced");
     const input = { sandboxId: "written", snapshotId: "synced", dir, sync: true };
     on.keep(await on.driver.snapshotSandbox(input));

@@ -9,7 +9,7 @@ import { ProcessMemory, type MemoryReader } from "../../../src/daemon/runtime/qe
 import { MonitorMemory } from "../../../src/daemon/runtime/qemu/monitor-memory.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { WrittenPages, type Run } from "../../../src/daemon/runtime/qemu/written-pages.ts";
-import { ask, webGuest } from "../../support/guest.ts";
+import { fetchGuest, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";
 
@@ -38,7 +38,7 @@ async function save(reader: MemoryReader, written: readonly Run[]): Promise<stri
 
 test("QEMU's monitor gives the same written pages as its process", async () => {
   const { pid, ...sandbox } = await on.restore("large");
-  await ask(sandbox, "/cgi-bin/fill");
+  await fetchGuest(sandbox, "/cgi-bin/fill");
   const vmDir = on.sandboxDir("large");
   const qmp = await Qmp.open(join(vmDir, VM_FILES.qmp), realClock);
   await qmp.execute("stop");

@@ -8,8 +8,8 @@ import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { guestNetworkOf, type DriverSnapshot, type GuestSpec } from "../../../src/domain/index.ts";
-import { ask, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
+import { toGuestNetwork, type DriverSnapshot, type GuestSpec } from "../../../src/domain/index.ts";
+import { fetchGuest, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { DOMAINS, HOSTS, type Calls, type Rules } from "../../support/network-lab.ts";
 
 const [dataDir = ""] = process.argv.slice(2);
@@ -25,7 +25,7 @@ const guestOf = (rules: Rules | "isolated"): GuestSpec =>
   webGuest({
     command: ["/bin/sh"],
     args: ["-c", SCRIPT],
-    ...guestNetworkOf(rules === "isolated" ? {} : rules, rules === "isolated"),
+    ...toGuestNetwork(rules === "isolated" ? {} : rules, rules === "isolated"),
   });
 
 for (const host of HOSTS) {
@@ -86,7 +86,7 @@ const calls: Calls = {
   async run(sandboxId, script) {
     const guest = await driver.guest(sandboxId);
     const words = ["/bin/busybox", "timeout", "20", "/bin/sh", "-c", script];
-    const process = await guest.start({ words, env: [], user: "", workingDir: "/" });
+    const process = await guest.start({ argv: words, env: [], user: "", workingDir: "/" });
     const output = process.output();
     let text = "";
     for (;;) {
@@ -97,7 +97,7 @@ const calls: Calls = {
   },
   async ask(sandboxId) {
     const found = (await driver.list()).find((one) => one.sandboxId === sandboxId)!;
-    return ask(found, "/note", { timeoutMs: 5_000 });
+    return fetchGuest(found, "/note", { timeoutMs: 5_000 });
   },
   change: (sandboxId, rules) => driver.setNetwork(sandboxId, guestOf(rules)),
   async snapshot(sandboxId, snapshotId) {

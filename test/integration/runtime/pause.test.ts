@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { DriverSandbox, GuestCommand, ProcessOutput } from "../../../src/domain/index.ts";
-import { askState } from "../../support/guest.ts";
+import { fetchState } from "../../support/guest.ts";
 import { longSuite, longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
@@ -13,7 +13,7 @@ const on = shareGuests();
 const { guest, restore, processes, sandboxDir } = on;
 
 const command = (...words: string[]): GuestCommand => ({
-  words,
+  argv: words,
   env: [],
   user: "",
   workingDir: "/",
@@ -39,7 +39,7 @@ const COUNTING = "exec 3>>/srv/count; n=0; while :; do n=$((n+1)); echo $n >&3; 
 describe("a paused sandbox", () => {
   test("goes on with its processes, files, ports and log, and its clock is right", async () => {
     const before = await restore("one");
-    await askState(before, "mine");
+    await fetchState(before, "mine");
     const access = await on.driver.guest("one");
     const started = await access.start(command("/bin/sh", "-c", COUNTING));
     await expect.poll(() => say("one", "cat", "/srv/count")).toContain("2\n");
@@ -57,7 +57,7 @@ describe("a paused sandbox", () => {
     expect(await on.driver.reap()).toEqual([]);
     const after = await resume("one");
     expect(after.ports).toEqual(before.ports);
-    const { note, seconds } = await askState(after);
+    const { note, seconds } = await fetchState(after);
     expect(note).toBe("mine");
     expect(Math.abs(seconds - Date.now() / 1_000)).toBeLessThan(3);
     const found = await (await on.driver.guest("one")).processes();
@@ -76,27 +76,27 @@ describe("a paused sandbox", () => {
     await once(taken, "listening");
     const after = await resume("two").finally(() => taken.close());
     expect(portOf(after)).not.toBe(portOf(before));
-    await askState(after, "second");
+    await fetchState(after, "second");
     await on.driver.pause({ sandboxId: "two" });
-    expect((await askState(await resume("two"))).note).toBe("second");
+    expect((await fetchState(await resume("two"))).note).toBe("second");
   });
 
   longTest(
     "stays paused when it cannot be resumed, and runs on when it cannot be paused",
     async () => {
       const sandbox = await restore("three");
-      await askState(sandbox, "kept");
+      await fetchState(sandbox, "kept");
       // A file in the place of the folder for its state.
       writeFileSync(join(sandboxDir("three"), "paused"), "");
       const failing = on.driver.pause({ sandboxId: "three" });
       await expect(failing).rejects.toMatchObject({ code: "snapshot_failed" });
       renameSync(join(sandboxDir("three"), "paused"), join(on.short, "removed"));
-      expect((await askState(sandbox)).note).toBe("kept");
+      expect((await fetchState(sandbox)).note).toBe("kept");
       const abort = new AbortController();
       const aborted = on.driver.pause({ sandboxId: "three" }, { signal: abort.signal });
       abort.abort(new Error("not now"));
       await expect(aborted).rejects.toThrow("not now");
-      expect((await askState(sandbox)).note).toBe("kept");
+      expect((await fetchState(sandbox)).note).toBe("kept");
 
       await on.driver.pause({ sandboxId: "three" });
       const state = join(sandboxDir("three"), "paused/state");
@@ -104,7 +104,7 @@ describe("a paused sandbox", () => {
       await expect(resume("three")).rejects.toMatchObject({ code: "restore_failed" });
       expect(await processes()).toEqual([]);
       renameSync(`${state}.away`, state);
-      expect((await askState(await resume("three"))).note).toBe("kept");
+      expect((await fetchState(await resume("three"))).note).toBe("kept");
     },
   );
 });
@@ -112,7 +112,7 @@ describe("a paused sandbox", () => {
 longSuite("copies of a running sandbox", () => {
   test("are 25 with the same memory, each with its own names, randomness and clock", async () => {
     const sandbox = await restore("origin");
-    await askState(sandbox, "shared");
+    await fetchState(sandbox, "shared");
     const ids = Array.from({ length: 25 }, (_, index) => `copy-${index}`);
     const copies = ids.map((sandboxId) => ({ sandboxId, dir: sandboxDir(sandboxId) }));
     // One of them fails alone.
@@ -122,7 +122,7 @@ longSuite("copies of a running sandbox", () => {
     const seen = [];
     for (const one of made.slice(0, 25)) {
       if (one instanceof Error) throw one;
-      const state = await askState(one);
+      const state = await fetchState(one);
       expect(state.note).toBe("shared");
       expect(Math.abs(state.seconds - Date.now() / 1_000)).toBeLessThan(5);
       const names = await say(one.sandboxId, "cat", "/etc/hostname", "/etc/machine-id");
@@ -130,7 +130,7 @@ longSuite("copies of a running sandbox", () => {
     }
     expect(new Set(seen).size).toBe(75);
     expect(seen).toContain("copy-7");
-    expect((await askState(sandbox)).note).toBe("shared");
+    expect((await fetchState(sandbox)).note).toBe("shared");
     const folders = readdirSync(join(on.dataDir, "sandboxes")).sort();
     expect(folders).toEqual([...ids, "origin"].sort());
   });

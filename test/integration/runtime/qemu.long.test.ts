@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { askState, openDriver, webGuest } from "../../support/guest.ts";
+import { fetchState, openDriver, webGuest } from "../../support/guest.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
 import { shareGuests } from "./guests.ts";
 
@@ -39,11 +39,11 @@ describe("a template's boot", () => {
       on.bootOf("silent", webGuest({ probe: undefined, exposedPorts: [80] })),
     );
     const sandbox = await restore("of-silent", silent, webGuest());
-    expect((await askState(sandbox)).note).toBe("as built");
+    expect((await fetchState(sandbox)).note).toBe("as built");
     await on.driver.stop("of-silent");
     await on.driver.removeSnapshot(silent);
     expect(existsSync(templateDir("silent"))).toBe(false);
-    expect(await on.driver.lackOf(silent)).toBeTypeOf("string");
+    expect(await on.driver.verifySnapshot(silent)).toBeTypeOf("string");
   });
 });
 
@@ -64,7 +64,7 @@ describe("after a kill of the daemon", () => {
     const [sandbox, ...others] = await next.list();
     expect(others).toEqual([]);
     expect(sandbox).toMatchObject({ sandboxId: "survivor", templateId: "tpl" });
-    expect((await askState(sandbox!)).note).toBe("as built");
+    expect((await fetchState(sandbox!)).note).toBe("as built");
     const reaped = await next.reap();
     expect([...reaped, sandbox!.pid].sort()).toEqual(left.sort());
     expect(await processes()).toEqual([sandbox!.pid]);

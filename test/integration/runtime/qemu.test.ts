@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, readdirSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { ask, askState, webGuest } from "../../support/guest.ts";
+import { fetchGuest, fetchState, webGuest } from "../../support/guest.ts";
 import { longTest } from "../../support/long.ts";
 import { bootGuests } from "./guests.ts";
 
@@ -28,7 +28,7 @@ const { dataDir, restore, processes, sandboxDir, templateDir } = on;
 
 describe("a template's boot", () => {
   test("leaves a complete snapshot and no process", async () => {
-    expect(await on.driver.lackOf(on.template)).toBeUndefined();
+    expect(await on.driver.verifySnapshot(on.template)).toBeUndefined();
     expect(await processes()).toEqual([]);
     expect(readdirSync(join(dataDir, "templates"))).toEqual(["tpl"]);
     expect(readdirSync(templateDir("tpl")).sort()).toEqual([
@@ -70,16 +70,16 @@ describe("a sandbox", () => {
   test("runs the command with unchanged words, environment and folder", async () => {
     const sandbox = await restore("words");
     // The first word after the script is the shell's own name.
-    expect((await ask(sandbox, "/words")).split("\0").slice(0, -1)).toEqual(words.slice(1));
-    const env = (await ask(sandbox, "/env")).split("\0");
+    expect((await fetchGuest(sandbox, "/words")).split("\0").slice(0, -1)).toEqual(words.slice(1));
+    const env = (await fetchGuest(sandbox, "/env")).split("\0");
     expect(env).toContain("GREETING=it's\ta 'test'");
     expect(env).toContain("odd.name=1");
     expect(env).toContain("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
     expect(env).toContain("HOME=/");
     expect(env).toContain("HOSTNAME=sandbox");
     expect(env).toHaveLength(guest.env.length + 4);
-    expect(await ask(sandbox, "/envd")).toBe("started\n");
-    expect(await ask(sandbox, "/folder")).toBe("/made/for/it\n");
+    expect(await fetchGuest(sandbox, "/envd")).toBe("started\n");
+    expect(await fetchGuest(sandbox, "/folder")).toBe("/made/for/it\n");
   });
 
   test("has its own randomness, the host's time, and its own disk", async () => {
@@ -87,7 +87,7 @@ describe("a sandbox", () => {
     const second = await restore("second");
     expect(first.ports["80"]).not.toEqual(second.ports["80"]);
     const asked = Date.now() / 1_000;
-    const [one, two] = [await askState(first, "first"), await askState(second)];
+    const [one, two] = [await fetchState(first, "first"), await fetchState(second)];
     const answered = Date.now() / 1_000;
     expect(one.random).toMatch(/^[0-9a-f]{32}$/);
     expect(one.random).not.toBe(two.random);
@@ -97,7 +97,7 @@ describe("a sandbox", () => {
     }
     expect([one.note, two.note]).toEqual(["first", "as built"]);
     const third = await restore("third");
-    expect((await askState(third)).note).toBe("as built");
+    expect((await fetchState(third)).note).toBe("as built");
     expect(on.log.lines.filter((line) => line.includes("took no time"))).toEqual([]);
   });
 
@@ -116,23 +116,23 @@ describe("a sandbox", () => {
     const used = await on.driver.usage();
     expect(used).toMatchObject({ sandboxes: 2, processes: 2 });
     expect(used.memoryBytes).toBeGreaterThan(0);
-    expect(await on.driver.lackOf(on.template)).toBeUndefined();
+    expect(await on.driver.verifySnapshot(on.template)).toBeUndefined();
   });
 
   test("leaves no process or port after a stop", async () => {
     const sandbox = await restore("stopped");
     await on.driver.stop("stopped");
     expect(await processes()).toEqual([]);
-    await expect(ask(sandbox, "/", { timeoutMs: 0 })).rejects.toThrow("no answer");
+    await expect(fetchGuest(sandbox, "/", { timeoutMs: 0 })).rejects.toThrow("no answer");
   });
 
   test("is refused, and leaves nothing, if the snapshot is damaged", async () => {
     const damaged = templateDir("damaged");
     execFileSync("cp", ["-a", "--sparse=always", templateDir("tpl"), damaged]);
     const broken = { ...on.template, dir: damaged };
-    expect(await on.driver.lackOf(broken)).toBeUndefined();
+    expect(await on.driver.verifySnapshot(broken)).toBeUndefined();
     truncateSync(join(damaged, "state"), 2_000);
-    expect(await on.driver.lackOf(broken)).toBeTypeOf("string");
+    expect(await on.driver.verifySnapshot(broken)).toBeTypeOf("string");
     await expect(restore("broken", broken)).rejects.toMatchObject({ code: "restore_failed" });
     expect(await processes()).toEqual([]);
     expect(existsSync(sandboxDir("broken"))).toBe(false);
@@ -147,7 +147,7 @@ describe("the pool", () => {
     expect(waiting).toHaveLength(2);
     const sandbox = await restore("pooled");
     expect(waiting).toContain(sandbox.pid);
-    expect((await askState(sandbox, "pooled")).note).toBe("pooled");
+    expect((await fetchState(sandbox, "pooled")).note).toBe("pooled");
     await expect.poll(() => on.driver.usage()).toMatchObject({ sandboxes: 1, processes: 3 });
     expect(await processes()).toHaveLength(3);
     expect(await on.driver.reap()).toEqual([]);
@@ -187,7 +187,7 @@ describe("the pool", () => {
     process.kill(waiting!, "SIGKILL");
     await expect.poll(processes).toEqual([]);
     const sandbox = await restore("instead");
-    expect((await askState(sandbox)).note).toBe("as built");
+    expect((await fetchState(sandbox)).note).toBe("as built");
     await on.driver.warm(on.template, guest, 0);
   });
 });

@@ -103,7 +103,7 @@ describe("the choice of a driver", () => {
       requested: "auto",
       guestDir: join(work, "no-guest"),
       ownTrial: true,
-      hasSnapshotsOf: async (name) => hasSnapshots && name === "qemu",
+      hasSnapshotsBy: async (name) => hasSnapshots && name === "qemu",
     });
     expect(driver.name).toBe("qemu");
     expect(failure?.()).toContain("templatecenter guest install");
@@ -203,9 +203,9 @@ describe("the driver without VMs", () => {
     });
     writeFileSync(rootfsPath, "not empty");
     const snapshot = await driver.makeSnapshot(input("tpl"));
-    expect(await (await open()).lackOf(snapshot)).toBeUndefined();
+    expect(await (await open()).verifySnapshot(snapshot)).toBeUndefined();
     appendFileSync(rootfsPath, "!");
-    expect(await driver.lackOf(snapshot)).toBeTypeOf("string");
+    expect(await driver.verifySnapshot(snapshot)).toBeTypeOf("string");
     await driver.removeSnapshot(snapshot);
     expect(readdirSync(join(dataDir, "templates"))).toEqual([]);
   });

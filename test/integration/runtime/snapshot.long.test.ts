@@ -15,7 +15,7 @@ import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { removeForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import type { SnapshotExport } from "../../../src/domain/index.ts";
-import { askState, openDriver } from "../../support/guest.ts";
+import { fetchState, openDriver } from "../../support/guest.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
 import { shareGuests } from "./guests.ts";
 
@@ -26,7 +26,7 @@ describe("a snapshot of a running sandbox", () => {
   test("can be taken repeatedly, without deeper disks or leftovers", async () => {
     const sandbox = await restore("often");
     for (const number of [1, 2, 3]) {
-      expect((await askState(sandbox, `note-${number}`)).note).toBe(`note-${number}`);
+      expect((await fetchState(sandbox, `note-${number}`)).note).toBe(`note-${number}`);
       await take("often", `often-${number}`);
     }
     expect(readdirSync(sandboxDir("often")).sort()).toEqual([
@@ -37,11 +37,11 @@ describe("a snapshot of a running sandbox", () => {
       const snapshot = on.taken.get(`often-${number}`)!;
       const back = await on.driver.rollback({ sandboxId: "often", snapshot, guest });
       expect(back.snapshotId).toBe(`often-${number}`);
-      expect((await askState(back)).note).toBe(`note-${number}`);
+      expect((await fetchState(back)).note).toBe(`note-${number}`);
       // A snapshot of a sandbox that was started from a snapshot is equivalent.
       const again = await take("often", `again-${number}`);
       const other = await restore(`other-${number}`, again);
-      expect((await askState(other)).note).toBe(`note-${number}`);
+      expect((await fetchState(other)).note).toBe(`note-${number}`);
       await on.driver.stop(`other-${number}`);
     }
     expect(await processes()).toHaveLength(1);
@@ -49,20 +49,20 @@ describe("a snapshot of a running sandbox", () => {
 
   test("needs none of the files that the sandbox was started from", async () => {
     const sandbox = await restore("first");
-    await askState(sandbox, "kept");
+    await fetchState(sandbox, "kept");
     const snapshot = await take("first", "kept-1");
     const onIt = await restore("second", snapshot);
     const next = await take("second", "kept-2");
     await on.driver.stop("first");
     await on.driver.removeSnapshot(snapshot);
-    expect((await askState(onIt)).note).toBe("kept");
+    expect((await fetchState(onIt)).note).toBe("kept");
     // The files have no names any more, but the sandbox still has them open.
     const last = await take("second", "kept-3");
     await on.driver.stop("second");
     for (const from of [next, last]) {
-      expect(await on.driver.lackOf(from)).toBeUndefined();
+      expect(await on.driver.verifySnapshot(from)).toBeUndefined();
       const third = await restore("third", from);
-      expect((await askState(third)).note).toBe("kept");
+      expect((await fetchState(third)).note).toBe("kept");
       await on.driver.stop("third");
     }
   });
@@ -82,14 +82,14 @@ describe("a snapshot of a running sandbox", () => {
         readdirSync(join(dataDir, "templates")).filter((one) => one.startsWith("cut")),
       ).toEqual([]);
       expect(readdirSync(sandboxDir("wanted"))).not.toContain("layer.qcow2");
-      expect((await askState(sandbox, step.split(" ")[0])).note).toBe(step.split(" ")[0]);
+      expect((await fetchState(sandbox, step.split(" ")[0])).note).toBe(step.split(" ")[0]);
     }
     await expect(take("nobody", "none")).rejects.toMatchObject({ code: "sandbox_not_found" });
   });
 
   test("starts on another host from its files, none of which contains a path", async () => {
     const sandbox = await restore("here");
-    await askState(sandbox, "carried");
+    await fetchState(sandbox, "carried");
     const snapshot = await take("here", "carried");
     const { description, files } = await on.driver.exportSnapshot(snapshot);
     expect(files.map(({ name }) => name).sort()).toEqual(["disk.qcow2", "memory", "state"]);
@@ -117,10 +117,10 @@ describe("a snapshot of a running sandbox", () => {
     const imported = await other.importSnapshot(input);
     await on.driver.stop("here");
     await on.driver.removeSnapshot(snapshot);
-    expect(await other.lackOf(imported)).toBeUndefined();
+    expect(await other.verifySnapshot(imported)).toBeUndefined();
     const dir = join(otherDir, "sandboxes/there");
     const there = await other.restore({ sandboxId: "there", snapshot: imported, guest, dir });
-    expect((await askState(there)).note).toBe("carried");
+    expect((await fetchState(there)).note).toBe("carried");
     const digests = async (of: Promise<SnapshotExport>) =>
       (await of).files.map(({ digest }) => digest).sort();
     expect(await digests(other.exportSnapshot(imported))).toEqual(
@@ -138,7 +138,7 @@ describe("after a kill of the daemon", () => {
     const { driver: next } = await openDriver(dataDir);
     const [sandbox, ...others] = await next.list();
     expect(others).toEqual([]);
-    expect((await askState(sandbox!)).note).toBe("as built");
+    expect((await fetchState(sandbox!)).note).toBe("as built");
     await next.reap();
     expect(await processes()).toEqual([sandbox!.pid]);
     expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["survivor"]);
@@ -174,7 +174,7 @@ describe("after a kill of the daemon", () => {
       on.driver = next;
       const snapshot = await take("survivor", "of-survivor");
       const back = await on.driver.rollback({ sandboxId: "survivor", snapshot, guest });
-      expect((await askState(back)).note).toBe("as built");
+      expect((await fetchState(back)).note).toBe("as built");
       for (const name of left.filter((one) => one.startsWith("killed-"))) {
         rmSync(templateDir(name), { recursive: true });
       }

@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
 import type { DriverSnapshot } from "../../../src/domain/index.ts";
-import { ask, askState } from "../../support/guest.ts";
+import { fetchGuest, fetchState } from "../../support/guest.ts";
 import { longSuite } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
@@ -23,7 +23,7 @@ const { guest, dataDir, short, restore, take, processes, sandboxDir, templateDir
 describe("a snapshot of a running sandbox", () => {
   test("has only its own files, with a valid disk, and leaves no layer", async () => {
     const sandbox = await restore("one");
-    expect((await askState(sandbox, "before")).note).toBe("before");
+    expect((await fetchState(sandbox, "before")).note).toBe("before");
     const snapshot = await take("one", "snap-1");
     expect(snapshot).toMatchObject({ templateId: "tpl", snapshotId: "snap-1", driver: "qemu" });
     expect(readdirSync(templateDir("snap-1")).sort()).toEqual([
@@ -43,7 +43,7 @@ describe("a snapshot of a running sandbox", () => {
 longSuite("a snapshot that is made self-contained", () => {
   test("has its whole disk in one valid filesystem, and starts from that alone", async () => {
     const sandbox = await restore("alone");
-    await askState(sandbox, "whole");
+    await fetchState(sandbox, "whole");
     const snapshot = await take("alone", "alone-1");
     await on.driver.stop("alone");
     const to = join(short, "flat.ext4");
@@ -70,7 +70,7 @@ longSuite("a snapshot that is made self-contained", () => {
     await on.driver.removeSnapshot(flat);
     const young = await restore("young", made);
     expect(young).toMatchObject({ templateId: "tpl-2" });
-    expect((await askState(young)).note).toBe("whole");
+    expect((await fetchState(young)).note).toBe("whole");
     await on.driver.stop("young");
     await on.driver.removeSnapshot(made);
     execFileSync("e2fsck", ["-fn", to]);
@@ -95,7 +95,7 @@ describe("a guest that must flush its file systems first", () => {
 
   test("has flushed when it is frozen, also for a daemon that did not start it", async () => {
     const sandbox = await restore("flushing");
-    await ask(sandbox, "/cgi-bin/write?written-just-now");
+    await fetchGuest(sandbox, "/cgi-bin/write?written-just-now");
     const first = await takeSynced("flushing", "first");
     expect(first.steps).toContain("the guest flushed its filesystems in");
     expect(first.snapshot).not.toHaveProperty("unsynced");
@@ -103,7 +103,7 @@ describe("a guest that must flush its file systems first", () => {
     await on.driver.close({ keepSandboxes: true });
     await on.openAgain();
     for (const word of ["adopted-once", "adopted-twice"]) {
-      await ask(sandbox, `/cgi-bin/write?${word}`);
+      await fetchGuest(sandbox, `/cgi-bin/write?${word}`);
       const { snapshot, steps } = await takeSynced("flushing", word);
       expect(steps).toContain("the guest flushed its filesystems in");
       expect(isOnDisk(snapshot, word)).toBe(true);
@@ -114,13 +114,13 @@ describe("a guest that must flush its file systems first", () => {
 describe("a rollback", () => {
   test("leaves the sandbox unchanged if it fails, including its port", async () => {
     const sandbox = await restore("kept");
-    await askState(sandbox, "before");
+    await fetchState(sandbox, "before");
     const snapshot = await take("kept", "damaged");
-    await askState(sandbox, "after");
+    await fetchState(sandbox, "after");
     truncateSync(join(snapshot.dir, "state"), 2_000);
     const rolling = on.driver.rollback({ sandboxId: "kept", snapshot, guest });
     await expect(rolling).rejects.toMatchObject({ code: "restore_failed" });
-    expect((await askState(sandbox)).note).toBe("after");
+    expect((await fetchState(sandbox)).note).toBe("after");
     expect(await processes()).toEqual([sandbox.pid]);
     expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["kept"]);
     const [listed] = await on.driver.list();

@@ -37,7 +37,7 @@ const start = (sandboxId: string, ...volumes: readonly DriverVolume[]) =>
 async function sh(sandboxId: string, line: string, user = ""): Promise<string> {
   const words = ["/bin/busybox", "sh", "-c", `exec 2>&1; ${line}`];
   const access = await on.driver.guest(sandboxId);
-  const output = (await access.start({ words, env: [], user, workingDir: "/" })).output();
+  const output = (await access.start({ argv: words, env: [], user, workingDir: "/" })).output();
   const parts: ProcessOutput[] = [];
   for (;;) {
     const next = await output.next();

@@ -10,7 +10,7 @@ import { createImageSource } from "../../../src/daemon/images/source/source.ts";
 import type { Descriptor } from "../../support/oci-image.ts";
 import {
   assembleOciLayout,
-  digestOf,
+  sha256Digest,
   makeTar,
   writeImage,
   writeIndex,
@@ -36,14 +36,14 @@ async function resolve(reference: string) {
 
 const tar = await makeTar([file("a", "1")]);
 const config = Buffer.from(
-  JSON.stringify({ os: "linux", rootfs: { type: "layers", diff_ids: [digestOf(tar)] } }),
+  JSON.stringify({ os: "linux", rootfs: { type: "layers", diff_ids: [sha256Digest(tar)] } }),
 );
 const saved = await makeTar([
   file("manifest.json", JSON.stringify([{ Config: "c", RepoTags: ["x:1"], Layers: ["l"] }])),
   file("c", config),
   file("l", tar),
 ]);
-const digest = digestOf(config);
+const digest = sha256Digest(config);
 
 describe("an archive of docker save", () => {
   it.each<[string, (bytes: Buffer) => Buffer]>([
@@ -64,7 +64,7 @@ describe("an archive of docker save", () => {
     const entries = [file("manifest.json", JSON.stringify(list)), file("c", config)];
     writeFileSync(path, await makeTar([...entries, file("l", pack(program, tar))]));
     const { layers } = await resolve(`docker-archive:${path}`);
-    expect(layers).toMatchObject([{ compression: program, diffId: digestOf(tar) }]);
+    expect(layers).toMatchObject([{ compression: program, diffId: sha256Digest(tar) }]);
   });
 
   it.each(["my image.tar", "img(1).tar", "grün.tar", "web:1.tar", "a@b:c d.tar", "x;y&z'.tar"])(
@@ -117,7 +117,7 @@ describe("an image layout", () => {
     [image, arm, other] = [await of("1", "amd64"), await of("2", "arm64"), await of("3", "amd64")];
   });
 
-  async function layoutOf(...manifests: object[]): Promise<string> {
+  async function writeLayout(...manifests: object[]): Promise<string> {
     const folder = join(dir, "Meine Bilder/web:neu");
     await rm(folder, { recursive: true, force: true });
     await mkdir(folder, { recursive: true });
@@ -131,24 +131,24 @@ describe("an image layout", () => {
   });
 
   it("may give one image two names, also for several platforms", async () => {
-    const two = await layoutOf(named(image, "a"), named(image, "b"));
+    const two = await writeLayout(named(image, "a"), named(image, "b"));
     expect((await resolve(two)).digest).toBe(image.digest);
     expect((await resolve(`${two}:b`)).digest).toBe(image.digest);
     const all = ["a", "b"].flatMap((name) => [named(arm, name), named(image, name)]);
-    expect((await resolve(await layoutOf(...all))).digest).toBe(image.digest);
+    expect((await resolve(await writeLayout(...all))).digest).toBe(image.digest);
   });
 
   it("may have attestations and others without a name beside the image", async () => {
     for (const beside of [attestation(), other]) {
-      const layout = await layoutOf(beside, named(image, "a"));
+      const layout = await writeLayout(beside, named(image, "a"));
       expect((await resolve(layout)).digest).toBe(image.digest);
     }
-    expect((await resolve(await layoutOf(image, attestation()))).digest).toBe(image.digest);
+    expect((await resolve(await writeLayout(image, attestation()))).digest).toBe(image.digest);
   });
 
   it("needs docker's name to choose among several images", async () => {
     const [x, y] = ["docker.io/library/x:1", "docker.io/library/y:1"];
-    const layout = await layoutOf(named(image, "1", x), named(other, "1", y));
+    const layout = await writeLayout(named(image, "1", x), named(other, "1", y));
     for (const unclear of [layout, `${layout}:1`]) {
       await expect(resolve(unclear)).rejects.toMatchObject({ code: "invalid_image_reference" });
     }

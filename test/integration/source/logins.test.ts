@@ -124,11 +124,12 @@ describe("an identity token", () => {
 
   it("is refused by name when it has expired, and follows no redirect to another server", async () => {
     const other = await startFakeRegistry();
-    const answers = [400, 307];
+    const responses = [400, 307];
     registry.misbehave = (_request, response, path) => {
       const realm = `Bearer realm="http://${registry.host}/token"`;
       if (path !== "/token") response.writeHead(401, { "www-authenticate": realm }).end();
-      else response.writeHead(answers.shift() ?? 500, { location: `http://${other.host}/t` }).end();
+      else
+        response.writeHead(responses.shift() ?? 500, { location: `http://${other.host}/t` }).end();
       return true;
     };
     const auths = { [registry.host]: { identitytoken: SECRET } };
@@ -144,11 +145,11 @@ describe("a credential helper", () => {
     await pulls.file(`bin/docker-credential-${name}`, `#!/bin/sh\n${body}\n`, 0o700);
     vi.stubEnv("PATH", `${pulls.dir}/bin:${process.env["PATH"] ?? ""}`);
   };
-  const answer = (user: string, secret: string) =>
+  const response = (user: string, secret: string) =>
     `printf '{"ServerURL":"","Username":"${user}","Secret":"${secret}"}'`;
 
   it("gives the login for its registry, or for all", async () => {
-    await script("own", `test "$1 $(cat)" = "get ${registry.host}" && ${answer("me", SECRET)}`);
+    await script("own", `test "$1 $(cat)" = "get ${registry.host}" && ${response("me", SECRET)}`);
     await script("all", "exit 3");
     const credHelpers = { [registry.host]: "own" };
     expect(await withFile({ credHelpers, credsStore: "all" })).toBe(digest);
@@ -189,7 +190,7 @@ describe("a credential helper", () => {
   });
 
   it("may give an identity token", async () => {
-    await script("token", answer("<token>", SECRET));
+    await script("token", response("<token>", SECRET));
     registry.misbehave = (request, response, path) => {
       if (path === "/token" && request.method === "POST")
         return (response.end('{"access_token":"T"}'), true);

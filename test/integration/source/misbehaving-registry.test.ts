@@ -57,14 +57,14 @@ async function read(image: ResolvedImage, index: number): Promise<Buffer> {
   return Buffer.concat(parts);
 }
 
-const layersOf = (count: number, bytes = 300_000) =>
+const createLayers = (count: number, bytes = 300_000) =>
   Array.from({ length: count }, () => randomBytes(bytes));
 const blobAt = (digest: string | undefined) => registry.blobs.get(digest ?? "") as Buffer;
 const isBlob = (path: string, digest: string | undefined) => path.endsWith(`/blobs/${digest}`);
 
 describe("a blob with interrupted downloads", () => {
   it("resumes as often as needed, and is verified as a whole", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     const blob = blobAt(layers[0]);
     let cuts = 0;
     registry.misbehave = (request, response, path) => {
@@ -85,7 +85,7 @@ describe("a blob with interrupted downloads", () => {
   });
 
   it("is read again from its start, without repeating bytes, if the server ignores the range", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     const blob = blobAt(layers[0]);
     let requests = 0;
     registry.misbehave = (_request, response, path) => {
@@ -101,7 +101,7 @@ describe("a blob with interrupted downloads", () => {
   });
 
   it("is requested as a whole after a wrong range or a 416", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     const blob = blobAt(layers[0]);
     const statuses = [0, 206, 0, 416];
     registry.misbehave = (request, response, path) => {
@@ -124,7 +124,7 @@ describe("a blob with interrupted downloads", () => {
   });
 
   it("fails with registry_unavailable if it makes no progress", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     registry.misbehave = (_request, response, path) =>
       isBlob(path, layers[0]) ? (response.destroy(), true) : false;
     await expect(read(await resolve(), 0)).rejects.toMatchObject({ code: "registry_unavailable" });
@@ -132,7 +132,7 @@ describe("a blob with interrupted downloads", () => {
   });
 
   it("fails after its idle timeout if the server is silent", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     registry.misbehave = (_request, response, path) => {
       if (!isBlob(path, layers[0])) return false;
       response.writeHead(200).write("x");
@@ -145,7 +145,7 @@ describe("a blob with interrupted downloads", () => {
 
 describe("content that differs from its description", () => {
   it("fails with image_digest_mismatch for other bytes of the same size", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     const blob = Buffer.from(blobAt(layers[0]));
     blob[1000] = (blob[1000] ?? 0) ^ 1;
     registry.blobs.set(layers[0] ?? "", blob);
@@ -153,7 +153,7 @@ describe("content that differs from its description", () => {
   });
 
   it("is refused by its length before it is read", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     registry.blobs.set(layers[0] ?? "", Buffer.alloc(10));
     await expect(read(await resolve(), 0)).rejects.toMatchObject({
       code: "image_digest_mismatch",
@@ -163,7 +163,7 @@ describe("content that differs from its description", () => {
   });
 
   it("is refused at the first byte too many of an endless body", async () => {
-    const { layers } = putImage(registry, layersOf(1, 1000));
+    const { layers } = putImage(registry, createLayers(1, 1000));
     let isClosed = false;
     registry.misbehave = (_request, response, path) => {
       if (!isBlob(path, layers[0])) return false;
@@ -179,7 +179,7 @@ describe("content that differs from its description", () => {
   });
 
   it("is noticed in the manifest, by digest, header and size", async () => {
-    const { digest, manifest } = putImage(registry, layersOf(1));
+    const { digest, manifest } = putImage(registry, createLayers(1));
     const type = "application/vnd.oci.image.manifest.v1+json";
     registry.manifests.set(digest, { bytes: Buffer.concat([manifest, Buffer.from(" ")]), type });
     const byDigest = resolve({ reference: `http://${registry.host}/a/b@${digest}` });
@@ -199,11 +199,11 @@ describe("content that differs from its description", () => {
 
 describe("a registry that is busy or broken", () => {
   it("is retried after the requested time, and after a 500", async () => {
-    putImage(registry, layersOf(1));
-    const answers = [429, 500, 503];
+    putImage(registry, createLayers(1));
+    const responses = [429, 500, 503];
     registry.misbehave = (_request, response, path) => {
       if (!path.includes("/manifests/")) return false;
-      const status = answers.shift();
+      const status = responses.shift();
       if (status === undefined) return false;
       response.writeHead(status, status === 429 ? { "retry-after": "7" } : {}).end("busy");
       return true;
@@ -231,7 +231,7 @@ describe("a registry that is busy or broken", () => {
   });
 
   it("is left at once when the job is cancelled", async () => {
-    const { layers } = putImage(registry, layersOf(2));
+    const { layers } = putImage(registry, createLayers(2));
     const stop = new AbortController();
     registry.misbehave = (_request, response, path) => {
       if (!isBlob(path, layers[0])) return false;
@@ -247,7 +247,7 @@ describe("a registry that is busy or broken", () => {
     const bytes = Buffer.from('{"schemaVersion":1,"fsLayers":[]}');
     registry.manifests.set("latest", { bytes, type });
     await expect(resolve()).rejects.toMatchObject({ meta: { reason: "schema1" } });
-    putImage(registry, layersOf(1), { architecture: "s390x" });
+    putImage(registry, createLayers(1), { architecture: "s390x" });
     await expect(resolve()).rejects.toMatchObject({
       code: "image_platform_missing",
       meta: { available: ["linux/s390x"] },
@@ -265,8 +265,8 @@ describe("credentials", () => {
         if (authorization !== basic) return (response.writeHead(401).end(), true);
         tokens.issued += 1;
         tokens.valid.add(`Bearer t${tokens.issued}`);
-        const answer = { token: `t${tokens.issued}`, expires_in: expiresIn };
-        return (response.end(JSON.stringify(answer)), true);
+        const reply = { token: `t${tokens.issued}`, expires_in: expiresIn };
+        return (response.end(JSON.stringify(reply)), true);
       }
       if (tokens.valid.has(authorization ?? "")) return false;
       const realm = `Bearer realm="http://${registry.host}/token",service="reg"`;
@@ -277,7 +277,7 @@ describe("credentials", () => {
   };
 
   it("get one token for a whole pull, and another one when it is refused", async () => {
-    const { layers } = putImage(registry, layersOf(3));
+    const { layers } = putImage(registry, createLayers(3));
     const tokens = demandToken(300);
     const image = await resolve({ login: true });
     expect(tokens.issued).toBe(1);
@@ -286,8 +286,8 @@ describe("credentials", () => {
     expect(blobAt(layers[1]).equals(await read(image, 1))).toBe(true);
     expect(blobAt(layers[2]).equals(await read(image, 2))).toBe(true);
     expect(tokens.issued).toBe(2);
-    const asked = registry.seen.find(({ path }) => path.startsWith("/token"))?.path;
-    expect(asked).toContain("scope=repository%3Aa%2Fb%3Apull");
+    const requested = registry.seen.find(({ path }) => path.startsWith("/token"))?.path;
+    expect(requested).toContain("scope=repository%3Aa%2Fb%3Apull");
     const leaked = registry.seen.filter(
       ({ path, authorization }) => !path.startsWith("/token") && authorization?.startsWith("Basic"),
     );
@@ -295,7 +295,7 @@ describe("credentials", () => {
   });
 
   it("come from the login file by default, and are not logged if it is damaged", async () => {
-    putImage(registry, layersOf(1));
+    putImage(registry, createLayers(1));
     demandToken(300);
     const dir = await mkdtemp(join(tmpdir(), "tc-auth-"));
     const good = join(dir, "config.json");
@@ -321,7 +321,7 @@ describe("credentials", () => {
   });
 
   it("are not sent to the host that a blob is redirected to, even if it demands them", async () => {
-    const { layers } = putImage(registry, layersOf(1));
+    const { layers } = putImage(registry, createLayers(1));
     const other = await startFakeRegistry();
     const blob = blobAt(layers[0]);
     let demands = false;
@@ -352,16 +352,16 @@ describe("credentials", () => {
 
 describe("prefetched layers", () => {
   it("are returned in manifest order although they arrive out of order, at most N at once", async () => {
-    const { layers } = putImage(registry, layersOf(9));
+    const { layers } = putImage(registry, createLayers(9));
     let running = 0;
-    let most = 0;
+    let peak = 0;
     const held: (() => void)[] = [];
     let isThirdOut = false;
     registry.misbehave = (request, response, path) => {
       const index = layers.findIndex((digest) => isBlob(path, digest));
       if (index === -1) return false;
       running += 1;
-      most = Math.max(most, running);
+      peak = Math.max(peak, running);
       response.on("close", () => (running -= 1));
       const send = () => sendBlob(blobAt(layers[index]), request.headers.range, response);
       // The second layer waits until the third was sent, whichever is requested first.
@@ -380,12 +380,12 @@ describe("prefetched layers", () => {
       expect(blobAt(digest).equals(Buffer.concat(parts))).toBe(true);
     }
     expect(counted).toBe(image.layers.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
-    expect(most).toBeLessThanOrEqual(3);
+    expect(peak).toBeLessThanOrEqual(3);
     expect(registry.seen.filter(({ path }) => path.includes("/blobs/"))).toHaveLength(10);
   });
 
   it("stay within their limit when a build opens several layers at once", async () => {
-    putImage(registry, layersOf(3));
+    putImage(registry, createLayers(3));
     const image = await resolve({ prefetchLayers: 1 });
     const order: number[] = [];
     const readers = [0, 1, 2].map(async (index) => {
@@ -396,7 +396,7 @@ describe("prefetched layers", () => {
   });
 
   it("are hashed by the build's thread, not by the one with the network", async () => {
-    putImage(registry, layersOf(2, 3_000_000));
+    putImage(registry, createLayers(2, 3_000_000));
     const image = await resolve();
     const lengths = await hashedHere(async () => {
       for (const index of [0, 1]) {
@@ -407,19 +407,19 @@ describe("prefetched layers", () => {
   });
 
   it("all stop when one of them fails, and the reader gets that error", async () => {
-    const { layers } = putImage(registry, layersOf(4));
-    const asked = new Set<number>();
+    const { layers } = putImage(registry, createLayers(4));
+    const requested = new Set<number>();
     const closed = new Set<number>();
     let fail = () => {};
     registry.misbehave = (_request, response, path) => {
       const index = layers.findIndex((digest) => isBlob(path, digest));
       if (index === -1) return false;
-      asked.add(index);
+      requested.add(index);
       response.on("close", () => closed.add(index));
       if (index === 2) fail = () => response.writeHead(404).end();
       else response.writeHead(200).write("x");
       // An earlier failure would stop some layers before they are requested at all.
-      if (asked.size === 4) fail();
+      if (requested.size === 4) fail();
       return true;
     };
     const image = await resolve();
@@ -428,7 +428,7 @@ describe("prefetched layers", () => {
   });
 
   it("are identified by their first bytes if the media type is wrong", async () => {
-    const { manifest } = putImage(registry, layersOf(2));
+    const { manifest } = putImage(registry, createLayers(2));
     const text = manifest.toString().replaceAll("tar+gzip", "tar+zstd");
     const type = "application/vnd.oci.image.manifest.v1+json";
     registry.manifests.set("latest", { bytes: Buffer.from(text), type });

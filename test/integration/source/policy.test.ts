@@ -7,14 +7,14 @@ import { loadConfig } from "../../../src/daemon/host/config.ts";
 import { readPublicKeys } from "../../../src/daemon/host/public-keys.ts";
 import {
   makeKeys,
-  referrersOf,
+  createReferrers,
   signatureBundle,
   signatureImage,
   type KeyPair,
   type SignatureDocuments,
 } from "../../support/cosign.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../../support/fake-registry.ts";
-import { assembleOciLayout, digestOf } from "../../support/oci-image.ts";
+import { assembleOciLayout, sha256Digest } from "../../support/oci-image.ts";
 import { Pulls } from "../../support/pulls.ts";
 
 const INDEX = "application/vnd.oci.image.index.v1+json";
@@ -48,17 +48,17 @@ const image = () => `${registry.host}/team/app`;
 
 /** Refused images cost no layer. */
 const expectNoLayer = () => {
-  const asked = registry.seen.map(({ path }) => path);
-  for (const layer of layers) expect(asked.join()).not.toContain(layer);
+  const requested = registry.seen.map(({ path }) => path);
+  for (const layer of layers) expect(requested.join()).not.toContain(layer);
 };
 
 function put({ manifest, blobs }: SignatureDocuments, name: string): void {
-  for (const blob of blobs) registry.blobs.set(digestOf(blob), blob);
+  for (const blob of blobs) registry.blobs.set(sha256Digest(blob), blob);
   registry.manifests.set(name, { bytes: manifest, type: MANIFEST });
 }
-const tagOf = (of: string) => `${of.replace(":", "-")}.sig`;
+const signatureTag = (of: string) => `${of.replace(":", "-")}.sig`;
 const signWith = (keys: readonly KeyPair[], of = digest, beside = of) =>
-  put(signatureImage(of, keys), tagOf(beside));
+  put(signatureImage(of, keys), signatureTag(beside));
 const keyFile = (key: KeyPair, name = "cosign.pub") => pulls.file(name, key.publicKey);
 
 describe("image_registries", () => {
@@ -174,14 +174,17 @@ describe("image_keys", () => {
     const { manifest, blobs } = signatureImage(digest, [key]);
     const [, payload = Buffer.alloc(0)] = blobs;
     signWith([key]);
-    registry.blobs.set(digestOf(payload), Buffer.from(payload.toString().replace("app", "apq")));
+    registry.blobs.set(
+      sha256Digest(payload),
+      Buffer.from(payload.toString().replace("app", "apq")),
+    );
     await expect(pull(image(), { image_keys })).rejects.toMatchObject({ code: "image_unsigned" });
     const spoilt = manifest.toString().replace(/(signature":")..../, "$1AAAA");
-    put({ manifest: Buffer.from(spoilt), blobs }, tagOf(digest));
+    put({ manifest: Buffer.from(spoilt), blobs }, signatureTag(digest));
     await expect(pull(image(), { image_keys })).rejects.toMatchObject({
       code: "image_signature_invalid",
     });
-    put({ manifest: Buffer.from('{"layers":7}'), blobs: [] }, tagOf(digest));
+    put({ manifest: Buffer.from('{"layers":7}'), blobs: [] }, signatureTag(digest));
     await expect(pull(image(), { image_keys })).rejects.toMatchObject({ code: "image_unsigned" });
   });
 
@@ -206,13 +209,14 @@ describe("image_keys", () => {
     const image_keys = [`*=${await keyFile(key)}`];
     const bundle = signatureBundle(digest, key);
     const packages = signatureBundle(digest, key, "https://spdx.dev/Document");
-    put(packages, digestOf(packages.manifest));
-    const list = (...of: SignatureDocuments[]) => referrersOf(of.map(({ manifest }) => manifest));
+    put(packages, sha256Digest(packages.manifest));
+    const list = (...of: SignatureDocuments[]) =>
+      createReferrers(of.map(({ manifest }) => manifest));
     // A list of packages is signed by the same key, and says nothing about the image itself.
     const tag = digest.replace(":", "-");
     registry.manifests.set(tag, { bytes: list(packages), type: INDEX });
     await expect(pull(image(), { image_keys })).rejects.toMatchObject({ code: "image_unsigned" });
-    put(bundle, digestOf(bundle.manifest));
+    put(bundle, sha256Digest(bundle.manifest));
     registry.manifests.set(tag, { bytes: list(packages, bundle), type: INDEX });
     expect(await pull(image(), { image_keys })).toBe(digest);
     registry.manifests.delete(tag);
@@ -237,14 +241,14 @@ describe("image_keys", () => {
       }),
     );
     registry.manifests.set("multi", { bytes: index, type: INDEX });
-    registry.manifests.set(digestOf(index), { bytes: index, type: INDEX });
-    signWith([key], digestOf(index));
+    registry.manifests.set(sha256Digest(index), { bytes: index, type: INDEX });
+    signWith([key], sha256Digest(index));
     const image_keys = [`*=${await keyFile(key)}`];
     expect(await pull(`${image()}:multi`, { image_keys })).toBe(digest);
     const policy = imagePolicy({ image_registries: [], image_digests: "required", image_keys });
     const again = (listedBy?: string) =>
       pulls.pull(`${image()}@${digest}`, { policy }, undefined, listedBy);
-    expect(await again(digestOf(index))).toBe(digest);
+    expect(await again(sha256Digest(index))).toBe(digest);
     await expect(again()).rejects.toMatchObject({ code: "image_unsigned" });
     // An index that does not list the image says nothing about it.
     const other = putImage(registry, [Buffer.from("other")], { tag: "other" });

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Platform } from "../../../src/domain/index.ts";
-import { proxiesOf } from "../../../src/daemon/images/source/proxies.ts";
+import { readProxies } from "../../../src/daemon/images/source/proxies.ts";
 import { createImageSource } from "../../../src/daemon/images/source/source.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../../support/fake-registry.ts";
 import { fakeClock, recordingLog, steadyRandom } from "../../support/source-ports.ts";
@@ -16,25 +16,25 @@ let registry: FakeRegistry;
 let proxy: Server;
 let scratchDir: string;
 /** Addresses and tunnels that were requested from the proxy. */
-let asked: string[];
+let requested: string[];
 
 beforeEach(async () => {
   registry = await startFakeRegistry();
   scratchDir = await mkdtemp(join(tmpdir(), "tc-proxies-"));
-  asked = [];
+  requested = [];
   const [host = "", port = ""] = registry.host.split(":");
   // Only the proxy can resolve `registry.test`.
   proxy = createServer((from, to) => {
     const url = new URL(from.url ?? "");
-    asked.push(url.host);
+    requested.push(url.host);
     const options = { host, port, path: url.pathname, headers: from.headers };
-    request(options, (answer) => {
-      to.writeHead(answer.statusCode ?? 500, answer.headers);
-      answer.pipe(to);
+    request(options, (response) => {
+      to.writeHead(response.statusCode ?? 500, response.headers);
+      response.pipe(to);
     }).end();
   });
   proxy.on("connect", (from, socket) => {
-    asked.push(`CONNECT ${from.url ?? ""}`);
+    requested.push(`CONNECT ${from.url ?? ""}`);
     const there = connect(Number(port), host, () => socket.write("HTTP/1.1 200 OK\r\n\r\n"));
     there.pipe(socket).pipe(there);
     there.on("error", () => socket.destroy());
@@ -52,7 +52,7 @@ afterEach(async () => {
 const proxyUrl = () => `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
 
 async function resolve(reference: string, environment: Record<string, string>) {
-  const options = { proxies: proxiesOf(environment) };
+  const options = { proxies: readProxies(environment) };
   const ports = { clock: fakeClock(), random: steadyRandom, log: recordingLog() };
   const image = await createImageSource({ ...ports, options }).resolve(reference, {
     platform,
@@ -66,24 +66,24 @@ test("a registry is reached through HTTP_PROXY, unless it is on this host", asyn
   putImage(registry, [Buffer.from("layer")]);
   const environment = { HTTP_PROXY: proxyUrl() };
   const digest = await resolve("http://registry.test/a/b", environment);
-  expect(new Set(asked)).toEqual(new Set(["registry.test"]));
-  asked = [];
+  expect(new Set(requested)).toEqual(new Set(["registry.test"]));
+  requested = [];
   expect(await resolve(`http://${registry.host}/a/b`, environment)).toBe(digest);
-  expect(asked).toEqual([]);
+  expect(requested).toEqual([]);
 });
 
 test("HTTPS_PROXY gets a tunnel, and NO_PROXY names hosts without one", async () => {
   // An address of this host at which nothing listens, and which is not one of the usual two.
-  const place = "127.0.0.2:1";
+  const address = "127.0.0.2:1";
   const environment = { https_proxy: proxyUrl() };
-  await expect(resolve(`https://${place}/a/b`, environment)).rejects.toThrow();
-  expect(asked).toContain(`CONNECT ${place}`);
-  asked = [];
+  await expect(resolve(`https://${address}/a/b`, environment)).rejects.toThrow();
+  expect(requested).toContain(`CONNECT ${address}`);
+  requested = [];
   await expect(
-    resolve(`https://${place}/a/b`, { ...environment, NO_PROXY: "127.0.0.2" }),
+    resolve(`https://${address}/a/b`, { ...environment, NO_PROXY: "127.0.0.2" }),
   ).rejects.toThrow();
-  await expect(resolve(`http://${place}/a/b`, environment)).rejects.toThrow();
-  expect(asked).toEqual([]);
+  await expect(resolve(`http://${address}/a/b`, environment)).rejects.toThrow();
+  expect(requested).toEqual([]);
 });
 
 test.for(["127.0.0.1:1", "me:hunter2@127.0.0.1:1", "http://me:hunter2#@127.0.0.1:1"])(

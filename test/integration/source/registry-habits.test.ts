@@ -74,9 +74,9 @@ describe("a challenge", () => {
     const scopes: string[] = [];
     registry.misbehave = (request, response, path) => {
       if (path.startsWith("/token")) {
-        const asked = new URL(path, "http://x").searchParams.getAll("scope");
-        scopes.push(...asked);
-        const token = asked.includes("repository:real/b:pull") ? "T" : "weak";
+        const requested = new URL(path, "http://x").searchParams.getAll("scope");
+        scopes.push(...requested);
+        const token = requested.includes("repository:real/b:pull") ? "T" : "weak";
         return (response.end(JSON.stringify({ token })), true);
       }
       if (request.headers.authorization === "Bearer T") return false;
@@ -113,7 +113,7 @@ describe("a challenge", () => {
 });
 
 describe("the digest header of a manifest", () => {
-  const answerWith = (header: string) => {
+  const respondWith = (header: string) => {
     registry.misbehave = (_request, response: ServerResponse, path) => {
       const manifest = path.includes("/manifests/") ? registry.manifests.get("latest") : undefined;
       if (manifest === undefined) return false;
@@ -124,13 +124,13 @@ describe("the digest header of a manifest", () => {
 
   it("may be quoted, blank, in capitals or of another kind", async () => {
     for (const header of [`"${digest}"`, "", digest.toUpperCase(), "md5:0"]) {
-      answerWith(header);
+      respondWith(header);
       expect(await pull()).toBe(digest);
     }
   });
 
   it("is still compared when it is quoted", async () => {
-    answerWith(`"sha256:${"0".repeat(64)}"`);
+    respondWith(`"sha256:${"0".repeat(64)}"`);
     await expect(pull()).rejects.toMatchObject({ code: "image_digest_mismatch" });
   });
 });
@@ -139,9 +139,9 @@ it.each([
   { what: "seconds", header: () => "20" },
   { what: "a date", header: () => new Date(pulls.clock.now() + 20_000).toUTCString() },
 ])("a busy registry is retried after its time in $what", async ({ header }) => {
-  const answers = [429, 503];
+  const responses = [429, 503];
   registry.misbehave = (_request, response, path) => {
-    const status = path.includes("/manifests/") ? answers.shift() : undefined;
+    const status = path.includes("/manifests/") ? responses.shift() : undefined;
     if (status === undefined) return false;
     return (response.writeHead(status, { "retry-after": header() }).end(), true);
   };

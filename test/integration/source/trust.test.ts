@@ -1,7 +1,7 @@
 /** Certificates of registries: which are trusted, and in which forms files have them. */
 import { X509Certificate } from "node:crypto";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { trustPlaces } from "../../../src/daemon/images/source/search-paths.ts";
+import { trustPaths } from "../../../src/daemon/images/source/search-paths.ts";
 import { readCertificates } from "../../../src/daemon/host/certificates.ts";
 import { makePair } from "../../support/certificates.ts";
 import { putImage, startFakeRegistry } from "../../support/fake-registry.ts";
@@ -52,7 +52,7 @@ test.each([
 
 test("the system's and docker's paths are used, also for the client's own certificate", async () => {
   const file = await pulls.file("bundle.crt", cert);
-  const system = trustPlaces({ SSL_CERT_FILE: file, HOME: pulls.dir }, "");
+  const system = trustPaths({ SSL_CERT_FILE: file, HOME: pulls.dir }, "");
   expect(await pulls.pull(reference(), { trust: system })).toBe(digest);
 
   const client = makePair("client");
@@ -60,7 +60,7 @@ test("the system's and docker's paths are used, also for the client's own certif
   putImage(strict, [Buffer.from("layer")]);
   const folder = `.config/containers/certs.d/${strict.host}`;
   await pulls.file(`${folder}/ca.crt`, cert);
-  const trust = trustPlaces({ HOME: pulls.dir }, "");
+  const trust = trustPaths({ HOME: pulls.dir }, "");
   const image = `https://${strict.host}/a/b`;
   await expect(pulls.pull(image, { trust })).rejects.toMatchObject({
     code: "registry_unavailable",

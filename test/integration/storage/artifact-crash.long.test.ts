@@ -6,16 +6,16 @@ import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   withFolder,
 } from "../../support/storage.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
 
-const digestOf = (seed: number): string =>
-  sidecarOf("x", manifestOf(imageBytes(seed, 2))).artifact.digest;
-const [first, second] = [digestOf(1), digestOf(2)];
+const computeDigest = (seed: number): string =>
+  createSidecar("x", createManifest(imageBytes(seed, 2))).artifact.digest;
+const [first, second] = [computeDigest(1), computeDigest(2)];
 
 /** Possible states after this many confirmed steps: the state then, or the next one. */
 const STATES: readonly Readonly<Record<string, string>>[] = [

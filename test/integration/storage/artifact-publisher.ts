@@ -29,7 +29,7 @@ syncBuiltinESMExports();
 
 const { readManifest } = await import("../../../src/daemon/host/bulk/file-manifest.ts");
 const { openArtifactStore } = await import("../../../src/storage/index.ts");
-const { imageBytes, manifestOf, recordedLog, sidecarOf, writeSparse } =
+const { imageBytes, createManifest, recordedLog, createSidecar, writeSparse } =
   await import("../../support/storage.ts");
 const store = await openArtifactStore({
   dir: `${root}/artifacts`,
@@ -39,11 +39,11 @@ const store = await openArtifactStore({
 });
 const publish = async (id: string, seed: number): Promise<void> => {
   const bytes = imageBytes(seed, 2);
-  const manifest = manifestOf(bytes);
+  const manifest = createManifest(bytes);
   const path = store.scratchPath(`${id}-build`);
   await writeSparse(path, bytes);
   armed = true;
-  await store.publish(path, manifest, sidecarOf(id, manifest, `2026-01-0${seed}T00:00:00Z`));
+  await store.publish(path, manifest, createSidecar(id, manifest, `2026-01-0${seed}T00:00:00Z`));
   writeSync(1, `published ${id} ${seed}\n`);
   armed = false;
 };

@@ -6,13 +6,13 @@ import { realClock, recordedLog, templateEntry } from "../../support/storage.ts"
 const [dir = "", from = "0"] = process.argv.slice(2);
 const catalog = await openCatalog({ dir, log: recordedLog(), clock: realClock });
 writeSync(1, "open\n");
-const lanes = 8;
+const writers = 8;
 await Promise.all(
-  Array.from({ length: lanes }, async (_, lane) => {
+  Array.from({ length: writers }, async (_, writer) => {
     for (let round = Number(from); ; round++) {
       // Rewrites forty ids again and again, with a table row in the same batch.
-      const id = `tpl-${lane}-${round % 5}`;
-      const key = `${lane}/${String(round).padStart(8, "0")}`;
+      const id = `tpl-${writer}-${round % 5}`;
+      const key = `${writer}/${String(round).padStart(8, "0")}`;
       await catalog.merge([templateEntry(id, round + 1)], {
         local: [{ table: "job-log", key, value: { id, version: round + 1 } }],
       });

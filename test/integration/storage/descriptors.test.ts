@@ -17,7 +17,7 @@ async function openBelow(dir: string): Promise<string[]> {
 
 it("an upload that finds no disk space leaves no file", () =>
   withFolder(async (dir) => {
-    const space = { hold: () => Promise.reject(new AppError("disk_space_low")) };
+    const space = { reserve: () => Promise.reject(new AppError("disk_space_low")) };
     const deps = { dir, space, clock: realClock, random: { uuid: randomUUID } };
     const uploads = new Uploads({ ...deps, log: recordedLog() });
     const received = uploads.receive("1".repeat(64), Readable.from([]));

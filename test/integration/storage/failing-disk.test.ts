@@ -6,9 +6,9 @@ import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   withFolder,
   writeSparse,
 } from "../../support/storage.ts";
@@ -33,9 +33,9 @@ async function storeIn(root: string) {
   const store = await openArtifactStore(options);
   const publish = async (id: string, seed: number) => {
     const bytes = imageBytes(seed, 0);
-    const manifest = manifestOf(bytes);
+    const manifest = createManifest(bytes);
     await writeSparse(store.scratchPath(id), bytes);
-    return store.publish(store.scratchPath(id), manifest, sidecarOf(id, manifest));
+    return store.publish(store.scratchPath(id), manifest, createSidecar(id, manifest));
   };
   const expectEmpty = async () => {
     expect(store.inventory()).toEqual([]);
@@ -61,7 +61,7 @@ it.each(Object.entries(CHANGES))("%s can be repeated after any disk error", asyn
       const { store, publish, expectEmpty } = tools;
       await publish("rfs-only", 1);
       const { digest } = await publish("rfs-1", 2);
-      await store.addSidecar(digest, sidecarOf("rfs-twin", manifestOf(imageBytes(2, 0))));
+      await store.addSidecar(digest, createSidecar("rfs-twin", createManifest(imageBytes(2, 0))));
       disk.callsLeft = calls;
       await change(tools).catch(() => undefined);
       hasFailed = disk.callsLeft < 0;

@@ -53,17 +53,17 @@ it("large responses, which are kept for repeated requests", () =>
   withFolder(async (dir) => {
     const catalog = await open(dir);
     let store = createIdempotencyStore(catalog, realClock);
-    let answer = "";
+    let response = "";
     for (let at = 0; at < UPDATES; at++) {
       // The space counts across restarts.
       if (at === UPDATES / 2) store = createIdempotencyStore(catalog, realClock);
-      answer = largeText();
+      response = largeText();
       await store.begin(`key-${at}`, "hash");
-      await store.finish(`key-${at}`, answer);
+      await store.finish(`key-${at}`, response);
     }
     await waitFor(async () => (await folderBytes(dir)) < MAX_BYTES);
     const newest = await store.begin(`key-${UPDATES - 1}`, "hash");
-    expect(newest).toEqual({ state: "replay", answer });
+    expect(newest).toEqual({ state: "replay", answer: response });
     // An old request is not carried out a second time.
     await expect(store.begin("key-0", "hash")).rejects.toMatchObject({
       code: "idempotency_answer_dropped",

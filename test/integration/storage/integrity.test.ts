@@ -35,11 +35,11 @@ async function fill(count = 400): Promise<Row[]> {
   return rows;
 }
 
-const pathOf = async (part: string) =>
+const findPath = async (part: string) =>
   join(dir, (await readdir(dir)).find((name) => name.includes(part)) ?? part);
 
 async function change(part: string, how: (bytes: Buffer) => Buffer): Promise<void> {
-  const path = await pathOf(part);
+  const path = await findPath(part);
   await writeFile(path, how(await readFile(path)));
 }
 
@@ -61,7 +61,7 @@ describe("a flipped bit", () => {
     [".ldb", checkTable],
   ])("is corrected wherever it is in %s", async (part, check) => {
     await fill(8);
-    const bytes = await readFile(await pathOf(part));
+    const bytes = await readFile(await findPath(part));
     // The zeros in a table's footer mean nothing, and neither does a number's run into them.
     const isPadding = (at: number) => part === ".ldb" && at >= -45 && at < -8;
     for (let bit = 0; bit < bytes.length * 8; bit++) {
@@ -78,7 +78,7 @@ describe("more damage", () => {
     const rows = await fill();
     const flipTwo = (bytes: Buffer) => flipped(flipped(bytes, 100), 110);
     await change(part, flipTwo);
-    await expect(visit()).rejects.toThrow(`${await pathOf(part)} is damaged at byte 0`);
+    await expect(visit()).rejects.toThrow(`${await findPath(part)} is damaged at byte 0`);
     await change(part, flipTwo);
     expect(await visit()).toEqual(rows);
   });

@@ -7,9 +7,9 @@ import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   withFolder,
   writeSparse,
 } from "../../support/storage.ts";
@@ -26,12 +26,12 @@ async function open(root: string, whyKept?: WhyKept) {
     ...(whyKept === undefined ? {} : { whyKept }),
   });
   const publish = async (id: string, bytes = imageBytes(1, 3)) => {
-    const manifest = manifestOf(bytes);
+    const manifest = createManifest(bytes);
     await writeSparse(store.scratchPath(id), bytes);
     const { digest } = await store.publish(
       store.scratchPath(id),
       manifest,
-      sidecarOf(id, manifest),
+      createSidecar(id, manifest),
     );
     return { digest, dir: join(root, "artifacts/sha256", digest.slice(7)) };
   };
@@ -72,26 +72,26 @@ describe("artifacts that cannot be read now", () => {
       const { digest, dir } = await (await open(root)).publish("rfs-1");
       const { ino } = await stat(join(dir, "rootfs.ext4"));
       const end = await fault(join(dir, name));
-      let mended: Promise<void> | undefined;
-      const mend = () => (mended ??= end());
+      let repaired: Promise<void> | undefined;
+      const repair = () => (repaired ??= end());
       try {
         const { store, log } = await open(root);
         expect(store.find("rfs-1")).toBeUndefined();
         expect(store.inventory()).toEqual([]);
         expect(store.unusable()).toMatchObject([{ digest }]);
-        const told = () =>
+        const reported = () =>
           log.lines.filter(({ message }) => message.includes("cannot be used now"));
-        expect(told()).toHaveLength(1);
-        await store.lookAgain();
+        expect(reported()).toHaveLength(1);
+        await store.recheck();
         expect(store.unusable()).toHaveLength(1);
-        expect(told()).toHaveLength(1);
-        await mend();
-        await store.lookAgain();
+        expect(reported()).toHaveLength(1);
+        await repair();
+        await store.recheck();
         expect(store.unusable()).toEqual([]);
         expect(store.find("rfs-1")?.digest).toBe(digest);
         await store.verify(digest);
       } finally {
-        await mend();
+        await repair();
       }
       expect((await stat(join(dir, "rootfs.ext4"))).ino).toBe(ino);
       expect(await readdir(join(root, "artifacts/damaged"))).toEqual([]);
@@ -117,7 +117,7 @@ describe("artifacts that cannot be read now", () => {
       await writeSparse(join(wrong.dir, "rootfs.ext4"), imageBytes(3, 3));
       const { store } = await open(root);
       expect(store.unusable()).toHaveLength(2);
-      await store.lookAgain();
+      await store.recheck();
       expect(store.unusable()).toMatchObject([
         {
           digest: wrong.digest,
@@ -136,9 +136,9 @@ describe("artifacts whose size matches no record", () => {
         await truncate(join(dir, "rootfs.ext4"), 5 + life);
         expect((await open(root)).store.unusable()).toEqual([]);
       }
-      const aside = join(root, "artifacts/damaged");
-      const sizes = (await readdir(aside)).map(async (name) => {
-        return (await stat(join(aside, name, "rootfs.ext4"))).size;
+      const quarantined = join(root, "artifacts/damaged");
+      const sizes = (await readdir(quarantined)).map(async (name) => {
+        return (await stat(join(quarantined, name, "rootfs.ext4"))).size;
       });
       expect((await Promise.all(sizes)).sort()).toEqual([5, 6]);
     }));
@@ -147,7 +147,7 @@ describe("artifacts whose size matches no record", () => {
     withFolder(async (root) => {
       const { publish } = await open(root);
       const { dir } = await publish("rfs-1");
-      const other = sidecarOf("rfs-2", { ...manifestOf(imageBytes(1, 3)), sizeBytes: 5 });
+      const other = createSidecar("rfs-2", { ...createManifest(imageBytes(1, 3)), sizeBytes: 5 });
       await writeFile(join(dir, "rfs-2.json"), `1:${JSON.stringify(other)}`);
       const { store } = await open(root);
       expect(store.inventory().map(({ artifact }) => artifact.artifact_id)).toEqual(["rfs-1"]);

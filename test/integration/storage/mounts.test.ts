@@ -13,24 +13,24 @@ async function withMounts(
   work: (tools: {
     dataDir: string;
     watch: () => ReturnType<typeof watchMounts>;
-    told: string[];
+    reported: string[];
   }) => Promise<void>,
 ): Promise<void> {
   await withFolder(async (dataDir) => {
     for (const name of FOLDERS) await mkdir(join(dataDir, name));
-    const told: string[] = [];
+    const reported: string[] = [];
     const watch = () => {
       const mounts = watchMounts(dataDir, FOLDERS, recordedLog());
-      mounts.onMoved((reason) => told.push(reason));
+      mounts.onMoved((reason) => reported.push(reason));
       return mounts;
     };
-    await work({ dataDir, watch, told });
+    await work({ dataDir, watch, reported });
   });
 }
 
 describe("the folders seen at the start", () => {
   it.each(["", "artifacts", "templates"])("are others when a disk is mounted over %j", (folder) =>
-    withMounts(async ({ dataDir, watch, told }) => {
+    withMounts(async ({ dataDir, watch, reported }) => {
       const mounts = watch();
       mounts.assertSame();
       const path = join(dataDir, folder);
@@ -43,12 +43,12 @@ describe("the folders seen at the start", () => {
       } finally {
         execFileSync("umount", [path]);
       }
-      expect(told).toHaveLength(1);
+      expect(reported).toHaveLength(1);
     }),
   );
 
   it("count as changed when their disk disappears or another folder takes their place", () =>
-    withMounts(async ({ dataDir, watch, told }) => {
+    withMounts(async ({ dataDir, watch, reported }) => {
       const path = join(dataDir, "templates");
       execFileSync("mount", ["-t", "tmpfs", "tmpfs", path]);
       const mounted = watch();
@@ -57,11 +57,11 @@ describe("the folders seen at the start", () => {
       const mounts = watch();
       await rename(path, `${path}.away`);
       expect(mounts.changed()).toBe("templates does not exist any more");
-      expect(told).toHaveLength(2);
+      expect(reported).toHaveLength(2);
     }));
 
   it("cause no restart while they cannot be checked", () =>
-    withMounts(async ({ dataDir, watch, told }) => {
+    withMounts(async ({ dataDir, watch, reported }) => {
       const mounts = watch();
       const path = join(dataDir, "templates");
       await rename(path, `${path}.away`);
@@ -70,7 +70,7 @@ describe("the folders seen at the start", () => {
       await rm(path);
       await rename(`${path}.away`, path);
       mounts.assertSame();
-      expect(told).toEqual([]);
+      expect(reported).toEqual([]);
     }));
 });
 

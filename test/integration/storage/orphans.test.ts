@@ -1,7 +1,7 @@
 import { mkdir, readdir, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, it } from "vitest";
-import { createOrphans, type Place } from "../../../src/daemon/control/disk/orphans.ts";
+import { createOrphans, type LayoutEntry } from "../../../src/daemon/control/disk/orphans.ts";
 import { manualClock, recordedLog, withFolder } from "../../support/storage.ts";
 
 const HOUR_MS = 3_600_000;
@@ -17,7 +17,7 @@ async function setUp(dataDir: string) {
   const clock = manualClock(Date.now());
   const known = new Set(["open"]);
   const isKnown = (name: string) => known.has(name);
-  const places: Place[] = [
+  const layout: LayoutEntry[] = [
     { folder: "artifacts/partial", isKnown },
     { folder: "templates", isKnown },
     { folder: "snapshots", isKnown },
@@ -27,7 +27,7 @@ async function setUp(dataDir: string) {
     nodeId: "a",
     dataDir,
     workDir: join(dataDir, "work"),
-    places,
+    layout,
     graceMs: HOUR_MS,
     clock,
     log: recordedLog(),
@@ -92,12 +92,12 @@ it("files that may be the only copy are never removed by age, only by name", asy
       await mkdir(join(dataDir, "templates", name), { recursive: true });
     }
     const clock = manualClock(Date.now() + 100_000 * HOUR_MS);
-    let refusal: Error | undefined;
+    let rejection: Error | undefined;
     const orphans = createOrphans({
       nodeId: "a",
       dataDir,
       workDir: join(dataDir, "work"),
-      places: [
+      layout: [
         {
           folder: "templates",
           isKnown: (name) => name === "known",
@@ -108,7 +108,7 @@ it("files that may be the only copy are never removed by age, only by name", asy
       clock,
       log: recordedLog(),
       assertRemovable() {
-        if (refusal !== undefined) throw refusal;
+        if (rejection !== undefined) throw rejection;
       },
     });
     for (const urgent of [false, true]) {
@@ -123,9 +123,9 @@ it("files that may be the only copy are never removed by age, only by name", asy
     }
     expect(await orphans.drop("templates/known")).toBeUndefined();
     expect(await orphans.drop("templates/snap-3")).toBeUndefined();
-    refusal = new Error("the disk is away");
+    rejection = new Error("the disk is away");
     expect(await orphans.drop("templates/snap-1")).toMatchObject({ error: "the disk is away" });
-    refusal = undefined;
+    rejection = undefined;
     expect(await orphans.drop("templates/snap-1")).toMatchObject({ removed: true });
     expect(await readdir(join(dataDir, "templates"))).toEqual(["known", "snap-2"]);
   });

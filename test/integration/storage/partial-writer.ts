@@ -3,12 +3,12 @@ import { join } from "node:path";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
-import { imageBytes, manifestOf, recordedLog, sidecarOf } from "../../support/storage.ts";
+import { imageBytes, createManifest, recordedLog, createSidecar } from "../../support/storage.ts";
 
 const root = process.argv[2] ?? "";
 const bytes = imageBytes(7, 40);
-const manifest = manifestOf(bytes);
-const { artifact } = sidecarOf("rfs-1", manifest);
+const manifest = createManifest(bytes);
+const { artifact } = createSidecar("rfs-1", manifest);
 const store = await openArtifactStore({
   dir: join(root, "artifacts"),
   workDir: join(root, "work"),

@@ -7,9 +7,9 @@ import { openArtifactStore } from "../../../src/storage/index.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   withFolder,
 } from "../../support/storage.ts";
 
@@ -22,9 +22,9 @@ const openStore = (root: string) =>
   });
 
 const bytes = imageBytes(7, 40);
-const manifest = manifestOf(bytes);
-const { artifact } = sidecarOf("rfs-1", manifest);
-const chunkOf = (index: number) =>
+const manifest = createManifest(bytes);
+const { artifact } = createSidecar("rfs-1", manifest);
+const chunkBytes = (index: number) =>
   bytes.subarray(index * CHUNK_SIZE_BYTES, (index + 1) * CHUNK_SIZE_BYTES);
 
 describe("a partial artifact", () => {
@@ -36,19 +36,19 @@ describe("a partial artifact", () => {
       await expect(store.openPartial(artifact, manifest)).rejects.toMatchObject({
         code: "wrong_status",
       });
-      await partial.writeChunk(39, chunkOf(39));
+      await partial.writeChunk(39, chunkBytes(39));
       const [written, ...others] = await partial.readChunks([39]);
-      expect(Buffer.from(written!).equals(chunkOf(39))).toBe(true);
+      expect(Buffer.from(written!).equals(chunkBytes(39))).toBe(true);
       expect(others).toEqual([]);
       await expect(partial.readChunks([0])).rejects.toMatchObject({
         code: "artifact_source_missing",
       });
-      await expect(partial.writeChunk(0, chunkOf(40))).rejects.toMatchObject({
+      await expect(partial.writeChunk(0, chunkBytes(40))).rejects.toMatchObject({
         code: "chunk_mismatch",
       });
       await expect(partial.finish()).rejects.toMatchObject({ code: "artifact_corrupt" });
       for (let i = 0; i < 40; i++)
-        if (!partial.have.has(i)) await partial.writeChunk(i, chunkOf(i));
+        if (!partial.have.has(i)) await partial.writeChunk(i, chunkBytes(i));
       const stored = await partial.finish();
       await partial.close();
       expect((await readFile(stored.path)).equals(bytes)).toBe(true);
@@ -61,7 +61,7 @@ describe("a partial artifact", () => {
     withFolder(async (root) => {
       const store = await openStore(root);
       const first = await store.openPartial(artifact, manifest);
-      await first.writeChunk(0, chunkOf(0));
+      await first.writeChunk(0, chunkBytes(0));
       await mkdir(join(dirname(first.path), "have.bin"));
       await expect(first.close()).rejects.toThrow("EISDIR");
       const second = await store.openPartial(artifact, manifest);
@@ -72,7 +72,7 @@ describe("a partial artifact", () => {
   it("resumes where it was closed, and checks its map against the bytes", () =>
     withFolder(async (root) => {
       const first = await (await openStore(root)).openPartial(artifact, manifest);
-      for (const i of [0, 2, 3]) await first.writeChunk(i, chunkOf(i));
+      for (const i of [0, 2, 3]) await first.writeChunk(i, chunkBytes(i));
       await first.close();
       const store = await openStore(root);
       expect(await store.partials()).toEqual([artifact.digest]);
@@ -107,7 +107,7 @@ describe("a partial artifact", () => {
       for (let i = 0; i < 41; i++) {
         if (partial.have.has(i) && i % 3 !== 1) {
           const [chunk, ...others] = await partial.readChunks([i]);
-          expect(Buffer.from(chunk!).equals(chunkOf(i))).toBe(true);
+          expect(Buffer.from(chunk!).equals(chunkBytes(i))).toBe(true);
           expect(others).toEqual([]);
         }
       }

@@ -2,20 +2,20 @@
 import { mkdir, readdir, rm, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { createKeeps } from "../../../src/daemon/control/disk/pins.ts";
-import { openFormerFiles } from "../../../src/daemon/control/disk/preexisting.ts";
-import { keepingFolders } from "../../../src/daemon/control/disk/pinned-folders.ts";
+import { createPins } from "../../../src/daemon/control/disk/pins.ts";
+import { openPreexistingFiles } from "../../../src/daemon/control/disk/preexisting.ts";
+import { pinnedFolders } from "../../../src/daemon/control/disk/pinned-folders.ts";
 import { noMounts } from "../../../src/daemon/control/disk/mounts.ts";
-import { createPlaces } from "../../../src/daemon/control/disk/data-layout.ts";
+import { createDataLayout } from "../../../src/daemon/control/disk/data-layout.ts";
 import { createFacts, createRecords } from "../../../src/daemon/control/records/records.ts";
 import { realFolders } from "../../../src/daemon/host/effects/folders.ts";
-import type { SetAside } from "../../../src/domain/index.ts";
+import type { QuarantinedRow } from "../../../src/domain/index.ts";
 import type { OpenedCatalog } from "../../../src/storage/index.ts";
 import { loneRegisters, openMemoryCatalog } from "../../support/snapshot-node.ts";
 import {
-  manifestOf,
+  createManifest,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   templateEntry,
   withFolder,
 } from "../../support/storage.ts";
@@ -29,29 +29,29 @@ const recordOn = (hex: string) =>
 interface Tools {
   readonly dataDir: string;
   readonly catalog: OpenedCatalog;
-  readonly aside: SetAside[];
+  readonly quarantined: QuarantinedRow[];
   readonly put: (path: string, text: string) => Promise<void>;
-  readonly keeps: ReturnType<typeof createKeeps>;
+  readonly pins: ReturnType<typeof createPins>;
 }
 
-const withKeeps = (work: (tools: Tools) => Promise<void>, former: readonly string[] = []) =>
+const withPins = (work: (tools: Tools) => Promise<void>, preexisting: readonly string[] = []) =>
   withFolder(async (dataDir) => {
     const catalog = await openMemoryCatalog();
-    const aside: SetAside[] = [];
+    const quarantined: QuarantinedRow[] = [];
     const view = {
       get: catalog.get.bind(catalog),
       list: catalog.list.bind(catalog),
-      allSetAside: () => aside,
+      quarantinedRows: () => quarantined,
     } as unknown as OpenedCatalog;
     const put = async (path: string, text: string) => {
       await mkdir(join(dataDir, path, ".."), { recursive: true });
       await writeFile(join(dataDir, path), text);
     };
-    const keeps = createKeeps({ catalog: view, dataDir, former: new Set(former) });
-    await work({ dataDir, catalog, aside, put, keeps });
+    const keeps = createPins({ catalog: view, dataDir, preexisting: new Set(preexisting) });
+    await work({ dataDir, catalog, quarantined, put, pins: keeps });
   });
 
-const asideOf = (kind: string, id: string, text: string): SetAside => ({
+const quarantinedRow = (kind: string, id: string, text: string): QuarantinedRow => ({
   kind,
   id,
   text,
@@ -62,7 +62,7 @@ const asideOf = (kind: string, id: string, text: string): SetAside => ({
 
 describe("an artifact's bytes stay without a record of it", () => {
   it.each(["snapshot.json", ".templatecenter.json", "vm.json"])("where %s names them", (name) =>
-    withKeeps(async ({ put, keeps }) => {
+    withPins(async ({ put, pins: keeps }) => {
       // The path exists, but the content is truncated.
       await put(`templates/snap-1/${name}`, recordOn(HEX).slice(0, -2));
       expect(keeps.whyBytes(DIGEST)).toMatch(/were not read yet/);
@@ -73,7 +73,7 @@ describe("an artifact's bytes stay without a record of it", () => {
   );
 
   it("if a snapshot does not name its root filesystem, and no record does", () =>
-    withKeeps(async ({ put, keeps, catalog }) => {
+    withPins(async ({ put, pins: keeps, catalog }) => {
       await put("templates/snap-1/snapshot.json", "{");
       await put("templates/tpl-1.g1/snapshot.json", "{");
       await keeps.refresh();
@@ -85,7 +85,7 @@ describe("an artifact's bytes stay without a record of it", () => {
     }));
 
   it("while a folder of snapshots cannot be read", () =>
-    withKeeps(async ({ dataDir, keeps }) => {
+    withPins(async ({ dataDir, pins: keeps }) => {
       await symlink("templates", join(dataDir, "templates"));
       await keeps.refresh();
       expect(keeps.whyBytes(DIGEST)).toMatch(/templates cannot be read: ELOOP/);
@@ -95,26 +95,26 @@ describe("an artifact's bytes stay without a record of it", () => {
     }));
 
   it("if an unreadable row may refer to them", () =>
-    withKeeps(async ({ keeps, aside, catalog }) => {
+    withPins(async ({ pins: keeps, quarantined, catalog }) => {
       await keeps.refresh();
-      const { artifact } = sidecarOf("rfs-1", manifestOf(new Uint8Array(9)));
+      const { artifact } = createSidecar("rfs-1", createManifest(new Uint8Array(9)));
       await catalog.merge([
         { owner: "@cluster", kind: "artifact", id: "rfs-1", version: 1, value: artifact },
       ]);
-      const isKept = (row: SetAside) => {
-        aside.splice(0, 1, row);
+      const isKept = (row: QuarantinedRow) => {
+        quarantined.splice(0, 1, row);
         return keeps.whyArtifact("rfs-1") !== undefined;
       };
-      expect(isKept(asideOf("template", "snap-1", '{"artifact_id":"rfs-1",'))).toBe(true);
-      expect(isKept(asideOf("template", "snap-1", '{"artifact_id":"rfs-2",'))).toBe(false);
-      expect(isKept(asideOf("template", "snap-1", '{"template_id":"sn'))).toBe(true);
-      expect(isKept(asideOf("tag", "name", "{"))).toBe(false);
-      expect(isKept(asideOf("artifact", "rfs-2", "{"))).toBe(false);
+      expect(isKept(quarantinedRow("template", "snap-1", '{"artifact_id":"rfs-1",'))).toBe(true);
+      expect(isKept(quarantinedRow("template", "snap-1", '{"artifact_id":"rfs-2",'))).toBe(false);
+      expect(isKept(quarantinedRow("template", "snap-1", '{"template_id":"sn'))).toBe(true);
+      expect(isKept(quarantinedRow("tag", "name", "{"))).toBe(false);
+      expect(isKept(quarantinedRow("artifact", "rfs-2", "{"))).toBe(false);
     }));
 });
 
 it("the folder of an interrupted snapshot stays only until the snapshot is deleted", () =>
-  withKeeps(async ({ keeps, catalog }) => {
+  withPins(async ({ pins: keeps, catalog }) => {
     await catalog.merge([templateEntry("snap-1", 1)]);
     expect(keeps.whyFolder("templates", "snap-1")).toBeDefined();
     await catalog.merge([{ owner: "@cluster", kind: "template", id: "snap-1", version: 2 }]);
@@ -122,21 +122,21 @@ it("the folder of an interrupted snapshot stays only until the snapshot is delet
   }));
 
 it("folders of sandboxes' snapshots and of unreadable rows are never deleted", () =>
-  withKeeps(
-    async ({ dataDir, keeps, aside, catalog, put }) => {
-      const places = createPlaces({
+  withPins(
+    async ({ dataDir, pins: keeps, quarantined, catalog, put }) => {
+      const layout = createDataLayout({
         catalog,
         records: createRecords(catalog, loneRegisters(catalog) as never),
         facts: createFacts(catalog, { now: () => 0 } as never, "a"),
         store: { inventory: () => [], isPartialOpen: () => false },
         isWorking: () => false,
         dataDir,
-        keeps,
+        pins: keeps,
       });
       await put(`artifacts/sha256/${HEX}/rfs-1.json.bad`, "{");
-      await places.prepare();
+      await layout.prepare();
       const why = (folder: string, name: string) => {
-        const place = places.places.find((one) => one.folder === folder);
+        const place = layout.layout.find((one) => one.folder === folder);
         return place?.isKnown(name) === true ? "known" : place?.whyKept?.(name);
       };
       expect(why("templates", "snap-1")).toBeDefined();
@@ -144,14 +144,14 @@ it("folders of sandboxes' snapshots and of unreadable rows are never deleted", (
       expect(why("templates", "snap-1.new")).toBeUndefined();
       expect(why("templates", "tpl-1.g1")).toBeUndefined();
       expect(why("templates", "tpl-former.g1")).toMatch(/older than this catalog/);
-      aside.push(asideOf("template", "tpl-1", '{"artifact_id":"rfs-1"'));
+      quarantined.push(quarantinedRow("template", "tpl-1", '{"artifact_id":"rfs-1"'));
       expect(why("templates", "tpl-1.g1")).toMatch(/template\/tpl-1 cannot be read/);
       expect(why("sandboxes", "sb-1")).toBeDefined();
       expect(why("sandboxes", ".waiting")).toBe("known");
       expect(why("artifacts/sha256", HEX)).toBe("the record beside it cannot be read");
       expect(why("artifacts/sha256", OTHER)).toBeUndefined();
       await put("templates/snap-1/snapshot.json", recordOn(OTHER));
-      await places.prepare();
+      await layout.prepare();
       for (const name of [OTHER, `${OTHER}.2`]) {
         expect(why("artifacts/damaged", name)).toBe("templates/snap-1 uses it");
       }
@@ -165,14 +165,14 @@ it("a new catalog keeps existing files until a row names them or an operator dec
       await mkdir(join(dataDir, name), { recursive: true });
     }
     const catalog = await openMemoryCatalog();
-    const open = () => openFormerFiles(catalog, dataDir, recordedLog());
+    const open = () => openPreexistingFiles(catalog, dataDir, recordedLog());
     await open();
     await mkdir(join(dataDir, "templates/tpl-3.g1"));
     // This is determined once. Later files belong to this catalog.
-    const former = await open();
-    expect(former.count).toBe(2);
-    const keeps = createKeeps({ catalog, dataDir, former });
-    const folders = keepingFolders(realFolders, { dataDir, keeps, mounts: noMounts, catalog });
+    const preexisting = await open();
+    expect(preexisting.count).toBe(2);
+    const keeps = createPins({ catalog, dataDir, preexisting });
+    const folders = pinnedFolders(realFolders, { dataDir, pins: keeps, mounts: noMounts, catalog });
     const removeAll = async () => {
       for (const name of ["tpl-1.g1", "tpl-2.g1", "tpl-3.g1"]) {
         await folders.remove(join(dataDir, "templates", name));
@@ -182,7 +182,7 @@ it("a new catalog keeps existing files until a row names them or an operator dec
     expect(await removeAll()).toEqual(["tpl-1.g1", "tpl-2.g1"]);
     await catalog.table("driver-snapshot").put("tpl-1", { dir: "/before/templates/tpl-1.g1" });
     expect(await removeAll()).toEqual(["tpl-2.g1"]);
-    expect(await former.forget("templates/tpl-2.g1")).toBe(true);
+    expect(await preexisting.forget("templates/tpl-2.g1")).toBe(true);
     expect(await removeAll()).toEqual([]);
     expect((await open()).count).toBe(1);
   }));

@@ -9,10 +9,10 @@ import { openArtifactStore } from "../../../src/storage/index.ts";
 import { loneRegisters, openMemoryCatalog } from "../../support/snapshot-node.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   realClock,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   withFolder,
   writeSparse,
 } from "../../support/storage.ts";
@@ -43,12 +43,12 @@ async function setUp(root: string) {
     return { store, log, recover: () => createArtifacts(deps as never).recover() };
   };
   const { store, recover } = await open();
-  const manifest = manifestOf(imageBytes(1, 3));
+  const manifest = createManifest(imageBytes(1, 3));
   await writeSparse(store.scratchPath("build"), imageBytes(1, 3));
   const { digest } = await store.publish(
     store.scratchPath("build"),
     manifest,
-    sidecarOf("rfs-1", manifest),
+    createSidecar("rfs-1", manifest),
   );
   await recover();
   const dir = join(root, "artifacts/sha256", digest.slice(7));
@@ -129,7 +129,7 @@ it("files that the disk refuses to remove delay neither the other artifacts nor 
   withFolder(async (root) => {
     const { open, digest, facts, records } = await setUp(root);
     const { store, log, recover } = await open();
-    await store.addSidecar(digest, sidecarOf("rfs-2", manifestOf(imageBytes(1, 3))));
+    await store.addSidecar(digest, createSidecar("rfs-2", createManifest(imageBytes(1, 3))));
     await records.update("artifact", "rfs-1", () => null);
     vi.spyOn(store, "remove").mockRejectedValueOnce(new Error("EIO: i/o error"));
     await recover();

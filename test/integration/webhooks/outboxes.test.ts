@@ -39,7 +39,7 @@ const never = new Promise<never>(() => undefined);
 let catalog: Catalog;
 let records: Records;
 let sent: (HookEvent & { from: string; at: number })[];
-let answer: (event: HookEvent, from: string) => PostResult | Promise<PostResult>;
+let respond: (event: HookEvent, from: string) => PostResult | Promise<PostResult>;
 /** Decides whether a write fails. It is called before the write and after it. */
 let isCut: () => boolean;
 
@@ -99,7 +99,7 @@ async function start(nodeId: string, all = [nodeId], sandboxes: SandboxInfo[] = 
       if (isDead) return never;
       const event = JSON.parse(body) as HookEvent;
       sent.push({ ...event, from: nodeId, at: Date.now() });
-      return answer(event, nodeId);
+      return respond(event, nodeId);
     },
   });
   const { service } = webhooks;
@@ -115,7 +115,7 @@ async function start(nodeId: string, all = [nodeId], sandboxes: SandboxInfo[] = 
   };
 }
 
-async function alone() {
+async function startStandalone() {
   const node = await start("a");
   await node.create();
   return node;
@@ -137,13 +137,13 @@ beforeEach(async () => {
   };
   records = memoryRecords(catalog);
   chance = new Chance(0);
-  [sent, answer, isCut] = [[], () => ({}), () => false];
+  [sent, respond, isCut] = [[], () => ({}), () => false];
 });
 afterEach(() => void vi.useRealTimers());
 
 describe("the outboxes of a node", () => {
   it("need no timer and no data before the first webhook and after the last", async () => {
-    const { create, service, tell } = await start("a");
+    const { create, service, tell: publish } = await start("a");
     const cost = async () => {
       const keys = [...catalog.list("cluster")].map(({ id }) => id);
       for await (const [key] of catalog.table("setting").range({ prefix: "webhook" }))
@@ -151,13 +151,13 @@ describe("the outboxes of a node", () => {
       return [keys, vi.getTimerCount()];
     };
     await put("old");
-    tell(sandbox("old", "RUNNING"));
+    publish(sandbox("old", "RUNNING"));
     await pass(0);
     expect(await cost()).toEqual([[], 0]);
     await create();
-    answer = () => ({ error: "down" });
+    respond = () => ({ error: "down" });
     await put("new");
-    tell(sandbox("sb", "RUNNING"));
+    publish(sandbox("sb", "RUNNING"));
     await pass(MINUTE);
     expect(await service.info("ci")).toMatchObject({ pending: 3 });
     await service.remove("ci");
@@ -166,8 +166,8 @@ describe("the outboxes of a node", () => {
   });
 
   it("double their pauses for about a day, and then go on with the next event", async () => {
-    const { service } = await alone();
-    answer = ({ sequence }) => (sequence === 1 ? { error: "down" } : {});
+    const { service } = await startStandalone();
+    respond = ({ sequence }) => (sequence === 1 ? { error: "down" } : {});
     await put("t");
     await pass(25 * 60 * MINUTE);
     expect(types()).toEqual([...Array<string>(36).fill("template.created"), "template.ready"]);
@@ -202,12 +202,13 @@ describe("the outboxes of a node", () => {
   });
 
   it("keep the newest events of a subject that has too many", async () => {
-    const { service, tell } = await alone();
-    answer = () => ({ error: "down" });
-    for (let count = 0; count < 40; count++) tell(sandbox("sb", count % 2 ? "PAUSED" : "RUNNING"));
+    const { service, tell: publish } = await startStandalone();
+    respond = () => ({ error: "down" });
+    for (let count = 0; count < 40; count++)
+      publish(sandbox("sb", count % 2 ? "PAUSED" : "RUNNING"));
     await pass(MINUTE);
     expect(await service.info("ci")).toMatchObject({ pending: 32, dropped: 8 });
-    [sent, answer] = [[], () => ({})];
+    [sent, respond] = [[], () => ({})];
     await pass(5 * MINUTE);
     expect(sent.map(({ sequence }) => sequence)).toEqual(
       Array.from({ length: 32 }, (_, at) => at + 9),
@@ -216,10 +217,10 @@ describe("the outboxes of a node", () => {
   });
 
   it("drop new events for a webhook that has too many", async () => {
-    const { service, tell } = await alone();
-    for (let at = 0; at < WEBHOOK_LIMITS.pending; at++) tell(sandbox(`sb-${at}`, "RUNNING"));
+    const { service, tell: publish } = await startStandalone();
+    for (let at = 0; at < WEBHOOK_LIMITS.pending; at++) publish(sandbox(`sb-${at}`, "RUNNING"));
     await written();
-    tell(sandbox("late", "RUNNING"));
+    publish(sandbox("late", "RUNNING"));
     await written();
     const failures = [{ subject: "late", state: "dropped" }];
     expect(await service.info("ci")).toMatchObject({ pending: WEBHOOK_LIMITS.pending, failures });
@@ -227,7 +228,7 @@ describe("the outboxes of a node", () => {
 
   it("follow a restored template whose versions are lower than before", async () => {
     const outbox = withKnown(EMPTY_OUTBOX, observeTemplate(templateValue("t"), 1_000));
-    await alone();
+    await startStandalone();
     await records.update("cluster", "outbox-t", () => restoredOutbox(carrierRecord({ outbox })));
     await put("t", { status: "FAILED" });
     await pass(MINUTE);
@@ -236,7 +237,7 @@ describe("the outboxes of a node", () => {
 
   it("have no event for a deletion that was refused", async () => {
     await put("t");
-    await alone();
+    await startStandalone();
     const deletion = { id: "d", node_id: "a", from_status: "READY", begun_at: "" } as const;
     await put("t", { status: "DELETING", deletion });
     await put("t");
@@ -250,7 +251,7 @@ describe("the outboxes of a cluster", () => {
   it("are sent once, also where every node believes that it is the only one up", async () => {
     const [first] = await Promise.all(NODES.map((name) => start(name)));
     await first?.create();
-    answer = () => clock.sleep(9_000).then(() => ({}));
+    respond = () => clock.sleep(9_000).then(() => ({}));
     await put("t");
     await pass(MINUTE);
     expect(types()).toEqual(["template.created", "template.ready"]);
@@ -258,7 +259,7 @@ describe("the outboxes of a cluster", () => {
 
   it("are taken over from a node that dies during a request", async () => {
     const nodes = await three();
-    answer = (_event, from) => {
+    respond = (_event, from) => {
       if (sent.length === 1) nodes[NODES.indexOf(from)]?.kill();
       return {};
     };
@@ -270,7 +271,7 @@ describe("the outboxes of a cluster", () => {
 
   it.each(NODES)("are delivered if only %s reaches the receiver", async (name) => {
     const [node] = await three();
-    answer = (_event, from) => (from === name ? {} : { error: "no route" });
+    respond = (_event, from) => (from === name ? {} : { error: "no route" });
     await put("t");
     await pass(MINUTE);
     expect(await node?.service.info("ci")).toMatchObject({ pending: 0 });
@@ -282,7 +283,7 @@ describe("the outboxes of a cluster", () => {
     const nodes = await three();
     const taken: HookEvent[] = [];
     isCut = () => chance.next() < 0.1;
-    answer = async (event) => {
+    respond = async (event) => {
       const isTaken = chance.next() < 0.7 && taken.push(event) > 0;
       await clock.sleep(1 + chance.next() * 3_000);
       return isTaken ? {} : { error: "down" };
@@ -305,7 +306,7 @@ describe("the outboxes of a cluster", () => {
 });
 
 it("a refused message of a member is not kept if it has a webhook's record", async () => {
-  await alone();
+  await startStandalone();
   const text = JSON.stringify(records.get("cluster", "webhook-ci"));
   expect(text).toMatch(/whsec_.*ci\.invalid/);
   const quarantine = new Quarantine({ clock, log });

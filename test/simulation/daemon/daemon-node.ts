@@ -17,14 +17,14 @@ import {
 } from "../../../src/daemon/start/runtime.ts";
 import { storageFrom, type ClusterConfig } from "../../../src/domain/index.ts";
 import { openSimulatedCatalog, type OnMerge } from "../disk.ts";
-import { SimNode, type Life } from "../node.ts";
+import { SimNode, type Incarnation } from "../node.ts";
 import type { Network, World } from "../world.ts";
 import { simDriver } from "./driver.ts";
 import { simBuilder, simSource, type BuildUnderWay } from "./images.ts";
 import { Machine, type MachineEvents, type Trouble } from "./machine.ts";
 import { SimStore } from "./store.ts";
 
-export interface DaemonLife {
+export interface DaemonIncarnation {
   readonly state: State;
   readonly runtime: Runtime;
   readonly work: Work;
@@ -53,7 +53,7 @@ const noMetrics = new Proxy({}, { get: () => () => undefined }) as Metrics;
 export class DaemonNode extends SimNode {
   readonly machine: Machine;
   readonly #settings: DaemonSettings;
-  daemon: DaemonLife | undefined;
+  daemon: DaemonIncarnation | undefined;
   /** Failed starts on this host, which its supervisor repeats. */
   failedStarts = 0;
 
@@ -71,11 +71,11 @@ export class DaemonNode extends SimNode {
     this.machine = new Machine(this.host, this.disk, settings.events, settings.trouble);
   }
 
-  override async start(begin: (node: SimNode, life: Life) => void): Promise<void> {
+  override async start(begin: (node: SimNode, incarnation: Incarnation) => void): Promise<void> {
     const { host, machine } = this;
     host.up = true;
     machine.boot();
-    const started = host.life;
+    const started = host.incarnation;
     const deps = {
       config: this.#config(),
       version: "0.0.0",
@@ -96,7 +96,7 @@ export class DaemonNode extends SimNode {
       platform: { os: "linux", architecture: "amd64" },
       scratchDir: async (jobId) => `/work/job-${jobId}`,
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
-      bakePlan: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
+      planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
     });
     const runtime = { ...driven, snapshotWork: createSnapshotWork(deps, state, driven, work) };
     const core = createCore(deps, state, runtime, work, {
@@ -108,13 +108,13 @@ export class DaemonNode extends SimNode {
       memoryBytes: 2 ** 33,
     });
     const { registers, leadership, transport } = cluster;
-    this.life = { catalog, transport, registers, leadership };
+    this.incarnation = { catalog, transport, registers, leadership };
     cluster.attach(this.network.transport(host));
     await core.recover();
     await core.work([]);
-    if (host.life !== started) return;
+    if (host.incarnation !== started) return;
     this.daemon = { state, runtime, work, core };
-    begin(this, this.life);
+    begin(this, this.incarnation);
   }
 
   override crash(): void {
@@ -125,8 +125,8 @@ export class DaemonNode extends SimNode {
   #state(deps: Parameters<typeof createState>[0]): State {
     const { host, machine } = this;
     const store = new SimStore(machine);
-    const places = Object.fromEntries(NAMES.map((name) => [name, `/${name}`])) as State["dirs"];
-    const dirs = { ...places, templates: machine.templates };
+    const layout = Object.fromEntries(NAMES.map((name) => [name, `/${name}`])) as State["dirs"];
+    const dirs = { ...layout, templates: machine.templates };
     const measured = () =>
       storageFrom(
         { total_bytes: TERABYTE, used_bytes: 2 ** 30, volume_count: 0, snapshot_count: 0 },
@@ -143,8 +143,8 @@ export class DaemonNode extends SimNode {
         renewIdentity: async () => undefined,
         connect: () => Promise.reject(new Error("membership is not simulated")),
         signer: () => Promise.reject(new Error("bundles are not simulated")),
-        isProven: () => true,
-        prove: async () => undefined,
+        isVerified: () => true,
+        markVerified: async () => undefined,
       },
       store,
       folders: {
@@ -158,11 +158,11 @@ export class DaemonNode extends SimNode {
         link: async (from, to) => machine.link(from, to),
         async read(path) {
           if (machine.isUnreadable) throw new Error("EIO: i/o error");
-          return machine.cards.get(path);
+          return machine.sidecars.get(path);
         },
         async write(path, text) {
           if (machine.isUnreadable) throw new Error("EIO: i/o error");
-          machine.cards.set(path, text);
+          machine.sidecars.set(path, text);
         },
       },
       meter: { measure: async () => measured(), latest: measured, thresholds: LIMITS },

@@ -1,7 +1,7 @@
 /** Accidents of a host's data folder and clock. None of them may destroy data that exists once. */
 import type { Simulation } from "../simulation.ts";
 import type { DaemonNode } from "./daemon-node.ts";
-import { drawnOf } from "./operations.ts";
+import { getDrawn } from "./operations.ts";
 
 const HOUR_MS = 3_600_000;
 
@@ -42,7 +42,7 @@ const ALL: Readonly<Record<string, Disaster>> = {
 
 /** Number of accidents: none in some runs, many in others. */
 export function disasters(sim: Simulation): void {
-  const { nodes } = drawnOf(sim);
+  const { nodes } = getDrawn(sim);
   const { world } = sim;
   const { chance } = world;
   const meanMs = chance.happens(0.4) ? 0 : chance.between(3_000, 20_000);

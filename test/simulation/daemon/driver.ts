@@ -12,9 +12,9 @@ import {
 } from "../../../src/domain/index.ts";
 import { frozenContent } from "./images.ts";
 import type { Machine } from "./machine.ts";
-import { digestOf } from "./store.ts";
+import { computeDigest } from "./store.ts";
 
-const versionsOf = (guest: string) => ({
+const guestVersions = (guest: string) => ({
   guest_image_version: guest,
   agent_version: "a1",
   kernel_version: "k1",
@@ -44,7 +44,7 @@ async function step(
 
 export function simDriver(machine: Machine): RuntimeDriver {
   const { vms, dirs, files } = machine;
-  const vmOf = (sandboxId: string) => {
+  const getVm = (sandboxId: string) => {
     const vm = vms.get(sandboxId);
     if (vm !== undefined) return vm;
     throw new AppError("sandbox_not_found", `no VM of ${sandboxId} runs`);
@@ -71,7 +71,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
     setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
     guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),
     commandLog: () => Promise.reject(unsupportedError("rootfs", "commandLog")),
-    versions: async () => versionsOf(machine.guest),
+    versions: async () => guestVersions(machine.guest),
     probe: async () => ({ available: true, detail: "simulated" }),
     async makeSnapshot({ templateId, rootfsPath, dir }, options) {
       assertRootfs(rootfsPath);
@@ -94,14 +94,14 @@ export function simDriver(machine: Machine): RuntimeDriver {
       await step(machine, [10, 100], "snapshot_failed", options);
       const { bytes, manifest } = frozenContent(snapshot, DISK);
       machine.scratch.set(to, bytes);
-      return { snapshot, rootfs: { digest: digestOf(manifest), manifest } };
+      return { snapshot, rootfs: { digest: computeDigest(manifest), manifest } };
     },
     async exportSnapshot(snapshot, options) {
       if (dirs.get(snapshot.dir) === undefined) throw new AppError("snapshot_not_found");
       await step(machine, [5, 50], "snapshot_failed", options);
       const { manifest } = frozenContent(snapshot, MEMORY);
       const path = `${snapshot.dir}/${MEMORY}`;
-      const file = { name: MEMORY, path, digest: digestOf(manifest), manifest };
+      const file = { name: MEMORY, path, digest: computeDigest(manifest), manifest };
       return { description: {}, files: [file] };
     },
     async importSnapshot(
@@ -122,7 +122,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
       await machine.takes(1, 10);
       machine.drop(dir);
     },
-    async lackOf({ dir }) {
+    async verifySnapshot({ dir }) {
       if (machine.isUnreadable) return "EIO: i/o error";
       return dirs.get(dir) === undefined ? `${dir} is not there` : undefined;
     },
@@ -152,30 +152,30 @@ export function simDriver(machine: Machine): RuntimeDriver {
     },
     snapshotSandbox: ({ sandboxId, snapshotId, dir }, options) =>
       inOrder(sandboxId, async () => {
-        vmOf(sandboxId);
+        getVm(sandboxId);
         if (dirs.has(dir)) throw new AppError("snapshot_failed", `${dir} is there already`);
         dirs.set(`${dir}.new`, undefined);
         try {
           await step(machine, [10, 200], "snapshot_failed", options);
           await step(machine, [5, 50], "snapshot_failed", options);
-          vmOf(sandboxId);
+          getVm(sandboxId);
         } catch (error) {
           dirs.delete(`${dir}.new`);
           throw error;
         }
-        const { sandbox, guest } = vmOf(sandboxId);
+        const { sandbox, guest } = getVm(sandboxId);
         const snapshot = made(guest, sandbox.templateId, snapshotId, dir);
         machine.publish(dir, snapshot);
         return snapshot;
       }),
     rollback: ({ sandboxId, snapshot }, options) =>
       inOrder(sandboxId, async () => {
-        vmOf(sandboxId);
+        getVm(sandboxId);
         await step(machine, [10, 150], "restore_failed", options);
         if (dirs.get(snapshot.dir) === undefined) {
           throw new AppError("restore_failed", `${snapshot.dir} is not there`);
         }
-        const { sandbox } = vmOf(sandboxId);
+        const { sandbox } = getVm(sandboxId);
         const { snapshotId: _before, ...rest } = sandbox;
         const { snapshotId } = snapshot;
         const after = snapshotId === undefined ? rest : { ...rest, snapshotId };
@@ -187,9 +187,9 @@ export function simDriver(machine: Machine): RuntimeDriver {
       }),
     pause: ({ sandboxId }, options) =>
       inOrder(sandboxId, async () => {
-        vmOf(sandboxId);
+        getVm(sandboxId);
         await step(machine, [10, 200], "snapshot_failed", options);
-        const vm = vmOf(sandboxId);
+        const vm = getVm(sandboxId);
         // The state is complete from here on, and the rest cannot fail any more.
         vms.delete(sandboxId);
         machine.paused.set(sandboxId, vm);
@@ -209,9 +209,9 @@ export function simDriver(machine: Machine): RuntimeDriver {
     paused: async () => [...machine.paused.values()].map(({ sandbox }) => sandbox),
     fork: ({ sandboxId, copies }, options) =>
       inOrder(sandboxId, async () => {
-        vmOf(sandboxId);
+        getVm(sandboxId);
         await step(machine, [10, 200], "snapshot_failed", options);
-        const vm = vmOf(sandboxId);
+        const vm = getVm(sandboxId);
         return Promise.all(
           copies.map(async ({ sandboxId: id }) => {
             if (vms.has(id)) return new AppError("sandbox_already_exists");
@@ -251,7 +251,7 @@ const made = (
   ...(snapshotId === undefined ? {} : { snapshotId }),
   driver: "rootfs",
   dir,
-  versions: versionsOf(guest),
+  versions: guestVersions(guest),
   bytes: 4_096,
   timings: { pause_ms: 1 },
 });

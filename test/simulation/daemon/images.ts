@@ -10,7 +10,7 @@ import {
   type RootfsBuilder,
 } from "../../../src/domain/index.ts";
 import type { Machine } from "./machine.ts";
-import { digestOf } from "./store.ts";
+import { computeDigest } from "./store.ts";
 
 const sha256 = (data: string | Uint8Array) => createHash("sha256").update(data).digest();
 /** A whole chunk, a hole, and a part of a chunk. */
@@ -23,7 +23,7 @@ interface Content {
 const contents = new Map<string, Content>();
 
 /** Equal for equal images, wherever they are built. */
-function contentOf(imageDigest: string): Content {
+function imageContent(imageDigest: string): Content {
   const known = contents.get(imageDigest);
   if (known !== undefined) return known;
   const bytes = new Uint8Array(SIZE_BYTES);
@@ -57,7 +57,7 @@ export function frozenContent(
 /** A build in progress. It ends when it is done, aborted, or its daemon dies. */
 export interface BuildUnderWay {
   readonly machine: Machine;
-  readonly life: number;
+  readonly incarnation: number;
   readonly imageDigest: string;
   readonly since: number;
 }
@@ -100,9 +100,9 @@ export function simBuilder(machine: Machine, underWay: Set<BuildUnderWay>): Root
   return {
     async build(image, path, { signal, onProgress }) {
       const { host } = machine;
-      const content = contentOf(image.digest);
+      const content = imageContent(image.digest);
       const imageDigest = image.digest;
-      const build = { machine, life: host.life, imageDigest, since: host.world.now };
+      const build = { machine, incarnation: host.incarnation, imageDigest, since: host.world.now };
       underWay.add(build);
       const end = () => underWay.delete(build);
       signal?.addEventListener("abort", end);
@@ -125,12 +125,12 @@ export function simBuilder(machine: Machine, underWay: Set<BuildUnderWay>): Root
       }
       machine.scratch.set(path, content.bytes);
       return {
-        digest: digestOf(content.manifest),
+        digest: computeDigest(content.manifest),
         manifest: content.manifest,
         sizeBytes: SIZE_BYTES,
         dataBytes: SIZE_BYTES,
         entries: 1,
-        bake: { ca_baked: false, ca_seeded: false, ca_targets_written: 0, envd_installed: false },
+        inject: { ca_baked: false, ca_seeded: false, ca_targets_written: 0, envd_installed: false },
         notes: [],
         timings: {},
       };

@@ -64,7 +64,7 @@ export class Machine {
   /** The daemon started without seeing its folders, so they may still contain leftovers. */
   missedSweep = false;
   /** Small files in those folders, by path. */
-  readonly cards = new Map<string, string>();
+  readonly sidecars = new Map<string, string>();
   readonly vms = new Map<string, Vm>();
   /** Paused sandboxes. Their state is on the disk, and survives a loss of power. */
   readonly paused = new Map<string, Vm>();
@@ -110,7 +110,7 @@ export class Machine {
     this.templates = `${before}~`;
     const moved = (path: string) =>
       path.startsWith(`${before}/`) ? this.templates + path.slice(before.length) : path;
-    for (const held of [this.dirs, this.cards] as Map<string, unknown>[]) {
+    for (const held of [this.dirs, this.sidecars] as Map<string, unknown>[]) {
       for (const [path, content] of [...held]) {
         held.delete(path);
         held.set(moved(path), content);
@@ -122,8 +122,8 @@ export class Machine {
   /** Deletes a folder or file with everything in it. */
   drop(path: string): void {
     this.scratch.delete(path);
-    for (const card of [...this.cards.keys()]) {
-      if (card === path || card.startsWith(`${path}/`)) this.cards.delete(card);
+    for (const sidecar of [...this.sidecars.keys()]) {
+      if (sidecar === path || sidecar.startsWith(`${path}/`)) this.sidecars.delete(sidecar);
     }
     for (const dir of [...this.dirs.keys()]) {
       if (dir !== path && !dir.startsWith(`${path}/`)) continue;

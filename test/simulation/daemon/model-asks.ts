@@ -29,11 +29,11 @@ export const pick = (from: readonly string[] | object, index: number): string =>
 export const has = (all: object | readonly unknown[], least = 1): boolean =>
   Object.keys(all).length >= least;
 /** Templates and snapshots. */
-export const idsOf = ({ templates, snapshots }: State): string[] => [
+export const listIds = ({ templates, snapshots }: State): string[] => [
   ...Object.keys(templates),
   ...Object.keys(snapshots),
 ];
-export const codeOf = (outcome: Outcome<unknown> | undefined): ErrorCode | "ok" =>
+export const errorCode = (outcome: Outcome<unknown> | undefined): ErrorCode | "ok" =>
   outcome !== undefined && "code" in outcome ? outcome.code : "ok";
 
 /** @throws Error for any other response */
@@ -42,15 +42,15 @@ export function expectCode(
   outcome: Outcome<unknown> | undefined,
   ...allowed: (ErrorCode | "ok")[]
 ): boolean {
-  const code = codeOf(outcome);
+  const code = errorCode(outcome);
   if (!allowed.includes(code)) throw new Error(`${what}: ${code}, not ${allowed.join(" or ")}`);
   return code === "ok";
 }
 
 /** @throws Error unless the response is a value */
-export function valueOf<T>(what: string, outcome: Outcome<T> | undefined): T {
+export function expectValue<T>(what: string, outcome: Outcome<T> | undefined): T {
   if (outcome === undefined || "code" in outcome) {
-    throw new Error(`${what}: ${codeOf(outcome)}, not ok`);
+    throw new Error(`${what}: ${errorCode(outcome)}, not ok`);
   }
   return outcome.value;
 }
@@ -58,9 +58,9 @@ export function valueOf<T>(what: string, outcome: Outcome<T> | undefined): T {
 /** Returns the id of the job's template when the job is READY. @throws Error if the job fails */
 export async function madeBy(
   cluster: Cluster,
-  asked: Outcome<{ readonly job_id: string }> | undefined,
+  outcome: Outcome<{ readonly job_id: string }> | undefined,
 ): Promise<string> {
-  const job = await cluster.jobEnd(valueOf("asking for a job", asked).job_id);
+  const job = await cluster.jobEnd(expectValue("asking for a job", outcome).job_id);
   if (job?.status !== "READY") throw new Error(job?.error_message ?? "its job is gone");
   return job.template_id;
 }

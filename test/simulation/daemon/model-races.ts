@@ -2,19 +2,19 @@
 import { isUsed, removed, type State } from "./model.ts";
 import {
   acquire,
-  codeOf,
+  errorCode,
   commit,
   create,
   expectCode,
   has,
-  idsOf,
+  listIds,
   moved,
   pick,
   redo,
   removal,
   rollback,
   snapshot,
-  valueOf,
+  expectValue,
   type Act,
   type Choice,
   type Input,
@@ -23,7 +23,7 @@ import { grown, withSnapshot } from "./model-commands.ts";
 import { withoutSandboxes } from "./model-records.ts";
 
 /** Milliseconds between the starts of two calls. */
-const gapOf = ({ first, second }: Choice): number => (first * 13 + second * 7) % 90;
+const gapMs = ({ first, second }: Choice): number => (first * 13 + second * 7) % 90;
 const isFree = (state: State, id: string): boolean =>
   !isUsed(state, id) && state.templates[id]?.isProtected !== true;
 
@@ -38,7 +38,7 @@ export const removeAgainstAcquire: Act = async ({ state, cluster, node, choice }
   const on = pick(state.templates, choice.first);
   const at = pick(state.members, choice.second);
   const sandbox = `ext-${at}-race`;
-  const [gone, held] = await cluster.atOnce<unknown>(gapOf(choice), [
+  const [gone, held] = await cluster.atOnce<unknown>(gapMs(choice), [
     () => removal(cluster, state, node, on),
     () => acquire(cluster, at, { at, sandbox, on }),
   ]);
@@ -51,16 +51,16 @@ export const removeAgainstAcquire: Act = async ({ state, cluster, node, choice }
 };
 
 export const removeTwice: Act = async ({ state, cluster, choice }) => {
-  const id = pick(idsOf(state), choice.first);
+  const id = pick(listIds(state), choice.first);
   const both = state.members.slice(0, 2).map((node) => () => removal(cluster, state, node, id));
-  const outcomes = await cluster.atOnce(gapOf(choice), both);
+  const outcomes = await cluster.atOnce(gapMs(choice), both);
   const notFound = id in state.snapshots ? "snapshot_not_found" : "template_not_found";
   const mayGo = isFree(state, id);
   const allowed = mayGo ? (["ok", notFound] as const) : ([kept(state, id)] as const);
   for (const outcome of outcomes) {
     expectCode("one of two deletions", outcome, ...allowed, "template_attempt_in_progress");
   }
-  const isGone = outcomes.some((outcome) => codeOf(outcome) === "ok");
+  const isGone = outcomes.some((outcome) => errorCode(outcome) === "ok");
   if (mayGo && !isGone) throw new Error(`neither of two deletions has removed ${id}`);
   return [isGone ? removed(state, id) : state];
 };
@@ -70,7 +70,7 @@ export const removeAgainstRedo: Act = async ({ state, cluster, node, choice }) =
   const other = pick(state.members, choice.second);
   let jobId = "";
   const again = async () => void (jobId = (await redo(cluster, other, id)).job_id);
-  const outcomes = await cluster.atOnce(gapOf(choice), [
+  const outcomes = await cluster.atOnce(gapMs(choice), [
     () => removal(cluster, state, node, id),
     again,
   ]);
@@ -84,8 +84,8 @@ export const removeAgainstRedo: Act = async ({ state, cluster, node, choice }) =
 
 /** Deletes a template while it is being made, which needs force and leaves nothing. */
 export const forceAgainstCreate: Act = async ({ state, cluster, node, choice }) => {
-  const asked = await cluster.answer(create(cluster, node, choice.first));
-  const { job_id: jobId, template_id: id } = valueOf("a template", asked);
+  const outcome = await cluster.awaitResponse(create(cluster, node, choice.first));
+  const { job_id: jobId, template_id: id } = expectValue("a template", outcome);
   await cluster.passes((choice.first * 53 + choice.second * 29) % 900);
   const by = pick(state.members, choice.second);
   const knows = () => {
@@ -94,7 +94,7 @@ export const forceAgainstCreate: Act = async ({ state, cluster, node, choice }) 
   };
   await cluster.until(`${by} has heard of ${id}`, knows);
   const force = choice.second % 4 !== 0;
-  const gone = await cluster.answer(removal(cluster, state, by, id, { force }));
+  const gone = await cluster.awaitResponse(removal(cluster, state, by, id, { force }));
   const busy = "template_attempt_in_progress";
   if (expectCode("deleting what is made", gone, "ok", ...(force ? [] : ([busy] as const)))) {
     return [state];
@@ -114,7 +114,7 @@ export const rollbackAgainstSnapshot: Act = async ({ state, cluster, node, choic
   const back = async () => {
     await rollback(cluster, node, sandbox, to);
   };
-  const outcomes = await cluster.atOnce(gapOf(choice), [back, take]);
+  const outcomes = await cluster.atOnce(gapMs(choice), [back, take]);
   const busy = "snapshot_operation_in_progress";
   const isBack = expectCode("rollback at once", outcomes[0], "ok", busy);
   expectCode("snapshot at once", outcomes[1], "ok", busy);
@@ -130,7 +130,7 @@ export const rollbackAgainstRemove: Act = async ({ state, cluster, node, choice 
   const from = state.sandboxes[sandbox]?.on ?? "";
   const id = first % 3 === 0 ? to : from;
   const other = pick(state.members, second);
-  const [back, gone] = await cluster.atOnce<unknown>(gapOf(choice), [
+  const [back, gone] = await cluster.atOnce<unknown>(gapMs(choice), [
     () => rollback(cluster, node, sandbox, to),
     () => removal(cluster, state, other, id),
   ]);
@@ -175,10 +175,10 @@ interface UnderWay {
 function begin({ state, cluster, node, choice: { first, second } }: Input): UnderWay | undefined {
   const sandbox = pick(state.sandboxes, first);
   const template = pick(state.templates, first);
-  const id = pick(idsOf(state), first);
+  const id = pick(listIds(state), first);
   const [own = ""] =
     Object.entries(state.snapshots).find(([, one]) => one.of === sandbox && !one.failed) ?? [];
-  const hasRoom = !has(state.templates, 4);
+  const hasCapacity = !has(state.templates, 4);
   const kinds: readonly (readonly [can: boolean, begin: () => UnderWay])[] = [
     [
       id !== "",
@@ -196,8 +196,8 @@ function begin({ state, cluster, node, choice: { first, second } }: Input): Unde
       }),
     ],
     [template !== "", () => ({ call: redo(cluster, node, template) })],
-    [sandbox !== "" && hasRoom, () => ({ call: commit(cluster, node, sandbox) })],
-    [hasRoom, () => ({ call: create(cluster, node, first) })],
+    [sandbox !== "" && hasCapacity, () => ({ call: commit(cluster, node, sandbox) })],
+    [hasCapacity, () => ({ call: create(cluster, node, first) })],
   ];
   const possible = kinds.filter(([can]) => can);
   return possible[second % possible.length]?.[1]();

@@ -1,6 +1,6 @@
 /** Commands that create no templates: tags, labels, protection, retention, compat. */
 import { isUsed, removed, without, type Cluster, type State, type TemplateState } from "./model.ts";
-import { expectCode, has, pick, valueOf, type Act } from "./model-asks.ts";
+import { expectCode, has, pick, expectValue, type Act } from "./model-asks.ts";
 
 const TAGS = ["stable", "latest"];
 
@@ -20,7 +20,8 @@ export const promote: Act = async ({ state, cluster, node, choice: { first, seco
   const call = cluster.servicesAt(node).tags.promote(name, request, cluster.context("model"));
   const isMoved = expected !== undefined && expected !== (now ?? null);
   const what = `tag ${name} to ${id} from ${String(expected)}`;
-  if (!expectCode(what, await cluster.answer(call), isMoved ? "tag_moved" : "ok")) return [state];
+  if (!expectCode(what, await cluster.awaitResponse(call), isMoved ? "tag_moved" : "ok"))
+    return [state];
   return [now === id ? state : pointed(state, name, id)];
 };
 
@@ -42,7 +43,7 @@ export const rollbackTag: Act = async ({ state, cluster, node, choice: { second 
         : before in state.templates
           ? "ok"
           : "template_not_found";
-  const isBack = expectCode(`tag ${name} back`, await cluster.answer(call), expected);
+  const isBack = expectCode(`tag ${name} back`, await cluster.awaitResponse(call), expected);
   return [isBack ? pointed(state, name, before ?? "") : state];
 };
 
@@ -50,7 +51,7 @@ export const deleteTag: Act = async ({ state, cluster, node, choice: { second } 
   const name = pick(TAGS, second);
   const call = cluster.servicesAt(node).tags.delete(name, cluster.context("model"));
   const expected = name in state.tags ? "ok" : "tag_not_found";
-  const isGone = expectCode(`deleting tag ${name}`, await cluster.answer(call), expected);
+  const isGone = expectCode(`deleting tag ${name}`, await cluster.awaitResponse(call), expected);
   return [isGone ? { ...state, tags: without(state.tags, name) } : state];
 };
 
@@ -69,7 +70,7 @@ export const label: Act = async ({ state, cluster, node, choice: { first, second
   const call = cluster
     .servicesAt(node)
     .templates.label(id, { labels: { [key]: value }, replace }, cluster.context("model"));
-  expectCode(`labels of ${id}`, await cluster.answer(call), "ok");
+  expectCode(`labels of ${id}`, await cluster.awaitResponse(call), "ok");
   const kept = replace ? {} : without(labels, key);
   return [said(state, id, { labels: value === null ? kept : { ...kept, [key]: value } })];
 };
@@ -80,7 +81,7 @@ export const protect: Act = async ({ state, cluster, node, choice: { first } }) 
   const call = cluster
     .servicesAt(node)
     .templates.protect(id, isProtected, cluster.context("model"));
-  expectCode(`protecting ${id}`, await cluster.answer(call), "ok");
+  expectCode(`protecting ${id}`, await cluster.awaitResponse(call), "ok");
   return [said(state, id, { isProtected })];
 };
 
@@ -101,7 +102,7 @@ export const retain: Act = async ({ state, cluster, node }) => {
   const call = cluster
     .servicesAt(node)
     .retention.apply({ dryRun: false, policy: { keep_last: 1 } }, cluster.context("model"));
-  const report = valueOf("retention", await cluster.answer(call));
+  const report = expectValue("retention", await cluster.awaitResponse(call));
   const gone = report.items.flatMap((one) => (one.deleted ? [one.template_id] : []));
   // Retention waits after other nodes have returned.
   const expected = report.in_touch ? due : [];
@@ -114,7 +115,7 @@ export const retain: Act = async ({ state, cluster, node }) => {
 const scan = async (cluster: Cluster, node: string) => {
   const request = { node_ids: [], all_nodes: true };
   const call = cluster.servicesAt(node).compat.rescan(request, cluster.context("model"));
-  return valueOf("a scan", await cluster.answer(call)).nodes;
+  return expectValue("a scan", await cluster.awaitResponse(call)).nodes;
 };
 
 /** No replica is stale, and none is unknown and adoptable. */
@@ -126,7 +127,7 @@ export const scanAndAdopt: Act = async ({ state, cluster, node, choice: { first 
   const call = cluster
     .servicesAt(node)
     .compat.adoptBaseline(pick(state.templates, first), cluster.context("model"));
-  const { updated } = valueOf("adopting", await cluster.answer(call));
+  const { updated } = expectValue("adopting", await cluster.awaitResponse(call));
   if (updated !== 0) throw new Error(`${updated} replicas of known versions were adopted`);
   return [state];
 };
@@ -150,7 +151,7 @@ export const upgrade: Act = async ({ state, cluster, node, choice: { first } }) 
       .servicesAt(node)
       .sandboxes.run({ template_id: on }, cluster.context("model"));
     const refused = ["template_stale_needs_redo", "template_has_no_ready_replica"] as const;
-    expectCode(`running ${on}, which is stale`, await cluster.answer(call), ...refused);
+    expectCode(`running ${on}, which is stale`, await cluster.awaitResponse(call), ...refused);
   }
   return [state];
 };

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { NAMES } from "../simulation.ts";
 import { Cluster, emptyState, type State } from "./model.ts";
-import { has, idsOf, pick, type Act, type Choice } from "./model-asks.ts";
+import { has, listIds, pick, type Act, type Choice } from "./model-asks.ts";
 import * as commands from "./model-commands.ts";
 import * as races from "./model-races.ts";
 import * as records from "./model-records.ts";
@@ -19,17 +19,17 @@ const LONGEST = 14;
 type Can = (state: State) => boolean;
 const always: Can = () => true;
 const hasTemplate: Can = ({ templates }) => has(templates);
-const hasAny: Can = (state) => has(idsOf(state));
+const hasAny: Can = (state) => has(listIds(state));
 const hasSandbox: Can = ({ sandboxes }) => has(sandboxes);
-const hasRoom: Can = ({ templates }) => !has(templates, MAX_OBJECTS.templates);
+const hasCapacity: Can = ({ templates }) => !has(templates, MAX_OBJECTS.templates);
 const canRollBack: Can = (state) => has(state.sandboxes) && has(state.snapshots);
 
 const COMMANDS: Readonly<Record<string, readonly [can: Can, act: Act]>> = {
-  create: [hasRoom, commands.createOne],
+  create: [hasCapacity, commands.createOne],
   createTwice: [({ templates }) => !has(templates, 2), commands.createTwice],
-  createLike: [(state) => hasTemplate(state) && hasRoom(state), commands.createLike],
-  createPartly: [hasRoom, commands.createPartly],
-  forceAgainstCreate: [hasRoom, races.forceAgainstCreate],
+  createLike: [(state) => hasTemplate(state) && hasCapacity(state), commands.createLike],
+  createPartly: [hasCapacity, commands.createPartly],
+  forceAgainstCreate: [hasCapacity, races.forceAgainstCreate],
   remove: [hasAny, commands.removeOne],
   redo: [hasTemplate, commands.redoOne],
   run: [(state) => hasAny(state) && !has(state.sandboxes, MAX_OBJECTS.sandboxes), commands.run],
@@ -38,7 +38,7 @@ const COMMANDS: Readonly<Record<string, readonly [can: Can, act: Act]>> = {
     (state) => hasSandbox(state) && !has(state.snapshots, MAX_OBJECTS.snapshots),
     commands.snapshotOne,
   ],
-  commit: [(state) => hasSandbox(state) && hasRoom(state), commands.commitOne],
+  commit: [(state) => hasSandbox(state) && hasCapacity(state), commands.commitOne],
   rollback: [canRollBack, commands.rollbackOne],
   acquire: [hasAny, commands.acquireOne],
   release: [({ refs }) => has(refs), commands.release],
@@ -166,7 +166,9 @@ export async function runSequence(seed: number): Promise<ModelRun> {
   const { failed, counterexample, errorInstance } = await fc.check(property, options);
   counts["sequences"] = 1;
   if (!failed) return { counts };
-  const shown = [...(counterexample?.[0] ?? [])].map((command) => command.toString()).join(", ");
-  const violation = `${String(errorInstance).replaceAll("\n", " ")}, after ${shown}`;
+  const formatted = [...(counterexample?.[0] ?? [])]
+    .map((command) => command.toString())
+    .join(", ");
+  const violation = `${String(errorInstance).replaceAll("\n", " ")}, after ${formatted}`;
   return { counts, failure: { trace: trace.slice(-60), violation } };
 }

@@ -14,8 +14,8 @@ import {
 } from "../../../src/domain/index.ts";
 import { NO_FAULTS, Simulation, type Scenario } from "../simulation.ts";
 import { settle } from "../world.ts";
-import type { DaemonLife, DaemonNode } from "./daemon-node.ts";
-import { die, drawnOf, operations } from "./operations.ts";
+import type { DaemonIncarnation, DaemonNode } from "./daemon-node.ts";
+import { die, getDrawn, operations } from "./operations.ts";
 import type { Truth } from "./truth.ts";
 
 const SETTLED_MS = 30_000;
@@ -64,7 +64,7 @@ export const emptyState = (members: readonly string[]): State => ({
 });
 
 /** Equal for equal states. */
-export const textOf = (state: State): string => JSON.stringify(sortKeys(state));
+export const formatState = (state: State): string => JSON.stringify(sortKeys(state));
 
 export const without = <T>(all: Readonly<Record<string, T>>, id: string): Record<string, T> =>
   Object.fromEntries(Object.entries(all).filter(([key]) => key !== id));
@@ -90,7 +90,7 @@ const scenario: Scenario = {
   work: (sim, started) => {
     const node = started as DaemonNode;
     node.daemon?.state.cluster.liveness.onChange((name, state) => {
-      if (state === "dead") drawnOf(sim).truth.troubled(name);
+      if (state === "dead") getDrawn(sim).truth.troubled(name);
     });
   },
 };
@@ -105,7 +105,7 @@ export class Cluster {
 
   constructor(seed: number) {
     this.sim = new Simulation(scenario, seed);
-    const drawn = drawnOf(this.sim);
+    const drawn = getDrawn(this.sim);
     drawn.trouble.effects = 0;
     drawn.deaths = 0;
     this.truth = drawn.truth;
@@ -137,7 +137,7 @@ export class Cluster {
     die(this.sim, node, true);
     node.crash();
     this.#nodes = this.nodes.filter((one) => one !== node);
-    const gone = await this.answer(
+    const gone = await this.awaitResponse(
       this.servicesAt(by).cluster.removeNode(
         name,
         { accept_data_loss: true },
@@ -183,7 +183,7 @@ export class Cluster {
   }
 
   /** Runs the world until the call has returned. @throws Error without a response, or on a fault */
-  async answer<T>(call: Promise<T>): Promise<Outcome<T>> {
+  async awaitResponse<T>(call: Promise<T>): Promise<Outcome<T>> {
     const [outcome] = await this.atOnce(0, [() => call]);
     return outcome as Outcome<T>;
   }
@@ -195,12 +195,12 @@ export class Cluster {
   async atOnce<T>(gapMs: number, calls: readonly (() => Promise<T>)[]): Promise<Outcome<T>[]> {
     const outcomes: Outcome<T>[] = [];
     let fault: unknown;
-    let answered = 0;
+    let completed = 0;
     for (const [index, call] of calls.entries()) {
       if (index > 0) await this.passes(gapMs);
       const ended = (outcome: Outcome<T>) => {
         outcomes[index] = outcome;
-        answered++;
+        completed++;
       };
       call().then(
         (value) => ended({ value }),
@@ -211,8 +211,8 @@ export class Cluster {
       );
     }
     await settle();
-    const areAnswered = () => answered === calls.length || fault !== undefined;
-    await this.until("all calls are answered", areAnswered);
+    const areCompleted = () => completed === calls.length || fault !== undefined;
+    await this.until("all calls are answered", areCompleted);
     if (fault !== undefined) throw fault as Error;
     return outcomes;
   }
@@ -249,7 +249,7 @@ export class Cluster {
     if (!node.host.up) return;
     die(this.sim, node, isPower);
     node.host.crash();
-    node.life = undefined;
+    node.incarnation = undefined;
     node.daemon = undefined;
     await this.passes(300);
     this.sim.boot(node);
@@ -265,7 +265,7 @@ export class Cluster {
     let state: State | undefined;
     for (const { name: node, daemon, machine } of this.nodes) {
       if (daemon === undefined) return `${node} is down`;
-      const seen = this.#recordsOf(daemon);
+      const seen = this.#listRecords(daemon);
       if (typeof seen === "string") return `${seen} on ${node}`;
       const text = JSON.stringify(sortKeys(seen));
       if (state !== undefined && text !== shared) return `${node} has other records`;
@@ -291,7 +291,7 @@ export class Cluster {
   }
 
   /** Returns the state that one daemon knows, or what is not settled. */
-  #recordsOf({ state }: DaemonLife): Omit<State, "sandboxes" | "refs"> | string {
+  #listRecords({ state }: DaemonIncarnation): Omit<State, "sandboxes" | "refs"> | string {
     const records = [...state.records.list("template")];
     const moving = records.find((one) => one.status !== "READY" && !isCutOff(one));
     if (moving !== undefined) return `${moving.template_id} is ${moving.status}`;
@@ -320,17 +320,17 @@ export class Cluster {
    * time
    */
   async becomes(candidates: readonly State[]): Promise<State> {
-    const texts = candidates.map(textOf);
+    const texts = candidates.map(formatState);
     const { world } = this.sim;
     let seen: State | string = "";
     for (const end = world.now + SETTLED_MS; world.now <= end; await this.passes(STEP_MS)) {
       if (this.truth.activeJobs().length > 0) continue;
       seen = this.observe();
       if (typeof seen === "string") continue;
-      const found = candidates[texts.indexOf(textOf(seen))];
+      const found = candidates[texts.indexOf(formatState(seen))];
       if (found !== undefined) return found;
     }
-    const is = typeof seen === "string" ? seen : textOf(seen);
+    const is = typeof seen === "string" ? seen : formatState(seen);
     throw new Error(`after 30 s it is ${is}, not ${texts.join(" or ")}`);
   }
 }

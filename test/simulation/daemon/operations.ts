@@ -35,7 +35,7 @@ const MAX_SANDBOXES = 3;
 /** Part of the 30 s after which everything is settled. The rest is checked more closely. */
 const CALM_MS = 25_000;
 
-export function drawnOf(sim: Simulation): Drawn {
+export function getDrawn(sim: Simulation): Drawn {
   const known = worlds.get(sim);
   if (known !== undefined) return known;
   const { chance } = sim.world;
@@ -65,7 +65,7 @@ const concerns = (writes: readonly Write[]): boolean =>
 
 /** Counts what the node was doing when it died. */
 function countDeath(sim: Simulation, name: string): void {
-  const { truth } = drawnOf(sim);
+  const { truth } = getDrawn(sim);
   for (const job of truth.activeJobs()) {
     if (job.worked_by !== name && job.node_id !== name) continue;
     sim.world.count(`killed in ${job.operation}/${job.phase}`);
@@ -78,12 +78,12 @@ function countDeath(sim: Simulation, name: string): void {
 /** The exit of a daemon leaves its VMs running; the crash of a host does not. */
 export function die(sim: Simulation, node: DaemonNode, isPower: boolean): void {
   countDeath(sim, node.name);
-  drawnOf(sim).truth.troubled(node.name);
+  getDrawn(sim).truth.troubled(node.name);
   if (isPower) node.machine.powerOff();
 }
 
 const operationNode: NonNullable<Scenario["node"]> = (sim, name, config) => {
-  const drawn = drawnOf(sim);
+  const drawn = getDrawn(sim);
   const { truth, trouble } = drawn;
   const node = new DaemonNode(sim.world, sim.network, name, config, sim.onMerge, () => sim.nodes, {
     sessionTerm: sim.world.chance.pick([2, 8]),
@@ -114,7 +114,7 @@ const operationNode: NonNullable<Scenario["node"]> = (sim, name, config) => {
 
 /* ---- requests ------------------------------------------------------------------------------ */
 
-interface Asking {
+interface OperationContext {
   readonly sim: Simulation;
   readonly drawn: Drawn;
   readonly node: DaemonNode;
@@ -122,25 +122,25 @@ interface Asking {
   readonly context: CallContext;
 }
 
-const sandboxesOf = ({ daemon }: DaemonNode): readonly SandboxInfo[] =>
+const listSandboxes = ({ daemon }: DaemonNode): readonly SandboxInfo[] =>
   daemon?.runtime.sandboxes.list() ?? [];
 
-function anySandbox({ drawn, sim }: Asking): SandboxInfo | undefined {
-  const all = drawn.nodes.flatMap(sandboxesOf);
+function anySandbox({ drawn, sim }: OperationContext): SandboxInfo | undefined {
+  const all = drawn.nodes.flatMap(listSandboxes);
   return all.length === 0 ? undefined : sim.world.chance.pick(all);
 }
 
 function anyTemplate(
-  { drawn, sim }: Asking,
+  { drawn, sim }: OperationContext,
   fits: (template: TemplateRecord) => boolean = () => true,
 ): TemplateRecord | undefined {
   const all = drawn.truth.templates().filter(fits);
   return all.length === 0 ? undefined : sim.world.chance.pick(all);
 }
 
-type Ask = (asking: Asking) => Promise<unknown>;
+type Operation = (operationContext: OperationContext) => Promise<unknown>;
 
-const create: Ask = async ({ sim, drawn, services, context }) => {
+const create: Operation = async ({ sim, drawn, services, context }) => {
   const { truth } = drawn;
   const known = new Set([...truth.templates(), ...truth.activeJobs()].map((it) => it.template_id));
   if (known.size >= MAX_TEMPLATES) return;
@@ -151,9 +151,9 @@ const create: Ask = async ({ sim, drawn, services, context }) => {
   );
 };
 
-const redo: Ask = async (asking) => {
-  const { sim, services, context, node } = asking;
-  const template = anyTemplate(asking, ({ kind }) => kind === "template");
+const redo: Operation = async (operationContext) => {
+  const { sim, services, context, node } = operationContext;
+  const template = anyTemplate(operationContext, ({ kind }) => kind === "template");
   if (template === undefined) return;
   const request = sim.world.chance.pick([
     {},
@@ -165,9 +165,9 @@ const redo: Ask = async (asking) => {
   await services.templates.redo(template.template_id, request, context);
 };
 
-const remove: Ask = async (asking) => {
-  const { sim, drawn, services, context } = asking;
-  const template = anyTemplate(asking);
+const remove: Operation = async (operationContext) => {
+  const { sim, drawn, services, context } = operationContext;
+  const template = anyTemplate(operationContext);
   if (template === undefined) return;
   const { template_id: id, kind } = template;
   drawn.promised.delete(id);
@@ -178,31 +178,31 @@ const remove: Ask = async (asking) => {
   sim.world.count("deletions answered");
 };
 
-const run: Ask = async (asking) => {
-  const { sim, services, context, node } = asking;
-  if (sandboxesOf(node).length >= MAX_SANDBOXES) return;
-  const template = anyTemplate(asking);
+const run: Operation = async (operationContext) => {
+  const { sim, services, context, node } = operationContext;
+  if (listSandboxes(node).length >= MAX_SANDBOXES) return;
+  const template = anyTemplate(operationContext);
   if (template === undefined) return;
-  const life = sim.world.chance.pick([
+  const incarnation = sim.world.chance.pick([
     {},
     {},
     { timeout_s: 5 },
     { timeout_s: 5, on_timeout: "pause", auto_resume: true } as const,
   ]);
-  await services.sandboxes.run({ template_id: template.template_id, ...life }, context);
+  await services.sandboxes.run({ template_id: template.template_id, ...incarnation }, context);
   sim.world.count("sandboxes started");
 };
 
 /** Any node may get requests for its own sandboxes. */
-const pause: Ask = async ({ sim, services, context, node }) => {
-  const running = sandboxesOf(node).filter(({ status }) => status === "RUNNING");
+const pause: Operation = async ({ sim, services, context, node }) => {
+  const running = listSandboxes(node).filter(({ status }) => status === "RUNNING");
   if (running.length === 0) return;
   await services.sandboxes.pause(sim.world.chance.pick(running).sandbox_id, context);
   sim.world.count("sandboxes paused");
 };
 
-const resume: Ask = async ({ sim, services, context, node }) => {
-  const paused = sandboxesOf(node).filter(({ status }) => status === "PAUSED");
+const resume: Operation = async ({ sim, services, context, node }) => {
+  const paused = listSandboxes(node).filter(({ status }) => status === "PAUSED");
   if (paused.length === 0) return;
   const { sandbox_id: id } = sim.world.chance.pick(paused);
   // Two requests at once wake it once.
@@ -212,26 +212,26 @@ const resume: Ask = async ({ sim, services, context, node }) => {
   sim.world.count("sandboxes resumed");
 };
 
-const fork: Ask = async ({ sim, services, context, node }) => {
-  const own = sandboxesOf(node);
+const fork: Operation = async ({ sim, services, context, node }) => {
+  const own = listSandboxes(node);
   if (own.length === 0 || own.length > MAX_SANDBOXES) return;
   const { sandbox_id: id } = sim.world.chance.pick(own);
   const made = await services.sandboxes.fork(id, { count: 2, timeout_s: 20 }, context);
   for (const { sandbox } of made) if (sandbox !== undefined) sim.world.count("copies started");
 };
 
-const end: Ask = async ({ sim, services, context, node }) => {
-  const own = sandboxesOf(node);
+const end: Operation = async ({ sim, services, context, node }) => {
+  const own = listSandboxes(node);
   if (own.length === 0) return;
   await services.sandboxes.delete(sim.world.chance.pick(own).sandbox_id, context);
   sim.world.count("sandboxes ended");
 };
 
-const snapshot: Ask = async (asking) => {
-  const { sim, drawn, services, context } = asking;
+const snapshot: Operation = async (operationContext) => {
+  const { sim, drawn, services, context } = operationContext;
   const [again] = drawn.requests;
   const repeats = again !== undefined && sim.world.chance.happens(0.2);
-  const sandboxId = repeats ? again.sandboxId : anySandbox(asking)?.sandbox_id;
+  const sandboxId = repeats ? again.sandboxId : anySandbox(operationContext)?.sandbox_id;
   if (sandboxId === undefined) return;
   const id = repeats ? again.id : context.requestId;
   const request = { sandboxId, id, snapshot: repeats ? again.snapshot : "" };
@@ -247,19 +247,19 @@ const snapshot: Ask = async (asking) => {
   sim.world.count(repeats ? "snapshots asked for again" : "snapshots taken");
 };
 
-const rollback: Ask = async (asking) => {
-  const { sim, services, context } = asking;
-  const target = anyTemplate(asking, ({ kind }) => kind === "snapshot");
+const rollback: Operation = async (operationContext) => {
+  const { sim, services, context } = operationContext;
+  const target = anyTemplate(operationContext, ({ kind }) => kind === "snapshot");
   if (target === undefined) return;
-  const other = anySandbox(asking)?.sandbox_id ?? "";
+  const other = anySandbox(operationContext)?.sandbox_id ?? "";
   const sandboxId = sim.world.chance.happens(0.9) ? (target.origin_sandbox_id ?? "") : other;
   await services.snapshots.rollback(sandboxId, { snapshot_id: target.template_id }, context);
   sim.world.count("rollbacks");
 };
 
-const acquire: Ask = async (asking) => {
-  const { sim, drawn, services, context } = asking;
-  const template = anyTemplate(asking);
+const acquire: Operation = async (operationContext) => {
+  const { sim, drawn, services, context } = operationContext;
+  const template = anyTemplate(operationContext);
   if (template === undefined) return;
   const sandbox_id = `ext-${sim.world.chance.below(4)}`;
   const node_id = sim.world.chance.pick(drawn.nodes).name;
@@ -268,22 +268,22 @@ const acquire: Ask = async (asking) => {
   sim.world.count("refs acquired");
 };
 
-const release: Ask = async ({ sim, services, context }) => {
+const release: Operation = async ({ sim, services, context }) => {
   const sandboxId = `ext-${sim.world.chance.below(4)}`;
   const released = await services.refs.release(sandboxId, "ended", context);
   if (released > 0) sim.world.count("refs released");
 };
 
-const cancelJob: Ask = async ({ sim, drawn, services, context }) => {
+const cancelJob: Operation = async ({ sim, drawn, services, context }) => {
   const active = drawn.truth.activeJobs();
   if (active.length === 0) return;
   await services.jobs.cancel(sim.world.chance.pick(active).job_id, context);
 };
 
-const collect: Ask = ({ services, context }) =>
+const collect: Operation = ({ services, context }) =>
   services.artifacts.collectGarbage({ dryRun: false }, context);
 
-const ASKED: readonly (readonly [weight: number, ask: Ask])[] = [
+const OPERATIONS: readonly (readonly [weight: number, operation: Operation])[] = [
   [3, create],
   [2, redo],
   [3, remove],
@@ -299,8 +299,10 @@ const ASKED: readonly (readonly [weight: number, ask: Ask])[] = [
   [1, cancelJob],
   [1, collect],
 ];
-const NAMES_OF = new Map(ASKED.map(([, ask]) => [ask, ask.name]));
-const WEIGHTS = ASKED.flatMap(([weight, ask]) => Array.from({ length: weight }, () => ask));
+const OPERATION_NAMES = new Map(OPERATIONS.map(([, operation]) => [operation, operation.name]));
+const WEIGHTS = OPERATIONS.flatMap(([weight, operation]) =>
+  Array.from({ length: weight }, () => operation),
+);
 
 /** Every error response has a reason that lets the caller react. */
 function judge(sim: Simulation, error: unknown): void {
@@ -321,10 +323,10 @@ export const operations: Scenario = {
   restarts: true,
   faults: (chance) => ({ skewMs: chance.next() < 0.7 ? 2_000 : 3_600_000 }),
   node: operationNode,
-  hear: (sim, at, entry) => drawnOf(sim).truth.hear(at, entry),
+  hear: (sim, at, entry) => getDrawn(sim).truth.hear(at, entry),
   work(sim, started) {
     const node = started as DaemonNode;
-    const drawn = drawnOf(sim);
+    const drawn = getDrawn(sim);
     const { daemon } = node;
     if (daemon === undefined) return;
     const { liveness } = daemon.state.cluster;
@@ -332,30 +334,30 @@ export const operations: Scenario = {
       if (state === "dead") drawn.truth.troubled(name);
     });
     sim.every(node, 400, async () => {
-      const ask = sim.world.chance.pick(WEIGHTS);
+      const operation = sim.world.chance.pick(WEIGHTS);
       const requestId = `r${++drawn.calls}`;
       const context = { requestId, actor: node.name };
       const { services } = daemon.core;
       // Callers stop waiting after a while, but the operation continues.
-      const patience = new Promise<void>((resolve) => {
+      const timeout = new Promise<void>((resolve) => {
         node.host.later(sim.world.chance.between(1_000, 20_000), resolve);
       });
-      const what = `${node.name} ${requestId} ${NAMES_OF.get(ask) ?? ""}`;
+      const what = `${node.name} ${requestId} ${OPERATION_NAMES.get(operation) ?? ""}`;
       sim.world.note(`${what} is asked`);
-      const asked = ask({ sim, drawn, node, services, context }).then(
+      const outcome = operation({ sim, drawn, node, services, context }).then(
         () => sim.world.note(`${what} is done`),
         (error: unknown) => {
           sim.world.note(`${what}: ${String(error)}`);
           judge(sim, error);
         },
       );
-      await Promise.race([asked, patience]);
+      await Promise.race([outcome, timeout]);
     });
   },
-  check: (sim) => drawnOf(sim).truth.check(),
-  calm: (sim) => void (drawnOf(sim).trouble.effects = 0),
+  check: (sim) => getDrawn(sim).truth.check(),
+  calm: (sim) => void (getDrawn(sim).trouble.effects = 0),
   async end(sim) {
-    const drawn = drawnOf(sim);
+    const drawn = getDrawn(sim);
     const { truth, nodes, promised } = drawn;
     const passes = (ms: number) =>
       new Promise<void>((resolve) => void sim.world.after(ms, resolve));

@@ -39,7 +39,7 @@ function differences(nodes: readonly DaemonNode[]): string[] {
 }
 
 /** Lists unused files and processes on a host. */
-export const useless = (nodes: readonly DaemonNode[]): string[] => nodes.flatMap(filesOf);
+export const useless = (nodes: readonly DaemonNode[]): string[] => nodes.flatMap(listFiles);
 
 /** Lists jobs without a record whose logs a node still keeps. */
 export async function forgottenLogs(nodes: readonly DaemonNode[]): Promise<string[]> {
@@ -128,7 +128,7 @@ function ofNode(node: DaemonNode): string[] {
   return found;
 }
 
-function filesOf(node: DaemonNode): string[] {
+function listFiles(node: DaemonNode): string[] {
   const { daemon, machine, name } = node;
   if (daemon === undefined) return [`${name} is down`];
   const found: string[] = [];

@@ -5,7 +5,7 @@ import {
   Bitfield,
   chunkLength,
   encodeChunkManifest,
-  holesOf,
+  findHoles,
   type ArtifactRecord,
   type ArtifactSidecar,
   type ArtifactStore,
@@ -16,7 +16,7 @@ import {
 import type { HeldFile, Machine } from "./machine.ts";
 
 const sha256 = (bytes: Uint8Array) => createHash("sha256").update(bytes).digest();
-export const digestOf = (manifest: ChunkManifest): string =>
+export const computeDigest = (manifest: ChunkManifest): string =>
   `sha256:${sha256(encodeChunkManifest(manifest)).toString("hex")}`;
 
 const WRITE = [2, 30] as const;
@@ -39,7 +39,7 @@ export class SimStore implements ArtifactStore {
     const bytes = scratch.get(scratchPath);
     if (bytes === undefined) throw new Error(`ENOENT: ${scratchPath}`);
     scratch.delete(scratchPath);
-    const digest = digestOf(manifest);
+    const digest = computeDigest(manifest);
     if (!files.has(digest)) files.set(digest, { bytes, manifest, sidecars: new Map() });
     return this.#add(digest, sidecar);
   }
@@ -118,7 +118,7 @@ export class SimStore implements ArtifactStore {
     const bytes = new Uint8Array(manifest.sizeBytes);
     const known = partials.get(digest);
     if (known !== undefined) bytes.set(known.bytes);
-    const have = new Bitfield(holesOf(manifest).length, known?.have ?? holesOf(manifest).bytes);
+    const have = new Bitfield(findHoles(manifest).length, known?.have ?? findHoles(manifest).bytes);
     const keep = () => {
       partials.set(digest, { manifest, bytes: bytes.slice(), have: have.bytes.slice() });
     };
@@ -186,7 +186,7 @@ export class SimStore implements ArtifactStore {
     return [];
   }
 
-  async lookAgain(): Promise<void> {
+  async recheck(): Promise<void> {
     return undefined;
   }
 }

@@ -27,7 +27,7 @@ interface Fields {
   readonly worked_by?: string;
 }
 
-interface Shown {
+interface ObservedState {
   readonly status?: string;
   readonly phase?: string;
 }
@@ -89,16 +89,19 @@ export class Truth {
     const known = this.#records.get(key);
     if (known !== undefined && known.version >= entry.version) return;
     this.#records.set(key, entry);
-    const wasDeleting = (known?.value as Shown | undefined)?.status === "DELETING";
-    if ((entry.value as Shown | undefined)?.status === "DELETING" && !wasDeleting) {
+    const wasDeleting = (known?.value as ObservedState | undefined)?.status === "DELETING";
+    if ((entry.value as ObservedState | undefined)?.status === "DELETING" && !wasDeleting) {
       this.#deletedSince.set(entry.id, entry.version);
     }
     if (entry.kind === "template" || entry.kind === "job" || entry.kind === "artifact") {
-      const { status = "gone", phase = "" } = (entry.value ?? {}) as Shown;
+      const { status = "gone", phase = "" } = (entry.value ?? {}) as ObservedState;
       this.#world.note(`${at} ${key} ${status} ${phase}`);
     }
     if (entry.kind === "template" && entry.value === undefined) this.#onDeleted(entry.id);
-    if (entry.kind === "template" && (entry.value as Shown | undefined)?.status === "READY") {
+    if (
+      entry.kind === "template" &&
+      (entry.value as ObservedState | undefined)?.status === "READY"
+    ) {
       this.#taken.add(entry.id);
     }
     if (entry.kind === "template" && entry.value !== undefined && this.gone.has(entry.id)) {
@@ -167,7 +170,7 @@ export class Truth {
     if (daemon === undefined || this.gone.size === 0) return;
     for (const id of daemon.runtime.refs.usedSnapshots()) {
       const away = this.gone.get(id);
-      const key = `${node.name}#${node.host.life}/${id}`;
+      const key = `${node.name}#${node.host.incarnation}/${id}`;
       if (away === undefined || away.has(node.name) || this.#judged.has(key)) continue;
       // The ref was given before this node could learn of the deletion, while it could not be
       // fenced.
@@ -195,7 +198,7 @@ export class Truth {
     const at = new Map<string, BuildUnderWay>();
     for (const build of [...this.builds]) {
       const { host } = build.machine;
-      if (!host.up || host.life !== build.life) {
+      if (!host.up || host.incarnation !== build.incarnation) {
         this.builds.delete(build);
         continue;
       }

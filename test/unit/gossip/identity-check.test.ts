@@ -1,17 +1,20 @@
 import { expect, test } from "vitest";
-import { heldUntilProven } from "../../../src/gossip/identity-check.ts";
+import { suspendUntilVerified } from "../../../src/gossip/identity-check.ts";
 import type { OpenedRegisters } from "../../../src/gossip/registers/registers.ts";
 import { MemberNet } from "../../support/members.ts";
 
 test("a node that may be a copy neither votes nor writes until a member responds", async () => {
   const net = new MemberNet();
   const { cluster } = await net.found("a");
-  let isProven = false;
-  const { registers, identity, hold } = heldUntilProven(cluster.registers as OpenedRegisters, {
-    isProven: () => isProven,
-    prove: async () => void (isProven = true),
-  });
-  hold();
+  let isVerified = false;
+  const { registers, identity, suspend } = suspendUntilVerified(
+    cluster.registers as OpenedRegisters,
+    {
+      isVerified: () => isVerified,
+      markVerified: async () => void (isVerified = true),
+    },
+  );
+  suspend();
   const write = () =>
     net.run(
       registers.update("session", "s1", () => ({
@@ -27,7 +30,7 @@ test("a node that may be a copy neither votes nor writes until a member responds
     message: expect.stringContaining("another daemon may run") as string,
   });
   expect(cluster.voteGate.isOpen).toBe(false);
-  await identity.prove();
+  await identity.markVerified();
   expect(cluster.voteGate.isOpen).toBe(true);
   expect(await write()).toMatchObject({ id: "s1" });
   await net.stop();

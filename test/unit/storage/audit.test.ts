@@ -5,7 +5,7 @@ import type { LocalTable } from "../../../src/domain/index.ts";
 import { manualClock, memoryDatabase, recordedLog } from "../../support/storage.ts";
 
 const clock = manualClock();
-const keyOf = (sequence: number) => String(sequence).padStart(16, "0");
+const rowKey = (sequence: number) => String(sequence).padStart(16, "0");
 let table: LocalTable;
 let audit: Audit;
 
@@ -30,8 +30,8 @@ describe("a cut", () => {
     await write(5);
     const head = (await audit.head())!;
     expect(await audit.verify([head])).toMatchObject({ intact: true, rows: 5 });
-    await table.delete(keyOf(5));
-    await table.delete(keyOf(4));
+    await table.delete(rowKey(5));
+    await table.delete(rowKey(4));
     const again = createAudit(table, clock);
     expect(await again.verify()).toMatchObject({ intact: true, rows: 3 });
     expect(await again.verify([head])).toMatchObject({
@@ -54,7 +54,7 @@ describe("a cut", () => {
     expect(await audit.trim(100)).toBeGreaterThan(0);
     expect(await audit.verify()).toMatchObject({ intact: true });
     const [first] = await audit.list({ limit: 1 });
-    await table.delete(keyOf(first!.sequence));
+    await table.delete(rowKey(first!.sequence));
     expect(await audit.verify()).toMatchObject({
       intact: false,
       sequence: 1,
@@ -81,12 +81,12 @@ describe("a cut", () => {
 
 it("counts rows from before the chain, and continues after them", async () => {
   const old = { actor: "socket", action: "a", subject: "s", result: "ok", request_id: "r" };
-  for (const sequence of [1, 2]) await table.put(keyOf(sequence), { ...old, at: "2026-01-01" });
+  for (const sequence of [1, 2]) await table.put(rowKey(sequence), { ...old, at: "2026-01-01" });
   await write(2);
   expect(await audit.verify()).toMatchObject({ intact: true, rows: 4, unchained: 2 });
   const { hash: _hash, previous: _previous, ...bare } = (await audit.list({ after: 2 }))[0]!;
   const head = (await audit.head())!;
-  await table.put(keyOf(3), bare);
+  await table.put(rowKey(3), bare);
   // The row does not pass for an old one, because the next one names its hash.
   expect(await audit.verify([head])).toMatchObject({ intact: false, sequence: 4 });
 });

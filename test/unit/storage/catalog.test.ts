@@ -65,8 +65,10 @@ describe("catalog", () => {
     expect(catalog.stats().quarantined).toBe(2);
     expect(log.lines).toHaveLength(2);
     expect((await catalog.changes(0, 10)).map(({ entry }) => entry.id)).toEqual(["good"]);
-    const aside = await database.get(`03!${String(1_700_000_000_000).padStart(16, "0")}\0${key}`);
-    expect(aside).toContain(Buffer.from("1:{torn").toString("base64"));
+    const quarantined = await database.get(
+      `03!${String(1_700_000_000_000).padStart(16, "0")}\0${key}`,
+    );
+    expect(quarantined).toContain(Buffer.from("1:{torn").toString("base64"));
     // The sequence number of a lost entry is not used again.
     await catalog.merge([templateEntry("new", 1)]);
     expect((await catalog.changes(2, 10)).map(({ entry }) => entry.id)).toEqual(["new"]);
@@ -132,12 +134,12 @@ describe("catalog", () => {
     await database.batch([{ type: "put", key: "01!template\0a\0@cluster", value: newer }], {
       sync: true,
     });
-    const told: string[] = [];
-    catalog.subscribe(({ id, version }) => told.push(`${id} ${version}`));
+    const notified: string[] = [];
+    catalog.subscribe(({ id, version }) => notified.push(`${id} ${version}`));
     clock.fire();
     await waitFor(() => catalog.health().writable);
     expect(catalog.get("@cluster", "template", "a")?.version).toBe(2);
-    expect(told).toEqual(["a 2"]);
+    expect(notified).toEqual(["a 2"]);
     await database.crash();
     expect((await openOver(database)).get("a", "job-progress", "unflushed")?.version).toBe(1);
   });

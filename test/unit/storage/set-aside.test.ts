@@ -20,7 +20,7 @@ const openOver = (database: MemoryDatabase, options: { forgetReplicated?: boolea
 const put = (database: MemoryDatabase, key: string, value: string) =>
   database.batch([{ type: "put", key, value }], { sync: true });
 
-async function rowsOf(database: MemoryDatabase) {
+async function listRows(database: MemoryDatabase) {
   const rows: (readonly [string, string])[] = [];
   for await (const page of database.pages({ gte: "00!", lt: "99!" })) rows.push(...page);
   return rows;
@@ -52,27 +52,31 @@ describe("a catalog that a newer release has written to", () => {
     await put(database, key, '2:{"version":9,"sequence":9}');
     // Content that an ordinary start would repair.
     await put(database, "01!template\0other\0@cluster", "1:{torn");
-    const before = await rowsOf(database);
+    const before = await listRows(database);
     for (const forgetReplicated of [false, true]) {
       const opening = openOver(database, { forgetReplicated });
       await expect(opening).rejects.toMatchObject({ code: "catalog_too_new" });
       await expect(opening).rejects.toThrow(message);
       await expect(opening).rejects.toThrow(/install the newer release again/);
     }
-    expect(await rowsOf(database)).toEqual(before);
+    expect(await listRows(database)).toEqual(before);
   });
 
   it("restores rows that an older release has quarantined, once they can be read", async () => {
     const { database, text } = await withRecord();
-    const aside = (key: string, value: string, at: number) =>
+    const quarantined = (key: string, value: string, at: number) =>
       put(
         database,
         `03!000000000000000${at}\0${key}`,
         `1:${JSON.stringify({ reason: "too new", at, key, base64: btoa(value) })}`,
       );
-    await aside(KEY, text, 1);
-    await aside("10!snap-1", '1:{"dir":"x"}', 2);
-    await aside("01!template\0other\0@cluster", text.replace('"version":7', '"version":1'), 3);
+    await quarantined(KEY, text, 1);
+    await quarantined("10!snap-1", '1:{"dir":"x"}', 2);
+    await quarantined(
+      "01!template\0other\0@cluster",
+      text.replace('"version":7', '"version":1'),
+      3,
+    );
     await database.batch(
       [
         { type: "del", key: KEY },
@@ -83,7 +87,7 @@ describe("a catalog that a newer release has written to", () => {
     const catalog = await openOver(database);
     expect(catalog.get("@cluster", "template", "snap-1")?.version).toBe(7);
     expect(await catalog.table("driver-snapshot").get("snap-1")).toEqual({ dir: "x" });
-    expect(catalog.allSetAside()).toEqual([]);
+    expect(catalog.quarantinedRows()).toEqual([]);
     // An existing record is not replaced by an older one.
     expect(catalog.stats().quarantined).toBe(1);
     const feed = await catalog.changes(0, 10);
@@ -96,12 +100,12 @@ describe("a catalog that a newer release has written to", () => {
     await put(database, KEY, "1:{torn");
     await openOver(database);
     await openOver(database, { forgetReplicated: true });
-    const [aside] = (await rowsOf(database)).filter(([key]) => key.startsWith("03!"));
-    const readable = (aside?.[1] ?? "").replace(btoa("1:{torn"), btoa(text));
-    await put(database, aside?.[0] ?? "", readable);
+    const [quarantined] = (await listRows(database)).filter(([key]) => key.startsWith("03!"));
+    const readable = (quarantined?.[1] ?? "").replace(btoa("1:{torn"), btoa(text));
+    await put(database, quarantined?.[0] ?? "", readable);
     const catalog = await openOver(database);
     expect(catalog.get("@cluster", "template", "snap-1")).toBeUndefined();
-    expect(catalog.setAside("template", "snap-1")).toBeDefined();
+    expect(catalog.quarantinedRow("template", "snap-1")).toBeDefined();
   });
 });
 
@@ -113,18 +117,18 @@ describe("an unreadable row", () => {
     for (let life = 0; life < 2; life++) {
       const catalog = await openOver(database);
       expect(await catalog.table("driver-snapshot").get("snap-1")).toBeUndefined();
-      expect(catalog.setAside("template", "snap-1")).toMatchObject({
+      expect(catalog.quarantinedRow("template", "snap-1")).toMatchObject({
         owner: "@cluster",
         text: "1:{torn",
       });
-      expect(catalog.setAside("driver-snapshot", "snap-1")).toBeDefined();
-      expect(catalog.setAside("template", "other")).toBeUndefined();
+      expect(catalog.quarantinedRow("driver-snapshot", "snap-1")).toBeDefined();
+      expect(catalog.quarantinedRow("template", "other")).toBeUndefined();
     }
     const catalog = await openOver(database);
     await catalog.merge([templateEntry("snap-1", 8)]);
     await catalog.table("driver-snapshot").put("snap-1", { dir: "x" });
-    expect(catalog.allSetAside()).toEqual([]);
-    expect((await openOver(database)).allSetAside()).toEqual([]);
+    expect(catalog.quarantinedRows()).toEqual([]);
+    expect((await openOver(database)).quarantinedRows()).toEqual([]);
   });
 
   it("is deleted with its id", async () => {
@@ -143,11 +147,11 @@ describe("an unreadable row", () => {
     const { database } = await withRecord();
     await put(database, KEY, "1:{torn");
     const catalog = await openOver(database);
-    expect(await catalog.dropSetAside("template", "other")).toBe(false);
-    expect(await catalog.dropSetAside("template", "snap-1")).toBe(true);
+    expect(await catalog.dropQuarantined("template", "other")).toBe(false);
+    expect(await catalog.dropQuarantined("template", "snap-1")).toBe(true);
     const again = await openOver(database);
     for (const one of [catalog, again]) {
-      expect(one.allSetAside()).toEqual([]);
+      expect(one.quarantinedRows()).toEqual([]);
       expect(one.get("@cluster", "template", "snap-1")).toMatchObject({ version: 1.7e12 });
       expect(one.get("@cluster", "template", "snap-1")?.value).toBeUndefined();
     }

@@ -3,11 +3,11 @@ import { expect, it } from "vitest";
 import { z } from "zod";
 import { ENTRY_SCHEMAS } from "../../../src/domain/index.ts";
 import { parserOfSimilar } from "../../../src/storage/similar.ts";
-import { examplesOf } from "../../fuzz/examples.ts";
+import { generateExamples } from "../../fuzz/examples.ts";
 
 type Node = Record<string, unknown>;
 
-function outcomeOf(parse: (value: unknown) => unknown, text: string): string {
+function parseOutcome(parse: (value: unknown) => unknown, text: string): string {
   try {
     return JSON.stringify(parse(JSON.parse(text)));
   } catch (error) {
@@ -33,7 +33,7 @@ const change = fc.record({
 it.each(Object.entries<z.ZodType>(ENTRY_SCHEMAS))(
   "parses each of a series of %s values as its schema does",
   (_kind, schema) => {
-    const examples = examplesOf(schema).map((one) => JSON.stringify(schema.parse(one)));
+    const examples = generateExamples(schema).map((one) => JSON.stringify(schema.parse(one)));
     const series = fc.tuple(fc.constantFrom(...examples), fc.array(change, { minLength: 20 }));
     const property = fc.property(series, ([example, changes]) => {
       const whole = (value: unknown) => schema.parse(value);
@@ -46,8 +46,8 @@ it.each(Object.entries<z.ZodType>(ENTRY_SCHEMAS))(
         const [node = {}, own = ""] = places[place % places.length] ?? [];
         node[key ?? own] = value;
         const text = JSON.stringify(changed);
-        const expected = outcomeOf(whole, text);
-        expect(outcomeOf(parse, text), text).toBe(expected);
+        const expected = parseOutcome(whole, text);
+        expect(parseOutcome(parse, text), text).toBe(expected);
         if (expected !== "refused") latest = expected;
       }
       expect(JSON.stringify(first)).toBe(example);

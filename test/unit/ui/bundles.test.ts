@@ -1,7 +1,7 @@
 /** Tests bundles on the page: import, export and their errors. */
 import { describe, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
-import { exportPlan, holderOf, importRequestOf } from "../../../src/ui/models/bundles.ts";
+import { exportPlan, holderLink, toImportRequest } from "../../../src/ui/models/bundles.ts";
 import { createUiApp, SNAP, tplId } from "../../support/ui-site.ts";
 
 const HTML = { headers: { accept: "text/html" } };
@@ -23,18 +23,18 @@ describe("import", () => {
     };
     for (const [name, text] of Object.entries(all)) body.append(name, text);
     if (file !== undefined) body.append("file", new File([file], "x.bundle"));
-    const answer = await app.request("/ui/import", {
+    const response = await app.request("/ui/import", {
       method: "POST",
       headers: { cookie, origin: "http://localhost" },
       body,
     });
-    return { answer, calls: service.calls, text: await answer.text() };
+    return { answer: response, calls: service.calls, text: await response.text() };
   }
 
   test("streams the file and redirects to its job", async () => {
     const fields = { display_name: "web", trust: " k1,\n k2 ", new_id: "on", template_id: "" };
-    const { answer, calls } = await send(fields, "x".repeat(10_000));
-    expect(answer.headers.get("location")).toBe("/ui/jobs/job-1?notice=bundle-accepted");
+    const { answer: response, calls } = await send(fields, "x".repeat(10_000));
+    expect(response.headers.get("location")).toBe("/ui/jobs/job-1?notice=bundle-accepted");
     expect(calls.map(({ argument }) => argument)).toEqual([
       { display_name: "web", trust: ["k1", "k2"], new_id: true, bytes: 10_000 },
     ]);
@@ -44,12 +44,12 @@ describe("import", () => {
     ["bundle_untrusted", 403, "is signed by KEY", "The signer is not trusted."],
     ["bundle_invalid", 422, "the file is truncated", "The file is damaged, or not a bundle."],
     ["template_already_exists", 409, "is here already", "under another id"],
-  ] as const)("shows %s with its status and message", async (code, status, message, words) => {
+  ] as const)("shows %s with its status and message", async (code, status, message, expected) => {
     const fields = { trust: "k1", display_name: '"quoted"' };
-    const { answer, text } = await send(fields, "x", new AppError(code, message));
-    expect(answer.status).toBe(status);
+    const { answer: response, text } = await send(fields, "x", new AppError(code, message));
+    expect(response.status).toBe(status);
     expect(text.toLowerCase()).toContain(message.toLowerCase());
-    expect(text).toContain(words);
+    expect(text).toContain(expected);
     expect(text).toContain('value="&quot;quoted&quot;"');
   });
 
@@ -59,12 +59,12 @@ describe("import", () => {
     expect(none.text).toContain("Choose a bundle file.");
     const wrong = await send({ template_id: "../x" }, "x");
     expect([wrong.answer.status, wrong.calls]).toEqual([422, []]);
-    const stranger = await send({ csrf_token: "0".repeat(32) }, "x");
-    expect([stranger.answer.status, stranger.calls]).toEqual([403, []]);
+    const wrongToken = await send({ csrf_token: "0".repeat(32) }, "x");
+    expect([wrongToken.answer.status, wrongToken.calls]).toEqual([403, []]);
   });
 
   test("requests only what was filled in", () => {
-    expect(importRequestOf({ display_name: " ", nodes: "a, b" })).toEqual({
+    expect(toImportRequest({ display_name: " ", nodes: "a, b" })).toEqual({
       distribution_scope: ["a", "b"],
     });
   });
@@ -94,7 +94,7 @@ describe("export", () => {
   });
 
   test("links to the other node's own page only when a browser can reach it", () => {
-    const at = (address: string) => holderOf("n", { address }, "/ui/x").href;
+    const at = (address: string) => holderLink("n", { address }, "/ui/x").href;
     expect(at("http://10.0.0.2:7330/")).toBe("http://10.0.0.2:7330/ui/x");
     expect(["http://127.0.0.1:7330", "http://[::1]:7330", "", "javascript:x"].map(at)).toEqual(
       Array.from({ length: 4 }, () => "/ui/nodes/n"),
@@ -104,10 +104,10 @@ describe("export", () => {
   test("downloads the bundle, but only for visitors who are signed in", async () => {
     const path = `/ui/templates/${tplId("a")}/export/file`;
     const { app, service } = createUiApp();
-    const answer = await app.request(path, HTML);
-    expect(answer.headers.get("content-type")).toBe("application/x-tar");
-    expect(answer.headers.get("content-disposition")).toContain(`${tplId("a")}.bundle`);
-    expect((await answer.arrayBuffer()).byteLength).toBe(1_000);
+    const response = await app.request(path, HTML);
+    expect(response.headers.get("content-type")).toBe("application/x-tar");
+    expect(response.headers.get("content-disposition")).toContain(`${tplId("a")}.bundle`);
+    expect((await response.arrayBuffer()).byteLength).toBe(1_000);
     expect(service.calls.map(({ name }) => name)).toEqual(["exportBundle"]);
     const closed = createUiApp("full", { tokens: [{ name: "api", sha256: "00".repeat(32) }] });
     expect((await closed.app.request(path, HTML)).status).toBe(401);

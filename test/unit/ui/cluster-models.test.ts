@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   healthItems,
-  leaderOf,
+  findLeader,
   reachWarning,
   removalEffects,
   shareViews,
@@ -137,7 +137,7 @@ describe("the removal page", () => {
 test("a leader whose session has expired leads nothing", () => {
   const view = aCluster();
   const template = aTemplate({ template_id: "tpl-1" });
-  expect(leaderOf(view, template)?.node_id).toBe("node-1");
+  expect(findLeader(view, template)?.node_id).toBe("node-1");
   const leaders = view.leaders.map((leader) => ({ ...leader, valid: false }));
-  expect(leaderOf({ ...view, leaders }, template)).toBeUndefined();
+  expect(findLeader({ ...view, leaders }, template)).toBeUndefined();
 });

@@ -18,17 +18,17 @@ import { createUiApp, tplId } from "../../support/ui-site.ts";
 const IDS = ["web", "fine", "legacy", "partial", "box"];
 const compat = compatReads(IDS);
 const row = (id: string) => compat.matrix({ template_id: id }).templates[0];
-const cellOf = (id: string, node: string) => row(id)!.nodes.find((one) => one.node_id === node)!;
+const findCell = (id: string, node: string) => row(id)!.nodes.find((one) => one.node_id === node)!;
 const NOBODY: ReadonlySet<string> = new Set();
 const HTML = { headers: { accept: "text/html" } };
 
 describe("the texts", () => {
   test("give the reason for a cell's status", () => {
-    expect(cellReason(cellOf("web", "node-a"))).toBe("");
-    expect(cellReason(cellOf("web", "node-b"))).toBe("guest image 0.9.0 → 1.0.0");
-    expect(cellReason(cellOf("web", "node-d"))).toBe("the node is down");
-    expect(cellReason(cellOf("legacy", "node-b"))).toBe("guest image ? → 1.0.0, agent ? → 1.0.0");
-    expect(cellReason(cellOf("partial", "node-b"))).toBe("no ready replica");
+    expect(cellReason(findCell("web", "node-a"))).toBe("");
+    expect(cellReason(findCell("web", "node-b"))).toBe("guest image 0.9.0 → 1.0.0");
+    expect(cellReason(findCell("web", "node-d"))).toBe("the node is down");
+    expect(cellReason(findCell("legacy", "node-b"))).toBe("guest image ? → 1.0.0, agent ? → 1.0.0");
+    expect(cellReason(findCell("partial", "node-b"))).toBe("no ready replica");
   });
 
   test("summarise the whole matrix", () => {
@@ -100,8 +100,8 @@ describe("the matrix", () => {
       inner.replace(/<[^>]*>/g, "").trim(),
     );
     expect(cells.length).toBeGreaterThan(20);
-    const words = ["OK", "Stale", "Unknown", "Missing", "not wanted here"];
-    expect(cells.filter((text) => !words.includes(text))).toEqual([]);
+    const expected = ["OK", "Stale", "Unknown", "Missing", "not wanted here"];
+    expect(cells.filter((text) => !expected.includes(text))).toEqual([]);
     expect((await markup("/ui/compat?status=MISSING")).match(/<tr>/g)).toHaveLength(2);
   });
 
@@ -114,9 +114,9 @@ describe("the matrix", () => {
   });
 
   test("redirects to the API when JSON is requested", async () => {
-    const ask = (path: string) =>
+    const request = (path: string) =>
       createUiApp().app.request(path, { headers: { accept: "application/json" } });
-    const at = async (path: string) => (await ask(path)).headers.get("location");
+    const at = async (path: string) => (await request(path)).headers.get("location");
     expect(await at("/ui/compat?status=STALE")).toBe("/v1/compat?status=STALE");
     expect(await at(`/ui/compat/${tplId("a")}`)).toBe(`/v1/compat?template_id=${tplId("a")}`);
     expect(await at("/ui/compat/preview?kernel=7")).toBe("/v1/compat/preview?kernel=7");
@@ -131,7 +131,7 @@ describe("the forms", () => {
     const text = await page.text();
     const value = (name: string) =>
       new RegExp(`name="${name}"\\s+value="([^"]+)"`).exec(text)?.[1] ?? "";
-    const answer = await app.request(path, {
+    const response = await app.request(path, {
       method: "POST",
       headers: {
         "content-type": "application/x-www-form-urlencoded",
@@ -145,7 +145,7 @@ describe("the forms", () => {
       }).toString(),
     });
     const calls = service.calls.map(({ name, argument }) => [name, argument]);
-    return { answer, calls, to: answer.headers.get("location") };
+    return { answer: response, calls, to: response.headers.get("location") };
   }
 
   test("scan, adopt, redo and resume, each after its confirmation", async () => {
@@ -170,8 +170,10 @@ describe("the forms", () => {
   test.each(["rescan", "resnapshot/resume", `${tplId("c")}/adopt`, `${tplId("a")}/resnapshot`])(
     "%s is refused without the session's token",
     async (path) => {
-      const { answer, calls } = await send(`/ui/compat/${path}`, { csrf_token: "0".repeat(32) });
-      expect(answer.status).toBe(403);
+      const { answer: response, calls } = await send(`/ui/compat/${path}`, {
+        csrf_token: "0".repeat(32),
+      });
+      expect(response.status).toBe(403);
       expect(calls).toEqual([]);
     },
   );

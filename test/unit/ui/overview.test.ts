@@ -30,14 +30,12 @@ const markup = async (content: unknown): Promise<string> => String(await content
 
 test("problems have the template's name and id, and settled ones are folded away", async () => {
   const attention = [problem("tpl-1", "web"), problem("tpl-2")];
-  const shown = await markup(
-    attentionList(overview({ attention, settled: [problem("tpl-0")] }), 0),
-  );
-  expect(shown).toMatch(/href="\/ui\/templates\/tpl-1">web<\/a>/);
-  expect(shown).toMatch(/href="\/ui\/templates\/tpl-2">tpl-2<\/a>/);
-  expect(shown).toContain("no &lt;such&gt; image");
-  expect(shown).toContain("<code>tpl redo x</code>");
-  expect(shown).toMatch(/<details id="settled">[\s\S]*1 earlier failure[\s\S]*tpl-0/);
+  const view = await markup(attentionList(overview({ attention, settled: [problem("tpl-0")] }), 0));
+  expect(view).toMatch(/href="\/ui\/templates\/tpl-1">web<\/a>/);
+  expect(view).toMatch(/href="\/ui\/templates\/tpl-2">tpl-2<\/a>/);
+  expect(view).toContain("no &lt;such&gt; image");
+  expect(view).toContain("<code>tpl redo x</code>");
+  expect(view).toMatch(/<details id="settled">[\s\S]*1 earlier failure[\s\S]*tpl-0/);
   const calm = await markup(attentionList(overview({ settled: [problem("tpl-0")] }), 0));
   expect(calm).toContain("Nothing needs your attention.");
   expect(calm).toContain("1 earlier failure");
@@ -70,13 +68,13 @@ test.each([
   ["SNAPSHOT_CREATE", "Snapshot taken"],
   ["SNAPSHOT_ROLLBACK", "Sandbox rolled back"],
   ["SNAPSHOT_DELETE", "Snapshot deleted"],
-] as const)("a successful %s says so, not how many nodes are ready", async (name, words) => {
+] as const)("a successful %s says so, not how many nodes are ready", async (name, text) => {
   const job = operation(name);
   const row = await markup(jobRow(job, "before", 0));
-  expect(row).toContain(words);
+  expect(row).toContain(text);
   expect(row).not.toContain("of 1 ready");
   expect(row).toMatch(/href="\/ui\/snapshots\/snap-1">before<\/a>/);
-  expect(jobSentence(job, 0)).toMatch(new RegExp(`^${words} in `));
+  expect(jobSentence(job, 0)).toMatch(new RegExp(`^${text} in `));
   expect(await markup(jobProgress(job, 0))).not.toContain("Pulling");
 });
 

@@ -117,9 +117,9 @@ function faults(markup: string): string[] {
 describe("markup", () => {
   const { app } = createUiApp();
   test.each(PATHS)("of %s follows the rules", async (path) => {
-    const answer = await app.request(path, HTML);
-    const markup = await answer.text();
-    expect(answer.headers.get("content-type")).toContain("text/html");
+    const response = await app.request(path, HTML);
+    const markup = await response.text();
+    expect(response.headers.get("content-type")).toContain("text/html");
     expect(faults(markup)).toEqual([]);
     expect(markup.match(/<h1[ >]/g)).toHaveLength(1);
     expect(markup).not.toContain("<script>alert");
@@ -174,17 +174,17 @@ describe("responses", () => {
   });
   test("redirect to the API when JSON is requested", async () => {
     const { app } = createUiApp();
-    const answer = await app.request(`/ui/jobs/${READY_JOB}`, {
+    const response = await app.request(`/ui/jobs/${READY_JOB}`, {
       headers: { accept: "application/json" },
     });
-    expect(answer.status).toBe(303);
-    expect(answer.headers.get("location")).toBe(`/v1/jobs/${READY_JOB}`);
+    expect(response.status).toBe(303);
+    expect(response.headers.get("location")).toBe(`/v1/jobs/${READY_JOB}`);
   });
   test("show what failed, the error code, and what to try", async () => {
     const { app } = createUiApp();
-    const answer = await app.request("/ui/templates/tpl-none", HTML);
-    expect(answer.status).toBe(404);
-    const text = await answer.text();
+    const response = await app.request("/ui/templates/tpl-none", HTML);
+    expect(response.status).toBe(404);
+    const text = await response.text();
     expect(text).toContain("template_not_found");
     expect(text).toContain("It may have been deleted.");
   });
@@ -230,14 +230,14 @@ describe("forms", () => {
   test("collect garbage only when the form is sent, and only with its token", async () => {
     const calls = (service: { calls: { name: string; argument: unknown }[] }) =>
       service.calls.map(({ name, argument }) => [name, argument]);
-    const asked = ["collectGarbage", { dryRun: true }];
+    const requested = ["collectGarbage", { dryRun: true }];
     const { send, service } = await post({}, {}, "/ui/storage/collect");
-    expect(calls(service)).toEqual([asked]);
+    expect(calls(service)).toEqual([requested]);
     expect((await send()).headers.get("location")).toBe("/ui/storage?notice=garbage-collected");
-    expect(calls(service)).toEqual([asked, ["collectGarbage", { dryRun: false }]]);
+    expect(calls(service)).toEqual([requested, ["collectGarbage", { dryRun: false }]]);
     const forged = await post({ csrf_token: "0".repeat(32) }, {}, "/ui/storage/collect");
     expect((await forged.send()).status).toBe(403);
-    expect(calls(forged.service)).toEqual([asked]);
+    expect(calls(forged.service)).toEqual([requested]);
   });
   test.each([
     ["a wrong token", { csrf_token: "0".repeat(32) }, {}],
@@ -245,8 +245,8 @@ describe("forms", () => {
     ["another origin", {}, { origin: "http://evil.example", "sec-fetch-site": "cross-site" }],
   ])("with %s are refused", async (_name, fields, headers) => {
     const { send, service } = await post(fields, headers);
-    const answer = await send();
-    expect(answer.status).toBe(403);
+    const response = await send();
+    expect(response.status).toBe(403);
     expect(service.calls).toEqual([]);
   });
 });

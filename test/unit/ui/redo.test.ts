@@ -87,7 +87,7 @@ describe("the forms", () => {
       "redo_mode=FAILED_NODES&node=node-b.example.org",
       { redo_mode: "FAILED_NODES", distribution_scope: ["node-b.example.org"] },
     ],
-  ])("%s is requested after the confirmation", async (query, asked) => {
+  ])("%s is requested after the confirmation", async (query, requested) => {
     const { app, service } = createUiApp();
     const opened = await openForm(app, confirm(query));
     expect(service.calls).toEqual([]);
@@ -95,7 +95,7 @@ describe("the forms", () => {
     expect(first.headers.get("location")).toMatch(/^\/ui\/jobs\/job-\d\?notice=redo-submitted$/);
     expect(second.headers.get("location")).toBe(first.headers.get("location"));
     expect(service.calls.map(({ name, argument }) => [name, argument])).toEqual([
-      ["redoTemplate", { id: tplId("c"), ...asked }],
+      ["redoTemplate", { id: tplId("c"), ...requested }],
     ]);
   });
   test("credentials are sent with the confirmation and never shown again", async () => {
@@ -103,9 +103,9 @@ describe("the forms", () => {
     const opened = await openForm(app, confirm("redo_mode=ALL"));
     service.failWith = new AppError("redo_not_allowed", "no");
     const fields = { registry_username: " bot ", registry_password: "hunter2" };
-    const answer = await opened.send(fields);
-    expect(answer.status).toBe(409);
-    expect(await answer.text()).not.toContain("hunter2");
+    const response = await opened.send(fields);
+    expect(response.status).toBe(409);
+    expect(await response.text()).not.toContain("hunter2");
     expect(service.calls[0]?.argument).toMatchObject({
       registry_username: "bot",
       registry_password: "hunter2",

@@ -112,8 +112,8 @@ describe("the page", () => {
     expect(form.markup).toContain("retention --keep-last 2 --unused-ttl 720h");
     const policy = { keep_last: 2, unused_ttl_ms: 30 * DAY };
     expect((await form.send({ csrf_token: "0".repeat(32) })).status).toBe(403);
-    const answer = await form.send();
-    expect(answer.headers.get("location")).toBe(
+    const response = await form.send();
+    expect(response.headers.get("location")).toBe(
       "/ui/storage/retention?notice=retention-partly-applied",
     );
     expect(service.calls.map(({ argument }) => argument)).toEqual([

@@ -3,11 +3,11 @@ import {
   cleanPath,
   endsIn,
   modeText,
-  parentOf,
+  parentPath,
   portLinks,
   readSandboxQuery,
   sandboxSentence,
-  textOf,
+  decodeText,
 } from "../../../src/ui/models/sandboxes.ts";
 import { sandboxesPage } from "../../../src/ui/pages/sandboxes.ts";
 import { aSandbox } from "../../support/fake-http-service.ts";
@@ -24,28 +24,28 @@ describe("addresses of ports", () => {
     ports: { "8080": { host: "127.0.0.1", port: 40_001 } },
   });
   const visit = { url: "http://localhost:7330/ui/sandboxes", needsToken: false, nodeId: "node-a" };
-  const hrefOf = (over: Partial<typeof visit>, of = box) =>
+  const hrefFor = (over: Partial<typeof visit>, of = box) =>
     portLinks(of, { ...visit, ...over })[0]?.href;
 
   test.each(["localhost", "127.0.0.1", "[::1]", "node.localhost"])(
     "lead through the node for a visitor of %s",
     (host) => {
       const url = `http://${host}:7330/ui/sandboxes`;
-      expect(hrefOf({ url })).toBe("http://8080-sb-1.sandbox.localhost:7330/");
+      expect(hrefFor({ url })).toBe("http://8080-sb-1.sandbox.localhost:7330/");
     },
   );
   test("are those of the host where browsers cannot go through the node", () => {
     const direct = "http://127.0.0.1:40001/";
-    expect(hrefOf({ needsToken: true })).toBe(direct);
-    expect(hrefOf({ url: "https://localhost:7330/ui/" })).toBe(direct);
-    expect(hrefOf({}, { ...box, sandbox_id: "SB.1" })).toBe(direct);
-    expect(hrefOf({}, { ...box, sandbox_id: "SB.1", name: "web" })).toContain("8080-web.sandbox");
+    expect(hrefFor({ needsToken: true })).toBe(direct);
+    expect(hrefFor({ url: "https://localhost:7330/ui/" })).toBe(direct);
+    expect(hrefFor({}, { ...box, sandbox_id: "SB.1" })).toBe(direct);
+    expect(hrefFor({}, { ...box, sandbox_id: "SB.1", name: "web" })).toContain("8080-web.sandbox");
   });
   test("are no links where the visitor's browser would reach another host", () => {
-    expect(hrefOf({ url: "http://10.0.0.1:7330/ui/" })).toBeUndefined();
-    expect(hrefOf({ needsToken: true, nodeId: "node-b" })).toBeUndefined();
+    expect(hrefFor({ url: "http://10.0.0.1:7330/ui/" })).toBeUndefined();
+    expect(hrefFor({ needsToken: true, nodeId: "node-b" })).toBeUndefined();
     const open = { ...box, ports: { "80": { host: "0.0.0.0", port: 40_002 } } };
-    expect(hrefOf({ url: "http://10.0.0.1:7330/ui/" }, open)).toBe("http://10.0.0.1:40002/");
+    expect(hrefFor({ url: "http://10.0.0.1:7330/ui/" }, open)).toBe("http://10.0.0.1:40002/");
   });
 });
 
@@ -83,19 +83,19 @@ test("paths are cleaned, and rights and texts are shown as people know them", ()
   expect(["", "srv//a/", "/a/./b/../c", "/../.."].map(cleanPath)).toEqual([
     ...["/", "/srv/a", "/a/c", "/"],
   ]);
-  expect(["/", "/a", "/a/b"].map(parentOf)).toEqual([undefined, "/", "/a"]);
+  expect(["/", "/a", "/a/b"].map(parentPath)).toEqual([undefined, "/", "/a"]);
   expect(modeText(0o640, false)).toBe("-rw-r-----");
   expect(modeText(0o5, true)).toBe("d------r-x");
   // A character that is cut at the end is no reason to hide the rest.
-  expect(textOf(Buffer.from("ää").subarray(0, 3))).toBe("ä");
-  expect(textOf(Buffer.from([0xff, 0x41]))).toBeUndefined();
-  expect(textOf(Buffer.from("a\0b"))).toBeUndefined();
+  expect(decodeText(Buffer.from("ää").subarray(0, 3))).toBe("ä");
+  expect(decodeText(Buffer.from([0xff, 0x41]))).toBeUndefined();
+  expect(decodeText(Buffer.from("a\0b"))).toBeUndefined();
 });
 
 describe("pages about a sandbox", () => {
   const textOfPage = async (path: string, app = createUiApp().app) => {
-    const answer = await app.request(path, HTML);
-    return { status: answer.status, text: await answer.text(), headers: answer.headers };
+    const response = await app.request(path, HTML);
+    return { status: response.status, text: await response.text(), headers: response.headers };
   };
 
   test("keep the policy strict, and load the terminal only where it is", async () => {
@@ -114,7 +114,7 @@ describe("pages about a sandbox", () => {
         (name) => name,
       ),
       rows: {
-        nameOf: () => "",
+        getName: () => "",
         use: new Map(),
         visit: { url: "http://localhost/", needsToken: false, nodeId: "node-a" },
         now: NOW,

@@ -3,7 +3,7 @@ import { Hono } from "hono";
 import { describe, expect, test, vi } from "vitest";
 import { AppError, lineage } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
-import { deletionPlan, readSnapshotQuery, treesOf } from "../../../src/ui/models/snapshots.ts";
+import { deletionPlan, readSnapshotQuery, buildTrees } from "../../../src/ui/models/snapshots.ts";
 import { realClock } from "../../../src/daemon/host/effects/clock.ts";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
 import { aRef, withMethods } from "../../support/fake-http-service.ts";
@@ -21,7 +21,7 @@ import {
 } from "../../support/ui-site.ts";
 
 const HTML = { headers: { accept: "text/html" } };
-const pageOf = async (path: string) => {
+const fetchPage = async (path: string) => {
   const { app } = createUiApp();
   return (await app.request(path, HTML)).text();
 };
@@ -37,7 +37,7 @@ describe("the list", () => {
     ["?sandbox_id=sb-4c1f&status=READY&limit=50", 2],
     ["?sandbox_id=nobody", 0],
   ])("with %j has %i rows", async (query, number) => {
-    const markup = await pageOf(`/ui/snapshots${query}`);
+    const markup = await fetchPage(`/ui/snapshots${query}`);
     expect(rows(markup)).toBe(number);
     expect(markup).not.toContain("<b>bold</b>");
   });
@@ -76,23 +76,23 @@ describe("the list", () => {
 
 describe("one snapshot", () => {
   test("shows its origin, its users, and the tree of its relatives", async () => {
-    const markup = await pageOf(`/ui/snapshots/${SNAP}`);
+    const markup = await fetchPage(`/ui/snapshots/${SNAP}`);
     expect(markup).toMatch(new RegExp(`hx-get="/ui/snapshots/${SNAP}/refs"`));
     const tree = /<section class="lineage"[\s\S]*?<\/section>/.exec(markup)?.[0] ?? "";
     expect(tree).toContain(`href="/ui/templates/${tplId("a")}"`);
     expect(tree).toMatch(/<b aria-current="true">before-upgrade<\/b>[\s\S]*<ul>[\s\S]*too-large/);
     expect(tree.match(/<li>/g)).toHaveLength(4);
-    const orphan = await pageOf("/ui/snapshots/snap-00000000000000000000000c");
+    const orphan = await fetchPage("/ui/snapshots/snap-00000000000000000000000c");
     expect(orphan).toContain("tpl-gone, deleted");
-    expect(await pageOf(`/ui/templates/${tplId("a")}`)).toContain(`id="lineage-${tplId("a")}"`);
+    expect(await fetchPage(`/ui/templates/${tplId("a")}`)).toContain(`id="lineage-${tplId("a")}"`);
   });
   test("says why it failed, and redirects to the API when JSON is requested", async () => {
-    expect(await pageOf(`/ui/snapshots/${FAILED_SNAP}`)).toContain("Failed: The disk is full.");
+    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}`)).toContain("Failed: The disk is full.");
     const { app } = createUiApp();
-    const answer = await app.request(`/ui/snapshots/${SNAP}`, {
+    const response = await app.request(`/ui/snapshots/${SNAP}`, {
       headers: { accept: "application/json" },
     });
-    expect(answer.headers.get("location")).toBe(`/v1/snapshots/${SNAP}`);
+    expect(response.headers.get("location")).toBe(`/v1/snapshots/${SNAP}`);
     expect((await app.request("/ui/snapshots/none", HTML)).status).toBe(404);
   });
   test("trees show children under their parents, even under a deleted one", () => {
@@ -101,7 +101,7 @@ describe("one snapshot", () => {
       aSnapshot("s2", { parent_id: "s1" }),
       aSnapshot("s3", { parent_id: "gone", created_at: "2026-02-01T00:00:00.000Z" }),
     ]);
-    const [root] = treesOf(entries);
+    const [root] = buildTrees(entries);
     expect(root?.entry.kind).toBe("gone");
     expect(root?.children.map(({ entry }) => entry.id)).toEqual(["s1", "s3"]);
     expect(root?.children[0]?.children[0]?.entry.id).toBe("s2");
@@ -113,10 +113,10 @@ describe("the forms", () => {
     const { app, service } = createUiApp();
     const opened = await openForm(app, path);
     expect(service.calls).toEqual([]);
-    const [answer] = [await opened.send(fields), await opened.send(fields)];
+    const [response] = [await opened.send(fields), await opened.send(fields)];
     expect((await opened.send({ csrf_token: "0".repeat(32) })).status).toBe(403);
     const calls = service.calls.map(({ name, argument }) => [name, argument]);
-    return { location: answer.headers.get("location"), calls };
+    return { location: response.headers.get("location"), calls };
   };
   test("take a snapshot of a sandbox, once", async () => {
     const found = await done("/ui/sandboxes/sb-4c1f/snapshot", { display_name: " v1 " });
@@ -130,7 +130,7 @@ describe("the forms", () => {
   });
   test("deliver it to the selected nodes, or to all", async () => {
     const path = `/ui/snapshots/${SNAP}/deliver`;
-    const page = await pageOf(path);
+    const page = await fetchPage(path);
     expect(page).toMatch(/name="to-all"/);
     expect(page).toMatch(/name="to-node-node-a"/);
     const one = await done(path, { "to-node-node-a": "on" });
@@ -142,10 +142,10 @@ describe("the forms", () => {
     const none = await (await openForm(app, path)).send();
     expect(none.status).toBe(400);
     expect(service.calls).toEqual([]);
-    expect(await pageOf(`/ui/snapshots/${FAILED_SNAP}/deliver`)).toContain("failed, not ready");
+    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}/deliver`)).toContain("failed, not ready");
   });
   test("delete it, after naming what depends on it", async () => {
-    const page = await pageOf(`/ui/snapshots/${SNAP}/delete`);
+    const page = await fetchPage(`/ui/snapshots/${SNAP}/delete`);
     expect(page).toContain("2 snapshots made after it stay");
     const found = await done(`/ui/snapshots/${SNAP}/delete`);
     expect(found.calls).toEqual([["deleteSnapshot", { id: SNAP }]]);
@@ -157,9 +157,9 @@ describe("the forms", () => {
     const used = await (await app.request(`/ui/snapshots/${SNAP}/delete`, HTML)).text();
     expect(used).toContain("In use by 1 sandbox: sb-9.");
     expect(used).not.toContain('method="post"');
-    const gone = await pageOf("/ui/snapshots/snap-00000000000000000000000c/rollback");
+    const gone = await fetchPage("/ui/snapshots/snap-00000000000000000000000c/rollback");
     expect(gone).toContain("Sandbox sb-gone is no longer running.");
-    expect(await pageOf(`/ui/snapshots/${FAILED_SNAP}/rollback`)).toContain("failed, not ready");
+    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}/rollback`)).toContain("failed, not ready");
   });
   test("name nodes that did not respond", () => {
     const { services } = createUiApp().service;
@@ -186,8 +186,8 @@ describe("the forms", () => {
     });
     const app = new Hono().route("/ui", ui);
     const opened = await openForm(app, "/ui/sandboxes/sb-4c1f/snapshot");
-    const answer = await opened.send();
-    expect(answer.headers.get("location")).toBe(
+    const response = await opened.send();
+    expect(response.headers.get("location")).toBe(
       "/ui/snapshots?sandbox_id=sb-4c1f&notice=snapshot-goes-on",
     );
     fail(new AppError("snapshot_failed", "the guest did not stop"));

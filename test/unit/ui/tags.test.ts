@@ -93,8 +93,8 @@ describe("promote", () => {
     const { app, service } = createUiApp();
     const form = await openForm(app, path);
     expect(form.markup).toContain(`Tag stable points to debian-web (${web}).`);
-    const answer = await form.send();
-    expect(answer.headers.get("location")).toBe("/ui/tags/stable?notice=tag-moved");
+    const response = await form.send();
+    expect(response.headers.get("location")).toBe("/ui/tags/stable?notice=tag-moved");
     expect(service.calls.map(({ argument }) => argument)).toEqual([
       { name: "stable", template_id: notebooks, expected_template_id: web },
     ]);
@@ -108,9 +108,9 @@ describe("promote", () => {
       { template_id: tplId("d") },
       { requestId: "r", actor: "me" },
     );
-    const answer = await form.send();
-    expect(answer.status).toBe(409);
-    const text = await answer.text();
+    const response = await form.send();
+    expect(response.status).toBe(409);
+    const text = await response.text();
     expect(text).toMatch(/Refused: me moved it to spreading \(tpl-d+\) .* ago/);
     expect(text).toContain(`/ui/promote?tag=stable&amp;template=${notebooks}`);
     expect(service.tags.get("stable")?.template_id).toBe(tplId("d"));
@@ -125,9 +125,9 @@ describe("promote", () => {
 
   test("names the problems of the choice", async () => {
     const { app } = createUiApp();
-    const answer = await app.request(`/ui/promote?tag=Prod&template=${web}`, HTML);
-    expect(answer.status).toBe(422);
-    expect(await answer.text()).toContain("must be lower-case letters");
+    const response = await app.request(`/ui/promote?tag=Prod&template=${web}`, HTML);
+    expect(response.status).toBe(422);
+    expect(await response.text()).toContain("must be lower-case letters");
     expect(await markup("/ui/promote?tag=prod&template=nothing")).toContain(
       "There is no template nothing.",
     );
@@ -145,8 +145,8 @@ describe("a tag", () => {
     expect(page).toContain("Rolled back");
     const form = await openForm(app, "/ui/tags/stable/rollback");
     const again = await openForm(app, "/ui/tags/stable/rollback");
-    const answer = await form.send();
-    expect(answer.headers.get("location")).toBe("/ui/tags/stable?notice=tag-rolled-back");
+    const response = await form.send();
+    expect(response.headers.get("location")).toBe("/ui/tags/stable?notice=tag-rolled-back");
     expect(service.tags.get("stable")?.template_id).toBe(notebooks);
     const late = await again.send();
     expect(late.status).toBe(409);

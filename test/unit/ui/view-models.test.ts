@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import * as format from "../../../src/ui/frame/format.ts";
-import { fieldOf, parseForm } from "../../../src/ui/frame/form.ts";
+import { findField, parseForm } from "../../../src/ui/frame/form.ts";
 import { status } from "../../../src/ui/frame/status.ts";
 import { createSubmissions } from "../../../src/ui/routes/submissions.ts";
 import { parsePosition } from "../../../src/ui/live/stream.ts";
@@ -28,10 +28,10 @@ describe("numbers and times", () => {
     expect(spans).toEqual(["16 ms", "0.4 s", "12 s", "3 min 04 s", "2 h 05 min"]);
   });
   test("times are relative to now, and times in the future are shown as just now", () => {
-    const words = [-5, 1, 12, 200, 7_300, 90_000, 200_000].map((seconds) =>
+    const text = [-5, 1, 12, 200, 7_300, 90_000, 200_000].map((seconds) =>
       format.relativeTime(START + seconds * 1_000, START),
     );
-    expect(words).toEqual([
+    expect(text).toEqual([
       "just now",
       "just now",
       "12 s ago",
@@ -179,8 +179,8 @@ describe("the form for a new template", () => {
       "source_image_ref",
       "writable_layer_size",
     ]);
-    expect(fieldOf("/container_overrides/probe/path")).toBe("probe_path");
-    expect(fieldOf("/instance_type")).toBe("form");
+    expect(findField("/container_overrides/probe/path")).toBe("probe_path");
+    expect(findField("/instance_type")).toBe("form");
   });
 });
 

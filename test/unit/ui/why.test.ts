@@ -19,15 +19,15 @@ import {
 
 const HTML = { headers: { accept: "text/html" } };
 /** Returns the text of a page without its tags. */
-async function textOf(app: Pick<Hono, "request">, path: string): Promise<string> {
-  const answer = await app.request(path, HTML);
-  const main = /<main[\s\S]*<\/main>/.exec(await answer.text())?.[0] ?? "";
+async function readText(app: Pick<Hono, "request">, path: string): Promise<string> {
+  const response = await app.request(path, HTML);
+  const main = /<main[\s\S]*<\/main>/.exec(await response.text())?.[0] ?? "";
   return main.replace(/<[^>]+>/g, " ").replace(/\s+/g, " ");
 }
 
 test("an artifact names its references and the nodes that have it", async () => {
   const { app } = createUiApp();
-  const text = await textOf(app, "/ui/artifacts/rfs-1/why");
+  const text = await readText(app, "/ui/artifacts/rfs-1/why");
   expect(text).toContain("It is still here: used: 1 reference.");
   expect(text).toMatch(/template tpl-1 Ready made from it/);
   expect(text).toMatch(/node-a complete, 1000 B tpl-1 1: sb-1/);
@@ -49,11 +49,11 @@ test("an artifact with hundreds of users names the first ones and counts the res
 
 test("a template says where it is not ready, why, and what prevents its deletion", async () => {
   const { app } = createUiApp();
-  const text = await textOf(app, `/ui/templates/${tplId("c")}/why`);
+  const text = await readText(app, `/ui/templates/${tplId("c")}/why`);
   expect(text).toContain("It is not ready on 1 of 1 node.");
   expect(text).toMatch(/node-b the node is drained .*compat Missing healthy, 9 B free not here/);
   expect(text).toContain("In the way of its deletion: sandbox sb-1 on node-a.");
-  const one = await textOf(app, `/ui/templates/${tplId("c")}/why?node=node-b`);
+  const one = await readText(app, `/ui/templates/${tplId("c")}/why?node=node-b`);
   expect(one).toContain("Why is it not ready on node-b?");
   expect(one).toContain("The node is drained.");
   const none = await app.request(`/ui/templates/${tplId("c")}/why?node=node-z`, HTML);
@@ -62,10 +62,10 @@ test("a template says where it is not ready, why, and what prevents its deletion
 
 test("the users of a template are listed with node, status and generation", async () => {
   const { app } = createUiApp();
-  const text = await textOf(app, `/ui/templates/${tplId("a")}/refs`);
+  const text = await readText(app, `/ui/templates/${tplId("a")}/refs`);
   expect(text).toContain("1 sandbox runs on it.");
   expect(text).toMatch(/sb-4c1f node-a Active memory_backing, reported by this daemon 3 1 min ago/);
-  expect(await textOf(app, `/ui/templates/${tplId("c")}/refs`)).toContain("No sandbox uses it.");
+  expect(await readText(app, `/ui/templates/${tplId("c")}/refs`)).toContain("No sandbox uses it.");
 });
 
 test("nodes that do not respond are named, and an error replaces the report", async () => {
@@ -95,7 +95,7 @@ test("nodes that do not respond are named, and an error replaces the report", as
     random: realRandom,
     log: silentLog,
   });
-  const text = await textOf(app, `/templates/${tplId("a")}/refs`);
+  const text = await readText(app, `/templates/${tplId("a")}/refs`);
   expect(text).toContain("6000 sandboxes run on it; the first 1 are shown.");
   expect(text).toContain(
     "No response from node-x: no response within 5 s. Its references still count.",

@@ -18,11 +18,11 @@ it("keeps new features from harming old nodes, and refuses a harmful downgrade",
   const build = { stages: [{ template: base, steps: [] }] };
   for (const [step, node] of [first, second].entries()) {
     await change(node);
-    expect((await node.ask("POST", "/v1/templates/build", build)).body).toMatchObject({
+    expect((await node.request("POST", "/v1/templates/build", build)).body).toMatchObject({
       code: "upgrade_incomplete",
       nodes: ["n1", "n2"].slice(step),
     });
-    expect((await node.ask("POST", "/e2b/v3/templates", { name: "e2b" })).status).toBe(409);
+    expect((await node.request("POST", "/e2b/v3/templates", { name: "e2b" })).status).toBe(409);
     const hook = `hook-${step}`;
     await must(node, "POST", "/v1/webhooks", { name: hook, url: `${receiver.url}/${hook}` });
     const id = await finished(node, await node.submit(await fleet.request(`any-${step}`, {})));

@@ -75,7 +75,7 @@ it("keeps guests and their templates through an upgrade and a downgrade", async 
   for (const id of ["first", "second", "third"]) expect(await note(node, id)).toBe(id);
   expect(JSON.stringify(await node.get("/v1/sandboxes/third"))).not.toContain(traffic_token);
   await run(node, "fourth", before);
-  expect((await node.ask("POST", "/v1/sandboxes", { template_id: during })).status).toBe(409);
+  expect((await node.request("POST", "/v1/sandboxes", { template_id: during })).status).toBe(409);
   await finished(
     node,
     await must(node, "POST", `/v1/templates/${during}/redo`, { distribution_scope: ["n0"] }),

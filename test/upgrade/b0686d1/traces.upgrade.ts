@@ -21,8 +21,8 @@ it("a released member keeps the trace of a job, whichever node gets the request 
     collector.stop();
   });
   await Promise.all([old.start(), traced.start()]);
-  const { body } = await old.ask("POST", "/v1/cluster/join-tokens", {});
-  await traced.ask("POST", "/v1/cluster/join", { token: body["token"] });
+  const { body } = await old.request("POST", "/v1/cluster/join-tokens", {});
+  await traced.request("POST", "/v1/cluster/join", { token: body["token"] });
   for (const node of [old, traced]) {
     await waitFor("both nodes", async () => {
       const facts = await node.items("/v1/nodes").catch(() => []);

@@ -41,7 +41,7 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     expect(await must(entry, "PUT", `${path}/timeout`, { timeout_s: 3_600 })).toHaveProperty(
       "end_at",
     );
-    expect((await entry.ask("DELETE", `/v1/templates/${template_id}`)).status).toBe(409);
+    expect((await entry.request("DELETE", `/v1/templates/${template_id}`)).status).toBe(409);
     const { snapshot_id } = await must(entry, "POST", `${path}/snapshots`, {});
     await must(entry, "POST", `${path}/rollback`, { snapshot_id });
     await succeeds(entry, "tpl", "export", template_id, "-o", join(fleet.dir, `${node_id}.bundle`));
@@ -62,12 +62,12 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
 
   // Tokens are an obstacle only for a downgrade to b0686d1.
   await succeeds(upgraded, "token", "create", "--role", "read");
-  await expect.poll(async () => (await old.ask("GET", "/v1/tags")).status).toBe(401);
+  await expect.poll(async () => (await old.request("GET", "/v1/tags")).status).toBe(401);
   await fleet.restart(upgraded, "released");
-  expect((await upgraded.ask("GET", "/v1/tags")).status).toBe(401);
+  expect((await upgraded.request("GET", "/v1/tags")).status).toBe(401);
   await expect.poll(() => upgraded.cli(["token", "reset"])).toMatchObject({ code: 0 });
   for (const node of fleet.nodes) {
-    await expect.poll(async () => (await node.ask("GET", "/v1/tags")).status).toBe(200);
+    await expect.poll(async () => (await node.request("GET", "/v1/tags")).status).toBe(200);
   }
   await fleet.agree();
   for (const node of fleet.nodes) expect(await node.items("/v1/cluster/refused")).toEqual([]);

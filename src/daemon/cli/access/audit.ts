@@ -27,14 +27,15 @@ function atLeastOne(text: string): number {
   throw new InvalidArgumentError("must be a whole number from 1.");
 }
 
-const textOf = (value: unknown): string =>
+const formatValue = (value: unknown): string =>
   typeof value === "string" || typeof value === "number" ? String(value) : "";
 
 function cells({ at, node_id, actor, action, subject, result, details = {} }: AuditEntry) {
   const { from, via, object, repeated } = details;
-  const where = textOf(via) === "" ? textOf(from) : `${textOf(from)} via ${textOf(via)}`;
-  const times = textOf(repeated) === "" ? "" : ` (${textOf(repeated)} more times)`;
-  const what = [subject, textOf(object)].filter((part) => part !== "").join(" ");
+  const where =
+    formatValue(via) === "" ? formatValue(from) : `${formatValue(from)} via ${formatValue(via)}`;
+  const times = formatValue(repeated) === "" ? "" : ` (${formatValue(repeated)} more times)`;
+  const what = [subject, formatValue(object)].filter((part) => part !== "").join(" ");
   return [at, node_id, actor, where, action, what, result + times];
 }
 
@@ -133,9 +134,11 @@ function reportText({ nodes, unanswered }: AuditReport): string {
   const rows = nodes.map((one) => [
     one.node_id,
     one.intact ? "INTACT" : "BROKEN",
-    one.intact ? textOf(one.rows) : `row ${textOf(one.sequence)}: ${textOf(one.reason)}`,
-    textOf(one.unchained),
-    textOf(one.witnessed),
+    one.intact
+      ? formatValue(one.rows)
+      : `row ${formatValue(one.sequence)}: ${formatValue(one.reason)}`,
+    formatValue(one.unchained),
+    formatValue(one.witnessed),
   ]);
   const silent = unanswered.map(({ node_id, reason }) => [node_id, "UNKNOWN", reason, "", ""]);
   return table(["NODE", "TRAIL", "ROWS", "UNCHAINED", "NOTED_BY_OTHERS"], [...rows, ...silent]);

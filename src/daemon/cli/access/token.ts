@@ -1,6 +1,6 @@
 /** `token`: access tokens for people and programs that reach the API over TCP. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { ROLES, ROLE_WORDS, parseDurationMs } from "../../../domain/core.ts";
+import { ROLES, ROLE_DESCRIPTIONS, parseDurationMs } from "../../../domain/core.ts";
 import type {
   AccessTokenList,
   AccessTokenView,
@@ -26,7 +26,7 @@ interface CreateFlags {
   readonly e2b?: boolean;
 }
 
-const lateness = (token: AccessTokenView): string =>
+const formatExpiry = (token: AccessTokenView): string =>
   token.revoked_at ?? token.expires_at ?? "never";
 
 export function registerToken(program: Command, context: CliContext): void {
@@ -34,7 +34,7 @@ export function registerToken(program: Command, context: CliContext): void {
   const group = program
     .command("token")
     .description("access tokens with roles, for the API on TCP");
-  const roles = ROLES.map((role) => `${role}: ${ROLE_WORDS[role]}`).join("; ");
+  const roles = ROLES.map((role) => `${role}: ${ROLE_DESCRIPTIONS[role]}`).join("; ");
   withJson(group.command("create"))
     .description("create an access token; it is shown only once")
     .addOption(new Option("--role <role>", roles).choices(ROLES).makeOptionMandatory())
@@ -58,7 +58,7 @@ export function registerToken(program: Command, context: CliContext): void {
         })) as CreatedAccessToken;
         if (flags.json === true) return io.out(json(made));
         // Only the token goes to standard output, so that it can be piped.
-        io.err(`${made.name} has the role ${made.role}; expires: ${lateness(made)}\n`);
+        io.err(`${made.name} has the role ${made.role}; expires: ${formatExpiry(made)}\n`);
         if (made.note !== undefined) io.err(`note: ${made.note}\n`);
         io.out(`${made.token}\n`);
       }),
@@ -71,7 +71,7 @@ export function registerToken(program: Command, context: CliContext): void {
         if (flags.json === true) return io.out(json(list));
         const rows = list.items.map((one) => [
           ...[one.token_id, one.name, one.role, (one.templates ?? []).join(",")],
-          ...[one.state.toUpperCase(), lateness(one), one.last_used_at ?? "", one.created_by],
+          ...[one.state.toUpperCase(), formatExpiry(one), one.last_used_at ?? "", one.created_by],
         ]);
         const head = ["TOKEN_ID", "NAME", "ROLE", "TEMPLATES", "STATE", "ENDS_AT"];
         io.out(table([...head, "LAST_USED_AT", "CREATED_BY"], rows));

@@ -48,11 +48,11 @@ async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlag
 /** Waits until no template is pending. Returns undefined if this client has lost its access. */
 async function awaitReplicas(io: CliIo, client: Client): Promise<RestoreProgress | undefined> {
   try {
-    for (let told = 0; ; await io.clock.sleep(POLL_MS, { signal: io.interrupted })) {
+    for (let reported = 0; ; await io.clock.sleep(POLL_MS, { signal: io.interrupted })) {
       const progress = (await client.json("/v1/restore")) as RestoreProgress;
       if (progress.waiting === 0) return progress;
-      if (progress.waiting !== told) io.err(`templates still to make: ${progress.waiting}\n`);
-      told = progress.waiting;
+      if (progress.waiting !== reported) io.err(`templates still to make: ${progress.waiting}\n`);
+      reported = progress.waiting;
     }
   } catch (error) {
     const continues = "the restore continues; follow it with: templatecenter tpl list";

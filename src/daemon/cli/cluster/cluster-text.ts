@@ -37,7 +37,7 @@ export const reachText = ({ addresses }: ClusterView): string =>
 
 const memberRow = (member: MemberView): string[] => [
   member.self ? `${member.node_id} *` : member.node_id,
-  member.drained ? "DRAINED" : stateOf(member),
+  member.drained ? "DRAINED" : memberState(member),
   member.voter ? "yes" : "no",
   `${member.ready}/${member.wanted} ${member.coverage_pct}%`,
   member.in_sync === null ? "" : member.in_sync ? "yes" : "NO",
@@ -46,7 +46,7 @@ const memberRow = (member: MemberView): string[] => [
   member.version,
 ];
 
-const stateOf = (member: MemberView): string =>
+const memberState = (member: MemberView): string =>
   member.liveness === "alive" && !member.warm ? "WARMING" : member.liveness.toUpperCase();
 
 const divergenceLines = (one: Divergence, self: string): string[] => [

@@ -110,10 +110,10 @@ function registerWork(group: Command, context: CliContext): void {
     .action(async (flags: { json?: boolean; all?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const { items } = (await client.json("/v1/swarms")) as { items: SwarmView[] };
-        const isShown = ({ nodes }: SwarmView) =>
+        const isListed = ({ nodes }: SwarmView) =>
           flags.all === true || nodes.some(({ complete }) => !complete);
-        const shown = items.filter(isShown);
-        io.out(flags.json === true ? json({ items: shown }) : swarmsText(shown));
+        const listed = items.filter(isListed);
+        io.out(flags.json === true ? json({ items: listed }) : swarmsText(listed));
       }),
     );
 }

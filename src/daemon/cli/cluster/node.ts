@@ -27,7 +27,7 @@ export function registerNode(program: Command, context: CliContext): void {
     );
 }
 
-const stateOf = (node: NodeFact): string =>
+const nodeState = (node: NodeFact): string =>
   node.drained ? "DRAINED" : node.healthy ? "HEALTHY" : "UNHEALTHY";
 
 const nodeTable = (items: readonly NodeFact[]): string =>
@@ -36,7 +36,7 @@ const nodeTable = (items: readonly NodeFact[]): string =>
     items.map((one) => [
       one.node_id,
       one.node_ip,
-      stateOf(one),
+      nodeState(one),
       one.driver,
       `${one.storage.mode} ${Math.round(one.storage.usage_pct)}%`,
       one.version,
@@ -48,7 +48,7 @@ const nodeText = (node: NodeFact): string =>
     ["node_id", node.node_id],
     ["node_ip", node.node_ip],
     ["address", node.address],
-    ["state", stateOf(node)],
+    ["state", nodeState(node)],
     ["version", node.version],
     ["started_at", node.started_at],
     ["driver", node.driver],

@@ -1,6 +1,6 @@
 /** `webhook`: URLs that receive events about templates, snapshots and sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
-import { AppError, tokenOf } from "../../../domain/core.ts";
+import { AppError, parseBearerToken } from "../../../domain/core.ts";
 import type {
   CreatedWebhook,
   WebhookInfo,
@@ -21,7 +21,7 @@ interface Flags {
 }
 
 const NAME = ["<name>", "its name, as `webhook list` shows it"] as const;
-const pathOf = (name: string): string => `/v1/webhooks/${encodeURIComponent(name)}`;
+const webhookPath = (name: string): string => `/v1/webhooks/${encodeURIComponent(name)}`;
 
 function wholeNumber(text: string): number {
   if (/^\d{1,9}$/.test(text)) return Number(text);
@@ -38,23 +38,27 @@ const withSettings = (command: Command): Command =>
     .option("--secret-file <file>", "file with the secret that signs events: whsec_ and base64")
     .option("--attempts <count>", "attempts until an event is dropped", wholeNumber);
 
-async function settingsOf({ url, event, secretFile, attempts }: Flags) {
+async function readSettings({ url, event, secretFile, attempts }: Flags) {
   const events = event?.flatMap((one) => one.split(",").map((type) => type.trim()));
   if (secretFile === undefined) return { url, events, attempts };
   const text = await readTextFile(secretFile, "the secret file");
-  const secret = tokenOf(text, `the secret file ${secretFile}`, "invalid_request");
+  const secret = parseBearerToken(text, `the secret file ${secretFile}`, "invalid_request");
   return { url, events, attempts, secret };
 }
 
 const summary = ({ name, events, origin }: CreatedWebhook): string =>
   `${name} sends ${events.includes("*") ? "all events" : events.join(", ")} to ${origin}\n`;
 
-function stateOf({ failing, failures, last_delivered_at }: WebhookList["items"][number]): string {
+function webhookState({
+  failing,
+  failures,
+  last_delivered_at,
+}: WebhookList["items"][number]): string {
   const hasFailedLast = (failures[0]?.at ?? "") > (last_delivered_at ?? "");
   return failing > 0 || hasFailedLast ? "FAILING" : "OK";
 }
 
-function warnOfSilent(io: CliIo, { unanswered }: Pick<WebhookList, "unanswered">): void {
+function warnUnreachable(io: CliIo, { unanswered }: Pick<WebhookList, "unanswered">): void {
   for (const { node_id, reason } of unanswered) {
     io.err(`warning: ${node_id} is not counted: ${plain(reason)}\n`);
   }
@@ -64,15 +68,15 @@ const listText = ({ items }: WebhookList): string =>
   table(
     ["NAME", "ORIGIN", "EVENTS", "STATE", "PENDING", "DROPPED", "LAST_DELIVERED_AT", "ERROR"],
     items.map((one) => [
-      ...[one.name, one.origin, one.events.join(","), stateOf(one)],
+      ...[one.name, one.origin, one.events.join(","), webhookState(one)],
       ...[String(one.pending), String(one.dropped), one.last_delivered_at ?? ""],
-      stateOf(one) === "OK" ? "" : (one.failures[0]?.error ?? ""),
+      webhookState(one) === "OK" ? "" : (one.failures[0]?.error ?? ""),
     ]),
   );
 
 function infoText(info: WebhookInfo): string {
   const { failures, unanswered: _silent, ...fields } = info;
-  const head = lines(Object.entries({ ...fields, state: stateOf(info) }));
+  const head = lines(Object.entries({ ...fields, state: webhookState(info) }));
   if (failures.length === 0) return head;
   const rows = failures.map((one) => [
     ...[one.at, one.type, one.subject, one.node_id, String(one.attempts)],
@@ -87,15 +91,15 @@ export function registerWebhook(program: Command, context: CliContext): void {
   const group = program
     .command("webhook")
     .description("send events of templates, snapshots and sandboxes to other programs");
-  const ask = <T>(method: "GET" | "POST" | "PUT" | "DELETE", path: string, body?: object) =>
+  const request = <T>(method: "GET" | "POST" | "PUT" | "DELETE", path: string, body?: object) =>
     context.withClient(group, (client) => client.json(path, { method, body }) as Promise<T>);
   withSettings(group.command("create"))
     .description("create a webhook, by default for all events; a new secret is shown only once")
     .argument("<name>", "name in lists, metrics and the audit trail")
     .argument("<url>", "address that receives the events")
     .action(async (name: string, url: string, flags: Flags) => {
-      const body = { ...(await settingsOf(flags)), name, url };
-      const made = await ask<CreatedWebhook>("POST", "/v1/webhooks", body);
+      const body = { ...(await readSettings(flags)), name, url };
+      const made = await request<CreatedWebhook>("POST", "/v1/webhooks", body);
       if (flags.json === true) return io.out(json(made));
       // Only the secret goes to standard output, so that it can be piped.
       io.err(`${summary(made)}try it: templatecenter webhook test ${name}\n`);
@@ -104,36 +108,36 @@ export function registerWebhook(program: Command, context: CliContext): void {
   withJson(group.command("list").alias("ls"))
     .description("list webhooks with their pending events")
     .action(async (flags: Flags) => {
-      const list = await ask<WebhookList>("GET", "/v1/webhooks");
+      const list = await request<WebhookList>("GET", "/v1/webhooks");
       io.out(flags.json === true ? json(list) : listText(list));
-      warnOfSilent(io, list);
+      warnUnreachable(io, list);
     });
   withJson(group.command("info"))
     .description("show a webhook and its latest failures")
     .argument(...NAME)
     .action(async (name: string, flags: Flags) => {
-      const info = await ask<WebhookInfo>("GET", pathOf(name));
+      const info = await request<WebhookInfo>("GET", webhookPath(name));
       io.out(flags.json === true ? json(info) : infoText(info));
-      warnOfSilent(io, info);
+      warnUnreachable(io, info);
     });
   withSettings(group.command("update"))
     .description("change a webhook; its pending events stay")
     .argument(...NAME)
     .option("--url <url>", "address that receives the events")
     .action(async (name: string, flags: Flags) => {
-      const body = await settingsOf(flags);
+      const body = await readSettings(flags);
       if (Object.values(body).every((value) => value === undefined)) {
         const text = "nothing to change: give --url, --event, --secret-file or --attempts";
         throw new AppError("invalid_request", text);
       }
-      const changed = await ask<CreatedWebhook>("PUT", pathOf(name), body);
+      const changed = await request<CreatedWebhook>("PUT", webhookPath(name), body);
       io.out(flags.json === true ? json(changed) : summary(changed));
     });
   withJson(group.command("test"))
     .description("send a test event from this node; exits with 1 unless it is delivered")
     .argument(...NAME)
     .action(async (name: string, flags: Flags) => {
-      const sent = await ask<WebhookTest>("POST", `${pathOf(name)}/test`);
+      const sent = await request<WebhookTest>("POST", `${webhookPath(name)}/test`);
       if (flags.json === true) io.out(json(sent));
       else if (sent.delivered) io.out(`${sent.event_id} was delivered in ${sent.duration_ms} ms\n`);
       else io.err(`error: the test event was not delivered: ${plain(sent.error ?? "")}\n`);
@@ -144,7 +148,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
     .description("retry the pending events now, without their backoff")
     .argument(...NAME)
     .action(async (name: string) => {
-      await ask("POST", `${pathOf(name)}/retry`);
+      await request("POST", `${webhookPath(name)}/retry`);
       io.out(`the events that wait for ${name} are tried now\n`);
     });
   group
@@ -153,7 +157,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
     .description("delete a webhook and its pending events")
     .argument(...NAME)
     .action(async (name: string) => {
-      await ask("DELETE", pathOf(name));
+      await request("DELETE", webhookPath(name));
       io.out(`${name} is deleted\n`);
     });
 }

@@ -33,10 +33,10 @@ export interface Addressed {
   readonly timeout?: string;
 }
 
-export interface OldWords {
+export interface AddressedArgs {
   readonly addressed: Addressed;
   /** The command line without the address flags. */
-  readonly words: readonly string[];
+  readonly args: readonly string[];
 }
 
 const GLOBAL: Readonly<Record<string, keyof Addressed>> = {
@@ -54,43 +54,43 @@ const GLOBAL: Readonly<Record<string, keyof Addressed>> = {
  * Takes the address, port and time limit from before the first command. After it, other commands
  * have flags with the same names.
  */
-export function takeAddress(argv: readonly string[]): OldWords {
+export function takeAddress(argv: readonly string[]): AddressedArgs {
   const addressed: { -readonly [name in keyof Addressed]: string } = {};
-  const words = [...argv];
+  const args = [...argv];
   let at = 0;
-  while (words[at]?.startsWith("-") === true) {
-    const [flag = "", ...given] = (words[at] ?? "").split("=");
+  while (args[at]?.startsWith("-") === true) {
+    const [flag = "", ...given] = (args[at] ?? "").split("=");
     const name = GLOBAL[flag];
     if (name === undefined) {
       // Another flag of the program, such as `--data-dir DIR`.
-      at += given.length > 0 || !words[at]?.startsWith("--") ? 1 : 2;
+      at += given.length > 0 || !args[at]?.startsWith("--") ? 1 : 2;
       continue;
     }
-    const value = given.length > 0 ? given.join("=") : words[at + 1];
+    const value = given.length > 0 ? given.join("=") : args[at + 1];
     if (value === undefined) break;
     addressed[name] = value;
-    words.splice(at, given.length > 0 ? 1 : 2);
+    args.splice(at, given.length > 0 ? 1 : 2);
   }
-  return { addressed, words };
+  return { addressed, args };
 }
 
 /** Reports whether the arguments are for a command that `cubemastercli` has, too. */
-const isOfGroup = (words: readonly string[]): boolean =>
-  GROUPS.includes(words.find((word, at) => !word.startsWith("-") && !isValue(words, at)) ?? "");
+const isOfGroup = (args: readonly string[]): boolean =>
+  GROUPS.includes(args.find((word, at) => !word.startsWith("-") && !isValue(args, at)) ?? "");
 
-function isValue(words: readonly string[], at: number): boolean {
-  const before = words[at - 1];
+function isValue(args: readonly string[], at: number): boolean {
+  const before = args[at - 1];
   return before !== undefined && /^--[\w-]+$/.test(before) && !SWITCHES.has(before.slice(2));
 }
 
-function switchOf(name: string, value: string | undefined): string[] {
+function translateSwitch(name: string, value: string | undefined): string[] {
   if (value === undefined || YES.test(value)) return [`--${name}`];
   if (!NO.test(value)) return [`--${name}=${value}`];
   return name === "with-cube-ca" || name === "allow-internet-access" ? [`--no-${name}`] : [];
 }
 
 /** Writes flags in the form that this program reads. Other command lines are returned unchanged. */
-export function readOldWords(argv: readonly string[]): string[] {
+export function translateLegacyArgs(argv: readonly string[]): string[] {
   if (!isOfGroup(argv)) return [...argv];
   const done: string[] = [];
   for (let at = 0; at < argv.length; at++) {
@@ -102,7 +102,7 @@ export function readOldWords(argv: readonly string[]): string[] {
       // `cubemastercli` accepted this flag's value as a separate argument.
       const isApart =
         name === "allow-internet-access" && value === undefined && /^(true|false)$/i.test(next);
-      done.push(...switchOf(name, isApart ? next : value));
+      done.push(...translateSwitch(name, isApart ? next : value));
       if (isApart) at++;
     } else if (WITH_VALUE.has(name)) {
       // The program itself has a flag `--version`, without a value.

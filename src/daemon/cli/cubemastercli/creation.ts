@@ -6,7 +6,7 @@ import { collect } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { seconds } from "../kit/quantities.ts";
 import { newKey, templatePath } from "../kit/template-args.ts";
-import { envelope, jobAnswer, templateAnswer } from "./responses.ts";
+import { envelope, jobResponse, templateResponse } from "./responses.ts";
 import { assertReady, follow, jobDetails, watchJobLines } from "./jobs.ts";
 import {
   hasNetworkFlags,
@@ -71,7 +71,7 @@ function registerFromImage(group: Command, shell: CubeShell): void {
       context.withClient(one, async (client) => {
         const body = await fromImageRequest(shell, flags, one);
         const job = (await post(client, "/v1/templates/from-image", body)) as JobInfo;
-        if (flags.json === true) return output.json(envelope({ job: jobAnswer(job) }));
+        if (flags.json === true) return output.json(envelope({ job: jobResponse(job) }));
         output.details(jobDetails(job));
         if (isDetached(flags)) return;
         assertReady(await follow(shell, client, job.job_id, watchJobLines(output, flags.interval)));
@@ -99,7 +99,7 @@ function registerCreate(group: Command, shell: CubeShell): void {
         const request = await readOldRequest(io, required(flags.file ?? file, "file"));
         const body = withFlags(io, request, flags);
         const made = (await post(client, "/v1/templates", body)) as TemplateInfo;
-        if (flags.json === true) output.json(envelope(templateAnswer(made)));
+        if (flags.json === true) output.json(envelope(templateResponse(made)));
         else writeTemplate(output, made);
       }),
     );
@@ -133,7 +133,7 @@ function registerCommit(group: Command, shell: CubeShell): void {
         output.details(Object.entries(ids));
         if (isDetached(flags)) return;
         // Scripts read the ids from these two lines, so print no more lines while waiting.
-        const silent = { tell: () => "", write: () => undefined, interval: flags.interval };
+        const silent = { summarize: () => "", write: () => undefined, interval: flags.interval };
         assertReady(await follow(shell, client, job.job_id, silent));
       }),
     );
@@ -161,11 +161,11 @@ function registerRedo(group: Command, shell: CubeShell): void {
         })) as JobInfo;
         const waits = flags.wait === true && flags.detach !== true;
         if (flags.json !== true) output.details(jobDetails(job));
-        else if (!waits) output.json(envelope({ job: jobAnswer(job) }));
+        else if (!waits) output.json(envelope({ job: jobResponse(job) }));
         if (!waits) return;
-        const told = watchJobLines(output, flags.interval);
-        const ended = await follow(shell, client, job.job_id, told);
-        if (flags.json === true) output.json(envelope({ job: jobAnswer(ended) }));
+        const watcher = watchJobLines(output, flags.interval);
+        const ended = await follow(shell, client, job.job_id, watcher);
+        if (flags.json === true) output.json(envelope({ job: jobResponse(ended) }));
         assertReady(ended);
       }),
     );

@@ -6,7 +6,7 @@ import type { Client } from "../kit/client.ts";
 import { Interrupted } from "../kit/context.ts";
 import { watchJob } from "../kit/job-watch.ts";
 import { seconds } from "../kit/quantities.ts";
-import { buildAnswer, buildStatusOf, envelope, jobAnswer, shaOf } from "./responses.ts";
+import { buildResponse, toBuildStatus, envelope, jobResponse, digestHex } from "./responses.ts";
 import type { Detail, OldOutput } from "./output.ts";
 import { command, required, type CubeShell } from "./shell.ts";
 
@@ -49,7 +49,7 @@ export const jobDetails = (job: JobInfo): readonly Detail[] => [
   ...optional([
     ["template_spec_fingerprint", job.template_spec_fingerprint],
     ["artifact_status", job.artifact_status],
-    ["artifact_sha256", shaOf(job.artifact_digest)],
+    ["artifact_sha256", digestHex(job.artifact_digest)],
     ["template_status", job.template_status],
     ["error", job.error_message],
   ]),
@@ -66,7 +66,7 @@ const buildDetails = (job: JobInfo): readonly Detail[] => [
     ["attempt_no", job.attempt_no],
     ["retry_of_job_id", job.retry_of_job_id],
   ]),
-  ["status", buildStatusOf(job)],
+  ["status", toBuildStatus(job)],
   ["progress", `${Math.floor(job.progress)}%`],
   ...optional([["message", job.error_message]]),
 ];
@@ -76,7 +76,7 @@ const readJob = async (client: Client, id: string): Promise<JobInfo> =>
 
 interface Following {
   /** Summarizes the job's state; `write` is called only when the summary changes. */
-  readonly tell: (job: JobInfo) => string;
+  readonly summarize: (job: JobInfo) => string;
   readonly write: (job: JobInfo) => void;
   /** Seconds between polls when there is no event stream. */
   readonly interval?: number | undefined;
@@ -87,11 +87,11 @@ export async function follow(
   { context: { io } }: CubeShell,
   client: Client,
   id: string,
-  { tell, write, interval = 2 }: Following,
+  { summarize, write, interval = 2 }: Following,
 ): Promise<JobInfo> {
   let last: string | undefined;
   const onJob = (job: JobInfo): void => {
-    const text = tell(job);
+    const text = summarize(job);
     if (text !== last) write(job);
     last = text;
   };
@@ -109,7 +109,7 @@ export function assertReady({ status, error_message: message }: JobInfo): void {
 }
 
 export const watchJobLines = (output: OldOutput, interval?: number): Following => ({
-  tell: watchLine,
+  summarize: watchLine,
   write: (job) => output.line(watchLine(job)),
   interval,
 });
@@ -128,7 +128,7 @@ export function registerJobCommands(group: Command, shell: CubeShell): void {
     .action(async (flags: JobFlags, one: Command) =>
       context.withClient(one, async (client) => {
         const job = await readJob(client, required(flags.jobId, "job-id"));
-        if (flags.json === true) output.json(envelope({ job: jobAnswer(job) }));
+        if (flags.json === true) output.json(envelope({ job: jobResponse(job) }));
         else output.details(jobDetails(job));
       }),
     );
@@ -139,7 +139,7 @@ export function registerJobCommands(group: Command, shell: CubeShell): void {
       context.withClient(one, async (client) => {
         const id = required(flags.jobId, "job-id");
         const ended = await follow(shell, client, id, watchJobLines(output, flags.interval));
-        if (flags.json === true) output.json(envelope({ job: jobAnswer(ended) }));
+        if (flags.json === true) output.json(envelope({ job: jobResponse(ended) }));
         assertReady(ended);
       }),
     );
@@ -153,7 +153,7 @@ export function registerBuildCommands(group: Command, shell: CubeShell): readonl
     .action(async (flags: JobFlags, one: Command) =>
       context.withClient(one, async (client) => {
         const job = await readJob(client, required(flags.buildId, "build-id"));
-        if (flags.json === true) output.json(envelope(buildAnswer(job)));
+        if (flags.json === true) output.json(envelope(buildResponse(job)));
         else output.details(buildDetails(job));
       }),
     );
@@ -164,11 +164,11 @@ export function registerBuildCommands(group: Command, shell: CubeShell): readonl
       context.withClient(one, async (client) => {
         const id = required(flags.buildId, "build-id");
         const ended = await follow(shell, client, id, {
-          tell: (job) => JSON.stringify(buildDetails(job)),
+          summarize: (job) => JSON.stringify(buildDetails(job)),
           write: (job) => output.details(buildDetails(job)),
           interval: flags.interval,
         });
-        if (flags.json === true) output.json(envelope(buildAnswer(ended)));
+        if (flags.json === true) output.json(envelope(buildResponse(ended)));
         assertReady(ended);
       }),
     );

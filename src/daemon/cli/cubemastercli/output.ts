@@ -14,11 +14,12 @@ export interface OldOutput {
   json(value: unknown): void;
 }
 
-const textOf = ([name, value]: Detail): string => `${name}: ${plain(String(value))}`;
+const formatDetail = ([name, value]: Detail): string => `${name}: ${plain(String(value))}`;
 
 /** As the other commands of this program write: everything to standard output. */
 export function ownOutput(io: CliIo): OldOutput {
-  const details = (all: readonly Detail[]) => io.out(all.map((one) => `${textOf(one)}\n`).join(""));
+  const details = (all: readonly Detail[]) =>
+    io.out(all.map((one) => `${formatDetail(one)}\n`).join(""));
   return {
     details,
     heading: details,
@@ -31,7 +32,7 @@ export function ownOutput(io: CliIo): OldOutput {
 const two = (value: number): string => String(value).padStart(2, "0");
 
 /** `2026/05/14 20:53:18 `, in local time. */
-function timeOf(ms: number): string {
+function formatLogTime(ms: number): string {
   const at = new Date(ms);
   const date = [at.getFullYear(), two(at.getMonth() + 1), two(at.getDate())].join("/");
   return `${date} ${[at.getHours(), at.getMinutes(), at.getSeconds()].map(two).join(":")} `;
@@ -65,7 +66,7 @@ const INDENT = 4;
  */
 export function cubeOutput(io: CliIo): OldOutput {
   const heading = (lines: readonly string[]): void => {
-    const time = timeOf(io.clock.now());
+    const time = formatLogTime(io.clock.now());
     io.err(lines.map((line) => `${time}${line}\n`).join(""));
   };
   const write = (lines: readonly string[]): void => {
@@ -73,8 +74,8 @@ export function cubeOutput(io: CliIo): OldOutput {
     if (io.isOutputApart === true) io.out(lines.map((line) => `${line}\n`).join(""));
   };
   return {
-    details: (all) => write(all.map(textOf)),
-    heading: (all) => heading(all.map(textOf)),
+    details: (all) => write(all.map(formatDetail)),
+    heading: (all) => heading(all.map(formatDetail)),
     line: (text) => write([plain(text)]),
     table: (head, rows) => io.out(wideTable([head, ...rows])),
     json: (value) => io.out(`${JSON.stringify(value, null, INDENT)}\n`),

@@ -8,7 +8,7 @@ import { ownOutput } from "./output.ts";
 import { registerDisks, registerOperation, registerRollback } from "./snapshots.ts";
 import { registerSetAlias } from "./templates.ts";
 
-const groupOf = (program: Command, name: string): Command => {
+const findGroup = (program: Command, name: string): Command => {
   const group = program.commands.find((one) => one.name() === name);
   if (group === undefined) throw new Error(`there is no command ${name}`);
   return group;
@@ -16,10 +16,10 @@ const groupOf = (program: Command, name: string): Command => {
 
 export function registerOldCommands(program: Command, context: CliContext): void {
   const shell = { context, output: ownOutput(context.io), isHidden: true };
-  const templates = groupOf(program, "tpl");
+  const templates = findGroup(program, "tpl");
   registerBuildCommands(templates, shell);
   registerSetAlias(templates, shell);
-  registerDisks(groupOf(program, "snapshot"), "storage", shell);
+  registerDisks(findGroup(program, "snapshot"), "storage", shell);
   registerRollback(program, shell);
   registerOperation(program, shell);
 }

@@ -5,18 +5,18 @@
 import { Command, CommanderError, InvalidArgumentError } from "commander";
 import { isAppError } from "../../../domain/core.ts";
 import { createContext, Interrupted } from "../kit/context.ts";
-import { shownError } from "../kit/error-text.ts";
+import { formatError } from "../kit/error-text.ts";
 import type { CliIo } from "../kit/io.ts";
 import { plain } from "../kit/table.ts";
 import { unexpectedText } from "../kit/unexpected.ts";
 import { registerBuildCommands, registerJobCommands } from "./jobs.ts";
 import { registerMaking } from "./creation.ts";
 import { cubeOutput } from "./output.ts";
-import { serverOf } from "./server.ts";
+import { chooseServer } from "./server.ts";
 import type { CubeShell } from "./shell.ts";
 import { registerSnapshots } from "./snapshots.ts";
 import { registerTemplates } from "./templates.ts";
-import { CUBE_NAME, readOldWords, takeAddress } from "./arguments.ts";
+import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./arguments.ts";
 
 const EXIT_FAILED = 1;
 const EXIT_UNKNOWN = 3;
@@ -62,8 +62,8 @@ export function createCubeProgram(io: CliIo, version: string): Command {
 }
 
 /** The group `cubebox` had all other commands, too. */
-const withoutGroup = (words: readonly string[]): readonly string[] =>
-  words[0] === "cubebox" && words.length > 1 ? words.slice(1) : words;
+const withoutGroup = (args: readonly string[]): readonly string[] =>
+  args[0] === "cubebox" && args.length > 1 ? args.slice(1) : args;
 
 /**
  * Runs one command line, given without the executable's name.
@@ -75,15 +75,17 @@ export async function runCubeCli(
   version: string,
 ): Promise<number> {
   try {
-    const { addressed, words } = takeAddress(argv);
-    const server = await serverOf(addressed);
+    const { addressed, args } = takeAddress(argv);
+    const server = await chooseServer(addressed);
     const program = createCubeProgram(io, version);
     const own = server === undefined ? [] : ["--server", server];
-    if (words.length === 0) {
+    if (args.length === 0) {
       program.outputHelp();
       return 0;
     }
-    await program.parseAsync([...own, ...readOldWords(withoutGroup(words))], { from: "user" });
+    await program.parseAsync([...own, ...translateLegacyArgs(withoutGroup(args))], {
+      from: "user",
+    });
     return 0;
   } catch (error) {
     return report(error, io);
@@ -105,7 +107,7 @@ function report(error: unknown, io: CliIo): number {
   const text = isAppError(error)
     ? error.code === "daemon_unreachable"
       ? error.message
-      : shownError(error)
+      : formatError(error)
     : unexpectedText(error);
   io.err(`${CUBE_NAME} run fail: ${plain(text)}\n`);
   for (const { pointer, detail } of isAppError(error) ? (error.meta.errors ?? []) : []) {

@@ -15,28 +15,28 @@ const NETWORK_NAMES: Readonly<Record<string, string>> = {
 };
 
 /** An empty list counts as unset. */
-const asksNothing = (value: unknown): boolean =>
+const isUnset = (value: unknown): boolean =>
   value === null || value === undefined || (Array.isArray(value) && value.length === 0);
 
-const networkOf = (config: Fields): Fields =>
+const translateNetwork = (config: Fields): Fields =>
   Object.fromEntries(
     Object.entries(config)
-      .filter(([, value]) => !asksNothing(value))
+      .filter(([, value]) => !isUnset(value))
       .map(([name, value]) => [NETWORK_NAMES[name] ?? name, value]),
   );
 
 /** CubeSandbox nests a probe's port and path in `probe_handler.http_get`. */
-function probeOf(probe: Fields): Fields {
+function translateProbe(probe: Fields): Fields {
   const { probe_handler: handler, probe_timeout_ms: _each, ...rest } = probe;
   const get = isFields(handler) ? handler["http_get"] : undefined;
   if (!isFields(get)) return probe;
   const { port, path } = get;
-  return { ...rest, port, ...(asksNothing(path) ? {} : { path }) };
+  return { ...rest, port, ...(isUnset(path) ? {} : { path }) };
 }
 
-const containerOf = (container: unknown): unknown =>
+const translateContainer = (container: unknown): unknown =>
   isFields(container) && isFields(container["probe"])
-    ? { ...container, probe: probeOf(container["probe"]) }
+    ? { ...container, probe: translateProbe(container["probe"]) }
     : container;
 
 /** Translates the names of fields that are named differently here. Unknown fields stay. */
@@ -44,15 +44,15 @@ export function translated(request: Fields): Record<string, unknown> {
   const {
     requestID: _id,
     RequestID: _other,
-    cubevs_context: former,
-    cube_network_config: network = former,
+    cubevs_context: legacy,
+    cube_network_config: network = legacy,
     containers,
     ...rest
   } = request;
   return {
     ...rest,
-    ...(isFields(network) ? { cube_network_config: networkOf(network) } : {}),
-    ...(Array.isArray(containers) ? { containers: containers.map(containerOf) } : {}),
+    ...(isFields(network) ? { cube_network_config: translateNetwork(network) } : {}),
+    ...(Array.isArray(containers) ? { containers: containers.map(translateContainer) } : {}),
   };
 }
 

@@ -28,9 +28,9 @@ export const envelope = <T extends object>(fields: T) => ({
 });
 
 /** Hex digits that identify the root filesystem's bytes. */
-export const shaOf = (digest: string): string => digest.replace(/^sha256:/, "");
+export const digestHex = (digest: string): string => digest.replace(/^sha256:/, "");
 
-export const jobAnswer = (job: JobInfo) =>
+export const jobResponse = (job: JobInfo) =>
   filled({
     job_id: job.job_id,
     template_id: job.template_id,
@@ -60,10 +60,10 @@ export const jobAnswer = (job: JobInfo) =>
     pull_total_layers: job.pull_total_layers,
     pull_completed_layers: job.pull_completed_layers,
     pull_speed_bps: job.pull_speed_bps,
-    artifact: artifactOf(job),
+    artifact: artifactResponse(job),
   });
 
-const artifactOf = (job: JobInfo) =>
+const artifactResponse = (job: JobInfo) =>
   job.artifact_id === undefined || job.artifact_status === undefined
     ? undefined
     : filled({
@@ -71,22 +71,22 @@ const artifactOf = (job: JobInfo) =>
         template_spec_fingerprint: job.template_spec_fingerprint,
         source_image_ref: job.source_image_ref,
         source_image_digest: job.source_image_digest,
-        ext4_sha256: shaOf(job.artifact_digest),
+        ext4_sha256: digestHex(job.artifact_digest),
         writable_layer_size: job.writable_layer_size,
         status: job.artifact_status,
       });
 
 /** Builds of sandboxes' commits have statuses of their own. */
-export const buildStatusOf = (job: JobInfo): "building" | "ready" | "error" =>
+export const toBuildStatus = (job: JobInfo): "building" | "ready" | "error" =>
   isActiveJob(job) ? "building" : job.status === "READY" ? "ready" : "error";
 
-export const buildAnswer = (job: JobInfo) =>
+export const buildResponse = (job: JobInfo) =>
   filled({
     build_id: job.job_id,
     template_id: job.template_id,
     attempt_no: job.attempt_no,
     retry_of_job_id: job.retry_of_job_id,
-    status: buildStatusOf(job),
+    status: toBuildStatus(job),
     progress: Math.floor(job.progress),
     message: job.error_message,
   });
@@ -106,7 +106,7 @@ export const templateSummary = (one: TemplateInfo) =>
 
 export type TemplateDetail = TemplateInfo & { readonly create_request?: SandboxRequest };
 
-export const templateAnswer = (one: TemplateDetail) => ({
+export const templateResponse = (one: TemplateDetail) => ({
   ...templateSummary(one),
   replicas: one.replicas,
   ...(one.create_request === undefined ? {} : { create_request: one.create_request }),
@@ -115,24 +115,24 @@ export const templateAnswer = (one: TemplateDetail) => ({
   cube_egress_ca_targets_written: one.cube_egress_ca_targets_written,
 });
 
-export const renderAnswer = (one: RenderedRequest) => ({
+export const renderResponse = (one: RenderedRequest) => ({
   api_request: one.api_request,
   merged_request: one.merged_request,
   cubelet_request: one.host_request,
 });
 
-export const snapshotAnswer = (one: SnapshotInfo) => {
+export const snapshotResponse = (one: SnapshotInfo) => {
   const { parent_id: _parent, protected: _protected, ...fields } = one;
   const { created_at: created, updated_at: updated } = one;
   return filled({ ...fields, created_at: timeText(created), updated_at: timeText(updated) });
 };
 
-export const operationAnswer = (one: SnapshotOperation) => {
+export const operationResponse = (one: SnapshotOperation) => {
   const { nodes: _nodes, skipped: _skipped, ...fields } = one;
   return filled(fields);
 };
 
-export const storageAnswer = ({ items }: StorageList) =>
+export const storageResponse = ({ items }: StorageList) =>
   items.map((one) => ({
     node_id: one.node_id,
     node_ip: one.node_ip,

@@ -7,14 +7,14 @@ const DEFAULT_PORT = "7330";
 const CONNECT_MS = 3_000;
 
 /** `0.0.0.0` was the default address, and meant the same host. */
-const hostOf = (address: string): string => (address === "0.0.0.0" ? "127.0.0.1" : address);
+const normalizeHost = (address: string): string => (address === "0.0.0.0" ? "127.0.0.1" : address);
 
 /** @throws AppError config_invalid */
-function urlOf(address: string, port: string): URL {
+function parseServerUrl(address: string, port: string): URL {
   const isUrl = /^https?:\/\//.test(address);
   // The address may include a port; an IPv6 address only after its closing bracket.
   const [, name = address, own = port] = /^([^:]+|\[.*\]):(\d+)$/.exec(address) ?? [];
-  const host = hostOf(name.replace(/^\[(.*)\]$/, "$1"));
+  const host = normalizeHost(name.replace(/^\[(.*)\]$/, "$1"));
   const text = isUrl ? address : `http://${host.includes(":") ? `[${host}]` : host}:${own}`;
   if (URL.canParse(text) && /^\d+$/.test(port)) return new URL(text);
   const example = "--address 10.0.0.5,10.0.0.6 --port 7330";
@@ -37,8 +37,8 @@ const listens = ({ hostname, port, protocol }: URL): Promise<boolean> =>
 function shuffled<T>(all: readonly T[]): T[] {
   const order = globalThis.crypto.getRandomValues(new Uint32Array(all.length));
   return all
-    .map((one, at) => ({ one, place: order[at] ?? 0 }))
-    .sort((a, b) => a.place - b.place)
+    .map((one, at) => ({ one, rank: order[at] ?? 0 }))
+    .sort((a, b) => a.rank - b.rank)
     .map(({ one }) => one);
 }
 
@@ -46,10 +46,12 @@ function shuffled<T>(all: readonly T[]): T[] {
  * Returns the address of a node of the list: any that can be reached. Undefined without a list.
  * @throws AppError config_invalid
  */
-export async function serverOf({ address, port }: Addressed): Promise<string | undefined> {
+export async function chooseServer({ address, port }: Addressed): Promise<string | undefined> {
   if (address === undefined && port === undefined) return undefined;
   const names = (address ?? "127.0.0.1").split(",").map((one) => one.trim());
-  const all = names.filter((one) => one !== "").map((one) => urlOf(one, port ?? DEFAULT_PORT));
+  const all = names
+    .filter((one) => one !== "")
+    .map((one) => parseServerUrl(one, port ?? DEFAULT_PORT));
   if (all.length === 0) throw new AppError("config_invalid", "--address names no node");
   const order = shuffled(all);
   if (order.length > 1) {

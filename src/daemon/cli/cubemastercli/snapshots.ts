@@ -4,7 +4,13 @@ import type { SnapshotInfo, SnapshotOperation, StorageList } from "../../../doma
 import type { Client } from "../kit/client.ts";
 import { seconds } from "../kit/quantities.ts";
 import { allPages, newKey } from "../kit/template-args.ts";
-import { envelope, operationAnswer, snapshotAnswer, storageAnswer, timeText } from "./responses.ts";
+import {
+  envelope,
+  operationResponse,
+  snapshotResponse,
+  storageResponse,
+  timeText,
+} from "./responses.ts";
 import { assertReady, follow } from "./jobs.ts";
 import type { Detail, OldOutput } from "./output.ts";
 import { command, required, type CubeShell } from "./shell.ts";
@@ -59,7 +65,7 @@ const readSnapshot = async (client: Client, id: string, query = {}): Promise<Sna
   (await client.json(path("snapshots", id), { query })) as SnapshotInfo;
 
 function writeOperation(output: OldOutput, { json }: Flags, done: SnapshotOperation): void {
-  if (json === true) output.json(envelope({ operation: operationAnswer(done) }));
+  if (json === true) output.json(envelope({ operation: operationResponse(done) }));
   else output.details(operationDetails(done));
 }
 
@@ -74,8 +80,8 @@ function registerCreate(group: Command, shell: CubeShell): void {
         const done = await post(client, to, { display_name: flags.displayName });
         const made = await readSnapshot(client, done.snapshot_id);
         if (flags.json === true) {
-          const answer = { snapshot: snapshotAnswer(made), operation: operationAnswer(done) };
-          return output.json(envelope(answer));
+          const response = { snapshot: snapshotResponse(made), operation: operationResponse(done) };
+          return output.json(envelope(response));
         }
         output.heading([...snapshotDetails(made), ...operationDetails(done)]);
         writeReplicas(output, made.replicas);
@@ -91,7 +97,8 @@ function registerList(group: Command, shell: CubeShell): void {
     .action(async (flags: Flags, one: Command) =>
       context.withClient(one, async (client) => {
         const items = await allPages<SnapshotInfo>(client, "/v1/snapshots", { limit: 100 });
-        if (flags.json === true) return output.json(envelope({ data: items.map(snapshotAnswer) }));
+        if (flags.json === true)
+          return output.json(envelope({ data: items.map(snapshotResponse) }));
         if (flags.output?.trim().toLowerCase() !== "wide") {
           output.table(
             ["SNAPSHOT_ID", "STATUS", "SANDBOX_ID", "NODE_ID", "BACKEND", "CREATED_AT"],
@@ -130,7 +137,7 @@ function registerOne(group: Command, shell: CubeShell): void {
         const snapshotId = required(flags.snapshotId ?? id, "snapshot-id");
         const found = await readSnapshot(client, snapshotId, query);
         if (flags.json === true) {
-          return output.json(envelope({ snapshot: snapshotAnswer(found) }));
+          return output.json(envelope({ snapshot: snapshotResponse(found) }));
         }
         output.heading(snapshotDetails(found));
         writeReplicas(output, found.replicas);
@@ -158,7 +165,7 @@ export const registerDisks = (group: Command, name: string, shell: CubeShell): C
         const { output } = shell;
         const query = { refresh: flags.refresh };
         const list = (await client.json("/v1/storage", { query })) as StorageList;
-        if (flags.json === true) return output.json(envelope({ data: storageAnswer(list) }));
+        if (flags.json === true) return output.json(envelope({ data: storageResponse(list) }));
         output.table(
           ["NODE_ID", "NODE_IP", "MODE", "USAGE_PCT", "LAST_ERROR", "UPDATED_AT"],
           list.items.map((item) => [
@@ -210,16 +217,16 @@ export function registerOperation(program: Command, shell: CubeShell): Command {
       context.withClient(one, async (client) => {
         const operationId = required(flags.operationId ?? id, "operation-id");
         const first = await readOperation(client, operationId);
-        const shown = (now: { status: string; phase: string; progress: number }) =>
+        const details = (now: { status: string; phase: string; progress: number }) =>
           operationDetails({ ...first, ...now } as SnapshotOperation);
         const ended = await follow(shell, client, operationId, {
-          tell: (job) => JSON.stringify(shown(job)),
-          write: (job) => output.details(shown(job)),
+          summarize: (job) => JSON.stringify(details(job)),
+          write: (job) => output.details(details(job)),
           interval: flags.interval,
         });
         if (flags.json === true) {
           const last = await readOperation(client, operationId);
-          output.json(envelope({ operation: operationAnswer(last) }));
+          output.json(envelope({ operation: operationResponse(last) }));
         }
         assertReady(ended);
       }),

@@ -11,8 +11,8 @@ import { allPages, templatePath } from "../kit/template-args.ts";
 import {
   envelope,
   networkText,
-  renderAnswer,
-  templateAnswer,
+  renderResponse,
+  templateResponse,
   templateSummary,
   timeText,
   type TemplateDetail,
@@ -21,7 +21,7 @@ import type { Detail, OldOutput } from "./output.ts";
 import { readOldRequest } from "./request-file.ts";
 import { command, required, type CubeShell } from "./shell.ts";
 
-const FINGERPRINT_SHOWN = 16;
+const FINGERPRINT_CHARS = 16;
 const TEMPLATE_ID = "cube.master.appsnapshot.template.id";
 
 export const writeReplicas = (output: OldOutput, replicas: readonly ReplicaStatus[]): void =>
@@ -34,9 +34,9 @@ export const writeReplicas = (output: OldOutput, replicas: readonly ReplicaStatu
   );
 
 function caText(one: TemplateInfo): string {
-  const shown = one.cube_egress_ca_fingerprint.slice(0, FINGERPRINT_SHOWN) || "(none)";
+  const fingerprint = one.cube_egress_ca_fingerprint.slice(0, FINGERPRINT_CHARS) || "(none)";
   const written = one.cube_egress_ca_targets_written;
-  return `baked=${one.cube_egress_ca_baked} fingerprint=${shown} targets_written=${written}`;
+  return `baked=${one.cube_egress_ca_baked} fingerprint=${fingerprint} targets_written=${written}`;
 }
 
 export function writeTemplate(output: OldOutput, one: TemplateDetail): void {
@@ -104,7 +104,7 @@ function registerInfo(group: Command, shell: CubeShell): void {
         const path = templatePath(required(flags.templateId ?? id, "template-id"));
         const query = { include_request: flags.includeRequest };
         const found = (await client.json(path, { query })) as TemplateDetail;
-        if (flags.json === true) output.json(envelope(templateAnswer(found)));
+        if (flags.json === true) output.json(envelope(templateResponse(found)));
         else writeTemplate(output, found);
       }),
     );
@@ -181,9 +181,9 @@ function registerRender(group: Command, shell: CubeShell): void {
         const id = required(flags.templateId ?? annotations?.[TEMPLATE_ID], "template-id");
         const path = templatePath(id, "/render");
         const found = (await client.json(path, { method: "POST", body })) as RenderedRequest;
-        const answer = envelope(renderAnswer(found));
-        if (flags.json === true) output.json(answer);
-        else output.details([["request_id", answer.requestID], ...renderDetails(found, id)]);
+        const response = envelope(renderResponse(found));
+        if (flags.json === true) output.json(response);
+        else output.details([["request_id", response.requestID], ...renderDetails(found, id)]);
       }),
     );
 }
@@ -211,7 +211,7 @@ export function registerSetAlias(group: Command, shell: CubeShell): Command {
         }
         const body = { alias };
         const found = (await client.json(path, { method: "PUT", body })) as TemplateInfo;
-        if (flags.json === true) output.json(envelope(templateAnswer(found)));
+        if (flags.json === true) output.json(envelope(templateResponse(found)));
         else writeTemplate(output, found);
       }),
     );

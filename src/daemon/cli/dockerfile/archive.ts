@@ -13,7 +13,7 @@ const TIME_SECONDS = 946_684_800;
 const PIECE_BYTES = 1_048_576;
 
 /** Names are byte strings in archives. */
-const bytesOf = (text: string): string => Buffer.from(text).toString("latin1");
+const toByteString = (text: string): string => Buffer.from(text).toString("latin1");
 
 export interface Upload {
   /** Hex SHA-256 of the bytes. */
@@ -35,13 +35,13 @@ async function* fileBytes({ path, sizeBytes, content }: ContextFile): AsyncGener
   throw new AppError("invalid_request", `${path} has changed while it was read; try again`);
 }
 
-async function* archiveOf(tree: Tree): AsyncGenerator<Uint8Array> {
+async function* writeArchive(tree: Tree): AsyncGenerator<Uint8Array> {
   const entries = [...tree].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
   for (const [name, file] of entries) {
     const { kind, mode, sizeBytes } = file;
     const names = {
-      name: bytesOf(kind === "directory" ? `${name}/` : name),
-      linkName: bytesOf(file.linkName),
+      name: toByteString(kind === "directory" ? `${name}/` : name),
+      linkName: toByteString(file.linkName),
     };
     const fixed = { uid: 0, gid: 0, mtimeSeconds: TIME_SECONDS, deviceMajor: 0, deviceMinor: 0 };
     yield Buffer.concat(tarHeaders({ ...names, ...fixed, kind, mode, sizeBytes }));
@@ -53,7 +53,7 @@ async function* archiveOf(tree: Tree): AsyncGenerator<Uint8Array> {
 }
 
 /** Reads the upload once to hash it. It is read again when it is sent. */
-export async function uploadOf(open: Upload["open"]): Promise<Upload> {
+export async function createUpload(open: Upload["open"]): Promise<Upload> {
   const hash = createHash("sha256");
   let sizeBytes = 0;
   for await (const bytes of open()) {
@@ -63,4 +63,4 @@ export async function uploadOf(open: Upload["open"]): Promise<Upload> {
   return { hash: hash.digest("hex"), sizeBytes, open };
 }
 
-export const uploadTree = (tree: Tree): Promise<Upload> => uploadOf(() => archiveOf(tree));
+export const uploadTree = (tree: Tree): Promise<Upload> => createUpload(() => writeArchive(tree));

@@ -3,7 +3,7 @@ import {
   AppError,
   assertBuild,
   buildTemplateSchema,
-  imageRequestOf,
+  toImageRequest,
   isAppError,
   normalizeFromImage,
   type BuildTemplateRequest,
@@ -27,7 +27,7 @@ const OPTIONS: Readonly<Record<string, string>> = {
 };
 
 /** Names the option or the line to correct. */
-function placeOf(pointer: string, { stages }: BuildTemplateRequest): string {
+function describeLocation(pointer: string, { stages }: BuildTemplateRequest): string {
   const [, stage, step] = /^\/stages\/(\d+)(?:\/steps\/(\d+))?/.exec(pointer) ?? [];
   if (stage !== undefined) {
     const { at, steps = [] } = stages[Number(stage)] ?? {};
@@ -43,7 +43,7 @@ function check(request: BuildTemplateRequest): void {
   const { data, error } = buildTemplateSchema.safeParse(body);
   if (error !== undefined) throw invalidFields(error, "the request", buildTemplateSchema);
   assertBuild(data);
-  normalizeFromImage(imageRequestOf(data, ""));
+  normalizeFromImage(toImageRequest(data, ""));
 }
 
 /** @throws AppError invalid_request with every problem, by option or line */
@@ -53,7 +53,9 @@ export function checkRequest(request: BuildTemplateRequest): void {
   } catch (cause) {
     const errors = isAppError(cause) ? (cause.meta["errors"] as FieldProblem[] | undefined) : [];
     if (errors === undefined || errors.length === 0) throw cause;
-    const texts = errors.map(({ pointer, detail }) => `${placeOf(pointer, request)} ${detail}`);
+    const texts = errors.map(
+      ({ pointer, detail }) => `${describeLocation(pointer, request)} ${detail}`,
+    );
     throw new AppError("invalid_request", [...new Set(texts)].join("; "));
   }
 }

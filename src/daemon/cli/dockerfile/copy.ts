@@ -1,13 +1,13 @@
 /** COPY and ADD. */
 import { withoutVariables } from "../../../domain/core.ts";
-import { allOf, flagsOf } from "./flags.ts";
-import type { Place } from "./image-settings.ts";
+import { flagValues, parseFlags } from "./flags.ts";
+import type { InstructionContext } from "./image-settings.ts";
 import { heredocText, type Instruction } from "./instructions.ts";
 import type { ContextCopy, PlannedStep } from "./plan.ts";
-import { jsonWords, splitWords } from "./words.ts";
+import { parseExecForm, splitWords } from "./words.ts";
 
 /** Names an earlier stage, or an image. Returns the name of its stage in the request. */
-export type StageOf = (line: number, from: string) => string | undefined;
+export type ResolveStage = (line: number, from: string) => string | undefined;
 
 const COPY_FLAGS = {
   from: true,
@@ -28,16 +28,19 @@ const ADD_FLAGS = {
 const URL_SOURCE = /^(https?|ftp|git|ssh):\/\/|^git@/i;
 const ROOT = "0:0";
 
-interface Words {
+interface CopyArguments {
   readonly sources: readonly string[];
   readonly inline: ContextCopy["inline"];
   /** For the daemon, which expands it. */
   readonly to: string;
 }
 
-function wordsOf(instruction: Instruction, { scope, findings, escape }: Place): Words | undefined {
+function parseCopyArguments(
+  instruction: Instruction,
+  { scope, findings, escape }: InstructionContext,
+): CopyArguments | undefined {
   const { name, line, rest, heredocs } = instruction;
-  const fromJson = jsonWords(rest);
+  const fromJson = parseExecForm(rest);
   // Words of the JSON form have no quotes, but variables.
   const words = fromJson ?? splitWords(rest, escape);
   const last = words.at(-1);
@@ -60,10 +63,10 @@ function wordsOf(instruction: Instruction, { scope, findings, escape }: Place): 
   };
 }
 
-const modeOf = (
+const parseMode = (
   { line }: Instruction,
   given: string | undefined,
-  { scope, findings }: Place,
+  { scope, findings }: InstructionContext,
 ): { mode?: string } => {
   if (given === undefined) return {};
   const mode = scope.value(line, given);
@@ -72,32 +75,40 @@ const modeOf = (
   return {};
 };
 
-function refuseUrls({ name, line }: Instruction, sources: readonly string[], place: Place): void {
+function refuseUrls(
+  { name, line }: Instruction,
+  sources: readonly string[],
+  context: InstructionContext,
+): void {
   for (const source of sources.filter((one) => URL_SOURCE.test(one))) {
     const isGit = /^(git|ssh)|\.git(#|$)/i.test(source);
     const how = isGit ? `RUN git clone ${source}` : `RUN curl -fsSLO ${source}`;
     const advice = name === "ADD" ? `fetch it in a step: ${how}` : "COPY takes files only";
-    place.findings.refuse(line, `${name} can't fetch ${source}; ${advice}`);
+    context.findings.refuse(line, `${name} can't fetch ${source}; ${advice}`);
   }
 }
 
-export function copySteps(instruction: Instruction, place: Place, stageOf: StageOf): PlannedStep[] {
+export function copySteps(
+  instruction: Instruction,
+  context: InstructionContext,
+  resolveStage: ResolveStage,
+): PlannedStep[] {
   const { name, line } = instruction;
-  const { scope, findings } = place;
-  const flags = flagsOf(instruction, name === "ADD" ? ADD_FLAGS : COPY_FLAGS, findings);
-  const words = wordsOf(instruction, place);
+  const { scope, findings } = context;
+  const flags = parseFlags(instruction, name === "ADD" ? ADD_FLAGS : COPY_FLAGS, findings);
+  const words = parseCopyArguments(instruction, context);
   if (words === undefined) return [];
-  refuseUrls(instruction, words.sources, place);
-  const at = findings.place(line);
+  refuseUrls(instruction, words.sources, context);
+  const at = findings.location(line);
   const chown = flags.get("chown");
   const owner = chown === undefined ? undefined : scope.text(line, chown);
-  const exclude = allOf(instruction, "exclude").map((one) => scope.value(line, one));
-  const common = { at, to: words.to, ...modeOf(instruction, flags.get("chmod"), place) };
+  const exclude = flagValues(instruction, "exclude").map((one) => scope.value(line, one));
+  const common = { at, to: words.to, ...parseMode(instruction, flags.get("chmod"), context) };
   const from = flags.get("from");
   const hasParents = flags.get("parents") === "true";
   if (from !== undefined) {
     if (hasParents) findings.refuse(line, "--parents is not possible with --from");
-    const stage = stageOf(line, scope.value(line, from));
+    const stage = resolveStage(line, scope.value(line, from));
     if (stage === undefined) return [];
     const who = owner === undefined ? { keep_owner: true } : { owner };
     const sources = words.sources.map(withoutVariables);
@@ -111,13 +122,17 @@ export function copySteps(instruction: Instruction, place: Place, stageOf: Stage
 }
 
 /** Creates each VOLUME folder by an empty copy, because it exists in a container too. */
-export function volumeSteps({ line, rest }: Instruction, place: Place): PlannedStep[] {
-  const { scope, findings, escape } = place;
-  const folders = jsonWords(rest) ?? splitWords(rest, escape).map((one) => scope.text(line, one));
+export function volumeSteps(
+  { line, rest }: Instruction,
+  context: InstructionContext,
+): PlannedStep[] {
+  const { scope, findings, escape } = context;
+  const folders =
+    parseExecForm(rest) ?? splitWords(rest, escape).map((one) => scope.text(line, one));
   if (folders.length === 0) findings.refuse(line, "VOLUME needs a folder");
   findings.note(line, "VOLUME is an ordinary folder here; it belongs to its sandbox");
   return folders.map((folder) => ({
-    ...emptyCopy(findings.place(line), line),
+    ...emptyCopy(findings.location(line), line),
     to: folder.endsWith("/") ? folder : `${folder}/`,
   }));
 }
@@ -137,10 +152,10 @@ const emptyCopy = (at: string, line: number): Omit<ContextCopy, "to"> => ({
 /** Copies the source of a bind mount to a path that only the build uses. */
 export const mountCopy = (
   { line }: Instruction,
-  { findings }: Place,
+  { findings }: InstructionContext,
   { source, to }: { source: string; to: string },
 ): ContextCopy => ({
-  ...emptyCopy(findings.place(line), line),
+  ...emptyCopy(findings.location(line), line),
   sources: [source],
   to: withoutVariables(to),
 });

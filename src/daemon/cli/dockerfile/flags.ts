@@ -7,7 +7,7 @@ import type { Findings } from "./plan.ts";
  * Returns the values by name. Options without a value are "true".
  * @param known names, and for an unsupported flag the reason
  */
-export function flagsOf(
+export function parseFlags(
   { name, line, flags }: Instruction,
   known: Readonly<Record<string, string | true>>,
   findings: Findings,
@@ -27,5 +27,5 @@ export function flagsOf(
 }
 
 /** Flags that are given more than once. */
-export const allOf = ({ flags }: Instruction, name: string): string[] =>
+export const flagValues = ({ flags }: Instruction, name: string): string[] =>
   flags.flatMap((flag) => (flag.name === name && flag.value !== undefined ? [flag.value] : []));

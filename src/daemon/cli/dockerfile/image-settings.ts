@@ -3,17 +3,20 @@ import type { Instruction } from "./instructions.ts";
 import { readPairs } from "./pairs.ts";
 import type { Findings } from "./plan.ts";
 import type { ImageSettings, Scope } from "./scope.ts";
-import { jsonWords, splitWords, type Escape } from "./words.ts";
+import { parseExecForm, splitWords, type Escape } from "./words.ts";
 
-export interface Place {
+export interface InstructionContext {
   readonly scope: Scope;
   readonly findings: Findings;
   readonly escape: Escape;
 }
 
 /** Returns the argv of a command in exec or shell form. */
-export function commandOf({ name, line, rest }: Instruction, { scope, findings }: Place): string[] {
-  const words = jsonWords(rest);
+export function parseCommand(
+  { name, line, rest }: Instruction,
+  { scope, findings }: InstructionContext,
+): string[] {
+  const words = parseExecForm(rest);
   if (words !== undefined) return words;
   if (/^\[.*\]$/s.test(rest)) {
     findings.note(line, `${name} ${rest} is not JSON, so a shell gets it; use double quotes`);
@@ -21,22 +24,25 @@ export function commandOf({ name, line, rest }: Instruction, { scope, findings }
   return rest === "" ? [] : [...scope.shell, rest];
 }
 
-export function setCommand(instruction: Instruction, place: Place): void {
-  const { image } = place.scope;
-  const words = commandOf(instruction, place);
+export function setCommand(instruction: Instruction, context: InstructionContext): void {
+  const { image } = context.scope;
+  const words = parseCommand(instruction, context);
   if (instruction.name === "CMD") {
     image.cmd = words;
-    place.scope.hasOwnCmd = true;
+    context.scope.hasOwnCmd = true;
     return;
   }
   image.entrypoint = words;
   // An inherited CMD holds arguments for the inherited entrypoint, so drop it.
-  if (!place.scope.hasOwnCmd) image.cmd = [];
+  if (!context.scope.hasOwnCmd) image.cmd = [];
 }
 
 const HIGHEST_PORT = 65_535;
 
-export function expose({ line, rest }: Instruction, { scope, findings, escape }: Place): void {
+export function expose(
+  { line, rest }: Instruction,
+  { scope, findings, escape }: InstructionContext,
+): void {
   for (const word of splitWords(rest, escape)) {
     const text = scope.value(line, word);
     if (text === "") continue;
@@ -54,7 +60,10 @@ export function expose({ line, rest }: Instruction, { scope, findings, escape }:
   }
 }
 
-export function label(instruction: Instruction, { scope, findings, escape }: Place): void {
+export function label(
+  instruction: Instruction,
+  { scope, findings, escape }: InstructionContext,
+): void {
   const { line, rest } = instruction;
   try {
     for (const [name, value] of readPairs(rest, escape)) {
@@ -70,7 +79,10 @@ const LOCAL_URL =
 const HTTP_PORT = 80;
 
 /** Uses an HTTP check as the readiness probe. Other checks have no effect on sandboxes. */
-export function healthCheck(instruction: Instruction, { scope, findings }: Place): void {
+export function healthCheck(
+  instruction: Instruction,
+  { scope, findings }: InstructionContext,
+): void {
   const { line, rest } = instruction;
   scope.image.probe = undefined;
   if (/^none$/i.test(rest)) return;
@@ -79,14 +91,14 @@ export function healthCheck(instruction: Instruction, { scope, findings }: Place
     findings.refuse(line, "HEALTHCHECK needs CMD and a command, or NONE");
     return;
   }
-  const text = (jsonWords(command) ?? [command]).join(" ");
+  const text = (parseExecForm(command) ?? [command]).join(" ");
   const url = LOCAL_URL.exec(text.includes("$") ? scope.expand(line, text) : text);
   if (url === null || !/\b(curl|wget)\b/.test(text)) {
     findings.note(line, "HEALTHCHECK has no effect: only one by HTTP can be the readiness probe");
     return;
   }
   scope.image.probe = readProbe(url, text);
-  scope.image.probeAt = findings.place(line);
+  scope.image.probeAt = findings.location(line);
 }
 
 function readProbe(url: RegExpExecArray, text: string): NonNullable<ImageSettings["probe"]> {

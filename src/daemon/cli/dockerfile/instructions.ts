@@ -51,7 +51,7 @@ function readEscape(lines: readonly string[], refuse: Refuse): Escape {
 }
 
 /** Names here-documents that begin in this line, in their order. */
-function heredocsOf(text: string, escape: Escape): Omit<Heredoc, "content">[] {
+function findHeredocs(text: string, escape: Escape): Omit<Heredoc, "content">[] {
   return splitWords(text, escape).flatMap((word) => {
     const [, , dash = "", written = ""] = HEREDOC.exec(word) ?? [];
     if (written === "") return [];
@@ -137,7 +137,7 @@ export function readInstructions(text: string, refuse: Refuse): Dockerfile {
     const { flags, rest } = readFlags(after, escape);
     const isOpen = ["RUN", "COPY", "ADD"].includes(name);
     const heredocs: Heredoc[] = [];
-    for (const begun of isOpen ? heredocsOf(rest, escape) : []) {
+    for (const begun of isOpen ? findHeredocs(rest, escape) : []) {
       const content = lines.heredoc(begun, (text) => refuse(line, text));
       heredocs.push({ ...begun, content });
     }

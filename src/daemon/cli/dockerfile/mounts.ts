@@ -4,13 +4,13 @@
  */
 import { withoutVariables } from "../../../domain/core.ts";
 import { posix } from "node:path";
-import { mountCopy, type StageOf } from "./copy.ts";
-import type { Place } from "./image-settings.ts";
+import { mountCopy, type ResolveStage } from "./copy.ts";
+import type { InstructionContext } from "./image-settings.ts";
 import type { Instruction } from "./instructions.ts";
 import type { PlannedStep } from "./plan.ts";
 
 /** Holds files between the steps of a build. */
-const HOLD = "/.templatecenter-build";
+const STAGING_DIR = "/.templatecenter-build";
 const SECRET_ADVICE =
   "templates are copied to other hosts; do that part outside of the build and COPY its result";
 
@@ -38,7 +38,7 @@ const OPTIONS: Readonly<Record<Mount["type"], readonly string[]>> = {
 function readMount(
   instruction: Instruction,
   given: string,
-  { scope, findings }: Place,
+  { scope, findings }: InstructionContext,
 ): Mount | undefined {
   const { line } = instruction;
   const refuse = (text: string) => findings.refuse(line, `RUN --mount=${given} ${text}`);
@@ -75,7 +75,7 @@ const quoted = (text: string): string => `'${text.replaceAll("'", String.raw`'\'
 const FUNCTIONS = `
 set -e
 W=$PWD
-H=${HOLD}
+H=${STAGING_DIR}
 cd /
 mkdir -p "$H"
 place() { case $1 in /*) t=$1 ;; .) t=$W ;; *) t=\${W%/}/$1 ;; esac; }
@@ -133,20 +133,20 @@ export interface MountSteps {
 export function mountSteps(
   instruction: Instruction,
   given: readonly string[],
-  place: Place,
-  stageOf: StageOf,
+  context: InstructionContext,
+  resolveStage: ResolveStage,
 ): MountSteps {
   const { line } = instruction;
-  const at = place.findings.place(line);
-  const mounts = given.flatMap((one) => readMount(instruction, one, place) ?? []);
+  const at = context.findings.location(line);
+  const mounts = given.flatMap((one) => readMount(instruction, one, context) ?? []);
   if (mounts.length === 0) return { before: [], after: [], hasCache: false };
   const copies = mounts.flatMap(({ type, options }, number): PlannedStep[] => {
     if (type !== "bind") return [];
     const source = options.get("source") ?? ".";
-    const to = `${HOLD}/m${number}`;
+    const to = `${STAGING_DIR}/m${number}`;
     const from = options.get("from");
-    if (from === undefined) return [mountCopy(instruction, place, { source, to })];
-    const stage = stageOf(line, from);
+    if (from === undefined) return [mountCopy(instruction, context, { source, to })];
+    const stage = resolveStage(line, from);
     if (stage === undefined) return [];
     const path = posix.join("/", source);
     return [
@@ -165,4 +165,4 @@ export function mountSteps(
 }
 
 /** Removes what cache mounts have left, so that templates are not larger for it. */
-export const removeCaches = (at: string): PlannedStep => asRoot(at, `rm -rf ${HOLD}`);
+export const removeCaches = (at: string): PlannedStep => asRoot(at, `rm -rf ${STAGING_DIR}`);

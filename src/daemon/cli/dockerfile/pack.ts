@@ -3,9 +3,9 @@ import { createReadStream } from "node:fs";
 import { basename, posix } from "node:path";
 import { IgnorePatterns } from "../../../domain/core.ts";
 import type { BuildStep } from "../../../domain/index.ts";
-import { checksumHolds, isZeroBlock } from "../../images/tar/tar-header.ts";
+import { hasValidChecksum, isZeroBlock } from "../../images/tar/tar-header.ts";
 import { decompress } from "../../images/source/decompress.ts";
-import { uploadOf, uploadTree, type Upload } from "./archive.ts";
+import { createUpload, uploadTree, type Upload } from "./archive.ts";
 import { addWithFolders, type ContextFile, type ContextFiles, type Tree } from "./context-files.ts";
 import type { ContextCopy } from "./plan.ts";
 
@@ -41,7 +41,7 @@ async function isArchive({ kind, path, sizeBytes }: ContextFile): Promise<boolea
     // Damaged files are copied as they are.
     return false;
   }
-  return start.length >= BLOCK_BYTES && !isZeroBlock(start, 0) && checksumHolds(start, 0);
+  return start.length >= BLOCK_BYTES && !isZeroBlock(start, 0) && hasValidChecksum(start, 0);
 }
 
 /** Keeps the daemon from taking characters of a name for a pattern or a variable. */
@@ -96,7 +96,7 @@ export async function packCopy(copy: ContextCopy, context: ContextFiles): Promis
   const tree: Tree = new Map();
   for (const match of matches) {
     if (copy.unpacks && (await isArchive(match.file))) {
-      const upload = await uploadOf(() => createReadStream(match.file.path));
+      const upload = await createUpload(() => createReadStream(match.file.path));
       uploads.push(upload);
       const who = owner === undefined ? { keep_owner: true } : { owner };
       steps.push({ ...common, ...who, upload: upload.hash, sources: ["."], to: asFolder(to) });
@@ -112,17 +112,17 @@ export async function packCopy(copy: ContextCopy, context: ContextFiles): Promis
     const upload = await uploadTree(tree);
     uploads.push(upload);
     const [only] = tree.keys();
-    const isAlone = matches.length + copy.inline.length === 1 && !copy.parents;
-    const isSingle = isAlone && only !== undefined && matches[0]?.file.kind !== "directory";
-    const place = isSingle
+    const hasOneSource = matches.length + copy.inline.length === 1 && !copy.parents;
+    const isSingle = hasOneSource && only !== undefined && matches[0]?.file.kind !== "directory";
+    const paths = isSingle
       ? { sources: [literalName(only)], to }
       : { sources: ["."], to: asFolder(to) };
-    steps.push({ ...common, owner: owner ?? ROOT, upload: upload.hash, ...place });
+    steps.push({ ...common, owner: owner ?? ROOT, upload: upload.hash, ...paths });
   }
-  return { steps, uploads, sizes: sizesOf(tree) };
+  return { steps, uploads, sizes: sizesByFolder(tree) };
 }
 
-function sizesOf(tree: Tree): Map<string, number> {
+function sizesByFolder(tree: Tree): Map<string, number> {
   const sizes = new Map<string, number>();
   for (const [name, { sizeBytes }] of tree) {
     const heavy = name.split("/").find((part) => HEAVY.includes(part)) ?? "";

@@ -55,7 +55,7 @@ export class Findings {
   };
 
   readonly note = (line: number, text: string): void => {
-    this.#notes.add(`${this.place(line)}: ${text}`);
+    this.#notes.add(`${this.location(line)}: ${text}`);
   };
 
   /** Adds a note that has no line number. */
@@ -67,13 +67,13 @@ export class Findings {
     return [...this.#notes];
   }
 
-  place(line: number): string {
+  location(line: number): string {
     return `${this.file}:${line}`;
   }
 
   /** All problems, by line. */
   get texts(): string[] {
     const sorted = this.problems.toSorted((a, b) => a.line - b.line);
-    return [...new Set(sorted.map(({ line, text }) => `${this.place(line)}: ${text}`))];
+    return [...new Set(sorted.map(({ line, text }) => `${this.location(line)}: ${text}`))];
   }
 }

@@ -62,7 +62,7 @@ export async function prepareBuild(
   const stages: BuildStage[] = [];
   for (const stage of plan.stages) stages.push(await pack(stage));
   throwProblems(findings);
-  return { stages, labels, uploads, hints: hintsOf(sizes) };
+  return { stages, labels, uploads, hints: sizeHints(sizes) };
 }
 
 /** Paths of local images are relative to the context; the daemon runs in another folder. */
@@ -73,7 +73,7 @@ function absoluteImage(dir: string, image: string): string {
   return [`${local.kind}:${resolve(dir, path)}`, ...tag].join(":");
 }
 
-function hintsOf(sizes: ReadonlyMap<string, number>): string[] {
+function sizeHints(sizes: ReadonlyMap<string, number>): string[] {
   return [...sizes].flatMap(([name, bytes]) => {
     if (name === "" || bytes < HUGE_BYTES) return [];
     const size = `${Math.round(bytes / 1024 ** 2)} MiB`;

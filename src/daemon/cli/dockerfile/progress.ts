@@ -4,7 +4,7 @@
  */
 import type { BuildStage } from "../../../domain/index.ts";
 
-interface Shown {
+interface ProgressItem {
   readonly stage: number;
   /** Location of the instruction, such as `Dockerfile:12`. */
   readonly at: string;
@@ -17,26 +17,29 @@ const BEGUN = /^(?:RUN|COPY|WORKDIR|USER|ENV|ARG) /;
 const KNOWN = " and all before it are known from an earlier build";
 
 /** Finds the instructions that change files. Some are made of several steps. */
-function shownOf(stages: readonly BuildStage[], labels: readonly (readonly string[])[]): Shown[] {
-  const shown = new Map<string, Shown>();
+function progressItems(
+  stages: readonly BuildStage[],
+  labels: readonly (readonly string[])[],
+): ProgressItem[] {
+  const items = new Map<string, ProgressItem>();
   for (const [stage, { steps }] of stages.entries()) {
     for (const [last, { type, at = "" }] of steps.entries()) {
       if (!["run", "copy", "workdir"].includes(type)) continue;
-      const label = shown.get(at)?.label ?? labels[stage]?.[last] ?? "";
-      shown.set(at, { stage, at, label, last });
+      const label = items.get(at)?.label ?? labels[stage]?.[last] ?? "";
+      items.set(at, { stage, at, label, last });
     }
   }
-  return [...shown.values()];
+  return [...items.values()];
 }
 
 export class BuildProgress {
   readonly #stages: readonly BuildStage[];
-  readonly #shown: readonly Shown[];
+  readonly #items: readonly ProgressItem[];
   #current = "";
 
   constructor(stages: readonly BuildStage[], labels: readonly (readonly string[])[]) {
     this.#stages = stages;
-    this.#shown = shownOf(stages, labels);
+    this.#items = progressItems(stages, labels);
   }
 
   /** Returns the lines to show for a message of the job's log. */
@@ -44,33 +47,33 @@ export class BuildProgress {
     const known = message.endsWith(KNOWN) ? message.slice(0, -KNOWN.length) : undefined;
     if (known !== undefined) return this.#known(known);
     const [, at = "", text = ""] = /^(.*?:\d+): ([^]*)$/.exec(message) ?? [];
-    if (this.#placeOf(at) === undefined) return [message];
+    if (this.#findLastStep(at) === undefined) return [message];
     // Any other message with this location is the error that ends the build, which is shown last.
     if (!BEGUN.test(text) || at === this.#current) return [];
     this.#current = at;
-    return this.#shown.flatMap((one, index) => (one.at === at ? [this.#line(one, index)] : []));
+    return this.#items.flatMap((one, index) => (one.at === at ? [this.#line(one, index)] : []));
   }
 
   /** Stages run in the order in which they are needed, so each has numbers of its own. */
-  #line({ label, stage }: Shown, index: number): string {
-    const own = this.#shown.filter((one) => one.stage === stage);
-    const before = this.#shown.slice(0, index).filter((one) => one.stage === stage).length;
-    const isOnly = own.length === this.#shown.length;
+  #line({ label, stage }: ProgressItem, index: number): string {
+    const own = this.#items.filter((one) => one.stage === stage);
+    const before = this.#items.slice(0, index).filter((one) => one.stage === stage).length;
+    const isOnly = own.length === this.#items.length;
     const name = isOnly ? "" : `${this.#stages[stage]?.name ?? stage} `;
     return `[${name}${before + 1}/${own.length}] ${label}`;
   }
 
   #known(at: string): string[] {
-    const place = this.#placeOf(at);
-    return this.#shown.flatMap((one, index) =>
-      one.stage === place?.stage && one.last <= place.step
+    const position = this.#findLastStep(at);
+    return this.#items.flatMap((one, index) =>
+      one.stage === position?.stage && one.last <= position.step
         ? [`${this.#line(one, index)} (cached)`]
         : [],
     );
   }
 
   /** Finds the last step of an instruction. */
-  #placeOf(at: string): { stage: number; step: number } | undefined {
+  #findLastStep(at: string): { stage: number; step: number } | undefined {
     for (const [stage, { steps }] of this.#stages.entries()) {
       const step = steps.findLastIndex((one) => one.at === at);
       if (step >= 0) return { stage, step };

@@ -1,11 +1,11 @@
 /** RUN. */
-import type { StageOf } from "./copy.ts";
-import { allOf, flagsOf } from "./flags.ts";
-import type { Place } from "./image-settings.ts";
+import type { ResolveStage } from "./copy.ts";
+import { flagValues, parseFlags } from "./flags.ts";
+import type { InstructionContext } from "./image-settings.ts";
 import { heredocText, type Instruction } from "./instructions.ts";
 import { mountSteps } from "./mounts.ts";
 import type { PlannedStep } from "./plan.ts";
-import { jsonWords } from "./words.ts";
+import { parseExecForm } from "./words.ts";
 
 const FLAGS = {
   mount: true,
@@ -24,13 +24,13 @@ s=$?
 rm -f "$f"
 exit $s`.trim();
 
-function programOf(
+function runProgram(
   instruction: Instruction,
-  { scope }: Place,
+  { scope }: InstructionContext,
 ): { words: string[]; input?: string } {
   const { rest, heredocs } = instruction;
   const [first] = heredocs;
-  if (first === undefined) return { words: jsonWords(rest) ?? [...scope.shell, rest] };
+  if (first === undefined) return { words: parseExecForm(rest) ?? [...scope.shell, rest] };
   if (heredocs.length === 1 && /^<<-?\S+$/.test(rest)) {
     const script = heredocText(first);
     return script.startsWith("#!")
@@ -44,12 +44,12 @@ function programOf(
 
 export function runSteps(
   instruction: Instruction,
-  place: Place,
-  stageOf: StageOf,
+  context: InstructionContext,
+  resolveStage: ResolveStage,
 ): { steps: PlannedStep[]; hasCache: boolean } {
   const { line, rest } = instruction;
-  const { findings } = place;
-  const flags = flagsOf(instruction, FLAGS, findings);
+  const { findings } = context;
+  const flags = parseFlags(instruction, FLAGS, findings);
   const network = flags.get("network") ?? "default";
   if (network === "none") {
     findings.refuse(line, "RUN --network=none is not possible: all steps have the same network");
@@ -57,12 +57,12 @@ export function runSteps(
     findings.refuse(line, `RUN --network=${network} is unknown: leave it out`);
   }
   if (rest === "") findings.refuse(line, "RUN needs a command");
-  const program = programOf(instruction, place);
+  const program = runProgram(instruction, context);
   if ([...program.words, program.input ?? ""].some((text) => text.length > LONGEST)) {
     findings.refuse(line, `RUN is longer than ${LONGEST} characters: COPY a script and run that`);
   }
-  const mounts = mountSteps(instruction, allOf(instruction, "mount"), place, stageOf);
-  const step: PlannedStep = { type: "run", at: findings.place(line), ...program };
+  const mounts = mountSteps(instruction, flagValues(instruction, "mount"), context, resolveStage);
+  const step: PlannedStep = { type: "run", at: findings.location(line), ...program };
   const steps = [...mounts.before, step, ...mounts.after];
   // Only the state without the mounts may be reused from the build cache.
   const last = steps.length - 1;

@@ -41,7 +41,7 @@ export class Scope {
     try {
       const text = withoutQuotes(word, this.#escape);
       // The daemon would find the same mistakes, but only after the steps before.
-      expandVariables(text, (name) => this.valueOf(name) ?? " ");
+      expandVariables(text, (name) => this.lookup(name) ?? " ");
       return text;
     } catch (error) {
       this.#findings.refuse(line, errorText(error));
@@ -59,7 +59,7 @@ export class Scope {
     const unknown = new Set<string>();
     try {
       const value = expandVariables(text, (name) => {
-        const known = this.valueOf(name);
+        const known = this.lookup(name);
         if (known === undefined) unknown.add(name);
         return known;
       });
@@ -77,10 +77,10 @@ export class Scope {
 
   /** Like `expand`, without notes: the daemon finds the values that are not known here. */
   silently(text: string): string {
-    return expandVariables(text, (name) => this.valueOf(name));
+    return expandVariables(text, (name) => this.lookup(name));
   }
 
-  valueOf(name: string): string | undefined {
+  lookup(name: string): string | undefined {
     return this.env.get(name) ?? this.args.get(name);
   }
 }

@@ -1,12 +1,18 @@
 /** Translates the instructions of one stage. */
 import { withoutVariables } from "../../../domain/core.ts";
-import { copySteps, volumeSteps, type StageOf } from "./copy.ts";
-import { expose, healthCheck, label, setCommand, type Place } from "./image-settings.ts";
+import { copySteps, volumeSteps, type ResolveStage } from "./copy.ts";
+import {
+  expose,
+  healthCheck,
+  label,
+  setCommand,
+  type InstructionContext,
+} from "./image-settings.ts";
 import type { Instruction } from "./instructions.ts";
 import { readPairs } from "./pairs.ts";
 import type { PlannedStep } from "./plan.ts";
 import { runSteps } from "./run.ts";
-import { jsonWords, splitWords } from "./words.ts";
+import { parseExecForm, splitWords } from "./words.ts";
 
 /** Values that `ARG NAME` takes over. */
 export interface ArgumentValues {
@@ -16,9 +22,9 @@ export interface ArgumentValues {
   readonly global: (name: string) => string | undefined;
 }
 
-export interface StageDeps extends Place {
+export interface StageDeps extends InstructionContext {
   readonly values: ArgumentValues;
-  readonly stageOf: StageOf;
+  readonly resolveStage: ResolveStage;
 }
 
 export interface StageSteps {
@@ -31,7 +37,7 @@ export interface StageSteps {
 type Handler = (instruction: Instruction, deps: StageDeps) => PlannedStep[];
 
 const settings =
-  (change: (instruction: Instruction, place: Place) => void): Handler =>
+  (change: (instruction: Instruction, context: InstructionContext) => void): Handler =>
   (instruction, deps) => {
     change(instruction, deps);
     return [];
@@ -50,7 +56,7 @@ function environment(instruction: Instruction, deps: StageDeps): PlannedStep[] {
     // Every value sees the variables as they were before this instruction.
     const values = pairs.map(([name, text]) => [name, scope.silently(text)] as const);
     for (const [name, value] of values) scope.env.set(name, value);
-    return [{ type: "env", at: findings.place(line), values: pairs }];
+    return [{ type: "env", at: findings.location(line), values: pairs }];
   } catch (error) {
     findings.refuse(line, `ENV ${(error as Error).message}`);
     return [];
@@ -66,7 +72,7 @@ function argument(instruction: Instruction, deps: StageDeps): PlannedStep[] {
     const value = known === undefined ? text : withoutVariables(known);
     if (value === undefined) continue;
     scope.args.set(name, known ?? scope.silently(value));
-    steps.push({ type: "arguments", at: findings.place(line), values: [[name, value]] });
+    steps.push({ type: "arguments", at: findings.location(line), values: [[name, value]] });
   }
   return steps;
 }
@@ -74,7 +80,7 @@ function argument(instruction: Instruction, deps: StageDeps): PlannedStep[] {
 /** Reads `ARG NAME` and `ARG NAME=default`, of which one line may have several. */
 export function readArguments(
   { line, rest }: Instruction,
-  { scope, findings, escape }: Place,
+  { scope, findings, escape }: InstructionContext,
 ): { name: string; text: string | undefined }[] {
   const words = splitWords(rest, escape);
   if (words.length === 0) findings.refuse(line, "ARG needs a name");
@@ -92,17 +98,17 @@ export function readArguments(
 function workdir({ line, rest }: Instruction, { scope, findings }: StageDeps): PlannedStep[] {
   const path = scope.text(line, rest);
   if (rest === "") findings.refuse(line, "WORKDIR needs a folder");
-  return path === "" ? [] : [{ type: "workdir", at: findings.place(line), path }];
+  return path === "" ? [] : [{ type: "workdir", at: findings.location(line), path }];
 }
 
 function user({ line, rest }: Instruction, { scope, findings }: StageDeps): PlannedStep[] {
   const name = scope.text(line, rest);
   if (rest === "") findings.refuse(line, "USER needs a name or a number");
-  return name === "" ? [] : [{ type: "user", at: findings.place(line), name }];
+  return name === "" ? [] : [{ type: "user", at: findings.location(line), name }];
 }
 
 function shell({ line, rest }: Instruction, { scope, findings }: StageDeps): PlannedStep[] {
-  const words = jsonWords(rest);
+  const words = parseExecForm(rest);
   if (words === undefined || words.length === 0) {
     findings.refuse(line, 'SHELL needs a list in JSON, such as ["/bin/bash", "-c"]');
   } else scope.shell = words;
@@ -110,10 +116,10 @@ function shell({ line, rest }: Instruction, { scope, findings }: StageDeps): Pla
 }
 
 const HANDLERS: Readonly<Record<string, Handler>> = {
-  ADD: (instruction, deps) => copySteps(instruction, deps, deps.stageOf),
+  ADD: (instruction, deps) => copySteps(instruction, deps, deps.resolveStage),
   ARG: argument,
   CMD: settings(setCommand),
-  COPY: (instruction, deps) => copySteps(instruction, deps, deps.stageOf),
+  COPY: (instruction, deps) => copySteps(instruction, deps, deps.resolveStage),
   ENTRYPOINT: settings(setCommand),
   ENV: environment,
   EXPOSE: settings(expose),
@@ -141,7 +147,7 @@ export const INSTRUCTIONS: readonly string[] = ["FROM", "RUN", ...Object.keys(HA
 
 const LABEL_LENGTH = 200;
 
-const labelOf = ({ name, flags, rest }: Instruction): string => {
+const instructionLabel = ({ name, flags, rest }: Instruction): string => {
   const written = flags.map((flag) =>
     flag.value === undefined ? `--${flag.name}` : `--${flag.name}=${flag.value}`,
   );
@@ -155,11 +161,11 @@ export function stageSteps(instructions: readonly Instruction[], deps: StageDeps
   for (const instruction of instructions) {
     let made: PlannedStep[];
     if (instruction.name === "RUN") {
-      const run = runSteps(instruction, deps, deps.stageOf);
+      const run = runSteps(instruction, deps, deps.resolveStage);
       made = run.steps;
       hasCache ||= run.hasCache;
     } else made = HANDLERS[instruction.name]?.(instruction, deps) ?? [];
-    const text = labelOf(instruction);
+    const text = instructionLabel(instruction);
     for (const step of made) {
       steps.push(step);
       labels.push(text);

@@ -1,6 +1,6 @@
 /** Translates a Dockerfile into stages of steps. Nothing is read, packed or run here. */
 import { AppError, isPrompt, nearest, withoutVariables } from "../../../domain/core.ts";
-import { flagsOf } from "./flags.ts";
+import { parseFlags } from "./flags.ts";
 import { readInstructions, type Instruction } from "./instructions.ts";
 import { removeCaches } from "./mounts.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
@@ -86,10 +86,10 @@ class Translator {
     const stages = [...this.#made.values()];
     if (last.hasCache) {
       const stage = stages.at(-1);
-      stage?.steps.push(removeCaches(this.#findings.place(target.from.line)));
+      stage?.steps.push(removeCaches(this.#findings.location(target.from.line)));
       stage?.labels.push("remove what cache mounts have left");
     }
-    return { stages, ...settingsOf(last.scope.image, this.#isEmpty(target)) };
+    return { stages, ...planSettings(last.scope.image, this.#isEmpty(target)) };
   }
 
   /** Finds the stages, and the arguments before them. */
@@ -114,8 +114,8 @@ class Translator {
   }
 
   #global(instruction: Instruction): void {
-    const place = { scope: this.#globals, findings: this.#findings, escape: this.#escape };
-    for (const { name, text } of readArguments(instruction, place)) {
+    const context = { scope: this.#globals, findings: this.#findings, escape: this.#escape };
+    for (const { name, text } of readArguments(instruction, context)) {
       const value =
         this.#options.buildArgs.get(name) ??
         (text === undefined ? undefined : this.#globals.silently(text));
@@ -149,7 +149,7 @@ class Translator {
   }
 
   #checkPlatform(from: Instruction): void {
-    const given = flagsOf(from, { platform: true }, this.#findings).get("platform");
+    const given = parseFlags(from, { platform: true }, this.#findings).get("platform");
     if (given === undefined) return;
     const platform = this.#globals.value(from.line, given).toLowerCase();
     const [os = "", architecture = ""] = platform.split("/");
@@ -200,16 +200,16 @@ class Translator {
         given: (name) => this.#options.buildArgs.get(name),
         global: (name) => this.#globals.args.get(name),
       },
-      stageOf: (line, from) => this.#stageFor(stage, line, from),
+      resolveStage: (line, from) => this.#stageFor(stage, line, from),
     });
     const proxies = [...this.#options.buildArgs].filter(([name]) => PROXIES.includes(name));
-    const at = this.#findings.place(stage.from.line);
+    const at = this.#findings.location(stage.from.line);
     const hasCache = made.hasCache || before?.hasCache === true;
-    const name = nameOf(stage);
+    const name = stageName(stage);
     this.#made.set(name, {
       name,
       at,
-      ...(parent === undefined ? { image: stage.base } : { stage: nameOf(parent) }),
+      ...(parent === undefined ? { image: stage.base } : { stage: stageName(parent) }),
       steps: [
         ...(proxies.length === 0
           ? []
@@ -237,7 +237,7 @@ class Translator {
     const stage = this.#find(from, user.number);
     if (stage !== undefined) {
       this.#make(stage);
-      return nameOf(stage);
+      return stageName(stage);
     }
     if (/^\d+$/.test(from) || this.#find(from, this.#written.length) !== undefined) {
       this.#findings.refuse(line, `--from=${from} is no stage above this one`);
@@ -245,7 +245,7 @@ class Translator {
     }
     if (from === "") this.#findings.refuse(line, "--from needs a stage or an image");
     if (!this.#made.has(from)) {
-      const at = this.#findings.place(line);
+      const at = this.#findings.location(line);
       this.#made.set(from, { name: from, at, image: from, steps: [], labels: [] });
     }
     return from;
@@ -269,9 +269,9 @@ class Translator {
 
 const ALIASES: Readonly<Record<string, string>> = { x86_64: "amd64", aarch64: "arm64" };
 
-const nameOf = ({ name, number }: WrittenStage): string => name || `stage-${number}`;
+const stageName = ({ name, number }: WrittenStage): string => name || `stage-${number}`;
 
-function settingsOf(
+function planSettings(
   image: ImageSettings,
   isFromScratch: boolean,
 ): Omit<BuildPlan, "notes" | "stages"> {

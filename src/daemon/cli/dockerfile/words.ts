@@ -42,15 +42,15 @@ export function splitWords(text: string, escape: Escape): string[] {
 export function withoutQuotes(word: string, escape: Escape): string {
   let result = "";
   /** Backslashes that stand for themselves; they are doubled before what they would escape. */
-  let waiting = "";
+  let backslashes = "";
   let quote = "";
   let depth = 0;
   const add = (text: string, isSpecial: boolean) => {
-    result += (isSpecial ? waiting.repeat(2) : waiting) + text;
-    waiting = "";
+    result += (isSpecial ? backslashes.repeat(2) : backslashes) + text;
+    backslashes = "";
   };
   const keep = (char: string) => {
-    if (char === "\\") waiting += char;
+    if (char === "\\") backslashes += char;
     else if (char === "$" || (depth > 0 && char === "}")) add(`\\${char}`, true);
     else add(char, false);
   };
@@ -75,11 +75,11 @@ export function withoutQuotes(word: string, escape: Escape): string {
     }
   }
   if (quote !== "") throw new Error(`${word} has a ${quote} that is not closed`);
-  return result + waiting;
+  return result + backslashes;
 }
 
 /** Reads a list such as `["npm", "start"]`; undefined for anything else. */
-export function jsonWords(text: string): string[] | undefined {
+export function parseExecForm(text: string): string[] | undefined {
   if (!text.startsWith("[")) return undefined;
   try {
     const value = JSON.parse(text) as unknown;

@@ -7,8 +7,8 @@ import { gzipSync } from "node:zlib";
 import type { Command } from "commander";
 import { isAppError, isSafeId } from "../../../domain/index.ts";
 import { DebugFiles } from "../../debug/files.ts";
-import { shownLogLine } from "../../debug/log-lines.ts";
-import { secretsOf } from "../../debug/settings.ts";
+import { redactLogLine } from "../../debug/log-lines.ts";
+import { listSecrets } from "../../debug/settings.ts";
 import { readJournal, readLogFile } from "../../debug/stored-log.ts";
 import { createCleanText, type CleanText } from "../../debug/texts.ts";
 import type { LoadedConfig } from "../../host/config.ts";
@@ -16,7 +16,7 @@ import { ARCHIVE_END, paddingFor, tarHeaders } from "../../images/tar/tar-writer
 import { checkConfig, checkDriver } from "../../start/check.ts";
 import type { CliContext } from "../kit/context.ts";
 import { DEFAULT_FILE } from "./daemon.ts";
-import { findingsOf, findingsText } from "./doctor.ts";
+import { collectFindings, findingsText } from "./doctor.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
 import { plain } from "../kit/table.ts";
@@ -50,7 +50,7 @@ async function collect(context: CliContext, command: Command, version: string): 
   if (loaded?.sources["data_dir"] === "file") {
     command.setOptionValue("dataDir", loaded.config.data_dir);
   }
-  const clean = createCleanText(secretsOf(loaded, io.env));
+  const clean = createCleanText(listSecrets(loaded, io.env));
   const bundle = new DebugFiles(io.clock, clean);
   await context.withClient(command, async (client) => {
     const { socketPath, dataDir } = client.target;
@@ -68,11 +68,11 @@ async function collect(context: CliContext, command: Command, version: string): 
     }
     if (socketPath === undefined && namedLog === undefined) return;
     await bundle.add("stored-log.jsonl", async () =>
-      (namedLog ?? (await readJournal(io.env))).map((line) => shownLogLine(line, clean)).join(""),
+      (namedLog ?? (await readJournal(io.env))).map((line) => redactLogLine(line, clean)).join(""),
     );
   });
   await bundle.add("doctor.txt", async () => {
-    const findings = await findingsOf(context, command);
+    const findings = await collectFindings(context, command);
     return findingsText(
       findings.map((one) => ({
         ...one,
@@ -84,7 +84,7 @@ async function collect(context: CliContext, command: Command, version: string): 
   return bundle;
 }
 
-function archiveOf(folder: string, files: Report["files"], nowMs: number): Buffer {
+function buildArchive(folder: string, files: Report["files"], nowMs: number): Buffer {
   const entry = { kind: "file", linkName: "", mode: 0o644, uid: 0, gid: 0 } as const;
   const rest = { mtimeSeconds: nowMs / 1_000, deviceMajor: 0, deviceMinor: 0 };
   const blocks = Object.entries(files)
@@ -118,7 +118,7 @@ export async function writeDebugBundle(
   const all = { ...files, "README.txt": about + notes.join("") };
   const output = await open(path, "wx", 0o600);
   try {
-    await output.writeFile(archiveOf(folder, all, now.getTime())).finally(() => output.close());
+    await output.writeFile(buildArchive(folder, all, now.getTime())).finally(() => output.close());
   } catch (error) {
     await rm(path, { force: true });
     throw writeFailure(path, error);

@@ -45,7 +45,7 @@ export function registerDoctor(program: Command, context: CliContext): void {
   withJson(program.command("doctor"))
     .description("check this host and its cluster; exit code 1 if a check fails")
     .action(async (flags: { json?: boolean }, command: Command) => {
-      const findings = await findingsOf(context, command);
+      const findings = await collectFindings(context, command);
       io.out(flags.json === true ? json({ items: findings }) : findingsText(findings));
       const failed = findings.filter(({ result }) => result === "fail").length;
       if (failed > 0)
@@ -54,7 +54,7 @@ export function registerDoctor(program: Command, context: CliContext): void {
 }
 
 /** Runs every check. A daemon that does not respond is a finding. */
-export async function findingsOf(context: CliContext, command: Command): Promise<Finding[]> {
+export async function collectFindings(context: CliContext, command: Command): Promise<Finding[]> {
   const { io } = context;
   const findings = [runtimeFinding()];
   try {
@@ -67,7 +67,7 @@ export async function findingsOf(context: CliContext, command: Command): Promise
       findings.push(await snapshotFinding(client));
       const sandboxes = (await client.json("/v1/sandboxes")) as Page<SandboxInfo>;
       findings.push(clockFinding(sandboxes.items));
-      findings.push(...(await wasteFindings(client)));
+      findings.push(...(await gcFindings(client)));
     });
   } catch (error) {
     if (!isAppError(error)) throw error;
@@ -315,7 +315,7 @@ export function keptFinding(failed: readonly Pick<SnapshotInfo, "replicas">[]): 
 }
 
 /** Nodes that do not respond are reported by another check. */
-async function wasteFindings(client: Client): Promise<Finding[]> {
+async function gcFindings(client: Client): Promise<Finding[]> {
   const plan = (await client.json("/v1/gc?dry_run=true", { method: "POST" })) as GcReport;
   return [collectionFinding(plan), orphansFinding(plan), ...unusableFindings(plan)];
 }

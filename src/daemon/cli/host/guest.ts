@@ -21,17 +21,17 @@ export function registerGuest(program: Command, io: CliIo): void {
     .command("guest")
     .description("install and show the guest's kernel and initramfs");
   /** Finds the folder that a daemon with these options would use. */
-  const dirOf = (command: Command): string => {
+  const guestDir = (command: Command): string => {
     const { dir, dataDir } = command.optsWithGlobals<{ dir?: string; dataDir?: string }>();
     const given = dir ?? io.env["TEMPLATECENTER_GUEST_DIR"];
     return resolve(given ?? defaultGuestDir(dataDir ?? io.env["TEMPLATECENTER_DATA_DIR"]));
   };
   const show = (dir: string, assets: GuestAssets, json: boolean | undefined) => {
-    const shown = { dir, ...assets.versions };
+    const info = { dir, ...assets.versions };
     io.out(
       json === true
-        ? `${JSON.stringify(shown, null, 2)}\n`
-        : Object.entries(shown)
+        ? `${JSON.stringify(info, null, 2)}\n`
+        : Object.entries(info)
             .map(([key, value]) => `${key}: ${value}\n`)
             .join(""),
     );
@@ -52,7 +52,7 @@ export function registerGuest(program: Command, io: CliIo): void {
       if ((image === undefined) !== (modules === undefined)) {
         throw new AppError("invalid_request", "--kernel and --modules belong together");
       }
-      const dir = dirOf(command);
+      const dir = guestDir(command);
       const { installGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
       const own =
         image === undefined || modules === undefined ? {} : { kernel: { image, modules } };
@@ -65,7 +65,7 @@ export function registerGuest(program: Command, io: CliIo): void {
     .option("--dir <dir>", `where (default ${SYSTEM_GUEST_DIR}, or in --data-dir)`)
     .option("--json", "print JSON")
     .action(async (options: { json?: boolean }, command: Command) => {
-      const dir = dirOf(command);
+      const dir = guestDir(command);
       const { readGuestAssets } = await import("../../runtime/guest/guest-assets.ts");
       show(dir, await readGuestAssets(dir), options.json);
     });

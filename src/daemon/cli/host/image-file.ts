@@ -22,7 +22,7 @@ import { FREE_BYTES } from "../../images/free-space.ts";
 import { createRootfsBuilder } from "../../images/rootfs-builder.ts";
 import { hostPlatform } from "../../images/source/platform.ts";
 import { createImageSource } from "../../images/source/source.ts";
-import { readBakePlan } from "../../start/injected-files.ts";
+import { readInjectionPlan } from "../../start/injected-files.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
 import { givenLogin, registryOptions, type LoginFlags } from "./image-source.ts";
@@ -72,7 +72,7 @@ export async function buildImage(
     options: await registryOptions(command, io),
   });
   const login = await givenLogin(options, io);
-  const bake = await readBakePlan(
+  const injection = await readInjectionPlan(
     { with_cube_ca: options.withCubeCa !== undefined },
     { caFile: options.withCubeCa ?? "", envdPath: "" },
   );
@@ -91,24 +91,24 @@ export async function buildImage(
     });
     const resolved = clock.monotonic();
     await assertDiskSpace(dirname(target), image);
-    const place = options.force === true ? join(scratchDir, "new.ext4") : target;
-    const result = await createRootfsBuilder({ clock }).build(image, place, {
+    const buildPath = options.force === true ? join(scratchDir, "new.ext4") : target;
+    const result = await createRootfsBuilder({ clock }).build(image, buildPath, {
       sync: options.sync,
       freeBytes: FREE_BYTES + extra,
-      bake: bake.inputs,
+      inject: injection.inputs,
       signal,
       onProgress: progressOn(io),
     });
     await image.close();
-    if (place !== target) await rename(place, target);
+    if (buildPath !== target) await rename(buildPath, target);
     if (io.isTty) io.err("\r\u001b[2K");
     if (options.manifest !== undefined) {
       await writeManifest(options.manifest, encodeChunkManifest(result.manifest));
     }
     for (const note of result.notes) io.err(`${note}\n`);
     const ended = clock.monotonic();
-    const shown = {
-      ...summaryOf(image, output, result),
+    const summary = {
+      ...summarizeBuild(image, output, result),
       timings_ms: {
         resolve: Math.round(resolved - began),
         build: Math.round(ended - resolved),
@@ -116,14 +116,14 @@ export async function buildImage(
         ...result.timings,
       },
     };
-    io.out(options.json === true ? `${JSON.stringify(shown, null, 2)}\n` : builtText(shown));
+    io.out(options.json === true ? `${JSON.stringify(summary, null, 2)}\n` : builtText(summary));
   } finally {
     await rm(scratchDir, { recursive: true, force: true });
   }
 }
 
-const builtText = (shown: { timings_ms: Readonly<Record<string, number>> }): string =>
-  asText({ ...shown, timings_ms: withoutUnit(shown.timings_ms) });
+const builtText = (summary: { timings_ms: Readonly<Record<string, number>> }): string =>
+  asText({ ...summary, timings_ms: withoutUnit(summary.timings_ms) });
 
 const storedChunks = (manifest: ChunkManifest): number =>
   Array.from({ length: chunkCount(manifest) }, (_, i) => i).filter((i) => !isHole(manifest, i))
@@ -160,7 +160,7 @@ const progressOn =
     );
   };
 
-function summaryOf(image: ResolvedImage, output: string, result: RootfsBuildResult) {
+function summarizeBuild(image: ResolvedImage, output: string, result: RootfsBuildResult) {
   return {
     image: image.reference,
     image_digest: image.digest,
@@ -171,7 +171,7 @@ function summaryOf(image: ResolvedImage, output: string, result: RootfsBuildResu
     stored_chunks: storedChunks(result.manifest),
     chunk_size_bytes: result.manifest.chunkSizeBytes,
     entries: result.entries,
-    bake: result.bake,
+    bake: result.inject,
   };
 }
 
@@ -190,14 +190,14 @@ export async function verifyFile(file: string, options: VerifyOptions, io: CliIo
   const expected =
     manifestPath === undefined ? undefined : decodeChunkManifest(await readManifest(manifestPath));
   const { digest, manifest } = await verifyImage(path, expected, { signal: io.interrupted });
-  const shown = {
+  const summary = {
     file: path,
     folder: dirname(path),
     digest,
     size_bytes: manifest.sizeBytes,
     matches_manifest: expected === undefined ? "not checked" : "yes",
   };
-  io.out(options.json === true ? `${JSON.stringify(shown, null, 2)}\n` : asText(shown));
+  io.out(options.json === true ? `${JSON.stringify(summary, null, 2)}\n` : asText(summary));
 }
 
 async function readManifest(path: string): Promise<Uint8Array> {

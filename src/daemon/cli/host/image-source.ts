@@ -7,7 +7,7 @@ import type { SourceOptions } from "../../images/source/source.ts";
 import { sourceOptions } from "../../start/secrets.ts";
 import { registryPassword } from "../kit/create-options.ts";
 import { DEFAULT_FILE } from "./daemon.ts";
-import { shownError } from "../kit/error-text.ts";
+import { formatError } from "../kit/error-text.ts";
 import type { CliIo } from "../kit/io.ts";
 import { readConfig } from "./read-config.ts";
 
@@ -35,10 +35,10 @@ export async function registryOptions(command: Command, io: CliIo): Promise<Sour
   try {
     ({ config } = await readConfig(command, io, DEFAULT_FILE));
   } catch (error) {
-    const isNeeded = flags.config !== undefined || POLICY.test(shownError(error));
+    const isNeeded = flags.config !== undefined || POLICY.test(formatError(error));
     if (isNeeded || !isAppError(error, "config_invalid")) throw error;
     // A build needs little of the configuration, which not everybody may read.
-    io.err(`warning: the daemon's configuration is not used: ${shownError(error)}\n`);
+    io.err(`warning: the daemon's configuration is not used: ${formatError(error)}\n`);
     config = ownConfig(flags, io);
   }
   return await sourceOptions(config, io.env);

@@ -54,7 +54,7 @@ export async function checkExecutable(
         signal: io.interrupted,
         ...(options.only === undefined ? {} : { only: options.only }),
         onResult(result) {
-          if (options.json !== true) io.out(lineOf(result));
+          if (options.json !== true) io.out(formatResult(result));
         },
       },
     );
@@ -67,7 +67,7 @@ export async function checkExecutable(
 
 const RESULT_WIDTH = "not reached".length;
 
-const lineOf = ({ id, rule, result, detail }: CheckResult): string => {
+const formatResult = ({ id, rule, result, detail }: CheckResult): string => {
   const found = detail === "" || result === "not offered" ? "" : `    ${plain(detail)}\n`;
   return `${result.padEnd(RESULT_WIDTH)}  ${id}: ${rule}\n${found}`;
 };

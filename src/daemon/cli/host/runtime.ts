@@ -6,9 +6,9 @@ import type { CliIo } from "../kit/io.ts";
 import { mebibytes, seconds } from "../kit/quantities.ts";
 import type { CheckOptions } from "./runtime-check.ts";
 
-const whole = (most: number) => (text: string) => {
+const whole = (max: number) => (text: string) => {
   const value = /^\d+$/.test(text) ? Number(text) : 0;
-  if (value < 1 || value > most) throw new InvalidArgumentError(`must be 1 to ${most}.`);
+  if (value < 1 || value > max) throw new InvalidArgumentError(`must be 1 to ${max}.`);
   return value;
 };
 

@@ -21,17 +21,17 @@ export interface WantedFile extends ArtifactName {
 }
 
 /** Limit of consecutive attempts that receive no byte. */
-const VAIN_TRIES = 5;
+const MAX_FAILED_ATTEMPTS = 5;
 const BACKOFF = { firstMs: 500, maxMs: 4_000 };
 const MODE = 0o600;
 
-const sizeOf = async (path: string): Promise<number> =>
+const fileSize = async (path: string): Promise<number> =>
   (await stat(path).catch(() => undefined))?.size ?? 0;
 
 const isZero = (bytes: Uint8Array): boolean =>
   bytes[0] === 0 && Buffer.compare(bytes.subarray(1), bytes.subarray(0, -1)) === 0;
 
-export async function sha256Of(path: string, signal: AbortSignal): Promise<string> {
+export async function hashFile(path: string, signal: AbortSignal): Promise<string> {
   const sum = createHash("sha256");
   await pipeline(createReadStream(path, { highWaterMark: 1024 ** 2 }), sum, { signal });
   return sum.digest("hex");
@@ -56,7 +56,7 @@ export async function downloadRootfs(
   options: DownloadOptions,
 ): Promise<void> {
   // A partial file from an earlier run may have the wrong content.
-  const isContinued = (await sizeOf(path)) > 0;
+  const isContinued = (await fileSize(path)) > 0;
   try {
     await fetchWhole(service, wanted, path, options);
   } catch (error) {
@@ -74,7 +74,7 @@ async function fetchWhole(
   const { id, sha256: expected } = wanted;
   try {
     await fetchAll(service, wanted, path, options);
-    const sha256 = await sha256Of(path, options.signal);
+    const sha256 = await hashFile(path, options.signal);
     if (sha256 === expected) return;
     const what = `the root filesystem ${id} has the sha256 ${sha256}, and ${expected} was expected`;
     throw new AppError("artifact_corrupt", what);
@@ -90,20 +90,20 @@ async function fetchAll(
   path: string,
   { clock, signal, say }: DownloadOptions,
 ): Promise<void> {
-  let vain = 0;
+  let failedAttempts = 0;
   for (;;) {
-    const from = await sizeOf(path);
+    const from = await fileSize(path);
     if (from === wanted.sizeBytes) return;
     const size = formatBytes(wanted.sizeBytes);
-    if (vain === 0) say(`downloading ${size}${from > 0 ? ` from byte ${from} on` : ""}`);
+    if (failedAttempts === 0) say(`downloading ${size}${from > 0 ? ` from byte ${from} on` : ""}`);
     try {
       await fetchOnce(service, wanted, path, from > wanted.sizeBytes ? 0 : from, signal);
     } catch (error) {
       signal.throwIfAborted();
       if (isAppError(error)) throw error;
-      const have = await sizeOf(path);
-      vain = have > from ? 1 : vain + 1;
-      if (vain >= VAIN_TRIES) {
+      const have = await fileSize(path);
+      failedAttempts = have > from ? 1 : failedAttempts + 1;
+      if (failedAttempts >= MAX_FAILED_ATTEMPTS) {
         throw new AppError(
           "fetch_failed",
           `the download of ${wanted.id} broke off at byte ${have} of ${wanted.sizeBytes}: ${errorText(error)}`,
@@ -111,7 +111,7 @@ async function fetchAll(
         );
       }
       say(`the connection broke off at byte ${have}; trying again`);
-      await clock.sleep(backoffMs(BACKOFF, vain), { signal });
+      await clock.sleep(backoffMs(BACKOFF, failedAttempts), { signal });
     }
   }
 }

@@ -12,7 +12,7 @@ import {
 import { newSigner, type Signer } from "../../../gossip/index.ts";
 import type { Client } from "../kit/client.ts";
 import { followJob, hintFor, Interrupted, type CliContext } from "../kit/context.ts";
-import { shownError } from "../kit/error-text.ts";
+import { formatError } from "../kit/error-text.ts";
 import { ExitCode } from "../kit/io.ts";
 import { json, plain, table } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
@@ -23,12 +23,12 @@ import {
   OLD_ID,
   planFor,
   planWithout,
-  rebuildRequestOf,
+  toRebuildRequest,
   type Found,
   type Plan,
 } from "./plan.ts";
-import { artifactOf } from "./request.ts";
-import { withRoom } from "./rootfs.ts";
+import { readArtifact } from "./request.ts";
+import { ensureFreeSpace } from "./rootfs.ts";
 import { openCubeService, type CubeService, type ListedTemplate } from "./service.ts";
 import { uploadTemplate } from "./upload.ts";
 
@@ -81,15 +81,19 @@ const COMMON = [
   ...["disk_space_low", "storage_not_writable", "daemon_draining", "catalog_degraded"],
 ];
 
-const failureOf = (error: unknown): string => {
+const describeFailure = (error: unknown): string => {
   const hint = isAppError(error) ? error.meta["hint"] : undefined;
   const problems = isAppError(error) ? (error.meta.errors ?? []) : [];
   const fields = problems.map(({ pointer, detail }) => ` ${pointer}: ${detail}`).join(";");
-  const text = isAppError(error) ? shownError(error) : errorText(error);
+  const text = isAppError(error) ? formatError(error) : errorText(error);
   return `${text}${fields}${typeof hint === "string" ? `; ${hint}` : ""}`;
 };
 
-const resultOf = (one: ListedTemplate, outcome: Outcome, more: Partial<Result> = {}): Result => ({
+const createResult = (
+  one: ListedTemplate,
+  outcome: Outcome,
+  more: Partial<Result> = {},
+): Result => ({
   template_id: one.template_id,
   name: one.display_name,
   outcome,
@@ -126,7 +130,7 @@ async function downloadFolder({ io }: CliContext, given: string | undefined): Pr
 /** Submits a build from the template's image. */
 async function rebuild(run: Run, found: Found, name: string): Promise<JobInfo> {
   const { client, flags } = run;
-  const request = rebuildRequestOf(found);
+  const request = toRebuildRequest(found);
   const body = {
     ...request,
     ...(name === "" ? {} : { display_name: name }),
@@ -148,30 +152,33 @@ async function take(run: Run, found: Found, file: WantedFile, name: string) {
   const copy = `${path}.roomy`;
   const say = (text: string) => io.err(`${plain(old.template_id)}: ${plain(text)}\n`);
   await downloadRootfs(service, file, path, { clock: io.clock, signal, say });
-  const wanted = parseSizeBytes(artifactOf(found.request).writableLayerSize) ?? 0;
+  const wanted = parseSizeBytes(readArtifact(found.request).writableLayerSize) ?? 0;
   try {
-    const roomy = await withRoom(path, copy, wanted, { env: io.env, signal });
+    const resized = await ensureFreeSpace(path, copy, wanted, { env: io.env, signal });
     const isSame = templateId === old.template_id;
     const labels: Record<string, string> = isSame ? {} : { [OLD_ID]: old.template_id };
     const deps = { ...found, name, labels };
     const now = timestampNow(io.clock);
     say("importing");
     const options = { client, signer, from: service.name, nodes: flags.node, now, signal };
-    return { job: await uploadTemplate(roomy.path, deps, options), note: roomy.note };
+    return { job: await uploadTemplate(resized.path, deps, options), note: resized.note };
   } finally {
     await rm(copy, { force: true });
   }
 }
 
 async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Result> {
-  if (plan.do === "refuse") return resultOf(one, "refused", { note: plan.why });
+  if (plan.do === "refuse") return createResult(one, "refused", { note: plan.why });
   if (plan.do === "nothing") {
     const { template_id, status, last_error } = plan.here;
     const isFailed = status === "FAILED";
     const note = isFailed
       ? `FAILED here: ${last_error}; templatecenter tpl redo ${template_id}`
       : "";
-    return resultOf(one, isFailed ? "failed" : "present", { local_template_id: template_id, note });
+    return createResult(one, isFailed ? "failed" : "present", {
+      local_template_id: template_id,
+      note,
+    });
   }
   const { found } = plan;
   const notes = [...found.notes];
@@ -179,25 +186,25 @@ async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Resu
     const isTaken = plan.do === "take";
     const local_template_id = isTaken ? found.templateId : "";
     const outcome = isTaken ? "planned_import" : "planned_rebuild";
-    return resultOf(one, outcome, { local_template_id, note: notes.join("; ") });
+    return createResult(one, outcome, { local_template_id, note: notes.join("; ") });
   }
   const { name, note } = await nameHere(run.client, one.display_name, run.names);
   if (note !== "") notes.push(note);
   if (name !== "") run.names.add(name);
   if (plan.do === "rebuild") {
     const { template_id, job_id } = await rebuild(run, found, name);
-    return resultOf(one, "rebuilding", {
+    return createResult(one, "rebuilding", {
       local_template_id: template_id,
       job_id,
       note: notes.join("; "),
     });
   }
-  const { job, note: room } = await take(run, found, plan.file, name);
-  if (room !== "") notes.push(room);
+  const { job, note: resizeNote } = await take(run, found, plan.file, name);
+  if (resizeNote !== "") notes.push(resizeNote);
   const done = { local_template_id: job.template_id, note: notes.join("; ") };
   return job.outcome === "present"
-    ? resultOf(one, "present", done)
-    : resultOf(one, "importing", { ...done, job_id: job.job_id });
+    ? createResult(one, "present", done)
+    : createResult(one, "importing", { ...done, job_id: job.job_id });
 }
 
 /** Falls back to a build from the image if the template's file is missing or corrupt. */
@@ -210,7 +217,7 @@ async function carryOutOrRebuild(run: Run, one: ListedTemplate, plan: Plan): Pro
     if (!isFile || plan.do !== "take") throw error;
     run.names.delete(one.display_name);
     const other = planWithout(plan.found, error.message, { rebuild: run.flags.rebuild === true });
-    if (other.do === "refuse") return resultOf(one, "failed", { note: other.why });
+    if (other.do === "refuse") return createResult(one, "failed", { note: other.why });
     return carryOut(run, one, other);
   }
 }
@@ -244,7 +251,7 @@ async function takeAll(
     if (plan === undefined) continue;
     const isWork = plan.do === "take" || plan.do === "rebuild";
     if (common !== "" && isWork) {
-      results.push(resultOf(one, "failed", { note: `not tried after: ${common}` }));
+      results.push(createResult(one, "failed", { note: `not tried after: ${common}` }));
       continue;
     }
     try {
@@ -253,9 +260,9 @@ async function takeAll(
       if (result.outcome !== "failed") await removeUnused(run, plan, plans.slice(index + 1));
     } catch (error) {
       run.context.io.interrupted.throwIfAborted();
-      const note = failureOf(error);
+      const note = describeFailure(error);
       if (isAppError(error) && COMMON.includes(error.code)) common = note;
-      results.push(resultOf(one, "failed", { note }));
+      results.push(createResult(one, "failed", { note }));
     }
   }
   return results;

@@ -11,7 +11,13 @@ import type { TemplateInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { allPages, templatePath } from "../kit/template-args.ts";
 import type { WantedFile } from "./download.ts";
-import { artifactOf, imageRequestOf, notesOn, readOldRequest, type OldRequest } from "./request.ts";
+import {
+  readArtifact,
+  toImageRequest,
+  notesOn,
+  readOldRequest,
+  type OldRequest,
+} from "./request.ts";
 import type { CubeService, ListedTemplate, OldArtifact, OldTemplate } from "./service.ts";
 
 /** Label of a template that could not keep its id. Its value is the old one. */
@@ -87,22 +93,22 @@ async function findHere(client: Client, id: string): Promise<TemplateInfo | unde
   return rebuilt.find(({ status }) => status !== "FAILED");
 }
 
-const imageOf = ({ old, artifact }: Pick<Found, "old" | "artifact">) => ({
+const sourceImage = ({ old, artifact }: Pick<Found, "old" | "artifact">) => ({
   // The description ends with the digest, so it names the same image for ever.
   reference: artifact?.source_image_ref || old.image_info,
   digest: artifact?.source_image_digest ?? "",
 });
 
-export const rebuildRequestOf = (found: Found) =>
-  imageRequestOf(
+export const toRebuildRequest = (found: Found) =>
+  toImageRequest(
     found.request,
-    imageOf(found),
-    artifactOf(found.request).writableLayerSize || (found.artifact?.writable_layer_size ?? ""),
+    sourceImage(found),
+    readArtifact(found.request).writableLayerSize || (found.artifact?.writable_layer_size ?? ""),
   );
 
 /** Plans to rebuild the template from its image if that is wanted and possible. */
 export function planWithout(found: Found, why: string, { rebuild }: { rebuild: boolean }): Plan {
-  const { reference } = imageOf(found);
+  const { reference } = sourceImage(found);
   if (reference === "") return { do: "refuse", why: `${why}; its image is not known either` };
   if (rebuild) return { do: "rebuild", found };
   return { do: "refuse", why: `${why}; --rebuild makes it again from ${reference}` };
@@ -142,7 +148,7 @@ export async function planFor(
 
 async function planFile(deps: PlanDeps, old: OldTemplate, request: OldRequest): Promise<Plan> {
   const { service, signal } = deps;
-  const named = artifactOf(request);
+  const named = readArtifact(request);
   const artifact = named.id === "" ? undefined : await service.artifact(named.id);
   const templateId = idHere(old.template_id);
   const found: Found = { old, request, artifact, templateId, notes: notesOn(request) };

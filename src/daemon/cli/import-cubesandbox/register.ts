@@ -15,7 +15,7 @@ Examples:
 const OF_BUNDLES = { id: "--id", newId: "--new-id", name: "--name", trust: "--trust" };
 
 /** Reads the flags, also those that `import` has as well. @throws AppError invalid_request */
-function flagsOf(command: Command): CubeFlags {
+function readFlags(command: Command): CubeFlags {
   const given = command.optsWithGlobals<CubeFlags & Record<string, unknown>>();
   for (const [name, flag] of Object.entries(OF_BUNDLES)) {
     if (given[name] === undefined) continue;
@@ -39,7 +39,7 @@ export function registerCubeSandbox(group: Command, context: CliContext): void {
     .action(async (url: string, names: string[], _own: CubeFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { importFromCube } = await import("./import.ts");
-        await importFromCube(context, client, url, names, flagsOf(command));
+        await importFromCube(context, client, url, names, readFlags(command));
       }),
     );
 }

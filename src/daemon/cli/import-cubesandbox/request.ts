@@ -105,11 +105,11 @@ const WITHOUT_COUNTERPART = [
 export const readOldRequest = (value: unknown): OldRequest | undefined =>
   requestSchema.safeParse(value).data;
 
-const firstOf = ({ containers }: OldRequest): OldContainer =>
+const firstContainer = ({ containers }: OldRequest): OldContainer =>
   containers?.find((one) => one !== null && one !== undefined) ?? {};
 
-export function artifactOf(request: OldRequest): NamedArtifact {
-  const found = { ...request.annotations, ...firstOf(request).image?.annotations };
+export function readArtifact(request: OldRequest): NamedArtifact {
+  const found = { ...request.annotations, ...firstContainer(request).image?.annotations };
   const volume = request.volumes?.find(({ name }) => name === ROOT_VOLUME);
   const size = Number(found[`${ARTIFACT}size_bytes`] ?? 0);
   return {
@@ -127,18 +127,18 @@ const filled = <T extends object>(value: T): { [K in keyof T]: NonNullable<T[K]>
     Object.entries(value).filter(([, one]) => one !== undefined && one !== null && one !== ""),
   ) as { [K in keyof T]: NonNullable<T[K]> };
 
-const within = (value: number | null | undefined, usual: number, least: number, most: number) =>
-  Math.min(most, Math.max(least, Math.round(value || usual)));
+const within = (value: number | null | undefined, usual: number, min: number, max: number) =>
+  Math.min(max, Math.max(min, Math.round(value || usual)));
 
-function probeOf({ probe }: OldContainer): Pick<ContainerSpec, "probe"> {
+function toProbe({ probe }: OldContainer): Pick<ContainerSpec, "probe"> {
   const { http_get, tcp_socket } = probe?.probe_handler ?? {};
-  const asked = http_get ?? tcp_socket;
-  if (!probe || !asked?.port) return {};
+  const handler = http_get ?? tcp_socket;
+  if (!probe || !handler?.port) return {};
   const path = http_get?.path ?? "";
   const limit = probe.timeout_ms || (probe.timeout_seconds ?? 0) * 1_000;
   return {
     probe: {
-      port: asked.port,
+      port: handler.port,
       ...(path === "" ? {} : { path: path.startsWith("/") ? path : `/${path}` }),
       timeout_ms: within(limit, 30_000, 100, 600_000),
       period_ms: within(probe.period_ms, 500, 10, 60_000),
@@ -149,16 +149,16 @@ function probeOf({ probe }: OldContainer): Pick<ContainerSpec, "probe"> {
 }
 
 /** CubeSandbox ran processes as root unless the request named a user, whatever the image said. */
-function userOf({ security_context: context }: OldContainer): string {
+function containerUser({ security_context: context }: OldContainer): string {
   const user = context?.run_as_username || String(context?.run_as_user ?? 0);
   const group = context?.run_as_group;
   return group === undefined || group === null ? user : `${user}:${group}`;
 }
 
-const limitOf = (container: OldContainer): number => container.r_limit?.no_file || 1_000_000;
+const openFilesLimit = (container: OldContainer): number => container.r_limit?.no_file || 1_000_000;
 
 /** Returns what a container runs, in the form that both kinds of request share. */
-function processOf(container: OldContainer) {
+function toProcess(container: OldContainer) {
   const { resources, dns_config, working_dir } = container;
   return {
     command: container.command ?? [],
@@ -168,13 +168,13 @@ function processOf(container: OldContainer) {
     ),
     ...(working_dir ? { working_dir } : {}),
     resources: { cpu: resources?.cpu || "2000m", mem: resources?.mem || "2000Mi" },
-    r_limit: { no_file: limitOf(container) },
+    r_limit: { no_file: openFilesLimit(container) },
     ...(dns_config ? { dns_config: filled(dns_config) } : {}),
-    ...probeOf(container),
+    ...toProbe(container),
   };
 }
 
-function networkOf(request: OldRequest): Pick<SandboxRequest, "cube_network_config"> {
+function toNetworkConfig(request: OldRequest): Pick<SandboxRequest, "cube_network_config"> {
   const config = request.cube_network_config ?? request.cubevs_context;
   if (!config) return {};
   const { allowInternetAccess, allowOut, denyOut } = config;
@@ -192,7 +192,7 @@ const isFilled = (value: unknown): boolean =>
 
 /** Lists the template's settings that the import drops. */
 export function notesOn(request: OldRequest): string[] {
-  const container = firstOf(request);
+  const container = firstContainer(request);
   const network = request.cube_network_config ?? request.cubevs_context;
   const volumes = (request.volumes ?? []).flatMap(({ name }) =>
     name && name !== ROOT_VOLUME ? [`the volume ${name}`] : [],
@@ -215,13 +215,13 @@ export interface OwnArtifact {
 }
 
 /** Gives the request for sandboxes of the template, on its root filesystem here. */
-export function sandboxRequestOf(
+export function toSandboxRequest(
   old: OldRequest,
   templateId: string,
   artifact: OwnArtifact,
 ): SandboxRequest {
-  const container = firstOf(old);
-  const { writableLayerSize } = artifactOf(old);
+  const container = firstContainer(old);
+  const { writableLayerSize } = readArtifact(old);
   const about = {
     [ANNOTATIONS.artifactId]: artifact.id,
     [ANNOTATIONS.artifactDigest]: artifact.digest,
@@ -245,22 +245,26 @@ export function sandboxRequestOf(
       {
         name: container.name || "cubebox-name-0",
         image: { image: artifact.id, storage_media: "ext4", annotations: about },
-        ...processOf(container),
-        security_context: { user: userOf(container), privileged: true, readonly_rootfs: false },
+        ...toProcess(container),
+        security_context: {
+          user: containerUser(container),
+          privileged: true,
+          readonly_rootfs: false,
+        },
         volume_mounts: [{ name: ROOT_VOLUME, mount_path: "/" }],
       },
     ],
-    ...networkOf(old),
+    ...toNetworkConfig(old),
   };
 }
 
 /** Gives the request that builds the template again from its image. */
-export function imageRequestOf(
+export function toImageRequest(
   old: OldRequest,
   image: { readonly reference: string; readonly digest: string },
   writableLayerSize: string,
 ): CreateFromImageRequest {
-  const container = firstOf(old);
+  const container = firstContainer(old);
   const ports = (old.annotations?.[ANNOTATIONS.exposedPorts] ?? "").split(":").map(Number);
   // Only a digest with the image's name is that of a manifest, which a registry knows.
   const [, digest = ""] = /.@(sha256:[0-9a-f]{64})$/.exec(image.digest) ?? [];
@@ -272,10 +276,10 @@ export function imageRequestOf(
     ...filled({ instance_type: old.instance_type, network_type: old.network_type }),
     exposed_ports: ports.filter((one) => Number.isInteger(one) && one > 0),
     container_overrides: {
-      ...processOf(container),
-      security_context: { user: userOf(container) },
+      ...toProcess(container),
+      security_context: { user: containerUser(container) },
     },
     labels: old.labels ?? {},
-    ...networkOf(old),
+    ...toNetworkConfig(old),
   };
 }

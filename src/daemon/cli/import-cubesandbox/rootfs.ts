@@ -67,7 +67,7 @@ export async function readExt4(path: string): Promise<Ext4> {
 /** Fixed, so that the same root filesystem gives the same bytes again. */
 const STEADY = { E2FSPROGS_FAKE_TIME: "1", RESIZE2FS_FORCE_ITABLE_INIT: "1", LC_ALL: "C" };
 
-export interface Roomy {
+export interface ResizeResult {
   readonly path: string;
   /** Says why there is less free space than requested; blank otherwise. */
   readonly note: string;
@@ -78,18 +78,18 @@ export interface Roomy {
  * @param copy path of the copy, which the caller removes
  * @returns the file to use, which is the original if nothing was changed
  */
-export async function withRoom(
+export async function ensureFreeSpace(
   path: string,
   copy: string,
   wantedBytes: number,
   { env, signal }: { readonly env: NodeJS.ProcessEnv; readonly signal: AbortSignal },
-): Promise<Roomy> {
+): Promise<ResizeResult> {
   const { sizeBytes, freeBytes, lost } = await readExt4(path);
   if (freeBytes >= wantedBytes) return { path, note: "" };
   const more = (wantedBytes - freeBytes) / (1 - lost);
   const enough = Math.ceil((sizeBytes + more) / ALIGNED) * ALIGNED;
   const size = Math.min(enough, BUNDLE_FILE_BYTES);
-  const most = `its guests can write less than there: a root filesystem has at most ${formatBytes(size)}`;
+  const limitNote = `its guests can write less than there: a root filesystem has at most ${formatBytes(size)}`;
   try {
     await copySparse(path, copy, signal);
     await truncate(copy, size);
@@ -99,7 +99,7 @@ export async function withRoom(
       env: { ...STEADY, PATH: folders },
       cancelSignal: signal,
     });
-    return { path: copy, note: size < enough ? most : "" };
+    return { path: copy, note: size < enough ? limitNote : "" };
   } catch (error) {
     signal.throwIfAborted();
     await rm(copy, { force: true });

@@ -5,7 +5,7 @@ import { AppError, errorText } from "../../../domain/index.ts";
 
 /** CubeMaster's usual port. */
 const PORT = 8089;
-const ANSWER_MS = 60_000;
+const RESPONSE_TIMEOUT_MS = 60_000;
 const OK = 200;
 const NOT_FOUND = 130_404;
 /** The service has no such file, or refuses the token that it gave out for it. */
@@ -23,7 +23,7 @@ const count = z
   .number()
   .nullish()
   .transform((value) => value ?? 0);
-const listOf = <T extends z.ZodType>(item: T) =>
+const listSchema = <T extends z.ZodType>(item: T) =>
   z
     .array(item)
     .nullish()
@@ -91,7 +91,7 @@ export interface CubeService {
    * @throws AppError artifact_source_missing when it doesn't have them, artifact_corrupt when it
    * has fewer; other errors may be transient
    */
-  download(of: ArtifactName, from: number, signal: AbortSignal): Promise<ArtifactStream>;
+  download(artifact: ArtifactName, from: number, signal: AbortSignal): Promise<ArtifactStream>;
 }
 
 /**
@@ -119,8 +119,10 @@ export function serviceAddress(given: string): { base: string; authorization?: s
   };
 }
 
-const refusal = (name: string, { ret_code, ret_msg }: { ret_code: number; ret_msg: string }) =>
-  `${name} responded: ${ret_msg || "no reason"} (${ret_code})`;
+const describeError = (
+  name: string,
+  { ret_code, ret_msg }: { ret_code: number; ret_msg: string },
+) => `${name} responded: ${ret_msg || "no reason"} (${ret_code})`;
 
 const parsed = (body: string): unknown => {
   try {
@@ -137,7 +139,7 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
     "accept-encoding": "identity",
     ...(authorization === undefined ? {} : { authorization }),
   };
-  const stranger = (cause?: unknown): AppError =>
+  const wrongServiceError = (cause?: unknown): AppError =>
     new AppError("config_invalid", `${name} does not respond like CubeSandbox`, {
       cause,
       meta: { hint: `give the address of CubeMaster, whose port is ${PORT} unless it was changed` },
@@ -155,8 +157,8 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
   };
 
   /** Every response has status 200 and says in its body whether it is an error. */
-  const ask = async (path: string, query: Record<string, string> = {}) => {
-    const signal = AbortSignal.any([interrupted, AbortSignal.timeout(ANSWER_MS)]);
+  const request = async (path: string, query: Record<string, string> = {}) => {
+    const signal = AbortSignal.any([interrupted, AbortSignal.timeout(RESPONSE_TIMEOUT_MS)]);
     const body = await send(path, query, { signal })
       .then((response) => response.text())
       .catch((cause: unknown) => {
@@ -166,49 +168,49 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
         });
       });
     const envelope = envelopeSchema.safeParse(parsed(body));
-    if (!envelope.success) throw stranger(envelope.error);
+    if (!envelope.success) throw wrongServiceError(envelope.error);
     return envelope.data;
   };
   const read = <T extends z.ZodType>(schema: T, value: unknown): z.infer<T> => {
     const result = schema.safeParse(value);
     if (result.success) return result.data;
-    throw stranger(result.error);
+    throw wrongServiceError(result.error);
   };
   const assertDone = ({ ret }: z.infer<typeof envelopeSchema>): void => {
-    if (ret.ret_code !== OK) throw new AppError("fetch_failed", refusal(name, ret));
+    if (ret.ret_code !== OK) throw new AppError("fetch_failed", describeError(name, ret));
   };
 
   return {
     name,
     async templates() {
-      const answer = await ask("template");
-      assertDone(answer);
-      return read(listOf(listedSchema), answer["data"]);
+      const response = await request("template");
+      assertDone(response);
+      return read(listSchema(listedSchema), response["data"]);
     },
     async template(id) {
-      const answer = await ask("template", { template_id: id, include_request: "true" });
-      if (answer.ret.ret_code === NOT_FOUND) {
-        throw new AppError("template_not_found", refusal(name, answer.ret));
+      const response = await request("template", { template_id: id, include_request: "true" });
+      if (response.ret.ret_code === NOT_FOUND) {
+        throw new AppError("template_not_found", describeError(name, response.ret));
       }
-      assertDone(answer);
-      return read(templateSchema, answer);
+      assertDone(response);
+      return read(templateSchema, response);
     },
     async artifact(id) {
-      const answer = await ask("rootfs-artifact", { artifact_id: id });
-      if (GONE.includes(answer.ret.ret_code)) return undefined;
-      assertDone(answer);
+      const response = await request("rootfs-artifact", { artifact_id: id });
+      if (GONE.includes(response.ret.ret_code)) return undefined;
+      assertDone(response);
       const job = read(
         z.looseObject({ artifact: artifactSchema.nullish() }).nullish(),
-        answer["job"],
+        response["job"],
       );
       return job?.artifact ?? undefined;
     },
     async operation(jobId) {
       if (jobId === "") return "";
-      const answer = await ask("template/from-image", { job_id: jobId });
-      if (GONE.includes(answer.ret.ret_code)) return "";
-      assertDone(answer);
-      return read(z.looseObject({ operation: text }).nullish(), answer["job"])?.operation ?? "";
+      const response = await request("template/from-image", { job_id: jobId });
+      if (GONE.includes(response.ret.ret_code)) return "";
+      assertDone(response);
+      return read(z.looseObject({ operation: text }).nullish(), response["job"])?.operation ?? "";
     },
     async download({ id, token }, from, signal) {
       const response = await send(
@@ -233,11 +235,11 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
 
 /** Errors arrive as JSON, with status 200 or a real one, and from some releases without a body. */
 async function refusedDownload(name: string, id: string, response: Response): Promise<Error> {
-  const said = (await startOf(response)).trim();
+  const said = (await readBodyStart(response)).trim();
   const envelope = envelopeSchema.safeParse(parsed(said));
   const { status } = response;
   const reason = envelope.success
-    ? refusal(name, envelope.data.ret)
+    ? describeError(name, envelope.data.ret)
     : `${name} responded with status ${status} and no file`;
   const isGone = envelope.success
     ? GONE.includes(envelope.data.ret.ret_code)
@@ -247,7 +249,7 @@ async function refusedDownload(name: string, id: string, response: Response): Pr
     : new Error(reason);
 }
 
-async function startOf(response: Response): Promise<string> {
+async function readBodyStart(response: Response): Promise<string> {
   const parts: Uint8Array[] = [];
   let size = 0;
   for await (const part of (response.body ?? []) as AsyncIterable<Uint8Array>) {

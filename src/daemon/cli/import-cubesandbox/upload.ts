@@ -7,7 +7,7 @@ import { open } from "node:fs/promises";
 import { Readable } from "node:stream";
 import {
   ANNOTATIONS,
-  artifactIdOf,
+  toArtifactId,
   BUNDLE_FORMAT,
   BUNDLE_VERSION,
   prepareRequest,
@@ -24,7 +24,7 @@ import { writeBundle } from "../../control/bundles/write.ts";
 import { realRandom } from "../../host/effects/random.ts";
 import { verifyImage } from "../../images/ext4/verify.ts";
 import type { Client } from "../kit/client.ts";
-import { artifactOf, sandboxRequestOf, type OldRequest, type OwnArtifact } from "./request.ts";
+import { readArtifact, toSandboxRequest, type OldRequest, type OwnArtifact } from "./request.ts";
 import { readExt4 } from "./rootfs.ts";
 import type { OldArtifact, OldTemplate } from "./service.ts";
 
@@ -48,18 +48,18 @@ export interface UploadOptions {
   readonly signal: AbortSignal;
 }
 
-const dateOf = (text: string, now: string): string =>
+const parseDate = (text: string, now: string): string =>
   Number.isNaN(Date.parse(text)) ? now : new Date(text).toISOString();
 
 /** The id depends only on the content, because the service may build an artifact's file again. */
 function artifactFrom({ digest, manifest }: FileManifest): OwnArtifact {
   const fingerprint = createHash("sha256").update(`cubesandbox ${digest}`).digest("hex");
-  const id = artifactIdOf(fingerprint);
+  const id = toArtifactId(fingerprint);
   return { id, digest, fingerprint, sizeBytes: manifest.sizeBytes };
 }
 
 /** CubeSandbox does not keep the image's configuration, so derive it from the container. */
-function imageConfigOf({ containers }: SandboxRequest): BundleManifest["artifact"]["image_config"] {
+function toImageConfig({ containers }: SandboxRequest): BundleManifest["artifact"]["image_config"] {
   const container = containers?.[0] ?? {};
   const user = container.security_context?.["user"];
   return {
@@ -75,17 +75,20 @@ function imageConfigOf({ containers }: SandboxRequest): BundleManifest["artifact
   };
 }
 
-function manifestOf(
+function buildManifest(
   { old, request, artifact, templateId, name, labels }: Deps,
   file: FileManifest,
   entries: number,
   { signer, from, now }: UploadOptions,
 ): BundleManifest {
   const own = artifactFrom(file);
-  const asked = sandboxRequestOf(request, templateId, own);
-  const prepared = prepareRequest({ ...asked, labels: { ...asked.labels, ...labels } }, realRandom);
+  const requested = toSandboxRequest(request, templateId, own);
+  const prepared = prepareRequest(
+    { ...requested, labels: { ...requested.labels, ...labels } },
+    realRandom,
+  );
   const stored_bytes = storedBytes(file.manifest);
-  const made = dateOf(old.created_at, now);
+  const made = parseDate(old.created_at, now);
   return {
     format: BUNDLE_FORMAT,
     version: BUNDLE_VERSION,
@@ -118,8 +121,8 @@ function manifestOf(
       ext4_size_bytes: own.sizeBytes,
       data_bytes: stored_bytes,
       entries,
-      writable_layer_size: artifactOf(request).writableLayerSize,
-      image_config: imageConfigOf(prepared.request),
+      writable_layer_size: readArtifact(request).writableLayerSize,
+      image_config: toImageConfig(prepared.request),
       cube_egress_ca_baked: old.cube_egress_ca_baked ?? false,
       cube_egress_ca_fingerprint: old.cube_egress_ca_fingerprint,
       cube_egress_ca_targets_written: old.cube_egress_ca_targets_written,
@@ -141,7 +144,7 @@ export async function uploadTemplate(
     await verifyImage(path, undefined, { signal }),
     await readExt4(path),
   ];
-  const manifest = manifestOf(deps, file, entries, options);
+  const manifest = buildManifest(deps, file, entries, options);
   const handle = await open(path, "r");
   try {
     const body = writeBundle({

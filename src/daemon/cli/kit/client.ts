@@ -7,10 +7,16 @@ import { Agent, request, type IncomingMessage, type RequestOptions } from "node:
 import { join } from "node:path";
 import { pipeline, type Readable } from "node:stream";
 import { text } from "node:stream/consumers";
-import { AppError, ERRORS, errorText, tokenOf, type ErrorCode } from "../../../domain/core.ts";
+import {
+  AppError,
+  ERRORS,
+  errorText,
+  parseBearerToken,
+  type ErrorCode,
+} from "../../../domain/core.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import type { CliIo } from "./io.ts";
-import type { Patience } from "./retry.ts";
+import type { OverloadRetry } from "./retry.ts";
 
 export interface Target {
   /** `http://host:port`; a placeholder host when the connection is a unix socket. */
@@ -62,7 +68,7 @@ const CONNECT_MS = 5_000;
  * The data directory: the option, TEMPLATECENTER_DATA_DIR, that of a daemon which this user runs,
  * or the service's.
  */
-async function dataDirOf(io: CliIo, given: string | undefined): Promise<string> {
+async function findDataDir(io: CliIo, given: string | undefined): Promise<string> {
   const named = given ?? io.env["TEMPLATECENTER_DATA_DIR"];
   if (named !== undefined && named !== "") return named;
   const home = io.env["HOME"] ?? "";
@@ -88,16 +94,16 @@ async function findToken(io: CliIo, options: ConnectionOptions): Promise<string 
   const { tokenFile: file, token } = options;
   if (file !== undefined) {
     const name = "the token file";
-    return tokenOf(await readTextFile(file, name, "config_invalid"), `${name} ${file}`);
+    return parseBearerToken(await readTextFile(file, name, "config_invalid"), `${name} ${file}`);
   }
-  if (token !== undefined) return tokenOf(token, "--token");
+  if (token !== undefined) return parseBearerToken(token, "--token");
   const variable = io.env["TEMPLATECENTER_TOKEN"] ?? "";
-  return variable === "" ? undefined : tokenOf(variable, "TEMPLATECENTER_TOKEN");
+  return variable === "" ? undefined : parseBearerToken(variable, "TEMPLATECENTER_TOKEN");
 }
 
 /** @throws AppError config_invalid when --server is not an HTTP address */
 export async function findTarget(io: CliIo, options: ConnectionOptions): Promise<Target> {
-  const dataDir = await dataDirOf(io, options.dataDir);
+  const dataDir = await findDataDir(io, options.dataDir);
   const server = options.server ?? io.env["TEMPLATECENTER_SERVER"];
   if (server !== undefined && server !== "") {
     const url = URL.canParse(server) ? new URL(server) : undefined;
@@ -117,36 +123,38 @@ export async function findTarget(io: CliIo, options: ConnectionOptions): Promise
 /**
  * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
  * @param interrupted aborts calls of `json` that have no signal of their own
- * @param patience waits for an overloaded daemon; if absent, the overload error is thrown at once
+ * @param retry waits for an overloaded daemon; if absent, the overload error is thrown at once
  */
 export function createClient(
   target: Target,
   interrupted?: AbortSignal,
-  patience?: Patience,
+  retry?: OverloadRetry,
 ): Client {
   let agent: Agent | undefined;
   const open = async (path: string, call: Call = {}, waitedMs = 0): Promise<IncomingMessage> => {
     const isSecure = target.origin.startsWith("https:");
     const http = isSecure ? await import("node:https") : { Agent, request };
     agent ??= new http.Agent();
-    const answer = await exchange(http.request, requestOf(target, path, call, agent), call).catch(
-      (error: unknown) => Promise.reject(unreachable(target, error, call.signal)),
-    );
-    const status = answer.statusCode ?? 0;
-    if (status < 400) return answer;
-    const error = problemError(status, await text(answer));
+    const response = await exchange(
+      http.request,
+      requestOptions(target, path, call, agent),
+      call,
+    ).catch((error: unknown) => Promise.reject(unreachable(target, error, call.signal)));
+    const status = response.statusCode ?? 0;
+    if (status < 400) return response;
+    const error = problemError(status, await text(response));
     // A streamed body can't be read a second time.
-    if (patience === undefined || call.stream !== undefined) throw error;
-    const refusal = { error, retryAfter: answer.headers["retry-after"], waitedMs };
-    return open(path, call, waitedMs + (await patience(refusal, call.signal ?? interrupted)));
+    if (retry === undefined || call.stream !== undefined) throw error;
+    const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
+    return open(path, call, waitedMs + (await retry(failure, call.signal ?? interrupted)));
   };
   return {
     target,
     open,
     async json(path, given) {
       const call = { ...given, signal: given?.signal ?? interrupted };
-      const answer = await open(path, call);
-      const body = await text(answer).catch((error: unknown) =>
+      const response = await open(path, call);
+      const body = await text(response).catch((error: unknown) =>
         Promise.reject(unreachable(target, error, call.signal)),
       );
       return body === "" ? undefined : parse(target, body);
@@ -165,7 +173,7 @@ function parse(target: Target, body: string): unknown {
   }
 }
 
-function requestOf(target: Target, path: string, call: Call, agent: Agent): RequestOptions {
+function requestOptions(target: Target, path: string, call: Call, agent: Agent): RequestOptions {
   const query = Object.entries(call.query ?? {}).filter(([, value]) => value !== undefined);
   const search = new URLSearchParams(
     query.flatMap(([name, value]) =>

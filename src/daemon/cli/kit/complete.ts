@@ -19,7 +19,7 @@ interface Candidate {
 }
 
 /** The position of the cursor: in which command, and in which of its arguments or options. */
-interface Place {
+interface Cursor {
   readonly command: Command;
   /** Number of arguments before the cursor. */
   readonly args: number;
@@ -29,44 +29,50 @@ interface Place {
   readonly connection: ConnectionOptions;
 }
 
-const chainOf = (command: Command): readonly Command[] =>
-  command.parent === null ? [command] : [command, ...chainOf(command.parent)];
+const commandChain = (command: Command): readonly Command[] =>
+  command.parent === null ? [command] : [command, ...commandChain(command.parent)];
 
-const optionsOf = (command: Command): readonly Option[] =>
-  chainOf(command).flatMap((one) => one.createHelp().visibleOptions(one));
+const availableOptions = (command: Command): readonly Option[] =>
+  commandChain(command).flatMap((one) => one.createHelp().visibleOptions(one));
 
 const takesValue = (option: Option): boolean => option.required || option.optional;
 
 /** Reads the words before the cursor, as the parser would. */
-function findPlace(program: Command, typed: readonly string[]): Place {
-  let place: Place = { command: program, args: 0, onlyArgs: false, connection: {} };
+function findCursor(program: Command, typed: readonly string[]): Cursor {
+  let cursor: Cursor = { command: program, args: 0, onlyArgs: false, connection: {} };
   for (let at = 0; at < typed.length; at++) {
     const word = typed[at] ?? "";
-    const { command, args, onlyArgs } = place;
-    if (!onlyArgs && word === "--") place = { ...place, onlyArgs: true };
+    const { command, args, onlyArgs } = cursor;
+    if (!onlyArgs && word === "--") cursor = { ...cursor, onlyArgs: true };
     else if (!onlyArgs && word.startsWith("-")) {
       const [name = "", given] = word.split("=", 2);
-      const option = optionsOf(command).find(({ long, short }) => [long, short].includes(name));
+      const option = availableOptions(command).find(({ long, short }) =>
+        [long, short].includes(name),
+      );
       if (option === undefined || !takesValue(option) || given === "") continue;
       const value = given ?? typed[++at];
-      if (value === undefined) return { ...place, option };
-      place = { ...place, connection: { ...place.connection, [option.attributeName()]: value } };
+      if (value === undefined) return { ...cursor, option };
+      cursor = { ...cursor, connection: { ...cursor.connection, [option.attributeName()]: value } };
     } else {
       const child = command.commands.find(
         (one) => one.name() === word || one.aliases().includes(word),
       );
-      place = child === undefined ? { ...place, args: args + 1 } : { ...place, command: child };
+      cursor = child === undefined ? { ...cursor, args: args + 1 } : { ...cursor, command: child };
     }
   }
-  return place;
+  return cursor;
 }
 
 /** Lists what can stand at the cursor, each with a description. */
-async function candidatesAt(place: Place, word: string, io: CliIo): Promise<readonly Candidate[]> {
-  const { command, option, args, onlyArgs } = place;
-  if (option !== undefined) return valuesOf(option, place, word, io);
+async function candidatesAt(
+  cursor: Cursor,
+  word: string,
+  io: CliIo,
+): Promise<readonly Candidate[]> {
+  const { command, option, args, onlyArgs } = cursor;
+  if (option !== undefined) return valueCandidates(option, cursor, word, io);
   if (!onlyArgs && word.startsWith("-")) {
-    return optionsOf(command).flatMap(({ long, short, description: about }) =>
+    return availableOptions(command).flatMap(({ long, short, description: about }) =>
       [long, word === "-" ? undefined : short].flatMap((value) =>
         value === undefined ? [] : [{ value, about }],
       ),
@@ -80,33 +86,35 @@ async function candidatesAt(place: Place, word: string, io: CliIo): Promise<read
   }
   const { registeredArguments: known } = command;
   const argument = known[args] ?? (known.at(-1)?.variadic === true ? known.at(-1) : undefined);
-  return argument === undefined ? [] : valuesOf(argument, place, word, io);
+  return argument === undefined ? [] : valueCandidates(argument, cursor, word, io);
 }
 
 /** `--template-id <id>` and `<templates...>` are both about templates. */
-function wordsOf(of: Option | Argument): string {
-  if ("long" in of) return `${/[<[](.*)[>\]]/.exec(of.flags)?.[1] ?? ""} ${of.long ?? ""}`;
-  return of.name();
+function parameterNames(parameter: Option | Argument): string {
+  if ("long" in parameter)
+    return `${/[<[](.*)[>\]]/.exec(parameter.flags)?.[1] ?? ""} ${parameter.long ?? ""}`;
+  return parameter.name();
 }
 
-async function valuesOf(
-  of: Option | Argument,
-  place: Place,
+async function valueCandidates(
+  parameter: Option | Argument,
+  cursor: Cursor,
   word: string,
   io: CliIo,
 ): Promise<readonly Candidate[]> {
-  if (of.argChoices !== undefined) return of.argChoices.map((value) => ({ value, about: "" }));
-  const words = wordsOf(of);
+  if (parameter.argChoices !== undefined)
+    return parameter.argChoices.map((value) => ({ value, about: "" }));
+  const words = parameterNames(parameter);
   if (/\b(file|files|dir|folder|path|pem|source|target)\b/.test(words)) {
     return [{ value: FILES, about: "" }];
   }
   if (/\bstatus\b/.test(words)) {
-    const isJob = place.command.parent?.name() === "job";
+    const isJob = cursor.command.parent?.name() === "job";
     return (isJob ? JOB_STATUSES : TEMPLATE_STATUSES).map((value) => ({ value, about: "" }));
   }
   const resource = RESOURCES.find(({ pattern }) => pattern.test(words));
   if (resource === undefined) return [];
-  return (await ask(io, place.connection, resource.path(word))).flatMap((item) =>
+  return (await fetchItems(io, cursor.connection, resource.path(word))).flatMap((item) =>
     resource.candidates(item, word),
   );
 }
@@ -119,7 +127,7 @@ interface Resource {
   candidates(item: Item, word: string): readonly Candidate[];
 }
 
-const textOf = (item: Item, field: string): string => {
+const stringField = (item: Item, field: string): string => {
   const value = item[field];
   return typeof value === "string" ? value : "";
 };
@@ -128,9 +136,9 @@ const textOf = (item: Item, field: string): string => {
 const byName =
   (id: string, ...about: readonly string[]) =>
   (item: Item, word: string): readonly Candidate[] => {
-    const name = textOf(item, "display_name");
-    const known = textOf(item, id);
-    const described = about.map((field) => textOf(item, field)).join(" ");
+    const name = stringField(item, "display_name");
+    const known = stringField(item, id);
+    const described = about.map((field) => stringField(item, field)).join(" ");
     const ofId = { value: known, about: `${name} ${described}`.trim() };
     if (name === "") return [ofId];
     const ofName = { value: name, about: described };
@@ -140,7 +148,10 @@ const byName =
 const byId =
   (id: string, ...about: readonly string[]) =>
   (item: Item): readonly Candidate[] => [
-    { value: textOf(item, id), about: about.map((field) => textOf(item, field)).join(" ") },
+    {
+      value: stringField(item, id),
+      about: about.map((field) => stringField(item, field)).join(" "),
+    },
   ];
 
 /** The first resource that matches the name of an argument or option supplies its values. */
@@ -177,14 +188,18 @@ const RESOURCES: readonly Resource[] = [
 ];
 
 /** Returns nothing when the daemon is down, slow, or returns an error. */
-async function ask(io: CliIo, from: ConnectionOptions, path: string): Promise<readonly Item[]> {
+async function fetchItems(
+  io: CliIo,
+  from: ConnectionOptions,
+  path: string,
+): Promise<readonly Item[]> {
   const late = new AbortController();
   const timer = io.clock.after(DAEMON_MS, () => late.abort());
   try {
     const client = createClient(await findTarget(io, from));
     try {
-      const answer = (await client.json(path, { signal: late.signal })) as { items?: Item[] };
-      return answer.items ?? [];
+      const response = (await client.json(path, { signal: late.signal })) as { items?: Item[] };
+      return response.items ?? [];
     } finally {
       client.close();
     }
@@ -210,7 +225,7 @@ export async function complete(
   const [, option = "", value] = /^(--[\w-]+=)(.*)$/.exec(last) ?? [];
   const typed = option === "" ? words.slice(0, -1) : [...words.slice(0, -1), option.slice(0, -1)];
   const word = value ?? (last === "=" ? "" : last);
-  const found = await candidatesAt(findPlace(program, typed), word, io);
+  const found = await candidatesAt(findCursor(program, typed), word, io);
   if (found.some((one) => one.value === FILES)) return `${FILES}\n`;
   // Several builds may have one name; the first is the newest.
   const byValue = new Map(found.toReversed().map((one) => [one.value, one]));

@@ -6,7 +6,7 @@ import { createClient, findTarget, type Client, type ConnectionOptions } from ".
 import type { CliIo } from "./io.ts";
 import { wantsColor } from "./io.ts";
 import { progressBar, progressLine, watchJob } from "./job-watch.ts";
-import { createPatience } from "./retry.ts";
+import { createOverloadRetry } from "./retry.ts";
 
 export interface CliContext {
   readonly io: CliIo;
@@ -19,7 +19,7 @@ export const createContext = (io: CliIo): CliContext => ({
   async withClient(command, work) {
     const { data, ...rest } = command.optsWithGlobals<ConnectionOptions & { data?: string }>();
     const target = await findTarget(io, { dataDir: rest.dataDir ?? data, ...rest });
-    const client = createClient(target, io.interrupted, createPatience(io));
+    const client = createClient(target, io.interrupted, createOverloadRetry(io));
     try {
       return await work(client);
     } finally {

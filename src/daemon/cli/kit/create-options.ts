@@ -5,12 +5,17 @@
 import { resolve } from "node:path";
 import { isIP } from "node:net";
 import { InvalidArgumentError, type Command } from "commander";
-import { AppError, LOCAL_IMAGE_FORMS, passwordOf, splitLocalImage } from "../../../domain/core.ts";
+import {
+  AppError,
+  LOCAL_IMAGE_FORMS,
+  parsePassword,
+  splitLocalImage,
+} from "../../../domain/core.ts";
 import type { CreateFromImageRequest } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { collect } from "./context.ts";
 import type { CliIo } from "./io.ts";
-import { labelsOf, variablesOf, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
+import { readLabels, readVariables, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
 import { mebibytes } from "./quantities.ts";
 
 export interface CreateFlags {
@@ -136,7 +141,7 @@ export async function createRequest(
     source_image_ref: absoluteReference(flags.image),
     writable_layer_size: flags.writableLayerSize,
     display_name: flags.name,
-    labels: await labelsOf(flags),
+    labels: await readLabels(flags),
     instance_type: flags.instanceType,
     network_type: flags.networkType,
     exposed_ports: flags.exposePort,
@@ -145,7 +150,7 @@ export async function createRequest(
     registry_password: password,
     with_cube_ca: flags.withCubeCa,
     cube_network_config: hasNetwork ? network : undefined,
-    container_overrides: overrides(flags, await variablesOf(io, flags)),
+    container_overrides: overrides(flags, await readVariables(io, flags)),
   };
 }
 
@@ -191,7 +196,7 @@ export async function registryPassword(
   if (given.filter((one) => one !== undefined).length > 1) {
     throw new AppError("invalid_request", "give the registry password with one option only");
   }
-  if (registryPasswordStdin === true) return passwordOf(await io.readStdin(), "standard input");
+  if (registryPasswordStdin === true) return parsePassword(await io.readStdin(), "standard input");
   if (registryPasswordFile !== undefined) return readPassword(registryPasswordFile);
   if (typed !== undefined) {
     io.err(
@@ -205,7 +210,7 @@ export async function registryPassword(
 /** @throws AppError invalid_request */
 export async function readPassword(file: string): Promise<string> {
   const name = "the password file";
-  return passwordOf(await readTextFile(file, name), `${name} ${file}`);
+  return parsePassword(await readTextFile(file, name), `${name} ${file}`);
 }
 
 /** Makes the path of a local image absolute: the daemon runs in another folder than the caller. */

@@ -49,19 +49,23 @@ export async function followLog(
   await more();
   // The lines may be on another node: a log event here only means that there may be more.
   let current: Promise<void> = Promise.resolve();
-  let waiting = false;
-  const look = (): void => {
-    if (waiting) return;
-    waiting = true;
+  let isScheduled = false;
+  const scheduleRead = (): void => {
+    if (isScheduled) return;
+    isScheduled = true;
     current = current
       .then(() => {
-        waiting = false;
+        isScheduled = false;
         return more();
       })
       // The watch reports outages, and the last reading throws.
       .catch(() => undefined);
   };
-  const handlers = { onJob: look, onLog: look, ...(onTrouble === undefined ? {} : { onTrouble }) };
+  const handlers = {
+    onJob: scheduleRead,
+    onLog: scheduleRead,
+    ...(onTrouble === undefined ? {} : { onTrouble }),
+  };
   const options = { signal: io.interrupted, intervalMs: 2_000 };
   const ended = await watchJob(client, io, reading.jobId, handlers, options);
   await current;

@@ -28,10 +28,10 @@ export interface WatchOptions {
   /** Pause between polls, in milliseconds. */
   readonly intervalMs: number;
   /** An outage longer than this ends the watch. */
-  readonly patienceMs?: number;
+  readonly maxOutageMs?: number;
 }
 
-const PATIENCE_MS = 120_000;
+const MAX_OUTAGE_MS = 120_000;
 /** Two pings may be missed before a silent stream is replaced. */
 const SILENCE_MS = 35_000;
 
@@ -40,7 +40,7 @@ const jobPath = (jobId: string): string => `/v1/jobs/${encodeURIComponent(jobId)
 /**
  * Resolves with the ended job.
  * @throws AppError job_not_found and others that waiting does not cure, daemon_unreachable after
- * `patienceMs`; the signal's reason when it aborts
+ * `maxOutageMs`; the signal's reason when it aborts
  */
 export async function watchJob(
   client: Client,
@@ -49,7 +49,7 @@ export async function watchJob(
   handlers: WatchHandlers,
   options: WatchOptions,
 ): Promise<JobInfo> {
-  const patienceMs = options.patienceMs ?? PATIENCE_MS;
+  const maxOutageMs = options.maxOutageMs ?? MAX_OUTAGE_MS;
   let lastEventId: string | undefined;
   let awaySince: number | undefined;
   const seen = (job: JobInfo): JobInfo => {
@@ -74,7 +74,7 @@ export async function watchJob(
       const now = io.clock.monotonic();
       if (awaySince === undefined) handlers.onTrouble?.(error);
       awaySince ??= now;
-      if (now - awaySince > patienceMs) throw error;
+      if (now - awaySince > maxOutageMs) throw error;
     }
     await io.clock.sleep(options.intervalMs, { signal: options.signal });
   }
@@ -114,7 +114,7 @@ async function readEvents(
     },
   });
   try {
-    const answer = await client.open(`${jobPath(jobId)}/events`, {
+    const response = await client.open(`${jobPath(jobId)}/events`, {
       headers: {
         accept: "text/event-stream",
         ...(after === undefined ? {} : { "last-event-id": after }),
@@ -123,7 +123,7 @@ async function readEvents(
       silenceMs: SILENCE_MS,
     });
     const decoder = new TextDecoder();
-    for await (const chunk of answer) {
+    for await (const chunk of response) {
       parser.feed(decoder.decode(chunk as Uint8Array, { stream: true }));
       if (ended !== undefined) break;
     }
@@ -156,7 +156,7 @@ export function progressBar(job: JobInfo, columns: number, color: boolean): stri
   const bar = color ? `\u001b[36m${filled}\u001b[0m` : filled;
   const percent = `${Math.floor(reachedPercent(job))}%`.padStart(4);
   const head = `[${phaseOrdinal(job.phase) || "?"}/${IMAGE_JOB_PHASES.length}] ${job.phase}`;
-  const room = Math.max(0, columns - BAR - 6 - 1);
-  const text = plain(job.note === "" ? head : `${head} ${job.note}`).slice(0, room);
+  const width = Math.max(0, columns - BAR - 6 - 1);
+  const text = plain(job.note === "" ? head : `${head} ${job.note}`).slice(0, width);
   return `${bar}${"░".repeat(BAR - done)} ${percent} ${text}`;
 }

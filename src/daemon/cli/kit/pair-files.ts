@@ -29,23 +29,23 @@ export const withLabelFile = (command: Command): Command =>
 
 /**
  * Reads the lines of a file. Blank lines and those that begin with # are comments.
- * @param valueOf gives the value of a key without `=`; undefined leaves it out
+ * @param lookup gives the value of a key without `=`; undefined leaves it out
  * @throws AppError invalid_request naming the line
  */
 async function pairsIn(
   file: string,
   name: string,
-  valueOf?: (key: string) => string | undefined,
+  lookup?: (key: string) => string | undefined,
 ): Promise<Pair[]> {
   const lines = (await readTextFile(file, name)).split(/\r\n?|\n/);
   return lines.flatMap((line, index): Pair[] => {
     const text = line.trimStart();
     if (text === "" || text.startsWith("#")) return [];
     const [key, value] = text.includes("=") ? splitPair(text) : [text.trimEnd(), undefined];
-    if (key === "" || /\s/.test(key) || (value === undefined && valueOf === undefined)) {
+    if (key === "" || /\s/.test(key) || (value === undefined && lookup === undefined)) {
       throw new AppError("invalid_request", `${name} ${file}: line ${index + 1} is not KEY=VALUE`);
     }
-    const found = value ?? valueOf?.(key);
+    const found = value ?? lookup?.(key);
     return found === undefined ? [] : [[key, found]];
   });
 }
@@ -60,11 +60,11 @@ async function allPairs(
 }
 
 /** Variables of `--env-file` and `--env`; the latter wins for a key that both set. */
-export const variablesOf = (io: CliIo, flags: VariableFlags): Promise<Pair[] | undefined> =>
+export const readVariables = (io: CliIo, flags: VariableFlags): Promise<Pair[] | undefined> =>
   allPairs((file) => pairsIn(file, "the env file", (key) => io.env[key]), flags.envFile, flags.env);
 
 /** Labels of `--label-file` and `--label`; the latter wins for a key that both set. */
-export async function labelsOf(flags: {
+export async function readLabels(flags: {
   readonly label?: string[];
   readonly labelFile?: string[];
 }): Promise<Record<string, string> | undefined> {

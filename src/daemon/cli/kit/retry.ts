@@ -4,11 +4,11 @@ import { OVERLOADED, type AppError } from "../../../domain/core.ts";
 import type { CliIo } from "./io.ts";
 
 /** Longest sum of the pauses for one request. */
-const PATIENCE_MS = 30_000;
+const MAX_RETRY_WAIT_MS = 30_000;
 /** Greatest addition to a pause: commands that were refused together must not retry together. */
 const JITTER_MS = 500;
 
-interface Refusal {
+interface FailedRequest {
   readonly error: AppError;
   readonly retryAfter: string | undefined;
   /** Sum of the earlier pauses for this request. */
@@ -18,17 +18,22 @@ interface Refusal {
 /**
  * Returns the milliseconds that it has paused. @throws the error if the request must not be retried
  */
-export type Patience = (refusal: Refusal, signal: AbortSignal | undefined) => Promise<number>;
+export type OverloadRetry = (
+  failure: FailedRequest,
+  signal: AbortSignal | undefined,
+) => Promise<number>;
 
-export function createPatience(io: Pick<CliIo, "clock" | "err">): Patience {
+export function createOverloadRetry(io: Pick<CliIo, "clock" | "err">): OverloadRetry {
   let hasWarned = false;
   return async ({ error, retryAfter, waitedMs }, signal) => {
     // Other errors have the header too, but their request may have had an effect.
     if (error.meta["reason"] !== OVERLOADED) throw error;
     const pauseMs = Math.max(1, Number(retryAfter) || 1) * 1_000 + randomInt(JITTER_MS);
-    if (waitedMs + pauseMs > PATIENCE_MS) throw error;
+    if (waitedMs + pauseMs > MAX_RETRY_WAIT_MS) throw error;
     if (!hasWarned) {
-      io.err(`warning: the node is overloaded; trying again for up to ${PATIENCE_MS / 1_000} s\n`);
+      io.err(
+        `warning: the node is overloaded; trying again for up to ${MAX_RETRY_WAIT_MS / 1_000} s\n`,
+      );
     }
     hasWarned = true;
     await io.clock.sleep(pauseMs, { signal });

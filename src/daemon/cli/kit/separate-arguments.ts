@@ -8,7 +8,7 @@ const WITH_VALUE = new Set([
  * Puts `--` before the command of `sandbox exec SANDBOX COMMAND`, so that the command's own options
  * are not taken for ours. Other command lines are returned as they are.
  */
-export function separateWords(argv: readonly string[]): string[] {
+export function separateArguments(argv: readonly string[]): string[] {
   const group = argv.indexOf("sandbox");
   const all = [...argv];
   if (group < 0 || argv[group + 1] !== "exec") return all;

@@ -22,7 +22,10 @@ export const newKey = (): string => globalThis.crypto.randomUUID();
  * The id as an argument, or as the Go package's --template-id. @throws AppError
  * template_id_required
  */
-export function idOf(positional: string | undefined, flags: { templateId?: string }): string {
+export function requireTemplateId(
+  positional: string | undefined,
+  flags: { templateId?: string },
+): string {
   const id = positional ?? flags.templateId;
   if (id === undefined || id.trim() === "") {
     throw new AppError("template_id_required", "template id is required");
@@ -77,13 +80,13 @@ export async function showJob(
 /** Fetches all pages of a list. */
 export async function allPages<T>(
   client: Client,
-  of: string,
+  path: string,
   query: Record<string, string | number | undefined> = {},
 ): Promise<T[]> {
   const items: T[] = [];
   let next_token: string | undefined;
   do {
-    const page = (await client.json(of, { query: { ...query, next_token } })) as Page<T>;
+    const page = (await client.json(path, { query: { ...query, next_token } })) as Page<T>;
     items.push(...page.items);
     next_token = page.next_token;
   } while (next_token !== undefined);

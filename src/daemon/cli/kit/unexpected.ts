@@ -1,7 +1,7 @@
 /** Messages for errors that no command expects: system errors, and bugs in the program. */
-import { shownError } from "./error-text.ts";
+import { formatError } from "./error-text.ts";
 
-const REFUSALS: Readonly<Record<string, string>> = {
+const SYSTEM_ERRORS: Readonly<Record<string, string>> = {
   ENOENT: "does not exist",
   EEXIST: "exists already",
   EACCES: "cannot be accessed: permission denied",
@@ -20,10 +20,11 @@ const FAULTS = [TypeError, ReferenceError, RangeError, SyntaxError];
 export function unexpectedText(error: unknown): string {
   if (error instanceof Error && "code" in error) {
     const path = "path" in error && typeof error.path === "string" ? error.path : undefined;
-    const words = REFUSALS[String(error.code)];
-    if (path !== undefined && words !== undefined) return `${path.replace(/\.part$/, "")} ${words}`;
+    const description = SYSTEM_ERRORS[String(error.code)];
+    if (path !== undefined && description !== undefined)
+      return `${path.replace(/\.part$/, "")} ${description}`;
   }
-  const text = shownError(error);
+  const text = formatError(error);
   return FAULTS.some((kind) => error instanceof kind)
     ? `templatecenter has a fault here, please report it: ${text}`
     : text;

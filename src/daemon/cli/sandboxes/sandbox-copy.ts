@@ -29,7 +29,7 @@ export function registerCopy(group: Command, context: CliContext): void {
     .addHelpText("after", HELP)
     .action(async (source: string, target: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
-        const [from, to] = [placeOf(source), placeOf(target)];
+        const [from, to] = [parseSandboxPath(source), parseSandboxPath(target)];
         if (from === undefined && to !== undefined) await send(context.io, client, source, to);
         else if (from !== undefined && to === undefined)
           await receive(context.io, client, from, target);
@@ -42,14 +42,14 @@ export function registerCopy(group: Command, context: CliContext): void {
     );
 }
 
-interface Place {
+interface SandboxPath {
   /** URL of the sandbox's files. */
   readonly url: string;
   readonly path: string;
 }
 
 /** Undefined for a path on this machine. A local path with a colon can be written as `./a:b`. */
-function placeOf(text: string): Place | undefined {
+function parseSandboxPath(text: string): SandboxPath | undefined {
   const [, id, path] = /^([a-z0-9][a-z0-9-]*):(.*)$/s.exec(text) ?? [];
   if (id === undefined || path === undefined) return undefined;
   if (path.startsWith("/")) return { url: `/v1/sandboxes/${id}/files`, path };
@@ -57,7 +57,10 @@ function placeOf(text: string): Place | undefined {
 }
 
 /** Undefined when there is no such file. */
-async function typeOf(client: Client, { url, path }: Place): Promise<string | undefined> {
+async function fetchFileType(
+  client: Client,
+  { url, path }: SandboxPath,
+): Promise<string | undefined> {
   try {
     const found = (await client.json(`${url}/info`, { query: { path } })) as { type: string };
     return found.type;
@@ -67,7 +70,12 @@ async function typeOf(client: Client, { url, path }: Place): Promise<string | un
   }
 }
 
-const put = (client: Client, { url, path }: Place, stream: Readable, more = {}): Promise<unknown> =>
+const put = (
+  client: Client,
+  { url, path }: SandboxPath,
+  stream: Readable,
+  more = {},
+): Promise<unknown> =>
   client.json(url, {
     method: "PUT",
     query: { path, ...more },
@@ -76,7 +84,7 @@ const put = (client: Client, { url, path }: Place, stream: Readable, more = {}):
     silenceMs: 0,
   });
 
-async function send(io: CliIo, client: Client, source: string, to: Place): Promise<void> {
+async function send(io: CliIo, client: Client, source: string, to: SandboxPath): Promise<void> {
   if (source === "-") {
     await put(client, to, Readable.from(io.stdin()), { archive: true });
     return;
@@ -85,20 +93,25 @@ async function send(io: CliIo, client: Client, source: string, to: Place): Promi
   const found = await stat(local).catch((cause: unknown) => {
     throw new AppError("invalid_request", `${source} cannot be read`, { cause });
   });
-  const type = await typeOf(client, to);
+  const type = await fetchFileType(client, to);
   const isInto = type === "folder" || to.path.endsWith("/");
   if (!found.isDirectory()) {
     const path = isInto ? posix.join(to.path, basename(local)) : to.path;
     await put(client, { ...to, path }, createReadStream(local));
     return;
   }
-  const words = isInto ? ["-C", dirname(local), "--", basename(local)] : ["-C", local, "."];
-  await runTar(["-c", "-f", "-", ...words], ({ output }) =>
+  const args = isInto ? ["-C", dirname(local), "--", basename(local)] : ["-C", local, "."];
+  await runTar(["-c", "-f", "-", ...args], ({ output }) =>
     put(client, to, output, { archive: true, create: true }),
   );
 }
 
-async function receive(io: CliIo, client: Client, from: Place, target: string): Promise<void> {
+async function receive(
+  io: CliIo,
+  client: Client,
+  from: SandboxPath,
+  target: string,
+): Promise<void> {
   const { url, path } = from;
   const open = (archive: boolean) =>
     client.open(url, { query: { path, archive: archive || undefined }, silenceMs: 0 });
@@ -111,7 +124,7 @@ async function receive(io: CliIo, client: Client, from: Place, target: string): 
     (found) => found.isDirectory(),
     () => target.endsWith("/"),
   );
-  if ((await typeOf(client, from)) !== "folder") {
+  if ((await fetchFileType(client, from)) !== "folder") {
     const to = isInto ? join(local, posix.basename(path)) : local;
     const { mode } = (await client.json(`${url}/info`, { query: { path } })) as { mode: number };
     await pipeline(await open(false), createWriteStream(to)).catch((error: unknown) => {
@@ -121,9 +134,9 @@ async function receive(io: CliIo, client: Client, from: Place, target: string): 
     return;
   }
   await mkdir(local, { recursive: true });
-  const words = isInto ? [] : ["--strip-components=1"];
+  const args = isInto ? [] : ["--strip-components=1"];
   const archive = await open(true);
-  await runTar(["-x", "-f", "-", "-C", local, ...words], ({ input, output }) => {
+  await runTar(["-x", "-f", "-", "-C", local, ...args], ({ input, output }) => {
     output.resume();
     return pipeline(archive, input);
   });

@@ -9,7 +9,7 @@ import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { pair } from "../kit/create-options.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
-import { variablesOf, withEnvFile } from "../kit/pair-files.ts";
+import { readVariables, withEnvFile } from "../kit/pair-files.ts";
 
 interface ExecFlags {
   readonly interactive?: boolean;
@@ -34,8 +34,8 @@ export function registerExec(group: Command, context: CliContext): void {
     .option("-u, --user <user>", "name or number, optionally with :group (default: the template's)")
     .option("-e, --env <key=value>", "environment variable (repeat for more)", pair)
     .option("-w, --workdir <folder>", "folder to run it in (default: the template's)")
-    .action(async (id: string, words: string[], flags: ExecFlags, command: Command) =>
-      context.withClient(command, (client) => exec(context.io, client, { id, words, flags })),
+    .action(async (id: string, argv: string[], flags: ExecFlags, command: Command) =>
+      context.withClient(command, (client) => exec(context.io, client, { id, argv, flags })),
     );
   group
     .command("logs")
@@ -46,9 +46,9 @@ export function registerExec(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const path = `/v1/sandboxes/${encodeURIComponent(id)}/log`;
         const { interrupted: signal } = context.io;
-        const answer = await client.open(path, { query: { follow }, signal, silenceMs: 0 });
+        const response = await client.open(path, { query: { follow }, signal, silenceMs: 0 });
         try {
-          for await (const bytes of answer) await context.io.write(bytes as Uint8Array);
+          for await (const bytes of response) await context.io.write(bytes as Uint8Array);
         } catch (error) {
           if (!signal.aborted) throw error;
         }
@@ -60,26 +60,26 @@ export function registerExec(group: Command, context: CliContext): void {
 async function exec(
   io: CliIo,
   client: Client,
-  { id, words, flags }: { id: string; words: string[]; flags: ExecFlags },
+  { id, argv, flags }: { id: string; argv: string[]; flags: ExecFlags },
 ): Promise<void> {
   const { terminal } = io;
   if (flags.tty === true && terminal === undefined) {
     throw new InvalidArgumentError("-t needs a terminal: leave it out in scripts.");
   }
   const path = `/v1/sandboxes/${encodeURIComponent(id)}/processes`;
-  const env = await variablesOf(io, flags);
+  const env = await readVariables(io, flags);
   const body = {
-    command: words,
+    command: argv,
     user: flags.user,
     working_dir: flags.workdir,
     env: env === undefined ? undefined : Object.fromEntries(env),
     stdin: flags.interactive,
     terminal: flags.tty === true ? terminal?.size() : undefined,
   };
-  const answer = await client.open(path, { method: "POST", body, silenceMs: 0 });
+  const response = await client.open(path, { method: "POST", body, silenceMs: 0 });
   const leave: (() => void)[] = [];
   try {
-    for await (const event of eventsOf(answer)) {
+    for await (const event of readEvents(response)) {
       if (event.started !== undefined) {
         leave.push(...attach(io, client, `${path}/${event.started.pid}`, flags));
       }
@@ -132,9 +132,9 @@ function attach(io: CliIo, client: Client, path: string, flags: ExecFlags): (() 
   return leave;
 }
 
-async function* eventsOf(answer: AsyncIterable<unknown>): AsyncGenerator<ProcessEvent> {
+async function* readEvents(response: AsyncIterable<unknown>): AsyncGenerator<ProcessEvent> {
   let rest = "";
-  for await (const bytes of answer) {
+  for await (const bytes of response) {
     const lines = (rest + String(bytes)).split("\n");
     rest = lines.pop() ?? "";
     for (const line of lines) yield JSON.parse(line) as ProcessEvent;

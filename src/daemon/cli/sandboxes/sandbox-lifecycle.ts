@@ -5,7 +5,7 @@ import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
-import { labelsOf } from "../kit/pair-files.ts";
+import { readLabels } from "../kit/pair-files.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { json } from "../kit/table.ts";
 
@@ -13,14 +13,14 @@ import { json } from "../kit/table.ts";
 const timeoutOrNone = (text: string): number | null =>
   text === "none" ? null : wholeSeconds(text);
 
-export interface LifeFlags {
+export interface LifecycleFlags {
   readonly name?: string;
   readonly timeout?: number;
   readonly onTimeout?: string;
   readonly autoResume?: boolean;
 }
 
-export const addLifeFlags = (command: Command): Command =>
+export const addLifecycleFlags = (command: Command): Command =>
   command
     .option("--name <name>", "name that can be used instead of the id")
     .option("--timeout <time>", "ends it after this time: 90s, 15m, 1h30m, 1d", wholeSeconds)
@@ -28,7 +28,7 @@ export const addLifeFlags = (command: Command): Command =>
     .option("--auto-resume", "resumes it when it is paused and somebody uses it");
 
 /** The fields of a start request that the flags give. */
-export const lifeOf = ({ name, timeout, onTimeout, autoResume }: LifeFlags) => ({
+export const lifecycleFields = ({ name, timeout, onTimeout, autoResume }: LifecycleFlags) => ({
   name,
   timeout_s: timeout,
   on_timeout: onTimeout,
@@ -38,7 +38,7 @@ export const lifeOf = ({ name, timeout, onTimeout, autoResume }: LifeFlags) => (
 export const sandboxPath = (id: string, ...more: string[]): string =>
   ["/v1/sandboxes", encodeURIComponent(id), ...more].join("/");
 
-export function registerLife(group: Command, context: CliContext): void {
+export function registerLifecycle(group: Command, context: CliContext): void {
   const { io } = context;
   const change = (client: Client, id: string, what: string, body?: object) =>
     client.json(sandboxPath(id, what), { method: "POST", ...(body && { body }), silenceMs: 0 });
@@ -75,7 +75,7 @@ export function registerLife(group: Command, context: CliContext): void {
     .description("let paused sandboxes continue where they were paused")
     .argument("<sandboxes...>", "sandbox ids or names")
     .option("--timeout <time>", "time from now until they end: 90s, 15m, 1h30m, 1d", wholeSeconds)
-    .action(async (ids: string[], { timeout }: LifeFlags, command: Command) =>
+    .action(async (ids: string[], { timeout }: LifecycleFlags, command: Command) =>
       context.withClient(command, async (client) => {
         for (const id of ids) {
           await change(client, id, "resume", { timeout_s: timeout });
@@ -112,7 +112,7 @@ function registerFork(
     .action(async (id: string, flags: ForkFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { count, timeout: timeout_s, label } = flags;
-        const body = { count, timeout_s, labels: await labelsOf({ label }) };
+        const body = { count, timeout_s, labels: await readLabels({ label }) };
         const { items } = (await change(client, id, "fork", body)) as {
           items: readonly ForkedSandbox[];
         };

@@ -29,7 +29,7 @@ export function registerNetwork(group: Command, context: CliContext): void {
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const path = `/v1/sandboxes/${encodeURIComponent(id)}`;
-        const rules = rulesOf(flags);
+        const rules = toNetworkConfig(flags);
         if (rules !== undefined && flags.open === true) {
           throw new AppError("invalid_request", "--open removes all rules: give it alone");
         }
@@ -43,7 +43,7 @@ export function registerNetwork(group: Command, context: CliContext): void {
 }
 
 /** Undefined when no flag gives a rule. */
-export function rulesOf(flags: NetworkFlags): NetworkConfig | undefined {
+export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined {
   const isClosed = flags.allowInternetAccess === false;
   const hasRules = isClosed || flags.allowOut !== undefined || flags.denyOut !== undefined;
   if (!hasRules) return undefined;

@@ -19,7 +19,7 @@ export function registerStats(group: Command, context: CliContext): void {
         const items = await Promise.all(
           wanted.map((id) => client.json(sandboxPath(id, "stats")) as Promise<SandboxStats>),
         );
-        context.io.out(flags.json === true ? json({ items }) : table(HEAD, items.map(rowOf)));
+        context.io.out(flags.json === true ? json({ items }) : table(HEAD, items.map(statsRow)));
       }),
     );
 }
@@ -34,7 +34,7 @@ const size = (bytes: number | undefined): string => (bytes === undefined ? "" : 
 const share = (used: number | undefined, total: number | undefined): string =>
   used === undefined ? "" : `${size(used)} / ${size(total)}`;
 
-const rowOf = (one: SandboxStats): string[] => [
+const statsRow = (one: SandboxStats): string[] => [
   one.sandbox_id,
   one.cpu_used_pct === undefined ? "" : `${one.cpu_used_pct} %`,
   share(one.memory_used_bytes, one.memory_total_bytes),

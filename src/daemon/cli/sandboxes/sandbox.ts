@@ -4,20 +4,20 @@ import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/inde
 import { pair } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { registerCopy } from "./sandbox-copy.ts";
-import { labelsOf, variablesOf, withEnvFile, withLabelFile } from "../kit/pair-files.ts";
+import { readLabels, readVariables, withEnvFile, withLabelFile } from "../kit/pair-files.ts";
 import { registerExec } from "./sandbox-exec.ts";
 import {
-  addLifeFlags,
-  lifeOf,
-  registerLife,
+  addLifecycleFlags,
+  lifecycleFields,
+  registerLifecycle,
   sandboxPath,
-  type LifeFlags,
+  type LifecycleFlags,
 } from "./sandbox-lifecycle.ts";
 import {
   addNetworkFlags,
   networkRows,
   registerNetwork,
-  rulesOf,
+  toNetworkConfig,
   type NetworkFlags,
 } from "./sandbox-network.ts";
 import { registerStats } from "./sandbox-stats.ts";
@@ -44,7 +44,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
   registerExec(group, context);
   registerCopy(group, context);
   registerNetwork(group, context);
-  registerLife(group, context);
+  registerLifecycle(group, context);
   registerList(group, context);
   registerStats(group, context);
   withJson(group.command("info"))
@@ -99,7 +99,7 @@ function registerList(group: Command, context: CliContext): void {
     );
 }
 
-interface RunFlags extends NetworkFlags, LifeFlags {
+interface RunFlags extends NetworkFlags, LifecycleFlags {
   id?: string;
   templateId?: string;
   label?: string[];
@@ -112,7 +112,7 @@ interface RunFlags extends NetworkFlags, LifeFlags {
 }
 
 function registerRun(group: Command, context: CliContext): void {
-  addNetworkFlags(addLifeFlags(withEnvFile(withLabelFile(withJson(group.command("run"))))))
+  addNetworkFlags(addLifecycleFlags(withEnvFile(withLabelFile(withJson(group.command("run"))))))
     .description("start a sandbox from a template's snapshot")
     .argument("[template]", "template id or name")
     .option("--template-id <id>", "the template, as an option")
@@ -129,16 +129,16 @@ function registerRun(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const template_id = template ?? flags.templateId;
         if (template_id === undefined) throw new AppError("template_id_required");
-        const env = await variablesOf(context.io, flags);
+        const env = await readVariables(context.io, flags);
         const body = {
           template_id,
           sandbox_id: flags.id,
           env: env === undefined ? undefined : Object.fromEntries(env),
-          network: rulesOf(flags),
-          labels: await labelsOf(flags),
+          network: toNetworkConfig(flags),
+          labels: await readLabels(flags),
           public_ports: flags.publicPorts,
           volumes: flags.volume,
-          ...lifeOf(flags),
+          ...lifecycleFields(flags),
         };
         const made = (await client.json("/v1/sandboxes", { method: "POST", body })) as SandboxInfo;
         context.io.out(flags.json === true ? json(made) : sandboxText(made));
@@ -170,13 +170,13 @@ const sandboxText = (one: SandboxInfo): string =>
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
   ]);
 
-const noteOf = ({ note, end }: SandboxInfo): string | undefined =>
+const sandboxNote = ({ note, end }: SandboxInfo): string | undefined =>
   note ?? (end === undefined ? undefined : endText(end));
 
 /** The table has columns of names and notes only when a sandbox has one. */
 function sandboxTable(items: readonly SandboxInfo[]): string {
   const hasNames = items.some(({ name }) => name !== undefined);
-  const hasNotes = items.some((one) => noteOf(one) !== undefined);
+  const hasNotes = items.some((one) => sandboxNote(one) !== undefined);
   return table(
     [
       ...[
@@ -198,7 +198,7 @@ function sandboxTable(items: readonly SandboxInfo[]): string {
       one.node_id,
       portsText(one),
       one.created_at,
-      ...(hasNotes ? [noteOf(one) ?? ""] : []),
+      ...(hasNotes ? [sandboxNote(one) ?? ""] : []),
     ]),
   );
 }

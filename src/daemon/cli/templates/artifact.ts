@@ -119,17 +119,17 @@ function registerDownload(group: Command, context: CliContext): void {
         await checkOutput(flags.output, "replace");
         const token = flags.artifactToken;
         const headers = token === undefined ? undefined : { "x-cube-artifact-token": token };
-        const answer = await client.open(path(id, "/content"), {
+        const response = await client.open(path(id, "/content"), {
           headers,
           signal: context.io.interrupted,
         });
-        const expected = Number(answer.headers["content-length"]);
+        const expected = Number(response.headers["content-length"]);
         // The file gets its name only when it is complete, so that half a file never passes for the
         // artifact.
         const partial = `${flags.output}.part`;
         try {
           const file = createWriteStream(partial, { flags: "wx" });
-          await pipeline(answer, file);
+          await pipeline(response, file);
           if (file.bytesWritten !== expected) {
             const got = `${file.bytesWritten} of ${expected} bytes`;
             throw new AppError("artifact_corrupt", `artifact ${id} is incomplete: ${got}`);

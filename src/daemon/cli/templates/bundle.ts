@@ -57,12 +57,12 @@ export function registerExport(
         const path = `/v1/${what.resource}/${encodeURIComponent(id)}/export`;
         const signal = context.io.interrupted;
         // No time limit on silence: a snapshot's memory is hashed before the first byte is sent.
-        const answer = await client.open(path, { signal, silenceMs: 0 });
+        const response = await client.open(path, { signal, silenceMs: 0 });
         if (flags.output === STANDARD) {
-          for await (const bytes of answer) await context.io.write(bytes as Uint8Array);
+          for await (const bytes of response) await context.io.write(bytes as Uint8Array);
           return;
         }
-        await writeFileWhole(answer, flags.output);
+        await writeFileWhole(response, flags.output);
         context.io.out(`${flags.output}\n`);
       }),
     );

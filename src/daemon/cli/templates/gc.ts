@@ -44,8 +44,8 @@ export function registerGc(program: Command, context: CliContext): void {
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const path = `/v1/artifacts/${encodeURIComponent(id)}/why`;
-        const answer = (await client.json(path)) as ArtifactWhy;
-        io.out(flags.json === true ? json(answer) : artifactText(answer));
+        const response = (await client.json(path)) as ArtifactWhy;
+        io.out(flags.json === true ? json(response) : artifactText(response));
       }),
     );
   withJson(why.command("template"))
@@ -54,8 +54,8 @@ export function registerGc(program: Command, context: CliContext): void {
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const path = `/v1/templates/${encodeURIComponent(id)}/why`;
-        const answer = (await client.json(path)) as TemplateWhy;
-        io.out(flags.json === true ? json(answer) : templateText(answer));
+        const response = (await client.json(path)) as TemplateWhy;
+        io.out(flags.json === true ? json(response) : templateText(response));
       }),
     );
 }

@@ -98,7 +98,7 @@ function label(text: string, all: string[] | undefined): string[] {
   return collect(text, all);
 }
 
-const labelOf = (text: string): [string, string | null] => {
+const parseLabel = (text: string): [string, string | null] => {
   const at = text.indexOf("=");
   return at < 0 ? [text.slice(0, -1), null] : [text.slice(0, at), text.slice(at + 1)];
 };
@@ -136,7 +136,7 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
         command: Command,
       ) => {
         const body = {
-          labels: Object.fromEntries(labels.map(labelOf)),
+          labels: Object.fromEntries(labels.map(parseLabel)),
           ...(flags.replace === true ? { replace: true } : {}),
         };
         return put(command, id, "/labels", body, flags.json);

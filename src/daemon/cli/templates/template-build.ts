@@ -24,7 +24,7 @@ import { translateDockerfile } from "../dockerfile/translate.ts";
 import type { CliIo } from "../kit/io.ts";
 import { jobLines } from "../kit/job.ts";
 import { followLog } from "../kit/job-lines.ts";
-import { labelsOf, withLabelFile } from "../kit/pair-files.ts";
+import { readLabels, withLabelFile } from "../kit/pair-files.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { json, plain } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
@@ -102,7 +102,7 @@ export function registerBuild(group: Command, context: CliContext): void {
     .action(async (dir: string, flags: BuildFlags, command: Command) => {
       const { io } = context;
       const prepared = await readBuild(io, dir, flags);
-      const body = await requestOf(io, flags, prepared);
+      const body = await buildRequest(io, flags, prepared);
       const { checkRequest } = await import("../dockerfile/check-request.ts");
       checkRequest(body);
       if (flags.check === true) {
@@ -170,15 +170,15 @@ function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, s
 
 const MAX_PORTS = 64;
 
-async function requestOf(
+async function buildRequest(
   io: CliIo,
   flags: BuildFlags,
   { plan, files }: ReadBuild,
 ): Promise<BuildTemplateRequest> {
   const password = await registryPassword(io, flags);
   const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
-  const start = startOf(io, flags, plan);
-  const probe = probeOf(flags, plan, start);
+  const start = chooseStart(io, flags, plan);
+  const probe = chooseProbe(flags, plan, start);
   if (probe !== undefined && probe === plan.probe && flags.quiet !== true) {
     const what = `port ${probe.port}${probe.path ?? ""} must respond`;
     const { probeAt: at = "" } = plan;
@@ -187,7 +187,7 @@ async function requestOf(
   return {
     display_name: flags.name,
     tags: flags.tag,
-    labels: await labelsOf(flags),
+    labels: await readLabels(flags),
     stages: files.stages,
     image_changes: plan.image_changes,
     start,
@@ -204,14 +204,14 @@ async function requestOf(
 }
 
 /** Undefined where the image's own command is the main process. */
-function startOf(
+function chooseStart(
   io: CliIo,
   { idle, start: command, ready, quiet }: BuildFlags,
   plan: BuildPlan,
 ): BuildTemplateRequest["start"] {
-  const isAsked = idle === true || command !== undefined || ready !== undefined;
-  if (!isAsked && !plan.idles) return undefined;
-  if (!isAsked && quiet !== true) {
+  const isRequested = idle === true || command !== undefined || ready !== undefined;
+  if (!isRequested && !plan.idles) return undefined;
+  if (!isRequested && quiet !== true) {
     const { entrypoint = [], cmd = [] } = plan.image_changes;
     const isEmpty = entrypoint.length + cmd.length === 0;
     const why = isEmpty ? "the image has no command" : "the image's command is a prompt";
@@ -220,7 +220,7 @@ function startOf(
   return { command, ready };
 }
 
-function probeOf(
+function chooseProbe(
   { probe, expose = [] }: BuildFlags,
   plan: BuildPlan,
   start: BuildTemplateRequest["start"],
@@ -238,7 +238,7 @@ async function sendUploads(
   io: CliIo,
   client: Client,
   uploads: ReadonlyMap<string, Upload>,
-  isShown: boolean,
+  isVerbose: boolean,
 ): Promise<void> {
   for (const { hash, sizeBytes, open } of uploads.values()) {
     const path = `/v1/uploads/${hash}`;
@@ -247,7 +247,7 @@ async function sendUploads(
       () => false,
     );
     if (isKnown) continue;
-    if (isShown) io.err(`sending ${formatBytes(sizeBytes)}\n`);
+    if (isVerbose) io.err(`sending ${formatBytes(sizeBytes)}\n`);
     const headers = { "content-type": "application/x-tar", "content-length": String(sizeBytes) };
     await client.json(path, {
       method: "PUT",

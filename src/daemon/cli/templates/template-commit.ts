@@ -12,7 +12,7 @@ import {
   type NetworkFlags,
 } from "../cubemastercli/request-file.ts";
 import { withNetwork } from "../cubemastercli/shell.ts";
-import { labelsOf, withLabelFile } from "../kit/pair-files.ts";
+import { readLabels, withLabelFile } from "../kit/pair-files.ts";
 import { seconds } from "../kit/quantities.ts";
 import { newKey, showJob, withWait, type WaitFlags } from "../kit/template-args.ts";
 
@@ -50,7 +50,7 @@ export function registerCommit(group: Command, context: CliContext): void {
         const body = {
           sandbox_id,
           display_name: flags.name,
-          labels: await labelsOf(flags),
+          labels: await readLabels(flags),
           distribution_scope: flags.node,
           create_request:
             flags.file === undefined

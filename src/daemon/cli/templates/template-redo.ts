@@ -5,7 +5,7 @@ import { collect, type CliContext } from "../kit/context.ts";
 import { seconds } from "../kit/quantities.ts";
 import { registryPassword } from "../kit/create-options.ts";
 import {
-  idOf,
+  requireTemplateId,
   newKey,
   showJob,
   templatePath,
@@ -58,7 +58,7 @@ export function registerRedo(group: Command, context: CliContext): void {
         };
         const headers = { "idempotency-key": newKey() };
         const call = { method: "POST" as const, body, headers };
-        const job = await client.json(templatePath(idOf(id, flags), "/redo"), call);
+        const job = await client.json(templatePath(requireTemplateId(id, flags), "/redo"), call);
         await showJob(context, client, job as JobInfo, flags);
       }),
     );

@@ -2,7 +2,7 @@ import type { Command } from "commander";
 import type { RenderedRequest, SandboxRequest } from "../../../domain/index.ts";
 import type { CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
-import { idOf, readRequest, templatePath, withId } from "../kit/template-args.ts";
+import { requireTemplateId, readRequest, templatePath, withId } from "../kit/template-args.ts";
 
 interface Flags {
   json?: boolean;
@@ -19,7 +19,7 @@ export function registerRender(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { io } = context;
         const body = flags.file === undefined ? {} : await readRequest(io, flags.file);
-        const path = templatePath(idOf(id, flags), "/render");
+        const path = templatePath(requireTemplateId(id, flags), "/render");
         const one = (await client.json(path, { method: "POST", body })) as RenderedRequest;
         io.out(flags.json === true ? json(one) : renderedText(one));
       }),
@@ -46,8 +46,10 @@ function renderedText({ api_request, merged_request, host_request }: RenderedReq
 function networkText(host: RenderedRequest["host_request"]): string {
   if (host.isolated) return "isolated";
   const rules = { allow: host.allow_out ?? [], deny: host.deny_out ?? [] };
-  const told = Object.entries(rules).flatMap(([verb, all]) => all.map((one) => `${verb}:${one}`));
-  return told.length === 0 ? "open" : told.join(",");
+  const entries = Object.entries(rules).flatMap(([verb, all]) =>
+    all.map((one) => `${verb}:${one}`),
+  );
+  return entries.length === 0 ? "open" : entries.join(",");
 }
 
 const summary = (request: SandboxRequest): string =>

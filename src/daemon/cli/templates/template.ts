@@ -16,7 +16,7 @@ import { diskText, json, lines, plain, table } from "../kit/table.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
   allPages,
-  idOf,
+  requireTemplateId,
   newKey,
   showJob,
   templatePath,
@@ -128,13 +128,13 @@ function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
     one.status,
     one.created_at,
     one.image_info,
-    ...(wide ? [one.version, one.job_id, one.last_error, ...sizesOf(one)] : []),
+    ...(wide ? [one.version, one.job_id, one.last_error, ...sizeCells(one)] : []),
   ]);
   return table([...head, ...more], rows);
 }
 
 /** The size that sandboxes see, and what it takes on the disk. */
-const sizesOf = (one: TemplateInfo): [string, string] => [
+const sizeCells = (one: TemplateInfo): [string, string] => [
   one.artifact_size_bytes === 0 ? "" : formatBytes(one.artifact_size_bytes),
   diskText(one.artifact_disk_bytes),
 ];
@@ -153,7 +153,7 @@ function registerInfo(group: Command, context: CliContext): void {
     .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { include_request: flags.includeRequest };
-        const found = (await client.json(templatePath(idOf(id, flags)), {
+        const found = (await client.json(templatePath(requireTemplateId(id, flags)), {
           query,
         })) as TemplateDetail;
         io.out(flags.json === true ? json(found) : templateText(found));
@@ -163,16 +163,16 @@ function registerInfo(group: Command, context: CliContext): void {
     .description("print the stored create request, with a fresh request id")
     .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) =>
-        io.out(json(await client.json(templatePath(idOf(id, flags), "/request")))),
+        io.out(json(await client.json(templatePath(requireTemplateId(id, flags), "/request")))),
       ),
     );
   withId(group.command("replicas"))
     .description("list a template's replicas by node")
     .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const answer = await client.json(templatePath(idOf(id, flags), "/replicas"));
-        const { items } = answer as { items: ReplicaStatus[] };
-        io.out(flags.json === true ? json(answer) : replicaTable(items));
+        const response = await client.json(templatePath(requireTemplateId(id, flags), "/replicas"));
+        const { items } = response as { items: ReplicaStatus[] };
+        io.out(flags.json === true ? json(response) : replicaTable(items));
       }),
     );
 }
@@ -253,8 +253,8 @@ function registerDelete(group: Command, context: CliContext): void {
         const failed: { id: string; error: AppError }[] = [];
         for (const id of all) {
           try {
-            const answer = await client.json(templatePath(id), { method: "DELETE", query });
-            const { template_id } = answer as { template_id: string };
+            const response = await client.json(templatePath(id), { method: "DELETE", query });
+            const { template_id } = response as { template_id: string };
             deleted.push(template_id);
             if (flags.json !== true) context.io.out(`template deleted: ${template_id}\n`);
           } catch (error) {
@@ -262,12 +262,12 @@ function registerDelete(group: Command, context: CliContext): void {
             failed.push({ id, error });
           }
         }
-        const told = failed.map(({ id, error: { code, message: detail } }) => ({
+        const failures = failed.map(({ id, error: { code, message: detail } }) => ({
           template: id,
           code,
           detail,
         }));
-        if (flags.json === true) context.io.out(json({ deleted, failed: told }));
+        if (flags.json === true) context.io.out(json({ deleted, failed: failures }));
         reportFailed(context, failed, all.length);
       }),
     );

@@ -8,7 +8,7 @@ import {
   CLUSTER,
   LIMITS,
   accessTokenKey,
-  accessTokenOf,
+  parseAccessToken,
   accessTokenRecord,
   accessTokenState,
   accessTokenView,
@@ -69,7 +69,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   const keys = (): string[] =>
     [...catalog.list("cluster", { owner: CLUSTER })].map(({ id }) => id).filter(isAccessTokenKey);
   const all = (): AccessToken[] =>
-    keys().flatMap((id) => accessTokenOf(records.get("cluster", id)) ?? []);
+    keys().flatMap((id) => parseAccessToken(records.get("cluster", id)) ?? []);
 
   let written: Promise<unknown> = Promise.resolve();
   const setRequired = (next: boolean): void => {
@@ -171,7 +171,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       const { token_id } = findNamed(idOrName);
       const revoked = { revoked_at: now(), revoked_by: context.actor.slice(0, 256) };
       await records.update("cluster", accessTokenKey(token_id), (record) => {
-        const token = accessTokenOf(record);
+        const token = parseAccessToken(record);
         return token === undefined || token.revoked_at !== undefined
           ? undefined
           : accessTokenRecord({ ...token, ...revoked });
@@ -192,7 +192,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       const last_used_at = now();
       records
         .update("cluster", accessTokenKey(token_id), (record) => {
-          const token = accessTokenOf(record);
+          const token = parseAccessToken(record);
           return token && accessTokenRecord({ ...token, last_used_at });
         })
         // Without a quorum a later use is noted.

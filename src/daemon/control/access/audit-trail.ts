@@ -82,7 +82,7 @@ export const auditProtocol = defineProtocol({
 export interface AuditTrail extends AuditService {
   readonly log: Audit;
   /** The end of this node's trail, which changes at most once a minute. */
-  toldHead(): Promise<AuditHead | undefined>;
+  publishedHead(): Promise<AuditHead | undefined>;
   stop(): void;
 }
 
@@ -93,7 +93,7 @@ export interface AuditTrailDeps extends WitnessDeps {
 }
 
 /** Members of earlier releases don't speak the protocol. */
-function reasonOf(error: unknown): string {
+function describeFailure(error: unknown): string {
   const text = errorText(error);
   return text.includes("could not negotiate")
     ? "it runs an earlier release, which does not show its trail to others"
@@ -127,11 +127,11 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
     const unanswered: { node_id: string; reason: string }[] = [];
     settled.forEach((result, at) => {
       if (result.status === "fulfilled") responses.push(result.value);
-      else unanswered.push({ node_id: nodes[at] ?? "", reason: reasonOf(result.reason) });
+      else unanswered.push({ node_id: nodes[at] ?? "", reason: describeFailure(result.reason) });
     });
     return { responses, unanswered };
   };
-  const nodesOf = (nodeId: string | undefined): readonly string[] => {
+  const selectNodes = (nodeId: string | undefined): readonly string[] => {
     const wanted = nodeId === "self" ? members.self : nodeId;
     if (wanted === undefined) return members.nodes();
     if (members.nodes().includes(wanted)) return [wanted];
@@ -143,7 +143,7 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
     const filter = auditFilterSchema.parse(given);
     const size = Math.min(Math.max(limit, 1), MAX_ROWS);
     const from = parseReadTo(after ?? next_token ?? "");
-    const { responses, unanswered } = await callAll(nodesOf(node), async (nodeId) => {
+    const { responses, unanswered } = await callAll(selectNodes(node), async (nodeId) => {
       const at = from.get(nodeId);
       // A node that came later has no position yet, and begins with its next row.
       const range =
@@ -167,7 +167,7 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
   };
 
   const verify = async (nodeId?: string): Promise<AuditReport> => {
-    const checked = await callAll(nodesOf(nodeId), async (node_id) => {
+    const checked = await callAll(selectNodes(nodeId), async (node_id) => {
       const others = members.nodes().filter((other) => other !== node_id);
       const { responses } = await callAll(others, (other) =>
         client.call(other, "noted", { node_id }),
@@ -180,18 +180,18 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
     return { intact: nodes.every((one) => one.intact), nodes, unanswered };
   };
 
-  let told: AuditHead | undefined;
-  let toldAt = -Infinity;
+  let published: AuditHead | undefined;
+  let publishedAt = -Infinity;
   return {
     log: audit,
     search,
     verify,
-    async toldHead() {
-      if (clock.monotonic() - toldAt < LIMITS.auditHeadToldMs) return told;
-      told = await audit.head();
+    async publishedHead() {
+      if (clock.monotonic() - publishedAt < LIMITS.auditHeadPublishMs) return published;
+      published = await audit.head();
       // A trail that has just begun is published soon.
-      if (told !== undefined) toldAt = clock.monotonic();
-      return told;
+      if (published !== undefined) publishedAt = clock.monotonic();
+      return published;
     },
     stop: () => witness.stop(),
   };

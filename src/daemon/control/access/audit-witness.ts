@@ -41,19 +41,19 @@ export const thinned = (heads: readonly AuditHead[]): readonly AuditHead[] =>
 
 export function createWitness({ audit, catalog, members, log }: WitnessDeps): Witness {
   const table = catalog.table("setting");
-  const keyOf = (nodeId: string): string => `audit-noted/${nodeId}`;
+  const rowKey = (nodeId: string): string => `audit-noted/${nodeId}`;
   let writing: Promise<unknown> = Promise.resolve();
   /** Nodes whose cut was reported since the start. */
   const reported = new Set<string>();
 
-  const notesOf = async (nodeId: string): Promise<Notes> => {
-    const peer = members.peerOf(nodeId) ?? "";
-    const known = (await table.get(keyOf(nodeId))) as Notes | undefined;
+  const readNotes = async (nodeId: string): Promise<Notes> => {
+    const peer = members.findPeer(nodeId) ?? "";
+    const known = (await table.get(rowKey(nodeId))) as Notes | undefined;
     return known?.peer === peer ? known : { peer, heads: [] };
   };
 
   const note = async (nodeId: string, head: AuditHead): Promise<void> => {
-    const { peer, heads } = await notesOf(nodeId);
+    const { peer, heads } = await readNotes(nodeId);
     const last = heads.at(-1);
     if (last?.sequence === head.sequence && last.hash === head.hash) return;
     if (last !== undefined && head.sequence <= last.sequence) {
@@ -67,7 +67,7 @@ export function createWitness({ audit, catalog, members, log }: WitnessDeps): Wi
       return;
     }
     reported.delete(nodeId);
-    await table.put(keyOf(nodeId), { peer, heads: thinned([...heads, head]) });
+    await table.put(rowKey(nodeId), { peer, heads: thinned([...heads, head]) });
   };
 
   const heard = ({ kind, owner, value }: Entry): void => {
@@ -84,7 +84,7 @@ export function createWitness({ audit, catalog, members, log }: WitnessDeps): Wi
   return {
     async noted(nodeId) {
       await writing;
-      return (await notesOf(nodeId)).heads;
+      return (await readNotes(nodeId)).heads;
     },
     stop: off,
   };

@@ -14,12 +14,12 @@ import type { Cleanup } from "./cleanup.ts";
 import type { Collection } from "./collection.ts";
 import type { PackageLists } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
-import { keyOfToken, pageOf, pageSize, wantsPage, type Row } from "../records/pages.ts";
+import { keyOfToken, takePage, pageSize, wantsPage, type Row } from "../records/pages.ts";
 
 export interface ArtifactServiceDeps {
   readonly catalog: Catalog;
   readonly store: Pick<ArtifactStore, "diskBytes" | "read">;
-  readonly provenances: Pick<Provenances, "statusOf">;
+  readonly provenances: Pick<Provenances, "getStatus">;
   readonly packageLists: Pick<PackageLists, "read">;
   readonly collection: Pick<Collection, "whyArtifact" | "collect">;
   readonly cleanup: Pick<Cleanup, "undelete">;
@@ -48,10 +48,10 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
     list(page = {}) {
       const after = keyOfToken(page.next_token);
       const rows = artifactsFrom(catalog, after);
-      const found = pageOf(rows, wantsPage(page) ? pageSize(page.limit) : Infinity);
+      const found = takePage(rows, wantsPage(page) ? pageSize(page.limit) : Infinity);
       return { ...found, items: found.items.map(artifactInfo) };
     },
-    provenanceStatus: async (id) => deps.provenances.statusOf(find(id)),
+    provenanceStatus: async (id) => deps.provenances.getStatus(find(id)),
     packages: async (id) => deps.packageLists.read(find(id)),
     explain: (id) => collection.whyArtifact(id),
     swarms(artifactId) {

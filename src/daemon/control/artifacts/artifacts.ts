@@ -8,7 +8,7 @@ import {
   AppError,
   KeyedLock,
   LIMITS,
-  artifactIdOf,
+  toArtifactId,
   artifactMachine,
   errorText,
   fingerprintInput,
@@ -16,7 +16,7 @@ import {
   timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
-  type BakeInputs,
+  type InjectInputs,
   type Catalog,
   type Clock,
   type CreateFromImageRequest,
@@ -30,14 +30,14 @@ import {
 } from "../../../domain/index.ts";
 import type { Facts, Records } from "../records/records.ts";
 import type { Builder } from "./builder.ts";
-import type { Room } from "../disk/space.ts";
+import type { Reservation } from "../disk/space.ts";
 import type { Cleanup, ReleaseOptions } from "./cleanup.ts";
 import { encodePackages } from "./package-lists.ts";
-import { originOf, type Provenances } from "./provenance.ts";
+import { describeOrigin, type Provenances } from "./provenance.ts";
 import { createRecovery } from "./recovery.ts";
 
-export interface BakePlan {
-  readonly inputs: BakeInputs;
+export interface InjectionPlan {
+  readonly inputs: InjectInputs;
   /** Hex SHA-256 of the CA's DER; blank if none is injected. */
   readonly caFingerprint: string;
   /** Hex SHA-256 of the agent; blank if none is injected. */
@@ -61,7 +61,11 @@ export interface EnsureHooks {
  * Finds and builds artifacts. A BUILDING record names the node and the leadership that build it.
  */
 export interface Artifacts {
-  specOf(image: ResolvedImage, request: CreateFromImageRequest, bake: BakePlan): ArtifactSpec;
+  resolveSpec(
+    image: ResolvedImage,
+    request: CreateFromImageRequest,
+    injection: InjectionPlan,
+  ): ArtifactSpec;
   /**
    * Returns the READY artifact of a spec, with a file on this node or on another one that is up.
    * `fresh` is true if this call built it. Waits while another node builds it.
@@ -70,7 +74,7 @@ export interface Artifacts {
     spec: ArtifactSpec,
     image: ResolvedImage,
     request: CreateFromImageRequest,
-    bake: BakePlan,
+    injection: InjectionPlan,
     hooks: EnsureHooks,
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }>;
   /** Reports whether the artifact is READY and this node or another one that is up has the file. */
@@ -97,17 +101,17 @@ export interface ArtifactDeps {
   readonly random: Random;
   readonly log: Log;
   readonly cleanup: Pick<Cleanup, "release">;
-  readonly provenances: Pick<Provenances, "sign" | "statusOf">;
+  readonly provenances: Pick<Provenances, "sign" | "getStatus">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
   readonly files: KeyedLock;
   /** Reserves disk space for the artifact. @throws AppError disk_space_low, storage_not_writable */
-  readonly holdSpace: (image: ResolvedImage) => Promise<Room>;
+  readonly reserveSpace: (image: ResolvedImage) => Promise<Reservation>;
   /**
    * Reports whether the leadership of a BUILDING artifact lasts, according to this node's catalog.
    */
   readonly isBuilding: (builder: Builder) => boolean;
   /** Like `isBuilding`, but reads from a quorum. @throws AppError no_quorum */
-  readonly askBuilding: (builder: Builder) => Promise<boolean>;
+  readonly confirmBuilding: (builder: Builder) => Promise<boolean>;
   /** Reports whether another node that is up has the whole artifact. */
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
 }
@@ -135,7 +139,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   const iso = () => timestampNow(clock);
   const deadline = () => Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
 
-  const hold = (artifact: ArtifactRecord) => {
+  const publishHolding = (artifact: ArtifactRecord) => {
     const holding: Holding = {
       artifact_id: artifact.artifact_id,
       digest: artifact.digest,
@@ -167,7 +171,8 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   const isSame = (a: Builder | undefined, b: Builder): boolean =>
     a?.node_id === b.node_id && a.template_id === b.template_id && a.epoch === b.epoch;
   const hasForgedOrigin = async (artifact: ArtifactRecord | undefined): Promise<boolean> =>
-    artifact?.provenance !== undefined && (await deps.provenances.statusOf(artifact)) === "invalid";
+    artifact?.provenance !== undefined &&
+    (await deps.provenances.getStatus(artifact)) === "invalid";
   const isBuiltByOther = (
     artifact: ArtifactRecord | undefined,
     self: Builder,
@@ -182,7 +187,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     spec: ArtifactSpec,
     image: ResolvedImage,
     request: CreateFromImageRequest,
-    bake: BakePlan,
+    injection: InjectionPlan,
     { builder, ended, isForged }: Claimant,
   ) =>
     records.update("artifact", spec.artifactId, (current) => {
@@ -213,7 +218,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         last_error: "",
         gc_deadline: deadline(),
         cube_egress_ca_baked: false,
-        cube_egress_ca_fingerprint: bake.caFingerprint,
+        cube_egress_ca_fingerprint: injection.caFingerprint,
         cube_egress_ca_targets_written: 0,
         download_token: current?.download_token ?? deps.random.uuid(),
         builder,
@@ -263,27 +268,27 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     claimed: ArtifactRecord,
     image: ResolvedImage,
     request: CreateFromImageRequest,
-    bake: BakePlan,
+    injection: InjectionPlan,
     hooks: EnsureHooks,
   ): Promise<ArtifactRecord> => {
     const scratch = store.scratchPath(`${claimed.artifact_id}.ext4`);
     await deps.folders.remove(scratch);
-    const room = await deps.holdSpace(image);
+    const reservation = await deps.reserveSpace(image);
     let written = 0;
     try {
       const result = await deps.builder.build(image, scratch, {
         sync: true,
         freeBytes: freeBytes(request),
-        bake: bake.inputs,
+        inject: injection.inputs,
         signal: hooks.signal,
         onProgress(progress) {
-          room.wrote(progress.writtenBytes - written);
+          reservation.wrote(progress.writtenBytes - written);
           written = progress.writtenBytes;
           hooks.onProgress(progress);
         },
       });
       const packages = result.packages && (await encodePackages(result.packages));
-      const origin = originOf(image, request, bake, { ...result, packages });
+      const origin = describeOrigin(image, request, injection, { ...result, packages });
       const provenance = await deps.provenances.sign(origin);
       const artifact = ready(claimed, {
         ...(provenance === undefined ? {} : { provenance }),
@@ -291,8 +296,8 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         ext4_size_bytes: result.sizeBytes,
         data_bytes: result.dataBytes,
         entries: result.entries,
-        cube_egress_ca_baked: result.bake.ca_baked,
-        cube_egress_ca_targets_written: result.bake.ca_targets_written,
+        cube_egress_ca_baked: result.inject.ca_baked,
+        cube_egress_ca_targets_written: result.inject.ca_targets_written,
       });
       for (const note of result.notes) hooks.onLog(note);
       await store.publish(scratch, result.manifest, { artifact }, packages?.bytes);
@@ -301,7 +306,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       await deps.folders.remove(scratch);
       throw error;
     } finally {
-      room.release();
+      reservation.release();
     }
   };
 
@@ -325,15 +330,15 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     claimed: ArtifactRecord,
     image: ResolvedImage,
     request: CreateFromImageRequest,
-    bake: BakePlan,
+    injection: InjectionPlan,
     hooks: EnsureHooks,
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> => {
     const id = claimed.artifact_id;
     try {
       const shared = await shareBytes(claimed);
-      const artifact = shared ?? (await buildBytes(claimed, image, request, bake, hooks));
+      const artifact = shared ?? (await buildBytes(claimed, image, request, injection, hooks));
       // The bytes are here. The record may already be READY without this node knowing.
-      await hold(artifact);
+      await publishHolding(artifact);
       await records.update("artifact", id, (current) => {
         if (isSame(current?.builder, hooks.builder)) return artifact;
         // Another node took over while this one was cut off. Equal bytes do no harm.
@@ -356,7 +361,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     }
   };
 
-  const ensure: Artifacts["ensure"] = (spec, image, request, bake, hooks) =>
+  const ensure: Artifacts["ensure"] = (spec, image, request, injection, hooks) =>
     // Builds one artifact at a time per build key. A second request waits for the first and uses
     // its result.
     oneBuild.run(spec.buildKey, async () => {
@@ -367,7 +372,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         // Other nodes refuse an artifact whose provenance is not genuine, so it is built again.
         const isForged = await hasForgedOrigin(records.get("artifact", spec.artifactId));
         const claimant = { builder: hooks.builder, ended, isForged };
-        const claimed = await claim(spec, image, request, bake, claimant);
+        const claimed = await claim(spec, image, request, injection, claimant);
         if (claimed !== undefined && isAvailable(claimed)) {
           const artifact = await renew(claimed);
           if (artifact?.status !== "READY") continue;
@@ -375,7 +380,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
           return { artifact, fresh: false };
         }
         if (claimed !== undefined && isSame(claimed.builder, hooks.builder)) {
-          const work = () => make(claimed, image, request, bake, hooks);
+          const work = () => make(claimed, image, request, injection, hooks);
           return deps.files.run(spec.artifactId, work);
         }
         const builder = claimed?.builder;
@@ -386,7 +391,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
           continue;
         }
         if (builder !== undefined && !deps.isBuilding(builder)) {
-          ended = (await deps.askBuilding(builder)) ? undefined : builder;
+          ended = (await deps.confirmBuilding(builder)) ? undefined : builder;
           if (ended !== undefined) continue;
         }
         const other = builder?.node_id ?? "";
@@ -397,7 +402,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     });
 
   return {
-    specOf(image, request, bake) {
+    resolveSpec(image, request, injection) {
       const fingerprint = sha256(
         fingerprintInput({
           source_image_digest: image.digest,
@@ -406,14 +411,20 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
           instance_type: request.instance_type ?? "cubebox",
           network_type: request.network_type ?? "tap",
           container_overrides: request.container_overrides,
-          cube_egress_ca_fingerprint: bake.caFingerprint,
-          envd_binary_sha256: bake.envdSha256,
+          cube_egress_ca_fingerprint: injection.caFingerprint,
+          envd_binary_sha256: injection.envdSha256,
         }),
       );
       const free = freeBytes(request);
-      const bytes = [BYTES_VERSION, image.digest, bake.caFingerprint, bake.envdSha256, free];
+      const bytes = [
+        BYTES_VERSION,
+        image.digest,
+        injection.caFingerprint,
+        injection.envdSha256,
+        free,
+      ];
       return {
-        artifactId: artifactIdOf(fingerprint),
+        artifactId: toArtifactId(fingerprint),
         fingerprint,
         buildKey: sha256(JSON.stringify(bytes)),
       };
@@ -421,6 +432,6 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     ensure,
     isAvailable,
     release: (artifactId, options) => deps.cleanup.release(artifactId, options),
-    recover: createRecovery({ ...deps, hold, isHere }),
+    recover: createRecovery({ ...deps, publishHolding, isHere }),
   };
 }

@@ -25,7 +25,7 @@ import {
   type KeyedLock,
   type Log,
 } from "../../../domain/index.ts";
-import type { Keeps } from "../disk/pins.ts";
+import type { Pins } from "../disk/pins.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
@@ -43,14 +43,14 @@ export interface CleanupDeps {
   /**
    * Checks with a node that it has the whole artifact undamaged. @throws AppError peer_unreachable
    */
-  readonly askHolds: (nodeId: string, artifact: ArtifactRecord) => Promise<boolean>;
+  readonly confirmHolding: (nodeId: string, artifact: ArtifactRecord) => Promise<boolean>;
   readonly isBuilding: (builder: NonNullable<ArtifactRecord["builder"]>) => boolean;
   readonly graceMs: number;
   readonly grace: Pick<GraceTimes, "leftMs">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
   readonly files: KeyedLock;
   /** Reasons to keep bytes that no record mentions. */
-  readonly keeps?: Pick<Keeps, "refresh" | "whyArtifact">;
+  readonly pins?: Pick<Pins, "refresh" | "whyArtifact">;
 }
 
 export interface ReleaseOptions extends ExceptReference {
@@ -108,14 +108,14 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
 
   const referring = () => ({ templates: records.list("template"), jobs: records.list("job") });
   const references = () => referencesByArtifact(referring());
-  const holdersOf = (artifactId: string): string[] =>
+  const listHolders = (artifactId: string): string[] =>
     [...catalog.list("holding", { id: artifactId })]
       .filter(({ owner }) => deps.nodes.isMember(owner))
       .map(({ owner }) => owner);
   const sight: Cleanup["sight"] = (artifact, found) => ({
     references: found ?? [],
     isBuilding: artifact.builder !== undefined && deps.isBuilding(artifact.builder),
-    holders: holdersOf(artifact.artifact_id),
+    holders: listHolders(artifact.artifact_id),
     nowSeconds: Math.floor(clock.now() / 1_000),
     graceLeftMs: deps.grace.leftMs(artifact),
   });
@@ -146,7 +146,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     return names.length <= 1;
   };
   const whyKept = (artifactId: string): string | undefined => {
-    const reason = deps.keeps?.whyArtifact(artifactId);
+    const reason = deps.pins?.whyArtifact(artifactId);
     return reason !== undefined && isOnlyName(artifactId) ? reason : undefined;
   };
 
@@ -203,11 +203,13 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
   /** Queries the holders, because their facts may be outdated. */
   const confirmed = async (artifact: ArtifactRecord): Promise<ReadonlySet<string>> => {
     const nodes = otherHolders(artifact);
-    const answers = await Promise.allSettled(nodes.map((id) => deps.askHolds(id, artifact)));
+    const responses = await Promise.allSettled(
+      nodes.map((id) => deps.confirmHolding(id, artifact)),
+    );
     return new Set(
       nodes.filter((_, at) => {
-        const answer = answers[at];
-        return answer?.status === "fulfilled" && answer.value;
+        const response = responses[at];
+        return response?.status === "fulfilled" && response.value;
       }),
     );
   };
@@ -255,7 +257,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       }
       if (record?.status !== "CLEANUP_PENDING") return false;
       // The last scan of the folders may be outdated.
-      if (whyKept(artifactId) !== undefined) await deps.keeps?.refresh();
+      if (whyKept(artifactId) !== undefined) await deps.pins?.refresh();
       const need = localNeed(artifactId);
       if (need !== undefined) {
         log.debug("artifact copy is kept for now", { artifact_id: artifactId, reason: need });
@@ -296,7 +298,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
           throw new AppError("artifact_not_found", `artifact ${artifactId} not found`);
         }
         const isDue = current.unreferenced_at !== undefined || current.status === "CLEANUP_PENDING";
-        const left = remainingHolders(current, holdersOf(artifactId));
+        const left = remainingHolders(current, listHolders(artifactId));
         if (!isDue || left.length === 0 || current.digest === "") {
           const why = isDue ? "no copy of it is left" : "its removal is not due";
           throw new AppError("wrong_status", `artifact ${artifactId}: ${why}`, {

@@ -37,7 +37,7 @@ export interface CollectionDeps {
   readonly cleanup: Cleanup;
   readonly clock: Clock;
   readonly clusterRefs: Pick<ClusterRefs, "find">;
-  readonly diskRpc: Pick<DiskRpc, "waste">;
+  readonly diskRpc: Pick<DiskRpc, "reclaimable">;
   /** Reason why this node may lack references that other nodes know; blank if it is up to date. */
   readonly whyOutOfTouch: () => string;
 }
@@ -95,7 +95,7 @@ export function createCollection(deps: CollectionDeps): Collection {
     const byDigest = groupBy(seen, ({ artifact }) => artifact.digest);
     const items: Item[] = [];
     for (const one of seen) {
-      const item = itemOf(deps.catalog, one, byDigest);
+      const item = toItem(deps.catalog, one, byDigest);
       if (item === undefined) continue;
       const mayStep = item.step !== "none" && (isInTouch || !takesAway(item.step));
       items.push(dryRun || !mayStep ? item : await carryOut(item));
@@ -109,7 +109,7 @@ export function createCollection(deps: CollectionDeps): Collection {
     const bytes = nodes.reduce((sum, node) => sum + node.bytes, 0);
     const why = isInTouch ? {} : { held_back: heldBack };
     const report = { dry_run: dryRun, in_touch: isInTouch, ...why, items, nodes, bytes };
-    return { ...report, ...(await wasteOf(deps, !dryRun)) };
+    return { ...report, ...(await findReclaimable(deps, !dryRun)) };
   };
 
   /** Continues with the other artifacts when one fails. */
@@ -126,7 +126,7 @@ export function createCollection(deps: CollectionDeps): Collection {
 }
 
 async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport> {
-  const found = await wasteOf(deps, false, name);
+  const found = await findReclaimable(deps, false, name);
   const { orphans, unanswered } = found;
   // Nodes of an earlier version ignore the name and list everything.
   const named = orphans.filter((one) => [one.folder, one.name].filter(Boolean).join("/") === name);
@@ -151,19 +151,21 @@ async function removeNamed(deps: CollectionDeps, name: string): Promise<GcReport
  * Queries all nodes for unneeded files. `sweep` removes the orphans that are due, `remove` the
  * named one.
  */
-async function wasteOf(
+async function findReclaimable(
   { nodes, diskRpc }: CollectionDeps,
   sweep: boolean,
   remove?: string,
 ): Promise<Pick<GcReport, "orphans" | "unusable" | "evictions" | "unanswered">> {
   const names = nodes.all().map(({ node_id }) => node_id);
-  const asked = await Promise.allSettled(names.map((name) => diskRpc.waste(name, sweep, remove)));
-  const found = asked.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
+  const settled = await Promise.allSettled(
+    names.map((name) => diskRpc.reclaimable(name, sweep, remove)),
+  );
+  const found = settled.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
   return {
     orphans: found.flatMap(({ orphans }) => orphans),
     unusable: found.flatMap(({ unusable = [] }) => unusable),
     evictions: found.flatMap(({ evictions }) => evictions),
-    unanswered: asked.flatMap((one, at) =>
+    unanswered: settled.flatMap((one, at) =>
       one.status === "rejected"
         ? [{ node_id: names[at] ?? "", reason: errorText(one.reason) }]
         : [],
@@ -172,7 +174,7 @@ async function wasteOf(
 }
 
 /** Describes the artifact's collection, or returns undefined if the artifact is in use. */
-function itemOf(
+function toItem(
   catalog: Catalog,
   one: Seen,
   byDigest: ReadonlyMap<string, readonly Seen[]>,

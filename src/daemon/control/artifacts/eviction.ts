@@ -9,7 +9,7 @@ import {
   chooseEvictions,
   errorText,
   KeyedLock,
-  lacksRoom,
+  isDiskFull,
   type ArtifactRecord,
   type ArtifactStore,
   type Eviction,
@@ -49,7 +49,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
   const { records, store, cleanup, meter, log } = deps;
   const lock = new KeyedLock();
 
-  const candidateOf = (
+  const toCandidate = (
     artifact: ArtifactRecord,
     kept: ReadonlySet<string>,
     isReferenced: boolean,
@@ -81,17 +81,17 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     return all
       .filter((artifact) => !needed.has(artifact))
       .flatMap(
-        (artifact) => candidateOf(artifact, kept, references.has(artifact.artifact_id)) ?? [],
+        (artifact) => toCandidate(artifact, kept, references.has(artifact.artifact_id)) ?? [],
       );
   };
 
   /** Bytes above the threshold, or 0 while the node takes snapshots. */
   const excess = (): number => {
     const storage = meter.latest();
-    if (storage === undefined || !lacksRoom(storage)) return 0;
+    if (storage === undefined || !isDiskFull(storage)) return 0;
     const { total_bytes, free_bytes } = storage;
-    const most = (total_bytes * meter.thresholds.reject) / 100;
-    return Math.max(1, Math.ceil(total_bytes - free_bytes - most));
+    const max = (total_bytes * meter.thresholds.reject) / 100;
+    return Math.max(1, Math.ceil(total_bytes - free_bytes - max));
   };
 
   const run = async (bytes: number): Promise<void> => {

@@ -11,7 +11,7 @@ import {
   AppError,
   PACKAGE_KINDS,
   errorText,
-  shortText,
+  shortTextSchema,
   type ArtifactRecord,
   type ArtifactStore,
   type Catalog,
@@ -25,8 +25,10 @@ const INFLATED_BYTES = 32 * 1024 * 1024;
 
 const storedSchema = z.looseObject({
   version: z.literal(1),
-  distribution: shortText,
-  packages: z.array(z.tuple([z.enum(PACKAGE_KINDS), shortText, shortText, shortText])).max(100_000),
+  distribution: shortTextSchema,
+  packages: z
+    .array(z.tuple([z.enum(PACKAGE_KINDS), shortTextSchema, shortTextSchema, shortTextSchema]))
+    .max(100_000),
   unread: z.array(z.string().max(8_192)).max(100),
 });
 
@@ -43,10 +45,10 @@ export async function encodePackages({
 }: PackageList): Promise<EncodedPackages> {
   const rows = packages.map((one) => [one.kind, one.name, one.version, one.architecture]);
   const text = JSON.stringify({ version: 1, distribution, packages: rows, unread });
-  return { bytes: await promisify(gzip)(text), digest: digestOf(text) };
+  return { bytes: await promisify(gzip)(text), digest: computeDigest(text) };
 }
 
-const digestOf = (text: string): string =>
+const computeDigest = (text: string): string =>
   `sha256:${createHash("sha256").update(text).digest("hex")}`;
 
 const inflate = async (bytes: Uint8Array): Promise<string> =>
@@ -80,7 +82,7 @@ export function createPackageLists(deps: {
 
   /** Accepts only what the artifact's maker has signed, because any member may respond. */
   const isGenuine = async ({ provenance }: ArtifactRecord, bytes: Uint8Array) =>
-    provenance?.packages_digest === digestOf(await inflate(bytes));
+    provenance?.packages_digest === computeDigest(await inflate(bytes));
 
   const fetch = async (artifact: ArtifactRecord): Promise<Uint8Array | undefined> => {
     const { artifact_id: id, digest } = artifact;

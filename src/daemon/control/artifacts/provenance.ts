@@ -8,7 +8,7 @@ import {
   type Clock,
   type CreateFromImageRequest,
   type Log,
-  type Proven,
+  type ProvenanceSubject,
   type Provenance,
   type ProvenanceStatus,
   type ResolvedImage,
@@ -20,10 +20,10 @@ export type Origin = Pick<Provenance, "image_ref" | "image_digest" | "artifact_d
   Partial<Pick<Provenance, "options" | "packages_digest">>;
 
 /** Describes an artifact that was built from an image, with what else determined its bytes. */
-export const originOf = (
+export const describeOrigin = (
   { config, digest, reference }: ResolvedImage,
   { writable_layer_size }: Pick<CreateFromImageRequest, "writable_layer_size">,
-  baked: { readonly caFingerprint: string; readonly envdSha256: string },
+  injected: { readonly caFingerprint: string; readonly envdSha256: string },
   made: { readonly digest: string; readonly packages?: { readonly digest: string } | undefined },
 ): Origin => ({
   image_ref: reference,
@@ -32,8 +32,10 @@ export const originOf = (
   options: {
     platform: `${config.os}/${config.architecture}`,
     writable_layer_size,
-    ...(baked.caFingerprint === "" ? {} : { cube_egress_ca_fingerprint: baked.caFingerprint }),
-    ...(baked.envdSha256 === "" ? {} : { envd_binary_sha256: baked.envdSha256 }),
+    ...(injected.caFingerprint === ""
+      ? {}
+      : { cube_egress_ca_fingerprint: injected.caFingerprint }),
+    ...(injected.envdSha256 === "" ? {} : { envd_binary_sha256: injected.envdSha256 }),
   },
   ...(made.packages === undefined ? {} : { packages_digest: made.packages.digest }),
 });
@@ -42,12 +44,12 @@ export interface Provenances {
   /** Returns undefined, and logs why, if this node cannot sign now: the artifact is usable. */
   sign(origin: Origin): Promise<Provenance | undefined>;
   /** Classifies the signer of the provenance. Never fails. */
-  statusOf(artifact: Proven): Promise<ProvenanceStatus>;
+  getStatus(artifact: ProvenanceSubject): Promise<ProvenanceStatus>;
   /**
    * Checks an artifact before its bytes are taken from another node or a bundle.
    * @throws AppError provenance_invalid
    */
-  assertValid(artifact: Proven): Promise<void>;
+  assertValid(artifact: ProvenanceSubject): Promise<void>;
 }
 
 export function createProvenances(deps: {
@@ -62,7 +64,7 @@ export function createProvenances(deps: {
 }): Provenances {
   const { clock, log, members, nodeId, signer } = deps;
 
-  const flawOf = async (artifact: Proven): Promise<string | undefined> => {
+  const findProblem = async (artifact: ProvenanceSubject): Promise<string | undefined> => {
     const { provenance } = artifact;
     if (provenance === undefined) return undefined;
     const signature = Buffer.from(provenance.signature, "base64");
@@ -95,22 +97,22 @@ export function createProvenances(deps: {
         return undefined;
       }
     },
-    async statusOf(artifact) {
+    async getStatus(artifact) {
       const { provenance } = artifact;
       if (provenance === undefined) return "unknown";
-      if ((await flawOf(artifact)) !== undefined) return "invalid";
+      if ((await findProblem(artifact)) !== undefined) return "invalid";
       return (await isOurs(provenance.key)) ? "member" : "foreign";
     },
     async assertValid(artifact) {
-      const flaw = await flawOf(artifact);
-      if (flaw === undefined) return;
+      const problem = await findProblem(artifact);
+      if (problem === undefined) return;
       deps.onRefused();
       const { artifact_id, provenance } = artifact;
       const fields = { artifact_id, node_id: provenance?.node_id, key: provenance?.key };
-      log.error("an artifact was refused for its provenance", { ...fields, reason: flaw });
+      log.error("an artifact was refused for its provenance", { ...fields, reason: problem });
       throw new AppError(
         "provenance_invalid",
-        `artifact ${artifact_id} is refused, because its provenance is not genuine: ${flaw}. ` +
+        `artifact ${artifact_id} is refused, because its provenance is not genuine: ${problem}. ` +
           "Its record was changed after it was built: create the template again from its image",
         { meta: fields },
       );

@@ -4,7 +4,7 @@
  */
 import {
   LIMITS,
-  holesOf,
+  findHoles,
   timestampNow,
   type ArtifactRecord,
   type ArtifactStore,
@@ -70,7 +70,7 @@ export async function publishFile(
     await folders.link(file.path, scratch);
   }
   const at = timestampNow(clock);
-  const holes = holesOf(manifest).count * manifest.chunkSizeBytes;
+  const holes = findHoles(manifest).count * manifest.chunkSizeBytes;
   const provenance = await deps.provenances.sign({
     image_ref: about.source_image_ref ?? "",
     image_digest: "",

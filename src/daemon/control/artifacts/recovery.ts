@@ -26,15 +26,15 @@ interface RecoveryDeps {
   /** Reports whether this node has the file, and knows of no damage. */
   readonly isHere: (artifact: ArtifactRecord) => boolean;
   /** Publishes that this node has the whole artifact. */
-  readonly hold: (artifact: ArtifactRecord) => Promise<void>;
+  readonly publishHolding: (artifact: ArtifactRecord) => Promise<void>;
 }
 
 /** @returns `Artifacts.recover` */
 export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
-  const { records, facts, store, clock, log, hold } = deps;
+  const { records, facts, store, clock, log, publishHolding } = deps;
 
   /** Reports whether this node was the builder, under a leadership that has ended. */
-  const isOwnOfFormerLife = ({ builder }: ArtifactRecord): boolean =>
+  const isOwnAbandonedBuild = ({ builder }: ArtifactRecord): boolean =>
     builder === undefined || (builder.node_id === facts.nodeId && !deps.isBuilding(builder));
 
   const recoverHeld = async (artifact: ArtifactRecord): Promise<void> => {
@@ -57,25 +57,25 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
     const isBehind = (current: ArtifactRecord | undefined) =>
       current === undefined ||
       current.status === "FAILED" ||
-      (current.status === "BUILDING" && isOwnOfFormerLife(current));
+      (current.status === "BUILDING" && isOwnAbandonedBuild(current));
     if (isBehind(known)) {
       await records.update("artifact", id, (current) => (isBehind(current) ? artifact : undefined));
     }
-    if (facts.get("holding", id)?.complete !== true) await hold(artifact);
+    if (facts.get("holding", id)?.complete !== true) await publishHolding(artifact);
   };
 
   /** No readable file names the artifact, but its bytes may still be here. */
   const recoverUnnamed = async (artifact: ArtifactRecord): Promise<void> => {
     const { artifact_id: id, digest } = artifact;
-    const isTold = facts.get("holding", id)?.complete === true;
+    const isPublished = facts.get("holding", id)?.complete === true;
     const isHere = store.findDigest(digest)?.sizeBytes === artifact.ext4_size_bytes;
     const isLeaving = artifact.cleaned_by?.includes(facts.nodeId) === true;
     const isNamed = () => store.inventory().some((other) => other.artifact.digest === digest);
-    if (isHere && !isLeaving && (isTold || !isNamed())) {
+    if (isHere && !isLeaving && (isPublished || !isNamed())) {
       log.info("an artifact's sidecar was restored", { artifact_id: id });
       await store.addSidecar(digest, { artifact });
-      if (!isTold) await hold(artifact);
-    } else if (isTold && !store.unusable().some((one) => one.digest === digest)) {
+      if (!isPublished) await publishHolding(artifact);
+    } else if (isPublished && !store.unusable().some((one) => one.digest === digest)) {
       log.warn("artifact's file is missing", { artifact_id: id });
       await facts.put("holding", id, undefined);
     }
@@ -83,9 +83,9 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
 
   const recoverRecorded = async (artifact: ArtifactRecord): Promise<void> => {
     const id = artifact.artifact_id;
-    if (artifact.status === "BUILDING" && isOwnOfFormerLife(artifact)) {
+    if (artifact.status === "BUILDING" && isOwnAbandonedBuild(artifact)) {
       await records.update("artifact", id, (current) =>
-        current?.status === "BUILDING" && isOwnOfFormerLife(current)
+        current?.status === "BUILDING" && isOwnAbandonedBuild(current)
           ? {
               ...current,
               status: artifactMachine.next(id, "BUILDING", "fail"),
@@ -107,7 +107,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
   };
 
   return async () => {
-    await store.lookAgain().catch(passOver());
+    await store.recheck().catch(passOver());
     for (const { artifact } of store.inventory()) {
       await recoverHeld(artifact).catch(passOver(artifact.artifact_id));
     }
@@ -115,7 +115,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
       await recoverRecorded(artifact).catch(passOver(artifact.artifact_id));
     }
     // A quorum may have the record that this node can't read. Reading it there restores it.
-    for (const { kind, id, owner } of deps.catalog.allSetAside()) {
+    for (const { kind, id, owner } of deps.catalog.quarantinedRows()) {
       if (owner === CLUSTER && isRecordKind(kind)) await records.read(kind, id).catch(passOver());
     }
   };

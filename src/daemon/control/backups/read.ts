@@ -57,7 +57,7 @@ function checked<T>(schema: z.ZodType<T>, value: unknown, what: string): T {
   throw invalid(`${what} is invalid at ${JSON.stringify(where)}`);
 }
 
-function jsonOf(text: string, what: string): unknown {
+function parseJson(text: string, what: string): unknown {
   if (isTooDeep(text)) throw invalid(`${what} is nested too deeply`);
   try {
     return JSON.parse(text);
@@ -74,7 +74,7 @@ async function readHeader(members: Members): Promise<BackupHeader> {
   if (name === MANIFEST) {
     throw new AppError("backup_invalid", "the file is a bundle: use `templatecenter import`");
   }
-  const value = jsonOf(bytes.toString(), HEADER);
+  const value = parseJson(bytes.toString(), HEADER);
   const { version } = checked(z.object({ version: z.number() }), value, HEADER);
   if (version <= BACKUP_VERSION) return checked(backupHeaderSchema, value, HEADER);
   throw new AppError(
@@ -91,7 +91,7 @@ const lineSchema = z.object({
 const ID_FIELDS = { template: "template_id", tag: "name", job: "job_id", artifact: "artifact_id" };
 
 function addRecord(records: BackupRecords, line: string): void {
-  const { kind, id, value } = checked(lineSchema, jsonOf(line, "a record"), "a record");
+  const { kind, id, value } = checked(lineSchema, parseJson(line, "a record"), "a record");
   // Ids become names of files, and no backup may decide who is a member.
   const isOwnId =
     kind === "cluster" ? id !== CONFIG_ID : isSafeId(id) && value[ID_FIELDS[kind]] === id;
@@ -125,7 +125,7 @@ async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promi
     digests.add(manifest.artifact.digest);
     manifests.push(manifest);
   }
-  const { missing } = checked(backupEndSchema, jsonOf(member.bytes.toString(), END), END);
+  const { missing } = checked(backupEndSchema, parseJson(member.bytes.toString(), END), END);
   await readEnd(input, BACKUP_SUM, sum);
   return { header, records, manifests, missing };
 }

@@ -14,10 +14,10 @@ import {
   type RestoreProgress,
 } from "../../../domain/index.ts";
 import { jobEnd } from "../jobs/job-end.ts";
-import { jobsOf } from "../jobs/find-jobs.ts";
+import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import type { Records } from "../records/records.ts";
 
-export interface RevivalDeps {
+export interface RebuilderDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly clock: Clock;
@@ -30,20 +30,20 @@ export interface RevivalDeps {
 const ROW = "restored-templates";
 const AT_ONCE = 4;
 const RETRY_MS = 2_000;
-const LOOK_MS = 60_000;
+const POLL_MS = 60_000;
 
-export class Revival {
-  readonly #deps: RevivalDeps;
+export class Rebuilder {
+  readonly #deps: RebuilderDeps;
   readonly #stop = new AbortController();
   #work: Promise<void> = Promise.resolve();
 
-  constructor(deps: RevivalDeps) {
+  constructor(deps: RebuilderDeps) {
     this.#deps = deps;
   }
 
   /** Queues these templates, besides those still pending from an earlier restore. */
   async begin(ids: readonly string[]): Promise<void> {
-    const all = new Set([...(await this.#waiting()), ...ids]);
+    const all = new Set([...(await this.#pending()), ...ids]);
     await this.#deps.catalog.table("setting").put(ROW, [...all]);
     this.resume();
   }
@@ -52,9 +52,9 @@ export class Revival {
   resume(): void {
     this.#work = this.#work
       .then(async () => {
-        const queue = (await this.#waiting()).values();
+        const queue = (await this.#pending()).values();
         const take = async () => {
-          for (const id of queue) await this.#revive(id);
+          for (const id of queue) await this.#rebuild(id);
         };
         await Promise.all(Array.from({ length: AT_ONCE }, take));
       })
@@ -82,7 +82,7 @@ export class Revival {
     return Array.isArray(row) ? row.map(String) : [];
   }
 
-  async #waiting(): Promise<string[]> {
+  async #pending(): Promise<string[]> {
     return (await this.#ids()).filter((id) => this.#waits(id));
   }
 
@@ -90,7 +90,7 @@ export class Revival {
     return !this.#stop.signal.aborted && awaitsRestore(this.#deps.records.get("template", id));
   }
 
-  async #revive(id: string): Promise<void> {
+  async #rebuild(id: string): Promise<void> {
     const { records, clock, log } = this.#deps;
     while (this.#waits(id)) {
       try {
@@ -112,9 +112,10 @@ export class Revival {
   async #redo(id: string): Promise<string> {
     const { records, redo } = this.#deps;
     try {
-      let job = jobsOf(records, id).find(isActiveJob) ?? records.get("job", await redo(id));
+      let job =
+        listTemplateJobs(records, id).find(isActiveJob) ?? records.get("job", await redo(id));
       while (job !== undefined && isActiveJob(job)) {
-        job = await jobEnd(this.#deps, job, LOOK_MS, this.#stop.signal);
+        job = await jobEnd(this.#deps, job, POLL_MS, this.#stop.signal);
       }
       return job?.error_message ?? "";
     } catch (error) {

@@ -8,9 +8,9 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import { adoptArtifact } from "../bundles/adopt.ts";
-import { assertRunnable, placeSnapshot, type ImportDeps } from "../bundles/imports.ts";
+import { assertRunnable, installSnapshot, type ImportDeps } from "../bundles/imports.ts";
 import { ScratchFiles, type StagedFile } from "../bundles/scratch.ts";
-import type { Room } from "../disk/space.ts";
+import type { Reservation } from "../disk/space.ts";
 import type { OnFile } from "./read.ts";
 
 export interface FileDeps extends Omit<
@@ -26,7 +26,9 @@ export class RestoredFiles {
   /** Root filesystems by digest, and the other files by the id of their snapshot. */
   readonly #staged = new Map<string, readonly StagedFile[]>();
   /** Only one file is open at a time, because a backup may have thousands. */
-  #open: { readonly key: string; readonly scratch: ScratchFiles; readonly room: Room } | undefined;
+  #open:
+    | { readonly key: string; readonly scratch: ScratchFiles; readonly reservation: Reservation }
+    | undefined;
 
   constructor(deps: FileDeps) {
     this.#deps = deps;
@@ -35,28 +37,28 @@ export class RestoredFiles {
   readonly begin: OnFile = async (manifest, file, chunks) => {
     const { store, random, space } = this.#deps;
     await this.finish();
-    const room = await space.hold(file.stored_bytes, "import");
+    const reservation = await space.reserve(file.stored_bytes, "import");
     const scratch = new ScratchFiles(store, random.uuid());
     const key = file.name === ROOTFS_FILE ? file.digest : manifest.template.template_id;
     this.#scratches.push(scratch);
-    this.#open = { key, scratch, room };
-    return scratch.begin(file, chunks, (bytes) => room.wrote(bytes));
+    this.#open = { key, scratch, reservation };
+    return scratch.begin(file, chunks, (bytes) => reservation.wrote(bytes));
   };
 
   /** Flushes and closes the most recently opened file. */
   async finish(): Promise<void> {
     if (this.#open === undefined) return;
-    const { key, scratch, room } = this.#open;
+    const { key, scratch, reservation } = this.#open;
     this.#staged.set(key, [...(this.#staged.get(key) ?? []), ...(await scratch.finish())]);
     this.#open = undefined;
-    room.release();
+    reservation.release();
   }
 
   /**
    * Makes the artifact READY on this node, if the backup has its bytes.
    * @throws AppError provenance_invalid, and as `adoptArtifact`
    */
-  async placeArtifact(artifact: ArtifactRecord): Promise<void> {
+  async installArtifact(artifact: ArtifactRecord): Promise<void> {
     const { folders, provenances } = this.#deps;
     const [staged] = this.#staged.get(artifact.digest) ?? [];
     if (staged === undefined) return;
@@ -72,7 +74,7 @@ export class RestoredFiles {
   }
 
   /** Makes the snapshot READY on this node. @throws AppError driver_unavailable, snapshot_failed */
-  async placeSnapshot(record: TemplateRecord, manifest: BundleManifest): Promise<void> {
+  async installSnapshot(record: TemplateRecord, manifest: BundleManifest): Promise<void> {
     const { records, replicas, nodes, driver } = this.#deps;
     const { template_id: id } = record;
     assertRunnable(manifest, driver);
@@ -84,7 +86,7 @@ export class RestoredFiles {
       desired_nodes: [nodes.self],
       distribution_scope: [nodes.self],
     });
-    const make = () => placeSnapshot(this.#deps, id, manifest, this.#staged.get(id) ?? []);
+    const make = () => installSnapshot(this.#deps, id, manifest, this.#staged.get(id) ?? []);
     await replicas.take(here(record), make, async () => {
       await records.update("template", id, (current) =>
         current === undefined || current.status === "DELETING" ? undefined : here(current),
@@ -94,7 +96,7 @@ export class RestoredFiles {
 
   /** Removes the files that were not put in place. */
   async drop(): Promise<void> {
-    this.#open?.room.release();
+    this.#open?.reservation.release();
     // The last file may still be open, and a failing disk ends the loop early.
     for (const scratch of this.#scratches.toReversed()) await scratch.drop();
   }

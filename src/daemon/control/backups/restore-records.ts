@@ -12,7 +12,7 @@ import {
   restoredTag,
   restoredTemplate,
   restoredToken,
-  webhookOf,
+  parseWebhook,
   webhookView,
   type BackupKind,
   type BackupRecords,
@@ -71,47 +71,47 @@ function restoredJob({ epoch: _epoch, ...job }: JobRecord): JobRecord {
   return isActiveJob(job) ? failJob(job, "fail", error, job.updated_at) : job;
 }
 
-async function restoreTokens(parts: RecordDeps, saved: BackupRecords, isInUse: boolean) {
+async function restoreTokens(deps: RecordDeps, saved: BackupRecords, isInUse: boolean) {
   const tokens = [...saved.cluster].filter(([id]) => isAccessTokenKey(id));
   // A cluster with newer tokens may have revoked and forgotten those that it lacks.
-  const hasNewer = [...parts.catalog.list("cluster")].some(
+  const hasNewer = [...deps.catalog.list("cluster")].some(
     ({ id }) => isAccessTokenKey(id) && !saved.cluster.has(id),
   );
   const mayAdd = !(isInUse && hasNewer);
-  const lacking = tokens.filter(([id]) => parts.records.get("cluster", id) === undefined).length;
-  await writeAll(parts, "cluster", tokens, (token, here) => restoredToken(token, here, mayAdd));
+  const lacking = tokens.filter(([id]) => deps.records.get("cluster", id) === undefined).length;
+  await writeAll(deps, "cluster", tokens, (token, here) => restoredToken(token, here, mayAdd));
   return mayAdd ? { added: lacking, left: 0 } : { added: 0, left: lacking };
 }
 
 /** @param isInUse the cluster has templates already */
 export async function restoreRecords(
-  parts: RecordDeps,
+  deps: RecordDeps,
   saved: BackupRecords,
   isInUse: boolean,
 ): Promise<Restored> {
   if ([...saved.job.values()].some(({ operation }) => operation === "BUILD")) {
-    assertAllReadBuilds(parts.nodes.all());
+    assertAllReadBuilds(deps.nodes.all());
   }
   // Tokens come first, so that nothing that they protect is ever open.
-  const tokens = await restoreTokens(parts, saved, isInUse);
-  const nodes = parts.nodes.all();
+  const tokens = await restoreTokens(deps, saved, isInUse);
+  const nodes = deps.nodes.all();
   // Templates precede tags and artifacts, which are deleted when no template belongs to them.
   const whole = [...saved.template].filter(([, { status }]) => status !== "CREATING");
   const added = await writeAll(
-    parts,
+    deps,
     "template",
     whole,
     ifMissing((one) => restoredTemplate(one, nodes)),
   );
-  const tags = await writeAll(parts, "tag", [...saved.tag], restoredTag);
+  const tags = await writeAll(deps, "tag", [...saved.tag], restoredTag);
   const ids = new Set(whole.map(([id]) => id));
   const jobs = [...saved.job].filter(([, job]) => ids.has(job.template_id));
-  await writeAll(parts, "job", jobs, ifMissing(restoredJob));
+  await writeAll(deps, "job", jobs, ifMissing(restoredJob));
   const used = new Set(whole.map(([, { artifact_id }]) => artifact_id));
   const artifacts = [...saved.artifact].filter(([id]) => used.has(id));
-  await writeAll(parts, "artifact", artifacts, ifMissing(restoredArtifact));
+  await writeAll(deps, "artifact", artifacts, ifMissing(restoredArtifact));
   const settings = [...saved.cluster].filter(([id]) => !isAccessTokenKey(id));
-  const others = await writeAll(parts, "cluster", settings, ifMissing(restoredOutbox));
+  const others = await writeAll(deps, "cluster", settings, ifMissing(restoredOutbox));
 
   const warnings = added
     .filter((template) => isOutOfScope(template, nodes))
@@ -119,7 +119,9 @@ export async function restoreRecords(
       ({ template_id, distribution_scope = [] }) =>
         `${template_id} goes to all nodes, because none of its own is here: ${distribution_scope.join(", ")}`,
     );
-  for (const { name, origin } of others.flatMap((one) => webhookOf(one) ?? []).map(webhookView)) {
+  for (const { name, origin } of others
+    .flatMap((one) => parseWebhook(one) ?? [])
+    .map(webhookView)) {
     warnings.push(`the webhook ${name} is restored: this cluster sends events to ${origin} now`);
   }
   if (tokens.left > 0) {

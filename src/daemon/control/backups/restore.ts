@@ -6,21 +6,21 @@ import {
   errorText,
   isAppError,
   isOutOfScope,
-  isToRevive,
+  needsRebuild,
   type BackupHeader,
   type Restored,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
-import { replicasOf } from "../records/records.ts";
+import { listReplicas } from "../records/records.ts";
 import { readBackup, type Backup } from "./read.ts";
 import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { restoreRecords, type RecordDeps } from "./restore-records.ts";
-import type { Revival } from "./rebuild.ts";
+import type { Rebuilder } from "./rebuild.ts";
 
 export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
   readonly artifacts: Pick<Artifacts, "isAvailable">;
-  readonly revival: Pick<Revival, "begin">;
+  readonly rebuilder: Pick<Rebuilder, "begin">;
   /** Names the saved settings that are not in force here. */
   readonly differing: (saved: BackupHeader["settings"]) => readonly string[];
 }
@@ -33,8 +33,8 @@ async function findLost(deps: RestoreDeps, backup: Backup): Promise<TemplateReco
   for (const [id, saved] of backup.records.template) {
     if (++seen % 500 === 0) await clock.sleep(0);
     const here = records.get("template", id);
-    if (here === undefined || !isToRevive(saved)) continue;
-    const isHeld = replicasOf(catalog, id).some(
+    if (here === undefined || !needsRebuild(saved)) continue;
+    const isHeld = listReplicas(catalog, id).some(
       ({ status, node_id }) => status === "READY" && nodes.isMember(node_id),
     );
     if (!isHeld && !["PENDING", "CREATING", "DELETING"].includes(here.status)) lost.push(here);
@@ -48,7 +48,7 @@ const withoutNodes = ({ template_id, distribution_scope = [] }: TemplateRecord):
   `\`templatecenter tpl redo ${template_id} --node NODE\` puts it on another node`;
 
 /** Puts the files in place. If they can't be used, the template or snapshot records the reason. */
-async function placeFiles(
+async function installFiles(
   deps: RestoreDeps,
   backup: Backup,
   files: RestoredFiles,
@@ -72,9 +72,9 @@ async function placeFiles(
       // A snapshot needs its root filesystem on this very node.
       const isNeeded =
         kind === "snapshot" || !artifacts.isAvailable(records.get("artifact", artifact_id));
-      if (artifact !== undefined && isNeeded) await files.placeArtifact(artifact);
+      if (artifact !== undefined && isNeeded) await files.installArtifact(artifact);
       if (kind === "snapshot" && manifest !== undefined)
-        await files.placeSnapshot(record, manifest);
+        await files.installSnapshot(record, manifest);
       if (isOutOfScope(record, nodes)) await fail(withoutNodes(record));
       else if (kind === "template" && !awaitsRestore(record)) await fail(AWAITS_RESTORE);
     } catch (error) {
@@ -115,8 +115,8 @@ export async function restoreBackup(
     await files.finish();
     const { warnings, ...counts } = await restoreRecords(deps, backup.records, isInUse);
     const lost = await findLost(deps, backup);
-    await placeFiles(deps, backup, files, lost);
-    await deps.revival.begin(inOrder(lost, backup));
+    await installFiles(deps, backup, files, lost);
+    await deps.rebuilder.begin(inOrder(lost, backup));
     const { created_at, node_id, settings } = backup.header;
     deps.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });
     const keys = deps.differing(settings).join(", ");

@@ -18,7 +18,7 @@ import {
   type Catalog,
 } from "../../../domain/index.ts";
 import type { Export } from "../bundles/exports.ts";
-import { MANIFEST, SIGNATURE, chunksName, segmentName, segmentsOf } from "../bundles/format.ts";
+import { MANIFEST, SIGNATURE, chunksName, segmentName, splitSegments } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
 import { Members, readChunks } from "../bundles/read.ts";
 import { member, withEnd } from "../bundles/write.ts";
@@ -36,7 +36,7 @@ export interface BackupContent {
  * only references, because the catalog never changes a value. Members and join tokens are left out:
  * a restored cluster must not pass for the original cluster.
  */
-export function recordsOf(catalog: Pick<Catalog, "list">): BackupRecords {
+export function captureRecords(catalog: Pick<Catalog, "list">): BackupRecords {
   const records = emptyBackup();
   for (const kind of BACKUP_KINDS) {
     const byId: Map<string, unknown> = records[kind];
@@ -49,7 +49,7 @@ export function recordsOf(catalog: Pick<Catalog, "list">): BackupRecords {
 const jsonMember = (name: string, value: unknown) =>
   member(name, Buffer.from(`${JSON.stringify(value, null, 2)}\n`));
 
-function* batchesOf(records: BackupRecords): Generator<string> {
+function* batchRecords(records: BackupRecords): Generator<string> {
   let text = "";
   for (const kind of BACKUP_KINDS) {
     for (const [id, value] of records[kind]) {
@@ -78,7 +78,7 @@ async function* copyFiles(
       const chunks = await readChunks(members, index, file);
       if (isNew) yield* member(chunksName(index), encodeChunkManifest(chunks));
       let at = 0;
-      for (const { sizeBytes } of segmentsOf(chunks)) {
+      for (const { sizeBytes } of splitSegments(chunks)) {
         const names = [segmentName(index, at, "deflated"), segmentName(index, at++, "plain")];
         const { name, bytes } = await members.next(names, { min: 1, max: sizeBytes });
         if (isNew) yield* member(name, bytes);
@@ -90,9 +90,9 @@ async function* copyFiles(
   }
 }
 
-async function* membersOf({ header, records, open }: BackupContent): AsyncGenerator<Uint8Array> {
+async function* writeMembers({ header, records, open }: BackupContent): AsyncGenerator<Uint8Array> {
   yield* jsonMember(HEADER, header);
-  for (const text of batchesOf(records)) yield* member(RECORDS, await promisify(gzip)(text));
+  for (const text of batchRecords(records)) yield* member(RECORDS, await promisify(gzip)(text));
   const missing: BackupTrouble[] = [];
   const written = new Set<string>();
   for (const [template_id, template] of header.files === "none" ? [] : records.template) {
@@ -113,4 +113,4 @@ async function* membersOf({ header, records, open }: BackupContent): AsyncGenera
 
 /** @throws errors of a file that has begun; the bytes so far are then no valid backup */
 export const writeBackup = (content: BackupContent): AsyncGenerator<Uint8Array> =>
-  withEnd(membersOf(content), BACKUP_SUM);
+  withEnd(writeMembers(content), BACKUP_SUM);

@@ -13,10 +13,10 @@ import type { StepCache, StepResult } from "./step-cache.ts";
 /** Reserves memory of this node for the guests in which steps run. */
 export interface GuestMemory {
   /** @throws AppError no_capacity */
-  holdBuild(base: string, sizeBytes: number): Promise<HeldMemory>;
+  reserveBuild(base: string, sizeBytes: number): Promise<GuestReservation>;
 }
 
-interface HeldMemory {
+interface GuestReservation {
   started(measure: () => Promise<number>): void;
   release(): Promise<void>;
 }
@@ -24,7 +24,7 @@ interface HeldMemory {
 export interface GuestDeps {
   readonly driver: RuntimeDriver;
   readonly cache: StepCache;
-  readonly space: Pick<Space, "hold">;
+  readonly space: Pick<Space, "reserve">;
   readonly memory: GuestMemory;
   /** Folder of the guests. */
   readonly sandboxesDir: string;
@@ -38,10 +38,10 @@ export class BuildGuest {
   readonly #deps: GuestDeps;
   readonly #id: string;
   readonly access: GuestAccess;
-  readonly #memory: HeldMemory;
+  readonly #memory: GuestReservation;
   readonly #onAbort = (): void => void this.#stop().catch(() => undefined);
 
-  private constructor(deps: GuestDeps, id: string, access: GuestAccess, memory: HeldMemory) {
+  private constructor(deps: GuestDeps, id: string, access: GuestAccess, memory: GuestReservation) {
     this.#deps = deps;
     this.#id = id;
     this.access = access;
@@ -54,15 +54,15 @@ export class BuildGuest {
   static async start(deps: GuestDeps, from: StepResult): Promise<BuildGuest> {
     const { driver, cache, memory, guest, signal, sandboxesDir } = deps;
     assertCapability(driver, "buildSteps");
-    const id = buildGuestId(cache.place().id);
+    const id = buildGuestId(cache.allocate().id);
     const dir = join(sandboxesDir, id);
-    const room = await memory.holdBuild(from.key, guest.memoryMib * MEBIBYTE);
+    const reservation = await memory.reserveBuild(from.key, guest.memoryMib * MEBIBYTE);
     try {
       await driver.restore({ sandboxId: id, snapshot: from.snapshot, guest, dir }, { signal });
-      room.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
-      return new BuildGuest(deps, id, await driver.guest(id), room);
+      reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
+      return new BuildGuest(deps, id, await driver.guest(id), reservation);
     } catch (error) {
-      await driver.stop(id).finally(() => room.release());
+      await driver.stop(id).finally(() => reservation.release());
       throw error;
     }
   }
@@ -74,8 +74,8 @@ export class BuildGuest {
    */
   async save(path: readonly string[]): Promise<StepResult> {
     const { driver, cache, space, guest, signal } = this.#deps;
-    const { id, dir } = cache.place();
-    const room = await space.hold(snapshotBytes(guest), "snapshot");
+    const { id, dir } = cache.allocate();
+    const reservation = await space.reserve(snapshotBytes(guest), "snapshot");
     try {
       const snapshot = await driver.snapshotSandbox(
         // Flush the guest's file systems: the artifact is made from the disk.
@@ -84,7 +84,7 @@ export class BuildGuest {
       );
       return await cache.keep({ id, key: path.at(-1) ?? "", path, snapshot });
     } finally {
-      room.release();
+      reservation.release();
     }
   }
 

@@ -10,7 +10,7 @@ import {
 const FIRST_ID = 1_000;
 const ROOT = { user: "" };
 
-async function textOf(access: GuestAccess, path: string): Promise<string | undefined> {
+async function readText(access: GuestAccess, path: string): Promise<string | undefined> {
   try {
     const parts: Uint8Array[] = [];
     for await (const part of await access.read(path)) parts.push(part);
@@ -21,7 +21,7 @@ async function textOf(access: GuestAccess, path: string): Promise<string | undef
   }
 }
 
-async function* bytesOf(text: string): AsyncGenerator<Uint8Array> {
+async function* encodeText(text: string): AsyncGenerator<Uint8Array> {
   yield Buffer.from(text);
 }
 
@@ -63,8 +63,8 @@ export async function ensureUser(
   archives: Archives,
   name: string,
 ): Promise<void> {
-  const passwd = (await textOf(access, "/etc/passwd")) ?? "";
-  const group = (await textOf(access, "/etc/group")) ?? "";
+  const passwd = (await readText(access, "/etc/passwd")) ?? "";
+  const group = (await readText(access, "/etc/group")) ?? "";
   const rows = passwd.split("\n").map((line) => line.split(":"));
   if (/^\d+(:|$)/.test(name) || rows.some(([known]) => known === name)) return;
   if (!/^[A-Za-z_][\w.-]*$/.test(name)) {
@@ -76,21 +76,21 @@ export async function ensureUser(
   while (used.has(id)) id++;
   const home = `/home/${name}`;
   const shell = (await exists(access, "/bin/bash")) ? "/bin/bash" : "/bin/sh";
-  const shadow = await textOf(access, "/etc/shadow");
+  const shadow = await readText(access, "/etc/shadow");
   const mark = shadow === undefined ? "*" : "x";
   const line = `${name}:${mark}:${id}:${id}::${home}:${shell}`;
-  await access.write("/etc/passwd", bytesOf(withLine(passwd, line)), ROOT);
-  await access.write("/etc/group", bytesOf(withLine(group, `${name}:x:${id}:`)), ROOT);
+  await access.write("/etc/passwd", encodeText(withLine(passwd, line)), ROOT);
+  await access.write("/etc/group", encodeText(withLine(group, `${name}:x:${id}:`)), ROOT);
   if (shadow !== undefined) {
     await access.write(
       "/etc/shadow",
-      bytesOf(withLine(shadow, `${name}:*:19000:0:99999:7:::`)),
+      encodeText(withLine(shadow, `${name}:*:19000:0:99999:7:::`)),
       ROOT,
     );
   }
   if (await exists(access, "/etc/sudoers.d")) {
     const rule = `${name} ALL=(ALL:ALL) NOPASSWD: ALL\n`;
-    await access.write(`/etc/sudoers.d/${name}`, bytesOf(rule), ROOT);
+    await access.write(`/etc/sudoers.d/${name}`, encodeText(rule), ROOT);
   }
   if (await exists(access, "/home")) await access.folders.make(home, { user: `${id}:${id}` });
   else {

@@ -4,7 +4,7 @@ import {
   IgnorePatterns,
   absolutePath,
   isPattern,
-  patternOf,
+  parseCopyPattern,
   planCopy,
   type Archives,
   type GuestAccess,
@@ -73,14 +73,14 @@ export const copyUpload = (input: CopyInput, open: () => Promise<Source>): Promi
   unpackTo(input, open);
 
 /** Finds the paths that a pattern names. Without wildcards it names itself. */
-async function pathsOf(from: GuestAccess, source: string): Promise<string[]> {
+async function expandPattern(from: GuestAccess, source: string): Promise<string[]> {
   let found = ["/"];
   for (const part of absolutePath("/", source).slice(1).split("/")) {
     if (!isPattern(part)) {
       found = found.map((folder) => absolutePath(folder, part));
       continue;
     }
-    const pattern = patternOf(asBytes(part));
+    const pattern = parseCopyPattern(asBytes(part));
     const lists = await Promise.all(found.map((folder) => from.folders.list(folder)));
     found = lists.flat().flatMap(({ name, path }) => (pattern.test(asBytes(name)) ? [path] : []));
   }
@@ -103,7 +103,7 @@ async function followed(from: GuestAccess, path: string): Promise<GuestFile> {
 export async function copyBetween(input: CopyInput, from: GuestAccess): Promise<void> {
   const paths: string[] = [];
   for (const source of input.sources) {
-    const found = await pathsOf(from, source);
+    const found = await expandPattern(from, source);
     if (found.length === 0) {
       throw new AppError("build_step_failed", `there is no ${source} in the other stage`);
     }

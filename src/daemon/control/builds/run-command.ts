@@ -21,7 +21,7 @@ export interface StepLog {
 /** Splits bytes of two streams into lines, each stream by itself. */
 class Lines {
   readonly #say: (line: string) => void;
-  readonly #waiting = { stdout: "", stderr: "" };
+  readonly #partial = { stdout: "", stderr: "" };
   readonly #decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
 
   constructor(say: (line: string) => void) {
@@ -29,24 +29,24 @@ class Lines {
   }
 
   take(from: "stdout" | "stderr", bytes: Uint8Array): void {
-    const text = this.#waiting[from] + this.#decoders[from].decode(bytes, { stream: true });
+    const text = this.#partial[from] + this.#decoders[from].decode(bytes, { stream: true });
     const lines = text.split(/\r?\n/);
-    this.#waiting[from] = (lines.pop() ?? "").slice(-LINE_CHARACTERS);
-    for (const line of lines) this.#tell(line);
+    this.#partial[from] = (lines.pop() ?? "").slice(-LINE_CHARACTERS);
+    for (const line of lines) this.#emit(line);
   }
 
   end(): void {
-    for (const rest of Object.values(this.#waiting)) this.#tell(rest);
+    for (const rest of Object.values(this.#partial)) this.#emit(rest);
   }
 
-  #tell(line: string): void {
+  #emit(line: string): void {
     // Progress bars write over their line.
-    const shown = line.split("\r").findLast((part) => part !== "") ?? "";
-    if (shown.trim() !== "") this.#say(shown);
+    const visible = line.split("\r").findLast((part) => part !== "") ?? "";
+    if (visible.trim() !== "") this.#say(visible);
   }
 }
 
-const howOf = ({ code, signal }: ProcessEnd): string =>
+const describeExit = ({ code, signal }: ProcessEnd): string =>
   signal === 0 ? `with code ${code}` : `by signal ${signal}`;
 
 /**
@@ -59,7 +59,7 @@ export async function runCommand(
   log: StepLog,
 ): Promise<void> {
   const { input, ...rest } = command;
-  const size = [...rest.words, ...rest.env].reduce((sum, text) => sum + text.length + 1, 0);
+  const size = [...rest.argv, ...rest.env].reduce((sum, text) => sum + text.length + 1, 0);
   if (size > COMMAND_BYTES) {
     const what = "the command is too long: copy a script into the image, and run that";
     throw new AppError("build_step_failed", what);
@@ -89,9 +89,13 @@ export async function runCommand(
     const { code, signal } = next.value;
     if (code === 0 && signal === 0) return;
     const said = last.length === 0 ? " without output" : `:\n${last.join("\n")}`;
-    throw new AppError("build_step_failed", `the command ended ${howOf(next.value)}${said}`, {
-      meta: { exit_code: code, signal, output: last },
-    });
+    throw new AppError(
+      "build_step_failed",
+      `the command ended ${describeExit(next.value)}${said}`,
+      {
+        meta: { exit_code: code, signal, output: last },
+      },
+    );
   }
 }
 
@@ -100,9 +104,9 @@ export async function runCommand(
  * without a shell have started nothing that could keep running.
  */
 export async function endOthers(access: GuestAccess): Promise<void> {
-  const words = ["/bin/sh", "-c", "kill -9 -1"];
+  const argv = ["/bin/sh", "-c", "kill -9 -1"];
   const process = await access
-    .start({ words, env: [], user: "", workingDir: "/" })
+    .start({ argv, env: [], user: "", workingDir: "/" })
     .catch(() => undefined);
   await process?.ended;
 }

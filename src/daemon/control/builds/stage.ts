@@ -5,8 +5,8 @@ import {
   absolutePath,
   afterStep,
   changesFiles,
-  contextOf,
-  environmentOf,
+  initialStepContext,
+  stepEnvironment,
   errorText,
   expandText,
   isAppError,
@@ -40,14 +40,14 @@ export interface StageInput {
   readonly steps: readonly BuildStep[];
   readonly base: StageBase;
   /** Finds the stage from which a step copies. */
-  readonly stageOf: (name: string) => Stage;
+  readonly getStage: (name: string) => Stage;
   /** Names the steps that have no source location. */
-  readonly place: (index: number) => string;
+  readonly location: (index: number) => string;
 }
 
-const SHOWN_CHARACTERS = 200;
+const MAX_STEP_CHARACTERS = 200;
 
-function textOf(step: BuildStep): string {
+function describeStep(step: BuildStep): string {
   switch (step.type) {
     case "run":
       return `RUN ${step.words.join(" ")}`;
@@ -76,12 +76,12 @@ export class Stage {
     this.#deps = deps;
     this.#input = input;
     const keys = [input.base.key];
-    const contexts = [contextOf(input.base.image)];
+    const contexts = [initialStepContext(input.base.image)];
     for (const step of input.steps) {
       const source = step.type === "copy" && step.stage !== undefined ? step.stage : undefined;
-      const key = source === undefined ? undefined : input.stageOf(source).key;
+      const key = source === undefined ? undefined : input.getStage(source).key;
       keys.push(keyAfter(keys.at(-1) ?? "", step, key));
-      contexts.push(afterStep(contexts.at(-1) ?? contextOf(input.base.image), step));
+      contexts.push(afterStep(contexts.at(-1) ?? initialStepContext(input.base.image), step));
     }
     this.#keys = keys;
     this.#contexts = contexts;
@@ -94,9 +94,9 @@ export class Stage {
 
   /** Keys of all states on the way, also of the stages that this one is made from. */
   get keys(): readonly string[] {
-    const { steps, stageOf } = this.#input;
+    const { steps, getStage } = this.#input;
     const copied = steps.flatMap((step) => (step.type === "copy" ? (step.stage ?? []) : []));
-    return [...copied.flatMap((name) => stageOf(name).keys), ...this.#keys];
+    return [...copied.flatMap((name) => getStage(name).keys), ...this.#keys];
   }
 
   /** Reports whether a step is run again although its result is cached. */
@@ -105,7 +105,7 @@ export class Stage {
   }
 
   get context(): StepContext {
-    return this.#contexts.at(-1) ?? contextOf(this.#input.base.image);
+    return this.#contexts.at(-1) ?? initialStepContext(this.#input.base.image);
   }
 
   get base(): StageBase {
@@ -129,7 +129,7 @@ export class Stage {
 
   async #make(): Promise<StepResult> {
     const { cache, say, force } = this.#deps;
-    const { steps, base, place } = this.#input;
+    const { steps, base, location } = this.#input;
     const forced = force ? 0 : steps.findIndex((step) => step.force === true);
     const known = forced < 0 ? steps.length : forced;
     const again = this.#keys[known + 1];
@@ -138,7 +138,7 @@ export class Stage {
     const found = await cache.find(this.#keys.slice(0, known + 1));
     const result = found ?? (await base.boot());
     const first = found === undefined ? 0 : this.#keys.indexOf(found.key);
-    if (first > 0) say(`${place(first - 1)} and all before it are known from an earlier build`);
+    if (first > 0) say(`${location(first - 1)} and all before it are known from an earlier build`);
     return steps.slice(first).some(changesFiles) ? this.#run(result, first) : result;
   }
 
@@ -182,19 +182,19 @@ export class Stage {
     const copied = this.#input.steps
       .slice(0, index + 1)
       .flatMap((step) => (step.type === "copy" && step.stage !== undefined ? [step.stage] : []));
-    const others = copied.flatMap((name) => this.#input.stageOf(name).keys);
+    const others = copied.flatMap((name) => this.#input.getStage(name).keys);
     return [...new Set([...path, ...others, ...this.#keys.slice(0, index + 2)])];
   }
 
   async #announced(guest: BuildGuest, index: number, step: BuildStep): Promise<void> {
     const { say, signal } = this.#deps;
-    const place = this.#input.place(index);
+    const location = this.#input.location(index);
     signal.throwIfAborted();
-    say(`${place}: ${textOf(step).slice(0, SHOWN_CHARACTERS)}`);
+    say(`${location}: ${describeStep(step).slice(0, MAX_STEP_CHARACTERS)}`);
     try {
       await this.#step(guest, index, step);
     } catch (error) {
-      throw signal.aborted ? signal.reason : atPlace(error, place);
+      throw signal.aborted ? signal.reason : withLocation(error, location);
     }
   }
 
@@ -205,11 +205,11 @@ export class Stage {
     switch (step.type) {
       case "run": {
         const user = step.user ?? context.user;
-        const { words, input } = step;
-        const env = environmentOf(context);
+        const { words: argv, input } = step;
+        const env = stepEnvironment(context);
         await runCommand(
           access,
-          { words, env, user, workingDir: context.workingDir, input },
+          { argv, env, user, workingDir: context.workingDir, input },
           this.#deps,
         );
         return endOthers(access);
@@ -235,13 +235,13 @@ export class Stage {
       archives,
       sources: step.sources.map((source) => expandText(source, context)),
       to: `${absolutePath(context.workingDir, given)}${slash}`,
-      ...ownerOf(step, context),
+      ...copyOwner(step, context),
       ...(step.exclude === undefined ? {} : { exclude: excludedBy(step.exclude) }),
       ...(step.mode === undefined ? {} : { mode: Number.parseInt(step.mode, 8) }),
     };
     const { upload: hash = "", stage } = step;
     if (stage === undefined) return copyUpload(input, () => upload(hash));
-    const from = await BuildGuest.start(this.#deps, await this.#input.stageOf(stage).make());
+    const from = await BuildGuest.start(this.#deps, await this.#input.getStage(stage).make());
     try {
       await copyBetween(input, from.access);
     } finally {
@@ -252,7 +252,7 @@ export class Stage {
 
 type CopyStep = Extract<BuildStep, { type: "copy" }>;
 
-function ownerOf({ owner, keep_owner }: CopyStep, context: StepContext): { owner?: string } {
+function copyOwner({ owner, keep_owner }: CopyStep, context: StepContext): { owner?: string } {
   if (owner !== undefined) return { owner: expandText(owner, context) };
   return keep_owner === true ? {} : { owner: context.user };
 }
@@ -262,8 +262,8 @@ const excludedBy = (patterns: readonly string[]): IgnorePatterns =>
   new IgnorePatterns(patterns.map((one) => Buffer.from(one).toString("latin1")));
 
 /** Prefixes the error with the step's location. */
-function atPlace(error: unknown, place: string): AppError {
+function withLocation(error: unknown, location: string): AppError {
   const code = isAppError(error) ? error.code : "build_step_failed";
   const meta = isAppError(error) ? error.meta : {};
-  return new AppError(code, `${place}: ${errorText(error)}`, { cause: error, meta });
+  return new AppError(code, `${location}: ${errorText(error)}`, { cause: error, meta });
 }

@@ -4,17 +4,17 @@ import {
   KeyedLock,
   LIMITS,
   SCRATCH,
-  artifactIdOf,
+  toArtifactId,
   assertCapability,
-  baseOf,
-  buildOf,
+  findBuildBase,
+  parseStoredBuild,
   builtConfig,
   findStage,
-  guestSpecOf,
+  toGuestSpec,
   isAppError,
   neededStages,
   requiredCapability,
-  resourcesOf,
+  buildResources,
   type Archives,
   type ArtifactRecord,
   type ArtifactStore,
@@ -46,7 +46,7 @@ export interface StepBuildDeps extends PublisherDeps {
   readonly cache: StepCache;
   readonly archives: Archives;
   readonly upload: StageDeps["upload"];
-  readonly space: Pick<Space, "hold">;
+  readonly space: Pick<Space, "reserve">;
   readonly memory: GuestMemory;
   readonly sandboxesDir: string;
   /** True if no guest gets a network. */
@@ -85,20 +85,20 @@ interface Base {
 type Fetch = (artifact: ArtifactRecord, signal: AbortSignal) => Promise<unknown>;
 
 /** Length of the hash that distinguishes builds on the same base in lists. */
-const SHOWN_HASH = 8;
+const HASH_CHARACTERS = 8;
 
 /** Attempts at an image's root filesystem whose holders are lost one after another. */
 const FETCH_ATTEMPTS = 3;
 
 /** Names what a build is made from. Equal steps on an equal base have the same name. */
-export function sourceOf(build: StoredBuild): string {
+export function describeSource(build: StoredBuild): string {
   const { stages, image_changes: changes } = build;
   const done = stages.map((stage) => ({
     ...stage,
     at: "",
     steps: stage.steps.map(({ at: _at, force: _force, partial: _partial, ...step }) => step),
   }));
-  return `${baseOf(build)} + steps ${sha256([done, changes]).slice(0, SHOWN_HASH)}`;
+  return `${findBuildBase(build)} + steps ${sha256([done, changes]).slice(0, HASH_CHARACTERS)}`;
 }
 
 class StepBuild {
@@ -114,8 +114,8 @@ class StepBuild {
     this.#deps = deps;
     this.#build = build;
     this.#hooks = hooks;
-    const idle = { command: [], args: [], resources: resourcesOf(build) };
-    this.#guest = guestSpecOf({ containers: [idle] }, deps.isolateGuests);
+    const idle = { command: [], args: [], resources: buildResources(build) };
+    this.#guest = toGuestSpec({ containers: [idle] }, deps.isolateGuests);
   }
 
   async run(job: JobRecord) {
@@ -152,9 +152,9 @@ class StepBuild {
     const from = findStage(stages, stage, index);
     const base = from === undefined ? await this.#rootBase(index, at) : this.#stageBase(from);
     const name = stages.length > 1 ? `stage ${index}, ` : "";
-    const place = (step: number) => steps[step]?.at ?? `${name}step ${step + 1}`;
-    const stageOf = (wanted: string) => this.#existing(findStage(stages, wanted, index));
-    return new Stage(deps, { steps, base, stageOf, place });
+    const location = (step: number) => steps[step]?.at ?? `${name}step ${step + 1}`;
+    const getStage = (wanted: string) => this.#existing(findStage(stages, wanted, index));
+    return new Stage(deps, { steps, base, getStage, location });
   }
 
   #existing(index = -1): Stage {
@@ -167,7 +167,7 @@ class StepBuild {
     const stage = this.#existing(index);
     const boot = async () => {
       const made = await stage.make();
-      this.#deps.cache.hold(made);
+      this.#deps.cache.pin(made);
       return made;
     };
     const image = builtConfig(stage.base.image, stage.context, {});
@@ -192,19 +192,19 @@ class StepBuild {
     this.#bases.set(index, base);
     const { file, image } = base;
     const { cpuMillis, memoryMib, isolated } = this.#guest;
-    const shape = [cpuMillis, memoryMib, isolated];
+    const machineConfig = [cpuMillis, memoryMib, isolated];
     // Snapshots only fit the versions that made them, and those are known after the trial boot.
     await driver.probe({ signal });
-    const key = sha256([file.digest, shape, await driver.versions()]);
+    const key = sha256([file.digest, machineConfig, await driver.versions()]);
     const boot = async (): Promise<StepResult> => {
-      const { id, dir } = cache.place();
-      const room = await this.#deps.space.hold(snapshotBytes(this.#guest), "snapshot");
+      const { id, dir } = cache.allocate();
+      const reservation = await this.#deps.space.reserve(snapshotBytes(this.#guest), "snapshot");
       try {
         const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir };
         const snapshot = await driver.makeSnapshot(input, { signal, onStep: say });
         return await cache.keep({ id, key, path: [key], snapshot });
       } finally {
-        room.release();
+        reservation.release();
       }
     };
     return { key, image, boot };
@@ -221,9 +221,9 @@ class StepBuild {
     if (artifact?.status !== "READY") {
       throw new AppError("artifact_not_ready", `template ${id} has no root filesystem`);
     }
-    const { command, args, env, workingDir, user = "", start } = guestSpecOf(template.request);
+    const { command, args, env, workingDir, user = "", start } = toGuestSpec(template.request);
     const own = { entrypoint: command, cmd: args, env, working_dir: workingDir, user };
-    const { start: _before, ...config } = configOf(artifact);
+    const { start: _before, ...config } = requireImageConfig(artifact);
     const started = start === undefined ? {} : { start };
     return { file: await this.#deliver(artifact), image: { ...config, ...own, ...started } };
   }
@@ -236,7 +236,7 @@ class StepBuild {
     for (let attempt = 1; ; attempt++) {
       const artifact = await image(reference);
       try {
-        return { file: await this.#deliver(artifact, fetch), image: configOf(artifact) };
+        return { file: await this.#deliver(artifact, fetch), image: requireImageConfig(artifact) };
       } catch (error) {
         const isLost = isAppError(error, "peer_unreachable") || isAppError(error, "fetch_failed");
         if (!isLost || attempt === FETCH_ATTEMPTS) throw error;
@@ -274,7 +274,7 @@ class StepBuild {
     const size = request?.writable_layer_size ?? "";
     const bytes = "snapshot" in from ? from.id : from.digest;
     const fingerprint = sha256([bytes, config, size]);
-    const id = artifactIdOf(fingerprint);
+    const id = toArtifactId(fingerprint);
     await enter("BUILDING_EXT4", { artifact_id: id, template_spec_fingerprint: fingerprint });
     const known = await records.update("artifact", id, (current) => {
       if (current?.status !== "READY") return undefined;
@@ -309,28 +309,28 @@ class StepBuild {
     const { driver, space } = this.#deps;
     const { signal, say } = this.#hooks;
     say("writing the root filesystem");
-    const room = await space.hold(from.snapshot.bytes, "build");
+    const reservation = await space.reserve(from.snapshot.bytes, "build");
     try {
       // The driver works in the snapshot's folder.
       return await flattening.run(from.id, () =>
         driver.flattenSnapshot({ snapshot: from.snapshot, to, keep: true }, { signal }),
       );
     } finally {
-      room.release();
+      reservation.release();
     }
   }
 }
 
 const flattening = new KeyedLock();
 
-function configOf({ artifact_id: id, image_config }: ArtifactRecord): ImageConfig {
+function requireImageConfig({ artifact_id: id, image_config }: ArtifactRecord): ImageConfig {
   if (image_config !== undefined) return image_config;
   throw new AppError("internal", `the image configuration of ${id} is missing`);
 }
 
 export const createStepBuilds = (deps: StepBuildDeps): StepBuilds => ({
   async make(job, hooks) {
-    const build = buildOf(job);
+    const build = parseStoredBuild(job);
     if (build === undefined) throw new AppError("internal", `job ${job.job_id} has no steps`);
     assertCapability(deps.driver, requiredCapability(build));
     return new StepBuild(deps, build, hooks).run(job);

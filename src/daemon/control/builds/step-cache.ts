@@ -39,7 +39,7 @@ const schema = z.looseObject({
 const RECORD = "step.json";
 
 export interface CacheDeps {
-  readonly driver: Pick<RuntimeDriver, "name" | "lackOf" | "removeSnapshot">;
+  readonly driver: Pick<RuntimeDriver, "name" | "verifySnapshot" | "removeSnapshot">;
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   readonly dir: string;
   readonly limitBytes: number;
@@ -61,7 +61,7 @@ export class StepCache {
   readonly #deps: CacheDeps;
   readonly #results = new Map<string, StepResult>();
   /** Ids of results that running builds need, with the number of these builds. */
-  readonly #held = new Map<string, number>();
+  readonly #pins = new Map<string, number>();
   /** Results that are removed as soon as no build pins them. */
   readonly #leaving = new Map<string, StepResult>();
   #loaded: Promise<void> | undefined;
@@ -99,7 +99,7 @@ export class StepCache {
   }
 
   /** Returns an unused id, and the folder for its snapshot. */
-  place(): { readonly id: string; readonly dir: string } {
+  allocate(): { readonly id: string; readonly dir: string } {
     const id = this.#deps.random.uuid().replaceAll("-", "").slice(0, 24);
     return { id, dir: join(this.#deps.dir, id) };
   }
@@ -116,8 +116,8 @@ export class StepCache {
         .sort((a, b) => b.used_ms - a.used_ms);
       for (const one of known) {
         const used = { ...one, used_ms: this.#deps.clock.now() };
-        const lack = await this.#holding(one, async () => {
-          const found = await this.#deps.driver.lackOf(one.snapshot);
+        const lack = await this.#pinning(one, async () => {
+          const found = await this.#deps.driver.verifySnapshot(one.snapshot);
           if (found === undefined) await this.#store(used);
           return found;
         });
@@ -132,7 +132,7 @@ export class StepCache {
 
   /** Stores and pins a snapshot that lies in a folder allocated by this cache. */
   keep(result: Omit<StepResult, "used_ms">): Promise<StepResult> {
-    return this.#holding(result, async () => {
+    return this.#pinning(result, async () => {
       const stored = await this.#store({ ...result, used_ms: this.#deps.clock.now() });
       await this.trim();
       return stored;
@@ -140,8 +140,8 @@ export class StepCache {
   }
 
   /** Pins the result for the caller, who cannot release it if the work fails. */
-  async #holding<T>(result: Pick<StepResult, "id">, work: () => Promise<T>): Promise<T> {
-    this.hold(result);
+  async #pinning<T>(result: Pick<StepResult, "id">, work: () => Promise<T>): Promise<T> {
+    this.pin(result);
     try {
       return await work();
     } catch (error) {
@@ -150,14 +150,14 @@ export class StepCache {
     }
   }
 
-  hold({ id }: Pick<StepResult, "id">): void {
-    this.#held.set(id, (this.#held.get(id) ?? 0) + 1);
+  pin({ id }: Pick<StepResult, "id">): void {
+    this.#pins.set(id, (this.#pins.get(id) ?? 0) + 1);
   }
 
   release({ id }: Pick<StepResult, "id">): void {
-    const left = (this.#held.get(id) ?? 1) - 1;
-    if (left > 0) return void this.#held.set(id, left);
-    this.#held.delete(id);
+    const left = (this.#pins.get(id) ?? 1) - 1;
+    if (left > 0) return void this.#pins.set(id, left);
+    this.#pins.delete(id);
     const leaving = this.#leaving.get(id);
     if (leaving === undefined) return;
     this.#leaving.delete(id);
@@ -185,7 +185,7 @@ export class StepCache {
     const oldest = [...this.#results.values()].sort((a, b) => a.used_ms - b.used_ms);
     for (const one of oldest) {
       if (freed >= bytes) break;
-      if (this.#held.has(one.id)) continue;
+      if (this.#pins.has(one.id)) continue;
       await this.#remove(one);
       freed += one.snapshot.bytes;
     }
@@ -200,7 +200,7 @@ export class StepCache {
 
   async #remove(one: StepResult): Promise<void> {
     this.#results.delete(one.id);
-    if (this.#held.has(one.id)) return void this.#leaving.set(one.id, one);
+    if (this.#pins.has(one.id)) return void this.#leaving.set(one.id, one);
     await this.#deps.driver.removeSnapshot(one.snapshot);
   }
 }

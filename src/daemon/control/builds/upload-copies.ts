@@ -3,7 +3,7 @@
  * the node that received them is lost.
  */
 import {
-  buildOf,
+  parseStoredBuild,
   errorText,
   isActiveJob,
   type Catalog,
@@ -18,7 +18,7 @@ import type { Uploads } from "./uploads.ts";
 const COPIES = 2;
 
 /** Finds the nodes that keep a build's uploads: the one that took the request, and the next one. */
-export function keepersOf(
+export function chooseKeepers(
   { submitted_to: first = "" }: Pick<JobRecord, "submitted_to">,
   nodes: readonly Pick<NodeFact, "node_id" | "healthy" | "drained">[],
 ): string[] {
@@ -28,8 +28,8 @@ export function keepersOf(
   return [...after, ...ids.filter((id) => id < first)].slice(0, COPIES);
 }
 
-const uploadsOf = (job: JobRecord): string[] =>
-  (buildOf(job)?.stages ?? []).flatMap(({ steps }) =>
+const listUploads = (job: JobRecord): string[] =>
+  (parseStoredBuild(job)?.stages ?? []).flatMap(({ steps }) =>
     steps.flatMap((step) => (step.type === "copy" ? (step.upload ?? []) : [])),
   );
 
@@ -48,28 +48,29 @@ export function keepUploads({ catalog, records, nodes, uploads, log }: CopiesDep
   const keep = async (job: JobRecord): Promise<void> => {
     kept.add(job.job_id);
     try {
-      for (const hash of new Set(uploadsOf(job))) await uploads.keep(hash);
+      for (const hash of new Set(listUploads(job))) await uploads.keep(hash);
     } catch (error) {
       kept.delete(job.job_id);
       const facts = { job_id: job.job_id, reason: errorText(error) };
       log.info("the uploads of a build have no copy here yet", facts);
     }
   };
-  const look = (): void => {
+  const reconcile = (): void => {
     const builds = [...records.list("job")].filter(
       (job) => job.build?.["stages"] !== undefined && isActiveJob(job),
     );
     for (const id of kept) if (!builds.some((job) => job.job_id === id)) kept.delete(id);
     for (const job of builds) {
-      if (!kept.has(job.job_id) && keepersOf(job, nodes.all()).includes(nodes.self)) void keep(job);
+      if (!kept.has(job.job_id) && chooseKeepers(job, nodes.all()).includes(nodes.self))
+        void keep(job);
     }
   };
-  const ends = [
+  const unsubscribers = [
     catalog.subscribe((entry) => {
-      if (entry.kind === "job") look();
+      if (entry.kind === "job") reconcile();
     }),
-    nodes.onChange(look),
+    nodes.onChange(reconcile),
   ];
-  look();
-  return () => ends.forEach((end) => end());
+  reconcile();
+  return () => unsubscribers.forEach((end) => end());
 }

@@ -15,7 +15,7 @@ export interface UploadDeps {
   readonly dir: string;
   readonly clock: Pick<Clock, "now">;
   readonly random: Pick<Random, "uuid">;
-  readonly space: Pick<Space, "hold">;
+  readonly space: Pick<Space, "reserve">;
   readonly log: Log;
 }
 
@@ -32,7 +32,7 @@ export interface ReceivedUpload {
 }
 
 /** Space is reserved in increments, because clients need not send a length. */
-const HOLD_BYTES = 64 * 1_048_576;
+const RESERVE_BYTES = 64 * 1_048_576;
 const PART = ".part";
 
 export class Uploads {
@@ -81,21 +81,21 @@ export class Uploads {
     const part = `${path}.${random.uuid()}${PART}`;
     const seen = createHash("sha256");
     let size = 0;
-    let room = await space.hold(HOLD_BYTES, "import");
+    let reservation = await space.reserve(RESERVE_BYTES, "import");
     let file: FileHandle | undefined;
     try {
       file = await open(part, "wx", 0o640);
-      let held = HOLD_BYTES;
+      let held = RESERVE_BYTES;
       for await (const bytes of body) {
         seen.update(bytes);
         size += bytes.length;
         if (size > held) {
-          room.release();
-          room = await space.hold(HOLD_BYTES, "import");
-          held = size + HOLD_BYTES;
+          reservation.release();
+          reservation = await space.reserve(RESERVE_BYTES, "import");
+          held = size + RESERVE_BYTES;
         }
         await file.writeFile(bytes);
-        room.wrote(bytes.length);
+        reservation.wrote(bytes.length);
       }
       await file.sync();
       const found = seen.digest("hex");
@@ -105,7 +105,7 @@ export class Uploads {
       await rename(part, path);
       return { sha256: hash, size_bytes: size };
     } finally {
-      room.release();
+      reservation.release();
       await file?.close();
       await rm(part, { force: true });
     }

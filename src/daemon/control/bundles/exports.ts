@@ -105,7 +105,7 @@ export function createExports(deps: ExportDeps) {
   const elsewhere = (holders: readonly string[]): string =>
     holders.length === 0 ? "no node has it" : `export it on ${[...holders].sort().join(" or ")}`;
 
-  const artifactOf = (record: TemplateRecord): ArtifactRecord => {
+  const requireArtifact = (record: TemplateRecord): ArtifactRecord => {
     const id = record.artifact_id ?? "";
     const artifact = records.get("artifact", id);
     if (artifact?.status !== "READY") {
@@ -125,7 +125,7 @@ export function createExports(deps: ExportDeps) {
     return artifact;
   };
   /** Opens the files of a snapshot on this node, as the driver describes them. */
-  const snapshotOf = async (id: string, signal: AbortSignal | undefined) => {
+  const exportSnapshotFiles = async (id: string, signal: AbortSignal | undefined) => {
     const snapshot = deps.replicas.snapshot(id);
     if (snapshot === undefined) {
       const ready = [...catalog.list("replica", { id })]
@@ -141,7 +141,7 @@ export function createExports(deps: ExportDeps) {
     const made = await deps.driver.exportSnapshot(snapshot, signal === undefined ? {} : { signal });
     return { driver: snapshot.driver, ...made };
   };
-  const compatOf = (id: string): BundleManifest["compat"] => {
+  const replicaVersions = (id: string): BundleManifest["compat"] => {
     const own = facts.get("replica", id);
     const {
       guest_image_version = "",
@@ -162,10 +162,10 @@ export function createExports(deps: ExportDeps) {
       if (status !== "READY" && status !== "PARTIALLY_READY") {
         throw new AppError("wrong_status", `${kind} ${id} is ${status}, not READY`);
       }
-      const artifact = artifactOf(record);
+      const artifact = requireArtifact(record);
       const bytes = store.findDigest(artifact.digest);
       if (bytes === undefined) throw new AppError("artifact_source_missing");
-      const snapshot = kind === "snapshot" ? await snapshotOf(id, signal) : undefined;
+      const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, signal) : undefined;
       const signer = await deps.signer();
       const opened: Opened[] = [];
       try {
@@ -190,7 +190,7 @@ export function createExports(deps: ExportDeps) {
         },
         template: portableTemplate(record),
         artifact: portableArtifact(artifact),
-        compat: compatOf(id),
+        compat: replicaVersions(id),
         ...(snapshot === undefined
           ? {}
           : { snapshot: { driver: snapshot.driver, description: snapshot.description } }),

@@ -31,7 +31,7 @@ export interface Segment {
 }
 
 /** Yields the chunks that the bundle contains, in order, without holes. */
-export function* segmentsOf(manifest: ChunkManifest): Generator<Segment> {
+export function* splitSegments(manifest: ChunkManifest): Generator<Segment> {
   let chunks: number[] = [];
   let sizeBytes = 0;
   for (let index = 0; index < chunkCount(manifest); index++) {
@@ -48,12 +48,12 @@ export function* segmentsOf(manifest: ChunkManifest): Generator<Segment> {
 
 export function storedBytes(manifest: ChunkManifest): number {
   let bytes = 0;
-  for (const segment of segmentsOf(manifest)) bytes += segment.sizeBytes;
+  for (const segment of splitSegments(manifest)) bytes += segment.sizeBytes;
   return bytes;
 }
 
 /** Yields where each chunk of a segment begins, with the run of file bytes that it belongs to. */
-export function* runsOf(
+export function* contiguousRuns(
   { chunks, sizeBytes }: Segment,
   bytes: Uint8Array,
 ): Generator<{ position: number; bytes: Uint8Array }> {

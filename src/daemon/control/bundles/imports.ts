@@ -49,7 +49,7 @@ export interface ImportDeps extends AdoptDeps {
   readonly members: Pick<Members, "config">;
   readonly signer: () => Promise<Signer>;
   readonly provenances: Pick<Provenances, "assertValid">;
-  readonly space: Pick<Space, "hold">;
+  readonly space: Pick<Space, "reserve">;
   readonly jobLog: JobLog;
   readonly log: Log;
   readonly jobDeadlineMs: number;
@@ -74,7 +74,7 @@ export const assertRunnable = ({ snapshot }: BundleManifest, driver: RuntimeDriv
 };
 
 /** Has the driver turn the files into a snapshot. Its root filesystem must be in the store. */
-export async function placeSnapshot(
+export async function installSnapshot(
   deps: Pick<ImportDeps, "store" | "driver" | "replicas">,
   id: string,
   manifest: BundleManifest,
@@ -125,7 +125,7 @@ export function createImports(deps: ImportDeps) {
     );
   };
 
-  const wantedOf = (manifest: BundleManifest, request: ImportRequest): PortableTemplate => {
+  const resolveTemplate = (manifest: BundleManifest, request: ImportRequest): PortableTemplate => {
     const isSnapshot = manifest.kind === "snapshot";
     const made = isSnapshot ? newSnapshotId : newTemplateId;
     const given = request.template_id;
@@ -168,7 +168,7 @@ export function createImports(deps: ImportDeps) {
     );
   };
 
-  const jobOf = (
+  const createImportJob = (
     { manifest, template }: Wanted,
     made: { artifact: ArtifactRecord; fresh: boolean },
     request: ImportRequest,
@@ -217,7 +217,7 @@ export function createImports(deps: ImportDeps) {
       last_error: "",
       updated_at: at,
     };
-    const make = () => placeSnapshot(deps, id, manifest, staged);
+    const make = () => installSnapshot(deps, id, manifest, staged);
     await deps.replicas.take(record, make, async () => {
       await records.update("template", id, (current) => {
         if (current === undefined) return record;
@@ -239,7 +239,7 @@ export function createImports(deps: ImportDeps) {
       await takeSnapshot(wanted, made.artifact, staged);
       return { outcome: "imported", job_id: "" };
     }
-    const job = jobOf(wanted, made, request, context);
+    const job = createImportJob(wanted, made, request, context);
     await records.update("job", job.job_id, () => job);
     const { node_id, key } = wanted.manifest.creator;
     const from = `from a bundle of ${node_id}, signed by ${key}`;
@@ -255,27 +255,31 @@ export function createImports(deps: ImportDeps) {
     const scratch = new ScratchFiles(store, random.uuid());
     const { signal } = context;
     let wanted: Wanted | undefined;
-    let room: Awaited<ReturnType<Space["hold"]>> | undefined;
+    let reservation: Awaited<ReturnType<Space["reserve"]>> | undefined;
     try {
       const manifest = await readBundle(source, {
         ...(signal === undefined ? {} : { signal }),
-        async onManifest(told, signed) {
-          await assertSigned(told, signed, (request.trust ?? []).map(visibleText));
-          const template = wantedOf(told, request);
-          const isPresent = await findPresent(template, told.artifact.digest);
-          wanted = { manifest: told, template, isPresent };
+        async onManifest(incoming, signed) {
+          await assertSigned(incoming, signed, (request.trust ?? []).map(visibleText));
+          const template = resolveTemplate(incoming, request);
+          const isPresent = await findPresent(template, incoming.artifact.digest);
+          wanted = { manifest: incoming, template, isPresent };
           if (isPresent) return;
-          assertAdoptable(records.get("artifact", told.artifact.artifact_id), told.artifact);
-          await deps.provenances.assertValid(takeProvenance(told.artifact));
-          assertRunnable(told, deps.driver);
-          if (told.kind === "template") targetNodes(nodes.all(), request.distribution_scope ?? []);
-          const bytes = told.files.reduce((sum, file) => sum + file.stored_bytes, 0);
-          room = await deps.space.hold(bytes, "import");
+          assertAdoptable(
+            records.get("artifact", incoming.artifact.artifact_id),
+            incoming.artifact,
+          );
+          await deps.provenances.assertValid(takeProvenance(incoming.artifact));
+          assertRunnable(incoming, deps.driver);
+          if (incoming.kind === "template")
+            targetNodes(nodes.all(), request.distribution_scope ?? []);
+          const bytes = incoming.files.reduce((sum, file) => sum + file.stored_bytes, 0);
+          reservation = await deps.space.reserve(bytes, "import");
         },
         onFile: async (file, chunks) =>
           wanted?.isPresent === true
             ? NOWHERE
-            : scratch.begin(file, chunks, (bytes) => room?.wrote(bytes)),
+            : scratch.begin(file, chunks, (bytes) => reservation?.wrote(bytes)),
       });
       if (wanted === undefined) throw new AppError("internal", "a bundle without manifest");
       const staged = await scratch.finish();
@@ -291,7 +295,7 @@ export function createImports(deps: ImportDeps) {
         signed_by: { node_id, cluster_id, key },
       };
     } finally {
-      await scratch.drop().finally(() => room?.release());
+      await scratch.drop().finally(() => reservation?.release());
     }
   };
 

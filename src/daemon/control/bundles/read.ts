@@ -25,14 +25,14 @@ import {
   SUM_BYTES,
   chunksName,
   findWrongChunk,
-  runsOf,
+  contiguousRuns,
   segmentName,
-  segmentsOf,
+  splitSegments,
   sha256,
   storedBytes,
   type Segment,
 } from "./format.ts";
-import { BLOCK_BYTES, END_BYTES, paddingOf, readTarHeader } from "./tar.ts";
+import { BLOCK_BYTES, END_BYTES, paddingBytes, readTarHeader } from "./tar.ts";
 
 /** Receives the bytes of one sparse file, which has `sizeBytes` in the end. */
 export interface FileSink {
@@ -79,7 +79,7 @@ export class Members {
       throw invalidBundle(`${name} has ${sizeBytes} bytes`);
     }
     const bytes = await this.#input.take(sizeBytes);
-    const padding = await this.#input.take(paddingOf(sizeBytes));
+    const padding = await this.#input.take(paddingBytes(sizeBytes));
     if (padding.some((byte) => byte !== 0)) throw invalidBundle(`${name} is not padded with zeros`);
     return { name, bytes };
   }
@@ -141,20 +141,20 @@ export async function readFile(
   const manifest = await readChunks(members, index, file);
   const sink = await reader.onFile(file, manifest);
   let number = 0;
-  for (const segment of segmentsOf(manifest)) {
+  for (const segment of splitSegments(manifest)) {
     reader.signal?.throwIfAborted();
     const bytes = await readSegment(members, { file: index, segment: number++ }, segment);
     const wrong = findWrongChunk(manifest, segment, bytes);
     if (wrong !== undefined) throw invalidBundle(`chunk ${wrong} of ${file.name} is damaged`);
-    for (const run of runsOf(segment, bytes)) await sink.write(run.position, run.bytes);
+    for (const run of contiguousRuns(segment, bytes)) await sink.write(run.position, run.bytes);
   }
 }
 
 /** Checks the member with the sum of all bytes so far, and the end of the archive. */
 export async function readEnd(input: BundleInput, name: string, sum: Hash): Promise<void> {
   const expected = sum.copy().digest();
-  const told = await new Members(input).next([name], { min: SUM_BYTES, max: SUM_BYTES });
-  if (!told.bytes.equals(expected)) throw invalidBundle("its checksum does not match");
+  const stored = await new Members(input).next([name], { min: SUM_BYTES, max: SUM_BYTES });
+  if (!stored.bytes.equals(expected)) throw invalidBundle("its checksum does not match");
   const end = await input.take(END_BYTES);
   if (end.some((byte) => byte !== 0)) throw invalidBundle("its end marker is damaged");
   await input.end();

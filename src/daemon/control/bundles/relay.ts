@@ -70,7 +70,7 @@ export function createRelay(deps: RelayDeps): { open: RelayDeps["open"] } {
       try {
         return await deps.open(templateId, signal);
       } catch (error) {
-        const holders = holdersOf(error).filter((node) => deps.isUp(node));
+        const holders = holdersFromError(error).filter((node) => deps.isUp(node));
         const reasons: string[] = [];
         for (const node of holders.sort()) {
           try {
@@ -81,14 +81,14 @@ export function createRelay(deps: RelayDeps): { open: RelayDeps["open"] } {
           }
         }
         if (!isAppError(error) || reasons.length === 0) throw error;
-        const told = `${error.message} (${reasons.join("; ")})`;
-        throw new AppError(error.code, told, { meta: { ...error.meta }, cause: error });
+        const message = `${error.message} (${reasons.join("; ")})`;
+        throw new AppError(error.code, message, { meta: { ...error.meta }, cause: error });
       }
     },
   };
 }
 
-function holdersOf(error: unknown): string[] {
+function holdersFromError(error: unknown): string[] {
   const holders = isAppError(error) ? error.meta["holders"] : undefined;
   return Array.isArray(holders) ? holders.map(String) : [];
 }

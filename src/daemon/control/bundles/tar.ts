@@ -45,5 +45,5 @@ export function readTarHeader<N extends string>(
 }
 
 /** Zeros that follow a member's bytes. */
-export const paddingOf = (sizeBytes: number): number =>
+export const paddingBytes = (sizeBytes: number): number =>
   (BLOCK_BYTES - (sizeBytes % BLOCK_BYTES)) % BLOCK_BYTES;

@@ -17,10 +17,10 @@ import {
   chunksName,
   findWrongChunk,
   segmentName,
-  segmentsOf,
+  splitSegments,
   type Segment,
 } from "./format.ts";
-import { END_BYTES, paddingOf, tarHeader } from "./tar.ts";
+import { END_BYTES, paddingBytes, tarHeader } from "./tar.ts";
 
 export interface BundleContent {
   /** Open for reading. The caller closes it. */
@@ -42,7 +42,7 @@ const WORTH = 0.9;
 export function* member(name: string, bytes: Uint8Array): Generator<Uint8Array> {
   yield tarHeader(name, bytes.length);
   yield bytes;
-  const padding = paddingOf(bytes.length);
+  const padding = paddingBytes(bytes.length);
   if (padding > 0) yield Buffer.alloc(padding);
 }
 
@@ -77,7 +77,7 @@ async function* contentMembers(
 ): AsyncGenerator<Uint8Array> {
   yield* member(chunksName(index), encodeChunkManifest(content.manifest));
   let number = 0;
-  for (const segment of segmentsOf(content.manifest)) {
+  for (const segment of splitSegments(content.manifest)) {
     signal?.throwIfAborted();
     const plain = await readSegment(content, segment);
     const deflated = await zlibCompressor.deflate(plain);
@@ -87,7 +87,7 @@ async function* contentMembers(
   }
 }
 
-async function* membersOf(deps: BundleDeps): AsyncGenerator<Uint8Array> {
+async function* writeMembers(deps: BundleDeps): AsyncGenerator<Uint8Array> {
   const text = Buffer.from(`${JSON.stringify(deps.manifest, null, 2)}\n`);
   yield* member(MANIFEST, text);
   yield* member(SIGNATURE, await deps.sign(text));
@@ -102,7 +102,7 @@ async function* membersOf(deps: BundleDeps): AsyncGenerator<Uint8Array> {
  * @throws AppError artifact_corrupt; the bytes sent so far are not a complete bundle
  */
 export const writeBundle = (deps: BundleDeps): AsyncGenerator<Uint8Array> =>
-  withEnd(membersOf(deps), SUM);
+  withEnd(writeMembers(deps), SUM);
 
 /** Adds a member with the sum of all bytes, and the end of the archive. */
 export async function* withEnd(

@@ -7,7 +7,7 @@ import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError, isNoFile } from "../../../domain/index.ts";
-import { START_ALONE, type Salvage } from "../../../gossip/index.ts";
+import { START_STANDALONE, type Salvage } from "../../../gossip/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 
 const schema = z.looseObject({
@@ -47,7 +47,7 @@ export async function readClusterFile(dataDir: string): Promise<ClusterFile | un
   } catch (cause) {
     throw new AppError(
       "config_invalid",
-      `${path} is damaged: restore it, or move it out of the data folder: ${START_ALONE}`,
+      `${path} is damaged: restore it, or move it out of the data folder: ${START_STANDALONE}`,
       { cause },
     );
   }

@@ -162,8 +162,8 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
 
   /** Reports whether a member says that this node was removed. */
   const wasRemoved = async (): Promise<boolean> => {
-    const asked = cluster.members.others().map(async (other) => {
-      const peer = cluster.members.peerOf(other);
+    const checks = cluster.members.others().map(async (other) => {
+      const peer = cluster.members.findPeer(other);
       if (peer === undefined) return false;
       try {
         await cluster.admission.hello(peer);
@@ -172,7 +172,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
         return isAppError(error, "node_removed");
       }
     });
-    return (await Promise.all(asked)).includes(true);
+    return (await Promise.all(checks)).includes(true);
   };
 
   const leave: ClusterService["leave"] = async ({ force, accept_data_loss }) => {
@@ -214,9 +214,9 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
 
   const connectMember = async (address: string): Promise<Connected> => {
     assertClustered();
-    const place = addressToDial(address);
-    const peer = await cluster.transport.dial([place], { timeoutMs: CONNECT_TIMEOUT_MS });
-    const node_id = cluster.members.nodeOf(peer);
+    const multiaddr = addressToDial(address);
+    const peer = await cluster.transport.dial([multiaddr], { timeoutMs: CONNECT_TIMEOUT_MS });
+    const node_id = cluster.members.findNode(peer);
     if (node_id === undefined) {
       throw new AppError("not_a_member", `the node at ${address} is not a member of this cluster`);
     }
@@ -226,7 +226,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
       // The members stay connected. The cluster's warnings report the clock.
       if (!isAppError(error, "clock_skew")) throw error;
     }
-    log.info("connected to a member by address", { node_id, address: place });
+    log.info("connected to a member by address", { node_id, address: multiaddr });
     return { node_id };
   };
 

@@ -66,16 +66,18 @@ export const refusedMessages = ({
   transport,
   members,
 }: Pick<Cluster, "transport" | "members">): RefusedMessage[] =>
-  transport.refusals().map(({ at, peer, channel, reason, count, sizeBytes, content }) => ({
-    at: iso(at),
-    count,
-    peer_id: peer,
-    node_id: members.nodeOf(peer) ?? "",
-    channel,
-    reason,
-    size_bytes: sizeBytes,
-    content: Buffer.from(content).toString("base64"),
-  }));
+  transport
+    .quarantinedMessages()
+    .map(({ at, peer, channel, reason, count, sizeBytes, content }) => ({
+      at: iso(at),
+      count,
+      peer_id: peer,
+      node_id: members.findNode(peer) ?? "",
+      channel,
+      reason,
+      size_bytes: sizeBytes,
+      content: Buffer.from(content).toString("base64"),
+    }));
 
 export function quorumView({ cluster }: Pick<ClusterViewDeps, "cluster">): ClusterView["quorum"] {
   const { members, liveness, registers, warnings } = cluster;
@@ -140,7 +142,7 @@ function memberViews(
         ...member,
         self,
         voter: config.voters.nodes.includes(id),
-        liveness: liveness.stateOf(id),
+        liveness: liveness.getState(id),
         liveness_since: iso(liveness.since(id)),
         connected: self || connected.has(member.peer_id),
         wanted,

@@ -12,7 +12,7 @@ type Home = Pick<IdentityInput, "hostMark" | "machine" | "folder" | "findDaemon"
 
 const sha256 = (text: string): string => createHash("sha256").update(text).digest("hex");
 
-export async function homeOf(dataDir: string): Promise<Home> {
+export async function readHome(dataDir: string): Promise<Home> {
   const id = (await readFile("/etc/machine-id", "utf8").catch(() => "")).trim();
   const folder = resolve(dataDir);
   return {

@@ -17,7 +17,7 @@ import {
   type Random,
 } from "../../../domain/index.ts";
 import {
-  START_ALONE,
+  START_STANDALONE,
   connectPeers,
   keepIdentity,
   openSigner,
@@ -34,7 +34,7 @@ import {
   type ClusterFile,
 } from "./cluster-file.ts";
 import type { Config } from "../../host/config.ts";
-import { homeOf } from "./home.ts";
+import { readHome } from "./home.ts";
 import { forgetLeftBehind, leaveBehind } from "./left-behind.ts";
 
 const IDENTITY = "identity.key";
@@ -69,21 +69,21 @@ export interface Membership {
    */
   renewIdentity(clusterId: string): Promise<void>;
   /** Starts libp2p with that key. @throws AppError config_invalid, identity_copied */
-  connect(presharedKey: string, admitStrangers: () => boolean): Promise<Transport>;
+  connect(presharedKey: string, admitUnauthenticated: () => boolean): Promise<Transport>;
   /**
    * False while another daemon may run with this node's identity: the data folder comes from
    * elsewhere, and no member has confirmed yet that it is the only one.
    */
-  isProven(): boolean;
+  isVerified(): boolean;
   /** Records that a member has confirmed it. */
-  prove(): Promise<void>;
+  markVerified(): Promise<void>;
 }
 
 /**
  * Returns the catalog's id, which is created with it. cluster.json names the catalog that belongs
  * to it.
  */
-async function catalogIdOf(catalog: OpenedCatalog, random: Random): Promise<string> {
+async function ensureCatalogId(catalog: OpenedCatalog, random: Random): Promise<string> {
   const table = catalog.table("setting");
   const known = await table.get(CATALOG_ID);
   if (typeof known === "string") return known;
@@ -101,7 +101,7 @@ const isForgotten = (file: ClusterFile | undefined): boolean =>
  * mode 0600: it continues alone. Drops nothing, because this node's data may exist nowhere else.
  * Returns undefined if the catalog is not that of a member.
  */
-function exitOf(catalog: Catalog): ClusterFile | undefined {
+function inferExit(catalog: Catalog): ClusterFile | undefined {
   const config = catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value;
   if (config === undefined) return undefined;
   const { cluster_id } = config;
@@ -125,7 +125,7 @@ async function openKept(
     readAhead,
     forgetReplicated: isForgotten(file),
   });
-  const exit = file === undefined ? exitOf(catalog) : undefined;
+  const exit = file === undefined ? inferExit(catalog) : undefined;
   if (exit === undefined) return { catalog, file };
   const name = deps.config.node_id;
   log.warn(
@@ -187,7 +187,7 @@ export async function openMembership(
       await removeClusterFile(dataDir);
       file = undefined;
     }
-    const catalogId = await catalogIdOf(catalog, random);
+    const catalogId = await ensureCatalogId(catalog, random);
     if (file?.state === "entering") {
       await catalog.merge([file.admission as Entry]);
       await catalog.table("setting").delete(KNOCKED_AT);
@@ -200,19 +200,19 @@ export async function openMembership(
         "identity_copied",
         `${dataDir}: the catalog is not the one that belongs to cluster.json, and a voter that has ` +
           "forgotten its promises must not vote: restore the catalog that belongs to " +
-          `cluster.json, or move cluster.json out of the data folder: ${START_ALONE}`,
+          `cluster.json, or move cluster.json out of the data folder: ${START_STANDALONE}`,
       );
     }
     let key = file?.preshared_key ?? "";
-    let isProven = true;
+    let isVerified = true;
     const identity = async (): Promise<IdentityInput> => ({
       dataDir,
       nodeId: config.node_id,
-      ...(await homeOf(dataDir)),
+      ...(await readHome(dataDir)),
       // Members know a key by its name. A node outside of a cluster may have been renamed since.
       mayRename: file === undefined,
-      isAlone: file === undefined || !hasOthers(catalog),
-      onDoubt: () => (isProven = false),
+      isStandalone: file === undefined || !hasOthers(catalog),
+      onDoubt: () => (isVerified = false),
       log,
     });
     const membership: Membership = {
@@ -228,23 +228,23 @@ export async function openMembership(
         await rm(join(dataDir, IDENTITY), { force: true });
         await settings.put(KNOCKED_AT, entrance);
       },
-      connect: async (presharedKey, admitStrangers) => {
+      connect: async (presharedKey, admitUnauthenticated) => {
         key = presharedKey;
         return connectPeers({
           ...(await identity()),
           presharedKey,
           listen: [config.p2p_listen],
           announce: config.p2p_announce,
-          admitStrangers,
+          admitUnauthenticated,
           log: log.child({ module: "p2p" }),
           clock,
           random,
         });
       },
-      isProven: () => isProven,
-      async prove() {
-        if (isProven) return;
-        isProven = true;
+      isVerified: () => isVerified,
+      async markVerified() {
+        if (isVerified) return;
+        isVerified = true;
         log.info("the data folder was moved; no other daemon uses this node's identity");
         await keepIdentity(await identity());
       },

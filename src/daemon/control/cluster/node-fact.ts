@@ -38,7 +38,7 @@ export interface NodeFactDeps {
   /** Pause between stale replicas that are made again; 0 disables it. */
   readonly resnapshotIntervalMs: number;
   readonly retention: NonNullable<NodeFact["retention_rule"]>;
-  readonly untoldAddresses: () => readonly string[];
+  readonly unpublishedAddresses: () => readonly string[];
   /** End of this node's audit trail, for others to note. */
   readonly auditHead: () => Promise<AuditHead | undefined>;
   /** True when this node has READY replicas of all its templates. */
@@ -78,7 +78,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     const { extra, ...versions } = await deps.driver.versions();
     const last = facts.get("node", facts.nodeId);
     const driver_error = deps.driverFailure?.();
-    const p2p_addresses = [...deps.untoldAddresses()];
+    const p2p_addresses = [...deps.unpublishedAddresses()];
     const end = deps.certificateEnd?.();
     const audit_head = await deps.auditHead();
     const fact: NodeFact = {
@@ -111,9 +111,9 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       memory_bytes: deps.memoryBytes,
       storage: await deps.meter.measure(),
     };
-    const told = hideGuestVersions(fact, deps.nodes.all());
-    if (last === undefined || essence(last) !== essence(told) || hasMoved(fact, last)) {
-      await facts.put("node", fact.node_id, told);
+    const published = hideGuestVersions(fact, deps.nodes.all());
+    if (last === undefined || essence(last) !== essence(published) || hasMoved(fact, last)) {
+      await facts.put("node", fact.node_id, published);
     }
     return fact;
   };

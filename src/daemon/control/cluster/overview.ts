@@ -23,7 +23,7 @@ export interface OverviewDeps {
   /** Templates and snapshots, in any order. */
   readonly builds: readonly Build[];
   readonly jobs: readonly JobRecord[];
-  readonly jobOf: (jobId: string) => JobRecord | undefined;
+  readonly getJob: (jobId: string) => JobRecord | undefined;
   /** True if the configuration makes this a node that runs no sandboxes. */
   readonly rootfsOnly: boolean;
 }
@@ -35,9 +35,9 @@ const countBy = <T>(items: readonly T[], of: (item: T) => string): Record<string
 };
 
 export function createOverview(deps: OverviewDeps): Overview {
-  const { services, builds, jobs, jobOf, rootfsOnly } = deps;
+  const { services, builds, jobs, getJob, rootfsOnly } = deps;
   const node = services.nodes.get("self");
-  const failed = failedBuilds(builds, jobOf);
+  const failed = failedBuilds(builds, getJob);
   const templates = builds.filter(({ kind }) => kind === "template");
   return {
     node,

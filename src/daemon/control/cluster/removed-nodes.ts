@@ -45,11 +45,11 @@ export class RemovedNodesWorker {
       catalog.subscribe(({ kind, id }) => {
         if (kind !== "job") return;
         const job = this.#deps.records.get("job", id);
-        if (job !== undefined && this.#isLeft(job)) this.#lookAfter(SETTLE_MS);
+        if (job !== undefined && this.#isLeft(job)) this.#schedulePass(SETTLE_MS);
       }),
-      nodes.onChange(() => this.#lookAfter(SETTLE_MS)),
+      nodes.onChange(() => this.#schedulePass(SETTLE_MS)),
     );
-    this.#lookAfter(SETTLE_MS);
+    this.#schedulePass(SETTLE_MS);
   }
 
   async stop(): Promise<void> {
@@ -59,7 +59,7 @@ export class RemovedNodesWorker {
     await this.#pass;
   }
 
-  #lookAfter(milliseconds: number): void {
+  #schedulePass(milliseconds: number): void {
     if (this.#stopped) return;
     this.#timer ??= this.#deps.clock.after(milliseconds, () => {
       this.#timer = undefined;
@@ -101,7 +101,7 @@ export class RemovedNodesWorker {
     } catch (error) {
       const reason = errorText(error);
       log.warn("an operation of a removed node could not be ended yet", { ...fields, reason });
-      this.#lookAfter(RETRY_MS);
+      this.#schedulePass(RETRY_MS);
     }
   }
 }

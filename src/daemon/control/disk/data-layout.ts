@@ -9,8 +9,8 @@ import {
   type DriverSnapshot,
 } from "../../../domain/index.ts";
 import type { Facts, Records } from "../records/records.ts";
-import type { Keeps } from "./pins.ts";
-import type { Place } from "./orphans.ts";
+import type { Pins } from "./pins.ts";
+import type { LayoutEntry } from "./orphans.ts";
 
 /** Time to keep damaged artifacts for examination. */
 const DAMAGED_MS = 7 * 24 * 60 * 60_000;
@@ -20,13 +20,13 @@ const STARTING_MS = 10 * 60_000;
 /** Scratch files without a job exist only for a moment. */
 const SCRATCH_MS = 30_000;
 
-export interface PlaceDeps {
+export interface DataLayoutDeps {
   readonly catalog: Catalog;
   readonly records: Records;
   readonly facts: Facts;
   readonly store: Pick<ArtifactStore, "inventory" | "isPartialOpen">;
   readonly dataDir: string;
-  readonly keeps: Keeps;
+  readonly pins: Pins;
   /**
    * Reports whether this node is creating, fetching or removing something for the template or
    * snapshot.
@@ -34,8 +34,8 @@ export interface PlaceDeps {
   readonly isWorking: (templateId: string) => boolean;
 }
 
-export interface Places {
-  readonly places: readonly Place[];
+export interface DataLayout {
+  readonly layout: readonly LayoutEntry[];
   /**
    * Loads the rows that name folders, and the files beside bytes without a record.
    * @param withReasons false leaves out what only `whyKept` needs: a scan of every folder
@@ -43,8 +43,8 @@ export interface Places {
   prepare(withReasons?: boolean): Promise<void>;
 }
 
-export function createPlaces(deps: PlaceDeps): Places {
-  const { catalog, records, facts, store, isWorking, keeps } = deps;
+export function createDataLayout(deps: DataLayoutDeps): DataLayout {
+  const { catalog, records, facts, store, isWorking, pins } = deps;
   let rows: ReadonlySet<string> = new Set();
   let sandboxes: ReadonlySet<string> = new Set();
   let held: ReadonlySet<string> = new Set();
@@ -69,7 +69,7 @@ export function createPlaces(deps: PlaceDeps): Places {
     store.inventory().some(({ artifact }) => artifact.digest === digest) ||
     [...records.list("artifact")].some((artifact) => artifact.digest === digest);
   const whyBytes = (digest: string): string | undefined =>
-    unread.has(digest) ? "the record beside it cannot be read" : keeps.whyBytes(digest);
+    unread.has(digest) ? "the record beside it cannot be read" : pins.whyBytes(digest);
   /**
    * Recognises a snapshot of a template's guest (`<id>.g<generation>`) or of a sandbox (`<id>`).
    */
@@ -101,9 +101,9 @@ export function createPlaces(deps: PlaceDeps): Places {
       sandboxes = running;
       held = new Set(store.inventory().map(({ artifact }) => artifact.digest));
       unread = await findUnread(join(deps.dataDir, "artifacts/sha256"), (hex) => isHeld(hex));
-      if (withReasons) await keeps.refresh();
+      if (withReasons) await pins.refresh();
     },
-    places: [
+    layout: [
       { folder: "artifacts", isKnown: (name) => FOLDERS.has(name) },
       {
         folder: "artifacts/sha256",
@@ -115,7 +115,7 @@ export function createPlaces(deps: PlaceDeps): Places {
         folder: "artifacts/damaged",
         isKnown: () => false,
         // Further copies of the same digest have a number.
-        whyKept: (name) => keeps.whyBytes(hex(name.replace(/\.\d+$/, ""))),
+        whyKept: (name) => pins.whyBytes(hex(name.replace(/\.\d+$/, ""))),
         leastMs: DAMAGED_MS,
       },
       {
@@ -125,7 +125,7 @@ export function createPlaces(deps: PlaceDeps): Places {
       ...["templates", "snapshots"].map((folder) => ({
         folder,
         isKnown: isSnapshot,
-        whyKept: (name: string) => keeps.whyFolder(folder, name),
+        whyKept: (name: string) => pins.whyFolder(folder, name),
       })),
       {
         folder: "sandboxes",
@@ -135,22 +135,22 @@ export function createPlaces(deps: PlaceDeps): Places {
         whyKept: () => "a sandbox's disk may exist only here",
         quietMs: STARTING_MS,
       },
-      ...scratchPlaces(deps),
+      ...scratchEntries(deps),
     ],
   };
 }
 
 /** A failing disk also refuses to remove scratch files, which would stay until the next start. */
-function scratchPlaces({ records, facts }: PlaceDeps): Place[] {
+function scratchEntries({ records, facts }: DataLayoutDeps): LayoutEntry[] {
   // Jobs share builds, so a file may outlive the job that it is named after.
   const hasJob = () =>
     [...records.list("job")].some((job) => isActiveJob(job) && job.worked_by === facts.nodeId);
-  const places: Place[] = [
+  const layout: LayoutEntry[] = [
     { folder: "work", isKnown: (name) => !/^(job|commit|\.trial)-/.test(name) || hasJob() },
     { folder: "work/artifacts", isKnown: (name) => name.startsWith("import-") || hasJob() },
     { folder: "work/swept", isKnown: () => false },
   ];
-  return places.map((place) => ({ ...place, quietMs: SCRATCH_MS }));
+  return layout.map((entry) => ({ ...entry, quietMs: SCRATCH_MS }));
 }
 
 async function findUnread(

@@ -1,6 +1,11 @@
 /** Messages between nodes about their disks. */
 import { z } from "zod";
-import { storageSchema, wasteSchema, type NodeStorage, type Waste } from "../../../domain/index.ts";
+import {
+  storageSchema,
+  reclaimableSpaceSchema,
+  type NodeStorage,
+  type ReclaimableSpace,
+} from "../../../domain/index.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
 
@@ -27,7 +32,7 @@ export const storageProtocol = defineProtocol({
         /** Name of the file to remove. Nodes of earlier versions ignore it. */
         remove: z.string().max(1_024).optional(),
       }),
-      response: wasteSchema,
+      response: reclaimableSpaceSchema,
     },
   },
 });
@@ -43,7 +48,7 @@ export interface LocalDisk {
    * Lists unneeded files. `sweep` removes the orphans that are due; `remove` removes one by name,
    * even if there is a reason to keep it.
    */
-  waste(sweep: boolean, remove?: string): Promise<Waste>;
+  reclaimable(sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
 }
 
 /** Calls any member, including this node. */
@@ -55,7 +60,7 @@ export interface DiskRpc {
   /** @throws AppError peer_unreachable, wire_invalid; also if the node has an earlier release */
   packages(nodeId: string, digest: string): Promise<Uint8Array | undefined>;
   /** @throws AppError peer_unreachable, wire_invalid */
-  waste(nodeId: string, sweep: boolean, remove?: string): Promise<Waste>;
+  reclaimable(nodeId: string, sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
 }
 
 export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): DiskRpc {
@@ -67,7 +72,7 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
       const packages = await own.packages(digest);
       return packages === undefined ? {} : { packages: Buffer.from(packages).toString("base64") };
     },
-    waste: ({ sweep, remove }) => own.waste(sweep, remove),
+    waste: ({ sweep, remove }) => own.reclaimable(sweep, remove),
   });
 
   const client = createRpcClient(deps, storageProtocol);
@@ -83,8 +88,8 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
       const { packages } = await client.call(nodeId, "packages", { digest });
       return packages === undefined ? undefined : Buffer.from(packages, "base64");
     },
-    waste(nodeId, sweep, remove) {
-      if (nodeId === members.self) return own.waste(sweep, remove);
+    reclaimable(nodeId, sweep, remove) {
+      if (nodeId === members.self) return own.reclaimable(sweep, remove);
       const options = sweep || remove !== undefined ? { timeoutMs: SWEEP_TIMEOUT_MS } : {};
       return client.call(nodeId, "waste", { sweep, remove }, options);
     },

@@ -76,9 +76,11 @@ export function createDiskMeter({ dir, clock, thresholds, counts }: MeterDeps): 
           ...(files === 0 ? {} : { inode_usage_pct: usagePercent(files - ffree, files) }),
         };
         const measured = storageFrom(metrics, now, thresholds);
-        const refusal = await tryWrite(join(dir, `.trial-${trials++}`));
+        const writeError = await tryWrite(join(dir, `.trial-${trials++}`));
         last =
-          refusal === undefined ? measured : refusingStorage(measured, refusal.code, refusal.text);
+          writeError === undefined
+            ? measured
+            : refusingStorage(measured, writeError.code, writeError.text);
       } catch (error) {
         last = unknownStorage(errorText(error), now, last);
       }

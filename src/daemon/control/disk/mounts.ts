@@ -28,22 +28,22 @@ export const noMounts: Mounts = {
 /** @param folders below the data folder; the data folder itself is always among them */
 export function watchMounts(dataDir: string, folders: readonly string[], log: Log): Mounts {
   const known = new Map<string, string>();
-  let told = "";
+  let lastLogged = "";
   let isMoved = false;
   let listener: (reason: string) => void = () => undefined;
-  const identityOf = (folder: string): string => {
+  const folderIdentity = (folder: string): string => {
     const { dev, ino } = statSync(join(dataDir, folder), { bigint: true });
     return `${dev}:${ino}`;
   };
-  const add = (folder: string) => void known.set(folder, identityOf(folder));
+  const add = (folder: string) => void known.set(folder, folderIdentity(folder));
   for (const folder of ["", ...folders]) add(folder);
 
   /** A folder that can't be examined now may be unchanged, and a restart would not help. */
-  const look = (): { reason: string; isMoved: boolean } | undefined => {
+  const inspect = (): { reason: string; isMoved: boolean } | undefined => {
     for (const [folder, identity] of known) {
       const name = folder || "the data folder";
       try {
-        if (identityOf(folder) === identity) continue;
+        if (folderIdentity(folder) === identity) continue;
         return { reason: `${name} is on another filesystem, or was replaced`, isMoved: true };
       } catch (error) {
         return isNoFile(error)
@@ -54,12 +54,12 @@ export function watchMounts(dataDir: string, folders: readonly string[], log: Lo
     return undefined;
   };
   const changed = (): string | undefined => {
-    const found = look();
+    const found = inspect();
     const reason = found?.reason ?? "";
-    if (reason !== "" && reason !== told) {
+    if (reason !== "" && reason !== lastLogged) {
       log.error("nothing is removed, because a folder has changed since the start", { reason });
     }
-    told = reason;
+    lastLogged = reason;
     if (found?.isMoved === true && !isMoved) {
       isMoved = true;
       listener(reason);
@@ -76,7 +76,7 @@ export function watchMounts(dataDir: string, folders: readonly string[], log: Lo
     add,
     onMoved(next) {
       listener = next;
-      if (isMoved) next(told);
+      if (isMoved) next(lastLogged);
     },
   };
 }

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { errorText, KeyedLock, type Clock, type Log, type Orphan } from "../../../domain/index.ts";
 
 /** One folder of the data folder, and how to recognise its known content. */
-export interface Place {
+export interface LayoutEntry {
   /** Path below the data folder, such as `artifacts/partial`. */
   readonly folder: string;
   /** Synchronous, so that nothing can happen between the check and the removal. */
@@ -31,7 +31,7 @@ export interface OrphanDeps {
   readonly dataDir: string;
   /** Folder on the same filesystem that is emptied at the start. */
   readonly workDir: string;
-  readonly places: readonly Place[];
+  readonly layout: readonly LayoutEntry[];
   readonly graceMs: number;
   readonly clock: Pick<Clock, "now">;
   readonly log: Log;
@@ -82,26 +82,26 @@ async function measure(path: string, depth = DEPTH): Promise<Extent> {
 }
 
 export function createOrphans(deps: OrphanDeps): Orphans {
-  const { clock, dataDir, log, places } = deps;
+  const { clock, dataDir, log, layout } = deps;
   let last: readonly Orphan[] = [];
   let counter = 0;
   const lock = new KeyedLock();
 
   /** Milliseconds until the entry is removed; negative when it is due. */
-  const leftMs = (place: Place, changedMs: number, urgent: boolean): number => {
+  const leftMs = (entry: LayoutEntry, changedMs: number, urgent: boolean): number => {
     const graceMs = urgent ? Math.min(deps.graceMs, URGENT_MS) : deps.graceMs;
-    return changedMs + Math.max(place.leastMs ?? 0, graceMs) - clock.now();
+    return changedMs + Math.max(entry.leastMs ?? 0, graceMs) - clock.now();
   };
 
-  const look = async (place: Place, name: string): Promise<Orphan | undefined> => {
+  const inspect = async (entry: LayoutEntry, name: string): Promise<Orphan | undefined> => {
     try {
-      const { bytes, changedMs } = await measure(join(dataDir, place.folder, name));
-      if (clock.now() - changedMs < (place.quietMs ?? 0)) return undefined;
-      const kept = place.whyKept?.(name);
-      const dueMs = clock.now() + leftMs(place, changedMs, false);
+      const { bytes, changedMs } = await measure(join(dataDir, entry.folder, name));
+      if (clock.now() - changedMs < (entry.quietMs ?? 0)) return undefined;
+      const kept = entry.whyKept?.(name);
+      const dueMs = clock.now() + leftMs(entry, changedMs, false);
       return {
         node_id: deps.nodeId,
-        folder: place.folder,
+        folder: entry.folder,
         name,
         bytes,
         changed_at: new Date(changedMs).toISOString(),
@@ -114,30 +114,30 @@ export function createOrphans(deps: OrphanDeps): Orphans {
       return undefined;
     }
   };
-  const lookAll = async (withReasons = true): Promise<Orphan[]> => {
+  const scanAll = async (withReasons = true): Promise<Orphan[]> => {
     await deps.prepare?.(withReasons);
     const found: Orphan[] = [];
-    for (const place of places) {
-      const names = await readdir(join(dataDir, place.folder)).catch(() => []);
+    for (const entry of layout) {
+      const names = await readdir(join(dataDir, entry.folder)).catch(() => []);
       for (const name of names.sort()) {
-        const orphan = place.isKnown(name) ? undefined : await look(place, name);
+        const orphan = entry.isKnown(name) ? undefined : await inspect(entry, name);
         if (orphan !== undefined) found.push(orphan);
       }
     }
     // Mostly there is no orphan, and no reason is needed.
-    return withReasons || found.length === 0 ? found : lookAll();
+    return withReasons || found.length === 0 ? found : scanAll();
   };
 
   /** Renames the entry synchronously, so that nothing can intervene, and then removes it. */
-  const remove = async (place: Place, orphan: Orphan, isMeant = false): Promise<Orphan> => {
-    const path = join(dataDir, place.folder, orphan.name);
-    const aside = join(deps.workDir, "swept");
-    await mkdir(aside, { recursive: true, mode: 0o750 });
-    const target = join(aside, String(++counter));
+  const remove = async (entry: LayoutEntry, orphan: Orphan, isMeant = false): Promise<Orphan> => {
+    const path = join(dataDir, entry.folder, orphan.name);
+    const trashDir = join(deps.workDir, "swept");
+    await mkdir(trashDir, { recursive: true, mode: 0o750 });
+    const target = join(trashDir, String(++counter));
     try {
       deps.assertRemovable?.();
-      if (place.isKnown(orphan.name)) return orphan;
-      if (!isMeant && place.whyKept?.(orphan.name) !== undefined) return orphan;
+      if (entry.isKnown(orphan.name)) return orphan;
+      if (!isMeant && entry.whyKept?.(orphan.name) !== undefined) return orphan;
       if (lstatSync(path).ctimeMs > Date.parse(orphan.changed_at) + 1) return orphan;
       renameSync(path, target);
     } catch (error) {
@@ -153,28 +153,28 @@ export function createOrphans(deps: OrphanDeps): Orphans {
 
   const sweep = async (urgent: boolean): Promise<Orphan[]> => {
     const swept: Orphan[] = [];
-    for (const orphan of await lookAll()) {
-      const place = places.find(({ folder }) => folder === orphan.folder);
-      if (place === undefined) continue;
-      const left = leftMs(place, Date.parse(orphan.changed_at), urgent);
+    for (const orphan of await scanAll()) {
+      const entry = layout.find(({ folder }) => folder === orphan.folder);
+      if (entry === undefined) continue;
+      const left = leftMs(entry, Date.parse(orphan.changed_at), urgent);
       const isDue = orphan.kept === undefined && left <= 0;
-      swept.push(isDue ? await remove(place, orphan) : orphan);
+      swept.push(isDue ? await remove(entry, orphan) : orphan);
     }
     last = swept.filter(({ removed }) => !removed);
     return swept;
   };
   const drop = async (path: string): Promise<Orphan | undefined> => {
     const isMeant = ({ folder, name }: Orphan) => `${folder}/${name}` === path;
-    const orphan = (await lookAll()).find(isMeant);
-    const place = places.find(({ folder }) => folder === orphan?.folder);
-    if (orphan === undefined || place === undefined) return undefined;
-    return remove(place, orphan, true);
+    const orphan = (await scanAll()).find(isMeant);
+    const entry = layout.find(({ folder }) => folder === orphan?.folder);
+    if (orphan === undefined || entry === undefined) return undefined;
+    return remove(entry, orphan, true);
   };
   const withLock = <T>(work: () => Promise<T>): Promise<T> => lock.run("orphans", work);
 
   return {
     latest: () => last,
-    find: () => withLock(async () => [...(last = await lookAll(false))]),
+    find: () => withLock(async () => [...(last = await scanAll(false))]),
     sweep: ({ urgent = false } = {}) => withLock(() => sweep(urgent)),
     drop: (path) => withLock(() => drop(path)),
   };

@@ -12,11 +12,11 @@ import {
   shareEqual,
   slices,
   type Catalog,
-  type SetAside,
+  type QuarantinedRow,
 } from "../../../domain/index.ts";
-import type { FormerFiles } from "./preexisting.ts";
+import type { PreexistingFiles } from "./preexisting.ts";
 
-export interface Keeps {
+export interface Pins {
   /**
    * Reads the folders of snapshots and sandboxes. While one of them can't be read, everything
    * stays.
@@ -33,17 +33,17 @@ export interface Keeps {
   whyFolder(folder: string, name: string): string | undefined;
 }
 
-export const keepsNothing: Keeps = {
+export const noPins: Pins = {
   refresh: () => Promise.resolve(),
   whyBytes: () => undefined,
   whyArtifact: () => undefined,
   whyFolder: () => undefined,
 };
 
-export interface KeepDeps {
-  readonly catalog: Pick<Catalog, "allSetAside" | "get" | "list">;
+export interface PinDeps {
+  readonly catalog: Pick<Catalog, "quarantinedRows" | "get" | "list">;
   readonly dataDir: string;
-  readonly former: Pick<FormerFiles, "has">;
+  readonly preexisting: Pick<PreexistingFiles, "has">;
 }
 
 /** Folders whose subfolders record which root filesystem they use. */
@@ -66,7 +66,7 @@ const REFERRING = new Set(["template", "job", "driver-snapshot"]);
 export const isSnapshotFolder = (name: string): boolean =>
   name.startsWith("snap-") && !name.endsWith(".new");
 
-export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
+export function createPins({ catalog, dataDir, preexisting }: PinDeps): Pins {
   /** Digests by folder, with the folder's change time when it was read. */
   let seen = new Map<string, { at: bigint | undefined; digests: readonly string[] }>();
   /** Folder that uses a digest. */
@@ -85,7 +85,7 @@ export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
     const id = folder.slice(folder.indexOf("/") + 1).replace(/\.g\d+$/, "");
     return catalog.get(CLUSTER, "template", id)?.value?.artifact_id !== undefined;
   };
-  const mayMean = (row: SetAside, digest: string, ids: readonly string[]): boolean => {
+  const mayMean = (row: QuarantinedRow, digest: string, ids: readonly string[]): boolean => {
     if (row.text.includes(digest.slice("sha256:".length))) return true;
     if (ids.some((id) => row.id === id || row.text.includes(`"${id}"`))) return true;
     if (row.kind === "artifact") return ids.length === 0 && !DIGEST.test(row.text);
@@ -97,11 +97,11 @@ export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
     if (user !== undefined) return `${user} uses it`;
     const unclear = silent.find((folder) => !isDescribed(folder));
     if (unclear !== undefined) return `${unclear} may use it: its record cannot be read`;
-    const row = catalog.allSetAside().find((one) => mayMean(one, digest, ids));
+    const row = catalog.quarantinedRows().find((one) => mayMean(one, digest, ids));
     if (row !== undefined)
       return `the record ${row.kind}/${row.id}, which cannot be read, may refer to it`;
-    const isFormer = former.has(`artifacts/sha256/${digest.slice("sha256:".length)}`);
-    return isFormer ? WAS_HERE : undefined;
+    const isPreexisting = preexisting.has(`artifacts/sha256/${digest.slice("sha256:".length)}`);
+    return isPreexisting ? WAS_HERE : undefined;
   };
 
   return {
@@ -111,14 +111,14 @@ export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
       const read: typeof seen = new Map();
       const round = ++begun;
       let latest: readonly string[] = [];
-      const look = async (dir: string): Promise<readonly string[]> => {
+      const inspect = async (dir: string): Promise<readonly string[]> => {
         const at = await changedAt(dir);
         const known = before.get(dir);
         // Records are replaced by a rename, which changes the folder's time.
         const isSame = at !== undefined && known?.at === at && known.digests.length > 0;
         const digests = isSame
           ? known.digests
-          : (latest = shareEqual(await digestsOf(dir), latest));
+          : (latest = shareEqual(await readDigests(dir), latest));
         read.set(dir, isSame ? known : { at, digests });
         return digests;
       };
@@ -134,7 +134,7 @@ export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
         const parent = join(dataDir, folder);
         const all: (readonly string[])[] = [];
         for (const some of slices(names, AT_ONCE)) {
-          all.push(...(await Promise.all(some.map((name) => look(`${parent}/${name}`)))));
+          all.push(...(await Promise.all(some.map((name) => inspect(`${parent}/${name}`)))));
         }
         for (const [at, name] of names.entries()) {
           const digests = all[at] ?? [];
@@ -164,7 +164,7 @@ export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
     whyFolder(folder, name) {
       const id = name.replace(/\.g\d+$/, "");
       const row = catalog
-        .allSetAside()
+        .quarantinedRows()
         .find(
           (one) => one.id === id || one.id.startsWith(`${id}@`) || one.text.includes(`/${name}"`),
         );
@@ -172,13 +172,13 @@ export function createKeeps({ catalog, dataDir, former }: KeepDeps): Keeps {
       if (folder !== "sandboxes" && isSnapshotFolder(name) && !isDeleted(catalog, id)) {
         return NOWHERE_ELSE;
       }
-      return former.has(`${folder}/${name}`) ? WAS_HERE : undefined;
+      return preexisting.has(`${folder}/${name}`) ? WAS_HERE : undefined;
     },
   };
 }
 
 /** Only a tombstone shows that somebody has deleted a snapshot. A missing record may be lost. */
-function isDeleted(catalog: KeepDeps["catalog"], id: string): boolean {
+function isDeleted(catalog: PinDeps["catalog"], id: string): boolean {
   const entry = catalog.get(CLUSTER, "template", id);
   return entry !== undefined && entry.value === undefined;
 }
@@ -192,7 +192,7 @@ const changedAt = (dir: string): Promise<bigint | undefined> =>
     () => undefined,
   );
 
-async function digestsOf(dir: string): Promise<readonly string[]> {
+async function readDigests(dir: string): Promise<readonly string[]> {
   // Opening a missing file costs more than listing the folder.
   const names: readonly string[] = await readdir(dir).catch(() => RECORDS);
   const texts = await Promise.all(

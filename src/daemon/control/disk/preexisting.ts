@@ -5,10 +5,10 @@
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { noneIfMissing, type Catalog, type Log } from "../../../domain/index.ts";
-import { FORMER_FILES } from "../../../storage/index.ts";
+import { PREEXISTING_FILES } from "../../../storage/index.ts";
 
 /** Paths below the data folder, such as `templates/snap-1`. */
-export interface FormerFiles {
+export interface PreexistingFiles {
   has(name: string): boolean;
   readonly count: number;
   /**
@@ -19,25 +19,25 @@ export interface FormerFiles {
 }
 
 /** Name that stands for all of them. */
-export const ALL_FORMER = "former-files";
+export const ALL_PREEXISTING = "former-files";
 const FOLDERS = ["artifacts/sha256", "templates", "snapshots", "sandboxes"] as const;
 
 /**
  * Scans the data folder once for each catalog, before the daemon creates anything and before it
  * could take existing files for orphans.
  */
-export async function openFormerFiles(
+export async function openPreexistingFiles(
   catalog: Pick<Catalog, "table">,
   dataDir: string,
   log: Log,
-): Promise<FormerFiles> {
+): Promise<PreexistingFiles> {
   const settings = catalog.table("setting");
-  const stored = await settings.get(FORMER_FILES);
+  const stored = await settings.get(PREEXISTING_FILES);
   // Catalogs of earlier releases have no such row. They created the existing files themselves.
   const found = stored === null ? await namesBelow(dataDir) : stored;
   const names = new Set(Array.isArray(found) ? found.map(String) : []);
   if (stored === null) {
-    await settings.put(FORMER_FILES, [...names]);
+    await settings.put(PREEXISTING_FILES, [...names]);
     if (names.size > 0) {
       log.warn("the catalog is new but the data folder has files: they are kept", {
         files: names.size,
@@ -50,11 +50,11 @@ export async function openFormerFiles(
       return names.size;
     },
     async forget(name) {
-      const isKnown = name === ALL_FORMER ? names.size > 0 : names.has(name);
+      const isKnown = name === ALL_PREEXISTING ? names.size > 0 : names.has(name);
       if (!isKnown) return false;
-      if (name === ALL_FORMER) names.clear();
+      if (name === ALL_PREEXISTING) names.clear();
       else names.delete(name);
-      await settings.put(FORMER_FILES, [...names]);
+      await settings.put(PREEXISTING_FILES, [...names]);
       return true;
     },
   };

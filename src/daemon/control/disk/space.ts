@@ -7,14 +7,14 @@ import {
   AppError,
   assertGrowable,
   assertWritable,
-  lacksRoom,
+  isDiskFull,
   type GuestSpec,
   type Log,
   type NodeStorage,
 } from "../../../domain/index.ts";
 import type { DiskMeter } from "./meter.ts";
 
-export interface Room {
+export interface Reservation {
   /** Reports written bytes, which are no longer free on the disk. */
   wrote(bytes: number): void;
   /** Releases the reservation. May be called twice. */
@@ -29,7 +29,7 @@ export interface Space {
    * Reserves space for a build, a download, or a snapshot of a template's guest.
    * @throws AppError storage_not_writable, disk_space_low with `needed` and `available` bytes
    */
-  hold(bytes: number, what: BigWrite): Promise<Room>;
+  reserve(bytes: number, what: BigWrite): Promise<Reservation>;
   /**
    * Call this before a snapshot of a sandbox, a rollback, a commit or an import.
    * @throws AppError storage_not_writable
@@ -51,7 +51,7 @@ export interface SpaceDeps {
 }
 
 /** Space that big writes leave free for the catalog, logs and sandboxes: 1 %, at most 256 MiB. */
-const RESERVE = { share: 0.01, mostBytes: 256 * 1024 ** 2 } as const;
+const RESERVE = { share: 0.01, maxBytes: 256 * 1024 ** 2 } as const;
 
 /** Device state, and data that a guest writes to its disk while it starts. */
 const BOOT_BYTES = 64 * 1024 ** 2;
@@ -60,8 +60,8 @@ const BOOT_BYTES = 64 * 1024 ** 2;
 export const snapshotBytes = ({ memoryMib }: Pick<GuestSpec, "memoryMib">): number =>
   memoryMib * 1024 ** 2 + BOOT_BYTES;
 
-const reserveOf = ({ total_bytes }: NodeStorage): number =>
-  Math.min(RESERVE.mostBytes, Math.floor(total_bytes * RESERVE.share));
+const reservedBytes = ({ total_bytes }: NodeStorage): number =>
+  Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));
 
 export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
   const held = new Set<{ left: number }>();
@@ -70,15 +70,18 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
   const available = (storage: NodeStorage): number =>
     Math.max(
       0,
-      [...held].reduce((free, { left }) => free - left, storage.free_bytes - reserveOf(storage)),
+      [...held].reduce(
+        (free, { left }) => free - left,
+        storage.free_bytes - reservedBytes(storage),
+      ),
     );
   /**
    * Number of missing bytes; 0 if free space is unknown, so that an unreadable disk refuses
    * nothing.
    */
-  const shortOf = (bytes: number, storage: NodeStorage): number => {
+  const missingBytes = (bytes: number, storage: NodeStorage): number => {
     if (storage.mode === "unknown" || bytes === 0) return 0;
-    if (storage.mode === "delete_only" && !lacksRoom(storage)) return 0;
+    if (storage.mode === "delete_only" && !isDiskFull(storage)) return 0;
     const { thresholds } = meter;
     const total = storage.total_bytes;
     const above =
@@ -88,9 +91,9 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
     return Math.ceil(Math.max(bytes - available(storage), above));
   };
   /** Measures the disk, after an attempt to free space if it is short. */
-  const looked = async (bytes: number): Promise<NodeStorage> => {
+  const measureAfterReclaim = async (bytes: number): Promise<NodeStorage> => {
     const storage = await meter.measure();
-    const short = shortOf(bytes, storage);
+    const short = missingBytes(bytes, storage);
     if (short <= 0 || reclaim === undefined) return storage;
     log.info("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
     await reclaim(short);
@@ -100,10 +103,10 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
   return {
     onShort: (work) => (reclaim = work),
     async assertWritable() {
-      assertWritable(nodeId, await looked(1));
+      assertWritable(nodeId, await measureAfterReclaim(1));
     },
-    async hold(bytes, what) {
-      const storage = await looked(bytes);
+    async reserve(bytes, what) {
+      const storage = await measureAfterReclaim(bytes);
       // Runs synchronously from here, so that simultaneous requests are served one after the other.
       const free = available(storage);
       try {

@@ -5,9 +5,9 @@ import {
   type Catalog,
   type Orphan,
   type Unusable,
-  type Waste,
+  type ReclaimableSpace,
 } from "../../../domain/index.ts";
-import { ALL_FORMER, type FormerFiles } from "./preexisting.ts";
+import { ALL_PREEXISTING, type PreexistingFiles } from "./preexisting.ts";
 import type { Mounts } from "./mounts.ts";
 import type { Orphans } from "./orphans.ts";
 
@@ -16,12 +16,12 @@ const ROW = /^catalog\/([^/]+)\/(.+)$/;
 
 export function findUnusable(deps: {
   readonly nodeId: string;
-  readonly catalog: Pick<Catalog, "allSetAside">;
+  readonly catalog: Pick<Catalog, "quarantinedRows">;
   readonly store: Pick<ArtifactStore, "unusable">;
   readonly mounts: Pick<Mounts, "changed">;
-  readonly former?: FormerFiles | undefined;
+  readonly preexisting?: PreexistingFiles | undefined;
 }): Unusable[] {
-  const { nodeId: node_id, catalog, store, mounts, former } = deps;
+  const { nodeId: node_id, catalog, store, mounts, preexisting } = deps;
   const moved = mounts.changed();
   return [
     ...(moved === undefined
@@ -35,20 +35,20 @@ export function findUnusable(deps: {
             advice: "mount its disks before the daemon starts (RequiresMountsFor= in its unit)",
           },
         ]),
-    ...((former?.count ?? 0) === 0
+    ...((preexisting?.count ?? 0) === 0
       ? []
       : [
           {
             node_id,
             what: "files",
-            name: ALL_FORMER,
-            reason: `${former?.count} are older than this catalog, and are kept`,
+            name: ALL_PREEXISTING,
+            reason: `${preexisting?.count} are older than this catalog, and are kept`,
             advice:
               "restore the catalog that knew them; or allow the collection of those that nothing uses: " +
-              `\`templatecenter gc --remove ${ALL_FORMER}\``,
+              `\`templatecenter gc --remove ${ALL_PREEXISTING}\``,
           },
         ]),
-    ...catalog.allSetAside().map(({ kind, id, reason, since }) => ({
+    ...catalog.quarantinedRows().map(({ kind, id, reason, since }) => ({
       node_id,
       what: "record",
       name: `catalog/${kind}/${id}`,
@@ -73,11 +73,11 @@ export function findUnusable(deps: {
  */
 export function createRemoval(deps: {
   readonly nodeId: string;
-  readonly catalog: Pick<Catalog, "allSetAside" | "dropSetAside">;
+  readonly catalog: Pick<Catalog, "quarantinedRows" | "dropQuarantined">;
   readonly orphans: Pick<Orphans, "drop">;
-  readonly former?: FormerFiles | undefined;
+  readonly preexisting?: PreexistingFiles | undefined;
   readonly isInTouch: () => boolean;
-}): (name: string) => Promise<Pick<Waste, "orphans">> {
+}): (name: string) => Promise<Pick<ReclaimableSpace, "orphans">> {
   const { nodeId, catalog, orphans } = deps;
   return async (name) => {
     if (!deps.isInTouch()) {
@@ -86,13 +86,13 @@ export function createRemoval(deps: {
     }
     const [, kind = "", id = ""] = ROW.exec(name) ?? [];
     if (kind === "") {
-      const isFormer = (await deps.former?.forget(name)) === true;
+      const isPreexisting = (await deps.preexisting?.forget(name)) === true;
       const dropped = await orphans.drop(name);
       if (dropped !== undefined) return { orphans: [dropped] };
-      return { orphans: isFormer ? [released(nodeId, name)] : [] };
+      return { orphans: isPreexisting ? [released(nodeId, name)] : [] };
     }
-    const row = catalog.allSetAside().find((one) => one.kind === kind && one.id === id);
-    if (row === undefined || !(await catalog.dropSetAside(kind, id))) return { orphans: [] };
+    const row = catalog.quarantinedRows().find((one) => one.kind === kind && one.id === id);
+    if (row === undefined || !(await catalog.dropQuarantined(kind, id))) return { orphans: [] };
     const at = row.since;
     const gone = { folder: `catalog/${kind}`, name: id, bytes: row.text.length, removed: true };
     return { orphans: [{ node_id: nodeId, ...gone, changed_at: at, due_at: at }] };

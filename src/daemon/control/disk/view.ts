@@ -22,17 +22,19 @@ export function createStorageView(deps: {
 }): StorageService {
   const { nodes, diskRpc, clock } = deps;
   const heard = new Map<string, NodeStorage>();
-  const asking = new Map<string, Promise<string | undefined>>();
+  const inFlight = new Map<string, Promise<string | undefined>>();
 
-  const newest = (nodeId: string, told: NodeStorage): NodeStorage => {
-    const asked = heard.get(nodeId);
-    return asked === undefined || asked.last_updated_at < told.last_updated_at ? told : asked;
+  const newest = (nodeId: string, published: NodeStorage): NodeStorage => {
+    const queried = heard.get(nodeId);
+    return queried === undefined || queried.last_updated_at < published.last_updated_at
+      ? published
+      : queried;
   };
   const list = (): StorageList => ({
     items: nodes
       .all()
-      .map(({ node_id, node_ip, healthy, storage: told }) => {
-        const storage = newest(node_id, told);
+      .map(({ node_id, node_ip, healthy, storage: published }) => {
+        const storage = newest(node_id, published);
         return {
           node_id,
           node_ip,
@@ -44,7 +46,7 @@ export function createStorageView(deps: {
       .sort((a, b) => (a.node_id < b.node_id ? -1 : 1)),
   });
   /** Returns an error message, or nothing. */
-  const ask = async (nodeId: string, last: NodeStorage): Promise<string | undefined> => {
+  const query = async (nodeId: string, last: NodeStorage): Promise<string | undefined> => {
     const at = () => Math.floor(clock.now() / 1_000);
     try {
       heard.set(nodeId, await diskRpc.measure(nodeId));
@@ -54,11 +56,11 @@ export function createStorageView(deps: {
       return `${nodeId}: ${errorText(error)}`;
     }
   };
-  const askOnce = (nodeId: string, last: NodeStorage): Promise<string | undefined> => {
-    const running = asking.get(nodeId);
+  const queryOnce = (nodeId: string, last: NodeStorage): Promise<string | undefined> => {
+    const running = inFlight.get(nodeId);
     if (running !== undefined) return running;
-    const one = ask(nodeId, last).finally(() => asking.delete(nodeId));
-    asking.set(nodeId, one);
+    const one = query(nodeId, last).finally(() => inFlight.delete(nodeId));
+    inFlight.set(nodeId, one);
     return one;
   };
 
@@ -66,11 +68,11 @@ export function createStorageView(deps: {
     list,
     async refresh({ force }) {
       const now = Math.floor(clock.now() / 1_000);
-      const due = nodes.all().flatMap(({ node_id, storage: told }) => {
-        const last = newest(node_id, told);
+      const due = nodes.all().flatMap(({ node_id, storage: published }) => {
+        const last = newest(node_id, published);
         // Measuring this node's disk is cheap.
         const isDue = force || node_id === nodes.self || needsRefresh(last, now);
-        return isDue ? [askOnce(node_id, last)] : [];
+        return isDue ? [queryOnce(node_id, last)] : [];
       });
       const error = (await Promise.all(due)).find((text) => text !== undefined);
       return { ...list(), ...(error === undefined ? {} : { error }) };

@@ -2,7 +2,7 @@ import { AppError, isActiveJob, type ErrorCode, type JobRecord } from "../../../
 import type { Records } from "../records/records.ts";
 
 /** The template's jobs, newest first. */
-export const jobsOf = (records: Pick<Records, "list">, templateId: string): JobRecord[] =>
+export const listTemplateJobs = (records: Pick<Records, "list">, templateId: string): JobRecord[] =>
   [...records.list("job")]
     .filter((job) => job.template_id === templateId)
     .sort((a, b) => b.attempt_no - a.attempt_no || (a.created_at < b.created_at ? 1 : -1));
@@ -11,7 +11,7 @@ export const jobsOf = (records: Pick<Records, "list">, templateId: string): JobR
  * Returns when a template was requested, by its first job. Its record gets this time as well, so
  * that its position in lists stays the same when the record is created.
  */
-export const askedAt = (jobs: readonly JobRecord[]): string | undefined =>
+export const firstRequestedAt = (jobs: readonly JobRecord[]): string | undefined =>
   jobs.map(({ created_at }) => created_at).sort()[0];
 
 /** Says why a template has no record: its job is still running, or has failed. */
@@ -20,7 +20,7 @@ export function withoutRecord(
   templateId: string,
   code: ErrorCode = "template_not_found",
 ): AppError {
-  const [job] = jobsOf(records, templateId);
+  const [job] = listTemplateJobs(records, templateId);
   const why =
     job === undefined || isActiveJob(job)
       ? "is still being created by its job"

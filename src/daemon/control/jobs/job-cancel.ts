@@ -33,7 +33,7 @@ export type CancelJob = (jobId: string, actor: string) => Promise<void>;
 
 export function createCancelJob(deps: CancelDeps): CancelJob {
   const { records, clock, settled } = deps;
-  const asked = (job: JobRecord, actor: string): JobRecord => ({
+  const withCancelRequest = (job: JobRecord, actor: string): JobRecord => ({
     ...job,
     cancel_requested: true,
     cancelled_by: actor,
@@ -50,7 +50,9 @@ export function createCancelJob(deps: CancelDeps): CancelJob {
       });
     }
     await records.update("job", id, (current) =>
-      current === undefined || !isActiveJob(current) ? undefined : asked(current, actor),
+      current === undefined || !isActiveJob(current)
+        ? undefined
+        : withCancelRequest(current, actor),
     );
     // The template's leader ends the job. If there can be no leader now, the request stays in the
     // record.

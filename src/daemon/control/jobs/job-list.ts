@@ -8,7 +8,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Row } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";
-import { Places } from "../records/sort-order.ts";
+import { SortedIndex } from "../records/sort-order.ts";
 
 export interface JobList {
   /** Jobs behind `key`, newest first. */
@@ -16,20 +16,20 @@ export interface JobList {
 }
 
 export function createJobList(catalog: Catalog): JobList {
-  const places = new Places(
+  const index = new SortedIndex(
     [...catalog.list("job", { owner: CLUSTER })].flatMap(({ id, value }) =>
       value === undefined ? [] : [{ id, created_at: value.created_at }],
     ),
   );
-  const jobOf = (id: string) => catalog.get(CLUSTER, "job", id)?.value;
+  const getJob = (id: string) => catalog.get(CLUSTER, "job", id)?.value;
   catalog.subscribe(({ kind, id }) => {
-    if (kind === "job") places.set(id, jobOf(id)?.created_at);
+    if (kind === "job") index.set(id, getJob(id)?.created_at);
   });
   return {
     *from(key) {
-      for (const place of places.from(key)) {
-        const item = jobOf(place.id);
-        if (item !== undefined) yield { key: place.key, item };
+      for (const entry of index.from(key)) {
+        const item = getJob(entry.id);
+        if (item !== undefined) yield { key: entry.key, item };
       }
     },
   };

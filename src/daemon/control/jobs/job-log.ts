@@ -15,7 +15,7 @@ import type {
   Log,
 } from "../../../domain/index.ts";
 import type { EventHub } from "../records/events.ts";
-import { keepersOf } from "./job-record.ts";
+import { logKeepers } from "./job-record.ts";
 
 export interface LogRange {
   /** Sequence of a line. */
@@ -67,10 +67,10 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
   let writing: Promise<void> = Promise.resolve();
   /** Jobs with lines here: those of this run, and earlier ones after the disk was read. */
   const jobs = new Set<string>();
-  let isLookedAt = false;
+  let isScanned = false;
   let missing: ReadonlySet<string> = new Set();
 
-  const sequenceOf = (jobId: string) => {
+  const loadCounter = (jobId: string) => {
     const known = sequences.get(jobId);
     if (known !== undefined) return known;
     const loaded = (async () => {
@@ -88,7 +88,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
   };
 
   const store = async (jobId: string, line: Omit<JobLogLine, "sequence">): Promise<void> => {
-    const counter = await sequenceOf(jobId);
+    const counter = await loadCounter(jobId);
     const sequence = Math.max(counter.next, numberAt(Date.parse(line.at)));
     counter.next = sequence + 1;
     const full = { sequence, ...line };
@@ -129,7 +129,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
     },
     startAt(jobId, milliseconds) {
       writing = writing
-        .then(() => sequenceOf(jobId))
+        .then(() => loadCounter(jobId))
         .then((counter) => {
           counter.next = Math.max(counter.next, numberAt(milliseconds + 1));
         })
@@ -149,8 +149,8 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
     },
     flush: () => writing,
     async dropForgotten() {
-      if (!isLookedAt) for (const jobId of await jobsIn(table)) jobs.add(jobId);
-      isLookedAt = true;
+      if (!isScanned) for (const jobId of await jobsIn(table)) jobs.add(jobId);
+      isScanned = true;
       const gone = [...jobs].filter((id) => catalog.get(CLUSTER, "job", id)?.value === undefined);
       for (const jobId of gone) if (missing.has(jobId)) await remove(jobId);
       missing = new Set(gone);
@@ -184,7 +184,7 @@ export async function readClusterLog(
     readonly self: string;
     readonly jobLog: Pick<JobLog, "read">;
     /** @throws AppError peer_unreachable */
-    readonly ask: (
+    readonly fetchLines: (
       nodeId: string,
       jobId: string,
       range: LogRange,
@@ -194,20 +194,20 @@ export async function readClusterLog(
   options: { readonly after?: string; readonly limit?: number; readonly node?: string },
 ): Promise<JobLogPage> {
   const { after = "", limit = LIMITS.jobLogLines, node } = options;
-  const asked = node === undefined ? keepersOf(job, deps.self) : [node];
+  const nodeIds = node === undefined ? logKeepers(job, deps.self) : [node];
   const readTo = /^\d+$/.test(after)
-    ? new Map(asked.map((nodeId) => [nodeId, Number(after)]))
+    ? new Map(nodeIds.map((nodeId) => [nodeId, Number(after)]))
     : parseReadTo(after);
-  const answers = await Promise.allSettled(
-    asked.map(async (nodeId) => {
+  const responses = await Promise.allSettled(
+    nodeIds.map(async (nodeId) => {
       const range = { after: readTo.get(nodeId) ?? 0, limit };
       const lines = await (nodeId === deps.self
         ? deps.jobLog.read(job.job_id, range)
-        : deps.ask(nodeId, job.job_id, range));
+        : deps.fetchLines(nodeId, job.job_id, range));
       return lines.map((line) => ({ nodeId, line }));
     }),
   );
-  const items = answers
+  const items = responses
     .flatMap((one) => (one.status === "fulfilled" ? one.value : []))
     .sort((a, b) => a.line.sequence - b.line.sequence)
     .slice(0, limit);
@@ -215,10 +215,10 @@ export async function readClusterLog(
   return {
     items: items.map(({ line }) => line),
     read_to: readToText(readTo),
-    unanswered: answers.flatMap((one, at) =>
+    unanswered: responses.flatMap((one, at) =>
       one.status === "fulfilled"
         ? []
-        : [{ node_id: asked[at] ?? "", reason: errorText(one.reason) }],
+        : [{ node_id: nodeIds[at] ?? "", reason: errorText(one.reason) }],
     ),
   };
 }

@@ -98,7 +98,7 @@ export function enterPhase(job: JobRecord, phase: JobPhase, at: string): JobReco
       : [...closePhases(job, at), { phase, started_at: at }];
   return {
     ...job,
-    status: status,
+    status,
     phase,
     phases,
     progress: Math.max(job.progress, PHASE_START_PERCENT[phase]),
@@ -145,7 +145,7 @@ export const failJob = (
  * Nodes that keep lines of the job's log: the one that received the request, and those that worked
  * on it.
  */
-export const keepersOf = (
+export const logKeepers = (
   job: Pick<JobInfo, "submitted_to" | "workers">,
   self: string,
 ): readonly string[] => [...new Set([job.submitted_to ?? self, ...(job.workers ?? [])])];

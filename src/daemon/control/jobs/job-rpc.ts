@@ -66,7 +66,7 @@ export function createJobRpc(deps: RpcDeps): JobRpc {
 interface JobServerDeps extends RpcDeps {
   readonly records: Records;
   readonly jobLog: JobLog;
-  readonly credentialsOf: (jobId: string) => RegistryCredentials | undefined;
+  readonly getCredentials: (jobId: string) => RegistryCredentials | undefined;
 }
 
 /** Gives credentials only to the leader of the job's template. */
@@ -79,10 +79,10 @@ export function serveJobRpc(deps: JobServerDeps): void {
     credentials({ job_id }, peer) {
       const job = records.get("job", job_id);
       const leader = records.get("leader", job?.template_id ?? "")?.node_id;
-      if (job === undefined || !isActiveJob(job) || leader !== members.nodeOf(peer)) {
+      if (job === undefined || !isActiveJob(job) || leader !== members.findNode(peer)) {
         throw new AppError("not_leader", `job ${job_id} is not led by the requesting node`);
       }
-      return { credentials: deps.credentialsOf(job.job_id) };
+      return { credentials: deps.getCredentials(job.job_id) };
     },
   });
 }

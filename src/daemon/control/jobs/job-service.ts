@@ -18,7 +18,7 @@ import { createJobList } from "./job-list.ts";
 import { readClusterLog, type JobLog } from "./job-log.ts";
 import type { JobRpc } from "./job-rpc.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
-import { keyOfToken, matching, pageOf, pageSize } from "../records/pages.ts";
+import { keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
 
 export interface JobServiceDeps extends WarningDeps {
   readonly catalog: Catalog;
@@ -56,14 +56,14 @@ export function createJobService(deps: JobServiceDeps): JobService {
           (status === undefined || job.status === status) &&
           (id === undefined || job.template_id === id),
       );
-      const page = pageOf(rows, pageSize(limit));
+      const page = takePage(rows, pageSize(limit));
       return { ...page, items: page.items.map(jobInfo) };
     },
     async log(id, options = {}) {
       const job = get(id);
       const node =
         options.node === undefined ? {} : { node: nodeService.get(options.node).node_id };
-      const sources = { self: deps.nodeId, jobLog, ask: jobRpc.jobLog.bind(jobRpc) };
+      const sources = { self: deps.nodeId, jobLog, fetchLines: jobRpc.jobLog.bind(jobRpc) };
       return readClusterLog(sources, job, { ...options, ...node });
     },
     async cancel(id, context) {

@@ -21,11 +21,11 @@ interface Proposal {
   readonly after: JobRecord;
 }
 
-const errorOf = (job: JobRecord): string | undefined =>
+const jobErrorCode = (job: JobRecord): string | undefined =>
   job.status === "FAILED" ? (job.error_code ?? "internal") : undefined;
 
 /** Lists the spans below the job's that have ended by one of the proposals. */
-function* childrenOf(job: JobRecord, proposals: readonly Proposal[]): Generator<EndedSpan> {
+function* childSpans(job: JobRecord, proposals: readonly Proposal[]): Generator<EndedSpan> {
   const { job_id } = job;
   for (const [index, { phase, started_at, ended_at }] of job.phases.entries()) {
     const hasEnded = ({ before, after }: Proposal) =>
@@ -36,7 +36,7 @@ function* childrenOf(job: JobRecord, proposals: readonly Proposal[]): Generator<
       startMs: Date.parse(started_at),
       endMs: Date.parse(ended_at),
       attributes: { job_id },
-      errorCode: index === job.phases.length - 1 ? errorOf(job) : undefined,
+      errorCode: index === job.phases.length - 1 ? jobErrorCode(job) : undefined,
     };
   }
   const left = proposals.find(({ before, after }) => after.runs > (before?.runs ?? 0))?.before;
@@ -48,7 +48,7 @@ function* childrenOf(job: JobRecord, proposals: readonly Proposal[]): Generator<
 function recordSpans(tracer: Tracer, job: JobRecord, proposals: readonly Proposal[]): void {
   const { trace, job_id, template_id, artifact_id, sandbox_id, runs } = job;
   if (trace === undefined) return;
-  for (const span of childrenOf(job, proposals)) tracer.record(tracer.begin(trace.span), span);
+  for (const span of childSpans(job, proposals)) tracer.record(tracer.begin(trace.span), span);
   const hasEnded = ({ after }: Proposal) => !isActiveJob(after) && after.ended_at === job.ended_at;
   if (isActiveJob(job) || !proposals.some(hasEnded)) return;
   const { ready_node_count, failed_node_count } = job;
@@ -64,7 +64,7 @@ function recordSpans(tracer: Tracer, job: JobRecord, proposals: readonly Proposa
       ready_node_count,
       failed_node_count,
     },
-    errorCode: errorOf(job),
+    errorCode: jobErrorCode(job),
   });
 }
 

@@ -5,7 +5,7 @@
  */
 import type { JobLogLine, Services } from "../../../domain/index.ts";
 import { parseReadTo, readToText } from "./job-log.ts";
-import { keepersOf } from "./job-record.ts";
+import { logKeepers } from "./job-record.ts";
 
 export interface OtherLines {
   /**
@@ -13,7 +13,7 @@ export interface OtherLines {
    * @param options.isLast true for the last call; it does not wait for nodes that can only have old
    * lines
    */
-  look(options?: { isLast: boolean }): Promise<void>;
+  poll(options?: { isLast: boolean }): Promise<void>;
   /** Returns an event's id, extended by how far the other nodes' lines were read. */
   idAt(eventId: string): string;
 }
@@ -32,10 +32,12 @@ export function followOthers(
   send: (line: JobLogLine) => void,
 ): OtherLines {
   const keepers = () =>
-    keepersOf(services.jobs.get(jobId), services.nodeId).filter((node) => node !== services.nodeId);
+    logKeepers(services.jobs.get(jobId), services.nodeId).filter(
+      (node) => node !== services.nodeId,
+    );
   // Nodes that take up the job later have no lines yet.
   const hasOlder = new Set(keepers().filter((node) => !readTo.has(node)));
-  const readOf = async (node: string): Promise<void> => {
+  const readNode = async (node: string): Promise<void> => {
     const after = readTo.get(node) ?? 0;
     const { items, unanswered } = await services.jobs.log(jobId, { node, after: String(after) });
     if (unanswered.length > 0) return;
@@ -43,14 +45,14 @@ export function followOthers(
     if (!hasOlder.delete(node)) items.forEach(send);
   };
   const readAll = async (isLast: boolean): Promise<void> => {
-    const asked = keepers().filter((node) => !isLast || !hasOlder.has(node));
+    const nodeIds = keepers().filter((node) => !isLast || !hasOlder.has(node));
     // A node may have left the cluster.
-    await Promise.allSettled(asked.map(readOf));
+    await Promise.allSettled(nodeIds.map(readNode));
   };
   let reading: Promise<void> = Promise.resolve();
   let next: Promise<void> | undefined;
   return {
-    look({ isLast } = { isLast: false }) {
+    poll({ isLast } = { isLast: false }) {
       next ??= reading.then(() => {
         next = undefined;
         // The job may have been deleted.

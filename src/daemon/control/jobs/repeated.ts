@@ -8,21 +8,22 @@ import {
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 
-const textOf = (request: JobRecord["request"]): string => JSON.stringify(sortKeys(request ?? {}));
+const canonicalRequest = (request: JobRecord["request"]): string =>
+  JSON.stringify(sortKeys(request ?? {}));
 
 /**
  * Gives the job's id for a request: that of the active job with the same id and content, or else a
  * new one, which is equal for requests that arrive at the same time.
  */
-export function jobIdOf(
+export function deriveJobId(
   records: Pick<Records, "list">,
   stored: CreateFromImageRequest,
   requestId: string,
 ): string {
-  const text = textOf(stored);
+  const text = canonicalRequest(stored);
   const same = [...records.list("job")]
     .filter(({ operation, request_id }) => operation === "CREATE" && request_id === requestId)
-    .filter(({ request }) => textOf(request) === text)
+    .filter(({ request }) => canonicalRequest(request) === text)
     .sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   const active = same.find(isActiveJob);
   if (active !== undefined) return active.job_id;

@@ -32,7 +32,7 @@ export function whyOutOfTouch(deps: AgreementDeps): string {
   if (replication.isCatchingUp()) return "this node is still fetching changes that it has missed";
   const connected = new Set(transport.connections());
   const reached = replication.peers().filter(({ nodeId }) => {
-    const peer = members.peerOf(nodeId);
+    const peer = members.findPeer(nodeId);
     return peer !== undefined && connected.has(peer) && liveness.isUp(nodeId);
   });
   const apart = reached.find((peer) => peer.isApart);

@@ -46,7 +46,13 @@ export function createEventHub(clock: Clock, random: Random): EventHub {
 }
 
 /** Kinds that are too frequent or useless for readers. The cluster has an event of its own. */
-const NOT_TOLD: ReadonlySet<string> = new Set(["holding", "refs", "session", "leader", "cluster"]);
+const UNPUBLISHED_KINDS: ReadonlySet<string> = new Set([
+  "holding",
+  "refs",
+  "session",
+  "leader",
+  "cluster",
+]);
 
 /**
  * Publishes changes of replicated entries as events. The subject of a replica's event is its
@@ -54,7 +60,7 @@ const NOT_TOLD: ReadonlySet<string> = new Set(["holding", "refs", "session", "le
  */
 export function publishEntries(catalog: Catalog, hub: EventHub): () => void {
   return catalog.subscribe((entry: Entry) => {
-    if (NOT_TOLD.has(entry.kind)) return;
+    if (UNPUBLISHED_KINDS.has(entry.kind)) return;
     const data = (entry.value ?? { deleted: true }) as Record<string, unknown>;
     hub.publish(
       entry.kind as ChangeEvent["type"],

@@ -5,7 +5,7 @@
 import {
   AppError,
   inScope,
-  retentionOf,
+  readRetention,
   showGuestVersions,
   type Catalog,
   type NodeFact,
@@ -36,7 +36,7 @@ export function createNodes(
 ): Nodes {
   const view = (fact: NodeFact): NodeFact => ({
     ...showGuestVersions(fact),
-    ...retentionOf(fact),
+    ...readRetention(fact),
     storage: (fact.node_id === members.self ? ownStorage() : undefined) ?? fact.storage,
     healthy: fact.healthy && liveness.isUp(fact.node_id),
     drained: fact.drained || members.isDrained(fact.node_id),

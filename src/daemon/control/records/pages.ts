@@ -16,14 +16,14 @@ export interface Row<T> {
  */
 export const BY_AGE = "created ";
 
-const tokenOf = (key: string, mark: string): string =>
+const encodeToken = (key: string, mark: string): string =>
   Buffer.from(`${mark}${key}`, "utf8").toString("base64url");
 
 /** @throws AppError invalid_request for a token of another list or of an earlier order */
 export function keyOfToken(token: string | undefined, mark = ""): string | undefined {
   if (token === undefined) return undefined;
   const text = Buffer.from(token, "base64url").toString("utf8");
-  if (tokenOf(text, "") === token && text.startsWith(mark)) return text.slice(mark.length);
+  if (encodeToken(text, "") === token && text.startsWith(mark)) return text.slice(mark.length);
   const detail = "is not a token of this list, or from an earlier release";
   throw new AppError("invalid_request", "invalid next_token: read the list from its start again", {
     meta: { errors: [{ pointer: "/next_token", detail }] },
@@ -32,18 +32,15 @@ export function keyOfToken(token: string | undefined, mark = ""): string | undef
 
 export const pageSize = (
   limit: number | undefined,
-  {
-    standard = LIMITS.pageDefault,
-    most = LIMITS.pageMax,
-  }: { standard?: number; most?: number } = {},
-): number => Math.min(Math.max(limit ?? standard, 1), most);
+  { standard = LIMITS.pageDefault, max = LIMITS.pageMax }: { standard?: number; max?: number } = {},
+): number => Math.min(Math.max(limit ?? standard, 1), max);
 
 /** Takes one page from the rows. Reads only as many as it needs. */
-export function pageOf<T>(rows: Iterable<Row<T>>, size: number, mark = ""): Page<T> {
+export function takePage<T>(rows: Iterable<Row<T>>, size: number, mark = ""): Page<T> {
   const items: T[] = [];
   let last = "";
   for (const { key, item } of rows) {
-    if (items.length === size) return { items, next_token: tokenOf(last, mark) };
+    if (items.length === size) return { items, next_token: encodeToken(last, mark) };
     items.push(item);
     last = key;
   }
@@ -57,23 +54,23 @@ export const wantsPage = ({ limit, next_token }: PageRequest): boolean =>
 /**
  * Gives a page of a short list, or all of it to callers who request no page: their clients read
  * only one response.
- * @param keyOf a key that never changes
+ * @param sortKey a key that never changes
  * @param order `up` if the list begins with the lowest key
  */
 export function pageOfAll<T>(
   items: readonly T[],
   page: PageRequest,
-  keyOf: (item: T) => string,
+  sortKey: (item: T) => string,
   order: "up" | "down" = "up",
 ): Page<T> {
   if (!wantsPage(page)) return { items };
   const after = keyOfToken(page.next_token);
   const sign = order === "up" ? 1 : -1;
   const rows = items
-    .map((item) => ({ key: keyOf(item), item }))
+    .map((item) => ({ key: sortKey(item), item }))
     .filter(({ key }) => after === undefined || (order === "up" ? key > after : key < after))
     .sort((a, b) => (a.key < b.key ? -sign : sign));
-  return pageOf(rows, pageSize(page.limit));
+  return takePage(rows, pageSize(page.limit));
 }
 
 export function* matching<T>(

@@ -18,7 +18,7 @@ import type {
 import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
 
 /** Returns each node's published replica of the template or snapshot. */
-export const replicasOf = (catalog: Catalog, templateId: string): ReplicaStatus[] =>
+export const listReplicas = (catalog: Catalog, templateId: string): ReplicaStatus[] =>
   [...catalog.list("replica", { id: templateId })].flatMap(({ value }) => value ?? []);
 
 export interface Records {
@@ -77,7 +77,7 @@ export interface Facts {
 }
 
 /** Kind and value match at every call site, which the union type can't express. */
-const entryOf = (
+const createEntry = (
   owner: string,
   kind: EntryKind,
   id: string,
@@ -135,7 +135,7 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
     const key = `${kind}/${id}`;
     const gap = written.has(key) ? 0 : LOST_VERSIONS;
     const last = current === undefined ? time() : Math.max(current.version + gap, startedAt);
-    await catalog.merge([entryOf(nodeId, kind, id, last + 1, value)], options);
+    await catalog.merge([createEntry(nodeId, kind, id, last + 1, value)], options);
     written.add(key);
   };
   return {
@@ -164,7 +164,7 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
         if ((current?.version ?? 0) > version) return;
         // Exceeds the versions from before and after the start.
         const above = Math.max(version, startedAt) + 1;
-        await catalog.merge([entryOf(nodeId, kind, id, above, current?.value)]);
+        await catalog.merge([createEntry(nodeId, kind, id, above, current?.value)]);
         written.add(`${kind}/${id}`);
       }),
   };

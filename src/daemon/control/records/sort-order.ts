@@ -4,23 +4,23 @@
  */
 import { lowerBound } from "../../../domain/index.ts";
 
-export interface Place {
+export interface IndexEntry {
   readonly id: string;
   readonly key: string;
 }
 
-const keyOf = (place: Place): string => place.key;
+const sortKey = (entry: IndexEntry): string => entry.key;
 
-export class Places {
-  readonly #byId = new Map<string, Place>();
+export class SortedIndex {
+  readonly #byId = new Map<string, IndexEntry>();
   /** Oldest first. */
-  readonly #sorted: Place[] = [];
+  readonly #sorted: IndexEntry[] = [];
 
   constructor(items: Iterable<{ readonly id: string; readonly created_at: string }> = []) {
     for (const { id, created_at } of items) {
-      const place = { id, key: `${created_at}/${id}` };
-      this.#byId.set(id, place);
-      this.#sorted.push(place);
+      const entry = { id, key: `${created_at}/${id}` };
+      this.#byId.set(id, entry);
+      this.#sorted.push(entry);
     }
     this.#sorted.sort((a, b) => (a.key < b.key ? -1 : 1));
   }
@@ -31,23 +31,23 @@ export class Places {
     const key = created_at === undefined ? undefined : `${created_at}/${id}`;
     if (known?.key === key) return;
     if (known !== undefined) {
-      this.#sorted.splice(lowerBound(this.#sorted, known.key, keyOf), 1);
+      this.#sorted.splice(lowerBound(this.#sorted, known.key, sortKey), 1);
       this.#byId.delete(id);
     }
     if (key === undefined) return;
-    const place = { id, key };
-    this.#byId.set(id, place);
-    this.#sorted.splice(lowerBound(this.#sorted, key, keyOf), 0, place);
+    const entry = { id, key };
+    this.#byId.set(id, entry);
+    this.#sorted.splice(lowerBound(this.#sorted, key, sortKey), 0, entry);
   }
 
   /** Yields the entries after `key`, newest first. The list may change during the iteration. */
-  *from(key?: string): Iterable<Place> {
-    let at = key === undefined ? this.#sorted.length : lowerBound(this.#sorted, key, keyOf);
+  *from(key?: string): Iterable<IndexEntry> {
+    let at = key === undefined ? this.#sorted.length : lowerBound(this.#sorted, key, sortKey);
     for (;;) {
-      const place = this.#sorted[at - 1];
-      if (place === undefined) return;
-      yield place;
-      at = this.#sorted[at - 1] === place ? at - 1 : lowerBound(this.#sorted, place.key, keyOf);
+      const entry = this.#sorted[at - 1];
+      if (entry === undefined) return;
+      yield entry;
+      at = this.#sorted[at - 1] === entry ? at - 1 : lowerBound(this.#sorted, entry.key, sortKey);
     }
   }
 }

@@ -4,8 +4,8 @@
  * of an unusual form, stay objects and use their slots only for the links.
  */
 import type { RuntimeRef } from "../../../domain/index.ts";
-import { Numbered, hashOf, type Shared } from "./numbered.ts";
-import { FIELD, RefSlots, SANDBOX_BYTES, digitsOf } from "./ref-slots.ts";
+import { Numbered, hashRange, type Shared } from "./numbered.ts";
+import { FIELD, RefSlots, SANDBOX_BYTES, parseDigits } from "./ref-slots.ts";
 
 /** Printable ASCII that JSON writes without an escape. */
 const PLAIN = String.raw`[ !#-\[\]-~]`;
@@ -47,8 +47,8 @@ type Common = Pick<
   "node_id" | "node_ip" | "binding_type" | "sandbox_gen" | "last_error"
 >;
 
-const bucketOf = (text: string, from = 0, to = text.length): number =>
-  hashOf(text, from, to) & (BUCKETS - 1);
+const bucketIndex = (text: string, from = 0, to = text.length): number =>
+  hashRange(text, from, to) & (BUCKETS - 1);
 
 /** Adds an id to a sorted list of the first few, if it belongs there. */
 function keepFirst(named: string[], id: string): void {
@@ -115,14 +115,14 @@ export class ActiveRefs {
     PACKABLE.lastIndex = start;
     if (!PACKABLE.test(text)) return 0;
     const idEnd = text.indexOf(",", start);
-    const id = digitsOf(text, start + BEFORE.id, idEnd);
+    const id = parseDigits(text, start + BEFORE.id, idEnd);
     if (id > HIGHEST_PACKED_ID) return 0;
     const snapshotAt = idEnd + BEFORE.snapshot;
     const snapshotEnd = text.indexOf('"', snapshotAt);
     const sandboxAt = snapshotEnd + BEFORE.sandbox;
     const sandboxEnd = text.indexOf('"', sandboxAt);
     const snapshot = this.#snapshots.usePart(text, snapshotAt, snapshotEnd);
-    const slot = this.#link(snapshot, bucketOf(text, sandboxAt, sandboxEnd));
+    const slot = this.#link(snapshot, bucketIndex(text, sandboxAt, sandboxEnd));
     this.#slots.set(slot, FIELD.id, id);
     this.#slots.setSandbox(slot, text, sandboxAt, sandboxEnd);
     this.#packRest(slot, text, sandboxEnd + BEFORE.common);
@@ -151,7 +151,7 @@ export class ActiveRefs {
     this.delete(ref);
     if (ref.source === "runtime" && this.addPacked(JSON.stringify(ref)) !== 0) return;
     const snapshot = this.#snapshots.use(ref.snapshot_id);
-    const slot = this.#link(snapshot, bucketOf(ref.sandbox_id));
+    const slot = this.#link(snapshot, bucketIndex(ref.sandbox_id));
     this.#objects.set(slot, ref);
     this.#name(snapshot.value, slot);
   }
@@ -168,7 +168,7 @@ export class ActiveRefs {
     const at = bucket.findIndex((one) => this.#idAt(one) === id);
     if (at < 0) return;
     const [before, slot = 0, after = 0] = [bucket[at - 1], bucket[at], bucket[at + 1]];
-    if (before === undefined) this.#buckets[bucketOf(sandbox_id)] = after;
+    if (before === undefined) this.#buckets[bucketIndex(sandbox_id)] = after;
     else slots.set(before, FIELD.nextInBucket, after);
 
     const { number, value: snapshot } = this.#snapshots.at(slots.get(slot, FIELD.snapshot));
@@ -260,7 +260,7 @@ export class ActiveRefs {
   }
 
   #bucket(sandboxId: string): number[] {
-    return this.#chain(this.#buckets[bucketOf(sandboxId)] ?? 0, FIELD.nextInBucket);
+    return this.#chain(this.#buckets[bucketIndex(sandboxId)] ?? 0, FIELD.nextInBucket);
   }
 
   #chain(first: number, link: number): number[] {

@@ -9,7 +9,7 @@ export interface Shared<T> {
 }
 
 /** Hashes a part of a text with FNV-1a. */
-export function hashOf(text: string, from: number, to: number): number {
+export function hashRange(text: string, from: number, to: number): number {
   let hash = 0x811c9dc5 | 0;
   for (let at = from; at < to; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
   return hash ^ (hash >>> 16);
@@ -64,15 +64,15 @@ export class Numbered<T> {
 
   /** Like `use`, for a part of a text. A Map is slow to hash such a part, so a cache is first. */
   usePart(text: string, from: number, to: number): Shared<T> {
-    const place = hashOf(text, from, to) & (CACHED - 1);
+    const cacheIndex = hashRange(text, from, to) & (CACHED - 1);
     const key = text.slice(from, to);
-    const cached = this.#byNumber[this.#cached[place] ?? 0];
+    const cached = this.#byNumber[this.#cached[cacheIndex] ?? 0];
     if (cached?.key === key) {
       cached.count++;
       return cached;
     }
     const shared = this.use(key);
-    this.#cached[place] = shared.number;
+    this.#cached[cacheIndex] = shared.number;
     return shared;
   }
 

@@ -27,7 +27,7 @@ const IN_PAGE = (1 << PAGE_BITS) - 1;
 const ZERO = "0".charCodeAt(0);
 
 /** Reads the digits between two positions as one number, skipping the separators. */
-export function digitsOf(text: string, from: number, to: number): number {
+export function parseDigits(text: string, from: number, to: number): number {
   let number = 0;
   for (let at = from; at < to; at++) {
     const digit = text.charCodeAt(at) - ZERO;
@@ -101,8 +101,8 @@ export class RefSlots {
 
   /** @param at position in `text` of a time in the form `2025-01-31T23:59:59.000Z` */
   setTime(slot: number, field: number, text: string, at: number): void {
-    this.set(slot, field, digitsOf(text, at, at + 10));
-    this.set(slot, field + 1, digitsOf(text, at + 11, at + 23));
+    this.set(slot, field, parseDigits(text, at, at + 10));
+    this.set(slot, field + 1, parseDigits(text, at + 11, at + 23));
   }
 
   sandbox(slot: number): string {

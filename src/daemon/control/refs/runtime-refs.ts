@@ -90,7 +90,7 @@ const SNAPSHOTS_PER_TURN = 50;
 const CORRECTION_PAUSE_MS = 100;
 const FENCE = "ref-fence/";
 
-const keyOf = (id: number): string => String(id).padStart(16, "0");
+const rowKey = (id: number): string => String(id).padStart(16, "0");
 
 export async function openRuntimeRefs(deps: RuntimeRefDeps, read?: ReadRefs): Promise<RuntimeRefs> {
   const refs = new NodeRefs(deps, read?.packed);
@@ -145,11 +145,11 @@ class NodeRefs implements RuntimeRefs {
       if (kind !== "template") return;
       if (this.#fences.has(id)) this.#dropIfOver(id);
       // Without the snapshot its last use does not matter.
-      if (value === undefined && facts.get("refs", id) !== undefined) void this.#tell(id);
+      if (value === undefined && facts.get("refs", id) !== undefined) void this.#publish(id);
     });
     // After a crash, the published facts may differ from the disk.
-    const told = [...catalog.list("refs", { owner: facts.nodeId })].map(({ id }) => id);
-    void this.#correct(new Set([...told, ...this.#active.snapshots()]));
+    const published = [...catalog.list("refs", { owner: facts.nodeId })].map(({ id }) => id);
+    void this.#correct(new Set([...published, ...this.#active.snapshots()]));
   }
 
   /** Publishes the facts that differ from the refs. Each is compared when its turn comes. */
@@ -157,9 +157,9 @@ class NodeRefs implements RuntimeRefs {
     const { facts, clock } = this.#deps;
     for (const some of slices(templateIds, SNAPSHOTS_PER_TURN)) {
       const wrong = some.filter(
-        (id) => JSON.stringify(facts.get("refs", id)) !== JSON.stringify(this.#factOf(id)),
+        (id) => JSON.stringify(facts.get("refs", id)) !== JSON.stringify(this.#buildFact(id)),
       );
-      await Promise.all(wrong.map((id) => this.#tell(id)));
+      await Promise.all(wrong.map((id) => this.#publish(id)));
       if (some.length < SNAPSHOTS_PER_TURN) return;
       await new Promise<void>((resolve) => clock.after(CORRECTION_PAUSE_MS, resolve));
       // The daemon has stopped, or nothing more could be published anyway.
@@ -218,7 +218,7 @@ class NodeRefs implements RuntimeRefs {
     const size = source === "driver" ? Infinity : REFS_PER_TURN;
     let news: RuntimeRef[] = [];
     for (const some of slices(sandboxes, size)) {
-      news = this.#newsOf(some, source, isLater);
+      news = this.#changedRows(some, source, isLater);
       if (some.length < size) break;
       await this.#write(news.splice(0));
       await this.#deps.clock.sleep(0);
@@ -233,7 +233,7 @@ class NodeRefs implements RuntimeRefs {
   }
 
   /** Returns the rows that a part of a report changes. @param reported by sandbox id */
-  #newsOf(
+  #changedRows(
     reported: readonly (readonly [string, readonly ObservedRef[]])[],
     source: RuntimeRef["source"],
     isLater: (ref: RuntimeRef) => boolean,
@@ -344,7 +344,7 @@ class NodeRefs implements RuntimeRefs {
   async #write(rows: readonly RuntimeRef[], options: WriteOptions = {}): Promise<void> {
     const local = rows.map((row): LocalWrite => ({
       table: "runtime-ref",
-      key: keyOf(row.id),
+      key: rowKey(row.id),
       value: row,
     }));
     const all = [...local, ...this.#forgotten(rows), ...(options.local ?? [])];
@@ -367,7 +367,7 @@ class NodeRefs implements RuntimeRefs {
     }
     for (const id of new Set(rows.map((row) => row.snapshot_id))) {
       this.#lastUsed.set(id, this.#now());
-      void this.#tell(id);
+      void this.#publish(id);
     }
   }
 
@@ -376,7 +376,7 @@ class NodeRefs implements RuntimeRefs {
     const released = rows.filter(({ status }) => status === "RELEASED").map(({ id }) => id);
     this.#released.push(...released);
     const gone = this.#released.splice(0, this.#released.length - LIMITS.releasedRefsKept);
-    return gone.map((id) => ({ table: "runtime-ref", key: keyOf(id) }));
+    return gone.map((id) => ({ table: "runtime-ref", key: rowKey(id) }));
   }
 
   #sawGeneration({ sandbox_id, sandbox_gen, status }: RuntimeRef): void {
@@ -397,9 +397,9 @@ class NodeRefs implements RuntimeRefs {
    * Publishes what other nodes must know before they release the snapshot. Starting a sandbox does
    * not wait for it, because `fence` queries this node directly.
    */
-  #tell(templateId: string): Promise<void> {
+  #publish(templateId: string): Promise<void> {
     const { facts, log } = this.#deps;
-    const value = this.#factOf(templateId);
+    const value = this.#buildFact(templateId);
     if (value === undefined) this.#lastUsed.delete(templateId);
     return facts
       .put("refs", templateId, value, { sync: false })
@@ -408,16 +408,16 @@ class NodeRefs implements RuntimeRefs {
       );
   }
 
-  #factOf(templateId: string): RefsFact | undefined {
+  #buildFact(templateId: string): RefsFact | undefined {
     const { facts, records } = this.#deps;
     const count = this.count(templateId);
     if (count === 0 && records.get("template", templateId) === undefined) return undefined;
-    const told = facts.get("refs", templateId)?.last_used_at;
+    const published = facts.get("refs", templateId)?.last_used_at;
     return {
       template_id: templateId,
       count,
       sandboxes: this.#active.firstSandboxes(templateId),
-      last_used_at: this.#lastUsed.get(templateId) ?? told ?? this.#now(),
+      last_used_at: this.#lastUsed.get(templateId) ?? published ?? this.#now(),
     };
   }
 }

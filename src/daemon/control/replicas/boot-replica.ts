@@ -1,5 +1,5 @@
 import {
-  guestSpecOf,
+  toGuestSpec,
   isAppError,
   networkWarning,
   type DriverSnapshot,
@@ -11,7 +11,7 @@ import type { JobLog } from "../jobs/job-log.ts";
 
 export interface BootDeps {
   readonly driver: RuntimeDriver;
-  readonly space: Pick<Space, "hold">;
+  readonly space: Pick<Space, "reserve">;
   readonly jobLog: Pick<JobLog, "append">;
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;
@@ -24,10 +24,10 @@ export async function bootReplica(
   at: { readonly rootfsPath: string; readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {
   const { signal, ...where } = at;
-  const guest = guestSpecOf(request, isolateGuests);
+  const guest = toGuestSpec(request, isolateGuests);
   const warning = networkWarning(request.cube_network_config, driver, isolateGuests);
   if (warning !== "") jobLog.append(job, "warn", warning);
-  const room = await space.hold(
+  const reservation = await space.reserve(
     driver.capabilities.runsGuests ? snapshotBytes(guest) : 0,
     "snapshot",
   );
@@ -41,7 +41,7 @@ export async function bootReplica(
       },
     );
   } finally {
-    room.release();
+    reservation.release();
   }
 }
 

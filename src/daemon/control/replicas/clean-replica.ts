@@ -14,8 +14,8 @@ export async function cleanReplica(
   const { facts, inUse } = deps;
   const before = facts.get("replica", templateId);
   const cleaning = { status: "FAILED", phase: "CLEANING", cleanup_required: true } as const;
-  const telling = facts.update("replica", templateId, (now) => ({ ...now, ...cleaning }));
-  await telling.catch((error: unknown) => {
+  const update = facts.update("replica", templateId, (now) => ({ ...now, ...cleaning }));
+  await update.catch((error: unknown) => {
     // On a full disk the change can't be published, and this removal is what frees space.
     if (!isAppError(error, "catalog_degraded")) throw error;
   });

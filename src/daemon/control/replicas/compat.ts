@@ -33,7 +33,7 @@ import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { keyOfToken, pageOf, pageSize } from "../records/pages.ts";
+import { keyOfToken, takePage, pageSize } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";
 import type { CompatScanWorker } from "./compat-scan.ts";
 import { createMatrixTotals } from "./matrix-totals.ts";
@@ -116,7 +116,7 @@ export function createCompat(deps: CompatDeps): Compat {
     }
     return { ...result, changed: 0 };
   };
-  const scanOf = async (node: NodeFact): Promise<NodeScan> => {
+  const scanNode = async (node: NodeFact): Promise<NodeScan> => {
     if (node.node_id === nodes.self) return scanSelf();
     return node.healthy ? (await client.call(node.node_id, "scan", {})).scan : scanOfDown(node);
   };
@@ -134,8 +134,8 @@ export function createCompat(deps: CompatDeps): Compat {
             yield { key: id, item: id };
         }
       };
-      const { items, ...rest } = pageOf(rows(), pageSize(limit));
-      return { summary, templates: getCompatMatrix(inputOf(deps, items)).templates, ...rest };
+      const { items, ...rest } = takePage(rows(), pageSize(limit));
+      return { summary, templates: getCompatMatrix(compatInput(deps, items)).templates, ...rest };
     },
     caughtUp: totals.caughtUp,
     preview: (upgrade) => preview(deps, upgrade),
@@ -147,9 +147,9 @@ export function createCompat(deps: CompatDeps): Compat {
       }
       const wanted = all_nodes
         ? nodes.all().filter((node) => node.healthy)
-        : [...new Set(node_ids)].map((id) => memberOf(nodes, id));
+        : [...new Set(node_ids)].map((id) => findMember(nodes, id));
       const scanned: NodeScan[] = [];
-      for (const node of wanted) scanned.push(await scanOf(node));
+      for (const node of wanted) scanned.push(await scanNode(node));
       return { nodes: scanned };
     },
     async adopt(templateId) {
@@ -173,29 +173,32 @@ export function createCompat(deps: CompatDeps): Compat {
           }
         }),
       );
-      assertAnswered(failed, updated);
+      assertAllResponded(failed, updated);
       return { template_id: templateId, updated: updated.length, nodes: updated.sort() };
     },
   };
 }
 
-const inputOf = ({ catalog, records, nodes }: CompatDeps, ids: readonly string[]): CompatInput => ({
+const compatInput = (
+  { catalog, records, nodes }: CompatDeps,
+  ids: readonly string[],
+): CompatInput => ({
   templates: ids.flatMap((id) => records.get("template", id) ?? []),
   nodes: nodes.all(),
   replicas: ids.flatMap((id) => [...catalog.list("replica", { id })]),
 });
 
 async function preview(deps: CompatDeps, upgrade: Upgrade): Promise<CompatPreview> {
-  let whole = previewUpgrade(inputOf(deps, []), upgrade);
+  let whole = previewUpgrade(compatInput(deps, []), upgrade);
   for (const some of slices(deps.catalog.list("template"), PREVIEWED_PER_TURN)) {
     const ids = some.map(({ id }) => id);
-    whole = joinPreviews(whole, previewUpgrade(inputOf(deps, ids), upgrade));
+    whole = joinPreviews(whole, previewUpgrade(compatInput(deps, ids), upgrade));
     if (some.length === PREVIEWED_PER_TURN) await deps.clock.sleep(0);
   }
   return whole;
 }
 
-function assertAnswered(
+function assertAllResponded(
   failed: readonly { node_id: string; reason: string }[],
   updated: readonly string[],
 ): void {
@@ -210,7 +213,7 @@ function assertAnswered(
 }
 
 /** Finds a node by id or address. @throws AppError node_not_found */
-function memberOf(nodes: Nodes, idOrAddress: string): NodeFact {
+function findMember(nodes: Nodes, idOrAddress: string): NodeFact {
   const node = nodes
     .all()
     .find(({ node_id, node_ip }) => node_id === idOrAddress || node_ip === idOrAddress);

@@ -13,13 +13,13 @@ export interface Coverage {
 /** @returns the coverage of the members, by node id */
 export function createCoverage(deps: ResultDeps): Tracked<ReadonlyMap<string, Coverage>> {
   const counts = new Map<string, { wanted: number; ready: number }>();
-  const countOf = (nodeId: string) => {
+  const nodeCount = (nodeId: string) => {
     let count = counts.get(nodeId);
     if (count === undefined) counts.set(nodeId, (count = { wanted: 0, ready: 0 }));
     return count;
   };
   const tracked = trackTemplates<Record<keyof Coverage, string[]>>(deps, {
-    traitsOf: (node) => [node.node_ip, node.healthy, node.drained],
+    nodeTraits: (node) => [node.node_ip, node.healthy, node.drained],
     evaluate(template, nodes) {
       const { status, template_id: id } = template;
       if (status === "FAILED" || status === "DELETING") return undefined;
@@ -30,8 +30,8 @@ export function createCoverage(deps: ResultDeps): Tracked<ReadonlyMap<string, Co
       return { wanted, ready };
     },
     count({ wanted, ready }, by) {
-      for (const nodeId of wanted) countOf(nodeId).wanted += by;
-      for (const nodeId of ready) countOf(nodeId).ready += by;
+      for (const nodeId of wanted) nodeCount(nodeId).wanted += by;
+      for (const nodeId of ready) nodeCount(nodeId).ready += by;
     },
   });
   const read = () => {

@@ -5,9 +5,9 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import {
-  buildOf,
+  parseStoredBuild,
   evaluateCompat,
-  guestSpecOf,
+  toGuestSpec,
   type ComponentVersions,
   type DriverSnapshot,
   type TemplateRecord,
@@ -21,20 +21,20 @@ export interface KnownDeps extends BootDeps {
   readonly records: Pick<Records, "get">;
 }
 
-const versionsOf = ({ extra, ...versions }: ComponentVersions) => ({
+const toReplicaVersions = ({ extra, ...versions }: ComponentVersions) => ({
   ...versions,
   versions_extra: { ...extra },
 });
 
 /** Reports whether a guest that is booted now would have the same kernel and agent. */
 function isSameGuest(was: ComponentVersions, is: ComponentVersions): boolean {
-  const [{ extra: _before, ...former }, { extra: _now, ...current }] = [was, is];
-  const isUsable = evaluateCompat(versionsOf(was), versionsOf(is), "STRICT") === "OK";
-  return isUsable && isDeepStrictEqual({ ...former }, { ...current });
+  const [{ extra: _before, ...previous }, { extra: _now, ...current }] = [was, is];
+  const isUsable = evaluateCompat(toReplicaVersions(was), toReplicaVersions(is), "STRICT") === "OK";
+  return isUsable && isDeepStrictEqual({ ...previous }, { ...current });
 }
 
-const guestOf = ({ request }: TemplateRecord, isolate: boolean): string =>
-  JSON.stringify(guestSpecOf(request, isolate));
+const guestKey = ({ request }: TemplateRecord, isolate: boolean): string =>
+  JSON.stringify(toGuestSpec(request, isolate));
 
 /**
  * Copies the snapshot of another template into `dir`. Undefined when none fits, or when the
@@ -53,14 +53,14 @@ export async function copyKnownGuest(
   } = template;
   const isBuilt = records.get("artifact", artifact)?.build_key.startsWith(FROM_STEPS) === true;
   if (!isBuilt || at.generation > 1 || !driver.capabilities.copySnapshot) return undefined;
-  if (buildOf(records.get("job", job) ?? {})?.force === true) return undefined;
-  const wanted = guestOf(template, isolateGuests);
+  if (parseStoredBuild(records.get("job", job) ?? {})?.force === true) return undefined;
+  const wanted = guestKey(template, isolateGuests);
   const current = await driver.versions();
   for (const id of made.ids()) {
     const snapshot = made.get(id)?.snapshot;
     const other = records.get("template", id);
     if (snapshot === undefined || other?.artifact_id !== artifact) continue;
-    if (other.kind !== "template" || guestOf(other, isolateGuests) !== wanted) continue;
+    if (other.kind !== "template" || guestKey(other, isolateGuests) !== wanted) continue;
     if (!isSameGuest(snapshot.versions, current)) continue;
     const copy = { templateId, snapshot, dir: at.dir };
     const copied = await driver.copySnapshot(copy, { signal: at.signal }).catch(() => undefined);

@@ -16,14 +16,14 @@ import {
   type RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
-import type { SnapshotCards } from "./snapshot-sidecar.ts";
+import type { SnapshotSidecars } from "./snapshot-sidecar.ts";
 
 export interface MadeDeps {
   readonly catalog: Pick<Catalog, "table">;
   readonly facts: Pick<Facts, "get">;
   readonly driver: RuntimeDriver;
   readonly folders: Pick<Folders, "names" | "remove">;
-  readonly cards: Pick<SnapshotCards, "read">;
+  readonly sidecars: Pick<SnapshotSidecars, "read">;
   readonly clock: Pick<Clock, "sleep">;
   readonly log: Log;
   readonly templatesDir: string;
@@ -39,7 +39,7 @@ export interface MadeReplica {
   readonly generation: number;
 }
 
-interface WaitingReplica extends MadeReplica {
+interface UnusableReplica extends MadeReplica {
   /** Reason why the replica can't be started now. */
   readonly reason: string;
 }
@@ -68,7 +68,7 @@ export class MadeReplicas {
   readonly #serving = new Map<string, MadeReplica>();
   /** By the key of their row. */
   readonly #retired = new Map<string, MadeReplica & { readonly templateId: string }>();
-  readonly #waiting = new Map<string, WaitingReplica>();
+  readonly #unusable = new Map<string, UnusableReplica>();
 
   constructor(deps: MadeDeps) {
     this.#deps = deps;
@@ -89,11 +89,11 @@ export class MadeReplicas {
         // The fact may already belong to a later generation that this node had begun.
         const [, named] = GENERATION.exec(snapshot.dir) ?? [];
         const generation = Number(named ?? facts.get("replica", id)?.generation ?? 0);
-        this.#waiting.set(id, { snapshot, generation, reason: "" });
+        this.#unusable.set(id, { snapshot, generation, reason: "" });
       }
     }
     await this.#sweep();
-    await this.lookAgain([...this.#waiting.keys()], true);
+    await this.recheck([...this.#unusable.keys()], true);
   }
 
   get(templateId: string): MadeReplica | undefined {
@@ -105,23 +105,23 @@ export class MadeReplicas {
   }
 
   /** Reason why the replica can't be started now. Undefined if it can, or if there is none. */
-  whyWaiting(id: string): string | undefined {
-    return this.#waiting.get(id)?.reason;
+  whyUnusable(id: string): string | undefined {
+    return this.#unusable.get(id)?.reason;
   }
 
   /** Reports whether another driver made the replica. Only that driver can start it. */
   isForeign(id: string): boolean {
-    const waiting = this.#waiting.get(id);
-    return waiting !== undefined && waiting.snapshot.driver !== this.#deps.driver.name;
+    const unusable = this.#unusable.get(id);
+    return unusable !== undefined && unusable.snapshot.driver !== this.#deps.driver.name;
   }
 
   /** Ids of all replicas, including those that can't be used now. */
   ids(): Iterable<string> {
-    return new Set([...this.#serving.keys(), ...this.#waiting.keys()]);
+    return new Set([...this.#serving.keys(), ...this.#unusable.keys()]);
   }
 
   isOfSandbox(id: string): boolean {
-    return (this.#serving.get(id) ?? this.#waiting.get(id))?.snapshot.snapshotId !== undefined;
+    return (this.#serving.get(id) ?? this.#unusable.get(id))?.snapshot.snapshotId !== undefined;
   }
 
   /** Snapshots of sandboxes. They exist only here unless they were delivered. */
@@ -129,39 +129,39 @@ export class MadeReplicas {
     for (const [id, { snapshot }] of this.#serving) {
       if (snapshot.snapshotId !== undefined) yield { id, snapshot, reason: undefined };
     }
-    for (const [id, { snapshot, reason }] of this.#waiting) {
+    for (const [id, { snapshot, reason }] of this.#unusable) {
       if (snapshot.snapshotId !== undefined) yield { id, snapshot, reason };
     }
   }
 
   /** Checks unusable replicas again. @returns the ids of those that can be used now */
-  async lookAgain(ids = [...this.#waiting.keys()], isStarting = false): Promise<readonly string[]> {
+  async recheck(ids = [...this.#unusable.keys()], isStarting = false): Promise<readonly string[]> {
     const found: string[] = [];
     for (const [at, id] of ids.entries()) {
       // Yield to the event loop: gossip is already running.
       if (isStarting && (at + 1) % CHECKS_PER_TURN === 0) await this.#deps.clock.sleep(0);
-      const waiting = this.#waiting.get(id);
-      if (waiting === undefined) continue;
-      const reason = await this.#lackOf(waiting.snapshot, isStarting);
+      const unusable = this.#unusable.get(id);
+      if (unusable === undefined) continue;
+      const reason = await this.#verify(unusable.snapshot, isStarting);
       // The replica may have been replaced or removed meanwhile.
-      if (this.#waiting.get(id) !== waiting) continue;
+      if (this.#unusable.get(id) !== unusable) continue;
       if (reason === undefined) {
-        this.#waiting.delete(id);
-        this.#serving.set(id, waiting);
+        this.#unusable.delete(id);
+        this.#serving.set(id, unusable);
         found.push(id);
-      } else if (reason !== waiting.reason) {
-        this.#waiting.set(id, { ...waiting, reason });
-        const fields = { template_id: id, dir: waiting.snapshot.dir, reason };
+      } else if (reason !== unusable.reason) {
+        this.#unusable.set(id, { ...unusable, reason });
+        const fields = { template_id: id, dir: unusable.snapshot.dir, reason };
         this.#deps.log.warn("a replica cannot be used now and is kept", fields);
       }
     }
     return found;
   }
 
-  async #lackOf(snapshot: DriverSnapshot, mayBlock: boolean): Promise<string | undefined> {
+  async #verify(snapshot: DriverSnapshot, mayBlock: boolean): Promise<string | undefined> {
     const { driver } = this.#deps;
     return snapshot.driver === driver.name
-      ? driver.lackOf(snapshot, mayBlock)
+      ? driver.verifySnapshot(snapshot, mayBlock)
       : `the driver ${snapshot.driver} made it, but this node uses ${driver.name} now`;
   }
 
@@ -171,7 +171,7 @@ export class MadeReplicas {
    */
   folder(templateId: string, generation: number): string {
     const path = join(this.#deps.templatesDir, `${templateId}.g${generation}`);
-    const own = [this.#serving.get(templateId), this.#waiting.get(templateId)];
+    const own = [this.#serving.get(templateId), this.#unusable.get(templateId)];
     const held = new Set([...own, ...this.#retired.values()].map((one) => one?.snapshot.dir));
     return path + (TRIES.find((suffix) => !held.has(path + suffix)) ?? "");
   }
@@ -192,14 +192,14 @@ export class MadeReplicas {
     made: MadeReplica,
     publish: (rows: readonly LocalWrite[]) => Promise<void>,
   ): Promise<void> {
-    const before = this.#serving.get(templateId) ?? this.#waiting.get(templateId);
+    const before = this.#serving.get(templateId) ?? this.#unusable.get(templateId);
     // A replica that is published again has the same files.
     const old = before?.snapshot.dir === made.snapshot.dir ? undefined : before;
     const rows: LocalWrite[] = [{ table: TABLE, key: templateId, value: made.snapshot }];
     const key = old === undefined ? "" : retiredKey(templateId, old);
     if (old !== undefined) rows.push({ table: TABLE, key, value: old.snapshot });
     await publish(rows);
-    this.#waiting.delete(templateId);
+    this.#unusable.delete(templateId);
     this.#serving.set(templateId, made);
     if (old !== undefined) this.#retired.set(key, { ...old, templateId });
     await this.dropRetired();
@@ -207,7 +207,7 @@ export class MadeReplicas {
 
   /** Removes the template's replica. Call this only when no sandbox uses it. */
   async remove(templateId: string): Promise<void> {
-    for (const held of [this.#serving, this.#waiting] as Map<string, WaitingReplica>[]) {
+    for (const held of [this.#serving, this.#unusable] as Map<string, UnusableReplica>[]) {
       const made = held.get(templateId);
       if (made === undefined) continue;
       held.delete(templateId);
@@ -249,9 +249,9 @@ export class MadeReplicas {
    * registered again from its sidecar.
    */
   async #sweep(): Promise<void> {
-    const { folders, cards, log, templatesDir, catalog } = this.#deps;
+    const { folders, sidecars, log, templatesDir, catalog } = this.#deps;
     const known = new Set<string>();
-    for (const held of [this.#waiting, this.#retired]) {
+    for (const held of [this.#unusable, this.#retired]) {
       for (const { snapshot } of held.values()) known.add(snapshot.dir);
     }
     for (const name of await folders.names(templatesDir)) {
@@ -261,14 +261,14 @@ export class MadeReplicas {
         await folders.remove(dir);
         continue;
       }
-      const card = await cards.read(dir);
-      const id = card?.record.template_id ?? "";
-      if (card === undefined || this.#waiting.has(id)) {
+      const sidecar = await sidecars.read(dir);
+      const id = sidecar?.record.template_id ?? "";
+      if (sidecar === undefined || this.#unusable.has(id)) {
         log.warn("a sandbox's snapshot has no row and no sidecar: the folder is kept", { dir });
         continue;
       }
-      await catalog.table(TABLE).put(id, card.snapshot);
-      this.#waiting.set(id, { snapshot: card.snapshot, generation: 0, reason: "" });
+      await catalog.table(TABLE).put(id, sidecar.snapshot);
+      this.#unusable.set(id, { snapshot: sidecar.snapshot, generation: 0, reason: "" });
       log.info("a sandbox's snapshot without a row was registered again from its sidecar", { dir });
     }
   }

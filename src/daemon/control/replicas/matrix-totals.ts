@@ -24,7 +24,7 @@ export function createMatrixTotals(deps: ResultDeps): Tracked<MatrixTotals> {
   const stale = { template: 0, snapshot: 0 };
   const replicas = { stale_replicas: 0, missing_replicas: 0, unknown_replicas: 0 };
   const tracked = trackTemplates<RowCounts>(deps, {
-    traitsOf: compatTraits,
+    nodeTraits: compatTraits,
     evaluate: (template, nodes) =>
       countRow(template, nodes, (nodeId) => {
         const replica = deps.catalog.get(nodeId, "replica", template.template_id)?.value;

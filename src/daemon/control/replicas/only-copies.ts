@@ -1,7 +1,7 @@
 /** Lists what only one node has and nobody can make again, as far as this node knows. */
-import { CLUSTER, onlyCopiesOf, type Catalog, type OnlyCopy } from "../../../domain/index.ts";
+import { CLUSTER, findOnlyCopies, type Catalog, type OnlyCopy } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 
 export interface CopyDeps {
   readonly catalog: Catalog;
@@ -11,11 +11,11 @@ export interface CopyDeps {
 
 export function onlyCopies({ catalog, records, nodes }: CopyDeps, nodeId: string): OnlyCopy[] {
   const imports = [...records.list("job")].filter(({ operation }) => operation === "IMPORT");
-  return onlyCopiesOf(nodeId, {
+  return findOnlyCopies(nodeId, {
     templates: records.list("template"),
-    replicasOf: (id) => replicasOf(catalog, id).filter((one) => nodes.isMember(one.node_id)),
-    buildKeyOf: (id) => catalog.get(CLUSTER, "artifact", id)?.value?.build_key ?? "",
-    holdersOf: (id) =>
+    listReplicas: (id) => listReplicas(catalog, id).filter((one) => nodes.isMember(one.node_id)),
+    findBuildKey: (id) => catalog.get(CLUSTER, "artifact", id)?.value?.build_key ?? "",
+    listHolders: (id) =>
       [...catalog.list("holding", { id })].flatMap(({ owner, value }) =>
         value?.complete === true && nodes.isMember(owner) ? [owner] : [],
       ),

@@ -21,7 +21,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { ledRecords, replicasOf, type Records } from "../records/records.ts";
+import { ledRecords, listReplicas, type Records } from "../records/records.ts";
 
 export interface PlacementDeps {
   readonly catalog: Catalog;
@@ -85,15 +85,15 @@ export class PlacementWorker {
     const { catalog, nodes, leases } = this.#deps;
     this.#unsubscribe.push(
       catalog.subscribe(({ kind, id, owner, value }) => {
-        if (kind === "template" || kind === "replica") this.#look(id);
-        if (kind === "node" && this.#placesOtherwise(owner)) this.reconcile();
+        if (kind === "template" || kind === "replica") this.#markDue(id);
+        if (kind === "node" && this.#affectsPlacement(owner)) this.reconcile();
         if (kind === "job") this.#busy = undefined;
         if (kind === "job" && value !== undefined && "template_id" in value) {
-          this.#look(String(value.template_id));
+          this.#markDue(String(value.template_id));
         }
       }),
       nodes.onChange(() => this.reconcile()),
-      leases.onOpportunity((templateId) => this.#look(templateId)),
+      leases.onOpportunity((templateId) => this.#markDue(templateId)),
     );
     this.reconcile();
   }
@@ -113,7 +113,7 @@ export class PlacementWorker {
    * Reports whether a change of a node's fact matters. Facts also change with every step of free
    * space, on all nodes during a delivery.
    */
-  #placesOtherwise(nodeId: string): boolean {
+  #affectsPlacement(nodeId: string): boolean {
     const node = this.#deps.nodes.get(nodeId);
     const now = JSON.stringify([node?.node_ip, node?.healthy, node?.drained, node?.warm]);
     if (this.#placedBy.get(nodeId) === now) return false;
@@ -121,7 +121,7 @@ export class PlacementWorker {
     return true;
   }
 
-  #look(templateId: string): void {
+  #markDue(templateId: string): void {
     if (!this.#stopped) this.#due.add(templateId);
     this.#settleSoon();
   }
@@ -131,7 +131,7 @@ export class PlacementWorker {
     const retry = (): void => {
       if (this.#stopped) return;
       if (!isInTouch()) return void clock.after(RETRY_MS, retry);
-      for (const id of this.#postponed) this.#look(id);
+      for (const id of this.#postponed) this.#markDue(id);
       this.#postponed.clear();
     };
     if (this.#postponed.size === 0) clock.after(RETRY_MS, retry);
@@ -196,7 +196,8 @@ export class PlacementWorker {
 
   async #settle(templateId: string, sight: Sight): Promise<void> {
     const { leases, clock, log } = this.#deps;
-    if (this.#working.has(templateId) || this.#changeOf(templateId, sight) === undefined) return;
+    if (this.#working.has(templateId) || this.#pendingChange(templateId, sight) === undefined)
+      return;
     this.#working.add(templateId);
     try {
       const led = await leases.use(templateId, async (lease) => {
@@ -204,32 +205,32 @@ export class PlacementWorker {
         const at = timestampNow(clock);
         await records.update("template", templateId, (current) => {
           const now = this.#sight();
-          const change = current === undefined ? undefined : this.#wantedOf(current, now);
+          const change = current === undefined ? undefined : this.#wantedChange(current, now);
           return change === undefined || current === undefined
             ? undefined
             : { ...current, ...change, updated_at: at };
         });
       });
-      if (led !== undefined) this.#look(templateId);
+      if (led !== undefined) this.#markDue(templateId);
     } catch (error) {
       const level = isAppError(error) && error.row.retryable ? "debug" : "warn";
       log[level]("a template's placement could not be written", {
         template_id: templateId,
         reason: errorText(error),
       });
-      clock.after(RETRY_MS, () => this.#look(templateId));
+      clock.after(RETRY_MS, () => this.#markDue(templateId));
     } finally {
       this.#working.delete(templateId);
     }
   }
 
-  #changeOf(templateId: string, sight: Sight): Change | undefined {
+  #pendingChange(templateId: string, sight: Sight): Change | undefined {
     const template = this.#deps.records.get("template", templateId);
-    return template === undefined ? undefined : this.#wantedOf(template, sight);
+    return template === undefined ? undefined : this.#wantedChange(template, sight);
   }
 
   /** Returns the changes that the record needs, or undefined if it is right. */
-  #wantedOf(template: TemplateRecord, sight: Sight): Change | undefined {
+  #wantedChange(template: TemplateRecord, sight: Sight): Change | undefined {
     const { nodes, catalog } = this.#deps;
     // A PENDING template belongs to its job. A FAILED one is made again only on request.
     const isServing = template.status === "READY" || template.status === "PARTIALLY_READY";
@@ -238,7 +239,7 @@ export class PlacementWorker {
     if (sight.busy.has(template.template_id)) return undefined;
     const desired = placeTemplate(template, nodes, sight.all);
     // The facts of a removed node disappear shortly after the node.
-    const replicas = replicasOf(catalog, template.template_id).filter(
+    const replicas = listReplicas(catalog, template.template_id).filter(
       (replica) => nodes.isMember(replica.node_id) && isCounted(template, replica),
     );
     const heard = new Set(replicas.map((replica) => replica.node_id));

@@ -12,7 +12,7 @@ import type { Facts } from "../records/records.ts";
 export type ReplicaChange = Partial<ReplicaStatus> & Pick<ReplicaStatus, "status" | "phase">;
 
 /** Ends an attempt that a crash or a full disk has interrupted, and whose template has failed. */
-export async function tellAbandoned(facts: Facts, templateId: string): Promise<void> {
+export async function publishAbandoned(facts: Facts, templateId: string): Promise<void> {
   await facts.update("replica", templateId, (replica) => ({
     ...replica,
     phase: "FAILED",
@@ -26,16 +26,16 @@ export async function tellAbandoned(facts: Facts, templateId: string): Promise<v
  * @param telling.isMade true if a replica is in service
  * @param telling.local rows to write in the same batch
  */
-export async function tellReplica(
+export async function publishReplica(
   { facts, nodeIp }: { readonly facts: Facts; readonly nodeIp: string },
   template: TemplateRecord,
-  telling: {
+  update: {
     readonly change: ReplicaChange;
     readonly isMade: boolean;
     readonly local: readonly LocalWrite[];
   },
 ): Promise<void> {
-  const { change, isMade, local } = telling;
+  const { change, isMade, local } = update;
   const { template_id: id } = template;
   const generation = wantedGeneration(template, facts.nodeId);
   const current = facts.get("replica", id);
@@ -77,7 +77,7 @@ export const UNDER_WAY = {
 } as const;
 
 /** Names a driver's versions as a replica does. */
-export const versionsOf = ({ extra, ...versions }: ComponentVersions) => ({
+export const toReplicaVersions = ({ extra, ...versions }: ComponentVersions) => ({
   ...versions,
   versions_extra: { ...extra },
 });

@@ -27,7 +27,7 @@ export interface ReplicaFacts {
   /** The replica's files are here and usable. */
   readonly isMade: boolean;
   /** The replica's files are here, but can't be used now. */
-  readonly isWaiting: boolean;
+  readonly isUnusable: boolean;
   /** A sandbox's snapshot is here that nobody has deleted. */
   readonly isKept: boolean;
   /** A function, because it has to read the disk. */
@@ -35,7 +35,7 @@ export interface ReplicaFacts {
   /** For a snapshot: other nodes have its files. */
   readonly canFetch: boolean;
   /** For a snapshot: only the root filesystem below it is missing here, and other nodes have it. */
-  readonly canMend: boolean;
+  readonly canRepair: boolean;
   readonly retry: "none" | "later" | "due";
 }
 
@@ -46,18 +46,18 @@ export interface ReplicaFacts {
  */
 function isLeftOver(
   template: TemplateRecord,
-  { replica, isMade, isWaiting }: ReplicaFacts,
+  { replica, isMade, isUnusable }: ReplicaFacts,
 ): boolean {
   const { kind, status, artifact_released } = template;
   if (kind === "snapshot" || status !== "FAILED" || artifact_released !== true) return false;
-  return isMade || isWaiting || replica?.phase === "READY" || replica?.phase === "CLEANING";
+  return isMade || isUnusable || replica?.phase === "READY" || replica?.phase === "CLEANING";
 }
 
 export function planReplica(sight: ReplicaFacts): ReplicaPlan {
-  const { wanted: template, replica, isMade, isWaiting } = sight;
+  const { wanted: template, replica, isMade, isUnusable } = sight;
   if (template === undefined) {
     // A missing record does not mean a deletion. Data that exists only once waits for its record.
-    const isHere = replica !== undefined || isMade || isWaiting;
+    const isHere = replica !== undefined || isMade || isUnusable;
     return isHere && !sight.isKept && !sight.isInUse() ? "remove" : "nothing";
   }
   if (template.status === "DELETING") return "nothing";
@@ -65,7 +65,7 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   // A snapshot has a sandbox's memory, which can't be made again, only fetched.
   const isFrozen = template.kind === "snapshot";
   if (isFrozen && isMade) return "nothing";
-  if (isFrozen && sight.canMend) return sight.retry === "later" ? "nothing" : "repair";
+  if (isFrozen && sight.canRepair) return sight.retry === "later" ? "nothing" : "repair";
   if (isFrozen && !sight.canFetch) return "nothing";
   const generation = wantedGeneration(template, sight.nodeId);
   if (replica?.status === "READY") {
@@ -74,9 +74,9 @@ export function planReplica(sight: ReplicaFacts): ReplicaPlan {
   }
   const isFailed = attemptAt(replica, generation)?.phase === "FAILED";
   // A snapshot can only be fetched. That is tried once per start of the daemon, and on request.
-  const isAskedAgain = isFrozen && replica?.last_job_id !== template.job_id;
+  const isRequestedAgain = isFrozen && replica?.last_job_id !== template.job_id;
   const isFirst = isFrozen && sight.retry === "none";
-  if (isFailed && !isAskedAgain && !isFirst && sight.retry !== "due") return "nothing";
+  if (isFailed && !isRequestedAgain && !isFirst && sight.retry !== "due") return "nothing";
   if (template.status === "FAILED" && !isFrozen) {
     return replica !== undefined && replicaState(replica) === "MAKING" ? "abandon" : "nothing";
   }

@@ -4,7 +4,7 @@
  */
 import {
   isActiveJob,
-  spanErrorOf,
+  spanErrorCode,
   type DriverSnapshot,
   type EndedSpan,
   type TemplateRecord,
@@ -60,6 +60,6 @@ export function traceReplica(
       }
       end();
     },
-    failed: (error) => end(spanErrorOf(error)),
+    failed: (error) => end(spanErrorCode(error)),
   };
 }

@@ -9,7 +9,7 @@ import PQueue from "p-queue";
 import {
   AppError,
   CLUSTER,
-  errorCodeOf,
+  toErrorCode,
   errorText,
   evaluateCompat,
   inTurns,
@@ -45,12 +45,12 @@ import { traceReplica } from "./replica-trace.ts";
 import { Retries, mayPass } from "./retries.ts";
 import {
   UNDER_WAY,
-  tellAbandoned,
-  tellReplica,
-  versionsOf,
+  publishAbandoned,
+  publishReplica,
+  toReplicaVersions,
   type ReplicaChange,
 } from "./publish-replica.ts";
-import { createSnapshotCards, type SnapshotCards } from "./snapshot-sidecar.ts";
+import { createSnapshotSidecars, type SnapshotSidecars } from "./snapshot-sidecar.ts";
 
 export interface ReplicaDeps {
   readonly catalog: Catalog;
@@ -69,7 +69,7 @@ export interface ReplicaDeps {
   readonly nodeIp: string;
   readonly templatesDir: string;
   readonly concurrency: number;
-  readonly space: Pick<Space, "hold">;
+  readonly space: Pick<Space, "reserve">;
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;
   /**
@@ -90,7 +90,7 @@ interface Work {
 export class ReplicasWorker {
   readonly #deps: ReplicaDeps;
   readonly #made: MadeReplicas;
-  readonly #cards: SnapshotCards;
+  readonly #sidecars: SnapshotSidecars;
   readonly #working = new Map<string, Work>();
   readonly #arrived = new Set<string | undefined>();
   readonly #boots: PQueue;
@@ -101,8 +101,8 @@ export class ReplicasWorker {
 
   constructor(deps: ReplicaDeps) {
     this.#deps = deps;
-    this.#cards = createSnapshotCards(deps.folders, deps.log);
-    this.#made = new MadeReplicas({ ...deps, cards: this.#cards });
+    this.#sidecars = createSnapshotSidecars(deps.folders, deps.log);
+    this.#made = new MadeReplicas({ ...deps, sidecars: this.#sidecars });
     this.#retries = new Retries(deps.clock, (id) => this.#consider(id));
     this.#boots = new PQueue({ concurrency: deps.concurrency });
   }
@@ -117,7 +117,7 @@ export class ReplicasWorker {
       if (isOwnRefs) void this.#made.dropRetired();
       if (isOwnRefs || entry.kind === "template") this.#consider(entry.id);
       if (entry.kind === "artifact" && entry.value?.status === "READY")
-        this.#considerUsersOf(entry.id);
+        this.#queueArrival(entry.id);
     });
     this.reconcile();
   }
@@ -131,8 +131,8 @@ export class ReplicasWorker {
   }
 
   /** Reason why the replica can't be started now. Undefined if it can, or if there is none. */
-  whyWaiting(id: string): string | undefined {
-    return this.#made.whyWaiting(id);
+  whyUnusable(id: string): string | undefined {
+    return this.#made.whyUnusable(id);
   }
 
   /** Snapshots of sandboxes on this node, each with the sidecar in its folder. */
@@ -140,8 +140,8 @@ export class ReplicasWorker {
     return this.#made.ofSandboxes();
   }
 
-  get cards(): SnapshotCards {
-    return this.#cards;
+  get sidecars(): SnapshotSidecars {
+    return this.#sidecars;
   }
 
   /** Registers a snapshot that the driver took of a sandbox here as this node's replica. */
@@ -214,13 +214,13 @@ export class ReplicasWorker {
   reconcile(): void {
     const ids = replicaIds(this.#deps, this.#made);
     inTurns(this.#deps.clock, ids, TEMPLATES_PER_TURN, (id) => id && this.#consider(id));
-    void this.lookAgain();
+    void this.recheck();
     void this.#made.dropRetired();
   }
 
   /** Checks the replicas that could not be started. Those that can be now go into service. */
-  async lookAgain(): Promise<void> {
-    for (const id of await this.#made.lookAgain()) this.#consider(id);
+  async recheck(): Promise<void> {
+    for (const id of await this.#made.recheck()) this.#consider(id);
   }
 
   /** Resolves when no work on the template is in progress. */
@@ -242,7 +242,7 @@ export class ReplicasWorker {
   }
 
   /** The template's record may have arrived before that of the artifact. */
-  #considerUsersOf(artifactId: string): void {
+  #queueArrival(artifactId: string): void {
     // One search serves all artifacts of a batch.
     if (this.#arrived.size === 0) queueMicrotask(() => this.#considerUsers());
     this.#arrived.add(artifactId);
@@ -275,9 +275,9 @@ export class ReplicasWorker {
     return !isDeleted && this.#made.isOfSandbox(id);
   }
 
-  #canMend(id: string, artifact: ArtifactRecord | undefined): boolean {
+  #canRepair(id: string, artifact: ArtifactRecord | undefined): boolean {
     const { store, isHeldElsewhere } = this.#deps;
-    if (this.#made.whyWaiting(id) === undefined || this.#made.isForeign(id)) return false;
+    if (this.#made.whyUnusable(id) === undefined || this.#made.isForeign(id)) return false;
     const isHere = store.find(artifact?.artifact_id ?? "") !== undefined;
     return artifact?.status === "READY" && !isHere && isHeldElsewhere(artifact);
   }
@@ -293,11 +293,11 @@ export class ReplicasWorker {
       artifact,
       replica: facts.get("replica", id),
       isMade: this.#made.has(id),
-      isWaiting: this.#made.whyWaiting(id) !== undefined,
+      isUnusable: this.#made.whyUnusable(id) !== undefined,
       isKept: wanted === undefined && this.#isKept(id),
       isInUse: () => inUse(id),
       canFetch: isFrozen && this.canFetch(id),
-      canMend: isFrozen && this.#canMend(id, artifact),
+      canRepair: isFrozen && this.#canRepair(id, artifact),
       retry: !this.#retries.has(id) ? "none" : this.#retries.isDue(id) ? "due" : "later",
     });
   }
@@ -325,15 +325,15 @@ export class ReplicasWorker {
       template === undefined ? 0 : wantedGeneration(template, this.#deps.facts.nodeId);
     const work = {
       remove: () => cleanReplica(this.#deps, templateId, () => this.#drop(templateId)),
-      abandon: () => tellAbandoned(this.#deps.facts, templateId),
-      repair: () => this.#mend(templateId, abort.signal),
+      abandon: () => publishAbandoned(this.#deps.facts, templateId),
+      repair: () => this.#repair(templateId, abort.signal),
       make: () => this.#make(templateId, abort.signal),
     }[plan]();
     const done = work.then(
       () => {
         this.#working.delete(templateId);
-        const isAskedFor = plan === "remove" && this.#plan(templateId) === "make";
-        if (plan === "make" || plan === "abandon" || isAskedFor) this.#consider(templateId);
+        const isRequested = plan === "remove" && this.#plan(templateId) === "make";
+        if (plan === "make" || plan === "abandon" || isRequested) this.#consider(templateId);
       },
       (error: unknown) => {
         this.#working.delete(templateId);
@@ -351,18 +351,18 @@ export class ReplicasWorker {
     local: readonly LocalWrite[] = [],
   ): Promise<void> {
     const isMade = this.#made.has(template.template_id);
-    return tellReplica(this.#deps, template, { change, isMade, local });
+    return publishReplica(this.#deps, template, { change, isMade, local });
   }
 
   /** Fetches the missing root filesystem of a snapshot. */
-  async #mend(id: string, signal: AbortSignal): Promise<void> {
+  async #repair(id: string, signal: AbortSignal): Promise<void> {
     const template = this.#wanted(id);
     if (template === undefined) return;
     // Stops other nodes from sending sandboxes here. The snapshot's own files still count as a
     // copy.
     await this.#publish(template, { ...UNDER_WAY, kept: true });
     await this.#deliver(template, signal);
-    await this.#made.lookAgain([id]);
+    await this.#made.recheck([id]);
     const snapshot = this.snapshot(id);
     // The snapshot's own files are missing as well.
     if (snapshot === undefined && this.canFetch(id)) return this.#make(id, signal);
@@ -386,12 +386,12 @@ export class ReplicasWorker {
       const artifact = await this.#deliver(template, signal);
       const generation = wantedGeneration(template, this.#deps.facts.nodeId);
       const dir = this.#made.folder(template.template_id, generation);
-      const told = (reason: string) =>
+      const logBoot = (reason: string) =>
         say(
           "info",
           `${this.#deps.facts.nodeId} boots the guest instead of restoring its memory: ${reason}`,
         );
-      const options = { generation, dir, signal, onBoot: told };
+      const options = { generation, dir, signal, onBoot: logBoot };
       const thawed = await deliverFrozen(this.#deps, template, options);
       await this.#publish(template, { status: "FAILED", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
@@ -417,7 +417,7 @@ export class ReplicasWorker {
         phase: "FAILED",
         last_error_phase: step,
         cleanup_required: true,
-        error_code: errorCodeOf(error),
+        error_code: toErrorCode(error),
         error_message: message,
       });
       if (template.kind === "snapshot" || mayPass(error)) this.#retries.later(templateId);
@@ -426,8 +426,8 @@ export class ReplicasWorker {
 
   /** Reuses a replica that lacked only its root filesystem, which has been fetched. */
   async #again(id: string, generation: number): Promise<DriverSnapshot | undefined> {
-    if (this.#made.whyWaiting(id) === undefined) return undefined;
-    await this.#made.lookAgain([id]);
+    if (this.#made.whyUnusable(id) === undefined) return undefined;
+    await this.#made.recheck([id]);
     const made = this.#made.get(id);
     return made?.generation === generation ? made.snapshot : undefined;
   }
@@ -470,16 +470,16 @@ export class ReplicasWorker {
           phase: "READY",
           last_error_phase: "",
           cleanup_required: false,
-          ...versionsOf(snapshot.versions),
+          ...toReplicaVersions(snapshot.versions),
           compat_policy: "STRICT",
-          compat_status: await this.#compatOf(snapshot),
+          compat_status: await this.#evaluateCompat(snapshot),
           compat_checked_unix: Math.floor(this.#deps.clock.now() / 1_000),
           timings: { ...snapshot.timings },
         },
         rows,
       );
     if (template.kind === "snapshot") {
-      await this.#cards.write({ record: template, snapshot }).catch((error: unknown) => {
+      await this.#sidecars.write({ record: template, snapshot }).catch((error: unknown) => {
         // own-snapshots.ts writes it later.
         this.#deps.log.warn("a snapshot has no sidecar yet", { snapshot_id: id, err: error });
       });
@@ -490,9 +490,9 @@ export class ReplicasWorker {
   /**
    * Compares the versions of the replica's guest with those of a guest that would be booted now.
    */
-  async #compatOf({ versions }: DriverSnapshot) {
-    const current = versionsOf(await this.#deps.driver.versions());
-    return evaluateCompat(versionsOf(versions), current, "STRICT");
+  async #evaluateCompat({ versions }: DriverSnapshot) {
+    const current = toReplicaVersions(await this.#deps.driver.versions());
+    return evaluateCompat(toReplicaVersions(versions), current, "STRICT");
   }
 
   async #drop(templateId: string): Promise<void> {

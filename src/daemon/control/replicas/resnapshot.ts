@@ -48,7 +48,7 @@ type Turn = NonNullable<ResnapshotRecord["current"]>;
 /** Tracks the templates with a stale replica on a node that makes such replicas again. */
 const trackStale = (deps: ResnapshotDeps) =>
   trackTemplates(deps, {
-    traitsOf: (node) => [node.resnapshot_interval_ms, node.drained, ...compatTraits(node)],
+    nodeTraits: (node) => [node.resnapshot_interval_ms, node.drained, ...compatTraits(node)],
     evaluate(template, nodes) {
       const replicaOn = (id: string) =>
         deps.catalog.get(id, "replica", template.template_id)?.value;
@@ -170,18 +170,18 @@ export class ResnapshotWorker {
 
   async #contain(): Promise<void> {
     if (this.#isIdle()) return;
-    if (this.#stale.isBehind()) return this.#lookAfter(SETTLE_MS);
+    if (this.#stale.isBehind()) return this.#schedulePass(SETTLE_MS);
     const { log } = this.#deps;
     const step = resnapshotStep(this.#record(), this.#sight());
-    if (step.step === "wait") return this.#lookAfter(step.ms);
+    if (step.step === "wait") return this.#schedulePass(step.ms);
     if (step.step === "none" || !this.#isOurs()) return;
     try {
-      if (step.step === "ask") await this.#ask(step.turn);
+      if (step.step === "ask") await this.#requestRedo(step.turn);
       else await this.#write();
     } catch (error) {
       const level = isAppError(error) && error.row.retryable ? "debug" : "warn";
       log[level]("a stale replica could not be made again yet", { reason: errorText(error) });
-      this.#lookAfter(RETRY_MS);
+      this.#schedulePass(RETRY_MS);
     }
   }
 
@@ -201,7 +201,7 @@ export class ResnapshotWorker {
     log.info("making stale replicas again", { ...step, current, failure });
   }
 
-  async #ask(turn: Turn): Promise<void> {
+  async #requestRedo(turn: Turn): Promise<void> {
     try {
       await this.#deps.redo(turn.template_id, turn.node_id, turn.request_id);
     } catch (error) {
@@ -212,7 +212,7 @@ export class ResnapshotWorker {
     }
   }
 
-  #lookAfter(milliseconds: number): void {
+  #schedulePass(milliseconds: number): void {
     this.#due?.cancel();
     if (this.#stopped) return;
     const ms = Math.max(milliseconds, SETTLE_MS);

@@ -24,7 +24,7 @@ const versionsSchema = z.object({
   kernel_version: z.string(),
   extra: z.record(z.string(), z.string()),
 });
-const cardSchema = z.looseObject({
+const sidecarSchema = z.looseObject({
   format: z.literal(1),
   record: templateRecordSchema,
   snapshot: z.object({
@@ -38,16 +38,16 @@ const cardSchema = z.looseObject({
   }),
 });
 
-export interface SnapshotCard {
+export interface SnapshotSidecar {
   readonly record: TemplateRecord;
   readonly snapshot: DriverSnapshot;
 }
 
-export interface SnapshotCards {
+export interface SnapshotSidecars {
   /** Returns undefined if the sidecar is missing or unreadable. */
-  read(dir: string): Promise<SnapshotCard | undefined>;
+  read(dir: string): Promise<SnapshotSidecar | undefined>;
   /** Writes the sidecar if it has changed. */
-  write(card: SnapshotCard): Promise<void>;
+  write(sidecar: SnapshotSidecar): Promise<void>;
   /**
    * Removes the sidecar of a deleted snapshot, so that a folder that is still in use is not
    * registered again.
@@ -55,18 +55,18 @@ export interface SnapshotCards {
   remove(dir: string): Promise<void>;
 }
 
-export function createSnapshotCards(
+export function createSnapshotSidecars(
   folders: Pick<Folders, "read" | "write" | "remove">,
   log: Log,
-): SnapshotCards {
+): SnapshotSidecars {
   /** Current content of the sidecars on the disk, by folder. */
   const texts = new Map<string, string>();
-  const pathOf = (dir: string) => join(dir, NAME);
-  const read: SnapshotCards["read"] = async (dir) => {
+  const sidecarPath = (dir: string) => join(dir, NAME);
+  const read: SnapshotSidecars["read"] = async (dir) => {
     try {
-      const text = await folders.read(pathOf(dir));
+      const text = await folders.read(sidecarPath(dir));
       if (text === undefined) return undefined;
-      const { record, snapshot } = cardSchema.parse(JSON.parse(text));
+      const { record, snapshot } = sidecarSchema.parse(JSON.parse(text));
       texts.set(dir, text);
       return { record, snapshot: { ...snapshot, dir } };
     } catch (error) {
@@ -80,12 +80,12 @@ export function createSnapshotCards(
       const text = `${JSON.stringify({ format: 1, record, snapshot })}\n`;
       if (!texts.has(dir)) await read(dir);
       if (texts.get(dir) === text) return;
-      await folders.write(pathOf(dir), text);
+      await folders.write(sidecarPath(dir), text);
       texts.set(dir, text);
     },
     async remove(dir) {
       texts.delete(dir);
-      await folders.remove(pathOf(dir));
+      await folders.remove(sidecarPath(dir));
     },
   };
 }

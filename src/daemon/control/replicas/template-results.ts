@@ -21,7 +21,7 @@ export interface ResultDeps {
 
 interface Rule<T> {
   /** Lists the fields of a node on which results depend. */
-  traitsOf(node: NodeFact): unknown;
+  nodeTraits(node: NodeFact): unknown;
   /** Returns a JSON value, or undefined for no result. @param nodes sorted by id */
   evaluate(template: TemplateRecord, nodes: readonly NodeFact[]): T | undefined;
   /** Adds a result to the caller's totals, or takes it out. */
@@ -80,9 +80,9 @@ export function trackTemplates<T>(
     results.set(id, latest);
     rule.count?.(latest, 1);
   };
-  const lookAtNodes = (): void => {
+  const refreshNodes = (): void => {
     sorted = nodes.all().toSorted((a, b) => (a.node_id < b.node_id ? -1 : 1));
-    const present = JSON.stringify(sorted.map((node) => [node.node_id, rule.traitsOf(node)]));
+    const present = JSON.stringify(sorted.map((node) => [node.node_id, rule.nodeTraits(node)]));
     if (present === traits) return;
     traits = present;
     unlisted = catalog.list("template")[Symbol.iterator]();
@@ -108,21 +108,21 @@ export function trackTemplates<T>(
     isScheduled = true;
     clock.after(0, () => {
       isScheduled = false;
-      lookAtNodes();
+      refreshNodes();
       work();
       schedule();
       if (!hasBacklog()) for (const resolve of waiting.splice(0)) resolve();
     });
   };
   const isBehind = (): boolean => {
-    lookAtNodes();
+    refreshNodes();
     schedule();
     return hasBacklog();
   };
 
   catalog.subscribe(({ kind, id }) => {
     if (kind === "template" || kind === "replica") changed.add(id);
-    if (kind === "node") lookAtNodes();
+    if (kind === "node") refreshNodes();
     schedule();
   });
   nodes.onChange(() => void isBehind());

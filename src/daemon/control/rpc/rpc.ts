@@ -1,7 +1,7 @@
 /** Serves the methods of a protocol to other members, and calls them on other members. */
 import { AppError, isAppError } from "../../../domain/index.ts";
 import {
-  ask,
+  requestPeer,
   decodeJson,
   encodeJson,
   type Members,
@@ -75,14 +75,14 @@ export function createRpcClient<Methods extends RpcMethods>(
       const result = await (local[name] as Handler)(request);
       return response === "bytes" ? result : response.parse(result);
     }
-    const to = members.peerOf(nodeId);
+    const to = members.findPeer(nodeId);
     if (to === undefined) throw new AppError("peer_unreachable", `${nodeId} is not a member`);
     const body = encodeJson({ v: 1, what: omits?.what ? undefined : name, ...request });
     const read = (bytes: Uint8Array): object =>
       response === "bytes" ? bytes : decodeJson(response, bytes, `the response of ${nodeId}`);
     try {
       const limits = { ...options, timeoutMs: options?.timeoutMs ?? timeoutMs };
-      return await ask(transport, { to, protocol: id, body, read }, limits);
+      return await requestPeer(transport, { to, protocol: id, body, read }, limits);
     } catch (error) {
       if (!isAppError(error, "peer_unreachable")) throw error;
       // The message names the node, because operators don't know peer ids.

@@ -2,9 +2,9 @@
 import { join } from "node:path";
 import {
   assertCapability,
-  errorCodeOf,
+  toErrorCode,
   errorText,
-  guestSpecOf,
+  toGuestSpec,
   type DriverSandbox,
   type ForkSandboxRequest,
   type ForkedSandbox,
@@ -12,8 +12,8 @@ import {
   type SandboxInfo,
   type SandboxRequest,
 } from "../../../domain/index.ts";
-import type { MemoryRoom } from "./memory-admission.ts";
-import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
+import type { MemoryAdmission } from "./memory-admission.ts";
+import { baseSnapshotId, type SandboxRows } from "./sandbox-rows.ts";
 import { running } from "./observed-state.ts";
 
 export interface ForkDeps {
@@ -21,7 +21,7 @@ export interface ForkDeps {
   readonly rows: SandboxRows;
   readonly dir: string;
   readonly isolateGuests: boolean;
-  readonly memory: Pick<MemoryRoom, "hold">;
+  readonly memory: Pick<MemoryAdmission, "reserve">;
   /** The copies belong to the trace of the fork, not to that of the original. */
   readonly traced: Pick<SandboxInfo, "trace_id">;
   readonly newId: () => string;
@@ -34,15 +34,15 @@ export interface ForkDeps {
 }
 
 const failed = (error: unknown): ForkedSandbox => ({
-  error: { code: errorCodeOf(error), detail: errorText(error) },
+  error: { code: toErrorCode(error), detail: errorText(error) },
 });
 
-function copyOf(
+function describeCopy(
   info: SandboxInfo,
   { timeout_s = info.timeout_s, labels }: ForkSandboxRequest,
   { newId, now, traced }: ForkDeps,
 ): SandboxInfo {
-  const { name, pid, end_at, timeout_s: _former, trace_id, rolled_back_at, ...rest } = info;
+  const { name, pid, end_at, timeout_s: _previous, trace_id, rolled_back_at, ...rest } = info;
   return {
     ...rest,
     ...traced,
@@ -71,8 +71,10 @@ export async function forkSandbox(
   const { driver, rows, starts, isolateGuests, undo } = deps;
   const { sandbox_id: sandboxId } = info;
   assertCapability(driver, "fork");
-  const room = await deps.memory.hold(baseOf(info), request.count);
-  const wanted = Array.from({ length: request.count ?? 1 }, () => copyOf(info, request, deps));
+  const reservation = await deps.memory.reserve(baseSnapshotId(info), request.count);
+  const wanted = Array.from({ length: request.count ?? 1 }, () =>
+    describeCopy(info, request, deps),
+  );
   for (const { sandbox_id } of wanted) starts.add(sandbox_id);
   const begun: SandboxInfo[] = [];
   try {
@@ -81,13 +83,13 @@ export async function forkSandbox(
       sandboxId: id,
       dir: join(deps.dir, id),
     }));
-    const guest = guestSpecOf(spec, isolateGuests);
+    const guest = toGuestSpec(spec, isolateGuests);
     const made = await driver.fork({ sandboxId, copies, guest }, { signal });
     const forks = await Promise.all(begun.map((one, index) => finish(deps, one, made[index])));
-    room.started();
+    reservation.started();
     return forks;
   } catch (error) {
-    room.release();
+    reservation.release();
     for (const one of begun) await undo(one.sandbox_id);
     throw error;
   } finally {

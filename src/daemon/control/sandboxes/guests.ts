@@ -2,7 +2,7 @@
 import {
   AppError,
   assertCapability,
-  guestSpecOf,
+  toGuestSpec,
   type GuestAccess,
   type GuestProcess,
   type LogPart,
@@ -35,7 +35,7 @@ export interface SandboxGuests {
   /** @throws AppError sandbox_not_found, catalog_degraded */
   tokens(idOrName: string): Promise<SandboxTokens>;
   /** Returns the id of the sandbox with whose token the request was signed. */
-  signerOf(signed: SignedFile): string | undefined;
+  findSigner(signed: SignedFile): string | undefined;
   /** See the driver. */
   log(
     sandboxId: string,
@@ -51,28 +51,28 @@ export function createGuests({
   readonly sandboxes: Sandboxes;
 }): SandboxGuests {
   const access = async (idOrName: string): Promise<GuestAccess> => {
-    const sandboxId = sandboxes.idOf(idOrName);
+    const sandboxId = sandboxes.resolveId(idOrName);
     await sandboxes.wake(sandboxId);
     sandboxes.running(sandboxId);
     assertCapability(driver, "guestAccess");
     return driver.guest(sandboxId);
   };
   const defaults = (sandboxId: string): CommandDefaults => {
-    const { env, user = "", workingDir } = guestSpecOf(sandboxes.running(sandboxId).spec);
+    const { env, user = "", workingDir } = toGuestSpec(sandboxes.running(sandboxId).spec);
     return { env: [`HOSTNAME=${sandboxId}`, ...env], user, workingDir };
   };
   return {
     access,
     defaults,
     tokens: (idOrName) => sandboxes.tokens(idOrName),
-    signerOf: (signed) => sandboxes.signerOf(signed),
+    findSigner: (signed) => sandboxes.findSigner(signed),
     async start(idOrName, request) {
-      const sandboxId = sandboxes.idOf(idOrName);
+      const sandboxId = sandboxes.resolveId(idOrName);
       const guest = await access(sandboxId);
       const spec = defaults(sandboxId);
       const env = Object.entries(request.env ?? {}).map(([key, value]) => `${key}=${value}`);
       return guest.start({
-        words: request.command,
+        argv: request.command,
         env: [...spec.env, ...env],
         user: request.user ?? spec.user,
         workingDir: request.working_dir ?? spec.workingDir,
@@ -87,10 +87,11 @@ export function createGuests({
       throw new AppError("not_found", `sandbox ${sandboxId} has no started process ${pid}`);
     },
     async log(idOrName, options) {
-      const sandboxId = sandboxes.idOf(idOrName);
+      const sandboxId = sandboxes.resolveId(idOrName);
       if (!sandboxes.list().some(({ sandbox_id }) => sandbox_id === sandboxId)) {
-        const isOf = ({ sandbox_id, name }: SandboxInfo) => [sandbox_id, name].includes(idOrName);
-        const ended = sandboxes.ended().find(isOf);
+        const matches = ({ sandbox_id, name }: SandboxInfo) =>
+          [sandbox_id, name].includes(idOrName);
+        const ended = sandboxes.ended().find(matches);
         if (ended !== undefined) return sandboxes.endedLog(ended.sandbox_id);
         throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);
       }

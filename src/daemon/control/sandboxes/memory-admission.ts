@@ -19,7 +19,7 @@ export interface MemoryDeps {
   readonly clock: Pick<Clock, "after">;
 }
 
-export interface MemoryHold {
+export interface MemoryReservation {
   /** Call this when the sandboxes run. Soon after, the measurement includes them. */
   started(): void;
   /** Call this when they did not start. */
@@ -27,7 +27,7 @@ export interface MemoryHold {
 }
 
 /** Memory for the guest of a build, which takes it bit by bit. */
-export interface BuildHold {
+export interface BuildReservation {
   /** Call this when the guest runs. @param measure returns the bytes that only it uses */
   started(measure: () => Promise<number>): void;
   /** Call this before the guest ends. Its peak use sets the next reservation for the same base. */
@@ -53,7 +53,7 @@ class RunningBuild {
     this.#measure = measure;
   }
 
-  async look(): Promise<void> {
+  async sample(): Promise<void> {
     this.used = Math.max(this.used, await this.#measure().catch(() => 0));
   }
 }
@@ -62,7 +62,7 @@ class RunningBuild {
 const SETTLING_MS = 3_000;
 const MEBIBYTE = 1_048_576;
 
-export class MemoryRoom {
+export class MemoryAdmission {
   readonly #deps: MemoryDeps;
   readonly #held = new Set<{ readonly bytes: number }>();
   readonly #builds = new Set<RunningBuild>();
@@ -75,20 +75,20 @@ export class MemoryRoom {
 
   /** Bytes that sandboxes can still get. */
   async free(): Promise<number> {
-    return this.#freeOf(await this.#available());
+    return this.#freeBytes(await this.#available());
   }
 
   async #available(): Promise<number> {
-    await Promise.all([...this.#builds].map((one) => one.look()));
+    await Promise.all([...this.#builds].map((one) => one.sample()));
     return this.#deps.available();
   }
 
-  #freeOf(available: number): number {
+  #freeBytes(available: number): number {
     const held = [...this.#held, ...this.#builds].reduce((sum, { bytes }) => sum + bytes, 0);
     return Math.max(0, available - this.#deps.reserveBytes - held);
   }
 
-  needOf(base: string): number {
+  expectedBytes(base: string): number {
     return this.#learned.get(base) ?? LIMITS.sandboxMemoryBytes;
   }
 
@@ -100,12 +100,12 @@ export class MemoryRoom {
    * @param base the template or snapshot that the sandboxes run on
    * @throws AppError no_capacity
    */
-  async hold(base: string, count = 1): Promise<MemoryHold> {
+  async reserve(base: string, count = 1): Promise<MemoryReservation> {
     const available = await this.#available();
     // Nothing is awaited from here on, so that starts at the same moment see each other.
-    const need = this.needOf(base) * count;
+    const need = this.expectedBytes(base) * count;
     const what = count === 1 ? "another sandbox" : `${count} more sandboxes`;
-    this.#assertRoom(need, available, what);
+    this.#assertCapacity(need, available, what);
     const one = { bytes: need };
     this.#held.add(one);
     const release = () => void this.#held.delete(one);
@@ -117,24 +117,24 @@ export class MemoryRoom {
    * @param sizeBytes the guest's whole memory
    * @throws AppError no_capacity
    */
-  async holdBuild(base: string, sizeBytes: number): Promise<BuildHold> {
+  async reserveBuild(base: string, sizeBytes: number): Promise<BuildReservation> {
     const available = await this.#available();
     const need = Math.min(sizeBytes, this.#learned.get(base) ?? LIMITS.buildMemoryBytes);
-    this.#assertRoom(need, available, "the guest of a build");
+    this.#assertCapacity(need, available, "the guest of a build");
     const build = new RunningBuild(need);
     this.#builds.add(build);
     return {
       started: (measure) => build.started(measure),
       release: async () => {
-        await build.look();
+        await build.sample();
         this.#builds.delete(build);
         if (build.used > 0) this.learn(base, build.used);
       },
     };
   }
 
-  #assertRoom(need: number, available: number, what: string): void {
-    const free = this.#freeOf(available);
+  #assertCapacity(need: number, available: number, what: string): void {
+    const free = this.#freeBytes(available);
     if (need <= free) return;
     const text = (bytes: number) => `${Math.round(bytes / MEBIBYTE)} MiB`;
     throw new AppError(
@@ -159,7 +159,7 @@ export function learnUse(
   deps: {
     readonly clock: Clock;
     readonly driver: Pick<RuntimeDriver, "measure">;
-    readonly memory: MemoryRoom;
+    readonly memory: MemoryAdmission;
   },
 ): void {
   deps.clock.after(LEARNING_MS, () => {

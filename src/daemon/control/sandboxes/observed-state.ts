@@ -1,6 +1,6 @@
 /** Combines a sandbox's row with what was found on this host. */
 import {
-  guestSpecOf,
+  toGuestSpec,
   type DriverSandbox,
   type DriverSnapshot,
   type RunSandboxRequest,
@@ -8,7 +8,7 @@ import {
   type SandboxEnd,
   type SandboxInfo,
   type SandboxRequest,
-  type Stranger,
+  type ForeignSandbox,
 } from "../../../domain/index.ts";
 
 export interface RunInput {
@@ -31,7 +31,7 @@ export function starting(
   { nodeId, at }: { readonly nodeId: string; readonly at: string },
 ): SandboxInfo {
   const { name, timeout_s, on_timeout, auto_resume, public_ports } = request;
-  const { cpuMillis, memoryMib } = guestSpecOf(effective);
+  const { cpuMillis, memoryMib } = toGuestSpec(effective);
   return {
     sandbox_id: sandboxId,
     ...(name === undefined ? {} : { name }),
@@ -96,11 +96,11 @@ export const withClock = (info: SandboxInfo, offsetMs: number | undefined): Sand
 
 /** Gets the exit status of a sandbox's process from the driver. */
 export async function endSeen(
-  driver: Pick<RuntimeDriver, "endOf">,
+  driver: Pick<RuntimeDriver, "exitStatus">,
   sandboxId: string,
   at: string,
 ): Promise<SandboxEnd> {
-  const found = await driver.endOf?.(sandboxId).catch(() => undefined);
+  const found = await driver.exitStatus?.(sandboxId).catch(() => undefined);
   const { reason, exitCode, signal, detail } = found ?? { reason: "unknown" };
   return {
     reason,
@@ -111,7 +111,10 @@ export async function endSeen(
   };
 }
 
-export const ofStranger = (info: SandboxInfo, { driver, isAlive }: Stranger): SandboxInfo => ({
+export const foreignState = (
+  info: SandboxInfo,
+  { driver, isAlive }: ForeignSandbox,
+): SandboxInfo => ({
   ...info,
   status: isAlive ? "RUNNING" : "STOPPED",
   note: `the ${driver} driver started it, which this node does not use now`,

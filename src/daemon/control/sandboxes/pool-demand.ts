@@ -97,11 +97,11 @@ export class PoolDemand {
     const { poolSize, memory } = this.#deps;
     if (poolSize !== "auto") return poolSize;
     const others = [...this.#kinds.values()].filter((one) => one !== kind);
-    const room = MAX_POOL_SIZE.perNode - others.reduce((sum, { size }) => sum + size, 0);
+    const remaining = MAX_POOL_SIZE.perNode - others.reduce((sum, { size }) => sum + size, 0);
     const size = Math.min(
       Math.floor(kind.starts / STARTS_PER_PROCESS),
       MAX_POOL_SIZE.perKind,
-      room,
+      remaining,
     );
     return size > 0 && (await memory.free()) >= SPARE_BYTES ? size : 0;
   }

@@ -4,7 +4,7 @@ import {
   assertCapability,
   endAfter,
   errorText,
-  guestSpecOf,
+  toGuestSpec,
   sandboxMachine,
   timestampNow,
   type Clock,
@@ -20,17 +20,17 @@ import {
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { Deadlines } from "./deadlines.ts";
-import type { MemoryRoom } from "./memory-admission.ts";
-import { baseOf, type SandboxRows } from "./sandbox-rows.ts";
+import type { MemoryAdmission } from "./memory-admission.ts";
+import { baseSnapshotId, type SandboxRows } from "./sandbox-rows.ts";
 import { paused, running } from "./observed-state.ts";
 
-export interface LifeDeps {
+export interface LifecycleDeps {
   readonly rows: SandboxRows;
   /** Runs the operations on each sandbox one at a time. */
   readonly queue: KeyedLock;
   readonly driver: RuntimeDriver;
-  readonly space: Pick<Space, "hold">;
-  readonly memory: Pick<MemoryRoom, "hold">;
+  readonly space: Pick<Space, "reserve">;
+  readonly memory: Pick<MemoryAdmission, "reserve">;
   readonly isolateGuests: boolean;
   readonly clock: Clock;
   readonly log: Log;
@@ -43,8 +43,8 @@ export interface LifeDeps {
 /** Delay before the action of an expired timeout is retried. */
 const RETRY_MS = 10_000;
 
-export class SandboxLife {
-  readonly #deps: LifeDeps;
+export class SandboxLifecycle {
+  readonly #deps: LifecycleDeps;
   readonly #deadlines: Deadlines;
   /** Sandboxes that are being paused. */
   readonly #pausing = new Map<string, AbortController>();
@@ -81,7 +81,7 @@ export class SandboxLife {
       }),
   };
 
-  constructor(deps: LifeDeps) {
+  constructor(deps: LifecycleDeps) {
     this.#deps = deps;
     this.#deadlines = new Deadlines(deps.clock, (id) => void this.#onDue(id));
   }
@@ -129,7 +129,7 @@ export class SandboxLife {
   /** Runs an operation on the sandbox's newest state, after the earlier operations have ended. */
   #withLock<T>(idOrName: string, operation: (info: SandboxInfo) => Promise<T>): Promise<T> {
     const { rows, queue } = this.#deps;
-    const sandboxId = rows.idOf(idOrName);
+    const sandboxId = rows.resolveId(idOrName);
     return queue.run(sandboxId, async () => operation(rows.find(sandboxId)));
   }
 
@@ -145,13 +145,13 @@ export class SandboxLife {
    * a sandbox that was paused by a short timeout would otherwise be paused again at once.
    */
   #withTimeout(info: SandboxInfo, { timeout_s, extend_only }: SandboxTimeoutRequest): SandboxInfo {
-    const { timeout_s: usual, end_at: former, ...rest } = info;
-    if (timeout_s === null) return extend_only === true && former === undefined ? info : rest;
+    const { timeout_s: usual, end_at: previous, ...rest } = info;
+    if (timeout_s === null) return extend_only === true && previous === undefined ? info : rest;
     const given = timeout_s > 0 ? { timeout_s } : {};
     // A paused sandbox has no deadline. Its timeout starts when it is resumed.
     if (info.status === "PAUSED") return { ...info, ...given };
     const end_at = endAfter(this.#deps.clock.now(), timeout_s) ?? "";
-    if (extend_only === true && (former === undefined || end_at <= former)) return info;
+    if (extend_only === true && (previous === undefined || end_at <= previous)) return info;
     return { ...rest, ...(usual === undefined ? given : { timeout_s: usual }), end_at };
   }
 
@@ -164,12 +164,12 @@ export class SandboxLife {
     this.#pausing.set(sandboxId, abort);
     const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
     try {
-      const bytes = driver.capabilities.runsGuests ? snapshotBytes(guestSpecOf(spec)) : 0;
-      const room = await space.hold(bytes, "snapshot");
+      const bytes = driver.capabilities.runsGuests ? snapshotBytes(toGuestSpec(spec)) : 0;
+      const reservation = await space.reserve(bytes, "snapshot");
       try {
         await driver.pause({ sandboxId }, { signal });
       } finally {
-        room.release();
+        reservation.release();
       }
       // The newest state: it may have got a note meanwhile.
       await rows.see(paused(rows.find(sandboxId), timestampNow(clock)));
@@ -190,14 +190,14 @@ export class SandboxLife {
       const what = `sandbox ${sandboxId} cannot be resumed: the request that started it is lost`;
       throw new AppError("sandbox_unavailable", what);
     }
-    const guest = guestSpecOf(spec, isolateGuests);
+    const guest = toGuestSpec(spec, isolateGuests);
     const { signal } = this.#closing;
-    const room = await memory.hold(baseOf(info));
+    const reservation = await memory.reserve(baseSnapshotId(info));
     const found = await driver.resume({ sandboxId, guest }, { signal }).catch((error: unknown) => {
-      room.release();
+      reservation.release();
       throw error;
     });
-    room.started();
+    reservation.started();
     const time = timeoutS === undefined ? {} : { timeout_s: timeoutS };
     const now = this.begun({ ...running(info, found), ...time });
     await rows.see(timeoutS === 0 ? { ...now, timeout_s: info.timeout_s } : now);

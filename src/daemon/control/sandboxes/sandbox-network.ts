@@ -1,7 +1,7 @@
 /** The rules for what a sandbox may reach: part of the request that started it. */
 import {
   assertCapability,
-  guestSpecOf,
+  toGuestSpec,
   networkWarning,
   type NetworkConfig,
   type RuntimeDriver,
@@ -46,7 +46,7 @@ export async function changeNetwork(
   const next = { ...spec, cube_network_config: change.network };
   const info = await keep(next);
   try {
-    await driver.setNetwork(sandboxId, guestSpecOf(next, isolateGuests));
+    await driver.setNetwork(sandboxId, toGuestSpec(next, isolateGuests));
     return info;
   } catch (error) {
     await keep(spec);

@@ -41,7 +41,7 @@ const tokenRow = (sandboxId: string, value?: SandboxTokens): LocalWrite => ({
 export const ROLLBACK_TARGET = "rollback_target";
 
 /** The template or snapshot that a sandbox runs on. */
-export const baseOf = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
+export const baseSnapshotId = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
 
 export class SandboxRows {
   readonly #deps: RowDeps;
@@ -58,7 +58,7 @@ export class SandboxRows {
   }
 
   /** Returns the id of the sandbox with that id or name, or the text itself if there is none. */
-  idOf(idOrName: string): string {
+  resolveId(idOrName: string): string {
     if (this.known.has(idOrName)) return idOrName;
     const named = [...this.known.values()].find(({ name }) => name === idOrName);
     return named?.sandbox_id ?? idOrName;
@@ -107,7 +107,7 @@ export class SandboxRows {
    * Returns the sandbox's tokens. Creates them for a sandbox from an earlier release.
    * @throws AppError sandbox_not_found, catalog_degraded
    */
-  async tokensOf(sandboxId: string): Promise<SandboxTokens> {
+  async getTokens(sandboxId: string): Promise<SandboxTokens> {
     const info = this.find(sandboxId);
     const known = this.#tokens.get(sandboxId);
     if (known !== undefined) return known;
@@ -134,13 +134,13 @@ export class SandboxRows {
   /** @throws AppError catalog_degraded */
   async store(info: SandboxInfo): Promise<SandboxInfo> {
     await this.#write(info);
-    this.#tell(info);
+    this.#publish(info);
     return info;
   }
 
   /** Stores a sandbox's new state. If that fails, the next start detects the state again. */
   async see(info: SandboxInfo): Promise<void> {
-    this.#tell(info);
+    this.#publish(info);
     const { log } = this.#deps;
     await this.#write(info).catch((error: unknown) => {
       const fields = { sandbox_id: info.sandbox_id, err: error };
@@ -159,8 +159,8 @@ export class SandboxRows {
     this.specs.set(sandbox_id, spec);
     this.#newTokens(sandbox_id);
     try {
-      const request = { snapshot_id: baseOf(info), sandbox_id };
-      await this.#deps.refs.acquire(request, "driver", { local: this.#rowsOf(info) });
+      const request = { snapshot_id: baseSnapshotId(info), sandbox_id };
+      await this.#deps.refs.acquire(request, "driver", { local: this.#toRows(info) });
     } catch (error) {
       this.known.delete(sandbox_id);
       this.specs.delete(sandbox_id);
@@ -174,10 +174,10 @@ export class SandboxRows {
   /** Moves the ref of a sandbox that runs on another snapshot from now on. */
   async rebase(info: SandboxInfo, generation: number): Promise<void> {
     // The sandbox runs on the snapshot in any case, even if its row can't be updated.
-    this.#tell(info);
+    this.#publish(info);
     const { sandbox_id } = info;
-    const request = { snapshot_id: baseOf(info), sandbox_id, sandbox_gen: generation };
-    await this.#deps.refs.acquire(request, "driver", { local: this.#rowsOf(info) });
+    const request = { snapshot_id: baseSnapshotId(info), sandbox_id, sandbox_gen: generation };
+    await this.#deps.refs.acquire(request, "driver", { local: this.#toRows(info) });
   }
 
   /** @param end keeps a record of the sandbox that says why it ended */
@@ -204,7 +204,7 @@ export class SandboxRows {
   /** Makes sure that every known sandbox has its ref, and that this daemon has no other refs. */
   compareRefs(): Promise<void> {
     const own = [...this.known.values()].map((info) => ({
-      snapshot_id: baseOf(info),
+      snapshot_id: baseSnapshotId(info),
       sandbox_id: info.sandbox_id,
     }));
     const targets = [...this.targets].map(([sandbox_id, snapshot_id]) => ({
@@ -215,16 +215,16 @@ export class SandboxRows {
     return this.#deps.refs.refresh([...own, ...targets], "driver");
   }
 
-  #tell(info: SandboxInfo): void {
+  #publish(info: SandboxInfo): void {
     this.known.set(info.sandbox_id, info);
     this.#deps.hub.publish("sandbox", info.sandbox_id, info);
   }
 
   #write(info: SandboxInfo): Promise<unknown> {
-    return this.#deps.catalog.merge([], { local: this.#rowsOf(info) });
+    return this.#deps.catalog.merge([], { local: this.#toRows(info) });
   }
 
-  #rowsOf(info: SandboxInfo): LocalWrite[] {
+  #toRows(info: SandboxInfo): LocalWrite[] {
     const key = info.sandbox_id;
     const tokens = this.#tokens.get(key);
     const value = { ...info, spec: this.specs.get(key), has_tokens: tokens !== undefined };

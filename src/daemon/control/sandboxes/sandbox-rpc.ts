@@ -71,7 +71,7 @@ export const sandboxProtocol = defineProtocol({
 
 type Unanswered = NonNullable<SandboxPage["unanswered"]>;
 
-export interface SandboxPlace {
+export interface SandboxLocation {
   readonly sandboxId: string;
   readonly nodeId: string;
   /** It was deleted, and only its record and log are left. */
@@ -85,28 +85,28 @@ export interface SandboxRpc {
    */
   find(
     idOrName: string,
-  ): Promise<{ readonly place?: SandboxPlace; readonly unanswered: Unanswered }>;
+  ): Promise<{ readonly location?: SandboxLocation; readonly unanswered: Unanswered }>;
   /** Lists the sandboxes of all nodes. @throws AppError invalid_request */
   list(filter: SandboxFilter): Promise<SandboxPage>;
   /** Finds the sandbox of another node with whose token the request was signed. */
-  signerOf(signed: SignedFile): Promise<SandboxPlace | undefined>;
+  findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
   /** Lists the volumes of another node. @throws AppError peer_unreachable, wire_invalid */
   volumes(nodeId: string): Promise<readonly VolumeInfo[]>;
   /** Finds the other node with the most memory for a sandbox of the template, if one has enough. */
-  room(templateId: string, bytes: number): Promise<string | undefined>;
+  findCapacity(templateId: string, bytes: number): Promise<string | undefined>;
 }
 
 export interface SandboxRpcDeps {
   readonly transport: Transport;
   readonly members: Members;
   readonly nodes: Pick<Nodes, "get">;
-  readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "signerOf">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "findSigner">;
   readonly ownVolumes: () => Promise<readonly VolumeInfo[]>;
   /** Bytes that sandboxes of the template can still get here: 0 without its snapshot. */
-  readonly roomFor: (templateId: string) => Promise<number>;
+  readonly freeMemoryFor: (templateId: string) => Promise<number>;
 }
 
-const isOf =
+const matches =
   (idOrName: string) =>
   ({ sandbox_id, name }: SandboxInfo): boolean =>
     sandbox_id === idOrName || name === idOrName;
@@ -120,16 +120,16 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   };
   serveRpc(transport, sandboxProtocol, {
     find({ sandbox }) {
-      const live = sandboxes.list().find(isOf(sandbox));
-      const found = live ?? sandboxes.ended().find(isOf(sandbox));
+      const live = sandboxes.list().find(matches(sandbox));
+      const found = live ?? sandboxes.ended().find(matches(sandbox));
       if (found === undefined) return {};
       return { found: { sandbox_id: found.sandbox_id, is_ended: live === undefined } };
     },
     room: async ({ template_id }) => ({
-      free_bytes: Math.min(await deps.roomFor(template_id), Number.MAX_SAFE_INTEGER),
+      free_bytes: Math.min(await deps.freeMemoryFor(template_id), Number.MAX_SAFE_INTEGER),
     }),
     volumes: async () => ({ volumes: await deps.ownVolumes() }),
-    signed: (signed) => ({ sandbox_id: sandboxes.signerOf(signed) }),
+    signed: (signed) => ({ sandbox_id: sandboxes.findSigner(signed) }),
     list: ({ filter }) => ownPage({ limit: LIMITS.pageMax, ...(filter as SandboxFilter) }),
   });
 
@@ -142,20 +142,20 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
 
   const findOn = async (nodeIds: readonly string[], idOrName: string) => {
     const unanswered: { node_id: string; reason: string }[] = [];
-    const places: SandboxPlace[] = [];
+    const locations: SandboxLocation[] = [];
     await Promise.all(
       nodeIds.map(async (nodeId) => {
         try {
           const { found } = await call(nodeId, "find", { sandbox: idOrName });
           if (found === undefined) return;
-          places.push({ nodeId, sandboxId: found.sandbox_id, isEnded: found.is_ended });
+          locations.push({ nodeId, sandboxId: found.sandbox_id, isEnded: found.is_ended });
         } catch (error) {
           unanswered.push({ node_id: nodeId, reason: errorText(error) });
         }
       }),
     );
-    const place = places.find(({ isEnded }) => !isEnded) ?? places[0];
-    return { ...(place === undefined ? {} : { place }), unanswered };
+    const location = locations.find(({ isEnded }) => !isEnded) ?? locations[0];
+    return { ...(location === undefined ? {} : { location }), unanswered };
   };
 
   /** Reads all pages of a node, unless the caller wants only one. */
@@ -178,14 +178,14 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       const others = members.others();
       const named = nodesOfSandboxId(idOrName, others);
       const first = named.length === 0 ? undefined : await findOn(named, idOrName);
-      if (first?.place !== undefined) return first;
+      if (first?.location !== undefined) return first;
       const rest = await findOn(
         others.filter((node) => !named.includes(node)),
         idOrName,
       );
       return { ...rest, unanswered: [...(first?.unanswered ?? []), ...rest.unanswered] };
     },
-    async signerOf(signed) {
+    async findSigner(signed) {
       const found = await Promise.all(
         members.others().map(async (nodeId) => {
           // Nodes of earlier releases do not know the method, and have no such sandbox.
@@ -199,7 +199,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     async volumes(nodeId) {
       return (await call(nodeId, "volumes", {})).volumes;
     },
-    async room(templateId, bytes) {
+    async findCapacity(templateId, bytes) {
       const request = { template_id: templateId };
       const found = await Promise.all(
         members.others().map(async (nodeId) => {

@@ -21,10 +21,10 @@ import type { NodeVolumes } from "../volumes/volume-service.ts";
 export interface SandboxServiceDeps {
   readonly nodeId: string;
   /** The id, name and tags of a template. */
-  readonly namesOf: (templateId: string) => readonly string[];
+  readonly templateNames: (templateId: string) => readonly string[];
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
-  readonly sandboxRpc: Pick<SandboxRpc, "find" | "room" | "list">;
+  readonly sandboxRpc: Pick<SandboxRpc, "find" | "findCapacity" | "list">;
   readonly templates: Pick<TemplateService, "resolve">;
   readonly volumeService: Pick<NodeVolumes, "assertHere">;
   /** @throws AppError daemon_draining */
@@ -46,15 +46,15 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
    * nodes that do not reach each other.
    */
   const assertFree = async (name: string): Promise<void> => {
-    const { place } = await sandboxRpc.find(name);
-    if (place === undefined || place.isEnded) return;
-    const what = `the name ${name} belongs to sandbox ${place.sandboxId} on node ${place.nodeId}`;
+    const { location } = await sandboxRpc.find(name);
+    if (location === undefined || location.isEnded) return;
+    const what = `the name ${name} belongs to sandbox ${location.sandboxId} on node ${location.nodeId}`;
     throw new AppError("sandbox_already_exists", what);
   };
   /** Adds a node that has capacity to a no_capacity error. */
   const nameOther = async (templateId: string, error: unknown): Promise<never> => {
     if (!isAppError(error, "no_capacity")) throw error;
-    const node = await sandboxRpc.room(templateId, Number(error.meta["needed"]));
+    const node = await sandboxRpc.findCapacity(templateId, Number(error.meta["needed"]));
     if (node === undefined) throw error;
     const meta = {
       ...error.meta,
@@ -83,7 +83,7 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
         template_id: request.template_id,
         preferred_node_id: deps.nodeId,
       });
-      assertMayRun(context.caller, () => deps.namesOf(chosen.template_id));
+      assertMayRun(context.caller, () => deps.templateNames(chosen.template_id));
       const made = replicas.made(chosen.template_id);
       if (made === undefined) {
         throw new AppError(
@@ -107,7 +107,7 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
     },
     async delete(id, { actor, caller }) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
-      await sandboxes.remove(sandboxes.idOf(id), actor);
+      await sandboxes.remove(sandboxes.resolveId(id), actor);
     },
     async resume(id, request) {
       refuseWhenDraining();
@@ -115,11 +115,11 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
     },
     async fork(id, request) {
       refuseWhenDraining();
-      return sandboxes.fork(sandboxes.idOf(id), request);
+      return sandboxes.fork(sandboxes.resolveId(id), request);
     },
     async setNetwork(id, network) {
       assertNetwork(network);
-      return sandboxes.setNetwork(sandboxes.idOf(id), network);
+      return sandboxes.setNetwork(sandboxes.resolveId(id), network);
     },
   };
 }

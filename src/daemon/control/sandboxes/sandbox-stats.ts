@@ -23,7 +23,7 @@ interface Reading {
 const WINDOW_MS = 250;
 const RECENT_MS = 60_000;
 /** A guest that does not respond in this time is only measured from outside. */
-const ANSWER_MS = 3_000;
+const GUEST_TIMEOUT_MS = 3_000;
 const MEBIBYTE = 1_048_576;
 
 export class SandboxMeter {
@@ -46,7 +46,7 @@ export class SandboxMeter {
       ...(use?.memoryBytes === undefined ? {} : { memory_host_bytes: use.memoryBytes }),
       ...(use === undefined ? {} : { disk_host_bytes: use.diskBytes }),
       memory_total_bytes: guest?.memoryTotalBytes ?? (info.memory_mib ?? 0) * MEBIBYTE,
-      ...(guest === undefined ? {} : fieldsOf(guest)),
+      ...(guest === undefined ? {} : guestFields(guest)),
     };
   }
 
@@ -84,7 +84,7 @@ export class SandboxMeter {
     const { driver, clock } = this.#deps;
     if (status !== "RUNNING" || !driver.capabilities.guestAccess) return undefined;
     const enough = new AbortController();
-    const late = clock.sleep(ANSWER_MS, { signal: enough.signal }).then(
+    const late = clock.sleep(GUEST_TIMEOUT_MS, { signal: enough.signal }).then(
       () => undefined,
       () => undefined,
     );
@@ -99,7 +99,7 @@ export class SandboxMeter {
   }
 }
 
-const fieldsOf = (guest: GuestUse) => ({
+const guestFields = (guest: GuestUse) => ({
   memory_used_bytes: guest.memoryUsedBytes,
   memory_cache_bytes: guest.memoryCacheBytes,
   disk_total_bytes: guest.diskTotalBytes,

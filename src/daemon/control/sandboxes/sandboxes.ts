@@ -8,7 +8,7 @@ import { join } from "node:path";
 import {
   AppError,
   errorText,
-  guestSpecOf,
+  toGuestSpec,
   inSpan,
   isBuildGuest,
   KeyedLock,
@@ -27,24 +27,24 @@ import {
   type SandboxRequest,
   type SandboxStats,
   type SandboxTokens,
-  type Strangers,
+  type ForeignSandboxes,
   type Tracer,
 } from "../../../domain/index.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
-import { SandboxLife } from "./sandbox-lifecycle.ts";
-import { learnUse, type MemoryHold, type MemoryRoom } from "./memory-admission.ts";
+import { SandboxLifecycle } from "./sandbox-lifecycle.ts";
+import { learnUse, type MemoryReservation, type MemoryAdmission } from "./memory-admission.ts";
 import { SandboxMeter } from "./sandbox-stats.ts";
-import { ROLLBACK_TARGET, SandboxRows, baseOf, type RowDeps } from "./sandbox-rows.ts";
+import { ROLLBACK_TARGET, SandboxRows, baseSnapshotId, type RowDeps } from "./sandbox-rows.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import { signerOf, type SignedFile } from "./signed-files.ts";
+import { findSigner, type SignedFile } from "./signed-files.ts";
 import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
 import {
   endSeen,
   hasChanged,
-  ofStranger,
+  foreignState,
   paused,
   running,
   starting,
@@ -57,10 +57,10 @@ import {
 interface SandboxDeps extends RowDeps {
   readonly driver: RuntimeDriver;
   /** Sandboxes of other drivers. Absent if there is only one driver. */
-  readonly strangers?: Strangers;
-  readonly space: Pick<Space, "hold">;
-  readonly volumes: Pick<Volumes, "has" | "imageOf">;
-  readonly memory: MemoryRoom;
+  readonly foreignSandboxes?: ForeignSandboxes;
+  readonly space: Pick<Space, "reserve">;
+  readonly volumes: Pick<Volumes, "has" | "imagePath">;
+  readonly memory: MemoryAdmission;
   readonly clock: Clock;
   readonly nodeId: string;
   readonly dir: string;
@@ -95,10 +95,10 @@ const byId = (found: Found) => new Map(found.map((one) => [one.sandboxId, one]))
 
 export class Sandboxes {
   /** The operations that change the state of one sandbox. */
-  readonly lifecycle: SandboxLife["operations"];
+  readonly lifecycle: SandboxLifecycle["operations"];
   readonly #deps: SandboxDeps;
   readonly #rows: SandboxRows;
-  readonly #life: SandboxLife;
+  readonly #lifecycle: SandboxLifecycle;
   readonly #meter: SandboxMeter;
   readonly #queue = new KeyedLock();
   /** Ids and names of sandboxes that are starting. */
@@ -115,7 +115,7 @@ export class Sandboxes {
     const { clock, log, driver, space, memory, isolateGuests } = deps;
     this.#demand = new PoolDemand(deps);
     this.#meter = new SandboxMeter(deps);
-    this.#life = new SandboxLife({
+    this.#lifecycle = new SandboxLifecycle({
       rows: this.#rows,
       queue: this.#queue,
       clock,
@@ -127,8 +127,8 @@ export class Sandboxes {
       remove: (sandboxId, end) => this.#delete(sandboxId, end),
       running: (sandboxId) => this.running(sandboxId),
     });
-    this.lifecycle = this.#life.operations;
-    driver.watchEnds?.((sandboxId, pid) => void this.#onEnd(sandboxId, pid));
+    this.lifecycle = this.#lifecycle.operations;
+    driver.watchExits?.((sandboxId, pid) => void this.#onEnd(sandboxId, pid));
   }
 
   list(): readonly SandboxInfo[] {
@@ -146,11 +146,12 @@ export class Sandboxes {
   /** Reads the kept log of a deleted sandbox. */
   endedLog = (sandboxId: string): Promise<LogPart> => this.#deps.ended.log(sandboxId);
   /** Returns the id of this node's sandbox with that id or name, or else the text itself. */
-  idOf = (idOrName: string): string => this.#rows.idOf(idOrName);
+  resolveId = (idOrName: string): string => this.#rows.resolveId(idOrName);
   /** @throws AppError sandbox_not_found, catalog_degraded */
-  tokens = (idOrName: string): Promise<SandboxTokens> => this.#rows.tokensOf(this.idOf(idOrName));
+  tokens = (idOrName: string): Promise<SandboxTokens> =>
+    this.#rows.getTokens(this.resolveId(idOrName));
   /** Returns the id of the sandbox with whose token the request was signed. */
-  signerOf = (signed: SignedFile) => signerOf(this.#rows.tokens(), signed);
+  findSigner = (signed: SignedFile) => findSigner(this.#rows.tokens(), signed);
 
   uses(templateId: string): boolean {
     return this.#deps.refs.count(templateId) > 0;
@@ -180,25 +181,25 @@ export class Sandboxes {
     const sandboxId = request.sandbox_id ?? newSandboxId(random, nodeId);
     const names = [sandboxId, ...(request.name === undefined ? [] : [request.name])];
     for (const name of names) {
-      if (!this.#starts.has(name) && !this.#rows.known.has(this.#rows.idOf(name))) continue;
+      if (!this.#starts.has(name) && !this.#rows.known.has(this.#rows.resolveId(name))) continue;
       throw new AppError("sandbox_already_exists", `sandbox ${name} already exists`);
     }
     const began = clock.monotonic();
     for (const name of names) this.#starts.add(name);
-    let room: MemoryHold | undefined;
+    let reservation: MemoryReservation | undefined;
     try {
-      const asked = {
+      const initial = {
         ...starting(sandboxId, input, { nodeId, at: this.#now() }),
         ...networkFacts(effective, this.#deps),
         ...input.startedBy,
         ...traceIdField(tracer?.current()),
       };
-      room = await this.#deps.memory.hold(baseOf(asked));
+      reservation = await this.#deps.memory.reserve(baseSnapshotId(initial));
       const others = this.#rows.known.values();
       const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others);
-      const begun = await this.#rows.begin(asked, effective);
+      const begun = await this.#rows.begin(initial, effective);
       try {
-        const guest = guestSpecOf(effective, isolateGuests);
+        const guest = toGuestSpec(effective, isolateGuests);
         const wanted = { sandboxId, snapshot, guest, dir: join(dir, sandboxId), volumes };
         const started = await inSpan(tracer, "restore", () => driver.restore(wanted, { signal }));
         const total = clock.monotonic() - began;
@@ -207,14 +208,14 @@ export class Sandboxes {
         const info = running(begun, started);
         const timings = { ...info.timings, total_ms: Math.round(total) };
         const stored = await this.#begin({ ...info, timings });
-        room.started();
+        reservation.started();
         return stored;
       } catch (error) {
         await this.#undo(sandboxId);
         throw error;
       }
     } catch (error) {
-      room?.release();
+      reservation?.release();
       throw error;
     } finally {
       for (const name of names) this.#starts.delete(name);
@@ -226,9 +227,9 @@ export class Sandboxes {
 
   /** Stores a sandbox that runs from now on. */
   async #begin(info: SandboxInfo): Promise<SandboxInfo> {
-    const stored = await this.#rows.store(this.#life.begun(info));
-    this.#life.follow(info.sandbox_id);
-    learnUse(baseOf(stored), info.sandbox_id, this.#deps);
+    const stored = await this.#rows.store(this.#lifecycle.begun(info));
+    this.#lifecycle.follow(info.sandbox_id);
+    learnUse(baseSnapshotId(stored), info.sandbox_id, this.#deps);
     return stored;
   }
 
@@ -238,7 +239,7 @@ export class Sandboxes {
    * @throws AppError sandbox_not_found
    */
   remove(sandboxId: string, by?: string): Promise<void> {
-    this.#life.interrupt(sandboxId);
+    this.#lifecycle.interrupt(sandboxId);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
     return this.#queue.run(sandboxId, () =>
       this.#delete(sandboxId, { reason: "killed", ...detail, at: this.#now() }),
@@ -250,7 +251,7 @@ export class Sandboxes {
    * does nothing for others.
    * @throws AppError sandbox_not_found, and as `resume`
    */
-  wake = (idOrName: string): Promise<void> => this.#life.wake(this.idOf(idOrName));
+  wake = (idOrName: string): Promise<void> => this.#lifecycle.wake(this.resolveId(idOrName));
 
   /**
    * Starts copies of a running sandbox. Copies fail independently.
@@ -273,7 +274,7 @@ export class Sandboxes {
       undo: (id: string) => this.#undo(id),
     };
     return this.#queue.run(sandboxId, () =>
-      this.#life.during((signal) =>
+      this.#lifecycle.during((signal) =>
         forkSandbox(deps, this.#copyable(sandboxId, "forks"), request, signal),
       ),
     );
@@ -355,7 +356,7 @@ export class Sandboxes {
     try {
       const target = { snapshot_id: snapshotId, sandbox_id: sandboxId };
       await refs.acquire({ ...target, binding_type: ROLLBACK_TARGET }, "driver");
-      const guest = guestSpecOf(spec, isolateGuests);
+      const guest = toGuestSpec(spec, isolateGuests);
       const started = await driver.rollback({ sandboxId, snapshot, guest }, { signal });
       const after = { ...running(info, started), rolled_back_at: this.#now() };
       await this.#rows.rebase(after, generation);
@@ -426,19 +427,22 @@ export class Sandboxes {
       const isPaused = kept.delete(id);
       alive.delete(id);
       const isFound = found !== undefined || isEnded || isPaused;
-      const stranger = isFound ? undefined : await this.#asStranger(info);
+      const foreign = isFound ? undefined : await this.#findForeign(info);
       if (isPaused) known.set(id, paused(info, this.#now()));
-      else if (stranger !== undefined) {
+      else if (foreign !== undefined) {
         this.#foreign.add(id);
-        known.set(id, stranger);
-        log.warn("the sandbox can't be used now", { sandbox_id: id, why: stranger.note });
+        known.set(id, foreign);
+        log.warn("the sandbox can't be used now", { sandbox_id: id, why: foreign.note });
       } else if (info.status !== "STARTING" && found !== undefined) {
         // The sandbox was resumed, but the daemon stopped before it wrote the row.
         const isResumed = info.status === "PAUSED";
-        known.set(id, isResumed ? this.#life.begun(running(info, found)) : running(info, found));
+        known.set(
+          id,
+          isResumed ? this.#lifecycle.begun(running(info, found)) : running(info, found),
+        );
       } else if (info.status !== "STARTING" && isEnded) {
         if (info.status === "STOPPED") known.set(id, info);
-        else await this.#see(info, stopped(info, await this.#endOf(id)));
+        else await this.#see(info, stopped(info, await this.#readExit(id)));
       } else {
         log.warn("the sandbox did not survive the restart", { sandbox_id: id, was: info.status });
         await this.#giveUp(info);
@@ -450,9 +454,9 @@ export class Sandboxes {
       const info = running(withoutRow(found, nodeId, clock.now()), found);
       if (alive.has(id)) await this.#rows.see(info);
       else if (kept.has(id)) await this.#rows.see(paused(info, this.#now()));
-      else await this.#rows.see(stopped(info, await this.#endOf(id)));
+      else await this.#rows.see(stopped(info, await this.#readExit(id)));
     }
-    for (const id of known.keys()) this.#life.follow(id);
+    for (const id of known.keys()) this.#lifecycle.follow(id);
     await this.#rows.compareRefs();
     const reaped = await driver.reap(new Set(known.keys()));
     if (reaped.length > 0) log.warn("ended leftover VM processes", { pids: reaped });
@@ -464,7 +468,7 @@ export class Sandboxes {
    */
   close(): Promise<void> {
     this.#demand.close();
-    return this.#life.close();
+    return this.#lifecycle.close();
   }
 
   /** Combines the sandbox's row with the state observed on this host. */
@@ -474,13 +478,13 @@ export class Sandboxes {
     kept: ReadonlySet<string>,
   ): Promise<SandboxInfo> {
     const { sandbox_id: id } = info;
-    const stranger = this.#foreign.has(id) ? await this.#asStranger(info) : undefined;
-    if (stranger !== undefined) return stranger;
+    const foreign = this.#foreign.has(id) ? await this.#findForeign(info) : undefined;
+    if (foreign !== undefined) return foreign;
     this.#foreign.delete(id);
     const live = alive.get(id);
     if (live !== undefined) return running(info, live);
     if (info.status === "STOPPED" || (info.status === "PAUSED" && kept.has(id))) return info;
-    return stopped(info, await this.#endOf(id));
+    return stopped(info, await this.#readExit(id));
   }
 
   async #paused(): Promise<ReturnType<typeof byId>> {
@@ -494,7 +498,7 @@ export class Sandboxes {
       this.#deps.log.warn("the sandbox's process has ended", { sandbox_id, reason: end?.reason });
     }
     await this.#rows.see(now);
-    this.#life.follow(sandbox_id);
+    this.#lifecycle.follow(sandbox_id);
   }
 
   /** Called when a VM process has exited. The sandbox may no longer use that process. */
@@ -503,34 +507,35 @@ export class Sandboxes {
     await this.#queue.run(sandboxId, async () => {
       const info = this.#rows.known.get(sandboxId);
       if (info?.status !== "RUNNING" || info.pid !== pid) return;
-      await this.#see(info, stopped(info, await this.#endOf(sandboxId)));
+      await this.#see(info, stopped(info, await this.#readExit(sandboxId)));
     });
   }
 
-  #endOf(sandboxId: string): Promise<SandboxEnd> {
+  #readExit(sandboxId: string): Promise<SandboxEnd> {
     return endSeen(this.#deps.driver, sandboxId, this.#now());
   }
 
   /** @throws AppError sandbox_not_found */
   measure(idOrName: string): Promise<SandboxStats> {
-    return this.#meter.measure(this.#rows.find(this.idOf(idOrName)));
+    return this.#meter.measure(this.#rows.find(this.resolveId(idOrName)));
   }
 
   /** Ends the sandbox and deletes it. Its record keeps the reason, and its log, for a while. */
   async #delete(sandboxId: string, end: SandboxEnd): Promise<void> {
-    const { strangers, driver, ended } = this.#deps;
+    const { foreignSandboxes, driver, ended } = this.#deps;
     const info = this.#rows.find(sandboxId);
-    if (this.#foreign.has(sandboxId) && strangers !== undefined) await strangers.stop(sandboxId);
+    if (this.#foreign.has(sandboxId) && foreignSandboxes !== undefined)
+      await foreignSandboxes.stop(sandboxId);
     else await driver.stop(sandboxId, { onLog: (log) => ended.keepLog(sandboxId, log) });
     await this.#rows.forget(sandboxId, info.end ?? end);
     this.#foreign.delete(sandboxId);
-    this.#life.follow(sandboxId);
+    this.#lifecycle.follow(sandboxId);
   }
 
   /** An error with one sandbox, its driver or a full disk does not affect the others. */
   async #giveUp(info: SandboxInfo): Promise<void> {
     const { sandbox_id } = info;
-    const end = info.end ?? (await this.#endOf(sandbox_id));
+    const end = info.end ?? (await this.#readExit(sandbox_id));
     this.#rows.known.set(sandbox_id, info);
     try {
       if (info.status === "STARTING") await this.#undo(sandbox_id);
@@ -545,10 +550,10 @@ export class Sandboxes {
   }
 
   /** Returns undefined unless another driver started the sandbox. */
-  async #asStranger(info: SandboxInfo): Promise<SandboxInfo | undefined> {
+  async #findForeign(info: SandboxInfo): Promise<SandboxInfo | undefined> {
     try {
-      const stranger = await this.#deps.strangers?.find(info.sandbox_id);
-      return stranger && ofStranger(info, stranger);
+      const foreign = await this.#deps.foreignSandboxes?.find(info.sandbox_id);
+      return foreign && foreignState(info, foreign);
     } catch (error) {
       // The owner is unknown, which is no reason to end the sandbox.
       return { ...info, status: "RUNNING", note: `its folder cannot be read: ${errorText(error)}` };

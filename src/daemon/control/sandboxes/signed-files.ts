@@ -17,7 +17,7 @@ export interface SignedFile {
 
 const hash = (text: string): Buffer => createHash("sha256").update(text).digest();
 
-export function signatureOf(
+export function computeSignature(
   token: string,
   { path, operation, user, expires }: Omit<SignedFile, "signature">,
 ): string {
@@ -27,10 +27,10 @@ export function signatureOf(
 
 /** Compares in constant time. Does not check the expiry. */
 export const isSignedWith = (token: string, signed: SignedFile): boolean =>
-  timingSafeEqual(hash(signatureOf(token, signed)), hash(signed.signature));
+  timingSafeEqual(hash(computeSignature(token, signed)), hash(signed.signature));
 
 /** Returns the id of the sandbox with whose token the request was signed. */
-export function signerOf(
+export function findSigner(
   all: Iterable<readonly [sandboxId: string, tokens: SandboxTokens]>,
   signed: SignedFile,
 ): string | undefined {

@@ -8,11 +8,11 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import {
   COMMITTED,
-  artifactIdOf,
-  commitOf,
+  toArtifactId,
+  parseCommitRequest,
   committedSpec,
   frozenArtifactId,
-  guestSpecOf,
+  toGuestSpec,
   mergeRequest,
   sortKeys,
   timestampNow,
@@ -35,7 +35,7 @@ export interface CommitWorkDeps extends PublisherDeps {
   readonly nodes: Pick<Nodes, "all">;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot">;
   readonly driver: RuntimeDriver;
-  readonly space: Pick<Space, "hold" | "assertWritable">;
+  readonly space: Pick<Space, "reserve" | "assertWritable">;
   /** Folder on the filesystem of the artifacts that is emptied at the start. */
   readonly workDir: string;
 }
@@ -82,8 +82,8 @@ export async function commitSandbox(
   const parentId = info.snapshot_id ?? info.template_id;
   const parent = records.get("template", parentId);
   const base = records.get("artifact", parent?.artifact_id ?? "");
-  const room = await deps.space.hold(
-    (base?.data_bytes ?? 0) + snapshotBytes(guestSpecOf(spec)),
+  const reservation = await deps.space.reserve(
+    (base?.data_bytes ?? 0) + snapshotBytes(toGuestSpec(spec)),
     "snapshot",
   );
   const dir = join(deps.workDir, `commit-${id}`);
@@ -97,12 +97,12 @@ export async function commitSandbox(
     steps.say(
       `memory and disk of ${sandboxId} were snapshotted; the sandbox paused for ${pause} ms`,
     );
-    const warning = warningOf(frozen);
+    const warning = unsyncedWarning(frozen);
     if (warning !== "") steps.say(warning, "warn");
     const made = await publish(deps, job, { frozen, parent, base, spec, warning }, steps);
     await define(deps, job, { ...made, parent, parentId, warning });
   } finally {
-    room.release();
+    reservation.release();
     // Leftovers are removed at the next start.
     if (frozen !== undefined) await driver.removeSnapshot(frozen).catch(() => undefined);
   }
@@ -111,7 +111,7 @@ export async function commitSandbox(
 /**
  * Warning for the job and the template if the guest could not flush its writes before the snapshot.
  */
-const warningOf = ({ unsynced }: DriverSnapshot): string =>
+const unsyncedWarning = ({ unsynced }: DriverSnapshot): string =>
   unsynced === undefined
     ? ""
     : `${unsynced}: data written in the last seconds before the commit is in the snapshot's ` +
@@ -139,10 +139,10 @@ async function publish(
   steps: CommitSteps,
 ): Promise<Made> {
   const { resource_id: id } = job;
-  const asked = commitOf(job).create_request ?? {};
-  const request = committedSpec(mergeRequest(asked, spec), id);
+  const requested = parseCommitRequest(job).create_request ?? {};
+  const request = committedSpec(mergeRequest(requested, spec), id);
   const fingerprint = sha256(JSON.stringify(sortKeys(request)));
-  const artifactId = artifactIdOf(fingerprint);
+  const artifactId = toArtifactId(fingerprint);
   await steps.enter("BUILDING_EXT4", 40, {
     artifact_id: artifactId,
     template_spec_fingerprint: fingerprint,
@@ -201,11 +201,11 @@ async function publishFiles(
   const { artifact_id, data_bytes, digest } = artifact;
   say(`artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`);
   const as = { generation: FIRST, templateId: "" };
-  return { artifact, frozen: frozenOf(of.frozen, as, exported.description, files) };
+  return { artifact, frozen: describeFrozen(of.frozen, as, exported.description, files) };
 }
 
 /** Describes the snapshot for the template's record; its files are artifacts. */
-export const frozenOf = (
+export const describeFrozen = (
   { driver, versions }: DriverSnapshot,
   of: { readonly generation: number; readonly templateId: string },
   description: Frozen["description"],
@@ -233,7 +233,7 @@ async function define(
   },
 ): Promise<void> {
   const { artifact, frozen, request, parent, parentId, warning } = made;
-  const { display_name, labels = {}, distribution_scope: scope = [] } = commitOf(job);
+  const { display_name, labels = {}, distribution_scope: scope = [] } = parseCommitRequest(job);
   const at = timestampNow(clock);
   const record: TemplateRecord = {
     template_id: job.resource_id,

@@ -5,7 +5,7 @@
 import {
   AppError,
   LIMITS,
-  askedNodes,
+  requestedNodes,
   assertNoOther,
   assertSameRequest,
   planDelivery,
@@ -19,7 +19,7 @@ import {
 } from "../../../domain/index.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 import { operationEnd, operationId } from "./snapshots.ts";
 
 export interface DeliveryDeps {
@@ -41,7 +41,7 @@ export async function deliverSnapshot(
   context: CallContext,
 ): Promise<SnapshotOperation> {
   const { records, clock, nodes } = deps;
-  const asked_nodes = askedNodes(request);
+  const asked_nodes = requestedNodes(request);
   const requestId = request.request_id ?? context.requestId;
   const wanted = pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: LIMITS.snapshotOperationMs },
@@ -57,11 +57,11 @@ export async function deliverSnapshot(
       asked_nodes,
     },
   );
-  const answer = (job: JobRecord) => operationEnd(deps, job, context);
+  const awaitResult = (job: JobRecord) => operationEnd(deps, job, context);
   const earlier = await records.read("job", wanted.job_id);
   if (earlier !== undefined) {
     assertSameRequest(earlier, wanted);
-    return answer(earlier);
+    return awaitResult(earlier);
   }
   const { carrier, targets, skipped } = await plan(deps, id, asked_nodes);
   assertNoOther(records.list("job"), wanted);
@@ -77,13 +77,13 @@ export async function deliverSnapshot(
     assertSameRequest(current, job);
     return undefined;
   });
-  return answer(written ?? job);
+  return awaitResult(written ?? job);
 }
 
 async function plan(
   { catalog, records, nodes }: DeliveryDeps,
   id: string,
-  asked: readonly string[],
+  requested: readonly string[],
 ): Promise<DeliveryPlan> {
   // Reads from a quorum, because a deletion may have begun that this node does not know.
   const snapshot = await records.read("template", id);
@@ -94,7 +94,7 @@ async function plan(
   return planDelivery(
     {
       snapshot,
-      replicas: replicasOf(catalog, id),
+      replicas: listReplicas(catalog, id),
       nodes: nodes.all(),
       selfId: nodes.self,
       rootfsBytes: (node) =>
@@ -103,6 +103,6 @@ async function plan(
           ? 0
           : rootfs.data_bytes,
     },
-    asked,
+    requested,
   );
 }

@@ -23,8 +23,8 @@ import {
 } from "../../../domain/index.ts";
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { replicasOf } from "../records/records.ts";
-import { frozenOf, type CommitSteps } from "./commit-work.ts";
+import { listReplicas } from "../records/records.ts";
+import { describeFrozen, type CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
 export interface DeliveryWorkDeps extends PublisherDeps {
@@ -113,7 +113,7 @@ async function publishFrozen(
     await deps.files.run(artifact_id, () => publishFile(deps, file, about));
   }
   say(`published as artifacts: ${named.map((file) => file.artifact_id).join(", ")}`);
-  return frozenOf(made, { generation, templateId: made.templateId }, description, named);
+  return describeFrozen(made, { generation, templateId: made.templateId }, description, named);
 }
 
 /** Adds the nodes to the record, which makes them fetch the snapshot. */
@@ -168,7 +168,7 @@ async function awaitCopies(
   const onAbort = () => wake();
   signal.addEventListener("abort", onAbort);
   try {
-    for (let told = ""; ;) {
+    for (let lastLogged = ""; ;) {
       const changed = new Promise<void>((resolve) => (wake = resolve));
       signal.throwIfAborted();
       assertDeliverable(records.get("template", id));
@@ -176,12 +176,12 @@ async function awaitCopies(
       const { ready, failed, waiting } = seen;
       const counts = { ready_node_count: ready.length, failed_node_count: failed.length };
       const text = `${ready.length} of ${targets.length} nodes have it`;
-      if (text !== told || waiting.length === 0) {
+      if (text !== lastLogged || waiting.length === 0) {
         const share = ready.length / Math.max(1, targets.length);
         const percent = Math.floor(COPYING.from + share * (COPYING.to - COPYING.from));
         await enter("DISTRIBUTING", percent, counts);
-        if (text !== told) say(text);
-        told = text;
+        if (text !== lastLogged) say(text);
+        lastLogged = text;
       }
       if (waiting.length === 0) return seen;
       await changed;
@@ -207,7 +207,7 @@ export async function dropDelivery(
   const job = await records.read("job", jobId);
   if (isCancelled) {
     const ready = new Set(
-      replicasOf(catalog, id)
+      listReplicas(catalog, id)
         .filter(({ status }) => status === "READY")
         .map(({ node_id }) => node_id),
     );

@@ -27,7 +27,7 @@ export interface OwnSnapshotDeps {
   readonly facts: Facts;
   readonly replicas: Pick<
     ReplicasWorker,
-    "adopt" | "canFetch" | "cards" | "isWorking" | "ofSandboxes" | "snapshot"
+    "adopt" | "canFetch" | "sidecars" | "isWorking" | "ofSandboxes" | "snapshot"
   >;
   /**
    * True if this node is alone or in sync with another member. Otherwise it may have missed a
@@ -56,8 +56,8 @@ export class OwnSnapshots {
   }
 
   /** Checks all snapshots. Continues with the others when one fails. */
-  look(): Promise<void> {
-    this.#looking ??= this.#look().finally(() => (this.#looking = undefined));
+  check(): Promise<void> {
+    this.#looking ??= this.#checkAll().finally(() => (this.#looking = undefined));
     return this.#looking;
   }
 
@@ -67,7 +67,7 @@ export class OwnSnapshots {
     await this.#looking;
   }
 
-  async #look(): Promise<void> {
+  async #checkAll(): Promise<void> {
     const { catalog, records, facts, replicas, log, clock } = this.#deps;
     const here = [...replicas.ofSandboxes()];
     const isHere = new Set(here.map(({ id }) => id));
@@ -90,12 +90,12 @@ export class OwnSnapshots {
         const replica = facts.get("replica", id);
         // The snapshot may have been taken or fetched since this pass began.
         if (replica === undefined || replicas.snapshot(id) !== undefined) continue;
-        await settle(id, () => this.#tellGone(id, replica));
+        await settle(id, () => this.#publishGone(id, replica));
       }
     }
     if (!isOpen || this.#stopped) return;
     this.#timer?.cancel();
-    this.#timer = clock.after(RETRY_MS, () => void this.look());
+    this.#timer = clock.after(RETRY_MS, () => void this.check());
   }
 
   /** @returns false if it has to wait for other nodes */
@@ -104,19 +104,19 @@ export class OwnSnapshots {
     const { id, snapshot } = one;
     const entry = catalog.get(CLUSTER, "template", id);
     if (entry !== undefined && entry.value === undefined) {
-      await replicas.cards.remove(snapshot.dir);
+      await replicas.sidecars.remove(snapshot.dir);
       return true;
     }
     const record = entry?.value ?? (await this.#giveRecord(one));
     if (record === undefined) return this.#isNameless(id);
     // A job or a deletion is working on the snapshot.
     if (record.status === "CREATING" || record.status === "DELETING") return true;
-    if (one.reason === undefined) await replicas.cards.write({ record, snapshot });
+    if (one.reason === undefined) await replicas.sidecars.write({ record, snapshot });
     const wanted = record.desired_nodes.includes(facts.nodeId)
       ? record
-      : await this.#takePlace(id, record);
-    if (one.reason === undefined) await this.#tellReady(wanted, snapshot);
-    else await this.#tellWaiting(wanted, one.reason);
+      : await this.#addSelf(id, record);
+    if (one.reason === undefined) await this.#publishReady(wanted, snapshot);
+    else await this.#publishUnusable(wanted, one.reason);
     return true;
   }
 
@@ -135,8 +135,8 @@ export class OwnSnapshots {
     // away.
     await records.read("template", id);
     if (catalog.get(CLUSTER, "template", id) !== undefined) return undefined;
-    const card = await replicas.cards.read(snapshot.dir);
-    if (card === undefined) {
+    const sidecar = await replicas.sidecars.read(snapshot.dir);
+    if (sidecar === undefined) {
       if (!this.#nameless.has(id)) {
         const fields = { snapshot_id: id, dir: snapshot.dir };
         log.warn("a sandbox's snapshot has no record and no sidecar: the folder is kept", fields);
@@ -145,7 +145,7 @@ export class OwnSnapshots {
       return undefined;
     }
     const at = timestampNow(clock);
-    const adopted = adoptedRecord(card.record, { nodeId: facts.nodeId, reason, at });
+    const adopted = adoptedRecord(sidecar.record, { nodeId: facts.nodeId, reason, at });
     const record = await records.update("template", id, (now) =>
       now === undefined ? adopted : undefined,
     );
@@ -157,7 +157,7 @@ export class OwnSnapshots {
    * Adds this node to the record's list. The others may have dropped it while it was away or
    * removed.
    */
-  async #takePlace(id: string, record: TemplateRecord): Promise<TemplateRecord> {
+  async #addSelf(id: string, record: TemplateRecord): Promise<TemplateRecord> {
     const { records, facts, clock } = this.#deps;
     const at = timestampNow(clock);
     const withSelf = (nodes: readonly string[]) => [...new Set([...nodes, facts.nodeId])].sort();
@@ -176,7 +176,7 @@ export class OwnSnapshots {
     return changed ?? record;
   }
 
-  async #tellReady(record: TemplateRecord, snapshot: DriverSnapshot): Promise<void> {
+  async #publishReady(record: TemplateRecord, snapshot: DriverSnapshot): Promise<void> {
     const { facts, replicas } = this.#deps;
     const id = record.template_id;
     if (facts.get("replica", id)?.status !== "READY") await replicas.adopt(record, snapshot);
@@ -184,26 +184,26 @@ export class OwnSnapshots {
     await changeStatus(this.#deps, id, { from: "FAILED", event: "ready" }, { last_error: "" });
   }
 
-  async #tellWaiting(record: TemplateRecord, reason: string): Promise<void> {
+  async #publishUnusable(record: TemplateRecord, reason: string): Promise<void> {
     const { facts, replicas } = this.#deps;
     const id = record.template_id;
     // The files can be fetched from other nodes, and the replica worker reports on that.
     if (replicas.canFetch(id)) return;
-    const told = `${id} is kept on ${facts.nodeId} and cannot be started now: ${reason}`;
+    const message = `${id} is kept on ${facts.nodeId} and cannot be started now: ${reason}`;
     const replica = facts.get("replica", id);
-    if (replica?.status === "FAILED" && replica.error_message === told) return;
-    await this.#tellFailed(record, { ...replica, kept: true }, told);
+    if (replica?.status === "FAILED" && replica.error_message === message) return;
+    await this.#publishFailed(record, { ...replica, kept: true }, message);
   }
 
-  async #tellGone(id: string, replica: ReplicaStatus): Promise<boolean> {
+  async #publishGone(id: string, replica: ReplicaStatus): Promise<boolean> {
     const { facts, records, replicas } = this.#deps;
     const record = records.get("template", id);
     if (record === undefined || replica.status !== "READY" || replicas.canFetch(id)) return true;
-    await this.#tellFailed(record, replica, `the files of ${id} are gone from ${facts.nodeId}`);
+    await this.#publishFailed(record, replica, `the files of ${id} are gone from ${facts.nodeId}`);
     return true;
   }
 
-  async #tellFailed(
+  async #publishFailed(
     record: TemplateRecord,
     replica: Partial<ReplicaStatus>,
     error_message: string,
@@ -233,7 +233,7 @@ function adoptedRecord(
     epoch: _epoch,
     deletion: _deletion,
     frozen: _frozen,
-    generations: _asked,
+    generations: _generations,
     ...kept
   }: TemplateRecord,
   here: { readonly nodeId: string; readonly reason: string | undefined; readonly at: string },

@@ -1,6 +1,6 @@
 /** Ends failed sandbox operations, on whichever node detects the failure. */
 import {
-  errorCodeOf,
+  toErrorCode,
   errorText,
   isActiveJob,
   isAppError,
@@ -43,7 +43,7 @@ export async function failSandboxJob(
     await dropDelivery(deps, job, isAppError(error, "job_cancelled"));
   }
   const at = timestampNow(deps.clock);
-  const code = errorCodeOf(error);
+  const code = toErrorCode(error);
   const event = code === "job_cancelled" ? "cancel" : "fail";
   await deps.records.update("job", job.job_id, (current) =>
     current === undefined || !isActiveJob(current)

@@ -13,10 +13,10 @@ import {
   type SnapshotService,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { BY_AGE, keyOfToken, pageOf, pageSize, type Row } from "../records/pages.ts";
-import { Places } from "../records/sort-order.ts";
+import { BY_AGE, keyOfToken, takePage, pageSize, type Row } from "../records/pages.ts";
+import { SortedIndex } from "../records/sort-order.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 
 type SnapshotReads = Pick<SnapshotService, "list" | "get" | "readyNodes" | "operation" | "lineage">;
 
@@ -29,25 +29,25 @@ export function findSnapshot(records: Pick<Records, "get">, id: string): Templat
 
 /** Keeps the order of snapshots, newest first. Returns those behind a key that pass a test. */
 function createSnapshotList(catalog: Catalog) {
-  const recordOf = (id: string): TemplateRecord | undefined => {
+  const getRecord = (id: string): TemplateRecord | undefined => {
     const record = catalog.get(CLUSTER, "template", id)?.value;
     return record?.kind === "snapshot" ? record : undefined;
   };
-  const places = new Places(
+  const index = new SortedIndex(
     [...catalog.list("template", { owner: CLUSTER })].flatMap(({ id }) => {
-      const record = recordOf(id);
+      const record = getRecord(id);
       return record === undefined ? [] : [{ id, created_at: record.created_at }];
     }),
   );
   catalog.subscribe(({ kind, id }) => {
-    if (kind === "template") places.set(id, recordOf(id)?.created_at);
+    if (kind === "template") index.set(id, getRecord(id)?.created_at);
   });
   return function* (
     after: string | undefined,
     isWanted: (record: TemplateRecord) => boolean,
   ): Generator<Row<TemplateRecord>> {
-    for (const { id, key } of places.from(after)) {
-      const item = recordOf(id);
+    for (const { id, key } of index.from(after)) {
+      const item = getRecord(id);
       if (item !== undefined && isWanted(item)) yield { key, item };
     }
   };
@@ -69,7 +69,7 @@ export function createSnapshotReads({
       refs.count += value.count;
       refs.sandboxes.push(...value.sandboxes);
     }
-    return snapshotInfo(record, replicasOf(catalog, record.template_id), refs, options);
+    return snapshotInfo(record, listReplicas(catalog, record.template_id), refs, options);
   };
   const newest = createSnapshotList(catalog);
   return {
@@ -79,14 +79,14 @@ export function createSnapshotReads({
         tagged === undefined ? filter : { ...filter, snapshot_id: tagged },
       );
       const after = keyOfToken(next_token === "" ? undefined : next_token, BY_AGE);
-      const page = pageOf(newest(after, isWanted), pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
+      const page = takePage(newest(after, isWanted), pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
       return { ...page, items: page.items.map((record) => view(record)) };
     },
     get: (id, options) => view(findSnapshot(records, id), options),
     readyNodes: (id) =>
       readyNodes({
         template: findSnapshot(records, id),
-        replicas: replicasOf(catalog, id),
+        replicas: listReplicas(catalog, id),
         nodes: new Map(nodes.all().map((node) => [node.node_id, node])),
         selfId: nodes.self,
       }),

@@ -12,7 +12,7 @@ import {
   assertMayRollback,
   errorText,
   inTurns,
-  guestSpecOf,
+  toGuestSpec,
   isActiveJob,
   isAppError,
   isSandboxJob,
@@ -41,11 +41,11 @@ export interface SnapshotWorkDeps
   readonly catalog: Catalog;
   readonly store: DeliveryWorkDeps["store"];
   readonly nodes: Pick<Nodes, "all" | "get" | "onChange">;
-  readonly space: Pick<Space, "hold" | "assertWritable">;
+  readonly space: Pick<Space, "reserve" | "assertWritable">;
   readonly sandboxes: Sandboxes;
   readonly replicas: Pick<
     ReplicasWorker,
-    "adopt" | "discard" | "lookAgain" | "snapshot" | "whyWaiting"
+    "adopt" | "discard" | "recheck" | "snapshot" | "whyUnusable"
   >;
   readonly refs: Pick<RuntimeRefs, "nextGeneration">;
   readonly jobLog: JobLog;
@@ -60,7 +60,7 @@ const STORAGE_BACKEND = "local";
 const RETRY_MS = 2_000;
 
 /** Thrown when the operation's result can't be read now, so it has neither succeeded nor failed. */
-class Waiting extends Error {}
+class ResultUnknown extends Error {}
 
 interface Running {
   readonly abort: AbortController;
@@ -204,7 +204,7 @@ export class SnapshotsWorker {
       const error: unknown = abort.signal.aborted ? abort.signal.reason : thrown;
       // The work is done, and is recorded as soon as possible.
       if (isAppError(error, "no_quorum") || isAppError(error, "catalog_degraded")) throw error;
-      if (error instanceof Waiting) throw error;
+      if (error instanceof ResultUnknown) throw error;
       // The next start continues the delivery, because other nodes wait for it.
       if (job.operation === "SNAPSHOT_DELIVER" && isAppError(error, "daemon_draining")) return;
       await this.#fail(job, error);
@@ -272,13 +272,13 @@ export class SnapshotsWorker {
     signal: AbortSignal,
   ): Promise<DriverSnapshot> {
     const { sandboxes, space, driver, templatesDir } = this.#deps;
-    const bytes = driver.capabilities.runsGuests ? snapshotBytes(guestSpecOf(spec)) : 0;
-    const room = await space.hold(bytes, "snapshot");
+    const bytes = driver.capabilities.runsGuests ? snapshotBytes(toGuestSpec(spec)) : 0;
+    const reservation = await space.reserve(bytes, "snapshot");
     try {
       const dir = join(templatesDir, id);
       return await sandboxes.snapshot({ sandboxId, snapshotId: id, dir }, { signal });
     } finally {
-      room.release();
+      reservation.release();
     }
   }
 
@@ -335,7 +335,7 @@ export class SnapshotsWorker {
     assertMayRollback(known, info, held);
     const snapshot = replicas.snapshot(id);
     if (snapshot === undefined) {
-      const why = replicas.whyWaiting(id) ?? "they are not on this node";
+      const why = replicas.whyUnusable(id) ?? "they are not on this node";
       throw new AppError("template_has_no_ready_replica", `the files of ${id}: ${why}`);
     }
     const past = [...records.list("job")]
@@ -359,13 +359,13 @@ export class SnapshotsWorker {
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     if (job.operation === "COMMIT") return this.#handOver(job);
     // Its disk may have come back since the last periodic check.
-    if (replicas.whyWaiting(id) !== undefined) await replicas.lookAgain();
+    if (replicas.whyUnusable(id) !== undefined) await replicas.recheck();
     const snapshot = replicas.snapshot(id);
     if (job.operation === "SNAPSHOT_CREATE") {
       // The local row exists only for complete files. The replica may be FAILED from a read error.
       if (snapshot !== undefined) return this.#finishCreate(job, snapshot.bytes);
-      const why = replicas.whyWaiting(id);
-      if (why !== undefined) throw new Waiting(`${id} is kept but not usable now: ${why}`);
+      const why = replicas.whyUnusable(id);
+      if (why !== undefined) throw new ResultUnknown(`${id} is kept but not usable now: ${why}`);
     } else {
       const { info } = sandboxes.running(sandboxId);
       const hasMoved = job.from_id !== id || job.phase === "ROLLBACK_RECOVERING";
@@ -385,7 +385,7 @@ export class SnapshotsWorker {
       const known = await records.read("template", id);
       const isPartial = known === undefined || known.status === "CREATING";
       // A complete snapshot that can't be read now is kept, see own-snapshots.ts.
-      if (isPartial && replicas.whyWaiting(id) === undefined) {
+      if (isPartial && replicas.whyUnusable(id) === undefined) {
         await replicas.discard(id);
         await folders.remove(join(templatesDir, id));
       }

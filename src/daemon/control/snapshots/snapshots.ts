@@ -13,7 +13,7 @@ import {
   assertNodeCapability,
   assertSameRequest,
   assertWritable,
-  errorCodeOf,
+  toErrorCode,
   errorText,
   isAppError,
   isErrorCode,
@@ -38,9 +38,9 @@ import type { Deletions } from "../templates/deletions.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
-import type { SandboxRpc, SandboxPlace } from "../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc, SandboxLocation } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-reads.ts";
 
@@ -51,7 +51,7 @@ export interface SnapshotDeps {
   readonly sandboxes: Pick<Sandboxes, "list">;
   readonly clusterRefs: Pick<ClusterRefs, "find">;
   /** Absent without other nodes. */
-  readonly sandboxRpc?: Pick<SandboxRpc, "find" | "signerOf">;
+  readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
   readonly deletions: Pick<Deletions, "remove">;
   readonly clock: Clock;
   readonly random: Random;
@@ -93,22 +93,22 @@ export interface Snapshots {
   ): Promise<SnapshotOperation>;
 }
 
-type PlaceDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxRpc">;
+type LocateDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxRpc">;
 
 /**
  * Returns the sandbox's id and node, after querying the other nodes if necessary.
  * @throws AppError sandbox_not_found, peer_unreachable
  */
-export async function placeOfSandbox(
-  { sandboxes, nodes, clusterRefs, sandboxRpc }: PlaceDeps,
+export async function locateSandbox(
+  { sandboxes, nodes, clusterRefs, sandboxRpc }: LocateDeps,
   idOrName: string,
-): Promise<SandboxPlace> {
+): Promise<SandboxLocation> {
   const isIt = (one: SandboxInfo) => one.sandbox_id === idOrName || one.name === idOrName;
   const own = sandboxes.list().find(isIt);
   if (own !== undefined) return { sandboxId: own.sandbox_id, nodeId: nodes.self, isEnded: false };
-  const asked = await sandboxRpc?.find(idOrName);
-  if (asked?.place !== undefined) return asked.place;
-  if (asked?.unanswered.length === 0) throw notFound(idOrName);
+  const found = await sandboxRpc?.find(idOrName);
+  if (found?.location !== undefined) return found.location;
+  if (found?.unanswered.length === 0) throw notFound(idOrName);
   // Nodes of earlier releases know only this request.
   const { refs, unanswered } = await clusterRefs.find({ sandboxId: idOrName });
   const [ref] = refs;
@@ -128,9 +128,9 @@ export async function placeOfSandbox(
 const notFound = (idOrName: string): AppError =>
   new AppError("sandbox_not_found", `sandbox ${JSON.stringify(idOrName)} not found`);
 
-/** @throws AppError as `placeOfSandbox` */
-export async function nodeOfSandbox(deps: PlaceDeps, sandboxId: string): Promise<string> {
-  const { nodeId, isEnded } = await placeOfSandbox(deps, sandboxId);
+/** @throws AppError as `locateSandbox` */
+export async function nodeOfSandbox(deps: LocateDeps, sandboxId: string): Promise<string> {
+  const { nodeId, isEnded } = await locateSandbox(deps, sandboxId);
   if (isEnded) throw notFound(sandboxId);
   return nodeId;
 }
@@ -140,13 +140,13 @@ export async function nodeOfSandbox(deps: PlaceDeps, sandboxId: string): Promise
  * text itself when there is none: a repeated request may be about a sandbox that is gone.
  */
 export async function idOfSandbox(
-  { sandboxes, sandboxRpc }: Pick<PlaceDeps, "sandboxes" | "sandboxRpc">,
+  { sandboxes, sandboxRpc }: Pick<LocateDeps, "sandboxes" | "sandboxRpc">,
   idOrName: string,
 ): Promise<string> {
   const own = sandboxes.list().find((one) => one.name === idOrName);
   const isId = sandboxes.list().some((one) => one.sandbox_id === idOrName);
   if (isId || own !== undefined || isSandboxId(idOrName)) return own?.sandbox_id ?? idOrName;
-  return (await sandboxRpc?.find(idOrName))?.place?.sandboxId ?? idOrName;
+  return (await sandboxRpc?.find(idOrName))?.location?.sandboxId ?? idOrName;
 }
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
@@ -229,7 +229,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
     } catch (error) {
       // Another request has deleted it meanwhile. `findSnapshot` throws the error for snapshots.
       if (isAppError(error, "template_not_found")) findSnapshot(records, id);
-      const code = errorCodeOf(error);
+      const code = toErrorCode(error);
       // After a client error the caller may try again with the same request id.
       if (!isAppError(error) || error.row.status >= 500) {
         const failed = failJob(job, "fail", { message: errorText(error), code }, now());
@@ -265,7 +265,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
       return submit(job, context, (nodeId) => {
         assertNodeCapability(nodes.get(nodeId), "rollback");
         const sandbox = { sandbox_id: sandboxId, node_id: nodeId };
-        assertMayRollback(findSnapshot(records, id), sandbox, replicasOf(catalog, id));
+        assertMayRollback(findSnapshot(records, id), sandbox, listReplicas(catalog, id));
         assertWritable(nodeId, nodes.get(nodeId)?.storage);
       });
     },

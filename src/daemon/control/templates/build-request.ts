@@ -7,14 +7,14 @@ import {
   assertAllReadBuilds,
   assertBuild,
   assertClusterCapability,
-  baseOf,
-  imageRequestOf,
+  findBuildBase,
+  toImageRequest,
   isActiveJob,
   newJobId,
   newTemplateId,
   normalizeFromImage,
   requiredCapability,
-  reservedOf,
+  parseReservedBuild,
   storedBuild,
   timestampNow,
   type ReservedBuild,
@@ -30,7 +30,7 @@ import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
-import { sourceOf } from "../builds/step-builds.ts";
+import { describeSource } from "../builds/step-builds.ts";
 
 export interface BuildRequestDeps {
   readonly records: Records;
@@ -98,7 +98,7 @@ async function fill(deps: BuildRequestDeps, jobId: string, change: Partial<JobRe
   const deadline_at = new Date(clock.now() + jobDeadlineMs).toISOString();
   const job = await records.update("job", jobId, (current) => {
     if (current === undefined) throw new AppError("job_not_found", `job ${jobId} not found`);
-    if (!isActiveJob(current) || reservedOf(current) === undefined) {
+    if (!isActiveJob(current) || parseReservedBuild(current) === undefined) {
       throw new AppError("job_not_active", `job ${jobId} has its steps already, or has ended`);
     }
     return { ...current, ...change, submitted_to: deps.nodes.self, updated_at: at, deadline_at };
@@ -127,34 +127,34 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
  */
 export async function submitBuild(
   deps: BuildRequestDeps,
-  asked: BuildTemplateRequest,
+  requested: BuildTemplateRequest,
   context: CallContext,
   reserved?: string,
 ): Promise<string> {
-  assertBuild(asked);
-  for (const { image = "scratch" } of asked.stages) {
+  assertBuild(requested);
+  for (const { image = "scratch" } of requested.stages) {
     if (image !== "scratch") deps.checkReference(image);
   }
-  assertClusterCapability(deps.nodes.all(), requiredCapability(asked));
+  assertClusterCapability(deps.nodes.all(), requiredCapability(requested));
   const job = reserved === undefined ? undefined : await deps.records.read("job", reserved);
-  const request = withIds({ ...(job && reservedOf(job)), ...asked }, deps);
+  const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
-  const image = normalizeFromImage(imageRequestOf(request, sourceOf(build)));
+  const image = normalizeFromImage(toImageRequest(request, describeSource(build)));
   targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
   const jobId = reserved ?? (await reserveBuild(deps, context));
-  if (asked.registry_password !== undefined) {
-    const { registry_username: username = "", registry_password: password } = asked;
+  if (requested.registry_password !== undefined) {
+    const { registry_username: username = "", registry_password: password } = requested;
     deps.builds.keepCredentials(jobId, { username, password });
   }
   await fill(deps, jobId, {
     build,
     request: image,
     source_image_ref: image.source_image_ref,
-    ...(asked.request_id === undefined ? {} : { request_id: asked.request_id }),
+    ...(requested.request_id === undefined ? {} : { request_id: requested.request_id }),
     writable_layer_size: image.writable_layer_size,
     network_type: image.network_type ?? "tap",
   });
-  deps.jobLog.append(jobId, "info", `building on ${baseOf(build)}`);
+  deps.jobLog.append(jobId, "info", `building on ${findBuildBase(build)}`);
   await cancelOlder(deps, jobId, request.display_name);
   deps.builds.reconcile();
   return jobId;

@@ -9,7 +9,7 @@ import {
   isActiveJob,
   isAppError,
   isTemplateJob,
-  reservedOf,
+  parseReservedBuild,
   type JobRecord,
   type RegistryCredentials,
 } from "../../../domain/index.ts";
@@ -29,8 +29,8 @@ const PARKED = new Set(["daemon_draining", "leadership_lost", "fenced", "no_quor
 const RETRY_MS = 2_000;
 
 /** Reports whether the steps of a build are still to come. */
-const isWaiting = (job: JobRecord): boolean =>
-  reservedOf(job) !== undefined && job.cancel_requested !== true;
+const awaitsSteps = (job: JobRecord): boolean =>
+  parseReservedBuild(job) !== undefined && job.cancel_requested !== true;
 
 export class BuildsWorker {
   readonly #deps: BuildDeps;
@@ -57,9 +57,9 @@ export class BuildsWorker {
         if (entry.kind !== "job") return;
         if (entry.value === undefined) this.#forget(entry.id);
         this.#open.add(entry.id);
-        this.#lookAtOpen();
+        this.#checkOpen();
       }),
-      leases.onOpportunity(() => this.#lookAtOpen()),
+      leases.onOpportunity(() => this.#checkOpen()),
     );
     this.reconcile();
   }
@@ -70,7 +70,7 @@ export class BuildsWorker {
   }
 
   /** Returns the credentials for the node that works on the job. */
-  credentialsOf(jobId: string): RegistryCredentials | undefined {
+  getCredentials(jobId: string): RegistryCredentials | undefined {
     return this.#credentials.get(jobId);
   }
 
@@ -80,10 +80,10 @@ export class BuildsWorker {
 
   reconcile(): void {
     for (const job of this.#deps.records.list("job")) this.#open.add(job.job_id);
-    this.#lookAtOpen();
+    this.#checkOpen();
   }
 
-  #lookAtOpen(): void {
+  #checkOpen(): void {
     if (this.#stop.signal.aborted) return;
     for (const id of [...this.#open].sort()) {
       const job = this.#deps.records.get("job", id);
@@ -100,7 +100,7 @@ export class BuildsWorker {
       this.#times.see(job.job_id);
       const running = this.#running.get(job.job_id);
       if (running === undefined) {
-        if (isWaiting(job) && this.#times.leftMs(job) > 0) continue;
+        if (awaitsSteps(job) && this.#times.leftMs(job) > 0) continue;
         if (!isLeftToOthers(job, this.#deps.nodes)) this.#start(job);
       } else if (job.cancel_requested === true) running.abort.abort(cancelled(job));
     }
@@ -198,7 +198,7 @@ export class BuildsWorker {
     const own = this.#credentials.get(job.job_id);
     if (own !== undefined || job.request?.registry_username === undefined) return own;
     try {
-      return await this.#deps.askCredentials(job);
+      return await this.#deps.fetchCredentials(job);
     } catch (error) {
       this.#deps.log.warn("registry credentials could not be fetched", {
         job_id: job.job_id,

@@ -42,11 +42,11 @@ export interface CreateDeps {
  */
 export async function createTemplate(
   deps: CreateDeps,
-  asked: CreateTemplateRequest,
+  requested: CreateTemplateRequest,
   context: CallContext,
 ): Promise<TemplateInfo> {
   const { records, nodes, templates, random } = deps;
-  const prepared = prepareRequest(asked, random);
+  const prepared = prepareRequest(requested, random);
   const { template_id: id } = prepared;
   const isUsed =
     (await records.read("template", id)) !== undefined ||
@@ -57,7 +57,7 @@ export async function createTemplate(
     });
   }
   targetNodes(nodes.all(), prepared.scope);
-  const job = jobOf(deps, prepared, asked.request_id ?? context.requestId);
+  const job = createJob(deps, prepared, requested.request_id ?? context.requestId);
   await records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   deps.builds.reconcile();
@@ -71,7 +71,7 @@ export async function createTemplate(
   );
 }
 
-function jobOf(deps: CreateDeps, prepared: PreparedRequest, requestId: string): JobRecord {
+function createJob(deps: CreateDeps, prepared: PreparedRequest, requestId: string): JobRecord {
   const { records, nodes, clock, random, jobDeadlineMs } = deps;
   const { template_id, artifact_id, display_name, request } = prepared;
   const artifact = records.get("artifact", artifact_id);

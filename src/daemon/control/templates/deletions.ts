@@ -103,9 +103,9 @@ class ClusterDeletions implements Deletions {
    */
   async #dropUnreadable(templateId: string): Promise<boolean> {
     const { catalog, records } = this.#deps;
-    if (catalog.setAside("template", templateId) === undefined) return false;
+    if (catalog.quarantinedRow("template", templateId) === undefined) return false;
     const known = await records.read("template", templateId);
-    return known === undefined && (await catalog.dropSetAside("template", templateId));
+    return known === undefined && (await catalog.dropQuarantined("template", templateId));
   }
 
   async resume(): Promise<void> {

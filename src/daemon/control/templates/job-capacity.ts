@@ -5,7 +5,7 @@
  */
 import {
   AppError,
-  buildOf,
+  parseStoredBuild,
   isActiveJob,
   isAppError,
   nodeCapabilities,
@@ -15,18 +15,18 @@ import {
 } from "../../../domain/index.ts";
 import type { Nodes } from "../records/nodes.ts";
 
-const NO_ROOM = new Set(["disk_space_low", "storage_not_writable", "no_capacity"]);
+const CAPACITY_ERRORS = new Set(["disk_space_low", "storage_not_writable", "no_capacity"]);
 const BUILDING = new Set(["PULLING", "UNPACKING", "BUILDING_EXT4"]);
 
 /** Nodes that could build it, according to their facts. */
 function othersFor(job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] {
-  const build = buildOf(job);
+  const build = parseStoredBuild(job);
   return nodes.all().filter((node) => {
     const { node_id, healthy, drained, storage } = node;
     const canBuild = build === undefined || nodeCapabilities(node)[requiredCapability(build)];
     const isThere = healthy && !drained && node_id !== nodes.self && canBuild;
-    const hasRoom = storage.mode !== "delete_only" && storage.free_bytes >= neededBytes;
-    return isThere && hasRoom && job.no_room_on?.includes(node_id) !== true;
+    const hasCapacity = storage.mode !== "delete_only" && storage.free_bytes >= neededBytes;
+    return isThere && hasCapacity && job.no_room_on?.includes(node_id) !== true;
   });
 }
 
@@ -35,8 +35,8 @@ export const isLeftToOthers = (job: JobRecord, nodes: Nodes): boolean =>
   job.no_room_on?.includes(nodes.self) === true && othersFor(job, nodes).length > 0;
 
 /** Reports whether a run ended because there was too little disk space or memory. */
-const lacksRoom = (job: JobRecord, error: unknown): error is AppError =>
-  isAppError(error) && NO_ROOM.has(error.code) && BUILDING.has(job.phase);
+const lacksCapacity = (job: JobRecord, error: unknown): error is AppError =>
+  isAppError(error) && CAPACITY_ERRORS.has(error.code) && BUILDING.has(job.phase);
 
 /** Reports whether the steps of a build need another driver than this node's. */
 const lacksGuests = (job: JobRecord, error: unknown): error is AppError =>
@@ -51,7 +51,7 @@ export function leftToOthers(
   nodes: Nodes,
 ): JobRecord | undefined {
   if (job === undefined || !isActiveJob(job)) return undefined;
-  if (!lacksRoom(job, error) && !lacksGuests(job, error)) return undefined;
+  if (!lacksCapacity(job, error) && !lacksGuests(job, error)) return undefined;
   // Nodes publish their free disk space, but not their memory.
   const needed = error.code === "no_capacity" ? 0 : Number(error.meta["needed"] ?? 0);
   if (othersFor(job, nodes, needed).length === 0) return undefined;
@@ -60,7 +60,7 @@ export function leftToOthers(
 
 /** Returns the job's final error. If capacity was short, the message covers all nodes. */
 export function endWith(job: JobRecord, error: unknown, nodes: Nodes): unknown {
-  if (!lacksRoom(job, error) || nodes.all().length < 2) return error;
+  if (!lacksCapacity(job, error) || nodes.all().length < 2) return error;
   const message = `no node has capacity for the build; ${error.message}`;
   const code = error.code === "no_capacity" ? error.code : "disk_space_low";
   return new AppError(code, message, { cause: error, meta: error.meta });

@@ -5,7 +5,7 @@ import {
   type ReplicaStatus,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { statusOf } from "./job-replicas.ts";
+import { templateStatus } from "./job-replicas.ts";
 
 /**
  * Returns the template's record after a failed job, or undefined if it stays unchanged. After a
@@ -23,7 +23,7 @@ export function afterFailure(
   const kept = isRedo ? giveUpRedo(template, replicas, job.generation) : template;
   // The redo has not taken the artifact back. A replica that is left over may have lost its files.
   if (template.status === "FAILED") return kept;
-  const found = isRedo ? statusOf(kept, replicas) : undefined;
+  const found = isRedo ? templateStatus(kept, replicas) : undefined;
   if (found !== undefined && found.status !== "FAILED") {
     return { ...kept, status: found.status, last_error: found.error, updated_at: at };
   }

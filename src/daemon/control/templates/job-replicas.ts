@@ -8,7 +8,7 @@ import {
   attemptAt,
   dropUnused,
   generateCreateRequest,
-  isFormerRequest,
+  isLegacyRequest,
   imageInfo,
   isCounted,
   nextRedoGeneration,
@@ -26,10 +26,10 @@ import {
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import { askedAt, jobsOf } from "../jobs/find-jobs.ts";
+import { firstRequestedAt, listTemplateJobs } from "../jobs/find-jobs.ts";
 import { finishJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 import { targetsOfRedo } from "./redo.ts";
 import type { ProgressReporter } from "./progress.ts";
 
@@ -52,7 +52,7 @@ export interface JobSteps {
 }
 
 /** @throws AppError internal when the job has no request */
-export function requestOf(job: JobRecord | undefined): CreateFromImageRequest {
+export function requireRequest(job: JobRecord | undefined): CreateFromImageRequest {
   const request = job?.request;
   if (request?.source_image_ref === undefined || request.writable_layer_size === undefined) {
     throw new AppError("internal", `job ${job?.job_id ?? ""} has no stored request`);
@@ -76,7 +76,7 @@ export async function defineTemplate(
 ): Promise<JobRecord> {
   const { records } = steps;
   const job = records.get("job", jobId);
-  const request = requestOf(job);
+  const request = requireRequest(job);
   if (job === undefined) throw new AppError("internal", `job ${jobId} is gone`);
   const scope = request.distribution_scope ?? [];
   const before = records.get("template", job.template_id);
@@ -98,14 +98,15 @@ export async function defineTemplate(
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
       labels: request.labels ?? {},
       // This step may be repeated, and users may have labelled, renamed or protected it since.
-      ...(current?.job_id === jobId ? editsOf(current) : {}),
+      ...(current?.job_id === jobId ? userEdits(current) : {}),
       ...madeFrom(job, artifact),
       job_id: jobId,
       generation: (current?.generation ?? 0) + 1,
       desired_nodes: nodes,
       distribution_scope: scope,
       last_error: "",
-      created_at: current?.created_at ?? askedAt(jobsOf(records, job.template_id)) ?? at,
+      created_at:
+        current?.created_at ?? firstRequestedAt(listTemplateJobs(records, job.template_id)) ?? at,
       updated_at: at,
     };
   });
@@ -117,7 +118,7 @@ export async function defineTemplate(
   });
 }
 
-const editsOf = ({ labels, display_name, protected: isProtected }: TemplateRecord) => ({
+const userEdits = ({ labels, display_name, protected: isProtected }: TemplateRecord) => ({
   labels,
   ...(display_name === undefined ? {} : { display_name }),
   ...(isProtected === undefined ? {} : { protected: isProtected }),
@@ -142,8 +143,8 @@ function madeFrom(
       artifactDigest: artifact.digest,
       artifactSizeBytes: artifact.ext4_size_bytes,
       image: artifact.image_config,
-      request: requestOf(job),
-      isFormer: isFormerRequest(current?.request),
+      request: requireRequest(job),
+      isLegacy: isLegacyRequest(current?.request),
     }),
   };
 }
@@ -156,7 +157,7 @@ export async function planRedo(steps: JobSteps, job: JobRecord): Promise<JobReco
   const template = steps.records.get("template", job.template_id);
   if (template === undefined || job.target_nodes !== undefined) return job;
   const mode = (job.redo_mode ?? "ALL") as RedoMode;
-  const replicas = replicasOf(steps.catalog, job.template_id);
+  const replicas = listReplicas(steps.catalog, job.template_id);
   const targets = targetsOfRedo(steps.nodes, template, replicas, {
     mode,
     scope: job.redo_scope ?? [],
@@ -175,7 +176,7 @@ export async function planRedo(steps: JobSteps, job: JobRecord): Promise<JobReco
  * @throws AppError template_not_found, template_attempt_in_progress; redo_not_allowed when the new
  * build differs from the artifact of the template's other replicas
  */
-export async function askForRedo(
+export async function requestRedo(
   steps: JobSteps,
   job: JobRecord,
   rebuilt?: { readonly artifact: ArtifactRecord; readonly fresh: boolean },
@@ -187,7 +188,7 @@ export async function askForRedo(
       throw new AppError("template_attempt_in_progress", `template ${id} is in use by another job`);
     }
     const changed = rebuilt !== undefined && rebuilt.artifact.artifact_id !== current.artifact_id;
-    if (changed && replicasOf(steps.catalog, id).some(({ status }) => status === "READY")) {
+    if (changed && listReplicas(steps.catalog, id).some(({ status }) => status === "READY")) {
       throw new AppError(
         "redo_not_allowed",
         `the image behind ${id} or the files injected into it has changed: create a new template`,
@@ -195,8 +196,8 @@ export async function askForRedo(
       );
     }
     const mode = (job.redo_mode ?? "ALL") as RedoMode;
-    const asked = applyRedo(current, { jobId, mode, targets, generation }, steps.now());
-    return changed ? { ...asked, ...madeFrom(job, rebuilt.artifact, current) } : asked;
+    const requested = applyRedo(current, { jobId, mode, targets, generation }, steps.now());
+    return changed ? { ...requested, ...madeFrom(job, rebuilt.artifact, current) } : requested;
   });
   if (template === undefined) throw new AppError("template_not_found", `template ${id} is gone`);
   const phase = rebuilt === undefined && job.phase === "SNAPSHOTTING" ? job.phase : "DISTRIBUTING";
@@ -221,7 +222,7 @@ interface Sight {
 function seeReplicas(steps: JobSteps, template: TemplateRecord, job: JobRecord): Sight {
   const targets = job.target_nodes ?? template.desired_nodes;
   const byNode = new Map(
-    replicasOf(steps.catalog, template.template_id).map((one) => [one.node_id, one]),
+    listReplicas(steps.catalog, template.template_id).map((one) => [one.node_id, one]),
   );
   const attempts = targets.map((node) =>
     attemptAt(byNode.get(node), wantedGeneration(template, node)),
@@ -297,7 +298,7 @@ export async function awaitReplicas(
  * Template status over all nodes that should have a replica. Replicas in service count in any
  * generation.
  */
-export const statusOf = (template: TemplateRecord, replicas: readonly ReplicaStatus[]) =>
+export const templateStatus = (template: TemplateRecord, replicas: readonly ReplicaStatus[]) =>
   statusFromReplicas(
     template.desired_nodes,
     replicas.filter((replica) => isCounted(template, replica)),
@@ -306,13 +307,13 @@ export const statusOf = (template: TemplateRecord, replicas: readonly ReplicaSta
 /** Results of the job's nodes, each for the generation that was requested from it. */
 function outcome(template: TemplateRecord, job: JobRecord, replicas: readonly ReplicaStatus[]) {
   const targets = job.target_nodes ?? template.desired_nodes;
-  const asked = replicas.flatMap((replica) => {
+  const requested = replicas.flatMap((replica) => {
     const attempt = attemptAt(replica, wantedGeneration(template, replica.node_id));
     if (attempt === undefined) return [];
     const status = attempt.phase === "READY" ? "READY" : "FAILED";
     return [{ node_id: replica.node_id, status, error_message: attempt.error_message ?? "" }];
   });
-  return statusFromReplicas(targets, asked);
+  return statusFromReplicas(targets, requested);
 }
 
 /**
@@ -327,7 +328,7 @@ export async function registerReplicas(steps: JobSteps, jobId: string): Promise<
     throw new AppError("template_not_found", "the template was deleted");
   }
   const isRedo = seen.operation === "REDO";
-  const replicas = replicasOf(catalog, seen.template_id);
+  const replicas = listReplicas(catalog, seen.template_id);
   const { status, ready, failed, error } = outcome(template, seen, replicas);
   const isLost = status === "FAILED" && seen.phase === "DISTRIBUTING";
   const job = isRedo || isLost ? seen : await steps.enter(jobId, "REGISTERING");
@@ -340,7 +341,7 @@ export async function registerReplicas(steps: JobSteps, jobId: string): Promise<
   const warning = await steps.claimName(job, template);
   if (warning !== "") jobLog.append(jobId, "warn", warning);
   const at = steps.now();
-  const now = statusOf(template, replicas);
+  const now = templateStatus(template, replicas);
   await records.update("template", job.template_id, (current) => {
     if (current === undefined) return undefined;
     const { request, differing } = withAgentVersion(current.request, replicas);

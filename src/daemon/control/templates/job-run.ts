@@ -5,12 +5,12 @@
 import {
   AppError,
   backoffMs,
-  errorCodeOf,
+  toErrorCode,
   errorText,
   imageInfo,
   isActiveJob,
   isAppError,
-  reservedOf,
+  parseReservedBuild,
   splitLocalImage,
   timestampNow,
   type ArtifactRecord,
@@ -26,23 +26,23 @@ import {
   type ResolvedImage,
 } from "../../../domain/index.ts";
 import type { Lease } from "../../../gossip/index.ts";
-import type { Artifacts, BakePlan } from "../artifacts/artifacts.ts";
+import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { enterPhase, failJob } from "../jobs/job-record.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { ledRecords, replicasOf, type Facts, type Records } from "../records/records.ts";
+import { ledRecords, listReplicas, type Facts, type Records } from "../records/records.ts";
 import type { StepBuilds } from "../builds/step-builds.ts";
 import { makeFromSteps } from "./job-steps.ts";
 import { claimTemplate, dropLateRedo } from "./redo.ts";
 import { claimTags, claimTemplateName } from "./tags.ts";
 import {
-  askForRedo,
+  requestRedo,
   awaitReplicas,
   defineTemplate,
   planRedo,
   registerReplicas,
-  requestOf,
+  requireRequest,
   type JobSteps,
 } from "./job-replicas.ts";
 import { afterFailure } from "./job-failure.ts";
@@ -61,7 +61,7 @@ export interface BuildDeps {
    * Fetches the registry credentials from the node that received the request.
    * @throws AppError peer_unreachable
    */
-  readonly askCredentials: (job: JobRecord) => Promise<RegistryCredentials | undefined>;
+  readonly fetchCredentials: (job: JobRecord) => Promise<RegistryCredentials | undefined>;
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
   readonly jobLog: JobLog;
@@ -73,7 +73,7 @@ export interface BuildDeps {
   readonly scratchDir: (jobId: string) => Promise<string>;
   readonly dropScratch: (jobId: string) => Promise<void>;
   /** @throws AppError ca_invalid, envd_missing */
-  readonly bakePlan: (request: CreateFromImageRequest) => Promise<BakePlan>;
+  readonly planInjection: (request: CreateFromImageRequest) => Promise<InjectionPlan>;
   readonly onJobEnd: (job: JobRecord) => void;
   /** Absent where no guests run. */
   readonly steps?: StepBuilds;
@@ -97,7 +97,7 @@ export class JobRun {
   readonly #records: Records;
   readonly #input: RunInput;
   /** Phase that was last logged. A phase is entered again to add details to the record. */
-  #told: JobPhase | undefined;
+  #loggedPhase: JobPhase | undefined;
 
   constructor(deps: BuildDeps, input: RunInput) {
     this.#deps = deps;
@@ -137,8 +137,8 @@ export class JobRun {
     if (job === undefined || !isActiveJob(job)) {
       throw new AppError("job_not_active", `job ${jobId} has ended`);
     }
-    if (phase !== this.#told) this.#deps.jobLog.append(jobId, "info", `phase ${phase}`);
-    this.#told = phase;
+    if (phase !== this.#loggedPhase) this.#deps.jobLog.append(jobId, "info", `phase ${phase}`);
+    this.#loggedPhase = phase;
     return job;
   }
 
@@ -158,7 +158,7 @@ export class JobRun {
     if (job.operation !== "REDO" && template?.status === "FAILED" && template.job_id === jobId) {
       throw new AppError("job_interrupted", template.last_error || "the job has failed");
     }
-    if (reservedOf(job) !== undefined) {
+    if (parseReservedBuild(job) !== undefined) {
       throw new AppError("job_deadline_exceeded", "the steps of the build were never sent");
     }
     if (job.runs - (job.no_room_on?.length ?? 0) >= MAX_RUNS) {
@@ -213,7 +213,7 @@ export class JobRun {
       : this.#runSteps(jobId, progress));
     const isThere = this.#records.get("template", templateId) !== undefined;
     if (isRedo && (isThere || job.of_template === true)) {
-      return askForRedo(this.#steps, job, made);
+      return requestRedo(this.#steps, job, made);
     }
     return defineTemplate(this.#steps, jobId, made.artifact, made.fresh);
   }
@@ -247,7 +247,7 @@ export class JobRun {
     const template = this.#records.get("template", job.template_id);
     const artifact = this.#records.get("artifact", template?.artifact_id ?? "");
     const isThere = template !== undefined && this.#deps.artifacts.isAvailable(artifact);
-    if (isThere) return askForRedo(this.#steps, planned);
+    if (isThere) return requestRedo(this.#steps, planned);
     return this.#build(planned, {}, progress);
   }
 
@@ -289,12 +289,12 @@ export class JobRun {
     const { artifacts, jobLog } = this.#deps;
     const records = this.#records;
     const recorded = recordedSource(records, records.get("job", jobId));
-    const request = recorded?.request ?? requestOf(records.get("job", jobId));
+    const request = recorded?.request ?? requireRequest(records.get("job", jobId));
     const image = await this.#resolve(jobId, request, signal);
     try {
-      const bake = await this.#deps.bakePlan(request);
-      const found = artifacts.specOf(image, request, bake);
-      const spec = recorded?.specOf(found) ?? found;
+      const injection = await this.#deps.planInjection(request);
+      const found = artifacts.resolveSpec(image, request, injection);
+      const spec = recorded?.resolveSpec(found) ?? found;
       jobLog.append(jobId, "info", `image ${image.reference} is ${image.digest}`);
       await this.#enter(jobId, "PULLING", {
         artifact_id: spec.artifactId,
@@ -307,7 +307,7 @@ export class JobRun {
       progress.layers(image);
       let phase: JobPhase = "PULLING";
       const entered: Promise<unknown>[] = [];
-      const made = await artifacts.ensure(spec, image, request, bake, {
+      const made = await artifacts.ensure(spec, image, request, injection, {
         signal,
         builder: {
           node_id: this.#deps.facts.nodeId,
@@ -349,7 +349,7 @@ export class JobRun {
     }
     const job = this.#records.get("job", jobId);
     const listedBy = job?.source_index_digest;
-    return this.#deps.source.resolve(sourceOf(job, request), {
+    return this.#deps.source.resolve(imageReference(job, request), {
       platform: this.#deps.platform,
       scratchDir: await this.#deps.scratchDir(jobId),
       signal,
@@ -381,7 +381,7 @@ export class JobRun {
     const { clock, jobLog } = this.#deps;
     const { jobId, lease } = this.#input;
     const message = errorText(error);
-    const code = errorCodeOf(error);
+    const code = toErrorCode(error);
     jobLog.append(jobId, "error", message);
     for (let attempt = 1; ; attempt++) {
       try {
@@ -401,7 +401,7 @@ export class JobRun {
     if (job === undefined || !isActiveJob(job)) return;
     const at = this.#now();
     const isFresh = job.artifact_fresh === true;
-    const replicas = replicasOf(this.#deps.catalog, job.template_id);
+    const replicas = listReplicas(this.#deps.catalog, job.template_id);
     const template = await records.update(
       "template",
       job.template_id,
@@ -455,7 +455,7 @@ function assertBuildable(job: JobRecord, records: Records): void {
 }
 
 /** A redo builds from the first build's image digest, wherever the tag points now. */
-function sourceOf(job: JobRecord | undefined, request: CreateFromImageRequest): string {
+function imageReference(job: JobRecord | undefined, request: CreateFromImageRequest): string {
   const { source_image_ref: reference } = request;
   if (job?.operation !== "REDO" || splitLocalImage(reference) !== undefined) return reference;
   return imageInfo(reference, job.source_image_digest ?? "");

@@ -20,7 +20,7 @@ export interface RecordedSource {
    * Gives the recorded artifact id to a build of the same bytes. @throws AppError redo_not_allowed
    * for other bytes
    */
-  specOf(found: ArtifactSpec): ArtifactSpec;
+  resolveSpec(found: ArtifactSpec): ArtifactSpec;
 }
 
 /** Returns undefined if the job has a request of its own, or the template came from no image. */
@@ -42,7 +42,7 @@ export function recordedSource(
       with_cube_ca: artifact.cube_egress_ca_fingerprint !== "",
       container_overrides: { annotations: { [ANNOTATIONS.injectEnvd]: injected } },
     },
-    specOf(found) {
+    resolveSpec(found) {
       if (found.buildKey === buildKey) {
         return { artifactId, buildKey, fingerprint: artifact.template_spec_fingerprint };
       }

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import {
   AppError,
   SCRATCH,
-  buildOf,
+  parseStoredBuild,
   imageInfo,
   splitLocalImage,
   unsupportedError,
@@ -19,7 +19,7 @@ import {
   type StoredBuild,
 } from "../../../domain/index.ts";
 import type { Builder } from "../artifacts/builder.ts";
-import type { Artifacts, BakePlan } from "../artifacts/artifacts.ts";
+import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Records } from "../records/records.ts";
 import type { StepBuilds } from "../builds/step-builds.ts";
@@ -32,7 +32,7 @@ interface StepsDeps {
   readonly jobLog: JobLog;
   readonly platform: Platform;
   readonly scratchDir: (jobId: string) => Promise<string>;
-  readonly bakePlan: (request: CreateFromImageRequest) => Promise<BakePlan>;
+  readonly planInjection: (request: CreateFromImageRequest) => Promise<InjectionPlan>;
   readonly steps?: StepBuilds;
 }
 
@@ -70,14 +70,15 @@ function emptyImage({ platform }: Pick<StepsDeps, "platform">): ResolvedImage {
 }
 
 /** The registry that a reference names. Blank for the default one. */
-const hostOf = (reference: string): string => {
+const registryHost = (reference: string): string => {
   const [first = "", ...rest] = reference.split("/");
   return rest.length > 0 && (/[.:]/.test(first) || first === "localhost") ? first : "";
 };
 
 /** A password is for one registry: that of the first image. */
 const isForImage = ({ stages }: StoredBuild, reference: string): boolean =>
-  hostOf(reference) === hostOf(stages.find(({ image }) => image !== undefined)?.image ?? "");
+  registryHost(reference) ===
+  registryHost(stages.find(({ image }) => image !== undefined)?.image ?? "");
 
 async function resolve(
   deps: StepsDeps,
@@ -85,8 +86,8 @@ async function resolve(
   { credentials, signal }: StepsInput,
 ): Promise<ResolvedImage> {
   if (reference === SCRATCH) return emptyImage(deps);
-  const isAsked = job.request?.registry_username !== undefined && isForImage(build, reference);
-  if (isAsked && credentials === undefined) {
+  const needsLogin = job.request?.registry_username !== undefined && isForImage(build, reference);
+  if (needsLogin && credentials === undefined) {
     throw new AppError(
       "job_interrupted",
       "the node that received the registry's password is gone or was restarted, and passwords " +
@@ -100,7 +101,7 @@ async function resolve(
     platform: deps.platform,
     scratchDir: await deps.scratchDir(job.job_id),
     signal,
-    ...(isAsked && credentials !== undefined ? { credentials } : {}),
+    ...(needsLogin && credentials !== undefined ? { credentials } : {}),
   });
 }
 
@@ -119,15 +120,15 @@ export async function makeFromSteps(
     jobLog.append(jobId, level, message);
   const image = async (reference: string): Promise<ArtifactRecord> => {
     const known = deps.records.get("job", jobId) ?? job;
-    const build = buildOf(known) ?? { stages: [] };
+    const build = parseStoredBuild(known) ?? { stages: [] };
     const found = await resolve(deps, { job, build, reference }, input);
     try {
       say(`image ${found.reference} is ${found.digest}`);
       const image_digests = { ...build.image_digests, [reference]: found.digest };
       const size = job.request?.writable_layer_size ?? "";
       const request = { source_image_ref: found.reference, writable_layer_size: size };
-      const bake = await deps.bakePlan(request);
-      const spec = artifacts.specOf(found, request, bake);
+      const injection = await deps.planInjection(request);
+      const spec = artifacts.resolveSpec(found, request, injection);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
       await enter("PULLING", { ...named, build: { ...build, image_digests } });
       progress.layers(found);
@@ -137,7 +138,7 @@ export async function makeFromSteps(
         onLog: say,
         onProgress: (state: RootfsBuildProgress) => progress.build(state),
       };
-      return (await artifacts.ensure(spec, found, request, bake, hooks)).artifact;
+      return (await artifacts.ensure(spec, found, request, injection, hooks)).artifact;
     } finally {
       await found.close();
     }

@@ -11,8 +11,8 @@ import {
   type DeletionClaim,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { jobsOf } from "../jobs/find-jobs.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listTemplateJobs } from "../jobs/find-jobs.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 import { afterFailure } from "./job-failure.ts";
 
 /**
@@ -35,13 +35,13 @@ export async function endLateRecord(
   const { at } = claim;
   // Only a tombstone shows a deletion. A job that is merely missing may be lost.
   const isDeleted =
-    catalog.get(CLUSTER, "job", jobId) !== undefined && jobsOf(records, id).length === 0;
+    catalog.get(CLUSTER, "job", jobId) !== undefined && listTemplateJobs(records, id).length === 0;
   const message = job?.error_message || "the job that created the template has ended";
   await records.update("template", id, (current) => {
     if (current?.status !== "PENDING" || current.job_id !== jobId) return undefined;
     if (job !== undefined) {
       const isFresh = job.artifact_fresh === true;
-      return afterFailure(current, job, replicasOf(catalog, id), { message, at, isFresh });
+      return afterFailure(current, job, listReplicas(catalog, id), { message, at, isFresh });
     }
     const failed = { ...current, status: "FAILED", last_error: message, updated_at: at } as const;
     if (!isDeleted || current.protected === true) return failed;

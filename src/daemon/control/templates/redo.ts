@@ -5,9 +5,9 @@ import {
   inScope,
   isActiveJob,
   newJobId,
-  redoModeOf,
+  deriveRedoMode,
   redoTargets,
-  resumePhaseOf,
+  chooseResumePhase,
   type Catalog,
   type Clock,
   type JobRecord,
@@ -19,10 +19,10 @@ import {
   type TemplateRecord,
   type TemplateService,
 } from "../../../domain/index.ts";
-import { jobsOf } from "../jobs/find-jobs.ts";
+import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
-import { replicasOf, type Records } from "../records/records.ts";
+import { listReplicas, type Records } from "../records/records.ts";
 
 export interface RedoDeps {
   readonly catalog: Catalog;
@@ -36,7 +36,7 @@ export interface RedoDeps {
   readonly onJob: (job: JobRecord) => void;
 }
 
-interface Asked {
+interface RedoSelection {
   readonly mode: RedoMode;
   readonly scope: readonly string[];
 }
@@ -50,7 +50,7 @@ export function targetsOfRedo(
   nodes: Nodes,
   template: Pick<TemplateRecord, "desired_nodes" | "distribution_scope">,
   replicas: readonly ReplicaStatus[],
-  { mode, scope }: Asked,
+  { mode, scope }: RedoSelection,
 ): string[] {
   if (mode === "NODES" || mode === "FAILED_NODES") {
     return redoTargets(mode, targetNodes(nodes.all(), scope), replicas);
@@ -82,7 +82,7 @@ function findRedo(
   request: RedoRequest,
 ) {
   const { records, catalog, nodes, templates } = deps;
-  const mode = redoModeOf(request);
+  const mode = deriveRedoMode(request);
   const scope = request.distribution_scope ?? [];
   const { template_id: id } = templates.get(idOrName);
   const template = records.get("template", id);
@@ -90,7 +90,7 @@ function findRedo(
     const what = `${id} is a sandbox's snapshot, whose memory cannot be made again`;
     throw new AppError("redo_not_allowed", what);
   }
-  const jobs = jobsOf(records, id);
+  const jobs = listTemplateJobs(records, id);
   const active = jobs.find(isActiveJob);
   if (active !== undefined) throw inProgress(id, active.job_id);
   const [latest] = jobs;
@@ -102,11 +102,11 @@ function findRedo(
       { meta: { job_id: latest.job_id } },
     );
   }
-  const replicas = replicasOf(catalog, id);
-  const place = template ?? { desired_nodes: [], distribution_scope: scopeOf(jobs) };
-  const targets = targetsOfRedo(nodes, place, replicas, { mode, scope });
+  const replicas = listReplicas(catalog, id);
+  const placement = template ?? { desired_nodes: [], distribution_scope: originalScope(jobs) };
+  const targets = targetsOfRedo(nodes, placement, replicas, { mode, scope });
   const selected = replicas.filter((replica) => targets.includes(replica.node_id));
-  return { id, template, jobs, mode, targets, resume: resumePhaseOf(latest, selected) };
+  return { id, template, jobs, mode, targets, resume: chooseResumePhase(latest, selected) };
 }
 
 /**
@@ -143,8 +143,8 @@ export async function submitRedo(
   await records.update("job", job.job_id, () => ({ ...job, phase: resume, resume_phase: resume }));
   try {
     const isClaimed = await claimTemplate(records, id, job.job_id);
-    const refusal = isClaimed ? undefined : await claimFailedBuild(records, job);
-    if (refusal !== undefined) throw refusal;
+    const conflict = isClaimed ? undefined : await claimFailedBuild(records, job);
+    if (conflict !== undefined) throw conflict;
   } catch (error) {
     // A node that has begun the job ends it. Without the job record the template would stay
     // PENDING.
@@ -219,7 +219,7 @@ export async function dropLateRedo(
   return true;
 }
 
-const scopeOf = (jobs: readonly JobRecord[]): string[] =>
+const originalScope = (jobs: readonly JobRecord[]): string[] =>
   jobs.find((job) => job.request !== undefined)?.request?.distribution_scope ?? [];
 
 function newRedoJob(
@@ -255,7 +255,7 @@ function newRedoJob(
       // Tells the worker that the template had a record. If it is missing then, it was deleted.
       ...(template === undefined ? {} : { of_template: true }),
       ...(artifactId === undefined ? {} : { artifact_id: artifactId }),
-      ...(made === undefined ? {} : sourceOf(made, request)),
+      ...(made === undefined ? {} : sourceFields(made, request)),
       instance_type: template?.instance_type ?? latest?.instance_type ?? "cubebox",
       phase: "SNAPSHOTTING",
       template_status: template?.status ?? "PENDING",
@@ -264,7 +264,7 @@ function newRedoJob(
 }
 
 /** Returns the fields of the original job that a build needs again. */
-function sourceOf(made: JobRecord, redo: RedoRequest): Partial<JobRecord> {
+function sourceFields(made: JobRecord, redo: RedoRequest): Partial<JobRecord> {
   const { source_image_ref, source_image_digest, writable_layer_size, network_type } = made;
   const { source_index_digest } = made;
   const fingerprint = made.template_spec_fingerprint;

@@ -39,7 +39,7 @@ export function planOne(
   const all = policy.keep_last > 0 ? [...deps.records.list("template")] : [];
   const line = all.filter((one) => lineKey(one) === key);
   const limits = new Map([[key, limitOfLine(policy, line, deps.clock.now()) ?? ""]]);
-  return planRetention(policy, sightOf(deps, [template]), limits)[0];
+  return planRetention(policy, retentionInput(deps, [template]), limits)[0];
 }
 
 /** Judges all templates over several turns. Oldest first. */
@@ -54,12 +54,12 @@ export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<
   }
   const planned: RetentionItem[] = [];
   for await (const some of slicesInTurns(clock, templates, SCANNED_PER_TURN)) {
-    planned.push(...planRetention(policy, sightOf(deps, some), limits));
+    planned.push(...planRetention(policy, retentionInput(deps, some), limits));
   }
   return planned.sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
 }
 
-function sightOf(
+function retentionInput(
   { catalog, records, nodes, clock }: PlanDeps,
   templates: readonly TemplateRecord[],
 ) {

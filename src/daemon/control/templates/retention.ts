@@ -59,7 +59,7 @@ export function createRetention(deps: RetentionDeps): Retention {
   const grace = new RetentionGrace(deps);
   /** True after the wall clock was wrong. Announcements made by it are withdrawn first. */
   let isClockDoubted = false;
-  const basisOf = (
+  const noticeBasis = (
     { keep_last, unused_ttl_ms }: RetentionPolicy,
     { last_used_at }: RetentionItem,
     graceMs = graceInForce(nodes.all()),
@@ -94,12 +94,12 @@ export function createRetention(deps: RetentionDeps): Retention {
     const record = records.get("template", item.template_id);
     const notice = record?.retention_notice;
     if (record === undefined || notice === undefined || item.kept_by !== "") return item;
-    if (!isAnnounced(record, basisOf(policy, item), clock)) return item;
+    if (!isAnnounced(record, noticeBasis(policy, item), clock)) return item;
     return { ...item, announced_at: notice.announced_at, due_at: goesAt(notice) };
   };
 
-  const apply: Retention["apply"] = async ({ dryRun, policy: asked, actor }) => {
-    const policy = { ...policyInForce(nodes.all()), ...asked };
+  const apply: Retention["apply"] = async ({ dryRun, policy: requested, actor }) => {
+    const policy = { ...policyInForce(nodes.all()), ...requested };
     const apart = whyOutOfTouch();
     const heldBack = apart || clockWarning();
     const report = {
@@ -150,12 +150,12 @@ export function createRetention(deps: RetentionDeps): Retention {
       const graceMs = graceInForce(nodes.all());
       const due = items
         .filter((item) => item.kept_by === "")
-        .map((item) => ({ item, basis: basisOf(policy, item, graceMs) }));
+        .map((item) => ({ item, basis: noticeBasis(policy, item, graceMs) }));
       const ids = new Set(due.map(({ item }) => item.template_id));
       await grace.withdraw("it is no longer due", ids);
       for (const item of await grace.count(due, graceMs)) {
         await remove(item, policy, "retention", (current, now) =>
-          isAnnounced(current, basisOf(policy, now), clock),
+          isAnnounced(current, noticeBasis(policy, now), clock),
         );
       }
     },

@@ -2,10 +2,10 @@
 import {
   AppError,
   CLUSTER,
-  buildOf,
+  parseStoredBuild,
   claimName,
   isForgotten,
-  isNameOf,
+  ownsName,
   nameSchema,
   promoteTag,
   relabel,
@@ -26,7 +26,7 @@ import {
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pageSize } from "../records/pages.ts";
 import type { Records } from "../records/records.ts";
-import { tagOf } from "./template-names.ts";
+import { findTag } from "./template-names.ts";
 
 export interface TagDeps {
   readonly catalog: Catalog;
@@ -51,13 +51,13 @@ const newChange = (
   id: deps.random.uuid(),
   actor,
   at: now(deps),
-  expected: typeof expected === "string" ? idOf(deps.templates, expected) : expected,
+  expected: typeof expected === "string" ? resolveId(deps.templates, expected) : expected,
 });
 
 export function createTagService(deps: TagDeps): TagService {
   const { catalog, records, templates } = deps;
   const get = (name: string): TagRecord => {
-    const tag = tagOf(catalog, name);
+    const tag = findTag(catalog, name);
     if (tag !== undefined) return tag;
     throw new AppError("tag_not_found", `tag ${JSON.stringify(name)} not found`);
   };
@@ -118,7 +118,7 @@ export function createTemplateEdits(
       if (kind === "snapshot") return edit(deps, id, () => ({ display_name: name }));
       if (name !== "") await takeName(records, id, newChange(deps, name, context));
       const edited = await edit(deps, id, () => ({ display_name: name }));
-      if (before !== "" && before !== name && isNameOf(records.get("tag", before), id)) {
+      if (before !== "" && before !== name && ownsName(records.get("tag", before), id)) {
         await releaseName(records, before, now(deps));
       }
       return edited;
@@ -130,7 +130,7 @@ export function createTemplateEdits(
 }
 
 /** A deleted template is only known by its id. */
-function idOf(templates: TagDeps["templates"], idOrName: string): string {
+function resolveId(templates: TagDeps["templates"], idOrName: string): string {
   try {
     return templates.get(idOrName).template_id;
   } catch {
@@ -214,19 +214,25 @@ export async function claimTemplateName(
   at: string,
 ): Promise<string> {
   if (name === "") return "";
-  const change = { name, id: job.job_id, actor: `job:${job.job_id}`, at, askedAt: job.created_at };
+  const change = {
+    name,
+    id: job.job_id,
+    actor: `job:${job.job_id}`,
+    at,
+    requestedAt: job.created_at,
+  };
   const isRedo = job.operation === "REDO";
   const tag = await records.update("tag", name, (current) =>
     claimName(current, id, change, isRedo),
   );
-  return isNameOf(tag, id) ? "" : `the name ${name} stays with ${tag?.template_id ?? ""}`;
+  return ownsName(tag, id) ? "" : `the name ${name} stays with ${tag?.template_id ?? ""}`;
 }
 
 /** Points the tags that a build requested to its template. A redo changes no tags. */
 export async function claimTags(records: Records, job: JobRecord, at: string): Promise<void> {
   if (job.operation === "REDO") return;
   const { job_id: id, template_id: templateId } = job;
-  for (const name of buildOf(job)?.tags ?? []) {
+  for (const name of parseStoredBuild(job)?.tags ?? []) {
     const change = { name, id, actor: `job:${id}`, at };
     await records.update("tag", name, (current) => promoteTag(current, templateId, change));
   }

@@ -16,9 +16,9 @@ import {
   type TemplateInfo,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { askedAt } from "../jobs/find-jobs.ts";
+import { firstRequestedAt } from "../jobs/find-jobs.ts";
 import type { Row } from "../records/pages.ts";
-import { Places } from "../records/sort-order.ts";
+import { SortedIndex } from "../records/sort-order.ts";
 
 export type ListedTemplate = Build & {
   readonly labels: Readonly<Record<string, string>>;
@@ -29,10 +29,10 @@ export type ListedTemplate = Build & {
 export interface TemplateListDeps {
   readonly catalog: Catalog;
   /** Returns the template's current name. */
-  readonly nameOf: (template: TemplateRecord) => string;
-  readonly viewOf: (template: TemplateRecord) => TemplateInfo;
+  readonly currentName: (template: TemplateRecord) => string;
+  readonly toView: (template: TemplateRecord) => TemplateInfo;
   /** Describes a build whose template has no record. */
-  readonly pseudoOf: (job: JobRecord) => TemplateInfo;
+  readonly toPseudoTemplate: (job: JobRecord) => TemplateInfo;
 }
 
 export interface TemplateList {
@@ -41,7 +41,7 @@ export interface TemplateList {
   /** All of them in no order, each with the name that it was made for. */
   builds(): readonly Build[];
   /** Jobs that have worked on the template. */
-  jobsOf(templateId: string): readonly JobRecord[];
+  listJobs(templateId: string): readonly JobRecord[];
 }
 
 const givenName = (template: TemplateRecord): string => template.display_name ?? "";
@@ -51,19 +51,19 @@ const isLater = (a: JobRecord, b: JobRecord): boolean =>
 
 export function createTemplateList(deps: TemplateListDeps): TemplateList {
   const { catalog } = deps;
-  const templateOf = (id: string) => catalog.get(CLUSTER, "template", id)?.value;
+  const getTemplate = (id: string) => catalog.get(CLUSTER, "template", id)?.value;
   const builds = createBuilds(catalog);
   const bornAt = (id: string): string | undefined => {
-    const template = templateOf(id);
+    const template = getTemplate(id);
     // An import is new here, however old the template is.
-    return template?.imported_at ?? template?.created_at ?? askedAt(builds.of(id));
+    return template?.imported_at ?? template?.created_at ?? firstRequestedAt(builds.of(id));
   };
 
   const known = [...catalog.list("template", { owner: CLUSTER })].flatMap(
     ({ value }) => value ?? [],
   );
   const ids = new Set([...known.map((one) => one.template_id), ...builds.templates()]);
-  const all = new Places([...ids].map((id) => ({ id, created_at: bornAt(id) ?? "" })));
+  const all = new SortedIndex([...ids].map((id) => ({ id, created_at: bornAt(id) ?? "" })));
   let unordered: readonly Build[] | undefined;
   catalog.subscribe((entry) => {
     const id = entry.kind === "template" ? entry.id : builds.note(entry);
@@ -72,40 +72,43 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
     unordered = undefined;
   });
 
-  const listed = (id: string, nameOf = deps.nameOf): ListedTemplate | undefined => {
-    const template = templateOf(id);
+  const listed = (id: string, getName = deps.currentName): ListedTemplate | undefined => {
+    const template = getTemplate(id);
     if (template !== undefined) {
       return {
         template_id: id,
         kind: template.kind,
         status: template.status,
-        display_name: nameOf(template),
+        display_name: getName(template),
         image_info: template.image_info ?? "",
         origin_sandbox_id: template.origin_sandbox_id ?? "",
         created_at: template.created_at,
         labels: template.labels ?? {},
         last_error: template.last_error,
         updated_at: template.updated_at,
-        view: () => deps.viewOf(template),
+        view: () => deps.toView(template),
       };
     }
     const jobs = builds.of(id);
     const [first, ...others] = jobs;
     if (first === undefined) return undefined;
     const latest = others.reduce((a, b) => (isLater(b, a) ? b : a), first);
-    const info = { ...deps.pseudoOf(latest), created_at: askedAt(jobs) ?? latest.created_at };
+    const info = {
+      ...deps.toPseudoTemplate(latest),
+      created_at: firstRequestedAt(jobs) ?? latest.created_at,
+    };
     return { ...info, view: () => info };
   };
   return {
-    jobsOf: builds.of,
+    listJobs: builds.of,
     builds: () =>
       (unordered ??= Array.from(all.from(), ({ id }) => listed(id, givenName)).filter(
         (one) => one !== undefined,
       )),
     *from(key) {
-      for (const place of all.from(key)) {
-        const item = listed(place.id);
-        if (item !== undefined) yield { key: place.key, item };
+      for (const entry of all.from(key)) {
+        const item = listed(entry.id);
+        if (item !== undefined) yield { key: entry.key, item };
       }
     },
   };
@@ -114,10 +117,10 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
 /** Keeps the jobs of each template. */
 function createBuilds(catalog: Catalog) {
   const byTemplate = new Map<string, Set<string>>();
-  const templateOf = new Map<string, string>();
+  const getTemplate = new Map<string, string>();
   const add = ({ job_id, template_id, resource_type }: JobRecord): void => {
     if (resource_type !== "template") return;
-    templateOf.set(job_id, template_id);
+    getTemplate.set(job_id, template_id);
     const jobs = byTemplate.get(template_id) ?? new Set();
     byTemplate.set(template_id, jobs.add(job_id));
   };
@@ -135,9 +138,9 @@ function createBuilds(catalog: Catalog) {
       if (entry.kind !== "job") return undefined;
       const job = entry.value as JobRecord | undefined;
       if (job !== undefined) add(job);
-      const templateId = templateOf.get(entry.id);
+      const templateId = getTemplate.get(entry.id);
       if (job !== undefined || templateId === undefined) return templateId;
-      templateOf.delete(entry.id);
+      getTemplate.delete(entry.id);
       const jobs = byTemplate.get(templateId);
       jobs?.delete(entry.id);
       if (jobs?.size === 0) byTemplate.delete(templateId);

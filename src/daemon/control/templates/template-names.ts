@@ -2,13 +2,13 @@
 import {
   AppError,
   CLUSTER,
-  isNameOf,
+  ownsName,
   type Catalog,
   type TagRecord,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 
-export const tagOf = (catalog: Catalog, name: string): TagRecord | undefined =>
+export const findTag = (catalog: Catalog, name: string): TagRecord | undefined =>
   catalog.get(CLUSTER, "tag", name)?.value;
 
 /** Returns the template's name, unless the name now belongs to another template. */
@@ -18,7 +18,7 @@ export function displayName(
 ): string {
   // A running build has not claimed its name yet.
   if (kind === "snapshot" || name === "" || status === "PENDING") return name;
-  return isNameOf(tagOf(catalog, name), id) ? name : "";
+  return ownsName(findTag(catalog, name), id) ? name : "";
 }
 
 /**
@@ -26,7 +26,7 @@ export function displayName(
  * gone
  */
 export function taggedId(catalog: Catalog, name: string): string | undefined {
-  const tag = tagOf(catalog, name);
+  const tag = findTag(catalog, name);
   if (tag === undefined) return undefined;
   const { template_id: id } = tag;
   if (catalog.get(CLUSTER, "template", id)?.value !== undefined) return id;
@@ -36,7 +36,7 @@ export function taggedId(catalog: Catalog, name: string): string | undefined {
 }
 
 /** All names by which a template or snapshot can be started: its id, display name and tags. */
-export function namesOf(catalog: Catalog, templateId: string): string[] {
+export function templateNames(catalog: Catalog, templateId: string): string[] {
   const template = catalog.get(CLUSTER, "template", templateId)?.value;
   const name = template === undefined ? "" : displayName(catalog, template);
   const tags = [...catalog.list("tag", { owner: CLUSTER })].flatMap(({ value }) =>

@@ -5,7 +5,7 @@ import {
   imageInfo,
   pendingReplicas,
   renderRequest,
-  shownNotice,
+  noticeView,
   valuesIn,
   valuesOfBuild,
   type ArtifactRecord,
@@ -20,9 +20,9 @@ import {
 } from "../../../domain/index.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { BY_AGE, keyOfToken, matching, pageOf, pageSize } from "../records/pages.ts";
-import { replicasOf } from "../records/records.ts";
-import { displayName, tagOf, taggedId } from "./template-names.ts";
+import { BY_AGE, keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
+import { listReplicas } from "../records/records.ts";
+import { displayName, findTag, taggedId } from "./template-names.ts";
 import {
   createTemplateList,
   templateFilter,
@@ -70,16 +70,16 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
         display_name: displayName(catalog, template),
         warning: nodeWarning(deps, template.warning, template.request.cube_network_config),
       },
-      replicasOf(catalog, template.template_id),
+      listReplicas(catalog, template.template_id),
       artifact,
     );
     return artifact_disk_bytes === undefined ? view : { ...view, artifact_disk_bytes };
   };
   const templates = createTemplateList({
     catalog,
-    nameOf: (template) => displayName(catalog, template),
-    viewOf: templateInfo,
-    pseudoOf: pseudoTemplate,
+    currentName: (template) => displayName(catalog, template),
+    toView: templateInfo,
+    toPseudoTemplate: pseudoTemplate,
   });
   /** Finds builds without a record, and names that have no tag. */
   const findListed = (id: string): ListedTemplate | undefined => {
@@ -103,7 +103,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   const filterId = (idOrName: string): string => {
     const id = idOrName.trim();
     if (record.template(id) !== undefined) return id;
-    return tagOf(catalog, id)?.template_id ?? findListed(id)?.template_id ?? id;
+    return findTag(catalog, id)?.template_id ?? findListed(id)?.template_id ?? id;
   };
 
   const stored = (id: string): TemplateRecord => {
@@ -119,7 +119,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   return {
     list({ limit, next_token, ...filter } = {}) {
       const rows = matching(templates.from(keyOfToken(next_token, BY_AGE)), templateFilter(filter));
-      const page = pageOf(rows, pageSize(limit), BY_AGE);
+      const page = takePage(rows, pageSize(limit), BY_AGE);
       return { ...page, items: page.items.map((one) => one.view()) };
     },
     get: findTemplate,
@@ -128,19 +128,19 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       request_id: deps.random.uuid(),
     }),
     givenValues(idOrTag) {
-      const id = tagOf(catalog, idOrTag)?.template_id ?? idOrTag;
-      const asked = templates
-        .jobsOf(id)
+      const id = findTag(catalog, idOrTag)?.template_id ?? idOrTag;
+      const requested = templates
+        .listJobs(id)
         .map(({ request, commit, definition }) => ({ request, commit, definition }));
-      const ofSteps = templates.jobsOf(id).flatMap(valuesOfBuild);
-      return [...valuesIn([record.template(id)?.request, asked]), ...ofSteps];
+      const ofSteps = templates.listJobs(id).flatMap(valuesOfBuild);
+      return [...valuesIn([record.template(id)?.request, requested]), ...ofSteps];
     },
     renderRequest: (id, request) =>
       renderRequest({ request_id: deps.random.uuid(), ...request }, stored(id), deps),
     replicas(id) {
       const template = record.template(findTemplate(id).template_id);
       if (template === undefined) return [];
-      const begun = replicasOf(catalog, template.template_id);
+      const begun = listReplicas(catalog, template.template_id);
       return [...begun, ...pendingReplicas(template, begun, (node) => deps.nodes.get(node))];
     },
     resolveRevision: () => revision,
@@ -165,7 +165,7 @@ function templateView(
     protected: template.protected ?? false,
     last_error: template.last_error,
     warning: template.warning ?? "",
-    ...shownNotice(template.retention_notice),
+    ...noticeView(template.retention_notice),
     origin_sandbox_id: template.origin_sandbox_id ?? "",
     parent_id: template.parent_id ?? "",
     created_at: template.created_at,

@@ -12,7 +12,7 @@ import {
 import type { Collection } from "../artifacts/collection.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
-import { jobIdOf } from "../jobs/repeated.ts";
+import { deriveJobId } from "../jobs/repeated.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
@@ -78,7 +78,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       const isShared = context.joins === true;
       const job = {
         ...newJob(stored, requestId),
-        ...(isShared ? { job_id: jobIdOf(records, stored, requestId) } : {}),
+        ...(isShared ? { job_id: deriveJobId(records, stored, requestId) } : {}),
       };
       if (request.registry_password !== undefined) {
         builds.keepCredentials(job.job_id, {

@@ -24,14 +24,14 @@ export interface VolumeServiceDeps {
   /** Other members. */
   readonly others: () => readonly string[];
   /** @throws AppError peer_unreachable, also if the node has an earlier release */
-  readonly ask: (nodeId: string) => Promise<readonly VolumeInfo[]>;
+  readonly fetchVolumes: (nodeId: string) => Promise<readonly VolumeInfo[]>;
 }
 
 export interface NodeVolumes extends VolumeService {
   /** Those of this node. */
   own(): Promise<readonly VolumeInfo[]>;
   /** The other node that has the volume, if this one does not. */
-  nodeOf(name: string): Promise<string | undefined>;
+  findNode(name: string): Promise<string | undefined>;
   /** @throws AppError volume_elsewhere, naming the node; volume_not_found, driver_unsupported */
   assertHere(mounts: readonly VolumeMount[]): Promise<void>;
 }
@@ -49,15 +49,15 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     );
   const listAll = async (): Promise<VolumeList> => {
     const unanswered: { node_id: string; reason: string }[] = [];
-    const asked = deps.others().map(async (node_id) => {
+    const requested = deps.others().map(async (node_id) => {
       try {
-        return await deps.ask(node_id);
+        return await deps.fetchVolumes(node_id);
       } catch (error) {
         unanswered.push({ node_id, reason: errorText(error) });
         return [];
       }
     });
-    const items = (await Promise.all([own(), ...asked])).flat();
+    const items = (await Promise.all([own(), ...requested])).flat();
     const key = (one: VolumeInfo) => `${one.name} ${one.node_id === nodeId ? "" : one.node_id}`;
     items.sort((a, b) => (key(a) < key(b) ? -1 : 1));
     return unanswered.length === 0 ? { items } : { items, unanswered };
@@ -70,13 +70,13 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const hint = silent === "" ? "" : `; it may be on ${silent}, which did not respond`;
     throw new AppError("volume_not_found", `volume ${JSON.stringify(name)} not found${hint}`);
   };
-  const nodeOf = async (name: string): Promise<string | undefined> => {
+  const findNode = async (name: string): Promise<string | undefined> => {
     if (volumes.has(name)) return undefined;
     return (await listAll()).items.find((one) => one.name === name)?.node_id;
   };
   return {
     own,
-    nodeOf,
+    findNode,
     list: listAll,
     get: find,
     async assertHere(mounts) {
@@ -91,7 +91,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     async create({ name, size_bytes = VOLUME_BYTES.usual }, { actor }) {
       assertCapability(driver, "volumes");
       // Nodes that do not reach each other may still give out a name twice.
-      const other = await nodeOf(name);
+      const other = await findNode(name);
       if (other !== undefined) {
         throw new AppError("volume_already_exists", `node ${other} has a volume ${name}`);
       }

@@ -72,7 +72,7 @@ export class Volumes {
         volume: name,
         err: error,
       });
-      const size = await images?.measure(this.imageOf(name)).catch(() => undefined);
+      const size = await images?.measure(this.imagePath(name)).catch(() => undefined);
       const created_at = timestampNow(clock);
       this.#known.set(name, { name, size_bytes: size?.sizeBytes ?? 0, created_at });
     }
@@ -84,10 +84,10 @@ export class Volumes {
   }
 
   has = (name: string): boolean => this.#known.has(name);
-  imageOf = (name: string): string => this.#file(name, IMAGE);
+  imagePath = (name: string): string => this.#file(name, IMAGE);
 
   async usedBytes(name: string): Promise<number> {
-    const found = await this.#deps.images?.measure(this.imageOf(name)).catch(() => undefined);
+    const found = await this.#deps.images?.measure(this.imagePath(name)).catch(() => undefined);
     return found?.usedBytes ?? 0;
   }
 
@@ -103,7 +103,7 @@ export class Volumes {
       const created_at = timestampNow(clock);
       const record = { size_bytes: sizeBytes, created_at, created_by: by };
       await folders.write(this.#file(name, RECORD), JSON.stringify({ format: 1, ...record }));
-      await images.make(this.imageOf(name), sizeBytes);
+      await images.make(this.imagePath(name), sizeBytes);
       const made = { name, ...record };
       this.#known.set(name, made);
       return made;
@@ -121,7 +121,7 @@ export class Volumes {
     if (gone === undefined) throw new AppError("volume_not_found", `volume ${name} not found`);
     this.#known.delete(name);
     try {
-      await this.#deps.folders.remove(this.imageOf(name));
+      await this.#deps.folders.remove(this.imagePath(name));
     } catch (error) {
       this.#known.set(name, gone);
       throw error;

@@ -24,7 +24,7 @@ export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, name: string): Vol
  */
 export function takeVolumes(
   wanted: readonly VolumeMount[],
-  volumes: Pick<Volumes, "has" | "imageOf">,
+  volumes: Pick<Volumes, "has" | "imagePath">,
   sandboxes: Iterable<SandboxInfo>,
 ): DriverVolume[] {
   const others = [...sandboxes];
@@ -32,7 +32,7 @@ export function takeVolumes(
     const { name, path, read_only = false } = mount;
     if (!volumes.has(name)) throw new AppError("volume_not_found", `volume ${name} not found`);
     assertVolumeFree(mount, volumeUsers(others, name));
-    return { name, path: volumes.imageOf(name), mountPath: path, readOnly: read_only };
+    return { name, path: volumes.imagePath(name), mountPath: path, readOnly: read_only };
   });
 }
 

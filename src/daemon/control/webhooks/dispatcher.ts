@@ -22,11 +22,11 @@ import { pause, untilWritten } from "./retry.ts";
 import type { Outboxes, PostResult, WebhookDeps } from "./ports.ts";
 
 /** Time after which another node's claim is void: its request has ended, one way or another. */
-const CLAIM_MS = WEBHOOK_LIMITS.answerMs + 5_000;
+const CLAIM_MS = WEBHOOK_LIMITS.responseMs + 5_000;
 const LOST_CLAIM_MS = 500;
 const REQUESTS = 16;
 
-export interface CourierDeps extends WebhookDeps {
+export interface DispatcherDeps extends WebhookDeps {
   readonly outboxes: Outboxes;
   readonly history: History;
 }
@@ -40,8 +40,8 @@ interface Line {
   timer?: { cancel(): void };
 }
 
-export class Courier {
-  readonly #deps: CourierDeps;
+export class Dispatcher {
+  readonly #deps: DispatcherDeps;
   readonly #id: string;
   readonly #lines = new Map<string, Line>();
   /** Subjects with an attempt that runs, or waits for a free request. */
@@ -52,7 +52,7 @@ export class Courier {
   #pending = 0;
   #isStopped = false;
 
-  constructor(deps: CourierDeps, webhookId: string) {
+  constructor(deps: DispatcherDeps, webhookId: string) {
     this.#deps = deps;
     this.#id = webhookId;
   }
@@ -75,7 +75,7 @@ export class Courier {
     }
     const line: Line = { planned: "", ...known, first, length: events.length };
     this.#lines.set(subject, line);
-    const planned = `${this.#stateOf(first)} ${webhook.revision}`;
+    const planned = `${this.#stateKey(first)} ${webhook.revision}`;
     if (this.#busy.has(subject) || planned === line.planned) return;
     line.timer?.cancel();
     line.planned = planned;
@@ -83,8 +83,8 @@ export class Courier {
     line.timer = this.#deps.clock.after(waitMs, () => void this.#run(subject, first));
   }
 
-  /** @param mostFailures how many of the latest failures to describe */
-  progress(mostFailures: number): WebhookProgress {
+  /** @param maxFailures how many of the latest failures to describe */
+  progress(maxFailures: number): WebhookProgress {
     let oldest: string | undefined;
     const failing = [];
     for (const [subject, { first }] of this.#lines) {
@@ -92,8 +92,8 @@ export class Courier {
       const failed = first.failed[this.#id];
       if (failed !== undefined) failing.push({ subject, first, failed });
     }
-    if (mostFailures > 0) failing.sort((a, b) => b.failed.at_ms - a.failed.at_ms);
-    const failures = failing.slice(0, mostFailures).map((one): WebhookFailure => {
+    if (maxFailures > 0) failing.sort((a, b) => b.failed.at_ms - a.failed.at_ms);
+    const failures = failing.slice(0, maxFailures).map((one): WebhookFailure => {
       const { attempts, error, node_id, at_ms, pause_ms } = one.failed;
       return {
         event_id: one.first.id,
@@ -124,14 +124,14 @@ export class Courier {
   }
 
   /** Returns a text that changes with each claim of the event, and with each attempt at it. */
-  #stateOf({ id, failed, claims }: QueuedEvent): string {
+  #stateKey({ id, failed, claims }: QueuedEvent): string {
     return `${id} ${failed[this.#id]?.attempts ?? 0} ${claims[this.#id]?.id ?? ""}`;
   }
 
   /** Reports whether the event is still its subject's next one, and no node has touched it. */
   #isNext(outbox: Outbox, event: QueuedEvent): boolean {
     const first = outbox.events.find(({ to }) => to.includes(this.#id));
-    return first !== undefined && this.#stateOf(first) === this.#stateOf(event);
+    return first !== undefined && this.#stateKey(first) === this.#stateKey(event);
   }
 
   #waitMs(webhook: Webhook, subject: string, event: QueuedEvent): number {

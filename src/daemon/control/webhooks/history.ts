@@ -51,12 +51,12 @@ export class History {
 
   dropped(reason: DropReason, { webhook, subject, event, attempts, error }: Drop): void {
     const { log, meter, nodeId } = this.#deps;
-    const told = { event_id: event.id, type: event.type, subject, attempts, error };
-    log.warn("an event for a webhook was dropped", { webhook: webhook.name, ...told });
+    const fields = { event_id: event.id, type: event.type, subject, attempts, error };
+    log.warn("an event for a webhook was dropped", { webhook: webhook.name, ...fields });
     meter.dropped(webhook.name, reason);
     const before = this.of(webhook.webhook_id);
-    const failure = { ...told, state: "dropped", node_id: nodeId, at: this.#now() } as const;
-    const failures = [failure, ...before.failures].slice(0, WEBHOOK_LIMITS.failuresShown);
+    const failure = { ...fields, state: "dropped", node_id: nodeId, at: this.#now() } as const;
+    const failures = [failure, ...before.failures].slice(0, WEBHOOK_LIMITS.listedFailures);
     this.#set(webhook.webhook_id, { ...before, dropped: before.dropped + 1, failures });
   }
 

@@ -18,9 +18,9 @@ export function signedPost(webhook: Webhook, subject: string, event: Event, nowM
   const { id, type, timestamp, sequence, data } = event;
   const body = JSON.stringify({ id, type, timestamp, subject, sequence, data: sortKeys(data) });
   const seconds = String(Math.floor(nowMs / 1_000));
-  const { url, secret, former_secret: former } = webhook;
-  const isRotating = former !== undefined && Date.parse(former.until) > nowMs;
-  const signatures = (isRotating ? [secret, former.secret] : [secret]).map((one) => {
+  const { url, secret, former_secret: previous } = webhook;
+  const isRotating = previous !== undefined && Date.parse(previous.until) > nowMs;
+  const signatures = (isRotating ? [secret, previous.secret] : [secret]).map((one) => {
     const key = Buffer.from(one.slice(WEBHOOK_SECRET_PREFIX.length), "base64");
     return `v1,${createHmac("sha256", key).update(`${id}.${seconds}.${body}`).digest("base64")}`;
   });

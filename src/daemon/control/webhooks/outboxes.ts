@@ -20,7 +20,7 @@ const OUTBOX_ROW = "webhook-outbox/";
 /** Time that each node gives the one before it, which may be gone or run an earlier release. */
 const TURN_MS = 1_000;
 
-const outboxOf = (value: unknown): Outbox =>
+const parseOutbox = (value: unknown): Outbox =>
   value === undefined ? EMPTY_OUTBOX : (outboxSchema.safeParse(value).data ?? EMPTY_OUTBOX);
 
 /** Lists the records of the kind `cluster` whose id has the prefix, by the rest of their id. */
@@ -41,15 +41,15 @@ export const sharedOutboxes = (deps: {
 }): Outboxes => ({
   isShared: true,
   subjects: () => namesAfter(deps.catalog, OUTBOX_RECORD),
-  get: (subject) => outboxOf(deps.records.get("cluster", OUTBOX_RECORD + subject)?.["outbox"]),
+  get: (subject) => parseOutbox(deps.records.get("cluster", OUTBOX_RECORD + subject)?.["outbox"]),
   async update(subject, change) {
     const written = await deps.records.update("cluster", OUTBOX_RECORD + subject, (record) => {
-      const before = outboxOf(record?.["outbox"]);
+      const before = parseOutbox(record?.["outbox"]);
       const outbox = change(before);
       if (outbox === null) return record === undefined ? undefined : null;
       return outbox === before ? undefined : carrierRecord({ outbox });
     });
-    return outboxOf(written?.["outbox"]);
+    return parseOutbox(written?.["outbox"]);
   },
   turnMs(work, round = 0) {
     const order = candidateOrder(work, new Set([...deps.nodesUp(), deps.nodeId]));
@@ -64,7 +64,7 @@ export async function openLocalOutboxes(
   const table = catalog.table("setting");
   const held = new Map<string, Outbox>();
   for await (const [key, row] of table.range({ prefix: OUTBOX_ROW })) {
-    held.set(key.slice(OUTBOX_ROW.length), outboxOf(row));
+    held.set(key.slice(OUTBOX_ROW.length), parseOutbox(row));
   }
   const inOrder = new KeyedLock();
   const get = (subject: string) => held.get(subject) ?? EMPTY_OUTBOX;

@@ -50,7 +50,7 @@ export interface WebhookDeps {
   readonly random: Random;
   readonly log: Log;
   readonly meter: WebhookMeter;
-  /** Sends one request within `WEBHOOK_LIMITS.answerMs`. Never rejects. */
+  /** Sends one request within `WEBHOOK_LIMITS.responseMs`. Never rejects. */
   readonly post: (request: Post) => Promise<PostResult>;
   /** The webhooks that this node knows now. */
   readonly webhooks: () => readonly Webhook[];

@@ -23,7 +23,7 @@ export const webhookProtocol = defineProtocol({
     progress: {
       request: z.object({
         ids: z.array(z.string()).max(1_000),
-        failures: z.number().int().min(0).max(WEBHOOK_LIMITS.failuresShown),
+        failures: z.number().int().min(0).max(WEBHOOK_LIMITS.listedFailures),
       }),
       response: z.looseObject({ items: z.array(webhookProgressSchema) }),
     },
@@ -43,7 +43,10 @@ export type CollectProgress = (
   failures: number,
 ) => Promise<WebhookList>;
 
-function sumOf(some: readonly (WebhookProgress | undefined)[], failures: number): WebhookProgress {
+function sumProgress(
+  some: readonly (WebhookProgress | undefined)[],
+  failures: number,
+): WebhookProgress {
   const all = some.flatMap((one) => one ?? []);
   const count = (field: "pending" | "failing" | "dropped") =>
     all.reduce((sum, one) => sum + one[field], 0);
@@ -66,7 +69,9 @@ function sumOf(some: readonly (WebhookProgress | undefined)[], failures: number)
 export function shareProgress(deps: ProgressDeps): CollectProgress {
   const { transport, members, shared, local, history } = deps;
   const own = (ids: readonly string[], failures: number) =>
-    ids.map((id) => sumOf([local.couriers.get(id)?.progress(failures), history.of(id)], failures));
+    ids.map((id) =>
+      sumProgress([local.dispatchers.get(id)?.progress(failures), history.of(id)], failures),
+    );
   serveRpc(transport, webhookProtocol, {
     progress: ({ ids, failures }) => ({ items: own(ids, failures) }),
   });
@@ -88,9 +93,9 @@ export function shareProgress(deps: ProgressDeps): CollectProgress {
     });
     const responses = [...(await Promise.all(others)), own(ids, failures)];
     const items = webhooks.map((webhook, index) => {
-      const ofCluster = shared.couriers.get(webhook.webhook_id)?.progress(failures);
+      const ofCluster = shared.dispatchers.get(webhook.webhook_id)?.progress(failures);
       const ofNodes = responses.map((response) => response[index]);
-      return { ...webhookView(webhook), ...sumOf([ofCluster, ...ofNodes], failures) };
+      return { ...webhookView(webhook), ...sumProgress([ofCluster, ...ofNodes], failures) };
     });
     return { items, unanswered };
   };

@@ -28,7 +28,7 @@ export interface RecorderDeps extends WebhookDeps {
   readonly pending: (webhookId: string) => number;
 }
 
-interface Waiting {
+interface PendingObservation {
   readonly seen: Observation;
   readonly timestamp: string;
   /** Monotonic time at which it is this node's turn. */
@@ -37,45 +37,45 @@ interface Waiting {
 }
 
 export class Recorder {
-  readonly #parts: RecorderDeps;
-  readonly #waiting = new Map<string, Waiting[]>();
+  readonly #deps: RecorderDeps;
+  readonly #pending = new Map<string, PendingObservation[]>();
   readonly #writes = new PQueue({ concurrency: WRITES });
 
-  constructor(parts: RecorderDeps) {
-    this.#parts = parts;
+  constructor(deps: RecorderDeps) {
+    this.#deps = deps;
   }
 
   /** @param isSilent the state is older than the webhooks, so it is noted without an event */
   observe(subject: string, seen: Observation, isSilent = false): void {
-    const { outboxes, clock } = this.#parts;
-    const waiting = this.#waiting.get(subject) ?? [];
-    const expected = waiting.reduce((at, one) => withKnown(at, one.seen), outboxes.get(subject));
+    const { outboxes, clock } = this.#deps;
+    const queued = this.#pending.get(subject) ?? [];
+    const expected = queued.reduce((at, one) => withKnown(at, one.seen), outboxes.get(subject));
     if (!isNews(expected, seen)) return;
     const timestamp = timestampNow(clock);
     const turnAt = clock.monotonic() + outboxes.turnMs(subject);
     // While nothing can be written, the latest state replaces the one before it.
-    if (waiting.length >= 2 * MAX_PER_SUBJECT) waiting.pop();
-    waiting.push({ seen, timestamp, turnAt, isSilent });
-    if (this.#waiting.has(subject)) return;
-    this.#waiting.set(subject, waiting);
-    void this.#drain(subject, waiting);
+    if (queued.length >= 2 * MAX_PER_SUBJECT) queued.pop();
+    queued.push({ seen, timestamp, turnAt, isSilent });
+    if (this.#pending.has(subject)) return;
+    this.#pending.set(subject, queued);
+    void this.#drain(subject, queued);
   }
 
-  async #drain(subject: string, waiting: Waiting[]): Promise<void> {
-    const parts = this.#parts;
-    for (let next = waiting[0]; next !== undefined; next = waiting[0]) {
+  async #drain(subject: string, queued: PendingObservation[]): Promise<void> {
+    const deps = this.#deps;
+    for (let next = queued[0]; next !== undefined; next = queued[0]) {
       const one = next;
-      const leftMs = one.turnAt - parts.clock.monotonic();
-      if (leftMs > 0) await pause(parts, leftMs);
-      if (parts.stopping.aborted) break;
-      await this.#writes.add(() => untilWritten(parts, () => this.#write(subject, one)));
-      waiting.shift();
+      const leftMs = one.turnAt - deps.clock.monotonic();
+      if (leftMs > 0) await pause(deps, leftMs);
+      if (deps.stopping.aborted) break;
+      await this.#writes.add(() => untilWritten(deps, () => this.#write(subject, one)));
+      queued.shift();
     }
-    this.#waiting.delete(subject);
+    this.#pending.delete(subject);
   }
 
-  async #write(subject: string, one: Waiting): Promise<void> {
-    const { outboxes, history, webhooks } = this.#parts;
+  async #write(subject: string, one: PendingObservation): Promise<void> {
+    const { outboxes, history, webhooks } = this.#deps;
     if (webhooks().length === 0 || !isNews(outboxes.get(subject), one.seen)) return;
     let drops: Drop[] = [];
     await outboxes.update(subject, (outbox) => {
@@ -86,8 +86,13 @@ export class Recorder {
   }
 
   /** Adds the events, and puts those that exceed a limit into `drops`. */
-  #add(subject: string, outbox: Outbox, { seen, timestamp }: Waiting, drops: Drop[]): Outbox {
-    const { webhooks, pending, random } = this.#parts;
+  #add(
+    subject: string,
+    outbox: Outbox,
+    { seen, timestamp }: PendingObservation,
+    drops: Drop[],
+  ): Outbox {
+    const { webhooks, pending, random } = this.#deps;
     const next = withObserved(outbox, seen, (type) => {
       const event = { id: newEventId(random), type };
       const to: string[] = [];

@@ -6,7 +6,7 @@ import {
   WEBHOOK_SECRET_PREFIX,
   carrierRecord,
   tokenNameSchema,
-  webhookOf,
+  parseWebhook,
   webhookView,
   type Webhook,
   type WebhookService,
@@ -37,7 +37,7 @@ function changed(
 ): Webhook {
   const { url = before.url, events = before.events } = request;
   const { attempts = before.attempts, secret = before.secret } = request;
-  const until = new Date(nowMs + WEBHOOK_LIMITS.formerSecretMs).toISOString();
+  const until = new Date(nowMs + WEBHOOK_LIMITS.previousSecretMs).toISOString();
   return {
     ...before,
     url,
@@ -59,7 +59,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
     const found =
       webhooks().find((one) => one.name === name) ??
       // Another node may have created it a moment ago.
-      webhookOf(await records.read("cluster", WEBHOOK_RECORD + name));
+      parseWebhook(await records.read("cluster", WEBHOOK_RECORD + name));
     if (found === undefined) throw notFound(name);
     return found;
   };
@@ -72,7 +72,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
     async info(name) {
       const { items, unanswered } = await progress(
         [await find(name)],
-        WEBHOOK_LIMITS.failuresShown,
+        WEBHOOK_LIMITS.listedFailures,
       );
       const [item] = items;
       if (item === undefined) throw notFound(name);
@@ -101,7 +101,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) =>
         record === undefined ? carrierRecord({ webhook }) : undefined,
       );
-      if (webhookOf(written)?.webhook_id !== webhook.webhook_id) {
+      if (parseWebhook(written)?.webhook_id !== webhook.webhook_id) {
         throw new AppError("webhook_name_taken", `there is a webhook ${name} already`);
       }
       return { ...webhookView(webhook), ...(request.secret === undefined ? { secret } : {}) };
@@ -110,10 +110,10 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       await find(name);
       await prepareFor(request.events ?? []);
       const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) => {
-        const before = webhookOf(record);
+        const before = parseWebhook(record);
         return before && carrierRecord({ webhook: changed(before, request, clock.now()) });
       });
-      const webhook = webhookOf(written);
+      const webhook = parseWebhook(written);
       if (webhook === undefined) throw notFound(name);
       return webhookView(webhook);
     },

@@ -123,7 +123,7 @@ export class TemplateWatch {
 
   #isForgotten(kind: "template" | "job", id: string): boolean {
     const { catalog } = this.#deps;
-    return (catalog.get(CLUSTER, kind, id) ?? catalog.setAside(kind, id)) === undefined;
+    return (catalog.get(CLUSTER, kind, id) ?? catalog.quarantinedRow(kind, id)) === undefined;
   }
 
   #observe(entry: Entry | undefined): void {

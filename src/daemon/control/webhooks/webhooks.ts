@@ -4,7 +4,7 @@
  */
 import {
   errorText,
-  webhookOf,
+  parseWebhook,
   type Webhook,
   type WebhookProgress,
   type WebhookService,
@@ -73,7 +73,7 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   };
   const followWebhooks = (): void => {
     webhooks = namesAfter(catalog, WEBHOOK_RECORD).flatMap(
-      (name) => webhookOf(records.get("cluster", WEBHOOK_RECORD + name)) ?? [],
+      (name) => parseWebhook(records.get("cluster", WEBHOOK_RECORD + name)) ?? [],
     );
     history.trim();
     const planned = [shared.followWebhooks(), local.followWebhooks()];
@@ -92,9 +92,9 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   return {
     service: createWebhookService({ ...deps, templates, progress }),
     backlog: () =>
-      Object.entries({ cluster: shared, node: local }).flatMap(([scope, { couriers }]) =>
+      Object.entries({ cluster: shared, node: local }).flatMap(([scope, { dispatchers }]) =>
         webhooks.flatMap(({ webhook_id, name }) => {
-          const found = couriers.get(webhook_id)?.progress(0);
+          const found = dispatchers.get(webhook_id)?.progress(0);
           return found === undefined ? [] : [{ ...found, webhook: name, scope }];
         }),
       ),

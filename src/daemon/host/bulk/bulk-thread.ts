@@ -8,7 +8,7 @@ import { readManifest } from "./file-manifest.ts";
 import { sumFile } from "./file-sum.ts";
 
 /** A task, as the main thread sends it. */
-export interface Order {
+export interface Task {
   readonly path: string;
   /** The part whose manifest is wanted; absent for the sum of the whole file. */
   readonly range?: { readonly start?: number; readonly sizeBytes?: number };
@@ -16,21 +16,21 @@ export interface Order {
 }
 
 /** The response to a task, sent through its port. */
-export type Answer = { readonly result: FileManifest | string } | { readonly error: Error };
+export type TaskResponse = { readonly result: FileManifest | string } | { readonly error: Error };
 
-async function carryOut({ path, range, port }: Order): Promise<void> {
+async function carryOut({ path, range, port }: Task): Promise<void> {
   const stop = new AbortController();
   port.once("close", () => stop.abort());
   port.start();
-  const answer = (message: Answer, transfer: ArrayBuffer[] = []) =>
+  const response = (message: TaskResponse, transfer: ArrayBuffer[] = []) =>
     port.postMessage(message, transfer);
   try {
-    if (range === undefined) return answer({ result: await sumFile(path, stop) });
+    if (range === undefined) return response({ result: await sumFile(path, stop) });
     const result = await readManifest(path, { ...range, signal: stop.signal });
-    answer({ result }, [result.manifest.hashes.buffer as ArrayBuffer]);
+    response({ result }, [result.manifest.hashes.buffer as ArrayBuffer]);
   } catch (error) {
-    answer({ error: error as Error });
+    response({ error: error as Error });
   }
 }
 
-parentPort?.on("message", (order: Order) => void carryOut(order));
+parentPort?.on("message", (task: Task) => void carryOut(task));

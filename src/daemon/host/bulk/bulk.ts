@@ -9,7 +9,7 @@ import {
   type FileManifest,
   type ReadManifest,
 } from "../../../domain/index.ts";
-import type { Answer, Order } from "./bulk-thread.ts";
+import type { TaskResponse, Task } from "./bulk-thread.ts";
 import { readManifest } from "./file-manifest.ts";
 import { sumFile, type SumFile } from "./file-sum.ts";
 
@@ -59,7 +59,7 @@ class BulkThread {
   /**
    * @throws the error of the read, the signal's reason, or AppError internal when the thread dies
    */
-  async run(order: Omit<Order, "port">, signal?: AbortSignal): Promise<FileManifest | string> {
+  async run(task: Omit<Task, "port">, signal?: AbortSignal): Promise<FileManifest | string> {
     signal?.throwIfAborted();
     const worker = this.#begin();
     const { port1: port, port2: theirs } = new MessageChannel();
@@ -68,15 +68,15 @@ class BulkThread {
       return await new Promise((resolve, reject) => {
         onAbort = () => reject(signal?.reason as Error);
         signal?.addEventListener("abort", onAbort, { once: true });
-        port.once("message", (answer: Answer) => {
-          if ("result" in answer) resolve(answer.result);
-          else reject(answer.error);
+        port.once("message", (response: TaskResponse) => {
+          if ("result" in response) resolve(response.result);
+          else reject(response.error);
         });
         port.once("close", () => {
           const cause = this.#crash;
           reject(new AppError("internal", "the thread that reads files ended early", { cause }));
         });
-        worker.postMessage({ ...order, port: theirs } satisfies Order, [theirs]);
+        worker.postMessage({ ...task, port: theirs } satisfies Task, [theirs]);
       });
     } finally {
       if (onAbort !== undefined) signal?.removeEventListener("abort", onAbort);

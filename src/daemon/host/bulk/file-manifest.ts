@@ -25,20 +25,20 @@ export const readManifest: ReadManifest = async (path, { start = 0, sizeBytes, s
   const file = openSync(path, "r");
   try {
     const left = Math.max(0, fstatSync(file).size - start);
-    const shape = {
+    const layout = {
       sizeBytes: Math.min(left, sizeBytes ?? left),
       chunkSizeBytes: CHUNK_SIZE_BYTES,
     };
-    const hashes = new Uint8Array(chunkCount(shape) * CHUNK_HASH_BYTES);
-    for (let at = 0; at < shape.sizeBytes; at += BLOCK_BYTES) {
+    const hashes = new Uint8Array(chunkCount(layout) * CHUNK_HASH_BYTES);
+    for (let at = 0; at < layout.sizeBytes; at += BLOCK_BYTES) {
       if (at > 0) await nextTurn();
       signal?.throwIfAborted();
-      const wanted = Math.min(BLOCK_BYTES, shape.sizeBytes - at);
+      const wanted = Math.min(BLOCK_BYTES, layout.sizeBytes - at);
       const bytesRead = readSync(file, BLOCK, 0, wanted, start + at);
       if (bytesRead < wanted) throw new Error(`${path} was truncated while it was read`);
       hashChunks(BLOCK.subarray(0, wanted), hashes, at / CHUNK_SIZE_BYTES);
     }
-    const manifest = { ...shape, hashes };
+    const manifest = { ...layout, hashes };
     const digest = createHash("sha256").update(encodeChunkManifest(manifest)).digest("hex");
     return { manifest, digest: `sha256:${digest}` };
   } finally {

@@ -4,13 +4,13 @@ import type { Clock } from "../../../domain/index.ts";
 const TIMER_MS = 2 ** 31 - 1;
 
 /** Starts a timer of any length. */
-function startTimer(ms: number, callback: () => void, keepsProcess: boolean): () => void {
+function startTimer(ms: number, callback: () => void, keepAlive: boolean): () => void {
   const end = performance.now() + ms;
   let timer: NodeJS.Timeout;
   const wait = (left: number): void => {
     const next = left > TIMER_MS ? () => wait(end - performance.now()) : callback;
     timer = setTimeout(next, Math.min(left, TIMER_MS));
-    if (!keepsProcess) timer.unref();
+    if (!keepAlive) timer.unref();
   };
   wait(ms);
   return () => clearTimeout(timer);

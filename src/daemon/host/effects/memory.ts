@@ -18,12 +18,12 @@ async function leftByGroups(): Promise<number> {
   let left = Infinity;
   while (group !== undefined) {
     const folder = join(CGROUPS, group);
-    const most = await numberIn(join(folder, "memory.max"));
-    if (!Number.isNaN(most)) {
+    const limit = await numberIn(join(folder, "memory.max"));
+    if (!Number.isNaN(limit)) {
       const stat = await readFile(join(folder, "memory.stat"), "utf8").catch(() => "");
       const cached = Number(/^inactive_file (\d+)$/m.exec(stat)?.[1] ?? 0);
       const used = await numberIn(join(folder, "memory.current"));
-      left = Math.min(left, Math.max(0, most - used + cached));
+      left = Math.min(left, Math.max(0, limit - used + cached));
     }
     group = group === "/" ? undefined : dirname(group);
   }

@@ -64,7 +64,7 @@ function below(parent: string | undefined) {
   return found === null ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT, found);
 }
 
-const textOf = (ids: { traceId: string; spanId: string; traceFlags: number }): string =>
+const formatTraceparent = (ids: { traceId: string; spanId: string; traceFlags: number }): string =>
   `00-${ids.traceId}-${ids.spanId}-0${ids.traceFlags & TraceFlags.SAMPLED}`;
 
 const prefixed = (attributes: SpanAttributes) =>
@@ -96,9 +96,9 @@ export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer 
     now: () => clock.now(),
     begin(parent) {
       const above = below(parent);
-      const span = textOf(sampling.startSpan("", {}, above).spanContext());
+      const span = formatTraceparent(sampling.startSpan("", {}, above).spanContext());
       const valid = trace.getSpanContext(above);
-      return valid === undefined ? { span } : { span, parent: textOf(valid) };
+      return valid === undefined ? { span } : { span, parent: formatTraceparent(valid) };
     },
     record(context, { name, startMs, endMs = clock.now(), attributes, errorCode, isRequest }) {
       const ids = parseTraceParent(context.span);

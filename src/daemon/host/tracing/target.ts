@@ -20,23 +20,23 @@ export function traceTarget(
   environment: Readonly<Record<string, string | undefined>>,
 ): { readonly target?: TraceTarget; readonly problem?: string } {
   const read = (name: string) => environment[name]?.trim() ?? "";
-  const variableOf = (setting: string) => {
+  const findVariable = (setting: string) => {
     const ofTraces = `OTEL_EXPORTER_OTLP_TRACES_${setting}`;
     return read(ofTraces) === "" ? `OTEL_EXPORTER_OTLP_${setting}` : ofTraces;
   };
   const exporters = (read("OTEL_TRACES_EXPORTER").toLowerCase() || "otlp").split(/\s*,\s*/);
   const isDisabled = read("OTEL_SDK_DISABLED").toLowerCase() === "true";
-  const source = configured === "" ? variableOf("ENDPOINT") : "otlp_endpoint";
+  const source = configured === "" ? findVariable("ENDPOINT") : "otlp_endpoint";
   const endpoint = configured || read(source);
   if (endpoint === "" || configured === "off" || isDisabled || exporters[0] === "none") return {};
   if (!exporters.includes("otlp")) return { problem: "OTEL_TRACES_EXPORTER must be otlp or none" };
   if (!isHttpUrl(endpoint)) {
     return { problem: `${source} must be a URL such as http://127.0.0.1:4318` };
   }
-  const protocol = read(variableOf("PROTOCOL")).toLowerCase() || "http/protobuf";
+  const protocol = read(findVariable("PROTOCOL")).toLowerCase() || "http/protobuf";
   if (protocol !== "http/protobuf" && protocol !== "http/json") {
     const port = "with the collector's port for HTTP, usually 4318";
-    return { problem: `${variableOf("PROTOCOL")} must be http/protobuf or http/json, ${port}` };
+    return { problem: `${findVariable("PROTOCOL")} must be http/protobuf or http/json, ${port}` };
   }
   const url = new URL(endpoint);
   if (source !== "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") {

@@ -2,8 +2,8 @@
 import { z, type ZodType, type output } from "zod";
 import { AppError } from "../../../domain/index.ts";
 import { invalidField, invalidFields } from "../kit/response.ts";
-import { parseBody, textOf } from "../kit/body.ts";
-import { requestIdOf } from "../middleware/request-id.ts";
+import { parseBody, readBodyText } from "../kit/body.ts";
+import { chooseRequestId } from "../middleware/request-id.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { isFields, type Convert } from "./fields.ts";
 
@@ -21,7 +21,7 @@ export const noAgent = (): AppError =>
 
 /** @throws AppError invalid_request for a form with more than the request */
 async function givenIn(c: AppContext): Promise<string> {
-  if (!isForm(c)) return textOf(c);
+  if (!isForm(c)) return readBodyText(c);
   const form = await c.req.parseBody().catch(() => {
     throw new AppError("invalid_request", "the form is malformed or cut off");
   });
@@ -43,11 +43,11 @@ export function required(value: string | undefined, name: string): string {
 export function keepRequestId({ random }: RouteDeps, c: AppContext, id: unknown): void {
   if (typeof id !== "string" || id === "") return;
   c.set("givenId", id);
-  c.set("requestId", requestIdOf(id, random));
+  c.set("requestId", chooseRequestId(id, random));
 }
 
 /** @throws AppError invalid_request with the first invalid field */
-export async function bodyOf<S extends ZodType>(
+export async function readCubeBody<S extends ZodType>(
   deps: RouteDeps,
   c: AppContext,
   convert: Convert,
@@ -70,7 +70,7 @@ export async function bodyOf<S extends ZodType>(
 /**
  * The value of a query parameter; undefined for a blank one, which clients send for an unset value.
  */
-export const queryOf = (c: AppContext, name: string): string | undefined =>
+export const queryParam = (c: AppContext, name: string): string | undefined =>
   c.req.query(name)?.trim() || undefined;
 
 export const isOn = (c: AppContext, name: string): boolean =>

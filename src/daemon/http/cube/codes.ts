@@ -13,7 +13,7 @@ const STORE = 130_594;
 const HOST_UNREACHABLE = 130_596;
 const NO_RESOURCES = 130_597;
 
-const OF_ERROR: Partial<Record<ErrorCode, number>> = {
+const BY_ERROR_CODE: Partial<Record<ErrorCode, number>> = {
   unauthorized: AUTH,
   forbidden: AUTH,
   host_not_allowed: AUTH,
@@ -30,7 +30,7 @@ const OF_ERROR: Partial<Record<ErrorCode, number>> = {
   voter_restored: STORE,
 };
 
-const OF_STATUS: Readonly<Record<number, number>> = {
+const BY_STATUS: Readonly<Record<number, number>> = {
   404: NOT_FOUND,
   409: CONFLICT,
   410: NOT_FOUND,
@@ -43,7 +43,8 @@ export const AS_BAD_PARAMS: RetCodeOverrides = { [CONFLICT]: PARAMS, [NOT_FOUND]
 export const CONFLICT_AS_BAD_PARAMS: RetCodeOverrides = { [CONFLICT]: PARAMS };
 export const AS_UNKNOWN: RetCodeOverrides = { [INTERNAL]: UNKNOWN, [STORE]: UNKNOWN };
 
-export function retCodeOf({ code, row }: AppError, overrides: RetCodeOverrides = {}): number {
-  const general = OF_ERROR[code] ?? OF_STATUS[row.status] ?? (row.status < 500 ? PARAMS : INTERNAL);
+export function toRetCode({ code, row }: AppError, overrides: RetCodeOverrides = {}): number {
+  const general =
+    BY_ERROR_CODE[code] ?? BY_STATUS[row.status] ?? (row.status < 500 ? PARAMS : INTERNAL);
   return overrides[general] ?? general;
 }

@@ -4,8 +4,8 @@ import type { TemplateCompatRow } from "../../../domain/index.ts";
 import { AppError } from "../../../domain/index.ts";
 import { callContext } from "../v1/templates.ts";
 import { matrixPages, wholeList } from "../kit/whole-list.ts";
-import { bodyOf, required } from "./body.ts";
-import { answer, envelope } from "./envelope.ts";
+import { readCubeBody, required } from "./body.ts";
+import { envelopeResponse, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { AS_UNKNOWN } from "./codes.ts";
 import type { CubeRoute } from "./route.ts";
@@ -63,13 +63,13 @@ const change: CubeRoute = {
   ownership: "none",
   retCodes: AS_UNKNOWN,
   async handle(deps, c) {
-    const body = await bodyOf(deps, c, changeFields, changeSchema);
+    const body = await readCubeBody(deps, c, changeFields, changeSchema);
     const { action, template_id, node_ids, all_nodes } = body;
     if (action === "adopt_baseline") {
       const id = required(template_id, "template_id");
       c.set("subject", id);
       const { updated } = await deps.services.compat.adoptBaseline(id, callContext(c));
-      return answer(c, { updated });
+      return envelopeResponse(c, { updated });
     }
     if (action !== "rescan") {
       throw new AppError("invalid_request", "unsupported template compat action");
@@ -78,7 +78,7 @@ const change: CubeRoute = {
       throw new AppError("invalid_request", "node_ids or all_nodes is required");
     }
     await deps.services.compat.rescan({ node_ids, all_nodes }, callContext(c));
-    return answer(c);
+    return envelopeResponse(c);
   },
 };
 

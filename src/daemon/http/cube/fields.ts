@@ -22,10 +22,10 @@ export const isFields = (value: unknown): value is Fields =>
 
 const isBlank = (value: unknown): boolean => value === null || value === "" || value === 0;
 
-const asksNothing = (value: unknown): boolean =>
+const isEmptyValue = (value: unknown): boolean =>
   isBlank(value) ||
   value === false ||
-  (typeof value === "object" && Object.values(value as object).every(asksNothing));
+  (typeof value === "object" && Object.values(value as object).every(isEmptyValue));
 
 /** @param others what happens to a field that is not in the table and has a non-empty value */
 export function fields(names: Names, others: "ignored" | "kept" | "refused" = "ignored"): Convert {
@@ -41,7 +41,7 @@ export function fields(names: Names, others: "ignored" | "kept" | "refused" = "i
       if (rule === undefined) {
         if (others === "kept") read[name] = given;
         else if (others === "refused") notOffered()(given, path, ignored);
-        else if (!asksNothing(given)) ignored.push(path);
+        else if (!isEmptyValue(given)) ignored.push(path);
         continue;
       }
       const [own, convert] = typeof rule === "string" ? [rule] : rule;
@@ -65,6 +65,6 @@ export const each =
 export const notOffered =
   (why = "is not supported here"): Convert =>
   (value, pointer) => {
-    if (asksNothing(value)) return undefined;
+    if (isEmptyValue(value)) return undefined;
     throw invalidField(pointer, why);
   };

@@ -3,7 +3,7 @@ import { AppError } from "../../../domain/index.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { param } from "../kit/route.ts";
 import { sendArtifact } from "../v1/artifacts.ts";
-import { queryOf, required } from "./body.ts";
+import { queryParam, required } from "./body.ts";
 import type { CubeRoute } from "./route.ts";
 
 const download: CubeRoute = {
@@ -15,8 +15,8 @@ const download: CubeRoute = {
   ownership: "none",
   isFile: true,
   handle(deps, c) {
-    const id = required(queryOf(c, "artifact_id"), "artifact_id");
-    return sendArtifact(deps, c, { id, token: queryOf(c, "token") });
+    const id = required(queryParam(c, "artifact_id"), "artifact_id");
+    return sendArtifact(deps, c, { id, token: queryParam(c, "token") });
   },
 };
 

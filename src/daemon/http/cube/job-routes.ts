@@ -8,8 +8,8 @@ import {
 } from "../../../domain/index.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { bodyOf, queryOf, required } from "./body.ts";
-import { answer } from "./envelope.ts";
+import { readCubeBody, queryParam, required } from "./body.ts";
+import { envelopeResponse } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { fromImageFields, sandboxRequestFields } from "./request-fields.ts";
 import { AS_BAD_PARAMS, CONFLICT_AS_BAD_PARAMS } from "./codes.ts";
@@ -24,12 +24,12 @@ const fromImage: CubeRoute = {
   ownership: "none",
   retCodes: AS_BAD_PARAMS,
   async handle(deps, c) {
-    const body = await bodyOf(deps, c, fromImageFields, createFromImageSchema);
+    const body = await readCubeBody(deps, c, fromImageFields, createFromImageSchema);
     required(body.request_id, "requestID");
     const context = { ...callContext(c), joins: true };
     const job = await deps.services.templates.createFromImage(body, context);
     c.set("subject", job.job_id);
-    return answer(c, { job: jobView(deps, job) });
+    return envelopeResponse(c, { job: jobView(deps, job) });
   },
 };
 
@@ -40,8 +40,8 @@ const showJob: CubeRoute = {
   target: "local",
   ownership: "none",
   handle(deps, c) {
-    const id = required(queryOf(c, "job_id"), "job_id");
-    return answer(c, { job: jobView(deps, deps.services.jobs.get(id)) });
+    const id = required(queryParam(c, "job_id"), "job_id");
+    return envelopeResponse(c, { job: jobView(deps, deps.services.jobs.get(id)) });
   },
 };
 
@@ -64,12 +64,12 @@ const redo: CubeRoute = {
   retCodes: AS_BAD_PARAMS,
   async handle(deps, c) {
     const schema = redoSchema.extend({ template_id: z.string().optional() });
-    const { template_id, ...request } = await bodyOf(deps, c, redoFields, schema);
+    const { template_id, ...request } = await readCubeBody(deps, c, redoFields, schema);
     required(request.request_id, "requestID");
     const id = required(template_id, "template_id");
     c.set("subject", id);
     const job = await deps.services.templates.redo(id, request, callContext(c));
-    return answer(c, { job: jobView(deps, job) });
+    return envelopeResponse(c, { job: jobView(deps, job) });
   },
 };
 
@@ -91,7 +91,7 @@ const buildStatus: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ services }, c) => answer(c, buildView(services.jobs.get(param(c)))),
+  handle: ({ services }, c) => envelopeResponse(c, buildView(services.jobs.get(param(c)))),
 };
 
 const commitFields = fields({
@@ -114,12 +114,12 @@ const commit: CubeRoute = {
   retCodes: CONFLICT_AS_BAD_PARAMS,
   async handle(deps, c) {
     const schema = commitTemplateSchema.extend({ sandbox_id: z.string().default("") });
-    const body = await bodyOf(deps, c, commitFields, schema);
+    const body = await readCubeBody(deps, c, commitFields, schema);
     required(body.request_id, "requestID");
     required(body.sandbox_id, "sandbox_id");
     const { template_id, job_id } = await deps.services.snapshots.commit(body, callContext(c));
     c.set("subject", job_id);
-    return answer(c, { template_id, build_id: job_id });
+    return envelopeResponse(c, { template_id, build_id: job_id });
   },
 };
 
@@ -130,15 +130,15 @@ const artifact: CubeRoute = {
   target: "artifact",
   ownership: "none",
   async handle({ services, artifactSums }, c) {
-    const found = services.artifacts.get(required(queryOf(c, "artifact_id"), "artifact_id"));
+    const found = services.artifacts.get(required(queryParam(c, "artifact_id"), "artifact_id"));
     const { artifact_id, status, digest } = found;
-    const sum = (await artifactSums?.sumOf(digest)) ?? "";
+    const sum = (await artifactSums?.getSum(digest)) ?? "";
     const job = {
       artifact_id,
       artifact_status: status,
       artifact: artifactView(services, found, sum),
     };
-    return answer(c, { job });
+    return envelopeResponse(c, { job });
   },
 };
 

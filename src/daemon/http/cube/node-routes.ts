@@ -2,7 +2,7 @@
 import type { NodeFact, Services } from "../../../domain/index.ts";
 import { param } from "../kit/route.ts";
 import { collect, matrixPages } from "../kit/whole-list.ts";
-import { answer } from "./envelope.ts";
+import { envelopeResponse } from "./envelope.ts";
 import type { CubeRoute } from "./route.ts";
 
 const MEBIBYTE = 1_048_576;
@@ -34,7 +34,7 @@ function nodeView(node: NodeFact) {
   };
 }
 
-async function templatesOf(services: Services, nodeId: string) {
+async function listNodeTemplates(services: Services, nodeId: string) {
   const found = await collect(matrixPages(services), ({ template_id, nodes }) =>
     nodes.some((cell) => cell.node_id === nodeId && cell.compat_status !== "MISSING")
       ? [{ template_id }]
@@ -49,7 +49,7 @@ const list: CubeRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ services }, c) => answer(c, { data: services.nodes.list().map(nodeView) }),
+  handle: ({ services }, c) => envelopeResponse(c, { data: services.nodes.list().map(nodeView) }),
 };
 
 const info: CubeRoute = {
@@ -60,8 +60,8 @@ const info: CubeRoute = {
   ownership: "none",
   async handle({ services }, c) {
     const node = services.nodes.get(param(c));
-    const local_templates = await templatesOf(services, node.node_id);
-    return answer(c, { data: { ...nodeView(node), local_templates } });
+    const local_templates = await listNodeTemplates(services, node.node_id);
+    return envelopeResponse(c, { data: { ...nodeView(node), local_templates } });
   },
 };
 

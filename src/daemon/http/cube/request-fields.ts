@@ -17,13 +17,14 @@ const NETWORK = {
 } as const;
 
 /** @throws AppError invalid_request for an object or a list, which may have no text at all */
-function wordOf(value: unknown, pointer: string): string {
+function toScalarText(value: unknown, pointer: string): string {
   if (typeof value === "string" || typeof value === "number") return String(value);
   throw invalidField(pointer, "must hold a text or a number");
 }
 
 const onlyHttp: Convert = (value, pointer) => {
-  if (wordOf(value, pointer).toLowerCase() !== "http") throw invalidField(pointer, "must be http");
+  if (toScalarText(value, pointer).toLowerCase() !== "http")
+    throw invalidField(pointer, "must be http");
   return undefined;
 };
 const noProbe = notOffered("is not supported: give http_get, or a port alone");
@@ -81,7 +82,7 @@ const security: Convert = (value, pointer) => {
   if (user === "") return rest;
   return {
     ...rest,
-    user: group === "" ? user : `${wordOf(user, pointer)}:${wordOf(group, pointer)}`,
+    user: group === "" ? user : `${toScalarText(user, pointer)}:${toScalarText(group, pointer)}`,
   };
 };
 
@@ -179,7 +180,7 @@ export const sandboxRequestFields: Convert = (value, pointer, ignored) => {
   if (!Array.isArray(ports) || ports.length === 0) return rest;
   const annotations = {
     [ANNOTATIONS.exposedPorts]: ports
-      .map((port) => wordOf(port, `${pointer}/exposed_ports`))
+      .map((port) => toScalarText(port, `${pointer}/exposed_ports`))
       .join(":"),
     ...(rest["annotations"] ?? {}),
   };

@@ -84,5 +84,5 @@ const NAMES: readonly (readonly [RegExp, string])[] = [
 ];
 
 /** Rewrites the field names in an error's text to CubeMaster's spelling. */
-export const formerNames = (text: string): string =>
-  NAMES.reduce((done, [name, former]) => done.replaceAll(name, former), text);
+export const withCubeFieldNames = (text: string): string =>
+  NAMES.reduce((done, [name, cubeName]) => done.replaceAll(name, cubeName), text);

@@ -14,15 +14,15 @@ import { invalidField } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { bodyOf, isOn, queryOf, required } from "./body.ts";
-import { answer } from "./envelope.ts";
+import { readCubeBody, isOn, queryParam, required } from "./body.ts";
+import { envelopeResponse } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { requestView } from "./request-view.ts";
 import type { CubeRoute } from "./route.ts";
 import { replicaViews } from "./views.ts";
 
 /** The request stops waiting when its caller disconnects. The operation continues. */
-const waiting = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
+const abortableContext = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
 
 function snapshotView(snapshot: SnapshotInfo) {
   const { snapshot_id, instance_type, version, status, display_name } = snapshot;
@@ -73,19 +73,19 @@ const create: CubeRoute = {
   ownership: "none",
   async handle(deps, c) {
     const schema = createSnapshotSchema.extend({ sandbox_id: z.string().optional() });
-    const { sandbox_id, ...request } = await bodyOf(deps, c, createFields, schema);
+    const { sandbox_id, ...request } = await readCubeBody(deps, c, createFields, schema);
     required(request.request_id, "request_id");
     const id = required(sandbox_id, "sandbox_id");
     c.set("subject", id);
-    const operation = await deps.services.snapshots.create(id, request, waiting(c));
+    const operation = await deps.services.snapshots.create(id, request, abortableContext(c));
     const snapshot = snapshotView(deps.services.snapshots.get(operation.snapshot_id));
-    return answer(c, { snapshot, operation: operationView(operation) });
+    return envelopeResponse(c, { snapshot, operation: operationView(operation) });
   },
 };
 
 /** @throws AppError invalid_request */
-function limitOf(c: AppContext): { limit?: number } {
-  const text = queryOf(c, "limit") ?? "0";
+function readLimit(c: AppContext): { limit?: number } {
+  const text = queryParam(c, "limit") ?? "0";
   if (!/^-?\d{1,15}$/.test(text)) throw invalidField("/limit", "must be a whole number");
   return Number(text) > 0 ? { limit: Number(text) } : {};
 }
@@ -99,13 +99,16 @@ const list: CubeRoute = {
   target: "local",
   ownership: "none",
   handle({ services }, c) {
-    const given = FILTERS.map((name) => [name, queryOf(c, name)] as const);
+    const given = FILTERS.map((name) => [name, queryParam(c, name)] as const);
     const filter = Object.fromEntries(given.filter(([, value]) => value !== undefined));
     const status = filter["status"]?.toUpperCase();
     // No snapshot has a status that only other releases know.
     const isKnown = status === undefined || TEMPLATE_STATUSES.some((one) => one === status);
-    const page = isKnown ? services.snapshots.list({ ...filter, ...limitOf(c) }) : { items: [] };
-    return answer(c, { data: page.items.map(snapshotView), next_token: page.next_token ?? "" });
+    const page = isKnown ? services.snapshots.list({ ...filter, ...readLimit(c) }) : { items: [] };
+    return envelopeResponse(c, {
+      data: page.items.map(snapshotView),
+      next_token: page.next_token ?? "",
+    });
   },
 };
 
@@ -127,7 +130,7 @@ const storage: CubeRoute = {
         last_updated_at,
       }),
     );
-    return answer(c, { data }, error);
+    return envelopeResponse(c, { data }, error);
   },
 };
 
@@ -139,14 +142,14 @@ const info: CubeRoute = {
   ownership: "none",
   handle({ services }, c) {
     const includeRequest = isOn(c, "include_request");
-    return answer(c, {
+    return envelopeResponse(c, {
       snapshot: snapshotView(services.snapshots.get(param(c), { includeRequest })),
     });
   },
 };
 
 /** Reports whether a node can run the snapshot: the node has a replica, or the same versions. */
-function fitOf(services: Services, { snapshot_id, replicas }: SnapshotInfo) {
+function createCompatibilityCheck(services: Services, { snapshot_id, replicas }: SnapshotInfo) {
   const ready = replicas.find(({ status }) => status === "READY");
   const driver = ready === undefined ? "" : services.nodes.get(ready.node_id).driver;
   const holders = new Set(ready === undefined ? [] : services.snapshots.readyNodes(snapshot_id));
@@ -165,7 +168,7 @@ const compatibleNodes: CubeRoute = {
   ownership: "none",
   handle({ services }, c) {
     const snapshot = services.snapshots.get(param(c));
-    const fits = fitOf(services, snapshot);
+    const fits = createCompatibilityCheck(services, snapshot);
     const held = new Set(snapshot.replicas.map(({ node_id }) => node_id));
     const nodes = services.nodes.list().map((node) => ({
       node_id: node.node_id,
@@ -175,7 +178,7 @@ const compatibleNodes: CubeRoute = {
       has_snapshot: held.has(node.node_id),
     }));
     const { snapshot_id, origin_node_id } = snapshot;
-    return answer(c, { snapshot_id, origin_node: origin_node_id, nodes });
+    return envelopeResponse(c, { snapshot_id, origin_node: origin_node_id, nodes });
   },
 };
 
@@ -189,11 +192,11 @@ const remove: CubeRoute = {
   ownership: "none",
   async handle(deps, c) {
     const schema = z.object({ request_id: z.string().trim().max(256).optional() });
-    const body = await bodyOf(deps, c, removeFields, schema);
-    const request_id = body.request_id ?? queryOf(c, "request_id");
+    const body = await readCubeBody(deps, c, removeFields, schema);
+    const request_id = body.request_id ?? queryParam(c, "request_id");
     const request = request_id === undefined ? {} : { request_id };
     const operation = await deps.services.snapshots.delete(param(c), request, callContext(c));
-    return answer(c, { operation: operationView(operation) });
+    return envelopeResponse(c, { operation: operationView(operation) });
   },
 };
 
@@ -213,7 +216,7 @@ const rollback = (path: string): CubeRoute => ({
   async handle(deps, c) {
     const text = z.string().optional();
     const schema = z.object({ request_id: text, sandbox_id: text, snapshot_id: text });
-    const body = await bodyOf(deps, c, rollbackFields, schema);
+    const body = await readCubeBody(deps, c, rollbackFields, schema);
     const inPath = param(c);
     if (inPath !== "" && body.sandbox_id !== undefined && inPath !== body.sandbox_id) {
       throw invalidField("/sandbox_id", "in path does not match request body");
@@ -224,8 +227,8 @@ const rollback = (path: string): CubeRoute => ({
       request_id: required(body.request_id, "request_id"),
       snapshot_id: required(body.snapshot_id, "snapshot_id"),
     });
-    const operation = await deps.services.snapshots.rollback(id, request, waiting(c));
-    return answer(c, { operation: operationView(operation) });
+    const operation = await deps.services.snapshots.rollback(id, request, abortableContext(c));
+    return envelopeResponse(c, { operation: operationView(operation) });
   },
 });
 
@@ -236,7 +239,7 @@ const operation: CubeRoute = {
   target: "local",
   ownership: "none",
   handle: ({ services }, c) =>
-    answer(c, { operation: operationView(services.snapshots.operation(param(c))) }),
+    envelopeResponse(c, { operation: operationView(services.snapshots.operation(param(c))) }),
 };
 
 export const snapshotRoutes: readonly CubeRoute[] = [

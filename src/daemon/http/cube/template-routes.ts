@@ -4,9 +4,9 @@ import { LIMITS, createTemplateSchema, slices, type Services } from "../../../do
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { collect, pagesOf, wholeList } from "../kit/whole-list.ts";
-import { bodyOf, isOn, queryOf, required } from "./body.ts";
-import { answer, envelope } from "./envelope.ts";
+import { collect, readPages, wholeList } from "../kit/whole-list.ts";
+import { readCubeBody, isOn, queryParam, required } from "./body.ts";
+import { envelopeResponse, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { sandboxRequestFields } from "./request-fields.ts";
 import { requestView } from "./request-view.ts";
@@ -22,24 +22,24 @@ const create: CubeRoute = {
   ownership: "none",
   retCodes: AS_BAD_PARAMS,
   async handle(deps, c) {
-    const body = await bodyOf(deps, c, sandboxRequestFields, createTemplateSchema);
+    const body = await readCubeBody(deps, c, sandboxRequestFields, createTemplateSchema);
     required(body.request_id, "requestID");
     // The request stops waiting when its caller disconnects. The job continues.
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const template = await deps.services.templates.create(body, context);
     c.set("subject", template.template_id);
-    return answer(c, templateView(template));
+    return envelopeResponse(c, templateView(template));
   },
 };
 
 /** Lists all templates, snapshots and running builds; the last changed ones first. */
 async function listAll(services: Services, c: AppContext): Promise<Response> {
-  const pages = pagesOf((request) => services.templates.list(request));
+  const pages = readPages((request) => services.templates.list(request));
   const all = await collect(pages, (one) => ({ at: one.updated_at, shown: summaryView(one) }));
   all.sort((a, b) => (a.at < b.at ? 1 : -1));
   return wholeList(
     slices(all, LIMITS.pageMax),
-    ({ shown }) => shown,
+    ({ shown: view }) => view,
     (data) => envelope(c, { data }),
   );
 }
@@ -51,13 +51,13 @@ const show: CubeRoute = {
   target: "local",
   ownership: "none",
   handle({ services }, c) {
-    const id = queryOf(c, "template_id");
+    const id = queryParam(c, "template_id");
     if (id === undefined) return listAll(services, c);
     const template = services.templates.get(id);
-    const shown = templateView(template);
-    if (!isOn(c, "include_request")) return answer(c, shown);
+    const view = templateView(template);
+    if (!isOn(c, "include_request")) return envelopeResponse(c, view);
     const create_request = requestView(services.templates.storedRequest(template.template_id));
-    return answer(c, { ...shown, create_request });
+    return envelopeResponse(c, { ...view, create_request });
   },
 };
 
@@ -81,10 +81,10 @@ const remove: CubeRoute = {
   target: "local",
   ownership: "none",
   async handle(deps, c) {
-    const { template_id, force } = await bodyOf(deps, c, deletionFields, deletion);
-    const id = required(template_id ?? queryOf(c, "template_id"), "template_id");
+    const { template_id, force } = await readCubeBody(deps, c, deletionFields, deletion);
+    const id = required(template_id ?? queryParam(c, "template_id"), "template_id");
     c.set("subject", id);
-    return answer(c, await deps.services.templates.delete(id, { force }, callContext(c)));
+    return envelopeResponse(c, await deps.services.templates.delete(id, { force }, callContext(c)));
   },
 };
 
@@ -97,11 +97,11 @@ const rename: CubeRoute = {
   target: "local",
   ownership: "none",
   async handle(deps, c) {
-    const { alias = "" } = await bodyOf(
+    const { alias = "" } = await readCubeBody(
       ...([deps, c, aliasFields, z.object({ alias: z.string().max(64).optional() })] as const),
     );
     await deps.services.templates.rename(param(c), alias, callContext(c));
-    return answer(c);
+    return envelopeResponse(c);
   },
 };
 

@@ -65,9 +65,9 @@ export const templateView = (template: TemplateInfo) => {
 };
 
 /** Returns undefined instead of throwing for what does not exist, or no longer. */
-function found<T>(look: () => T): T | undefined {
+function found<T>(lookup: () => T): T | undefined {
   try {
-    return look();
+    return lookup();
   } catch {
     return undefined;
   }

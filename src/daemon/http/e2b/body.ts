@@ -5,31 +5,31 @@
 import { z, type ZodType, type output } from "zod";
 import { AppError } from "../../../domain/index.ts";
 import { invalidField } from "../kit/response.ts";
-import { parseBody, textOf } from "../kit/body.ts";
+import { parseBody, readBodyText } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 
-const asksNothing = (value: unknown): boolean => {
+const isEmptyValue = (value: unknown): boolean => {
   if (value === undefined || value === null || value === false || value === "") return true;
-  return typeof value === "object" && Object.values(value).every(asksNothing);
+  return typeof value === "object" && Object.values(value).every(isEmptyValue);
 };
 
 /** These fields count as set even when the list is empty. */
-const ASKED_WHEN_EMPTY: ReadonlySet<string> = new Set(["dnsServers"]);
+const SET_WHEN_EMPTY: ReadonlySet<string> = new Set(["dnsServers"]);
 
 /** @throws AppError invalid_request naming the field */
 export const notOffered = (name: string, why = "is not supported here"): AppError =>
   invalidField(`/${name}`, why);
 
 /** @throws AppError invalid_request for a field that is not in `known` */
-export function refuseOthers(
+export function rejectUnknownFields(
   given: Readonly<Record<string, unknown>>,
   known: readonly string[],
   parent = "",
 ): void {
   for (const [name, value] of Object.entries(given)) {
     if (known.includes(name)) continue;
-    const isAsked = ASKED_WHEN_EMPTY.has(name) ? Array.isArray(value) : !asksNothing(value);
-    if (isAsked) throw notOffered(`${parent}${name}`);
+    const isSet = SET_WHEN_EMPTY.has(name) ? Array.isArray(value) : !isEmptyValue(value);
+    if (isSet) throw notOffered(`${parent}${name}`);
   }
 }
 
@@ -40,10 +40,13 @@ const withoutNull = (value: unknown): unknown =>
     : value;
 
 /** @throws AppError invalid_request, also for fields that the schema does not have */
-export async function bodyOf<S extends z.ZodObject>(c: AppContext, schema: S): Promise<output<S>> {
-  const text = await textOf(c);
+export async function readE2bBody<S extends z.ZodObject>(
+  c: AppContext,
+  schema: S,
+): Promise<output<S>> {
+  const text = await readBodyText(c);
   const loose: ZodType = z.preprocess(withoutNull, schema.loose());
   const body = parseBody(text.trim() === "" ? "{}" : text, loose) as Record<string, unknown>;
-  refuseOthers(body, Object.keys(schema.shape));
+  rejectUnknownFields(body, Object.keys(schema.shape));
   return body as output<S>;
 }

@@ -41,37 +41,40 @@ type Step = z.infer<typeof stepSchema>;
  * The name of an upload whose client computes a hash of its own. It never is the hash of other
  * bytes.
  */
-export const uploadNameOf = (filesHash: string): string =>
+export const toUploadName = (filesHash: string): string =>
   createHash("sha256").update(`e2b files ${filesHash}`).digest("hex");
 
 /** User and folder of commands, as far as it is known before the build. */
-interface Place {
+interface RunAs {
   readonly user: string;
   /** Undefined for the home of whoever runs the command. */
   readonly folder: string | undefined;
 }
 
-const homeOf = (user: string): string =>
+const homeFolder = (user: string): string =>
   user === "root" || user === "" ? "/root" : `/home/${user}`;
 
-const pathIn = ({ user, folder = homeOf(user) }: Place, path: string): string =>
-  absolutePath(folder, path === "~" || path.startsWith("~/") ? homeOf(user) + path.slice(1) : path);
+const pathIn = ({ user, folder = homeFolder(user) }: RunAs, path: string): string =>
+  absolutePath(
+    folder,
+    path === "~" || path.startsWith("~/") ? homeFolder(user) + path.slice(1) : path,
+  );
 
-const quoted = (words: string): string => `'${words.replaceAll("'", "'\\''")}'`;
+const quoted = (argv: string): string => `'${argv.replaceAll("'", "'\\''")}'`;
 
 const LOGIN =
   'if [ -x /bin/bash ]; then exec /bin/bash -l -c "$0"; fi; ' +
   '[ ! -r /etc/profile ] || . /etc/profile; eval "$0"';
 
-const scriptIn = ({ folder }: Place): string => (folder === undefined ? `cd; ${LOGIN}` : LOGIN);
+const scriptIn = ({ folder }: RunAs): string => (folder === undefined ? `cd; ${LOGIN}` : LOGIN);
 
 /** Commands get a login shell: bash, or that of small images. */
-const wordsOf = (command: string, place: Place): string[] => [
-  ...["/bin/sh", "-c", scriptIn(place), command],
+const toArgv = (command: string, runAs: RunAs): string[] => [
+  ...["/bin/sh", "-c", scriptIn(runAs), command],
 ];
 
-const textOf = (command: string, place: Place): string =>
-  `exec /bin/sh -c ${quoted(scriptIn(place))} ${quoted(command)}`;
+const toShellText = (command: string, runAs: RunAs): string =>
+  `exec /bin/sh -c ${quoted(scriptIn(runAs))} ${quoted(command)}`;
 
 const hex = (port: string): string => Number(port).toString(16).toUpperCase().padStart(4, "0");
 
@@ -79,10 +82,10 @@ const hex = (port: string): string => Number(port).toString(16).toUpperCase().pa
 function readyWith(command: string): string {
   const port = /^\[ -n "\$\(ss -Htuln sport = :(\d{1,5})\)" \]$/.exec(command)?.[1];
   if (port !== undefined) {
-    const look = (file: string) =>
+    const scanSockets = (file: string) =>
       `while read -r _ local _ state _; do case "$local $state" in *:${hex(port)}\\ 0A) exit 0;; ` +
       `esac; done < /proc/net/${file}`;
-    const own = `${look("tcp")}; [ ! -r /proc/net/tcp6 ] || ${look("tcp6")}; exit 1`;
+    const own = `${scanSockets("tcp")}; [ ! -r /proc/net/tcp6 ] || ${scanSockets("tcp6")}; exit 1`;
     return `if command -v ss > /dev/null; then ${command}; else ${own}; fi`;
   }
   const url = /^curl -s -o \/dev\/null -w "%\{http_code\}" (.+) \| grep -q "200"$/.exec(
@@ -93,58 +96,58 @@ function readyWith(command: string): string {
 }
 
 /** The part of a path before its first wildcard, as a folder. */
-function folderOf(source: string): string {
+function wildcardBase(source: string): string {
   const parts = source.split("/");
   const at = parts.findIndex(isPattern);
   return (at < 0 ? source : parts.slice(0, at).join("/")) || ".";
 }
 
-function pairsOf(args: readonly string[]): [string, string][] {
+function toPairs(args: readonly string[]): [string, string][] {
   return args.flatMap((name, at): [string, string][] =>
     at % 2 === 0 ? [[name, args[at + 1] ?? ""]] : [],
   );
 }
 
 /** @throws AppError invalid_request for an unsupported step */
-function stepOf({ type, args, filesHash }: Step, place: Place): [BuildStep, Place] {
+function toBuildStep({ type, args, filesHash }: Step, runAs: RunAs): [BuildStep, RunAs] {
   const [first = "", second = "", owner = "", mode = ""] = args ?? [];
   switch (type.toUpperCase()) {
     case "RUN": {
       const user = second === "" ? {} : { user: second };
-      return [{ type: "run", words: wordsOf(first, place), ...user }, place];
+      return [{ type: "run", words: toArgv(first, runAs), ...user }, runAs];
     }
     case "ENV":
-      return [{ type: "env", values: pairsOf(args ?? []) }, place];
+      return [{ type: "env", values: toPairs(args ?? []) }, runAs];
     case "WORKDIR": {
-      const folder = pathIn(place, first);
+      const folder = pathIn(runAs, first);
       return [
         { type: "workdir", path: folder },
-        { ...place, folder },
+        { ...runAs, folder },
       ];
     }
     case "USER":
       return [
         { type: "user", name: first, create: true },
-        { ...place, user: first },
+        { ...runAs, user: first },
       ];
     case "COPY": {
       const slash = second.endsWith("/") ? "/" : "";
       const copy = {
         type: "copy" as const,
-        upload: uploadNameOf(filesHash ?? ""),
-        sources: [folderOf(first)],
-        to: `${pathIn(place, second)}${slash}`,
+        upload: toUploadName(filesHash ?? ""),
+        sources: [wildcardBase(first)],
+        to: `${pathIn(runAs, second)}${slash}`,
         ...(owner === "" ? {} : { owner }),
         ...(mode === "" ? {} : { mode }),
       };
-      return [copy, place];
+      return [copy, runAs];
     }
     default:
       throw notOffered("steps", `has a step of the unknown type ${JSON.stringify(type)}`);
   }
 }
 
-function credentialsOf({ fromImageRegistry: registry }: StartBuild): Partial<BuildTemplateRequest> {
+function toCredentials({ fromImageRegistry: registry }: StartBuild): Partial<BuildTemplateRequest> {
   if (registry === undefined) return {};
   if (registry.type !== "registry") {
     const why = "must be of the type registry: log in, and give user and password";
@@ -158,29 +161,29 @@ function credentialsOf({ fromImageRegistry: registry }: StartBuild): Partial<Bui
  * @param inherited user and folder of the template that it begins with
  * @throws AppError invalid_request
  */
-export function buildRequestOf(body: StartBuild, inherited?: Place): BuildTemplateRequest {
+export function toBuildRequest(body: StartBuild, inherited?: RunAs): BuildTemplateRequest {
   const { fromImage, fromTemplate, steps = [], startCmd, readyCmd, force } = body;
   if ((fromImage === undefined) === (fromTemplate === undefined)) {
     throw notOffered("fromImage", "or fromTemplate is required, and not both");
   }
-  let place: Place = inherited ?? { user: DEFAULT_USER, folder: undefined };
+  let runAs: RunAs = inherited ?? { user: DEFAULT_USER, folder: undefined };
   const done: BuildStep[] = [];
   if (inherited === undefined) {
     done.push({ type: "user", name: DEFAULT_USER, create: true, at: "base" });
     done.push({ type: "workdir", path: "/", at: "base" });
   }
   for (const [index, step] of steps.entries()) {
-    const [translated, next] = stepOf(step, place);
+    const [translated, next] = toBuildStep(step, runAs);
     const forced = step.force === true ? { force: true } : {};
     done.push({ ...translated, ...forced, at: `step ${index + 1}` });
-    place = next;
+    runAs = next;
   }
   const command = startCmd === undefined || startCmd === "" ? undefined : startCmd;
   // Without a ready command, a server gets a fixed time to start.
   const ready = readyCmd || (command === undefined ? undefined : "sleep 20");
   const start = {
-    ...(command === undefined ? {} : { command: textOf(command, place) }),
-    ...(ready === undefined ? {} : { ready: textOf(readyWith(ready), place) }),
+    ...(command === undefined ? {} : { command: toShellText(command, runAs) }),
+    ...(ready === undefined ? {} : { ready: toShellText(readyWith(ready), runAs) }),
   };
   const isInherited = inherited !== undefined && Object.keys(start).length === 0;
   const base = fromImage === undefined ? { template: fromTemplate } : { image: fromImage };
@@ -188,6 +191,6 @@ export function buildRequestOf(body: StartBuild, inherited?: Place): BuildTempla
     stages: [{ ...base, at: "base", steps: done }],
     ...(isInherited ? {} : { start }),
     ...(force === true ? { force } : {}),
-    ...credentialsOf(body),
+    ...toCredentials(body),
   };
 }

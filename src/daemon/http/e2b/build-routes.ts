@@ -1,7 +1,7 @@
 /** Routes with which E2B's clients build templates. */
 import { z } from "zod";
 import {
-  guestSpecOf,
+  toGuestSpec,
   type JobInfo,
   type JobLogLine,
   type Services,
@@ -10,15 +10,15 @@ import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { uploadsOf } from "../v1/uploads.ts";
-import { bytesOf } from "../kit/upload.ts";
-import { bodyOf } from "./body.ts";
-import { buildRequestOf, startBuildSchema, uploadNameOf } from "./build-request.ts";
+import { requireUploads } from "../v1/uploads.ts";
+import { streamBody } from "../kit/upload.ts";
+import { readE2bBody } from "./body.ts";
+import { toBuildRequest, startBuildSchema, toUploadName } from "./build-request.ts";
 import { createFromCube, isCubeCreate } from "./cube-create.ts";
 import { cubeBuild, cubeBuildStatus, redoOfBuild } from "./cube-routes.ts";
 import { readCount } from "./query.ts";
 import type { E2bRoute } from "./route.ts";
-import { DEFAULT_TAG, findTemplate, ownNameOf, parseName } from "./templates.ts";
+import { DEFAULT_TAG, findTemplate, toOwnName, parseName } from "./templates.ts";
 
 const MEBIBYTES = "Mi";
 /** Entries of a build's log in one response. */
@@ -53,16 +53,16 @@ const reserve: E2bRoute = {
   async handle(deps, c) {
     if (await isCubeCreate(c)) return createFromCube(deps, c);
     const { services } = deps;
-    const body = await bodyOf(c, reserveSchema);
+    const body = await readE2bBody(c, reserveSchema);
     const given = body.name ?? body.alias ?? "";
     const { name, tag } = parseName(given);
     const isTagged = given.split("/").at(-1)?.includes(":") === true;
     const tags = [...new Set([...(isTagged ? [tag] : []), ...(body.tags ?? [])])];
     const all = tags.length === 0 ? [DEFAULT_TAG] : tags;
-    const own = ownNameOf(name, DEFAULT_TAG);
+    const own = toOwnName(name, DEFAULT_TAG);
     // Something has to be found by the bare name.
     const isNamed = own !== "" && (all.includes(DEFAULT_TAG) || !isKnown(services, own));
-    const others = all.filter((one) => one !== DEFAULT_TAG).map((one) => ownNameOf(name, one));
+    const others = all.filter((one) => one !== DEFAULT_TAG).map((one) => toOwnName(name, one));
     const { cpuCount, memoryMB, minFreeDiskMb } = body;
     const job = await services.templates.reserveBuild(callContext(c), {
       ...(isNamed ? { display_name: own } : {}),
@@ -80,7 +80,7 @@ const reserve: E2bRoute = {
 };
 
 /** The address by which the client has reached this node. */
-function originOf(c: AppContext): string {
+function requestOrigin(c: AppContext): string {
   const { incoming } = c.env ?? {};
   const isSecure = incoming !== undefined && "encrypted" in incoming.socket;
   const scheme = c.req.header("x-forwarded-proto")?.split(",")[0]?.trim();
@@ -95,10 +95,10 @@ const files: E2bRoute = {
   target: "local",
   ownership: "none",
   async handle(deps, c) {
-    const upload = uploadNameOf(param(c, "hash"));
-    const present = await uploadsOf(deps).has(upload);
+    const upload = toUploadName(param(c, "hash"));
+    const present = await requireUploads(deps).has(upload);
     const node = encodeURIComponent(deps.services.nodeId);
-    const url = `${originOf(c)}/e2b/uploads/${node}?permit=${deps.permits.give(upload)}`;
+    const url = `${requestOrigin(c)}/e2b/uploads/${node}?permit=${deps.permits.give(upload)}`;
     return json({ present, url }, 201);
   },
 };
@@ -113,7 +113,7 @@ const upload: E2bRoute = {
   upload: { type: "application/x-tar" },
   async handle(deps, c) {
     const name = deps.permits.take(c.req.query("permit") ?? "");
-    await uploadsOf(deps).receive(name, bytesOf(c), { isNamed: true });
+    await requireUploads(deps).receive(name, streamBody(c), { isNamed: true });
     return json({});
   },
 };
@@ -128,17 +128,17 @@ const start: E2bRoute = {
     const again = await redoOfBuild(deps, c);
     if (again !== undefined) return again;
     const { services } = deps;
-    const body = await bodyOf(c, startBuildSchema);
-    const request = buildRequestOf(body, placeOf(services, body.fromTemplate));
+    const body = await readE2bBody(c, startBuildSchema);
+    const request = toBuildRequest(body, inheritedRunAs(services, body.fromTemplate));
     await services.templates.build(request, callContext(c), param(c, "build"));
     return json({}, 202);
   },
 };
 
-function placeOf(services: Services, template: string | undefined) {
+function inheritedRunAs(services: Services, template: string | undefined) {
   if (template === undefined) return undefined;
   const { template_id } = findTemplate(services, template);
-  const { user = "root", workingDir } = guestSpecOf(services.templates.storedRequest(template_id));
+  const { user = "root", workingDir } = toGuestSpec(services.templates.storedRequest(template_id));
   return { user, folder: workingDir === "/" ? undefined : workingDir };
 }
 
@@ -149,16 +149,16 @@ const STATUS: Readonly<Record<string, string>> = {
   FAILED: "error",
 };
 
-const OF_BASE = new Set(["PULLING", "UNPACKING"]);
+const BASE_PHASES = new Set(["PULLING", "UNPACKING"]);
 
 /** Clients show the line of the user's program that belongs to the step. */
-function reasonOf({ error_message: message, phase }: JobInfo) {
+function failureReason({ error_message: message, phase }: JobInfo) {
   const [prefix = "", step] = /^(?:base|step (\d+)): /.exec(message) ?? [];
-  const place = step ?? (prefix !== "" || OF_BASE.has(phase) ? "base" : "finalize");
-  return { step: place, message: message.slice(prefix.length), logEntries: [] };
+  const failedStep = step ?? (prefix !== "" || BASE_PHASES.has(phase) ? "base" : "finalize");
+  return { step: failedStep, message: message.slice(prefix.length), logEntries: [] };
 }
 
-const entryOf = ({ at, level, message }: JobLogLine) => ({ timestamp: at, level, message });
+const toLogEntry = ({ at, level, message }: JobLogLine) => ({ timestamp: at, level, message });
 
 const status: E2bRoute = {
   method: "get",
@@ -171,18 +171,18 @@ const status: E2bRoute = {
     const limit = Math.min(readCount(c, "limit") ?? MAX_ENTRIES, MAX_ENTRIES);
     const offset = readCount(c, "logsOffset") ?? 0;
     const lines = await buildLogs.read(services, job.job_id, { offset, limit });
-    const logEntries = lines.map(entryOf);
+    const logEntries = lines.map(toLogEntry);
     // E2B's clients ask for the log with the status, and know the status `waiting`.
     const isE2b = c.req.query("logsOffset") !== undefined;
-    const shown = isE2b ? STATUS[job.status] : cubeBuildStatus(job);
+    const view = isE2b ? STATUS[job.status] : cubeBuildStatus(job);
     return json({
       templateID: job.template_id,
       buildID: job.job_id,
-      status: shown,
+      status: view,
       ...cubeBuild(job),
       logs: logEntries.map(({ message }) => message),
       logEntries,
-      ...(job.status === "FAILED" ? { reason: reasonOf(job) } : {}),
+      ...(job.status === "FAILED" ? { reason: failureReason(job) } : {}),
     });
   },
 };
@@ -196,13 +196,16 @@ const assign: E2bRoute = {
   target: "local",
   ownership: "none",
   async handle({ services }, c) {
-    const { target, tags } = await bodyOf(c, z.object({ target: z.string(), tags: tagsSchema }));
+    const { target, tags } = await readE2bBody(
+      c,
+      z.object({ target: z.string(), tags: tagsSchema }),
+    );
     const template = findTemplate(services, target);
     const { name } = parseName(target);
     const base = name === template.template_id ? template.display_name || name : name;
     for (const tag of tags) {
       const request = { template_id: template.template_id };
-      await services.tags.promote(ownNameOf(base, tag), request, callContext(c));
+      await services.tags.promote(toOwnName(base, tag), request, callContext(c));
     }
     return json({ buildID: template.job_id, tags }, 201);
   },
@@ -215,9 +218,9 @@ const unassign: E2bRoute = {
   target: "local",
   ownership: "none",
   async handle({ services }, c) {
-    const { name, tags } = await bodyOf(c, z.object({ name: z.string(), tags: tagsSchema }));
+    const { name, tags } = await readE2bBody(c, z.object({ name: z.string(), tags: tagsSchema }));
     for (const tag of tags) {
-      await services.tags.delete(ownNameOf(parseName(name).name, tag), callContext(c));
+      await services.tags.delete(toOwnName(parseName(name).name, tag), callContext(c));
     }
     return new Response(null, { status: 204 });
   },
@@ -232,7 +235,7 @@ const listTags: E2bRoute = {
   handle({ services }, c) {
     const template = findTemplate(services, param(c));
     const { name } = parseName(param(c));
-    const base = ownNameOf(
+    const base = toOwnName(
       name === template.template_id ? template.display_name : name,
       DEFAULT_TAG,
     );
@@ -244,8 +247,8 @@ const listTags: E2bRoute = {
         const isOwn = tag.name === base || tag.name.startsWith(`${base}-`);
         if (!isOwn || base === "" || !isKnown(services, tag.template_id)) continue;
         const { job_id: buildID } = services.templates.get(tag.template_id);
-        const shown = tag.name === base ? DEFAULT_TAG : tag.name.slice(base.length + 1);
-        found.push({ tag: shown, buildID, createdAt: tag.updated_at });
+        const view = tag.name === base ? DEFAULT_TAG : tag.name.slice(base.length + 1);
+        found.push({ tag: view, buildID, createdAt: tag.updated_at });
       }
       next = page.next_token;
     } while (next !== undefined);

@@ -9,12 +9,12 @@ import {
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
 import { invalidField } from "../kit/response.ts";
-import { notOffered, refuseOthers } from "./body.ts";
+import { notOffered, rejectUnknownFields } from "./body.ts";
 
 /** Timeout of a sandbox whose client sets none. */
 export const DEFAULT_TIMEOUT_S = 300;
 /** Default timeout of the unversioned route. */
-export const FORMER_TIMEOUT_S = 15;
+export const UNVERSIONED_TIMEOUT_S = 15;
 
 const rules = z.array(z.string());
 const networkSchema = z.looseObject({
@@ -52,7 +52,7 @@ const OWN_NAMES = { allow_out: "allowOut", deny_out: "denyOut" } as const;
  * @param parent path of the rules in the request
  * @throws AppError invalid_request with E2B's names of the fields
  */
-export function networkOf(
+export function toNetworkConfig(
   { allowOut, denyOut }: { allowOut?: string[] | null; denyOut?: string[] | null },
   allowInternet: boolean | undefined,
   parent = "",
@@ -76,13 +76,13 @@ export function networkOf(
 }
 
 /** @throws AppError invalid_request naming an unsupported field */
-export function runRequestOf(body: CreateBody, templateId: string): RunSandboxRequest {
+export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRequest {
   const { network = {}, autoPause = false } = body;
   if (body.autoPauseMemory === false) {
     throw notOffered("autoPauseMemory", "must be true: a paused sandbox always keeps its memory");
   }
-  refuseOthers(network, Object.keys(networkSchema.shape), "network/");
-  const config = networkOf(network, body.allow_internet_access, "/network");
+  rejectUnknownFields(network, Object.keys(networkSchema.shape), "network/");
+  const config = toNetworkConfig(network, body.allow_internet_access, "/network");
   const env = body.envVars ?? body.envs;
   return {
     template_id: templateId,

@@ -10,13 +10,13 @@ import {
   type CreateFromImageRequest,
 } from "../../../domain/index.ts";
 import { invalidFields, json } from "../kit/response.ts";
-import { textOf } from "../kit/body.ts";
+import { readBodyText } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
-import { bodyOf, notOffered } from "./body.ts";
+import { readE2bBody, notOffered } from "./body.ts";
 import { cubeJob } from "./cube-views.ts";
 import type { E2bDeps } from "./route.ts";
-import { DEFAULT_TAG, ownNameOf, parseName } from "./templates.ts";
+import { DEFAULT_TAG, toOwnName, parseName } from "./templates.ts";
 
 const text = z.string();
 const texts = z.array(text);
@@ -58,7 +58,7 @@ const OWN_FIELDS = ["image", "writableLayerSize", "exposedPorts", "instanceType"
 /** Reports whether the body is that of a client of CubeSandbox. */
 export async function isCubeCreate(c: AppContext): Promise<boolean> {
   try {
-    const body = JSON.parse(await textOf(c)) as unknown;
+    const body = JSON.parse(await readBodyText(c)) as unknown;
     return typeof body === "object" && body !== null && OWN_FIELDS.some((name) => name in body);
   } catch {
     // The handler that validates the body reports the error.
@@ -69,19 +69,19 @@ export async function isCubeCreate(c: AppContext): Promise<boolean> {
 const DEFAULT_WRITABLE = "1Gi";
 const DEFAULT_PROBE_PATH = "/health";
 
-function variableOf(line: string, index: number) {
+function parseVariable(line: string, index: number) {
   const at = line.indexOf("=");
   if (at > 0) return { key: line.slice(0, at), value: line.slice(at + 1) };
   throw notOffered(`env/${index}`, "must be written as KEY=VALUE");
 }
 
-function overridesOf(body: CreateBody): CreateFromImageRequest["container_overrides"] {
+function toOverrides(body: CreateBody): CreateFromImageRequest["container_overrides"] {
   const { cpu, memory, env, command, args, dns } = body;
   const probePort = body.probePort ?? body.exposedPorts?.[0];
   return {
     ...(command === undefined ? {} : { command }),
     ...(args === undefined ? {} : { args }),
-    ...(env === undefined ? {} : { envs: env.map(variableOf) }),
+    ...(env === undefined ? {} : { envs: env.map(parseVariable) }),
     ...(dns === undefined ? {} : { dns_config: { servers: dns } }),
     resources: {
       ...(cpu === undefined ? {} : { cpu: `${cpu}m` }),
@@ -102,7 +102,7 @@ function overridesOf(body: CreateBody): CreateFromImageRequest["container_overri
   };
 }
 
-function requestOf(body: CreateBody): Record<string, unknown> {
+function toImageRequest(body: CreateBody): Record<string, unknown> {
   const { allowInternetAccess, allowOut, denyOut } = body;
   const network = {
     ...(allowInternetAccess === undefined ? {} : { allow_internet_access: allowInternetAccess }),
@@ -112,7 +112,7 @@ function requestOf(body: CreateBody): Record<string, unknown> {
   const { name } = parseName(body.name ?? body.alias ?? "");
   return {
     source_image_ref: body.image,
-    display_name: name === "" ? undefined : ownNameOf(name, DEFAULT_TAG),
+    display_name: name === "" ? undefined : toOwnName(name, DEFAULT_TAG),
     writable_layer_size: body.writableLayerSize ?? DEFAULT_WRITABLE,
     instance_type: body.instanceType,
     network_type: body.networkType,
@@ -123,7 +123,7 @@ function requestOf(body: CreateBody): Record<string, unknown> {
     enable_ivshmem: body.enableIvshmem,
     with_cube_ca: body.withCubeCA ?? body.with_cube_ca,
     cube_network_config: Object.keys(network).length === 0 ? undefined : network,
-    container_overrides: overridesOf(body),
+    container_overrides: toOverrides(body),
   };
 }
 
@@ -149,25 +149,25 @@ const CLIENT_NAMES: Readonly<Record<string, string>> = {
 };
 const OWN_NAMES = new RegExp(Object.keys(CLIENT_NAMES).join("|"), "g");
 
-const inClientWords = (words: string): string =>
-  words.replaceAll(OWN_NAMES, (name) => CLIENT_NAMES[name] ?? name);
+const withClientNames = (text: string): string =>
+  text.replaceAll(OWN_NAMES, (name) => CLIENT_NAMES[name] ?? name);
 
 /** Returns a validation error with the client's names of the fields; other errors as they are. */
 function toClient(error: unknown): unknown {
   if (!isAppError(error, "invalid_request")) return error;
   const errors = (error.meta.errors ?? []).map(({ pointer, detail }) => ({
-    pointer: inClientWords(pointer),
-    detail: inClientWords(detail),
+    pointer: withClientNames(pointer),
+    detail: withClientNames(detail),
   }));
   const meta = { ...error.meta, errors };
-  return new AppError("invalid_request", inClientWords(error.message), { meta, cause: error });
+  return new AppError("invalid_request", withClientNames(error.message), { meta, cause: error });
 }
 
 /** Responds with the job at once. @throws AppError as `createFromImage` */
 export async function createFromCube(deps: E2bDeps, c: AppContext): Promise<Response> {
-  const body = await bodyOf(c, createSchema);
+  const body = await readE2bBody(c, createSchema);
   try {
-    const wanted = createFromImageSchema.safeParse(requestOf(body));
+    const wanted = createFromImageSchema.safeParse(toImageRequest(body));
     if (!wanted.success) throw invalidFields(wanted.error, "the request body");
     return json(
       cubeJob(await deps.services.templates.createFromImage(wanted.data, callContext(c))),

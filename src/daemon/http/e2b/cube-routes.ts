@@ -5,11 +5,11 @@
 import { z } from "zod";
 import { AppError, isAppError, type JobInfo, type Services } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { textOf } from "../kit/body.ts";
+import { readBodyText } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { bodyOf, notOffered } from "./body.ts";
+import { readE2bBody, notOffered } from "./body.ts";
 import { cubeCompat, cubeJob } from "./cube-views.ts";
 import { readCount } from "./query.ts";
 import type { E2bDeps, E2bRoute } from "./route.ts";
@@ -56,7 +56,7 @@ const redoSchema = z.looseObject({
  * invalid_request for a Dockerfile, which E2B's first CLI sent here
  */
 async function redo({ services }: E2bDeps, c: AppContext): Promise<Response> {
-  const text = await textOf(c);
+  const text = await readBodyText(c);
   const body = redoSchema.safeParse(text.trim() === "" ? {} : parsed(text));
   if (!body.success) throw notOffered("nodes", "must be a list of node ids or addresses");
   const { distribution_scope, nodes, failed_only, failedOnly, dockerfile } = body.data;
@@ -122,7 +122,7 @@ function isReserved(services: Services, jobId: string): boolean {
  * @returns undefined for a request of E2B's clients
  */
 export async function redoOfBuild(deps: E2bDeps, c: AppContext): Promise<Response | undefined> {
-  const text = (await textOf(c)).trim();
+  const text = (await readBodyText(c)).trim();
   if (text !== "" && text !== "{}" && text !== "null") return undefined;
   return isReserved(deps.services, param(c, "build")) ? undefined : redo(deps, c);
 }
@@ -174,7 +174,7 @@ const rollback: E2bRoute = {
   ownership: "none",
   async handle({ services }, c) {
     const schema = z.object({ snapshotID: z.string().trim().min(1, "must not be blank").max(256) });
-    const { snapshotID } = await bodyOf(c, schema);
+    const { snapshotID } = await readE2bBody(c, schema);
     const id = param(c);
     // Other sandboxes may have snapshots with the same name.
     const named = snapshotsNamed(services, snapshotID);

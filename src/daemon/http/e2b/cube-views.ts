@@ -38,18 +38,18 @@ export const cubeTemplate = (template: TemplateInfo) => ({
 
 /** CubeSandbox's fields of a single template, with its replicas and its sandbox request. */
 export function cubeDetail(services: Services, template: TemplateInfo) {
-  const shown = { ...cubeTemplate(template), replicas: template.replicas };
+  const view = { ...cubeTemplate(template), replicas: template.replicas };
   let request: SandboxRequest;
   try {
     request = services.templates.storedRequest(template.template_id);
   } catch {
     // Its first build is still running.
-    return shown;
+    return view;
   }
   const { network_type: networkType, cube_network_config: network } = request;
   const allowed = network?.allow_internet_access;
   return {
-    ...shown,
+    ...view,
     createRequest: request,
     ...known({ networkType }),
     ...(allowed === undefined ? {} : { allowInternetAccess: allowed }),
@@ -65,7 +65,7 @@ export const cubeSnapshot = (one: SnapshotInfo) => ({
   }),
 });
 
-const cellOf = (cell: TemplateCompatMatrix["templates"][number]["nodes"][number]) => ({
+const cellView = (cell: TemplateCompatMatrix["templates"][number]["nodes"][number]) => ({
   nodeID: cell.node_id,
   compatStatus: cell.compat_status,
   ...known({
@@ -79,17 +79,17 @@ const cellOf = (cell: TemplateCompatMatrix["templates"][number]["nodes"][number]
   }),
 });
 
-const rowOf = (row: TemplateCompatMatrix["templates"][number]) => ({
+const rowView = (row: TemplateCompatMatrix["templates"][number]) => ({
   templateID: row.template_id,
   ...known({ instanceType: row.instance_type }),
   overall: row.overall,
-  nodes: row.nodes.map(cellOf),
+  nodes: row.nodes.map(cellView),
 });
 
 /** Responds with the whole matrix. */
 export function cubeCompat(services: Pick<Services, "compat">): Response {
   const { summary } = services.compat.matrix({ limit: 1 });
-  return wholeList(matrixPages(services), rowOf, (templates) => ({
+  return wholeList(matrixPages(services), rowView, (templates) => ({
     summary: {
       // Snapshots have rows as well.
       staleTemplates: summary.stale_templates + (summary.stale_snapshots ?? 0),

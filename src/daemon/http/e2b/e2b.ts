@@ -9,7 +9,7 @@ import { buildRoutes } from "./build-routes.ts";
 import { cubeCompatRoutes, cubeRoutes } from "./cube-routes.ts";
 import { LogLines } from "./log-lines.ts";
 import { MetricsHistory } from "./metrics-history.ts";
-import { refuse } from "./error-response.ts";
+import { e2bErrorResponse } from "./error-response.ts";
 import { isE2bClient, register, type E2bRoute } from "./route.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
 import { templateRoutes } from "./template-routes.ts";
@@ -29,7 +29,7 @@ export const isE2bPath = (path: string): boolean =>
   path === E2B_BASE || path.startsWith(`${E2B_BASE}/`);
 
 /** Returns the path for the router: at `api.DOMAIN` it has no prefix of its own. */
-export function createPathOf(allowedHosts: readonly string[]): (request: Request) => string {
+export function createGetPath(allowedHosts: readonly string[]): (request: Request) => string {
   const domains = createSandboxDomains(allowedHosts);
   return (request) => {
     const path = getPath(request);
@@ -39,25 +39,25 @@ export function createPathOf(allowedHosts: readonly string[]): (request: Request
 }
 
 /** Name and version of the client, for the log. */
-const clientOf = (c: AppContext): string =>
+const describeClient = (c: AppContext): string =>
   c.req.header("user-agent") ?? c.req.header("package_version") ?? "unknown";
 
 /** Reports whether the response is for one of E2B's clients, which may have a wrong path. */
 export const isForE2b = (c: AppContext): boolean => isE2bPath(c.req.path) || isE2bClient(c);
 
 /** Responds with 404 for a route that is not served, which a newer client may need. */
-export function refuseUnknown(c: AppContext, log: Log): Response {
+export function unknownRouteResponse(c: AppContext, log: Log): Response {
   const { method, path } = c.req;
   log.warn("a client of E2B asked for a route that is not served", {
     method,
     path,
-    client: clientOf(c),
+    client: describeClient(c),
     sdk_version: c.req.header("package_version"),
   });
   const route = `${method} ${path.replace(E2B_BASE, "")}`;
   const error = new AppError("not_found", `${route} is not served here`);
   c.set("failure", error);
-  return refuse(error);
+  return e2bErrorResponse(error);
 }
 
 export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {

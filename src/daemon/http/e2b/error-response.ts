@@ -6,7 +6,7 @@ import type { ErrorCode } from "../../../domain/index.ts";
 import { json, toAppError } from "../kit/response.ts";
 
 /** Transient errors after which nothing was created, so that a retry is safe. */
-const WORTH_REPEATING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+const RETRYABLE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "no_capacity",
   "daemon_draining",
   "too_many_requests",
@@ -22,17 +22,17 @@ export interface E2bError {
 
 const hintIn = (hint: unknown): string => (typeof hint === "string" ? `; ${hint}` : "");
 
-export function errorOf(error: unknown): E2bError {
+export function toE2bError(error: unknown): E2bError {
   const { code, message, meta, row } = toAppError(error);
   return { code: row.status, message: `${message}${hintIn(meta["hint"])}`, error_code: code };
 }
 
-export function refuse(error: unknown): Response {
+export function e2bErrorResponse(error: unknown): Response {
   const known = toAppError(error);
   const { status } = known.row;
-  const again = WORTH_REPEATING.has(known.code);
+  const again = RETRYABLE.has(known.code);
   const seconds = known.meta["retry_after_s"];
-  return json(errorOf(known), status, {
+  return json(toE2bError(known), status, {
     ...(again || status >= 500 || status === 429 ? { "should-retry": String(again) } : {}),
     ...(again ? { "retry-after": typeof seconds === "number" ? String(seconds) : "1" } : {}),
   });

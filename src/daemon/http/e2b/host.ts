@@ -1,7 +1,7 @@
 /** The host name by which a client of E2B reaches the daemon, and the domain of its sandboxes. */
 import { isIP } from "node:net";
 import { hostName } from "../middleware/host.ts";
-import { CLIENT_HOST_HEADER, doorOf, type AppContext } from "../kit/ports.ts";
+import { CLIENT_HOST_HEADER, listenerKind, type AppContext } from "../kit/ports.ts";
 
 const API = "api.";
 
@@ -12,8 +12,8 @@ const LOCAL_DOMAIN = "sandbox.localhost";
  * Browsers and curl resolve every name below `localhost` by themselves, so these serve clients that
  * have used an address.
  */
-export function domainOf(c: AppContext): string {
-  const passed = doorOf(c) === "member" ? c.req.header(CLIENT_HOST_HEADER) : undefined;
+export function sandboxDomain(c: AppContext): string {
+  const passed = listenerKind(c) === "member" ? c.req.header(CLIENT_HOST_HEADER) : undefined;
   const header = (passed ?? c.req.header("host") ?? "").toLowerCase();
   const name = hostName(header);
   const port = /:\d+$/.exec(header)?.[0] ?? "";

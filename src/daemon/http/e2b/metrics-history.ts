@@ -92,11 +92,11 @@ export class MetricsHistory {
   }
 }
 
-const secondsOf = (stats: SandboxStats): number => Math.floor(Date.parse(stats.at) / 1_000);
+const unixSeconds = (stats: SandboxStats): number => Math.floor(Date.parse(stats.at) / 1_000);
 
 export const metricView = (stats: SandboxStats) => ({
   timestamp: stats.at,
-  timestampUnix: secondsOf(stats),
+  timestampUnix: unixSeconds(stats),
   cpuCount: stats.cpu_count,
   cpuUsedPct: stats.cpu_used_pct ?? 0,
   memUsed: stats.memory_used_bytes ?? 0,

@@ -21,8 +21,8 @@ export function readTime(c: AppContext, name: string): number | undefined {
 }
 
 /** @throws AppError invalid_request */
-export function readPage(c: AppContext, most: number = LIMITS.pageDefault) {
-  const limit = Math.min(Math.max(1, readCount(c, "limit") ?? most), most);
+export function readPage(c: AppContext, max: number = LIMITS.pageDefault) {
+  const limit = Math.min(Math.max(1, readCount(c, "limit") ?? max), max);
   const next = c.req.query("nextToken");
   return { limit, ...(next ? { next_token: next } : {}) };
 }

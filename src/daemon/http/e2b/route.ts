@@ -33,7 +33,7 @@ export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): voi
 export const isE2bClient = (c: AppContext): boolean => c.req.header("publisher") === "e2b";
 
 /** The version in the request's path: 1 without one. */
-export const versionOf = (c: AppContext): number =>
+export const apiVersion = (c: AppContext): number =>
   Number(c.req.param("version")?.slice("v".length) ?? 1);
 
 /** Headers for a page of a list. Clients read the next page's token from a header. */

@@ -12,22 +12,22 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { doorOf, type AppContext } from "../kit/ports.ts";
+import { listenerKind, type AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { bodyOf, notOffered } from "./body.ts";
+import { readE2bBody, notOffered } from "./body.ts";
 import {
   createSchema,
   DEFAULT_TIMEOUT_S,
-  FORMER_TIMEOUT_S,
-  networkOf,
-  runRequestOf,
+  UNVERSIONED_TIMEOUT_S,
+  toNetworkConfig,
+  toRunRequest,
   updateNetworkSchema,
 } from "./create-request.ts";
 import { readPage, readTime } from "./query.ts";
-import { errorOf } from "./error-response.ts";
-import { pageHeaders, versionOf, type E2bDeps, type E2bRoute } from "./route.ts";
-import { answerWithNamed, assertNetworkRules, nameOfKey, startSandbox } from "./start.ts";
+import { toE2bError } from "./error-response.ts";
+import { pageHeaders, apiVersion, type E2bDeps, type E2bRoute } from "./route.ts";
+import { respondWithNamed, assertNetworkRules, idempotentName, startSandbox } from "./start.ts";
 import { findTemplate } from "./templates.ts";
 import { infoView, sandboxView } from "./views.ts";
 
@@ -53,13 +53,13 @@ const create: E2bRoute = {
   target: "local",
   ownership: "none",
   async handle(deps, c) {
-    const body = await bodyOf(c, createSchema);
-    const version = versionOf(c);
+    const body = await readE2bBody(c, createSchema);
+    const version = apiVersion(c);
     const template = findTemplate(deps.services, body.templateID);
-    const timeout = body.timeout ?? (version > 1 ? DEFAULT_TIMEOUT_S : FORMER_TIMEOUT_S);
-    const name = doorOf(c) === "member" ? c.req.query("name") : nameOfKey(c, body);
+    const timeout = body.timeout ?? (version > 1 ? DEFAULT_TIMEOUT_S : UNVERSIONED_TIMEOUT_S);
+    const name = listenerKind(c) === "member" ? c.req.query("name") : idempotentName(c, body);
     const wanted = {
-      ...runRequestOf({ ...body, timeout }, template.template_id),
+      ...toRunRequest({ ...body, timeout }, template.template_id),
       ...(name === undefined ? {} : { name }),
     };
     const path = `/e2b/sandboxes${name === undefined ? "" : `?name=${name}`}`;
@@ -67,8 +67,8 @@ const create: E2bRoute = {
       return await startSandbox(deps, c, { wanted, path, body: { ...body, timeout } });
     } catch (error) {
       const isRepeated = name !== undefined && isAppError(error, "sandbox_already_exists");
-      if (!isRepeated || doorOf(c) === "member") throw error;
-      return answerWithNamed(deps, c, name);
+      if (!isRepeated || listenerKind(c) === "member") throw error;
+      return respondWithNamed(deps, c, name);
     }
   },
 };
@@ -86,14 +86,16 @@ function labelsIn(metadata: string | undefined): string[] {
   return pairs.map(([key, value]) => `${decoded(key)}=${decoded(value)}`);
 }
 
-const STATUS_OF = { running: "RUNNING", paused: "PAUSED" } as const;
+const STATUS_BY_STATE = { running: "RUNNING", paused: "PAUSED" } as const;
 
 /** @throws AppError invalid_request */
-function filterOf({ services }: E2bDeps, c: AppContext): SandboxFilter | undefined {
+function readFilter({ services }: E2bDeps, c: AppContext): SandboxFilter | undefined {
   const states = c.req.queries("state")?.flatMap((text) => text.split(",")) ?? [];
-  const known = states.filter((state): state is keyof typeof STATUS_OF => state in STATUS_OF);
+  const known = states.filter(
+    (state): state is keyof typeof STATUS_BY_STATE => state in STATUS_BY_STATE,
+  );
   if (known.length < states.length) throw notOffered("state", "must be running or paused");
-  const both = versionOf(c) > 1 ? (["running", "paused"] as const) : (["running"] as const);
+  const both = apiVersion(c) > 1 ? (["running", "paused"] as const) : (["running"] as const);
   const order = c.req.query("order") ?? "desc";
   if (order !== "asc" && order !== "desc") throw notOffered("order", "must be asc or desc");
   const after = readTime(c, "startedAfter");
@@ -107,7 +109,7 @@ function filterOf({ services }: E2bDeps, c: AppContext): SandboxFilter | undefin
   }
   return {
     cluster: true,
-    statuses: (known.length === 0 ? both : known).map((state) => STATUS_OF[state]),
+    statuses: (known.length === 0 ? both : known).map((state) => STATUS_BY_STATE[state]),
     labels: labelsIn(c.req.query("metadata")),
     oldest_first: order === "asc",
     ...(template === undefined ? {} : { template }),
@@ -124,7 +126,7 @@ const list: E2bRoute = {
   target: "local",
   ownership: "none",
   async handle(deps, c) {
-    const filter = filterOf(deps, c);
+    const filter = readFilter(deps, c);
     if (filter === undefined) return json([]);
     const caller = c.get("caller");
     const found: SandboxInfo[] = [];
@@ -169,7 +171,7 @@ const setTimeout: E2bRoute = {
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
-    const { timeout } = await bodyOf(c, z.object({ timeout: sandboxTimeoutS }));
+    const { timeout } = await readE2bBody(c, z.object({ timeout: sandboxTimeoutS }));
     const { sandbox_id } = sandboxFor(deps, c);
     await deps.services.sandboxes.setTimeout(sandbox_id, { timeout_s: timeout });
     return empty();
@@ -183,8 +185,8 @@ const refresh: E2bRoute = {
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
-    const schema = z.object({ duration: sandboxTimeoutS.default(FORMER_TIMEOUT_S) });
-    const { duration } = await bodyOf(c, schema);
+    const schema = z.object({ duration: sandboxTimeoutS.default(UNVERSIONED_TIMEOUT_S) });
+    const { duration } = await readE2bBody(c, schema);
     const { sandbox_id } = sandboxFor(deps, c);
     await deps.services.sandboxes.setTimeout(sandbox_id, {
       timeout_s: duration,
@@ -211,7 +213,7 @@ const connect = (path: string): E2bRoute => ({
   ownership: "sandbox",
   async handle(deps, c) {
     const schema = z.object({ timeout: sandboxTimeoutS.default(DEFAULT_TIMEOUT_S), memory });
-    const body = await bodyOf(c, schema.extend({ autoPause: z.boolean().optional() }));
+    const body = await readE2bBody(c, schema.extend({ autoPause: z.boolean().optional() }));
     assertWithMemory(body);
     const { sandbox_id } = sandboxFor(deps, c);
     const request = { timeout_s: body.timeout };
@@ -229,7 +231,7 @@ const pause: E2bRoute = {
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
-    assertWithMemory(await bodyOf(c, z.object({ memory })));
+    assertWithMemory(await readE2bBody(c, z.object({ memory })));
     const { sandbox_id } = sandboxFor(deps, c);
     await deps.services.sandboxes.pause(sandbox_id, callContext(c));
     return empty();
@@ -247,19 +249,19 @@ const fork: E2bRoute = {
       count: z.number().int().min(1).max(MAX_FORKS).default(1),
       timeout: sandboxTimeoutS.min(1).default(DEFAULT_TIMEOUT_S),
     });
-    const { count, timeout } = await bodyOf(c, schema);
+    const { count, timeout } = await readE2bBody(c, schema);
     const { sandbox_id } = sandboxFor(deps, c);
     const request = { count, timeout_s: timeout };
     const forks = await deps.services.sandboxes.fork(sandbox_id, request, callContext(c));
-    const shown = forks.map(async ({ sandbox, error }) => {
+    const view = forks.map(async ({ sandbox, error }) => {
       if (sandbox !== undefined) {
         deps.metricsHistory.follow(sandbox.sandbox_id);
         return { sandbox: await sandboxView(c, sandbox, deps) };
       }
       const { code = "internal", detail } = error ?? {};
-      return { error: errorOf(new AppError(isErrorCode(code) ? code : "internal", detail)) };
+      return { error: toE2bError(new AppError(isErrorCode(code) ? code : "internal", detail)) };
     });
-    return json(await Promise.all(shown), 201);
+    return json(await Promise.all(view), 201);
   },
 };
 
@@ -270,8 +272,8 @@ const network: E2bRoute = {
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
-    const body = await bodyOf(c, updateNetworkSchema);
-    const rules = networkOf(body, body.allow_internet_access) ?? {};
+    const body = await readE2bBody(c, updateNetworkSchema);
+    const rules = toNetworkConfig(body, body.allow_internet_access) ?? {};
     const { sandbox_id } = sandboxFor(deps, c);
     assertNetworkRules(deps, "network");
     await deps.services.sandboxes.setNetwork(sandbox_id, rules, callContext(c));

@@ -13,7 +13,7 @@ import {
 import { json } from "../kit/response.ts";
 import { connectionLost, requestMember } from "../forward/client.ts";
 import { forwardingContext } from "../forward/forwarded-caller.ts";
-import { doorOf, type AppContext, type RouteDeps } from "../kit/ports.ts";
+import { listenerKind, type AppContext, type RouteDeps } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
 import { notOffered } from "./body.ts";
 import type { E2bError } from "./error-response.ts";
@@ -21,7 +21,7 @@ import type { E2bDeps } from "./route.ts";
 import { sandboxView } from "./views.ts";
 
 /** Errors after which another node may still succeed. */
-const OF_THIS_NODE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+const NODE_SPECIFIC_ERRORS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "no_capacity",
   "template_has_no_ready_replica",
   "template_stale_needs_redo",
@@ -30,15 +30,17 @@ const OF_THIS_NODE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "peer_unreachable",
 ]);
 
-interface Answered {
+interface NodeResponse {
   readonly status: number;
   readonly body: string;
 }
 
 /** Returns the error in a node's response, if another node may still succeed. */
-function refusalIn(body: string): AppError | undefined {
+function parseNodeError(body: string): AppError | undefined {
   const { error_code: code = "", message } = JSON.parse(body) as Partial<E2bError>;
-  return isErrorCode(code) && OF_THIS_NODE.has(code) ? new AppError(code, message) : undefined;
+  return isErrorCode(code) && NODE_SPECIFIC_ERRORS.has(code)
+    ? new AppError(code, message)
+    : undefined;
 }
 
 /**
@@ -46,12 +48,12 @@ function refusalIn(body: string): AppError | undefined {
  * @throws AppError peer_unreachable; wire_invalid when nobody knows whether it was carried out;
  *   errors after which another node may still succeed
  */
-async function askNode(
+async function postToNode(
   { relay, services }: Pick<RouteDeps, "relay" | "services">,
   c: AppContext,
   nodeId: string,
   { path, body }: { readonly path: string; readonly body: unknown },
-): Promise<Answered> {
+): Promise<NodeResponse> {
   if (relay === undefined) throw new AppError("peer_unreachable", `no way to node ${nodeId}`);
   const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
   // Not peer_unreachable: the sandbox may have been started, so no other node must be tried.
@@ -66,19 +68,19 @@ async function askNode(
     signal: c.req.raw.signal,
     lostResponseCode,
   });
-  const answered = {
+  const nodeResponse = {
     status: response.statusCode ?? 502,
     body: await text(response).catch((cause: unknown) => {
       throw connectionLost(nodeId, lostResponseCode, cause);
     }),
   };
-  const refusal = refusalIn(answered.body);
-  if (refusal !== undefined) throw refusal;
+  const nodeError = parseNodeError(nodeResponse.body);
+  if (nodeError !== undefined) throw nodeError;
   c.set("passedOn", true);
-  return answered;
+  return nodeResponse;
 }
 
-const answerOf = ({ status, body }: Answered, asStatus = status): Response =>
+const toResponse = ({ status, body }: NodeResponse, asStatus = status): Response =>
   json(JSON.parse(body), asStatus, asStatus >= 500 ? { "should-retry": "false" } : {});
 
 /** Nodes on which the template can be started, in any order. */
@@ -120,7 +122,8 @@ async function startHere(deps: E2bDeps, c: AppContext, wanted: RunSandboxRequest
   return json(await sandboxView(c, sandbox, deps), 201, headers);
 }
 
-const isOfThisNode = (error: unknown): boolean => isAppError(error) && OF_THIS_NODE.has(error.code);
+const isNodeSpecific = (error: unknown): boolean =>
+  isAppError(error) && NODE_SPECIFIC_ERRORS.has(error.code);
 
 /**
  * Starts a sandbox on this node, or else on another that has capacity.
@@ -133,16 +136,16 @@ export async function startSandbox(
   { wanted, path, body }: { wanted: RunSandboxRequest; path: string; body: unknown },
 ): Promise<Response> {
   const { services } = deps;
-  if (doorOf(c) === "member") return startHere(deps, c, wanted);
+  if (listenerKind(c) === "member") return startHere(deps, c, wanted);
   const others = holders(services, wanted.template_id);
   const isHere = others.includes(services.nodeId) || others.length === 0;
-  let refused: unknown;
+  let firstError: unknown;
   if (isHere) {
     try {
       return await startHere(deps, c, wanted);
     } catch (error) {
-      if (!isOfThisNode(error)) throw error;
-      refused = error;
+      if (!isNodeSpecific(error)) throw error;
+      firstError = error;
     }
   }
   const [start = 0] = deps.random.bytes(1);
@@ -150,22 +153,22 @@ export async function startSandbox(
     ...others.slice(start % others.length),
     ...others.slice(0, start % others.length),
   ];
-  const named = isAppError(refused) ? refused.meta["node_id"] : undefined;
+  const named = isAppError(firstError) ? firstError.meta["node_id"] : undefined;
   const order = new Set([...(typeof named === "string" ? [named] : []), ...turned]);
   order.delete(services.nodeId);
   for (const nodeId of order) {
     try {
-      return answerOf(await askNode(deps, c, nodeId, { path, body }));
+      return toResponse(await postToNode(deps, c, nodeId, { path, body }));
     } catch (error) {
-      if (!isOfThisNode(error)) throw error;
-      refused ??= error;
+      if (!isNodeSpecific(error)) throw error;
+      firstError ??= error;
     }
   }
-  throw refused;
+  throw firstError;
 }
 
 /** The name of a sandbox that was started with an idempotency key, equal at every node. */
-export function nameOfKey(c: AppContext, body: unknown): string | undefined {
+export function idempotentName(c: AppContext, body: unknown): string | undefined {
   const key = c.req.header("idempotency-key");
   if (key === undefined) return undefined;
   const parts = JSON.stringify([c.get("actor"), key, body]);
@@ -176,7 +179,7 @@ export function nameOfKey(c: AppContext, body: unknown): string | undefined {
  * Responds to a retried request with the sandbox that another node has started for the first one.
  * @throws AppError idempotency_in_progress while that starts
  */
-export async function answerWithNamed(
+export async function respondWithNamed(
   deps: E2bDeps,
   c: AppContext,
   name: string,
@@ -190,6 +193,6 @@ export async function answerWithNamed(
     return json(await sandboxView(c, sandbox, deps), 201);
   }
   const path = `/e2b/sandboxes/${sandbox.sandbox_id}/connect`;
-  const answer = await askNode(deps, c, sandbox.node_id, { path, body: { timeout: 1 } });
-  return answerOf(answer, answer.status === 200 ? 201 : answer.status);
+  const response = await postToNode(deps, c, sandbox.node_id, { path, body: { timeout: 1 } });
+  return toResponse(response, response.status === 200 ? 201 : response.status);
 }

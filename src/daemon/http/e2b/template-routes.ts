@@ -2,15 +2,15 @@
 import { z } from "zod";
 import type { SnapshotInfo, TemplateInfo } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { pagesOf, wholeList } from "../kit/whole-list.ts";
+import { readPages, wholeList } from "../kit/whole-list.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { bodyOf, notOffered } from "./body.ts";
+import { readE2bBody, notOffered } from "./body.ts";
 import { cubeDetail } from "./cube-views.ts";
 import { readPage } from "./query.ts";
-import { isE2bClient, pageHeaders, versionOf, type E2bRoute } from "./route.ts";
+import { isE2bClient, pageHeaders, apiVersion, type E2bRoute } from "./route.ts";
 import {
-  displayNameOf,
+  toDisplayName,
   findTemplate,
   snapshotView,
   snapshotsNamed,
@@ -33,9 +33,9 @@ const createSnapshot: E2bRoute = {
       name: z.string().max(256).optional(),
       memory: z.boolean().optional(),
     });
-    const { name = "", memory } = await bodyOf(c, schema);
+    const { name = "", memory } = await readE2bBody(c, schema);
     if (memory === false) throw notOffered("memory", "must be true: snapshots have the memory");
-    const display_name = name === "" ? "" : displayNameOf(name);
+    const display_name = name === "" ? "" : toDisplayName(name);
     if (name !== "" && !/^[A-Za-z0-9]/.test(display_name)) {
       throw notOffered("name", "must be a name such as web or web:v1");
     }
@@ -75,11 +75,11 @@ const listTemplates: E2bRoute = {
   ownership: "none",
   handle({ services }, c) {
     const show = (one: TemplateInfo) => templateView(services, one, ENVD_VERSION);
-    if (versionOf(c) > 1) {
+    if (apiVersion(c) > 1) {
       const page = services.templates.list({ kind: "template", ...readPage(c) });
       return json(page.items.map(show), 200, pageHeaders(page.next_token));
     }
-    const pages = pagesOf((request) => services.templates.list({ kind: "template", ...request }));
+    const pages = readPages((request) => services.templates.list({ kind: "template", ...request }));
     return wholeList(pages, show);
   },
 };
@@ -92,11 +92,11 @@ const template: E2bRoute = {
   ownership: "none",
   handle({ services }, c) {
     const found = findTemplate(services, param(c));
-    const shown = templateView(services, found, ENVD_VERSION);
-    const { buildID, cpuCount, memoryMB, diskSizeMB, createdAt, updatedAt, buildStatus } = shown;
+    const view = templateView(services, found, ENVD_VERSION);
+    const { buildID, cpuCount, memoryMB, diskSizeMB, createdAt, updatedAt, buildStatus } = view;
     const sizes = { cpuCount, memoryMB, diskSizeMB, envdVersion: ENVD_VERSION };
     const build = { buildID, ...sizes, createdAt, updatedAt, status: buildStatus };
-    return json({ ...shown, ...cubeDetail(services, found), builds: [build] });
+    return json({ ...view, ...cubeDetail(services, found), builds: [build] });
   },
 };
 
@@ -137,9 +137,9 @@ const remove: E2bRoute = {
       );
       operations.push(operation_id);
     }
-    const answer = new Response(null, { status: 204 });
-    for (const id of operations) answer.headers.append("x-operation-id", id);
-    return answer;
+    const response = new Response(null, { status: 204 });
+    for (const id of operations) response.headers.append("x-operation-id", id);
+    return response;
   },
 };
 

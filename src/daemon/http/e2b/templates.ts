@@ -1,7 +1,7 @@
 /** Names of templates and snapshots as E2B's clients write them: `name:tag` or `team/name:tag`. */
 import {
   AppError,
-  guestSpecOf,
+  toGuestSpec,
   isAppError,
   type Services,
   type SnapshotInfo,
@@ -24,13 +24,13 @@ export function parseName(text: string): Name {
 }
 
 /** The name of a template here. Names of this cluster have few kinds of characters. */
-export function ownNameOf(name: string, tag: string): string {
+export function toOwnName(name: string, tag: string): string {
   const whole = tag === DEFAULT_TAG ? name : `${name}-${tag}`;
   return whole.toLowerCase().replaceAll(/[^a-z0-9-]+/g, "-");
 }
 
 /** The display name under which a snapshot is stored. */
-export function displayNameOf(text: string): string {
+export function toDisplayName(text: string): string {
   const { name, tag } = parseName(text);
   return tag === DEFAULT_TAG ? name : `${name}:${tag}`;
 }
@@ -42,7 +42,7 @@ type SnapshotLists = Pick<Services, "snapshots">;
 
 /** All snapshots with the name or id, newest first. */
 export function snapshotsNamed(services: SnapshotLists, text: string): readonly SnapshotInfo[] {
-  const name = displayNameOf(text);
+  const name = toDisplayName(text);
   if (name === "") return [];
   const byId = services.snapshots.list({ snapshot_id: parseName(text).name }).items;
   return byId.length > 0 ? byId : services.snapshots.list({ name, limit: 100 }).items;
@@ -70,7 +70,7 @@ export function snapshotView(one: SnapshotInfo, isForE2b: boolean) {
  */
 export function findTemplate(services: Services, text: string): TemplateInfo {
   const { name, tag } = parseName(text);
-  const names = [text, ...(tag === DEFAULT_TAG ? [name] : []), ownNameOf(name, tag)];
+  const names = [text, ...(tag === DEFAULT_TAG ? [name] : []), toOwnName(name, tag)];
   if (tag === "latest") names.push(name);
   for (const one of names) {
     if (one === "") continue;
@@ -87,16 +87,16 @@ export function findTemplate(services: Services, text: string): TemplateInfo {
 }
 
 /** Sizes of the template's guests; zeros while its first build runs. */
-function sizesOf(services: Services, templateId: string) {
+function guestSizes(services: Services, templateId: string) {
   try {
-    const { cpuMillis, memoryMib } = guestSpecOf(services.templates.storedRequest(templateId));
+    const { cpuMillis, memoryMib } = toGuestSpec(services.templates.storedRequest(templateId));
     return { cpuCount: Math.max(1, Math.round(cpuMillis / 1_000)), memoryMB: memoryMib };
   } catch {
     return { cpuCount: 0, memoryMB: 0 };
   }
 }
 
-export const diskMbOf = ({ artifact_size_bytes: bytes }: TemplateInfo): number =>
+export const diskSizeMb = ({ artifact_size_bytes: bytes }: TemplateInfo): number =>
   Math.round(bytes / MEBIBYTE);
 
 const BUILD_STATUS: Readonly<Record<string, string>> = {
@@ -114,8 +114,8 @@ export function templateView(services: Services, template: TemplateInfo, envdVer
     names,
     aliases: names,
     public: false,
-    ...sizesOf(services, template_id),
-    diskSizeMB: diskMbOf(template),
+    ...guestSizes(services, template_id),
+    diskSizeMB: diskSizeMb(template),
     createdAt: created_at,
     updatedAt: updated_at,
     createdBy: null,

@@ -1,9 +1,9 @@
 /** Sandboxes as E2B's clients see them. */
 import type { Services, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
-import { domainOf } from "./host.ts";
+import { sandboxDomain } from "./host.ts";
 import type { E2bDeps } from "./route.ts";
-import { diskMbOf } from "./templates.ts";
+import { diskSizeMb } from "./templates.ts";
 
 /** The version of E2B's protocol that is served. Clients decide by it what they may use. */
 export const ENVD_VERSION = "0.6.4";
@@ -11,7 +11,7 @@ export const ENVD_VERSION = "0.6.4";
 /** Clients need an end time also for a sandbox without a timeout. */
 const NO_END = "2999-01-01T00:00:00.000Z";
 
-const templateOf = (services: Services, templateId: string): TemplateInfo | undefined => {
+const findExistingTemplate = (services: Services, templateId: string): TemplateInfo | undefined => {
   try {
     return services.templates.get(templateId);
   } catch {
@@ -20,7 +20,7 @@ const templateOf = (services: Services, templateId: string): TemplateInfo | unde
   }
 };
 
-const aliasOf = (template: TemplateInfo | undefined) =>
+const aliasField = (template: TemplateInfo | undefined) =>
   template === undefined || template.display_name === "" ? {} : { alias: template.display_name };
 
 /**
@@ -33,29 +33,29 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
   return {
     sandboxID: sandbox_id,
     templateID: template_id,
-    ...aliasOf(templateOf(deps.services, template_id)),
+    ...aliasField(findExistingTemplate(deps.services, template_id)),
     clientID: node_id,
     envdVersion: ENVD_VERSION,
     envdAccessToken: envd,
-    domain: domainOf(c),
+    domain: sandboxDomain(c),
     ...(public_ports === true ? {} : { trafficAccessToken: traffic }),
   };
 }
 
 export function infoView(services: Services, sandbox: SandboxInfo) {
   const { sandbox_id, template_id, node_id, status, network = {} } = sandbox;
-  const template = templateOf(services, template_id);
+  const template = findExistingTemplate(services, template_id);
   return {
     sandboxID: sandbox_id,
     templateID: template_id,
-    ...aliasOf(template),
+    ...aliasField(template),
     clientID: node_id,
     state: status === "PAUSED" ? "paused" : "running",
     startedAt: sandbox.created_at,
     endAt: sandbox.end_at ?? sandbox.paused_at ?? NO_END,
     cpuCount: sandbox.cpu_count ?? 1,
     memoryMB: sandbox.memory_mib ?? 0,
-    diskSizeMB: template === undefined ? 0 : diskMbOf(template),
+    diskSizeMB: template === undefined ? 0 : diskSizeMb(template),
     envdVersion: ENVD_VERSION,
     metadata: sandbox.labels,
     lifecycle: {

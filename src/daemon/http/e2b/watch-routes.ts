@@ -4,7 +4,7 @@ import type { LogLine } from "./log-lines.ts";
 import { metricView } from "./metrics-history.ts";
 import { notOffered } from "./body.ts";
 import { readCount } from "./query.ts";
-import { versionOf, type E2bRoute } from "./route.ts";
+import { apiVersion, type E2bRoute } from "./route.ts";
 import { sandboxFor } from "./sandbox-routes.ts";
 
 const MAX_LINES = 1_000;
@@ -26,7 +26,7 @@ const metrics: E2bRoute = {
   },
 };
 
-const entryOf = ({ at, text }: LogLine) => ({
+const toLogEntry = ({ at, text }: LogLine) => ({
   timestamp: new Date(at).toISOString(),
   level: LEVEL,
   message: text,
@@ -41,7 +41,7 @@ const logs: E2bRoute = {
   ownership: "sandbox",
   inside: "log",
   async handle(deps, c) {
-    const isNewer = versionOf(c) > 1;
+    const isNewer = apiVersion(c) > 1;
     const limit = Math.min(readCount(c, "limit") ?? MAX_LINES, MAX_LINES);
     const cursor = readCount(c, isNewer ? "cursor" : "start");
     const direction = c.req.query("direction") ?? "forward";
@@ -57,14 +57,14 @@ const logs: E2bRoute = {
     const found = isHidden ? [] : lines.filter(fits);
     if (isNewer) {
       const ordered = isBackward ? found.reverse() : found;
-      return json({ logs: ordered.slice(0, limit).map(entryOf) });
+      return json({ logs: ordered.slice(0, limit).map(toLogEntry) });
     }
     // Clients parse each line.
-    const shown = found.slice(0, limit).map(({ at, text }) => ({
+    const view = found.slice(0, limit).map(({ at, text }) => ({
       timestamp: new Date(at).toISOString(),
       line: JSON.stringify({ level: LEVEL, logger: LOGGER, message: text }),
     }));
-    return json({ logs: shown, logEntries: [] });
+    return json({ logs: view, logEntries: [] });
   },
 };
 

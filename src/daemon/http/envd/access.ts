@@ -6,7 +6,7 @@ import { AppError, type Clock } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { isSignedWith } from "../../control/sandboxes/signed-files.ts";
 import { sha256, type GuessLimit } from "../kit/callers.ts";
-import { signedFileOf } from "../gateway/signed-request.ts";
+import { parseSignedFile } from "../gateway/signed-request.ts";
 import { single } from "../gateway/target.ts";
 import { equalSecrets } from "../middleware/auth.ts";
 
@@ -25,7 +25,7 @@ export async function assertAccess(
   { sandboxId, from }: { readonly sandboxId: string; readonly from: string },
 ): Promise<void> {
   const token = single(request.headers[TOKEN_HEADER]);
-  const signed = token === undefined ? signedFileOf(request) : undefined;
+  const signed = token === undefined ? parseSignedFile(request) : undefined;
   const secret = token ?? signed?.signature;
   if (secret === undefined) {
     throw new AppError("unauthorized", "processes and files need a token in X-Access-Token");

@@ -10,7 +10,7 @@ import { z, type ZodType } from "zod";
 import type { Clock } from "../../../domain/index.ts";
 import { single } from "../gateway/target.ts";
 import { SAFE_HEADERS } from "./responses.ts";
-import { RpcError, rpcErrorOf } from "./errors.ts";
+import { RpcError, toRpcError } from "./errors.ts";
 
 const MESSAGE_BYTES = 16 * 1_048_576;
 const HEAD_BYTES = 5;
@@ -49,13 +49,13 @@ export function parse<T>(schema: ZodType<T>, message: unknown): T {
 export type Kind = "unary" | "stream";
 
 /** Returns undefined for another media type, which gets 415. */
-export function kindOf({ headers }: IncomingMessage): Kind | undefined {
+export function callKind({ headers }: IncomingMessage): Kind | undefined {
   const type = (headers["content-type"] ?? "").split(";")[0]?.trim().toLowerCase();
   return type === STREAM ? "stream" : type === UNARY ? "unary" : undefined;
 }
 
 /** Reads chunks without closing the connection, on which the response has to go out. */
-export const partsOf = (body: Readable): AsyncIterable<Buffer> => ({
+export const readChunks = (body: Readable): AsyncIterable<Buffer> => ({
   [Symbol.asyncIterator]: () =>
     body.iterator({ destroyOnReturn: false }) as AsyncIterableIterator<Buffer>,
 });
@@ -63,7 +63,7 @@ export const partsOf = (body: Readable): AsyncIterable<Buffer> => ({
 export async function readMessage(request: IncomingMessage): Promise<unknown> {
   const parts: Buffer[] = [];
   let size = 0;
-  for await (const part of partsOf(request)) {
+  for await (const part of readChunks(request)) {
     size += part.length;
     if (size > MESSAGE_BYTES) throw tooLarge();
     parts.push(part);
@@ -74,22 +74,22 @@ export async function readMessage(request: IncomingMessage): Promise<unknown> {
 /** Yields the messages of a stream as they arrive. */
 export async function* readMessages(request: IncomingMessage): AsyncGenerator<unknown, void> {
   const encoding = single(request.headers["connect-content-encoding"]);
-  let waiting: Buffer[] = [];
+  let buffered: Buffer[] = [];
   let size = 0;
   let wanted = HEAD_BYTES;
-  for await (const part of partsOf(request)) {
-    waiting.push(part);
+  for await (const part of readChunks(request)) {
+    buffered.push(part);
     size += part.length;
     while (size >= wanted) {
-      const bytes = waiting.length === 1 ? (waiting[0] ?? part) : Buffer.concat(waiting);
+      const bytes = buffered.length === 1 ? (buffered[0] ?? part) : Buffer.concat(buffered);
       const end = HEAD_BYTES + bytes.readUInt32BE(1);
       if (end > HEAD_BYTES + MESSAGE_BYTES) throw tooLarge();
       wanted = end;
-      waiting = [bytes];
+      buffered = [bytes];
       if (size < end) break;
       const flags = bytes.readUInt8(0);
       const message = bytes.subarray(HEAD_BYTES, end);
-      waiting = [bytes.subarray(end)];
+      buffered = [bytes.subarray(end)];
       size -= end;
       wanted = HEAD_BYTES;
       if ((flags & FLAG.end) === 0) {
@@ -140,8 +140,8 @@ export class MessageStream {
   constructor(request: IncomingMessage, response: ServerResponse, deps: StreamDeps) {
     this.#response = response;
     this.#deps = deps;
-    const asked = seconds.safeParse(single(request.headers["keepalive-ping-interval"]));
-    this.#quietMs = 1_000 * (asked.success ? asked.data : KEEP_ALIVE_S);
+    const requested = seconds.safeParse(single(request.headers["keepalive-ping-interval"]));
+    this.#quietMs = 1_000 * (requested.success ? requested.data : KEEP_ALIVE_S);
     response.setMaxListeners(0);
     response.once("close", () => {
       this.#timer?.cancel();
@@ -179,7 +179,7 @@ export class MessageStream {
     this.#timer?.cancel();
     if (this.gone.aborted) return;
     if (error === undefined) return void this.#response.end(frame({}, FLAG.end));
-    const { code, message } = rpcErrorOf(error);
+    const { code, message } = toRpcError(error);
     this.#response.end(frame({ error: { code, message } }, FLAG.end));
   }
 
@@ -200,7 +200,7 @@ export class MessageStream {
 const timeout = z.coerce.number().int().positive().max(2_147_483_647);
 
 /** The client's timeout for the call. Undefined if there is none. */
-export function timeoutOf({ headers }: IncomingMessage): number | undefined {
+export function readTimeout({ headers }: IncomingMessage): number | undefined {
   const read = timeout.safeParse(single(headers["connect-timeout-ms"]));
   return read.success ? read.data : undefined;
 }

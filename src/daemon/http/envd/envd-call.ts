@@ -8,5 +8,5 @@ export interface EnvdCall {
   readonly sandbox: SandboxInfo;
   readonly url: URL;
   /** Records the sandbox's first response in its trace. May be called more than once. */
-  readonly onAnswer?: () => void;
+  readonly onResponse?: () => void;
 }

@@ -12,13 +12,13 @@ import {
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import type { GuessLimit } from "../kit/callers.ts";
-import { answerPreflight } from "../gateway/signed-request.ts";
+import { sendPreflight } from "../gateway/signed-request.ts";
 import { assertAccess } from "./access.ts";
-import { answerJson, SAFE_HEADERS } from "./responses.ts";
-import { kindOf, MessageStream, readFirst, readMessage, timeoutOf } from "./connect.ts";
+import { sendJson, SAFE_HEADERS } from "./responses.ts";
+import { callKind, MessageStream, readFirst, readMessage, readTimeout } from "./connect.ts";
 import type { EnvdCall } from "./envd-call.ts";
 import { orGone } from "./gone.ts";
-import { RpcError, rpcErrorOf, statusOf } from "./errors.ts";
+import { RpcError, toRpcError, toHttpStatus } from "./errors.ts";
 import { serveFiles } from "./files.ts";
 import { folderCalls, folderStreams } from "./filesystem.ts";
 import { GuestStates, type GuestCall, type StreamCall } from "./guest-call.ts";
@@ -39,15 +39,15 @@ export interface EnvdDeps {
  * Reports whether the sandbox can be used, and resumes a paused one that allows it.
  * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable
  */
-async function answerHealth({ guests }: EnvdDeps, call: EnvdCall): Promise<void> {
+async function serveHealth({ guests }: EnvdDeps, call: EnvdCall): Promise<void> {
   await guests.access(call.sandbox.sandbox_id);
   call.response.writeHead(204, SAFE_HEADERS);
   call.response.end();
 }
 
-async function answerMetrics({ services, clock }: EnvdDeps, call: EnvdCall): Promise<void> {
+async function serveMetrics({ services, clock }: EnvdDeps, call: EnvdCall): Promise<void> {
   const stats = await services.sandboxes.stats(call.sandbox.sandbox_id);
-  answerJson(call.response, 200, {
+  sendJson(call.response, 200, {
     ts: Math.floor(clock.now() / 1_000),
     cpu_count: stats.cpu_count,
     cpu_used_pct: stats.cpu_used_pct ?? 0,
@@ -59,10 +59,10 @@ async function answerMetrics({ services, clock }: EnvdDeps, call: EnvdCall): Pro
   });
 }
 
-function answerEnvironment({ guests }: EnvdDeps, { response, sandbox }: EnvdCall): void {
+function serveEnvironment({ guests }: EnvdDeps, { response, sandbox }: EnvdCall): void {
   const { env } = guests.defaults(sandbox.sandbox_id);
   const pairs = env.map((pair) => [pair.split("=", 1)[0] ?? "", pair.slice(pair.indexOf("=") + 1)]);
-  answerJson(response, 200, Object.fromEntries(pairs));
+  sendJson(response, 200, Object.fromEntries(pairs));
 }
 
 type Unary = (call: GuestCall, message: unknown) => Promise<object> | object;
@@ -82,25 +82,25 @@ const own = <T>(all: Readonly<Record<string, T>>, name: string): T | undefined =
   Object.hasOwn(all, name) ? all[name] : undefined;
 
 /** Logs a failure, at debug level if the client caused it. */
-function tell(log: Log, { sandbox, url }: EnvdCall, error: unknown): void {
+function logFailure(log: Log, { sandbox, url }: EnvdCall, error: unknown): void {
   const fields = { sandbox_id: sandbox.sandbox_id, call: url.pathname, err: error };
-  const isOurs = rpcErrorOf(error).code === "internal";
+  const isOurs = toRpcError(error).code === "internal";
   log[isOurs ? "warn" : "debug"]("a request to envd's protocol failed", fields);
 }
 
-async function answerStream(
+async function serveStream(
   deps: EnvdDeps,
   call: GuestCall,
   { name, work }: { readonly name: string; readonly work: Streamed },
 ): Promise<void> {
   const { clock, closing } = deps;
   const keepAlive = name === "WatchDir" ? { keepalive: {} } : { event: { keepalive: {} } };
-  const { request, response, onAnswer: onMessage } = call;
+  const { request, response, onResponse: onMessage } = call;
   const stream = new MessageStream(request, response, { clock, keepAlive, onMessage });
   const close = () => stream.cut(new RpcError("unavailable", "the daemon is stopping"));
   closing.addEventListener("abort", close, { once: true });
   // The timeout of `Start` applies to the process, not to its stream.
-  const timeoutMs = name === "Start" ? undefined : timeoutOf(call.request);
+  const timeoutMs = name === "Start" ? undefined : readTimeout(call.request);
   const late = () => stream.cut(new RpcError("deadline_exceeded", "the time of the call is over"));
   const timer = timeoutMs === undefined ? undefined : clock.after(timeoutMs, late);
   try {
@@ -108,7 +108,7 @@ async function answerStream(
     stream.end();
   } catch (cause) {
     const error = await orGone(deps, call.sandbox, cause);
-    tell(deps.log, call, error);
+    logFailure(deps.log, call, error);
     stream.end(error);
   } finally {
     timer?.cancel();
@@ -116,7 +116,7 @@ async function answerStream(
   }
 }
 
-async function answerCall(deps: EnvdDeps, call: GuestCall): Promise<void> {
+async function serveCall(deps: EnvdDeps, call: GuestCall): Promise<void> {
   const { request, response, url } = call;
   const [, serviceName = "", name = ""] = url.pathname.split("/");
   const service = own(SERVICES, serviceName);
@@ -125,13 +125,13 @@ async function answerCall(deps: EnvdDeps, call: GuestCall): Promise<void> {
   if (request.method !== "POST" || (unary === undefined && streamed === undefined)) {
     throw new RpcError("unimplemented", `${url.pathname} does not exist`);
   }
-  const kind = kindOf(request);
+  const kind = callKind(request);
   if (kind !== (unary === undefined ? "stream" : "unary")) {
     response.writeHead(415, { ...SAFE_HEADERS, "accept-post": "application/json" });
     return void response.end();
   }
-  if (streamed !== undefined) return answerStream(deps, call, { name, work: streamed });
-  answerJson(response, 200, await unary?.(call, await readMessage(request)));
+  if (streamed !== undefined) return serveStream(deps, call, { name, work: streamed });
+  sendJson(response, 200, await unary?.(call, await readMessage(request)));
 }
 
 async function route(deps: EnvdDeps, states: GuestStates, call: EnvdCall): Promise<void> {
@@ -139,20 +139,20 @@ async function route(deps: EnvdDeps, states: GuestStates, call: EnvdCall): Promi
   const { request, response, url, sandbox } = call;
   const access = await guests.access(sandbox.sandbox_id);
   const what = `${request.method ?? ""} ${url.pathname}`;
-  if (what === "GET /metrics") return answerMetrics(deps, call);
-  if (what === "GET /envs") return answerEnvironment(deps, call);
+  if (what === "GET /metrics") return serveMetrics(deps, call);
+  if (what === "GET /envs") return serveEnvironment(deps, call);
   const isCall = url.pathname.includes(".");
   if (!isCall && url.pathname !== "/files") {
-    return answerJson(response, 404, { code: 404, message: `${what} does not exist` });
+    return sendJson(response, 404, { code: 404, message: `${what} does not exist` });
   }
   const defaults = guests.defaults(sandbox.sandbox_id);
   const guest = { ...call, access, defaults, clock, state: await states.of(access) };
-  await (isCall ? answerCall(deps, guest) : serveFiles(guest));
-  if (response.statusCode < 400) call.onAnswer?.();
+  await (isCall ? serveCall(deps, guest) : serveFiles(guest));
+  if (response.statusCode < 400) call.onResponse?.();
 }
 
 /** Errors about the sandbox itself, for which the gateway sends the response. */
-const OF_SANDBOX = new Set(["sandbox_not_found", "wrong_status", "sandbox_unavailable"]);
+const SANDBOX_ERRORS = new Set(["sandbox_not_found", "wrong_status", "sandbox_unavailable"]);
 
 export function createEnvd(deps: EnvdDeps) {
   const states = new GuestStates(deps);
@@ -164,24 +164,28 @@ export function createEnvd(deps: EnvdDeps) {
       {
         sandbox,
         from,
-        onAnswer,
-      }: Pick<EnvdCall, "sandbox" | "onAnswer"> & { readonly from: string },
+        onResponse,
+      }: Pick<EnvdCall, "sandbox" | "onResponse"> & { readonly from: string },
     ): Promise<void> {
-      if (request.method === "OPTIONS") return answerPreflight(request, response);
+      if (request.method === "OPTIONS") return sendPreflight(request, response);
       const url = new URL(request.url ?? "/", "http://envd");
-      const call = { request, response, sandbox, url, onAnswer };
+      const call = { request, response, sandbox, url, onResponse };
       const { sandbox_id: sandboxId } = sandbox;
       try {
-        if (url.pathname === "/health") return await answerHealth(deps, call);
+        if (url.pathname === "/health") return await serveHealth(deps, call);
         await assertAccess(deps, request, { sandboxId, from });
         await route(deps, states, call);
       } catch (cause) {
         const error = await orGone(deps, sandbox, cause);
-        if (isAppError(error) && OF_SANDBOX.has(error.code) && !response.headersSent) throw error;
-        tell(deps.log, call, error);
-        const { code, message } = rpcErrorOf(error);
+        if (isAppError(error) && SANDBOX_ERRORS.has(error.code) && !response.headersSent)
+          throw error;
+        logFailure(deps.log, call, error);
+        const { code, message } = toRpcError(error);
         const isRpc = url.pathname.includes(".");
-        answerJson(response, statusOf(code), { code: isRpc ? code : statusOf(code), message });
+        sendJson(response, toHttpStatus(code), {
+          code: isRpc ? code : toHttpStatus(code),
+          message,
+        });
       } finally {
         // The client may be sending still, and uses the connection again after that.
         request.resume();

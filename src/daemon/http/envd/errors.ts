@@ -17,7 +17,7 @@ const STATUS = {
 } as const;
 export type RpcCode = keyof typeof STATUS;
 
-export const statusOf = (code: RpcCode): number => STATUS[code];
+export const toHttpStatus = (code: RpcCode): number => STATUS[code];
 
 export class RpcError extends Error {
   readonly code: RpcCode;
@@ -58,15 +58,15 @@ const CODE_OF_ERRNO: Readonly<Record<number, RpcCode>> = {
 };
 
 /** The guest's error number, if the error has one. */
-export const errnoOf = (error: unknown): number =>
+export const guestErrno = (error: unknown): number =>
   isAppError(error) && typeof error.meta["errno"] === "number" ? error.meta["errno"] : 0;
 
 export const isFullDisk = (error: unknown): boolean =>
-  errnoOf(error) === errno.ENOSPC || errnoOf(error) === errno.EDQUOT;
+  guestErrno(error) === errno.ENOSPC || guestErrno(error) === errno.EDQUOT;
 
-export function rpcErrorOf(error: unknown): RpcError {
+export function toRpcError(error: unknown): RpcError {
   if (error instanceof RpcError) return error;
   if (!isAppError(error)) return new RpcError("internal", "internal error");
-  const ofFile = error.code === "file_failed" ? CODE_OF_ERRNO[errnoOf(error)] : undefined;
+  const ofFile = error.code === "file_failed" ? CODE_OF_ERRNO[guestErrno(error)] : undefined;
   return new RpcError(ofFile ?? CODES[error.code] ?? "internal", errorText(error));
 }

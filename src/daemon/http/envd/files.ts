@@ -5,13 +5,13 @@ import { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { attachment, isAppError, type GuestContent } from "../../../domain/index.ts";
 import { parseRange, type RangeChoice } from "../kit/range.ts";
-import { answerJson, SAFE_HEADERS } from "./responses.ts";
-import { partsOf } from "./connect.ts";
+import { sendJson, SAFE_HEADERS } from "./responses.ts";
+import { readChunks } from "./connect.ts";
 import { METADATA_PREFIX } from "./entries.ts";
-import { errnoOf, isFullDisk, rpcErrorOf, RpcError, statusOf } from "./errors.ts";
+import { guestErrno, isFullDisk, toRpcError, RpcError, toHttpStatus } from "./errors.ts";
 import type { GuestCall } from "./guest-call.ts";
 import { readForm, type FormFile, type FormProblem } from "../kit/multipart.ts";
-import { pathFor, userOf, type CallUser } from "./user.ts";
+import { pathFor, findUser, type CallUser } from "./user.ts";
 
 const METADATA_HEADER = "x-metadata-";
 /** Limits of the file systems: of a name with our prefix, and of everything together. */
@@ -19,10 +19,10 @@ const KEY_BYTES = 246;
 const METADATA_BYTES = 4_096;
 
 const callUser = ({ access, defaults, url }: GuestCall): Promise<CallUser> =>
-  userOf(access, defaults, url.searchParams.get("username") ?? "");
+  findUser(access, defaults, url.searchParams.get("username") ?? "");
 
 /** A file of unknown size is sent whole. An empty one has a length all the same. */
-function headOf(
+function responseHead(
   { sizeBytes, modifiedMs }: GuestContent,
   { path, choice }: { readonly path: string; readonly choice: RangeChoice },
 ) {
@@ -48,9 +48,9 @@ function headOf(
 /** Yields at most so many bytes: the file may be growing. */
 async function* limited(
   bytes: AsyncIterable<Uint8Array>,
-  most: number,
+  max: number,
 ): AsyncGenerator<Uint8Array, void> {
-  let left = most;
+  let left = max;
   for await (const part of bytes) {
     yield part.length > left ? part.subarray(0, left) : part;
     left -= part.length;
@@ -63,14 +63,14 @@ async function download(call: GuestCall): Promise<void> {
   const { access, request, response, url } = call;
   const path = pathFor(url.searchParams.get("path") ?? "", await callUser(call));
   let file = await access.open(path);
-  const asked = request.headers["if-range"] === undefined ? (request.headers.range ?? "") : "";
-  const choice = parseRange(asked, file.sizeBytes);
+  const requested = request.headers["if-range"] === undefined ? (request.headers.range ?? "") : "";
+  const choice = parseRange(requested, file.sizeBytes);
   if (choice.kind === "unsatisfiable" && file.sizeBytes > 0) {
     await file.bytes.return();
     response.writeHead(416, { ...SAFE_HEADERS, "content-range": `bytes */${file.sizeBytes}` });
     return void response.end();
   }
-  const { status, headers, length } = headOf(file, { path, choice });
+  const { status, headers, length } = responseHead(file, { path, choice });
   if (choice.kind === "range" && choice.range.start > 0) {
     await file.bytes.return();
     file = await access.open(path, { offset: choice.range.start });
@@ -139,7 +139,7 @@ export async function* readFormFiles(
   body: Readable,
   contentType: string,
 ): AsyncGenerator<FormFile> {
-  const source = partsOf(body)[Symbol.asyncIterator]();
+  const source = readChunks(body)[Symbol.asyncIterator]();
   try {
     for await (const part of readForm(source, { contentType, invalid: invalidForm })) {
       if ("fileName" in part) yield part;
@@ -156,7 +156,7 @@ async function upload(call: GuestCall): Promise<void> {
   const { access, request, response, url } = call;
   const user = await callUser(call);
   const metadata = metadataIn(call);
-  const asked = url.searchParams.get("path") ?? "";
+  const requested = url.searchParams.get("path") ?? "";
   const type = request.headers["content-type"] ?? "";
   const written: object[] = [];
   const put = async (name: string, content: AsyncIterable<Uint8Array>): Promise<void> => {
@@ -173,18 +173,18 @@ async function upload(call: GuestCall): Promise<void> {
   try {
     if (type.toLowerCase().startsWith("multipart/form-data")) {
       for await (const file of readFormFiles(body, type))
-        await put(asked || file.fileName, file.content);
-    } else await put(asked, partsOf(body));
+        await put(requested || file.fileName, file.content);
+    } else await put(requested, readChunks(body));
   } finally {
     body.resume();
   }
-  answerJson(response, 200, written);
+  sendJson(response, 200, written);
 }
 
 function statusFor(error: unknown): number {
   if (isFullDisk(error)) return 507;
-  const isMissing = isAppError(error, "file_not_found") && errnoOf(error) !== 0;
-  return isMissing ? 404 : statusOf(rpcErrorOf(error).code);
+  const isMissing = isAppError(error, "file_not_found") && guestErrno(error) !== 0;
+  return isMissing ? 404 : toHttpStatus(toRpcError(error).code);
 }
 
 export async function serveFiles(call: GuestCall): Promise<void> {
@@ -192,9 +192,9 @@ export async function serveFiles(call: GuestCall): Promise<void> {
   try {
     if (request.method === "POST") await upload(call);
     else if (request.method === "GET" || request.method === "HEAD") await download(call);
-    else answerJson(response, 405, { code: 405, message: "/files takes GET and POST" });
+    else sendJson(response, 405, { code: 405, message: "/files takes GET and POST" });
   } catch (error) {
     const code = statusFor(error);
-    answerJson(response, code, { code, message: rpcErrorOf(error).message });
+    sendJson(response, code, { code, message: toRpcError(error).message });
   }
 }

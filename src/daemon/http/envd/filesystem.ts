@@ -7,7 +7,7 @@ import {
   type GuestFile,
 } from "../../../domain/index.ts";
 import { parse } from "./connect.ts";
-import { entryOf } from "./entries.ts";
+import { toEntry } from "./entries.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";
 import {
@@ -18,10 +18,10 @@ import {
   watchSchema,
   type WatchMessage,
 } from "./messages.ts";
-import { basicUser, pathFor, userOf, type CallUser } from "./user.ts";
+import { basicUser, pathFor, findUser, type CallUser } from "./user.ts";
 
 const callUser = ({ access, defaults, request }: GuestCall): Promise<CallUser> =>
-  userOf(access, defaults, basicUser(request));
+  findUser(access, defaults, basicUser(request));
 
 /** @throws RpcError invalid_argument when the path is no folder */
 async function assertFolder({ access }: GuestCall, path: string): Promise<GuestFile> {
@@ -45,7 +45,7 @@ interface Watching {
   readonly events: AsyncGenerator<object, void>;
 }
 
-async function* eventsOf(
+async function* watchEvents(
   call: GuestCall,
   watch: FolderWatch,
   { path, includeEntry, user }: WatchMessage & { readonly user: CallUser },
@@ -56,7 +56,7 @@ async function* eventsOf(
     const full = posix.join(path, change.path);
     const found =
       includeEntry && isThere ? await call.access.stat(full).catch(() => undefined) : undefined;
-    yield found === undefined ? event : { ...event, entry: entryOf(found, user.accounts) };
+    yield found === undefined ? event : { ...event, entry: toEntry(found, user.accounts) };
   }
 }
 
@@ -67,7 +67,7 @@ async function watch(call: GuestCall, message: unknown): Promise<Watching> {
   await assertFolder(call, path);
   const { recursive } = wanted;
   const made = await call.access.folders.watch(path, { recursive });
-  return { watch: made, events: eventsOf(call, made, { ...wanted, path, user }) };
+  return { watch: made, events: watchEvents(call, made, { ...wanted, path, user }) };
 }
 
 export const folderStreams: Readonly<
@@ -92,7 +92,7 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
   Stat: async (call, message) => {
     const user = await callUser(call);
     const path = pathFor(parse(pathSchema, message).path, user);
-    return { entry: entryOf(await call.access.stat(path), user.accounts, path) };
+    return { entry: toEntry(await call.access.stat(path), user.accounts, path) };
   },
   MakeDir: async (call, message) => {
     const user = await callUser(call);
@@ -104,7 +104,7 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
       throw new RpcError("invalid_argument", `not a directory: ${path}`);
     });
     if (!isNew) throw new RpcError("already_exists", `directory already exists: ${path}`);
-    return { entry: entryOf(await access.stat(path), user.accounts, path) };
+    return { entry: toEntry(await access.stat(path), user.accounts, path) };
   },
   Move: async (call, message) => {
     const user = await callUser(call);
@@ -114,15 +114,15 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
     await access.stat(from);
     await access.folders.make(posix.dirname(to), { user: user.wanted });
     await access.folders.move(from, to);
-    return { entry: entryOf(await access.stat(to), user.accounts, to) };
+    return { entry: toEntry(await access.stat(to), user.accounts, to) };
   },
   ListDir: async (call, message) => {
     const user = await callUser(call);
-    const { path: asked, depth } = parse(listSchema, message);
-    const path = pathFor(asked, user);
+    const { path: requested, depth } = parse(listSchema, message);
+    const path = pathFor(requested, user);
     await assertFolder(call, path);
     const found = await call.access.folders.list(path, { depth: depth || 1 });
-    return { entries: found.map((file) => entryOf(file, user.accounts)) };
+    return { entries: found.map((file) => toEntry(file, user.accounts)) };
   },
   Remove: async (call, message) => {
     const user = await callUser(call);

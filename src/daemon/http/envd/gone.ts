@@ -8,8 +8,8 @@ import {
 } from "../../../domain/index.ts";
 
 /** A VM that has just exited, or is being stopped, may still seem to run for this long. */
-const LOOKS = 30;
-const LOOK_MS = 100;
+const MAX_CHECKS = 30;
+const CHECK_INTERVAL_MS = 100;
 
 export interface GoneDeps {
   readonly services: Pick<Services, "sandboxes">;
@@ -26,12 +26,12 @@ export async function orGone(
   error: unknown,
 ): Promise<unknown> {
   if (!isAppError(error, "sandbox_unavailable")) return error;
-  for (let look = 1; look <= LOOKS; look++) {
+  for (let attempt = 1; attempt <= MAX_CHECKS; attempt++) {
     const found = services.sandboxes.listLocal().find(({ sandbox_id }) => sandbox_id === id);
     // Clients search for these words.
     const what = `the sandbox ${id} was not found: it is not running`;
     if (found?.status !== "RUNNING") return new AppError("sandbox_not_found", what);
-    await clock.sleep(LOOK_MS);
+    await clock.sleep(CHECK_INTERVAL_MS);
   }
   return error;
 }

@@ -6,7 +6,7 @@ import {
   type GuestProcess,
   type ProcessEnd,
 } from "../../../domain/index.ts";
-import { parse, readMessages, timeoutOf, type MessageStream } from "./connect.ts";
+import { parse, readMessages, readTimeout, type MessageStream } from "./connect.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";
 import { closeInput, sendInput, type KnownProcess } from "./known-processes.ts";
@@ -20,7 +20,7 @@ import {
   type ProcessNote,
   type StartMessage,
 } from "./messages.ts";
-import { basicUser, pathFor, userOf, type CallUser } from "./user.ts";
+import { basicUser, pathFor, findUser, type CallUser } from "./user.ts";
 
 /** Names that clients compare with. Others are given by their number. */
 const SIGNAL_NAMES: Readonly<Record<number, string>> = {
@@ -40,7 +40,7 @@ const SIGNAL_NAMES: Readonly<Record<number, string>> = {
   15: "terminated",
 };
 
-function endOf({ code, signal }: ProcessEnd): object {
+function toEndEvent({ code, signal }: ProcessEnd): object {
   const status =
     signal === 0 ? `exit status ${code}` : `signal: ${SIGNAL_NAMES[signal] ?? `signal ${signal}`}`;
   const isGood = signal === 0 && code === 0;
@@ -64,7 +64,7 @@ async function follow(known: KnownProcess, stream: MessageStream): Promise<void>
     }
     const over = end ?? (await process.ended);
     if (known.isLate) throw new RpcError("deadline_exceeded", "the process ran past its time");
-    if (over !== undefined) await stream.send({ event: { end: endOf(over) } });
+    if (over !== undefined) await stream.send({ event: { end: toEndEvent(over) } });
   } catch (error) {
     if (!stream.gone.aborted) throw error;
   } finally {
@@ -78,7 +78,7 @@ const e2bVariables = (id: string, template: string): string[] => [
   `E2B_TEMPLATE_ID=${template}`,
 ];
 
-function commandOf(
+function toGuestCommand(
   { sandbox, defaults }: GuestCall,
   { process, pty, stdin, tag }: StartMessage,
   { user, until }: { readonly user: CallUser; readonly until: number | undefined },
@@ -96,7 +96,7 @@ function commandOf(
   const own = Object.entries(envs).map(([key, value]) => `${key}=${value}`);
   const { cols = 80, rows = 24 } = pty?.size ?? {};
   return {
-    words: [cmd, ...args],
+    argv: [cmd, ...args],
     env: [
       ...names,
       ...e2bVariables(sandbox.sandbox_id, sandbox.template_id),
@@ -121,9 +121,9 @@ async function startWith(call: GuestCall, command: GuestCommand, isGiven: boolea
     try {
       return await access.start(wanted);
     } catch (error) {
-      const [program = "", ...words] = wanted.words;
+      const [program = "", ...argv] = wanted.argv;
       if (isAppError(error, "command_not_found") && posix.basename(program) === "bash") {
-        return attempt({ ...wanted, words: ["/bin/sh", ...words] });
+        return attempt({ ...wanted, argv: ["/bin/sh", ...argv] });
       }
       const isFolder = isAppError(error, "invalid_request") && wanted.workingDir !== "/";
       if (!isFolder || isGiven) throw error;
@@ -138,10 +138,10 @@ async function startWith(call: GuestCall, command: GuestCommand, isGiven: boolea
 async function start(call: StreamCall, message: unknown): Promise<KnownProcess> {
   const wanted = parse(startSchema, message);
   const { access, defaults, request, clock } = call;
-  const user = await userOf(access, defaults, basicUser(request));
-  const timeoutMs = timeoutOf(request);
+  const user = await findUser(access, defaults, basicUser(request));
+  const timeoutMs = readTimeout(request);
   const until = timeoutMs === undefined ? undefined : clock.now() + timeoutMs;
-  const { note, ...command } = commandOf(call, wanted, { user, until });
+  const { note, ...command } = toGuestCommand(call, wanted, { user, until });
   const process = await startWith(call, command, (wanted.process.cwd ?? "") !== "");
   return call.state.processes.add(process, note);
 }

@@ -10,7 +10,7 @@ export const SAFE_HEADERS = {
   "x-content-type-options": "nosniff",
 } as const;
 
-export function answerJson(response: ServerResponse, status: number, body: unknown): void {
+export function sendJson(response: ServerResponse, status: number, body: unknown): void {
   if (response.headersSent) return void response.destroy();
   const bytes = Buffer.from(JSON.stringify(body));
   response.writeHead(status, {

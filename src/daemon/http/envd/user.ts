@@ -25,7 +25,7 @@ export interface CallUser extends GuestUser {
 }
 
 /** @throws RpcError unauthenticated for an unknown user */
-export async function userOf(
+export async function findUser(
   access: GuestAccess,
   defaults: CommandDefaults,
   name: string,

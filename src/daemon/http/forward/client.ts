@@ -9,7 +9,7 @@ import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Clock, type ErrorCode } from "../../../domain/index.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
-import { callerHeader, type PassedCaller } from "./forwarded-caller.ts";
+import { callerHeader, type ForwardedCaller } from "./forwarded-caller.ts";
 
 export interface OutgoingRequest {
   readonly method: string | undefined;
@@ -52,14 +52,14 @@ export function sendRequest(
 }
 
 /** Headers by which a member's API accepts a request on behalf of the caller. */
-export const memberHeaders = (onBehalfOf: PassedCaller) => ({
+export const memberHeaders = (onBehalfOf: ForwardedCaller) => ({
   host: "localhost",
   [CALLER_HEADER]: callerHeader(onBehalfOf),
 });
 
 export interface MemberRequest extends OutgoingRequest {
   /** The other member trusts this description, so the caller must have been identified. */
-  readonly onBehalfOf: PassedCaller;
+  readonly onBehalfOf: ForwardedCaller;
   /** Closes the connection, also during the response's body. */
   readonly signal?: AbortSignal | undefined;
   /** Limit for the time from the open connection to the response's head. */

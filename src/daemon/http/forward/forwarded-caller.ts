@@ -14,7 +14,7 @@ const schema = z.looseObject({
   via: z.string(),
 });
 
-export interface PassedCaller {
+export interface ForwardedCaller {
   readonly caller: Caller;
   /** Address from which the caller has reached the other member. */
   readonly from: string;
@@ -22,7 +22,7 @@ export interface PassedCaller {
   readonly via: string;
 }
 
-export const callerHeader = ({ caller, from, via }: PassedCaller): string => {
+export const callerHeader = ({ caller, from, via }: ForwardedCaller): string => {
   const { actor, role, token_id, templates } = caller;
   const said = { actor, role, token_id, templates, from, via };
   return Buffer.from(JSON.stringify(said)).toString("base64url");
@@ -35,11 +35,11 @@ export const forwardingContext = (c: AppContext, via: string) => ({
 });
 
 /** @throws AppError wire_invalid */
-export const passedCaller = (c: AppContext): PassedCaller =>
-  readPassedCaller(c.req.header(CALLER_HEADER) ?? "");
+export const forwardedCaller = (c: AppContext): ForwardedCaller =>
+  parseForwardedCaller(c.req.header(CALLER_HEADER) ?? "");
 
 /** @throws AppError wire_invalid */
-export function readPassedCaller(header: string): PassedCaller {
+export function parseForwardedCaller(header: string): ForwardedCaller {
   try {
     const text = Buffer.from(header, "base64url").toString();
     const { from, via, actor, role, token_id, templates } = schema.parse(JSON.parse(text));

@@ -38,7 +38,7 @@ interface ProxiedRequest {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
   readonly headers: OutgoingHttpHeaders;
-  readonly onAnswer?: () => void;
+  readonly onResponse?: () => void;
 }
 
 /** @throws Error when the other end does not respond */
@@ -47,6 +47,6 @@ export async function proxyRequest(proxied: ProxiedRequest): Promise<void> {
   outgoing.once("close", () => connection.destroy());
   const { method, url: path } = incoming;
   const response = await sendRequest(connection, { method, path, headers, body: incoming });
-  proxied.onAnswer?.();
+  proxied.onResponse?.();
   await pipeResponse(response, outgoing);
 }

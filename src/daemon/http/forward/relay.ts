@@ -4,11 +4,11 @@
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { isAppError } from "../../../domain/index.ts";
-import { assertMayLookInside } from "../middleware/auth.ts";
+import { assertMayAccessInside } from "../middleware/auth.ts";
 import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import {
-  doorOf,
+  listenerKind,
   type AppContext,
   type AppDeps,
   type AppMiddleware,
@@ -19,7 +19,10 @@ import { routePolicy, targetParam } from "../kit/route-table.ts";
 import { forwardingContext } from "./forwarded-caller.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't serve. */
-async function holderOf(services: AppDeps["services"], c: AppContext): Promise<string | undefined> {
+async function findArtifactHolder(
+  services: AppDeps["services"],
+  c: AppContext,
+): Promise<string | undefined> {
   const id = c.req.query("artifact_id")?.trim();
   if (id === undefined) return undefined;
   try {
@@ -46,14 +49,14 @@ async function findTargetNode(
     case "sandbox":
       if (findLocalSandbox(services, targetParam(c)) !== undefined) return undefined;
       // The other node trusts this one, and would show everything.
-      if (inside !== undefined) assertMayLookInside(c, auth);
-      return relay.nodeOf(targetParam(c));
+      if (inside !== undefined) assertMayAccessInside(c, auth);
+      return relay.findNode(targetParam(c));
     case "volume":
-      return relay.nodeOfVolume(targetParam(c));
+      return relay.findVolumeNode(targetParam(c));
     case "node":
       return targetParam(c) === services.nodeId ? undefined : targetParam(c);
     case "artifact":
-      return holderOf(services, c);
+      return findArtifactHolder(services, c);
   }
 }
 
@@ -63,7 +66,7 @@ export const relayToNode =
     const { relay, services } = deps;
     const { incoming, outgoing } = c.env ?? {};
     const canRelay = relay !== undefined && incoming !== undefined && outgoing !== undefined;
-    if (!canRelay || doorOf(c) === "member") return next();
+    if (!canRelay || listenerKind(c) === "member") return next();
     const node = await findTargetNode(deps, relay, c);
     if (node === undefined) return next();
     c.set("passedOn", true);

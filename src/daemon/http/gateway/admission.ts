@@ -5,8 +5,8 @@
 import type { IncomingMessage } from "node:http";
 import type { Caller, Clock } from "../../../domain/index.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
-import { callerHeader, readPassedCaller } from "../forward/forwarded-caller.ts";
-import { CALLER_HEADER, type AuthConfig, type Door } from "../kit/ports.ts";
+import { callerHeader, parseForwardedCaller } from "../forward/forwarded-caller.ts";
+import { CALLER_HEADER, type AuthConfig, type ListenerKind } from "../kit/ports.ts";
 import { single } from "./target.ts";
 
 export const TOKEN_HEADER = "x-sandbox-token";
@@ -19,20 +19,20 @@ export interface Admitted {
   readonly header: string;
 }
 
-export type Admit = (request: IncomingMessage, door: Door) => Admitted;
+export type Admit = (request: IncomingMessage, listener: ListenerKind) => Admitted;
 
 export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Admit {
   const identify = createIdentify(auth, createTokenCheck(auth, clock));
   /** @throws AppError unauthorized for a wrong token, too_many_requests, wire_invalid */
-  return ({ headers, socket }, door) => {
-    if (door === "member") {
+  return ({ headers, socket }, listener) => {
+    if (listener === "member") {
       const header = single(headers[CALLER_HEADER]) ?? "";
-      const { caller, from } = readPassedCaller(header);
+      const { caller, from } = parseForwardedCaller(header);
       return { caller, from, header };
     }
     const from = socket.remoteAddress ?? "unix";
     const token = single(headers[TOKEN_HEADER])?.trim();
-    const caller = identify(door, (name) => (name === "x-api-key" ? token : undefined), from);
+    const caller = identify(listener, (name) => (name === "x-api-key" ? token : undefined), from);
     return { caller, from, header: callerHeader({ caller, from, via: nodeId }) };
   };
 }

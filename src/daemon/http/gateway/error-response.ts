@@ -6,13 +6,13 @@ import type { ServerResponse } from "node:http";
 import { errorText, isAppError } from "../../../domain/index.ts";
 import type { Target } from "./target.ts";
 
-interface Refusal {
+interface GatewayError {
   readonly status: number;
   readonly message: string;
 }
 
 /** Errors that concern the caller, not the sandbox. */
-const STATUS_OF_CALLER: Readonly<Record<string, number>> = {
+const CALLER_ERROR_STATUS: Readonly<Record<string, number>> = {
   unauthorized: 401,
   forbidden: 403,
   too_many_requests: 429,
@@ -20,8 +20,8 @@ const STATUS_OF_CALLER: Readonly<Record<string, number>> = {
 
 const GONE = new Set(["sandbox_not_found", "wrong_status"]);
 
-function refusalOf(error: unknown): Refusal {
-  const ofCaller = isAppError(error) ? STATUS_OF_CALLER[error.code] : undefined;
+function toGatewayError(error: unknown): GatewayError {
+  const ofCaller = isAppError(error) ? CALLER_ERROR_STATUS[error.code] : undefined;
   if (ofCaller !== undefined) return { status: ofCaller, message: errorText(error) };
   if (isAppError(error) && GONE.has(error.code)) {
     return { status: 502, message: "The sandbox was not found" };
@@ -35,9 +35,9 @@ function refusalOf(error: unknown): Refusal {
   return { status: 503, message: `The sandbox cannot be reached: ${errorText(error)}` };
 }
 
-export function refuse(response: ServerResponse, error: unknown, target: Target): void {
+export function sendError(response: ServerResponse, error: unknown, target: Target): void {
   if (response.headersSent) return void response.destroy();
-  const { status, message } = refusalOf(error);
+  const { status, message } = toGatewayError(error);
   const { sandboxId, port } = target;
   const isOpen = isAppError(error, "port_closed");
   const body = { sandboxId, message, ...(isOpen ? { port } : {}), code: status };

@@ -6,26 +6,26 @@ import { ServerResponse, type IncomingMessage, type OutgoingHttpHeaders } from "
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../../domain/index.ts";
-import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
+import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import { sha256, type GuessLimit } from "../kit/callers.ts";
 import { hostName } from "../middleware/host.ts";
 import { startRequest } from "../forward/client.ts";
 import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts";
-import { CALLER_HEADER, type Door } from "../kit/ports.ts";
+import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { TRAFFIC_HEADER, assertMayUsePorts, createPortRules } from "./port-rules.ts";
 import { SandboxPorts, type ReachDeps } from "./reach.ts";
-import { refuse } from "./error-response.ts";
-import { answerPreflight, signedFileOf } from "./signed-request.ts";
-import { PORT_HEADER, SANDBOX_HEADER, single, targetOf, type Target } from "./target.ts";
+import { sendError } from "./error-response.ts";
+import { sendPreflight, parseSignedFile } from "./signed-request.ts";
+import { PORT_HEADER, SANDBOX_HEADER, single, parseTarget, type Target } from "./target.ts";
 
 export interface Gateway {
   /** Reports whether the request is for a sandbox. */
   takes(request: IncomingMessage): boolean;
   /** Serves a request that it `takes`. */
-  serve(request: IncomingMessage, response: ServerResponse, door: Door): void;
+  serve(request: IncomingMessage, response: ServerResponse, listener: ListenerKind): void;
   /** Takes a request for another protocol. @returns false if it is not for a sandbox */
-  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, door: Door): boolean;
+  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, listener: ListenerKind): boolean;
 }
 
 /** Serves envd's protocol for this node's sandboxes, and checks the callers itself. */
@@ -33,7 +33,11 @@ export interface Envd {
   serve(
     request: IncomingMessage,
     response: ServerResponse,
-    about: { readonly sandbox: SandboxInfo; readonly from: string; readonly onAnswer?: () => void },
+    about: {
+      readonly sandbox: SandboxInfo;
+      readonly from: string;
+      readonly onResponse?: () => void;
+    },
   ): Promise<void>;
 }
 
@@ -41,7 +45,7 @@ export interface GatewayDeps extends ReachDeps {
   readonly admit: Admit;
   readonly envd: Envd;
   readonly guesses: GuessLimit;
-  readonly awaitAnswer?: AwaitAnswer;
+  readonly awaitResponse?: AwaitResponse;
   readonly log: Log;
   /** Names of the daemon itself. */
   readonly ownNames: readonly string[];
@@ -51,11 +55,11 @@ export interface GatewayDeps extends ReachDeps {
 function headersFor(
   { headers, socket }: IncomingMessage,
   { sandboxId, port }: Target,
-  { isNode, door, admitted }: { isNode: boolean; door: Door; admitted: Admitted },
+  { isNode, door: listener, admitted }: { isNode: boolean; door: ListenerKind; admitted: Admitted },
 ): OutgoingHttpHeaders {
   const { [TOKEN_HEADER]: _token, [CALLER_HEADER]: _caller, ...passed } = endToEndHeaders(headers);
   passed["host"] ??= single(headers[":authority"]);
-  if (door !== "member") {
+  if (listener !== "member") {
     const before = headers["x-forwarded-for"];
     const from = socket.remoteAddress ?? "unix";
     passed["x-forwarded-for"] = before === undefined ? from : `${String(before)}, ${from}`;
@@ -86,9 +90,9 @@ const switchHead = ({ statusMessage = "", rawHeaders }: IncomingMessage): string
   return [`HTTP/1.1 101 ${statusMessage}`, ...lines, "", ""].join("\r\n");
 };
 
-interface Way {
+interface Destination {
   readonly target: Target;
-  readonly door: Door;
+  readonly door: ListenerKind;
 }
 
 /** A connection towards the port, or the sandbox whose envd protocol this node serves. */
@@ -100,41 +104,47 @@ type Reached =
 function createReach(deps: GatewayDeps) {
   const ports = new SandboxPorts(deps);
   const assertMayUse = createPortRules(deps.guests, deps.guesses);
-  return async (incoming: IncomingMessage, { target, door }: Way): Promise<Reached> => {
+  return async (
+    incoming: IncomingMessage,
+    { target, door: listener }: Destination,
+  ): Promise<Reached> => {
     const { sandboxId, port } = target;
-    const admitted = deps.admit(incoming, door);
-    const place = await ports.find(sandboxId, door !== "member").catch((error: unknown) => {
+    const admitted = deps.admit(incoming, listener);
+    const location = await ports.find(sandboxId, listener !== "member").catch((error: unknown) => {
       // Only E2B's clients need to know that a sandbox is gone before they have shown a token.
-      const isOwn = incoming.headers[SANDBOX_HEADER] !== undefined && door !== "member";
+      const isOwn = incoming.headers[SANDBOX_HEADER] !== undefined && listener !== "member";
       if (isOwn && !reaches(admitted.caller.role, "use")) assertMayUsePorts(admitted.caller);
       throw error;
     });
-    if ("nodeId" in place) {
-      const connection = await ports.connectNode(sandboxId, place.nodeId);
-      const headers = headersFor(incoming, target, { isNode: true, door, admitted });
+    if ("nodeId" in location) {
+      const connection = await ports.connectNode(sandboxId, location.nodeId);
+      const headers = headersFor(incoming, target, { isNode: true, door: listener, admitted });
       return { connection, headers };
     }
-    const { sandbox } = place;
+    const { sandbox } = location;
     if (port === ENVD_PORT && (await ports.hasAgent(sandbox))) {
       return { sandbox, from: admitted.from };
     }
     await assertMayUse(sandbox, admitted, single(incoming.headers[TRAFFIC_HEADER]));
     const connection = await ports.connect(sandbox, port);
-    return { connection, headers: headersFor(incoming, target, { isNode: false, door, admitted }) };
+    return {
+      connection,
+      headers: headersFor(incoming, target, { isNode: false, door: listener, admitted }),
+    };
   };
 }
 
 /** Finds the sandbox of a signed request. @throws AppError unauthorized, too_many_requests */
-async function signerOf(
+async function findSigner(
   { guests, relay, guesses }: GatewayDeps,
   request: IncomingMessage,
 ): Promise<Target> {
-  const signed = signedFileOf(request);
+  const signed = parseSignedFile(request);
   const from = request.socket.remoteAddress ?? "unix";
   const hash = sha256(signed?.signature ?? "");
   guesses.assertMayTry(from, hash);
-  const own = signed && guests?.signerOf(signed);
-  const sandboxId = own ?? (signed && (await relay?.signerOf(signed))?.sandboxId);
+  const own = signed && guests?.findSigner(signed);
+  const sandboxId = own ?? (signed && (await relay?.findSigner(signed))?.sandboxId);
   if (sandboxId === undefined) {
     guesses.wrong(from);
     throw new AppError("unauthorized", "the signature belongs to no running sandbox");
@@ -149,16 +159,16 @@ export function createGateway(deps: GatewayDeps): Gateway {
   const fail = (response: ServerResponse, error: unknown, target: Target): void => {
     const { sandboxId, port } = target;
     deps.log.debug("a request did not reach its sandbox", { sandboxId, port, err: error });
-    refuse(response, error, target);
+    sendError(response, error, target);
   };
 
   const pass = async (
     incoming: IncomingMessage,
     outgoing: ServerResponse,
-    way: Way,
+    destination: Destination,
   ): Promise<void> => {
-    const onAnswer = deps.awaitAnswer?.(way.target.sandboxId, way.target.port);
-    const reached = { ...(await reach(incoming, way)), onAnswer };
+    const onResponse = deps.awaitResponse?.(destination.target.sandboxId, destination.target.port);
+    const reached = { ...(await reach(incoming, destination)), onResponse };
     if ("sandbox" in reached) return deps.envd.serve(incoming, outgoing, reached);
     await proxyRequest({ ...reached, incoming, outgoing });
   };
@@ -166,10 +176,10 @@ export function createGateway(deps: GatewayDeps): Gateway {
   const change = async (
     incoming: IncomingMessage,
     { client, head }: { client: Duplex; head: Buffer },
-    way: Way,
+    destination: Destination,
   ): Promise<void> => {
-    const onAnswer = deps.awaitAnswer?.(way.target.sandboxId, way.target.port);
-    const reached = await reach(incoming, way);
+    const onResponse = deps.awaitResponse?.(destination.target.sandboxId, destination.target.port);
+    const reached = await reach(incoming, destination);
     if ("sandbox" in reached) throw new AppError("port_closed", "envd takes no other protocol");
     const { connection } = reached;
     client.once("close", () => connection.destroy());
@@ -180,40 +190,42 @@ export function createGateway(deps: GatewayDeps): Gateway {
       upgrade,
     };
     const { method, url: path } = incoming;
-    const asked = startRequest(connection, { method, path, headers, body: incoming });
+    const upgradeRequest = startRequest(connection, { method, path, headers, body: incoming });
     await new Promise<void>((resolve, reject) => {
-      asked.on("error", reject);
-      asked.once("upgrade", (answer, guest, first) => {
-        onAnswer?.();
-        client.write(switchHead(answer));
+      upgradeRequest.on("error", reject);
+      upgradeRequest.once("upgrade", (response, guest, first) => {
+        onResponse?.();
+        client.write(switchHead(response));
         client.write(first);
         guest.write(head);
         resolve(join(client, guest));
       });
       // The port does not want the other protocol.
-      asked.once("response", (answer) => resolve(pipeResponse(answer, closing(incoming, client))));
+      upgradeRequest.once("response", (response) =>
+        resolve(pipeResponse(response, closing(incoming, client))),
+      );
     });
   };
 
   return {
-    takes: (request) => (targetOf(request, ownNames) ?? signedFileOf(request)) !== undefined,
-    serve(request, response, door) {
-      const named = targetOf(request, ownNames);
+    takes: (request) => (parseTarget(request, ownNames) ?? parseSignedFile(request)) !== undefined,
+    serve(request, response, listener) {
+      const named = parseTarget(request, ownNames);
       if (named === undefined && request.method === "OPTIONS") {
-        return answerPreflight(request, response);
+        return sendPreflight(request, response);
       }
       const target = named ?? { sandboxId: "", port: ENVD_PORT };
-      const found = named === undefined ? signerOf(deps, request) : Promise.resolve(named);
+      const found = named === undefined ? findSigner(deps, request) : Promise.resolve(named);
       found
-        .then((to) => pass(request, response, { target: to, door }))
+        .then((to) => pass(request, response, { target: to, door: listener }))
         .catch((error: unknown) => fail(response, error, target));
     },
-    upgrade(request, client, head, door) {
-      const target = targetOf(request, ownNames);
+    upgrade(request, client, head, listener) {
+      const target = parseTarget(request, ownNames);
       // Clients that offer HTTP/2 this way are served with what they have.
       if (target === undefined || target.port === ENVD_PORT) return false;
       client.on("error", () => undefined);
-      change(request, { client, head }, { target, door }).catch((error: unknown) =>
+      change(request, { client, head }, { target, door: listener }).catch((error: unknown) =>
         fail(closing(request, client), error, target),
       );
       return true;

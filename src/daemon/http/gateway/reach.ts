@@ -12,7 +12,7 @@ const MAX_KNOWN = 1_000;
 export type ReachDeps = Pick<AppDeps, "guests" | "services" | "relay"> & { readonly clock: Clock };
 
 /** The sandbox on this node, or the other node that has it. */
-export type Place = { readonly sandbox: SandboxInfo } | { readonly nodeId: string };
+export type SandboxLocation = { readonly sandbox: SandboxInfo } | { readonly nodeId: string };
 
 /** Connects through the host's port. Guests of older templates have no agent. */
 function connectHostPort(sandbox: SandboxInfo, port: number): Promise<Duplex> {
@@ -47,7 +47,7 @@ export class SandboxPorts {
    * @param canRelay false for a request that another node has forwarded
    * @throws AppError sandbox_not_found, peer_unreachable
    */
-  async find(sandboxId: string, canRelay: boolean): Promise<Place> {
+  async find(sandboxId: string, canRelay: boolean): Promise<SandboxLocation> {
     const here = this.#deps.services.sandboxes.listLocal();
     const own = here.find(
       ({ sandbox_id: id, name, status }) =>
@@ -56,7 +56,7 @@ export class SandboxPorts {
     if (own !== undefined) return { sandbox: own };
     // No other node has it: an id stays with its sandbox.
     if (here.some(({ sandbox_id: id }) => id === sandboxId)) throw notFound(sandboxId);
-    const nodeId = canRelay ? await this.#nodeOf(sandboxId) : undefined;
+    const nodeId = canRelay ? await this.#findNode(sandboxId) : undefined;
     if (nodeId === undefined) throw notFound(sandboxId);
     return { nodeId };
   }
@@ -93,12 +93,12 @@ export class SandboxPorts {
     return connectHostPort(sandbox, port);
   }
 
-  async #nodeOf(sandboxId: string): Promise<string | undefined> {
+  async #findNode(sandboxId: string): Promise<string | undefined> {
     const now = this.#deps.clock.monotonic();
     const known = this.#nodes.get(sandboxId);
     if (known !== undefined && known.until > now) return known.node;
     this.#nodes.delete(sandboxId);
-    const node = await this.#deps.relay?.nodeOf(sandboxId);
+    const node = await this.#deps.relay?.findNode(sandboxId);
     if (node === undefined) return undefined;
     const [oldest] = this.#nodes.keys();
     if (this.#nodes.size >= MAX_KNOWN && oldest !== undefined) this.#nodes.delete(oldest);

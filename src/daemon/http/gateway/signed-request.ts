@@ -6,7 +6,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
 
 /** @returns undefined for any other request */
-export function signedFileOf({
+export function parseSignedFile({
   method,
   url = "",
 }: Pick<IncomingMessage, "method" | "url">): SignedFile | undefined {
@@ -33,7 +33,7 @@ export const ANY_SITE = {
 } as const;
 
 /** Responds to a browser's CORS preflight request. */
-export function answerPreflight({ headers }: IncomingMessage, response: ServerResponse): void {
+export function sendPreflight({ headers }: IncomingMessage, response: ServerResponse): void {
   response.writeHead(204, {
     ...ANY_SITE,
     "access-control-allow-methods": "GET, HEAD, POST",

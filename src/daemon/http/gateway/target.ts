@@ -19,7 +19,7 @@ const E2B_PORT_HEADER = "e2b-sandbox-port";
 const NAME = /^(\d{1,5})-([a-z0-9-]+)\../;
 const MAX_PORT = 65_535;
 
-const portOf = (text: string): number | undefined => {
+const parsePort = (text: string): number | undefined => {
   const port = /^\d{1,5}$/.test(text) ? Number(text) : 0;
   return port > 0 && port <= MAX_PORT ? port : undefined;
 };
@@ -29,12 +29,12 @@ export const single = (value: string | string[] | undefined): string | undefined
   Array.isArray(value) ? value[0] : value;
 
 const targetAt = (sandboxId: string | undefined, port: string): Target | undefined => {
-  const number = portOf(port);
+  const number = parsePort(port);
   return sandboxId === undefined || number === undefined ? undefined : { sandboxId, port: number };
 };
 
 /** @param ownNames names of the daemon, which may look like those of sandboxes */
-export function targetOf(
+export function parseTarget(
   { headers }: Pick<IncomingMessage, "headers">,
   ownNames: ReadonlySet<string>,
 ): Target | undefined {

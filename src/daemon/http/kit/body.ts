@@ -63,7 +63,7 @@ export function checkJsonType(type: string | undefined): void {
 export const decodeBody = (bytes: Uint8Array): string => decodeText(bytes, "the request body");
 
 /** Returns the request's body as text; it can be called again. @throws AppError invalid_request */
-export const textOf = async (c: AppContext): Promise<string> =>
+export const readBodyText = async (c: AppContext): Promise<string> =>
   decodeBody(new Uint8Array(await c.req.arrayBuffer()));
 
 /**
@@ -78,16 +78,16 @@ export function parseBody<B extends ZodType>(text: string, schema: B): output<B>
 }
 
 function parseJson(text: string): unknown {
-  const refuse = (detail: string) =>
+  const reject = (detail: string) =>
     new AppError("invalid_request", `the body ${detail}`, {
       meta: { errors: [{ pointer: "", detail }] },
     });
-  if (isTooDeep(text)) throw refuse(`has more than ${JSON_LEVELS} levels of objects and arrays`);
+  if (isTooDeep(text)) throw reject(`has more than ${JSON_LEVELS} levels of objects and arrays`);
   try {
     return JSON.parse(text) as unknown;
   } catch (error) {
     const at = /at position (\d+)/.exec(String(error))?.[1];
-    throw refuse(`is not well-formed JSON${at === undefined ? "" : ` at character ${at}`}`);
+    throw reject(`is not well-formed JSON${at === undefined ? "" : ` at character ${at}`}`);
   }
 }
 
@@ -99,7 +99,7 @@ export async function readBody<B extends ZodType>(
 ): Promise<output<B>> {
   if (mayBeAbsent && (await c.req.arrayBuffer()).byteLength === 0) return parseBody("{}", schema);
   checkJsonType(c.req.header("content-type"));
-  return parseBody(await textOf(c), schema);
+  return parseBody(await readBodyText(c), schema);
 }
 
 /** @throws AppError invalid_request; its pointers name query parameters, such as `/limit` */

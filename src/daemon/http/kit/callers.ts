@@ -12,16 +12,16 @@ import {
   type Caller,
   type Clock,
 } from "../../../domain/index.ts";
-import type { AuthConfig, Door } from "./ports.ts";
+import type { AuthConfig, ListenerKind } from "./ports.ts";
 
 const WINDOW_MS = 60_000;
 
 export const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
 
 /** Deletes the oldest entries above the maximum. A Map keeps its entries in order. */
-export function bound(map: Map<string, unknown>, most: number): void {
+export function bound(map: Map<string, unknown>, max: number): void {
   for (const oldest of map.keys()) {
-    if (map.size <= most) return;
+    if (map.size <= max) return;
     map.delete(oldest);
   }
 }
@@ -31,7 +31,7 @@ export const isOpen = ({ tokens, issued }: AuthConfig): boolean =>
   tokens.length === 0 && issued?.isRequired() !== true;
 
 /** The caller over TCP without a token. */
-export function stranger(auth: AuthConfig): Caller {
+export function anonymousCaller(auth: AuthConfig): Caller {
   if (isOpen(auth)) return { actor: "anonymous", role: "admin" };
   return auth.issued?.isRequired() === true
     ? { actor: "anonymous" }
@@ -42,7 +42,7 @@ export function stranger(auth: AuthConfig): Caller {
 export const isTrusted = ({ actor, role }: Caller): boolean =>
   actor !== "anonymous" && reaches(role, "use");
 
-const callerOfToken = ({ name, token_id, role, templates }: AccessToken): Caller => ({
+const tokenCaller = ({ name, token_id, role, templates }: AccessToken): Caller => ({
   actor: `token:${name}`,
   role,
   token_id,
@@ -66,13 +66,13 @@ export function createGuessLimit(clock: Pick<Clock, "monotonic">): GuessLimit {
   const seen = new Map<string, true>();
   const recent = (from: string): number[] =>
     (wrong.get(from) ?? []).filter((at) => clock.monotonic() - at < WINDOW_MS);
-  const keyOf = (from: string, secret: Buffer) => `${from} ${secret.toString("hex")}`;
+  const guessKey = (from: string, secret: Buffer) => `${from} ${secret.toString("hex")}`;
   return {
     assertMayTry(from, secret) {
       const before = recent(from);
       const [oldest] = before;
       const isGuessing = before.length >= LIMITS.wrongTokensPerMinute;
-      if (!isGuessing || oldest === undefined || seen.has(keyOf(from, secret))) return;
+      if (!isGuessing || oldest === undefined || seen.has(guessKey(from, secret))) return;
       const seconds = Math.ceil((oldest + WINDOW_MS - clock.monotonic()) / 1_000);
       throw new AppError(
         "too_many_requests",
@@ -81,7 +81,7 @@ export function createGuessLimit(clock: Pick<Clock, "monotonic">): GuessLimit {
       );
     },
     right(from, secret) {
-      seen.set(keyOf(from, secret), true);
+      seen.set(guessKey(from, secret), true);
       bound(seen, LIMITS.pageSessions);
     },
     wrong(from) {
@@ -132,7 +132,7 @@ export function createTokenCheck(
     if (token === undefined) return undefined;
     assertValid(token, clock.now());
     auth.issued?.used(token);
-    return callerOfToken(token);
+    return tokenCaller(token);
   };
 
   return {
@@ -151,7 +151,7 @@ export function createTokenCheck(
       if (caller.token_id === undefined) return caller;
       const token = auth.issued?.find(hash);
       const isValid = token !== undefined && accessTokenState(token, clock.now()) === "active";
-      return isValid ? callerOfToken(token) : undefined;
+      return isValid ? tokenCaller(token) : undefined;
     },
   };
 }
@@ -169,8 +169,8 @@ export function tokenIn(header: (name: string) => string | undefined): string | 
  */
 export const createIdentify =
   (auth: AuthConfig, check: TokenCheck) =>
-  (door: Door, header: (name: string) => string | undefined, from: string): Caller => {
-    if (door === "unix") return { actor: "socket", role: "admin" };
+  (listener: ListenerKind, header: (name: string) => string | undefined, from: string): Caller => {
+    if (listener === "unix") return { actor: "socket", role: "admin" };
     const token = isOpen(auth) ? undefined : tokenIn(header);
-    return token === undefined ? stranger(auth) : check.identify(token, from);
+    return token === undefined ? anonymousCaller(auth) : check.identify(token, from);
   };

@@ -16,9 +16,9 @@ export function isLong(value: unknown, depth = DEPTH): value is object {
 }
 
 /** Returns the bytes of `JSON.stringify(value)`. The value must not change until all are read. */
-export async function* jsonInTurns(value: object): AsyncIterable<Uint8Array> {
+export async function* jsonInChunks(value: object): AsyncIterable<Uint8Array> {
   let text = "";
-  for (const piece of piecesOf(value, DEPTH)) {
+  for (const piece of jsonPieces(value, DEPTH)) {
     text += piece;
     if (text.length < CHARACTERS_PER_TURN) continue;
     yield Buffer.from(text);
@@ -28,7 +28,7 @@ export async function* jsonInTurns(value: object): AsyncIterable<Uint8Array> {
   yield Buffer.from(text);
 }
 
-function* piecesOf(value: object, depth: number): Iterable<string> {
+function* jsonPieces(value: object, depth: number): Iterable<string> {
   const isArray = Array.isArray(value);
   let comma = "";
   yield isArray ? "[" : "{";
@@ -42,7 +42,7 @@ function* piecesOf(value: object, depth: number): Iterable<string> {
       const head = comma + (isArray ? "" : `${JSON.stringify(key)}:`);
       if (isLong(part, depth - 1)) {
         yield head;
-        yield* piecesOf(part, depth - 1);
+        yield* jsonPieces(part, depth - 1);
       } else {
         const text = JSON.stringify(part) as string | undefined;
         if (text === undefined && !isArray) continue;

@@ -7,7 +7,7 @@ import type { Duplex } from "node:stream";
 import type { Context, Hono, MiddlewareHandler } from "hono";
 import type { Registry } from "prom-client";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
+import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import type { Uploads } from "../../control/builds/uploads.ts";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
 import type {
@@ -23,7 +23,7 @@ import type {
 } from "../../../domain/index.ts";
 
 /** A response as stored for its Idempotency-Key. */
-export interface StoredAnswer {
+export interface StoredResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string;
@@ -35,7 +35,7 @@ export interface IdempotencyPort {
     key: string,
     bodyHash: string,
   ): Promise<{ state: "new" } | { state: "replay"; answer: unknown }>;
-  finish(key: string, answer: StoredAnswer): Promise<void>;
+  finish(key: string, response: StoredResponse): Promise<void>;
   /** Forgets the key of a failed request, so that it can be used again. */
   abandon(key: string): unknown;
 }
@@ -83,11 +83,11 @@ export interface HealthPort {
 
 export interface SandboxRelay {
   /** Undefined for a sandbox of this node, and for one that no node knows. */
-  nodeOf(sandboxId: string): Promise<string | undefined>;
+  findNode(sandboxId: string): Promise<string | undefined>;
   /** Finds the sandbox of another node with whose token the request was signed. */
-  signerOf(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;
+  findSigner(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;
   /** Undefined for a volume of this node, and for one that no node knows. */
-  nodeOfVolume(name: string): Promise<string | undefined>;
+  findVolumeNode(name: string): Promise<string | undefined>;
   /** Opens a connection to the node's API. @throws AppError peer_unreachable */
   connect(nodeId: string): Promise<Duplex>;
 }
@@ -119,7 +119,7 @@ export interface AuthConfig {
 /** SHA-256 of whole artifacts as hex; blank for those whose bytes are not on this node. */
 export interface ArtifactSums {
   /** Waits until the file was read. */
-  sumOf(digest: string): Promise<string>;
+  getSum(digest: string): Promise<string>;
   /** Returns the sum if it is cached, and starts computing it otherwise. */
   known(digest: string): string;
 }
@@ -135,13 +135,13 @@ export interface AppDeps {
   readonly guests?: SandboxGuests;
   /** Both are absent when tracing is off. */
   readonly tracer?: Tracer;
-  readonly awaitAnswer?: AwaitAnswer;
+  readonly awaitResponse?: AwaitResponse;
   readonly webhooks?: WebhookService;
   readonly backups?: Backups;
   /** Archives for builds. Absent where no steps run. */
   readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read"> | undefined;
   /** Makes the daemon's part of a debug bundle. */
-  readonly debugReport?: (keepsOutput: boolean) => Promise<object>;
+  readonly debugReport?: (includesOutput: boolean) => Promise<object>;
   readonly artifactSums?: ArtifactSums;
   /** Reads the CA that guests trust besides those of their image. Undefined without one. */
   readonly egressCa?: () => Promise<{ readonly name: string; readonly pem: string } | undefined>;
@@ -169,7 +169,7 @@ export interface RouteDeps extends AppDeps {
 
 /** The server sets `listener`, @hono/node-server sets `incoming` and `outgoing`. */
 export interface Bindings {
-  readonly listener?: Door;
+  readonly listener?: ListenerKind;
   readonly incoming?: IncomingMessage;
   readonly outgoing?: ServerResponse;
   /** Error with which the fast path has rejected the caller. */
@@ -208,7 +208,7 @@ export type AppContext = Context<AppEnv>;
 export type AppMiddleware = MiddlewareHandler<AppEnv>;
 
 /** `member`: another member has checked the caller, and forwards the request. */
-export type Door = "tcp" | "unix" | "member";
+export type ListenerKind = "tcp" | "unix" | "member";
 
 /** Describes the caller whom the other member has checked. */
 export const CALLER_HEADER = "x-templatecenter-caller";
@@ -220,11 +220,11 @@ export const E2B_BASE = "/e2b";
 export const CLIENT_HOST_HEADER = "x-templatecenter-client-host";
 
 /** `unix` if the request came through the unix socket. */
-export const doorOf = (c: AppContext): Door => c.env?.listener ?? "tcp";
+export const listenerKind = (c: AppContext): ListenerKind => c.env?.listener ?? "tcp";
 
 /** Address of the caller, or `unix` for the unix socket. */
-export const fromOf = (c: AppContext): string =>
-  doorOf(c) === "unix" ? "unix" : (c.env?.incoming?.socket.remoteAddress ?? "");
+export const callerAddress = (c: AppContext): string =>
+  listenerKind(c) === "unix" ? "unix" : (c.env?.incoming?.socket.remoteAddress ?? "");
 
 /* ---- event streams ------------------------------------------------------------------------ */
 

@@ -3,14 +3,14 @@ import { HTTPException } from "hono/http-exception";
 import { z, type ZodError, type ZodType } from "zod";
 import {
   AppError,
-  errorCodeOf,
+  toErrorCode,
   errorText,
   isAppError,
   nearest,
   type ErrorCode,
   type FieldProblem,
 } from "../../../domain/index.ts";
-import { isLong, jsonInTurns } from "./long-json.ts";
+import { isLong, jsonInChunks } from "./long-json.ts";
 
 /** A plain object, because @hono/node-server can write it without creating a Headers object. */
 export const API_HEADERS: Readonly<Record<string, string>> = {
@@ -30,7 +30,7 @@ export const json = (
 ): Response =>
   new Response(
     status === 200 && isLong(value)
-      ? ReadableStream.from(jsonInTurns(value))
+      ? ReadableStream.from(jsonInChunks(value))
       : JSON.stringify(value),
     {
       status,
@@ -62,7 +62,7 @@ export function toAppError(error: unknown): AppError {
   if (error instanceof HTTPException && error.status < 500) {
     return new AppError("invalid_request", "the request is not valid", { cause: error });
   }
-  return new AppError(errorCodeOf(error), undefined, { cause: error });
+  return new AppError(toErrorCode(error), undefined, { cause: error });
 }
 
 /** Text for the log line of a failed request, including causes that the response hides. */
@@ -72,7 +72,7 @@ const escapePointer = (key: PropertyKey): string =>
   String(key).replaceAll("~", "~0").replaceAll("/", "~1");
 
 /** Converts a path to an RFC 6901 JSON pointer. */
-export const pointerOf = (path: readonly PropertyKey[]): string =>
+export const toPointer = (path: readonly PropertyKey[]): string =>
   path.map((key) => `/${escapePointer(key)}`).join("");
 
 const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1);
@@ -94,7 +94,7 @@ function fieldsAt(schema: ZodType | undefined, [next, ...rest]: readonly Propert
   return fieldsAt(schema.unwrap() as ZodType, next === undefined ? [] : [next, ...rest]);
 }
 
-function* problemsOf(
+function* listProblems(
   issue: Issue,
   schema: ZodType | undefined,
   showsKnown: boolean,
@@ -106,20 +106,20 @@ function* problemsOf(
       const near = nearest(key, known);
       const names = showsKnown ? `; known: ${known.join(", ") || "none"}` : "";
       const help = near === undefined ? names : `; did you mean ${near}?`;
-      yield { pointer: pointerOf([...path, key]), detail: `is not a known field${help}` };
+      yield { pointer: toPointer([...path, key]), detail: `is not a known field${help}` };
     }
     return;
   }
   if (issue.code === "invalid_key") {
-    yield { pointer: pointerOf(path), detail: lowerFirst(issue.issues[0]?.message ?? "is no key") };
+    yield { pointer: toPointer(path), detail: lowerFirst(issue.issues[0]?.message ?? "is no key") };
     return;
   }
   if (issue.code === "invalid_type" && issue.message.endsWith("received undefined")) {
-    yield { pointer: pointerOf(path), detail: `is required (${issue.expected})` };
+    yield { pointer: toPointer(path), detail: `is required (${issue.expected})` };
     return;
   }
   const text = issue.message.replace(/^Invalid input: /, "");
-  yield { pointer: pointerOf(path), detail: lowerFirst(text) };
+  yield { pointer: toPointer(path), detail: lowerFirst(text) };
 }
 
 /**
@@ -135,7 +135,7 @@ export function invalidFields(
   showsKnown = false,
 ): AppError<"invalid_request"> {
   const errors = error.issues
-    .flatMap((issue) => [...problemsOf(issue, schema, showsKnown)])
+    .flatMap((issue) => [...listProblems(issue, schema, showsKnown)])
     .slice(0, 50);
   const [first] = errors;
   const where = first === undefined ? "" : `: ${first.pointer || "/"} ${first.detail}`;

@@ -9,7 +9,7 @@ import { readBody, readQuery } from "./body.ts";
 import type { AppContext, AppEnv, RouteDeps } from "./ports.ts";
 import { addRoute, type RouteDefinition } from "./route-table.ts";
 
-export interface AnswerSpec {
+export interface ResponseSpec {
   readonly description: string;
   /** Schema of the JSON body. Absent if there is no body, or if `contentType` is given. */
   readonly schema?: ZodType;
@@ -27,7 +27,7 @@ interface Documentation {
   readonly body?: ZodType;
   /** A request without a body then counts as one with an empty object. */
   readonly mayOmitBody?: boolean;
-  readonly answers: Readonly<Record<number, AnswerSpec>>;
+  readonly responses: Readonly<Record<number, ResponseSpec>>;
   /** Request headers, besides those that every route accepts. */
   readonly headers?: Readonly<Record<string, string>>;
 }

@@ -7,11 +7,11 @@ import { BUNDLE_TYPE, readOut } from "./bundle-files.ts";
 import type { AppContext } from "./ports.ts";
 
 /** The body as it arrives, whatever its type. */
-export const bytesOf = (c: AppContext): AsyncIterable<Uint8Array> =>
+export const streamBody = (c: AppContext): AsyncIterable<Uint8Array> =>
   readOut(c.req.raw.body ?? new Blob([]).stream());
 
 /** @throws AppError unsupported_media_type */
-export function uploadOf(c: AppContext): AsyncIterable<Uint8Array> {
+export function streamBundle(c: AppContext): AsyncIterable<Uint8Array> {
   const type = (c.req.header("content-type") ?? "").split(";")[0]?.trim().toLowerCase();
   if (type !== BUNDLE_TYPE) {
     throw new AppError("unsupported_media_type", `a bundle must be sent as ${BUNDLE_TYPE}`, {

@@ -15,7 +15,7 @@ import { json } from "./response.ts";
 const VIEWS_PER_TURN = 25;
 
 /** Reads each page on demand. */
-export function* pagesOf<T>(
+export function* readPages<T>(
   read: (request: PageRequest) => Page<T>,
 ): Generator<readonly T[], void> {
   let page = read({});
@@ -27,7 +27,7 @@ export function* pagesOf<T>(
 }
 
 /** Reads a page that may be long as several short ones. */
-export async function pageInTurns<T>(
+export async function readPageInChunks<T>(
   read: (request: PageRequest) => Page<T>,
   request: PageRequest,
 ): Promise<Page<T>> {
@@ -84,7 +84,7 @@ export function wholeList<T>(
 
 /** Reads the rows of the compat matrix. */
 export const matrixPages = (services: Pick<Services, "compat">) =>
-  pagesOf((request) => {
+  readPages((request) => {
     const { templates, next_token } = services.compat.matrix(request);
     return { items: templates, ...(next_token === undefined ? {} : { next_token }) };
   });

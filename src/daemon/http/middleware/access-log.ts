@@ -5,8 +5,8 @@
  */
 import type { Clock, Log } from "../../../domain/index.ts";
 import { failureText, toAppError } from "../kit/response.ts";
-import { doorOf, type AppMiddleware } from "../kit/ports.ts";
-import { routeOf } from "./metrics.ts";
+import { listenerKind, type AppMiddleware } from "../kit/ports.ts";
+import { routePattern } from "./metrics.ts";
 
 const isRead = (method: string): boolean => ["GET", "HEAD", "OPTIONS"].includes(method);
 
@@ -27,12 +27,12 @@ export const accessLog =
     const fields = {
       request_id: c.get("requestId"),
       method: c.req.method,
-      route: routeOf(c),
+      route: routePattern(c),
       path: c.req.path,
       status: c.res.status,
       ms: Math.round((clock.monotonic() - started) * 100) / 100,
       actor: c.get("actor") ?? "anonymous",
-      door: doorOf(c),
+      door: listenerKind(c),
     };
     if (isRead(c.req.method)) log.debug("request", fields);
     else log.info("request", fields);

@@ -6,14 +6,14 @@
 import { reaches, type Clock, type Log } from "../../../domain/index.ts";
 import { failureText, toAppError } from "../kit/response.ts";
 import {
-  fromOf,
+  callerAddress,
   type AppContext,
   type AppMiddleware,
   type AuditPort,
   type AuditRow,
 } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
-import { routeOf } from "./metrics.ts";
+import { routePattern } from "./metrics.ts";
 
 const REPEATS_MS = 60_000;
 /** Kinds of rejections that have a row of their own each minute. All others share one. */
@@ -21,7 +21,7 @@ const COMPARED = 1_000;
 
 /** Id or name in the path. A rejected request has no parameters, because no handler has seen it. */
 function namedIn(c: AppContext): string | undefined {
-  const at = routeOf(c)
+  const at = routePattern(c)
     .split("/")
     .findIndex((part) => part === "{id}" || part === "{name}");
   const text = at < 0 ? undefined : c.req.path.split("/")[at];
@@ -33,7 +33,7 @@ function namedIn(c: AppContext): string | undefined {
 }
 
 /** The changed resource, from the handler, the path or the Location header. */
-const subjectOf = (c: AppContext): string =>
+const auditSubject = (c: AppContext): string =>
   c.get("subject") ??
   namedIn(c) ??
   c.res.headers.get("location")?.split("?")[0]?.split("/").at(-1) ??
@@ -46,7 +46,7 @@ function isWritten(c: AppContext, isRefused: boolean): boolean {
   return isChange(c.req.method) && !reads && !c.res.headers.has("idempotency-replayed");
 }
 
-const rowOf = (c: AppContext, result: string): AuditRow => {
+const toAuditRow = (c: AppContext, result: string): AuditRow => {
   const via = c.get("via");
   const token_id = c.get("caller")?.token_id;
   const isInside = routePolicy(c).inside !== undefined;
@@ -54,11 +54,11 @@ const rowOf = (c: AppContext, result: string): AuditRow => {
   return {
     request_id: c.get("requestId"),
     actor: c.get("actor") ?? "anonymous",
-    action: `${c.req.method} ${routeOf(c)}`,
-    subject: subjectOf(c).slice(0, 256),
+    action: `${c.req.method} ${routePattern(c)}`,
+    subject: auditSubject(c).slice(0, 256),
     result,
     details: {
-      from: c.get("from") ?? fromOf(c),
+      from: c.get("from") ?? callerAddress(c),
       status: c.res.status,
       ...(via === undefined ? {} : { via }),
       ...(token_id === undefined ? {} : { token_id }),
@@ -101,7 +101,7 @@ export function audit(port: AuditPort, log: Log, clock: Clock): AppMiddleware {
     const result = failure === undefined ? undefined : toAppError(failure);
     const isRefused = result !== undefined && [401, 403, 429].includes(result.row.status);
     if (!isWritten(c, isRefused)) return;
-    const row = rowOf(c, result?.code ?? "ok");
+    const row = toAuditRow(c, result?.code ?? "ok");
     if (!isRefused || !isRepeated(row)) await write(row);
   };
 }

@@ -8,12 +8,12 @@ import { AppError, assertMayWorkIn, reaches, type Caller } from "../../../domain
 import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
 import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
-import { doorOf, fromOf } from "../kit/ports.ts";
-import type { AppContext, AppDeps, AppMiddleware, AuthConfig, Door } from "../kit/ports.ts";
-import { passedCaller } from "../forward/forwarded-caller.ts";
+import { listenerKind, callerAddress } from "../kit/ports.ts";
+import type { AppContext, AppDeps, AppMiddleware, AuthConfig, ListenerKind } from "../kit/ports.ts";
+import { forwardedCaller } from "../forward/forwarded-caller.ts";
 
 export type Identify = (
-  door: Door,
+  listener: ListenerKind,
   header: (name: string) => string | undefined,
   from: string,
 ) => Caller;
@@ -53,14 +53,15 @@ export const authenticate =
   (identify: Identify, services: Pick<AppDeps["services"], "sandboxes">): AppMiddleware =>
   async (c, next) => {
     c.set("actor", "anonymous");
-    c.set("from", fromOf(c));
+    c.set("from", callerAddress(c));
     if (c.env?.authError !== undefined) throw c.env.authError;
-    const passed = doorOf(c) === "member" ? passedCaller(c) : undefined;
+    const passed = listenerKind(c) === "member" ? forwardedCaller(c) : undefined;
     if (passed !== undefined) {
       c.set("from", passed.from);
       c.set("via", passed.via);
     }
-    const caller = passed?.caller ?? identify(doorOf(c), (name) => c.req.header(name), fromOf(c));
+    const caller =
+      passed?.caller ?? identify(listenerKind(c), (name) => c.req.header(name), callerAddress(c));
     c.set("actor", caller.actor);
     c.set("caller", caller);
     c.set("trusted", isTrusted(caller));
@@ -81,7 +82,7 @@ export const mayChange = (caller: { trusted: boolean }, auth: AuthConfig): boole
  * Processes, files and logs show everything that is in a sandbox, so reading them needs as much as
  * a change. @throws AppError unauthorized
  */
-export function assertMayLookInside(c: AppContext, auth: AuthConfig): void {
+export function assertMayAccessInside(c: AppContext, auth: AuthConfig): void {
   if (mayChange({ trusted: c.get("trusted") }, auth)) return;
   throw new AppError("unauthorized", "the inside of a sandbox is only shown with a token");
 }

@@ -5,7 +5,7 @@
  */
 import { isIP } from "node:net";
 import { AppError } from "../../../domain/index.ts";
-import { doorOf, type AppMiddleware, type Door } from "../kit/ports.ts";
+import { listenerKind, type AppMiddleware, type ListenerKind } from "../kit/ports.ts";
 
 /**
  * Extracts the lower-case host name from a Host header, without port, brackets and trailing dot.
@@ -42,7 +42,7 @@ const hintFor = (name: string): string =>
     ? `add "*.${name.slice("api.".length)}" to allowed_hosts for E2B's clients`
     : "use an IP address, localhost, or add the name to allowed_hosts";
 
-export type HostCheck = (door: Door, hostHeader: string | undefined) => void;
+export type HostCheck = (listener: ListenerKind, hostHeader: string | undefined) => void;
 
 /** @returns a check that throws AppError host_not_allowed */
 export function createHostCheck(allowedHosts: readonly string[]): HostCheck {
@@ -50,8 +50,8 @@ export function createHostCheck(allowedHosts: readonly string[]): HostCheck {
   const domains = createSandboxDomains(allowedHosts);
   // Cache of accepted Host values. Its size is limited, because anybody may send more.
   const passed = new Set<string>();
-  return (door, hostHeader) => {
-    if (door !== "tcp") return;
+  return (listener, hostHeader) => {
+    if (listener !== "tcp") return;
     const header = hostHeader ?? "";
     if (passed.has(header)) return;
     const name = hostName(header);
@@ -76,6 +76,6 @@ export function createHostCheck(allowedHosts: readonly string[]): HostCheck {
 export const hostMiddleware =
   (check: HostCheck): AppMiddleware =>
   async (c, next) => {
-    check(doorOf(c), c.req.header("host"));
+    check(listenerKind(c), c.req.header("host"));
     await next();
   };

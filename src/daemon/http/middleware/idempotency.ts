@@ -5,8 +5,8 @@
  */
 import { createHash } from "node:crypto";
 import { AppError, sortKeys } from "../../../domain/index.ts";
-import { textOf } from "../kit/body.ts";
-import type { AppContext, AppMiddleware, IdempotencyPort, StoredAnswer } from "../kit/ports.ts";
+import { readBodyText } from "../kit/body.ts";
+import type { AppContext, AppMiddleware, IdempotencyPort, StoredResponse } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 
 const KEY = /^[\x21-\x7e]{1,255}$/;
@@ -19,7 +19,9 @@ const KEPT_HEADERS = ["content-type", "location"];
 async function requestHash(c: AppContext): Promise<string> {
   const url = new URL(c.req.url);
   const parts = [c.get("actor"), c.req.method, url.pathname + url.search];
-  const hash = createHash("sha256").update(JSON.stringify([...parts, canonical(await textOf(c))]));
+  const hash = createHash("sha256").update(
+    JSON.stringify([...parts, canonical(await readBodyText(c))]),
+  );
   return hash.digest("hex");
 }
 
@@ -37,16 +39,17 @@ function canonical(text: string): unknown {
   }
 }
 
-const isAnswer = (value: unknown): value is StoredAnswer =>
+const isStoredResponse = (value: unknown): value is StoredResponse =>
   typeof value === "object" && value !== null && "status" in value && "body" in value;
 
 function replay(value: unknown): Response {
-  if (!isAnswer(value)) throw new AppError("catalog_corrupt", "a stored response cannot be read");
+  if (!isStoredResponse(value))
+    throw new AppError("catalog_corrupt", "a stored response cannot be read");
   const headers = { ...value.headers, "idempotency-replayed": "true" };
   return new Response(value.status === 204 ? null : value.body, { status: value.status, headers });
 }
 
-async function answerOf(response: Response): Promise<StoredAnswer> {
+async function toStoredResponse(response: Response): Promise<StoredResponse> {
   const headers: Record<string, string> = {};
   for (const name of KEPT_HEADERS) {
     const value = response.headers.get(name);
@@ -79,5 +82,5 @@ export const idempotency =
       throw error;
     }
     if (c.res.status >= 400) await port.abandon(key);
-    else await port.finish(key, await answerOf(c.res));
+    else await port.finish(key, await toStoredResponse(c.res));
   };

@@ -60,7 +60,7 @@ export function createHttpMetrics(registry: Registry, streams: () => number): Ht
 }
 
 /** Pattern of the matching route with OpenAPI's braces, or `unmatched`. */
-export function routeOf(c: AppContext): string {
+export function routePattern(c: AppContext): string {
   const path = matchedRoutes(c).findLast((route) => route.method !== "ALL")?.path;
   return path === undefined
     ? "unmatched"
@@ -73,5 +73,5 @@ export const measure =
     const started = clock.monotonic();
     await next();
     const seconds = (clock.monotonic() - started) / 1_000;
-    metrics.observe(routeOf(c), c.req.method, c.res.status, seconds);
+    metrics.observe(routePattern(c), c.req.method, c.res.status, seconds);
   };

@@ -3,11 +3,11 @@
  * Other programs send neither header.
  */
 import { AppError } from "../../../domain/index.ts";
-import { doorOf, type AppMiddleware } from "../kit/ports.ts";
+import { listenerKind, type AppMiddleware } from "../kit/ports.ts";
 import { isChange } from "../kit/route-table.ts";
 
 export const sameOrigin: AppMiddleware = async (c, next) => {
-  if (isChange(c.req.method) && doorOf(c) === "tcp") {
+  if (isChange(c.req.method) && listenerKind(c) === "tcp") {
     const site = c.req.header("sec-fetch-site");
     const origin = c.req.header("origin");
     const foreignSite = site !== undefined && site !== "same-origin" && site !== "none";

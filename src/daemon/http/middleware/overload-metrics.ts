@@ -2,7 +2,7 @@
 import { Counter, Gauge, type Registry } from "prom-client";
 
 export interface OverloadMetrics {
-  shed(door: string, kind: string): void;
+  shed(listener: string, kind: string): void;
   watchWaiting(count: () => number): void;
 }
 
@@ -20,8 +20,9 @@ export function createOverloadMetrics(registry: Registry): OverloadMetrics {
     registers: [registry],
   });
   // A rate misses the first rejections of a series that did not exist before them.
-  for (const door of ["tcp", "unix", "member"]) {
-    for (const kind of ["read", "change", "sandbox", "metrics"]) shed.inc({ door, kind }, 0);
+  for (const listener of ["tcp", "unix", "member"]) {
+    for (const kind of ["read", "change", "sandbox", "metrics"])
+      shed.inc({ door: listener, kind }, 0);
   }
   new Gauge({
     name: WAITING,
@@ -32,7 +33,7 @@ export function createOverloadMetrics(registry: Registry): OverloadMetrics {
     },
   });
   return {
-    shed: (door, kind) => shed.inc({ door, kind }),
+    shed: (listener, kind) => shed.inc({ door: listener, kind }),
     watchWaiting: (count) => void (waiting = count),
   };
 }

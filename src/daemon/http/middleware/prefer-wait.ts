@@ -31,16 +31,16 @@ function jobEnded(
       signal.removeEventListener("abort", done);
       resolve();
     };
-    const look = (): void => {
+    const check = (): void => {
       if (!isActiveJob(services.jobs.get(jobId))) done();
     };
     const timer = clock.after(options.seconds * 1_000, done);
     const leave = services.events.subscribe((event) => {
-      if (event.type === "job" && event.subject === jobId) look();
+      if (event.type === "job" && event.subject === jobId) check();
     });
     signal.addEventListener("abort", done);
     if (signal.aborted) done();
-    else look();
+    else check();
   });
 }
 

@@ -4,7 +4,7 @@
  */
 import {
   AppError,
-  hideValues,
+  redactValues,
   isAppError,
   mapServices,
   type ChangeEvent,
@@ -25,20 +25,20 @@ export type ServicesFor = (caller: Caller) => Services;
 
 /** Returns the services as the caller may see their results. */
 export function createServicesFor(services: Services, auth: AuthConfig): ServicesFor {
-  const hidden = withoutValues(services);
-  return (caller) => (maySeeValues(caller, auth) ? services : hidden);
+  const redacted = withoutValues(services);
+  return (caller) => (maySeeValues(caller, auth) ? services : redacted);
 }
 
 type AnyMethod = (...input: readonly unknown[]) => unknown;
 
-const hideOf =
+const createRedactor =
   (services: Services): Hide =>
   (value, templateId = "") =>
-    hideValues(value, (id) => services.templates.givenValues(id), templateId);
+    redactValues(value, (id) => services.templates.givenValues(id), templateId);
 
 /** Wraps every method, so that a new query redacts values as well. */
 function withoutValues(services: Services): Services {
-  const hide = hideOf(services);
+  const hide = createRedactor(services);
   const templateOfJob = (id: string): string => {
     try {
       return services.jobs.get(id).template_id;
@@ -55,7 +55,7 @@ function withoutValues(services: Services): Services {
     templates: {
       renderRequest: (id, request) => hideRendered(hide, templates.renderRequest(id, request)),
       givenValues: () => [],
-      // Its route calls `hideResolved`, which needs the values that the caller has sent.
+      // Its route calls `redactResolved`, which needs the values that the caller has sent.
       resolve: (request) => templates.resolve(request),
     },
     jobs: { log: async (id, options) => hide(await jobs.log(id, options), templateOfJob(id)) },
@@ -75,16 +75,16 @@ function withoutValues(services: Services): Services {
     (service: object, method: AnyMethod): AnyMethod =>
     (...input) => {
       const about = typeof input[0] === "string" ? input[0] : "";
-      const refuse = (error: unknown): never => {
+      const reject = (error: unknown): never => {
         throw withoutValuesIn(services, error, about);
       };
       try {
         const result = method.apply(service, [...input]);
         return result instanceof Promise
-          ? result.then((value: unknown) => hide(value, about), refuse)
+          ? result.then((value: unknown) => hide(value, about), reject)
           : hide(result, about);
       } catch (error) {
-        return refuse(error);
+        return reject(error);
       }
     };
   return mapServices(services, (noun, name) => {
@@ -100,29 +100,29 @@ type Hide = <T>(value: T, templateId?: string) => T;
 /** Returns the error without a template's values in its texts. */
 export function withoutValuesIn(services: Services, error: unknown, templateId = ""): unknown {
   if (!isAppError(error)) return error;
-  const hide = hideOf(services);
+  const hide = createRedactor(services);
   const message = hide(error.message, templateId);
   return new AppError(error.code, message, { meta: hide(error.meta, templateId), cause: error });
 }
 
 /** Redacts the template's values. What the caller has sent itself stays, so that it can be used. */
-export const hideResolved = (
+export const redactResolved = (
   services: Services,
   result: ResolveResult,
   sent: SandboxRequest,
 ): ResolveResult => {
-  const hide = hideOf(services);
+  const hide = createRedactor(services);
   return { ...hide(result), request: hideMerged(hide, result.request, sent) };
 };
 
 function hideMerged(hide: Hide, merged: SandboxRequest, sent: SandboxRequest): SandboxRequest {
-  const hidden = hide(merged);
+  const redacted = hide(merged);
   return {
-    ...hidden,
-    annotations: { ...hidden.annotations, ...sent.annotations },
-    ...(hidden.containers === undefined
+    ...redacted,
+    annotations: { ...redacted.annotations, ...sent.annotations },
+    ...(redacted.containers === undefined
       ? {}
-      : { containers: hidden.containers.map((one, index) => sent.containers?.[index] ?? one) }),
+      : { containers: redacted.containers.map((one, index) => sent.containers?.[index] ?? one) }),
   };
 }
 

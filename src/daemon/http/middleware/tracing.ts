@@ -2,11 +2,11 @@
  * Records a span for each change, and for each read whose caller sends a `traceparent`: polls and
  * probes would bury the rest. Spans name the route's pattern, since paths and queries hold secrets.
  */
-import { spanErrorOf, type Tracer } from "../../../domain/index.ts";
-import type { AwaitAnswer } from "../../control/sandboxes/sandbox-traces.ts";
+import { spanErrorCode, type Tracer } from "../../../domain/index.ts";
+import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
-import { doorOf, type AppContext, type AppMiddleware } from "../kit/ports.ts";
-import { routeOf } from "./metrics.ts";
+import { listenerKind, type AppContext, type AppMiddleware } from "../kit/ports.ts";
+import { routePattern } from "./metrics.ts";
 
 export const traceRequests =
   (tracer: Tracer): AppMiddleware =>
@@ -18,12 +18,12 @@ export const traceRequests =
     const context = tracer.begin(parent);
     c.set("span", context.span);
     await tracer.within(context, next);
-    const route = routeOf(c);
+    const route = routePattern(c);
     const outgoing = c.env?.outgoing;
     // A forwarded response has bypassed the router.
     const status = outgoing?.headersSent === true ? outgoing.statusCode : c.res.status;
     const failure = c.get("failure");
-    const code = failure === undefined ? undefined : spanErrorOf(failure);
+    const code = failure === undefined ? undefined : spanErrorCode(failure);
     tracer.record(context, {
       name: `${method} ${route}`,
       startMs,
@@ -33,7 +33,7 @@ export const traceRequests =
         "http.route": route,
         "http.response.status_code": status,
         request_id: c.get("requestId"),
-        door: doorOf(c),
+        door: listenerKind(c),
         error_code: code,
       },
       errorCode: status >= 500 ? (code ?? String(status)) : undefined,
@@ -41,12 +41,13 @@ export const traceRequests =
   };
 
 /** Reports responses of this node's sandboxes to requests for their processes and files. */
-export const noteAnswers =
-  (awaitAnswer: AwaitAnswer): AppMiddleware =>
+export const traceGuestResponses =
+  (awaitResponse: AwaitResponse): AppMiddleware =>
   async (c, next) => {
-    const onAnswer = routePolicy(c).inside === "guest" ? awaitAnswer(targetParam(c)) : undefined;
+    const onResponse =
+      routePolicy(c).inside === "guest" ? awaitResponse(targetParam(c)) : undefined;
     await next();
-    if (onAnswer !== undefined && c.res.ok) onAnswer();
+    if (onResponse !== undefined && c.res.ok) onResponse();
   };
 
 /** Returns the header by which another node continues the request's trace. */

@@ -1,7 +1,7 @@
 /** Sends a sandbox's log over a WebSocket, from its beginning, while it grows. */
 import type { WebSocket } from "ws";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
-import { refusalIn, sendBytes, sendMessage } from "./socket-messages.ts";
+import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
 interface LogSocketDeps {
   readonly api: SandboxApi;
@@ -15,14 +15,14 @@ export async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<vo
   socket.once("close", () => left.abort());
   const { caller, from, sandboxId } = plan;
   const call = { caller, from, path: "/log?follow=true", signal: left.signal };
-  const answer = await api.send(sandboxId, call);
-  if (answer.ok && answer.body !== null) {
-    const reader = answer.body.getReader();
+  const response = await api.send(sandboxId, call);
+  if (response.ok && response.body !== null) {
+    const reader = response.body.getReader();
     left.signal.addEventListener("abort", () => void reader.cancel().catch(() => undefined));
     for (let part = await reader.read(); !part.done; part = await reader.read()) {
       await sendBytes(socket, part.value as Uint8Array);
     }
     sendMessage(socket, { ended: true });
-  } else sendMessage(socket, { error: await refusalIn(answer) });
+  } else sendMessage(socket, { error: await readApiError(response) });
   socket.close();
 }

@@ -23,7 +23,7 @@ interface PageSession {
 }
 
 const sha256 = (text: string): string => createHash("sha256").update(text).digest("hex");
-const nameOf = ({ actor }: Caller): string => actor.replace(/^token:/, "");
+const tokenName = ({ actor }: Caller): string => actor.replace(/^token:/, "");
 
 export function createPageSessions(deps: {
   readonly auth: AuthConfig;
@@ -33,7 +33,7 @@ export function createPageSessions(deps: {
   const { auth, clock, random } = deps;
   const check = createTokenCheck(auth, clock);
   const sessions = new Map<string, PageSession>();
-  const callerOf = (secret: string): Caller | undefined => {
+  const findCaller = (secret: string): Caller | undefined => {
     const session = sessions.get(sha256(secret));
     if (session === undefined || session.endsAt <= clock.monotonic()) return undefined;
     return check.renewed(session.caller, session.token);
@@ -52,13 +52,13 @@ export function createPageSessions(deps: {
       const endsAt = clock.monotonic() + LIMITS.pageSessionMs;
       sessions.set(sha256(secret), { caller, token: sha256(token), endsAt });
       bound(sessions, LIMITS.pageSessions);
-      return { secret, name: nameOf(caller) };
+      return { secret, name: tokenName(caller) };
     },
     whoIs(secret) {
-      const caller = callerOf(secret);
-      return caller === undefined ? undefined : nameOf(caller);
+      const caller = findCaller(secret);
+      return caller === undefined ? undefined : tokenName(caller);
     },
-    callerOf,
+    findCaller,
     signOut(secret) {
       sessions.delete(sha256(secret));
     },

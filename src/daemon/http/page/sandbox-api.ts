@@ -48,18 +48,18 @@ export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): Sa
       const headers: Record<string, string> =
         body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
       const isHere = findLocalSandbox(services, id) !== undefined;
-      const node = isHere ? undefined : await relay?.nodeOf(id);
+      const node = isHere ? undefined : await relay?.findNode(id);
       if (node !== undefined && relay !== undefined) {
         const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };
-        return responseOf(await requestMember(relay, node, remote));
+        return toWebResponse(await requestMember(relay, node, remote));
       }
-      const asked = new Request(`http://localhost${path}`, {
+      const request = new Request(`http://localhost${path}`, {
         method,
         headers: { ...headers, ...memberHeaders(onBehalfOf) },
         ...(body === undefined ? {} : { body, duplex: "half" }),
         ...(signal === undefined ? {} : { signal }),
       });
-      return fetch(asked, { listener: "member" });
+      return fetch(request, { listener: "member" });
     },
   };
 }
@@ -72,10 +72,10 @@ const toNodeBody = (body: SandboxCall["body"]) =>
 /** Statuses whose responses have no body. */
 const BODILESS = new Set([204, 304]);
 
-function responseOf(answer: IncomingMessage): Response {
-  const { statusCode: status = 502, headers } = answer;
+function toWebResponse(response: IncomingMessage): Response {
+  const { statusCode: status = 502, headers } = response;
   const init = { status, headers: { "content-type": headers["content-type"] ?? JSON_TYPE } };
-  if (!BODILESS.has(status)) return new Response(Readable.toWeb(answer) as ReadableStream, init);
-  answer.resume();
+  if (!BODILESS.has(status)) return new Response(Readable.toWeb(response) as ReadableStream, init);
+  response.resume();
   return new Response(null, init);
 }

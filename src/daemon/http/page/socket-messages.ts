@@ -11,9 +11,9 @@ export const sendMessage = (socket: WebSocket, message: object): void => {
 };
 
 /** Reads the code and the message of an error response of the API. */
-export async function refusalIn(answer: Response): Promise<{ code: string; detail: string }> {
+export async function readApiError(response: Response): Promise<{ code: string; detail: string }> {
   try {
-    const { code, detail } = (await answer.json()) as { code?: unknown; detail?: unknown };
+    const { code, detail } = (await response.json()) as { code?: unknown; detail?: unknown };
     return { code: String(code), detail: String(detail) };
   } catch (error) {
     return { code: "internal", detail: errorText(error) };

@@ -3,7 +3,7 @@ import type { RawData, WebSocket } from "ws";
 import { z } from "zod";
 import { terminalSchema, type Clock, type ProcessEvent } from "../../../domain/index.ts";
 import type { SandboxApi, SandboxCall, Visitor } from "./sandbox-api.ts";
-import { refusalIn, sendBytes, sendMessage } from "./socket-messages.ts";
+import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
 export interface TerminalPlan {
   readonly columns: number;
@@ -44,7 +44,7 @@ async function* eventsIn(reader: Reader): AsyncGenerator<ProcessEvent> {
   }
 }
 
-const bytesOf = (data: RawData): Uint8Array =>
+const toBytes = (data: RawData): Uint8Array =>
   Array.isArray(data)
     ? Buffer.concat(data)
     : data instanceof ArrayBuffer
@@ -69,16 +69,16 @@ export class TerminalSocket {
     const { socket } = this.#deps;
     const left = new AbortController();
     socket.on("message", (data, isBinary) => {
-      if (isBinary) void this.#type(bytesOf(data));
-      else this.#change(new TextDecoder().decode(bytesOf(data)));
+      if (isBinary) void this.#type(toBytes(data));
+      else this.#change(new TextDecoder().decode(toBytes(data)));
     });
     socket.once("close", (code) => {
       left.abort();
       void this.#close(code);
     });
-    const answer = await this.#open(left.signal);
-    if (answer.ok && answer.body !== null) await this.#show(answer.body);
-    else sendMessage(socket, { error: await refusalIn(answer) });
+    const response = await this.#open(left.signal);
+    if (response.ok && response.body !== null) await this.#show(response.body);
+    else sendMessage(socket, { error: await readApiError(response) });
     socket.close();
   }
 
@@ -86,9 +86,9 @@ export class TerminalSocket {
     const { columns, rows } = this.#deps.terminal;
     if (this.#pid !== undefined) {
       await this.#deps.readers.get(this.#key())?.giveUp();
-      const answer = await this.#send({ path: `/processes/${this.#pid}/output`, signal });
-      if (answer.ok) this.#resize({ columns, rows });
-      return answer;
+      const response = await this.#send({ path: `/processes/${this.#pid}/output`, signal });
+      if (response.ok) this.#resize({ columns, rows });
+      return response;
     }
     const body = JSON.stringify({
       command: SHELL,
@@ -130,7 +130,7 @@ export class TerminalSocket {
       const path = `/processes/${this.#pid}/input`;
       const contentType = "application/octet-stream";
       const sent = this.#send({ method: "POST", path, body: readable, contentType });
-      sent.then((answer) => answer.body?.cancel()).catch(() => undefined);
+      sent.then((response) => response.body?.cancel()).catch(() => undefined);
     }
     // A program that does not read blocks only its own user's input.
     socket.pause();

@@ -6,23 +6,23 @@ import { Hono, type Next } from "hono";
 import { AppError } from "../../../domain/index.ts";
 import { problem } from "../kit/response.ts";
 import { noteUnserved, registerCube } from "../cube/cube.ts";
-import { isForCube, refuse as refuseCube } from "../cube/envelope.ts";
+import { isForCube, cubeErrorResponse as refuseCube } from "../cube/envelope.ts";
 import { accessLog, logFailure } from "../middleware/access-log.ts";
-import { createPathOf, isForE2b, refuseUnknown, registerE2b } from "../e2b/e2b.ts";
-import { refuse } from "../e2b/error-response.ts";
+import { createGetPath, isForE2b, unknownRouteResponse, registerE2b } from "../e2b/e2b.ts";
+import { e2bErrorResponse } from "../e2b/error-response.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { audit } from "../middleware/audit.ts";
 import { authenticate } from "../middleware/auth.ts";
 import { bodyLimit } from "../middleware/body-limit.ts";
 import { createHostCheck, hostMiddleware } from "../middleware/host.ts";
 import { idempotency } from "../middleware/idempotency.ts";
-import { createHttpMetrics, measure, routeOf } from "../middleware/metrics.ts";
+import { createHttpMetrics, measure, routePattern } from "../middleware/metrics.ts";
 import { sameOrigin } from "../middleware/origin.ts";
 import { preferWait } from "../middleware/prefer-wait.ts";
 import { relayToNode } from "../forward/relay.ts";
 import { requestId } from "../middleware/request-id.ts";
 import { secureHeaders } from "../middleware/secure-headers.ts";
-import { noteAnswers, traceRequests } from "../middleware/tracing.ts";
+import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
 import { openApiDocument } from "../v1/openapi.ts";
 import { createGate, type Gate } from "./overload/gate.ts";
 import {
@@ -43,7 +43,7 @@ import {
   type FindPolicy,
 } from "../kit/route-table.ts";
 import { ROUTES } from "../v1/all.ts";
-import { createResolve, isResolve, refusalOf } from "../v1/resolve.ts";
+import { createResolve, isResolve, findAuthError } from "../v1/resolve.ts";
 import { createServicesFor } from "../middleware/redaction.ts";
 import { createEventStreams } from "../kit/streams.ts";
 
@@ -66,19 +66,19 @@ export function createApp(given: AppDeps): HttpApp {
   const { clock, log } = deps;
   const metrics = createHttpMetrics(deps.metrics, () => streams.size());
   const checkHost = createHostCheck(deps.allowedHosts);
-  const app = new Hono<AppEnv>({ getPath: createPathOf(deps.allowedHosts) });
+  const app = new Hono<AppEnv>({ getPath: createGetPath(deps.allowedHosts) });
 
   app.onError((error, c) => {
     c.set("failure", error);
-    const fields = { request_id: c.get("requestId"), method: c.req.method, route: routeOf(c) };
+    const fields = { request_id: c.get("requestId"), method: c.req.method, route: routePattern(c) };
     logFailure(log, error, fields);
     if (isForCube(c)) return refuseCube(c, error);
-    return isForE2b(c) ? refuse(error) : problem(error, c.get("requestId"));
+    return isForE2b(c) ? e2bErrorResponse(error) : problem(error, c.get("requestId"));
   });
   const identify = createIdentify(deps.auth, createTokenCheck(deps.auth, clock));
   const resolve = createResolve(deps, { checkHost, identify, metrics });
   if (deps.tracer !== undefined) app.use(traceRequests(deps.tracer));
-  if (deps.awaitAnswer !== undefined) app.use(noteAnswers(deps.awaitAnswer));
+  if (deps.awaitResponse !== undefined) app.use(traceGuestResponses(deps.awaitResponse));
   app.use(
     requestId(deps.random),
     accessLog(log, clock),
@@ -99,7 +99,7 @@ export function createApp(given: AppDeps): HttpApp {
   mountPage(app, deps.ui);
   const onUnmatched = unmatched(app);
   app.notFound((c: AppContext) => {
-    if (isForE2b(c)) return refuseUnknown(c, log);
+    if (isForE2b(c)) return unknownRouteResponse(c, log);
     if (isForCube(c)) noteUnserved(c, log);
     return onUnmatched(c);
   });
@@ -109,7 +109,7 @@ export function createApp(given: AppDeps): HttpApp {
     findPolicy: createFindPolicy(app),
     fetch(request, bindings) {
       if (!isResolve(request)) return app.fetch(request, bindings);
-      const authError = refusalOf(deps, identify, request, bindings);
+      const authError = findAuthError(deps, identify, request, bindings);
       // The middleware sends the error response, and writes it to log and audit trail.
       return authError === undefined
         ? resolve(request, bindings)

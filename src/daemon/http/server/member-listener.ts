@@ -1,14 +1,14 @@
 /** Serves requests that other members forward, each on a connection of its own. */
 import type { Duplex } from "node:stream";
-import { createDoor, type ListenerDeps } from "./server.ts";
+import { createListener, type ListenerDeps } from "./server.ts";
 
-export interface MemberDoor {
+export interface MemberListener {
   accept(connection: Duplex): void;
   close(): void;
 }
 
-export function openMemberDoor(deps: ListenerDeps): MemberDoor {
-  const server = createDoor(deps, "member");
+export function openMemberListener(deps: ListenerDeps): MemberListener {
+  const server = createListener(deps, "member");
   const open = new Set<Duplex>();
   return {
     accept(connection) {

@@ -16,9 +16,9 @@ import type { HttpApp } from "./app.ts";
 import type { Gateway } from "../gateway/gateway.ts";
 import { serveWithoutUpgrade } from "./plain-request.ts";
 import type { Certificate } from "../../host/tls-certificate.ts";
-import type { Bindings, Door } from "../kit/ports.ts";
+import type { Bindings, ListenerKind } from "../kit/ports.ts";
 import type { SandboxSockets } from "../page/sandbox-sockets.ts";
-import { createTlsDoor, type TlsDoor } from "./tls-listener.ts";
+import { createTlsListener, type TlsListener } from "./tls-listener.ts";
 import { OPEN, type RoutePolicy } from "../kit/route-table.ts";
 
 /**
@@ -34,7 +34,7 @@ const MAX_HEADER_BYTES = 16 * 1024;
 const BACKLOG = 4_096;
 const SOCKET_MODE = 0o660;
 const PROBE_MS = 1_000;
-const IDLE_LOOK_MS = 25;
+const IDLE_CHECK_MS = 25;
 
 export interface ListenerDeps {
   readonly app: HttpApp;
@@ -77,9 +77,9 @@ export interface Listening {
 /** @throws AppError config_invalid with the cause when the address or the socket can't be used */
 export async function listen(options: ListenOptions): Promise<Listening> {
   let { certificate } = options;
-  const secure = certificate === undefined ? undefined : createSecureDoor(options, certificate);
-  const tcp = secure?.server ?? createDoor(options, "tcp");
-  const unix = options.socketPath === undefined ? undefined : createDoor(options, "unix");
+  const secure = certificate === undefined ? undefined : createSecureListener(options, certificate);
+  const tcp = secure?.server ?? createListener(options, "tcp");
+  const unix = options.socketPath === undefined ? undefined : createListener(options, "unix");
   try {
     await start(tcp, { host: options.host, port: options.port });
     if (unix !== undefined && options.socketPath !== undefined) {
@@ -92,8 +92,8 @@ export async function listen(options: ListenOptions): Promise<Listening> {
   const bound = tcp.address();
   const { address, port } =
     typeof bound === "object" && bound !== null ? bound : { address: options.host, port: 0 };
-  const shown = address === "0.0.0.0" ? "127.0.0.1" : address === "::" ? "::1" : address;
-  const url = `${secure === undefined ? "http" : "https"}://${shown.includes(":") ? `[${shown}]` : shown}:${port}`;
+  const reachable = address === "0.0.0.0" ? "127.0.0.1" : address === "::" ? "::1" : address;
+  const url = `${secure === undefined ? "http" : "https"}://${reachable.includes(":") ? `[${reachable}]` : reachable}:${port}`;
   const servers = unix === undefined ? [tcp] : [tcp, unix];
   for (const server of servers) server.on("connection", () => options.app.gate.accepted());
   let closing: Promise<void> | undefined;
@@ -144,27 +144,34 @@ const OPTIONS = {
 } as const;
 
 /** Creates a server that does not listen yet. */
-export function createDoor(deps: ListenerDeps, door: Door): Server {
-  return withUpgrades(createServer(OPTIONS, requestListener(deps, door)), deps, door);
+export function createListener(deps: ListenerDeps, listener: ListenerKind): Server {
+  return withUpgrades(createServer(OPTIONS, requestListener(deps, listener)), deps, listener);
 }
 
-function createSecureDoor(deps: ListenerDeps, certificate: Certificate): TlsDoor {
-  const secure = createTlsDoor(certificate, OPTIONS, requestListener(deps, "tcp"));
+function createSecureListener(deps: ListenerDeps, certificate: Certificate): TlsListener {
+  const secure = createTlsListener(certificate, OPTIONS, requestListener(deps, "tcp"));
   withUpgrades(secure.server, deps, "tcp");
   return secure;
 }
 
-function withUpgrades(server: Server, { gateway, sockets }: ListenerDeps, door: Door): Server {
+function withUpgrades(
+  server: Server,
+  { gateway, sockets }: ListenerDeps,
+  listener: ListenerKind,
+): Server {
   return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    if (gateway?.upgrade(request, socket, head, door) === true) return;
-    if (door !== "member" && sockets?.upgrade(request, socket, head) === true) return;
+    if (gateway?.upgrade(request, socket, head, listener) === true) return;
+    if (listener !== "member" && sockets?.upgrade(request, socket, head) === true) return;
     serveWithoutUpgrade(server, request, socket, head);
   });
 }
 
-function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): RequestListener {
+function requestListener(
+  { app, gateway, clock }: ListenerDeps,
+  listener: ListenerKind,
+): RequestListener {
   const handle = getRequestListener(
-    (request, env) => app.fetch(request, Object.assign(env, { listener: door }) as Bindings),
+    (request, env) => app.fetch(request, Object.assign(env, { listener }) as Bindings),
     {
       // Only malformed requests get here, with an invalid target or Host.
       errorHandler: (error) =>
@@ -182,16 +189,16 @@ function requestListener({ app, gateway, clock }: ListenerDeps, door: Door): Req
     const policy = isForPort ? OPEN : app.findPolicy(request.method ?? "GET", path);
     const serve = () => {
       if (isForPort) {
-        gateway.serve(request, response, door);
+        gateway.serve(request, response, listener);
         return undefined;
       }
       // The other member has set the limits.
-      if (door !== "member" && request.method !== "GET" && request.method !== "HEAD") {
+      if (listener !== "member" && request.method !== "GET" && request.method !== "HEAD") {
         boundBodyTime(request, response, policy, clock);
       }
       return handle(request, response);
     };
-    app.gate.enter({ request, response, path, isForPort, policy }, door, serve);
+    app.gate.enter({ request, response, path, isForPort, policy }, listener, serve);
   };
 }
 
@@ -226,13 +233,13 @@ async function removeStale(path: string, clock: Clock): Promise<void> {
   const found = await lstat(path).catch(() => undefined);
   if (found === undefined) return;
   if (!found.isSocket()) throw new AppError("config_invalid", `${path} exists and is not a socket`);
-  if (await answers(path, clock)) {
+  if (await isListening(path, clock)) {
     throw new AppError("config_invalid", `another daemon listens on ${path}`);
   }
   await unlink(path);
 }
 
-function answers(path: string, clock: Clock): Promise<boolean> {
+function isListening(path: string, clock: Clock): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ path });
     // If the connection is neither accepted nor refused in time, the daemon is hanging, not gone.
@@ -249,7 +256,7 @@ function answers(path: string, clock: Clock): Promise<boolean> {
 
 async function closeAll(
   servers: readonly Server[],
-  { app, clock, log, secure }: ListenOptions & { readonly secure?: TlsDoor },
+  { app, clock, log, secure }: ListenOptions & { readonly secure?: TlsListener },
   graceMs: number,
 ): Promise<void> {
   const closed = servers.map(
@@ -260,7 +267,7 @@ async function closeAll(
   // Connections become idle one by one as their last responses are sent.
   const closeIdle = (): void => {
     for (const server of servers) server.closeIdleConnections();
-    if (open) clock.after(IDLE_LOOK_MS, closeIdle);
+    if (open) clock.after(IDLE_CHECK_MS, closeIdle);
   };
   closeIdle();
   secure?.closeSessions();

@@ -12,7 +12,7 @@ import { createServer, type Server } from "node:https";
 import type { TLSSocket } from "node:tls";
 import type { Certificate } from "../../host/tls-certificate.ts";
 
-export interface TlsDoor {
+export interface TlsListener {
   readonly server: Server;
   /** New connections use it. */
   renew(certificate: Certificate): void;
@@ -31,11 +31,11 @@ function withHost(request: Http2ServerRequest): IncomingMessage {
   return request as unknown as IncomingMessage;
 }
 
-export function createTlsDoor(
+export function createTlsListener(
   { cert, key }: Certificate,
   options: ServerOptions,
   onRequest: RequestListener,
-): TlsDoor {
+): TlsListener {
   const sessions = new Set<ServerHttp2Session>();
   const http2 = createHttp2Server((request: Http2ServerRequest, response: Http2ServerResponse) =>
     onRequest(withHost(request), response as unknown as ServerResponse),

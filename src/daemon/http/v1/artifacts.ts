@@ -13,7 +13,7 @@ import { equalSecrets, mayChange } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { evaluateRange } from "../kit/range.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
-import { Artifact, Packages, pageOf, pageQuery } from "./schemas.ts";
+import { Artifact, Packages, pageSchema, pageQuery } from "./schemas.ts";
 
 const tag = "artifacts";
 
@@ -27,7 +27,7 @@ const list = route(
     summary: "Root filesystem artifacts by id: all of them, or one page",
     tag,
     query: z.strictObject(pageQuery),
-    answers: { 200: { description: "the artifacts", schema: pageOf(Artifact) } },
+    responses: { 200: { description: "the artifacts", schema: pageSchema(Artifact) } },
   },
   ({ services }, _c, { query }) => json(services.artifacts.list(query)),
 );
@@ -42,7 +42,7 @@ const info = route(
     summary: "One artifact",
     tag,
     query: z.strictObject({ include_token: flag.optional() }),
-    answers: {
+    responses: {
       200: {
         description:
           "the artifact; with include_token=true also its download_token, if the caller may make changes",
@@ -75,7 +75,7 @@ const packages = route(
     ownership: "none",
     summary: "The packages in the artifact, as an SPDX 2.3 document",
     tag,
-    answers: { 200: { description: "the document", schema: Packages } },
+    responses: { 200: { description: "the document", schema: Packages } },
   },
   async ({ services }, c) => {
     const artifact = services.artifacts.get(param(c));
@@ -88,7 +88,12 @@ const packages = route(
  * none.
  * @throws AppError artifact_token_invalid
  */
-function tokenOf(deps: RouteDeps, c: AppContext, id: string, query: string | undefined): string {
+function authorizeDownload(
+  deps: RouteDeps,
+  c: AppContext,
+  id: string,
+  query: string | undefined,
+): string {
   const expected = deps.services.artifacts.downloadToken(id);
   const given = query ?? c.req.header("x-cube-artifact-token");
   const isAllowed = c.get("trusted") && reaches(c.get("caller").role, "write");
@@ -150,7 +155,7 @@ export async function sendArtifact(
 ): Promise<Response> {
   const artifact = deps.services.artifacts.get(wanted);
   const id = artifact.artifact_id;
-  const secret = tokenOf(deps, c, id, token);
+  const secret = authorizeDownload(deps, c, id, token);
   if (artifact.status !== "READY" && artifact.status !== "CLEANUP_PENDING") {
     throw new AppError("artifact_not_ready", `artifact ${id} is ${artifact.status}`);
   }
@@ -193,7 +198,7 @@ const content = route(
       "X-Cube-Artifact-Token": "the download token, instead of the token parameter",
       Range: "one range of bytes",
     },
-    answers: {
+    responses: {
       200: { description: "all bytes", contentType: "application/octet-stream" },
       206: { description: "the requested bytes", contentType: "application/octet-stream" },
       304: { description: "the caller has the current bytes" },

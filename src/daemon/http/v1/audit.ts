@@ -33,7 +33,7 @@ const search = route(
       next_token: position,
       after: position.describe("read_to of an earlier response: returns the rows written since"),
     }),
-    answers: { 200: { description: "the rows", schema: AuditTrailPage } },
+    responses: { 200: { description: "the rows", schema: AuditTrailPage } },
   },
   async ({ services, clock }, _c, { query }) => {
     const { since, until, ...rest } = query;
@@ -56,7 +56,7 @@ const verify = route(
     summary: "Check every node's audit trail for changed and missing rows",
     tag,
     query: z.strictObject({ node }),
-    answers: { 200: { description: "the result for each node", schema: AuditTrailReport } },
+    responses: { 200: { description: "the result for each node", schema: AuditTrailReport } },
   },
   async ({ services }, _c, { query }) => json(await services.audit.verify(query.node)),
 );

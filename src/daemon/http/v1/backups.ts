@@ -6,12 +6,12 @@ import { BUNDLE_TYPE, archiveHeaders, bodyStream } from "../kit/bundle-files.ts"
 import type { RouteDeps } from "../kit/ports.ts";
 import { flag, route, type Route } from "../kit/route.ts";
 import { RestoreProgressView, RestoredView } from "./schemas.ts";
-import { bytesOf } from "../kit/upload.ts";
+import { streamBody } from "../kit/upload.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "backups";
 
-function backupsOf({ backups }: RouteDeps): Backups {
+function requireBackups({ backups }: RouteDeps): Backups {
   if (backups !== undefined) return backups;
   throw new AppError("driver_unsupported", "this node has no backups");
 }
@@ -33,11 +33,11 @@ const write = route(
         .optional()
         .describe("files to include; irreplaceable: those that no registry's image can rebuild"),
     }),
-    answers: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
+    responses: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
   },
   (deps, c, { query }) => {
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const body = bodyStream(backupsOf(deps).write(query.files ?? "none", context), (err) => {
+    const body = bodyStream(requireBackups(deps).write(query.files ?? "none", context), (err) => {
       deps.log.error("a backup was aborted", { request_id: context.requestId, err });
       c.env?.outgoing?.destroy();
     });
@@ -59,7 +59,7 @@ const restore = route(
       merge: flag.optional().describe("add what is missing, although there are templates already"),
     }),
     upload: { type: BUNDLE_TYPE },
-    answers: {
+    responses: {
       202: {
         description: "records and files are restored, and the replicas are being made",
         schema: RestoredView,
@@ -68,7 +68,7 @@ const restore = route(
     },
   },
   async (deps, c, { query }) => {
-    const done = await backupsOf(deps).restore(bytesOf(c), { merge: query.merge === true });
+    const done = await requireBackups(deps).restore(streamBody(c), { merge: query.merge === true });
     return json(done, 202, { location: "/v1/restore" });
   },
 );
@@ -82,9 +82,9 @@ const progress = route(
     ownership: "none",
     summary: "Show how far this node's last restore has come",
     tag,
-    answers: { 200: { description: "the progress", schema: RestoreProgressView } },
+    responses: { 200: { description: "the progress", schema: RestoreProgressView } },
   },
-  async (deps) => json(await backupsOf(deps).progress()),
+  async (deps) => json(await requireBackups(deps).progress()),
 );
 
 export const backupRoutes: readonly Route[] = [write, restore, progress];

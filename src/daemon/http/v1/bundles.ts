@@ -7,7 +7,7 @@ import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
 import { ImportedView } from "./schemas.ts";
 import { BUNDLE_TYPE, sendBundle } from "../kit/bundle-files.ts";
-import { uploadOf } from "../kit/upload.ts";
+import { streamBundle } from "../kit/upload.ts";
 import { callContext } from "./templates.ts";
 
 async function send(deps: RouteDeps, c: AppContext, kind: string): Promise<Response> {
@@ -26,7 +26,7 @@ async function send(deps: RouteDeps, c: AppContext, kind: string): Promise<Respo
   return sendBundle(deps, id, context, API_HEADERS, c.env?.outgoing);
 }
 
-const answers = { 200: { description: "the bundle", contentType: BUNDLE_TYPE } };
+const responses = { 200: { description: "the bundle", contentType: BUNDLE_TYPE } };
 
 const exportTemplate = route(
   {
@@ -38,7 +38,7 @@ const exportTemplate = route(
     ownership: "none",
     summary: "Export a template as one signed file. Needs a token if tokens are configured",
     tag: "bundles",
-    answers,
+    responses,
   },
   (deps, c) => send(deps, c, "template"),
 );
@@ -52,7 +52,7 @@ const exportSnapshot = route(
     ownership: "none",
     summary: "Export a snapshot as one signed file, from a node that has it",
     tag: "bundles",
-    answers,
+    responses,
   },
   (deps, c) => send(deps, c, "snapshot"),
 );
@@ -87,7 +87,7 @@ const importBundle = route(
         .describe("peer ids of additional trusted keys, besides the members'"),
     }),
     upload: { type: BUNDLE_TYPE },
-    answers: {
+    responses: {
       202: {
         description: "the job that creates the template",
         schema: ImportedView,
@@ -109,7 +109,7 @@ const importBundle = route(
       ...Object.fromEntries(Object.entries(rest).filter(([, value]) => value !== undefined)),
     };
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const done = await services.bundles.import(uploadOf(c), request, context);
+    const done = await services.bundles.import(streamBundle(c), request, context);
     if (done.outcome === "present") return json(done);
     const location =
       done.outcome === "accepted"

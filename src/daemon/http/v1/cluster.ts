@@ -10,7 +10,7 @@ import {
   Join,
   RefusedMessageView,
   Swarm,
-  listOf,
+  listSchema,
 } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
@@ -32,7 +32,7 @@ const state = route(
     ownership: "none",
     summary: "Members, quorum, leaders and gossip health, as this node sees them",
     tag,
-    answers: { 200: { description: "the cluster", schema: ClusterState } },
+    responses: { 200: { description: "the cluster", schema: ClusterState } },
   },
   async ({ services }) => {
     await services.status.caughtUp?.();
@@ -49,7 +49,7 @@ const refused = route(
     ownership: "none",
     summary: "The last invalid messages from other nodes, newest first",
     tag,
-    answers: { 200: { description: "the messages", schema: listOf(RefusedMessageView) } },
+    responses: { 200: { description: "the messages", schema: listSchema(RefusedMessageView) } },
   },
   ({ services }) => json({ items: services.cluster.refusedMessages() }),
 );
@@ -65,7 +65,7 @@ const createToken = route(
     summary: "Create a join token. A node outside of a cluster becomes a cluster of one",
     tag,
     body: CreateJoinToken,
-    answers: { 201: { description: "the token, shown once", schema: CreatedJoinToken } },
+    responses: { 201: { description: "the token, shown once", schema: CreatedJoinToken } },
   },
   async ({ services }, c, { body }) => {
     const created = await services.cluster.createJoinToken(body, callContext(c));
@@ -82,7 +82,7 @@ const revokeToken = route(
     ownership: "none",
     summary: "Revoke a join token",
     tag,
-    answers: { 204: { description: "the token is revoked" } },
+    responses: { 204: { description: "the token is revoked" } },
   },
   async ({ services }, c) => {
     await services.cluster.revokeJoinToken(param(c), callContext(c));
@@ -101,7 +101,7 @@ const join = route(
     summary: "Let this node join the cluster that created the token. The node restarts",
     tag,
     body: Join,
-    answers: { 202: { description: "admitted; the node restarts", schema: ClusterState } },
+    responses: { 202: { description: "admitted; the node restarts", schema: ClusterState } },
   },
   async ({ services }, c, { body }) => json(await services.cluster.join(body, callContext(c)), 202),
 );
@@ -118,7 +118,7 @@ const connect = route(
       "of the other members",
     tag,
     body: Connect,
-    answers: { 200: { description: "the member that responded", schema: ConnectedMember } },
+    responses: { 200: { description: "the member that responded", schema: ConnectedMember } },
   },
   async ({ services }, c, { body }) =>
     json(await services.cluster.connectMember(body, callContext(c))),
@@ -137,7 +137,7 @@ const leave = route(
       "keeps everything",
     tag,
     query: z.strictObject({ force: flag.optional(), accept_data_loss: acceptDataLoss }),
-    answers: { 202: { description: "the node has left" } },
+    responses: { 202: { description: "the node has left" } },
   },
   async ({ services }, c, { query }) => {
     await services.cluster.leave(query, callContext(c));
@@ -155,7 +155,7 @@ const remove = route(
     summary: "Remove a member from the cluster, whether it is up or not",
     tag,
     query: z.strictObject({ accept_data_loss: acceptDataLoss }),
-    answers: { 204: { description: "the node is no longer a member" } },
+    responses: { 204: { description: "the node is no longer a member" } },
   },
   async ({ services }, c, { query }) => {
     await services.cluster.removeNode(param(c), query, callContext(c));
@@ -173,7 +173,7 @@ const drain = route(
     summary: "Drain a node: it leads no jobs and gets no new templates. Or end the draining",
     tag,
     body: z.strictObject({ drained: z.boolean().default(true) }),
-    answers: { 204: { description: "the node's new state is in effect" } },
+    responses: { 204: { description: "the node's new state is in effect" } },
   },
   async ({ services }, c, { body }) => {
     await services.cluster.drainNode(param(c), body.drained, callContext(c));
@@ -190,12 +190,12 @@ const swarms = route(
     ownership: "none",
     summary: "Artifacts that are being distributed, and the share that each node has",
     tag,
-    answers: { 200: { description: "the distributions", schema: listOf(Swarm) } },
+    responses: { 200: { description: "the distributions", schema: listSchema(Swarm) } },
   },
   ({ services }) => json({ items: services.artifacts.swarms() }),
 );
 
-const swarmOf = route(
+const artifactSwarm = route(
   {
     method: "get",
     path: "/v1/artifacts/{id}/swarm",
@@ -204,7 +204,7 @@ const swarmOf = route(
     ownership: "none",
     summary: "The distribution of one artifact",
     tag,
-    answers: { 200: { description: "its distributions", schema: listOf(Swarm) } },
+    responses: { 200: { description: "its distributions", schema: listSchema(Swarm) } },
   },
   ({ services }, c) => json({ items: services.artifacts.swarms(param(c)) }),
 );
@@ -220,5 +220,5 @@ export const clusterRoutes: readonly Route[] = [
   remove,
   drain,
   swarms,
-  swarmOf,
+  artifactSwarm,
 ];

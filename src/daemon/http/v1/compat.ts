@@ -3,7 +3,7 @@
  * break.
  */
 import { z } from "@hono/zod-openapi";
-import { COMPAT_STATUSES, upgradeOf, upgradeQuerySchema } from "../../../domain/index.ts";
+import { COMPAT_STATUSES, parseUpgrade, upgradeQuerySchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import {
@@ -36,7 +36,7 @@ const matrix = route(
         .describe("only templates with this overall status"),
       template_id: z.string().max(256).optional().describe("only this template, by id or name"),
     }),
-    answers: {
+    responses: {
       200: { description: "one page of templates, and totals over all", schema: CompatMatrix },
     },
   },
@@ -56,9 +56,9 @@ const preview = route(
     summary: "Replicas that would be stale if every node had these versions",
     tag,
     query: upgradeQuerySchema,
-    answers: { 200: { description: "the changes", schema: CompatPreviewView } },
+    responses: { 200: { description: "the changes", schema: CompatPreviewView } },
   },
-  async ({ services }, _c, { query }) => json(await services.compat.preview(upgradeOf(query))),
+  async ({ services }, _c, { query }) => json(await services.compat.preview(parseUpgrade(query))),
 );
 
 const rescan = route(
@@ -71,7 +71,7 @@ const rescan = route(
     summary: "Scan the replicas of nodes again, one node after the other, until one fails",
     tag,
     body: RescanCompat,
-    answers: { 200: { description: "the result of each scan", schema: CompatScanView } },
+    responses: { 200: { description: "the result of each scan", schema: CompatScanView } },
   },
   async ({ services }, c, { body }) => json(await services.compat.rescan(body, callContext(c))),
 );
@@ -86,7 +86,7 @@ const adopt = route(
     summary:
       "Assume that replicas of unknown versions were made with the current versions of their nodes",
     tag,
-    answers: {
+    responses: {
       200: { description: "the replicas that have adopted them", schema: AdoptedCompatView },
     },
   },
@@ -102,7 +102,7 @@ const resnapshot = route(
     ownership: "none",
     summary: "Progress of the automatic replacement of stale replicas",
     tag,
-    answers: { 200: { description: "the current progress", schema: ResnapshotState } },
+    responses: { 200: { description: "the current progress", schema: ResnapshotState } },
   },
   async ({ services }) => {
     await services.status.caughtUp?.();
@@ -119,7 +119,7 @@ const resume = route(
     ownership: "none",
     summary: "Continue after a failure. Does nothing if it has not stopped",
     tag,
-    answers: { 200: { description: "the current progress", schema: ResnapshotState } },
+    responses: { 200: { description: "the current progress", schema: ResnapshotState } },
   },
   async ({ services }, c) => json(await services.compat.resumeResnapshot(callContext(c))),
 );

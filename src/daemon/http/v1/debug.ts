@@ -16,7 +16,7 @@ export const debugRoute = route(
     query: z.strictObject({
       guest_output: flag.optional().describe("include what guests printed, which may be secret"),
     }),
-    answers: {
+    responses: {
       200: {
         description: "texts by file name; both may change with any release",
         schema: z.object({ files: z.record(z.string(), z.string()), missing: z.array(z.string()) }),

@@ -11,7 +11,7 @@ const document = route(
     ownership: "none",
     summary: "This document",
     tag: "operations",
-    answers: {
+    responses: {
       200: { description: "OpenAPI 3.1", schema: z.looseObject({ openapi: z.string() }) },
     },
   },

@@ -8,7 +8,7 @@ import type { EventSink } from "../kit/ports.ts";
 const TYPES: ReadonlySet<string> = new Set(eventSchema.shape.type.options);
 
 /** @throws AppError invalid_request for an unknown type */
-function typesOf(text: string | undefined): ReadonlySet<string> {
+function parseTypes(text: string | undefined): ReadonlySet<string> {
   if (text === undefined) return TYPES;
   const types = text.split(",").map((type) => type.trim());
   const unknown = types.find((type) => !TYPES.has(type));
@@ -49,11 +49,11 @@ const events = route(
       since: z.string().max(128).optional().describe("as Last-Event-ID"),
     }),
     headers: { "Last-Event-ID": "id of the last received event" },
-    answers: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
+    responses: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
   },
   (deps, c, { query }) => {
     const after = c.req.header("last-event-id") ?? query.since;
-    return deps.streams.open(c, relay(deps.services, typesOf(query.types), after));
+    return deps.streams.open(c, relay(deps.services, parseTypes(query.types), after));
   },
 );
 

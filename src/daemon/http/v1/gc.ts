@@ -27,7 +27,7 @@ const collect = route(
           "remove only this entry of a dry run, permanently and despite any reason to keep it",
         ),
     }),
-    answers: {
+    responses: {
       200: { description: "the removed files, with reason and node", schema: GcReportView },
     },
   },
@@ -47,7 +47,7 @@ const whyArtifact = route(
     ownership: "none",
     summary: "The reasons why an artifact is kept: all references on all nodes",
     tag,
-    answers: { 200: { description: "its references", schema: ArtifactWhyView } },
+    responses: { 200: { description: "its references", schema: ArtifactWhyView } },
   },
   async ({ services }, c) => json(await services.artifacts.explain(param(c))),
 );
@@ -61,7 +61,7 @@ const whyTemplate = route(
     ownership: "none",
     summary: "The users of a template or snapshot, and the reasons why it is not ready on a node",
     tag,
-    answers: { 200: { description: "its users and its nodes", schema: TemplateWhyView } },
+    responses: { 200: { description: "its users and its nodes", schema: TemplateWhyView } },
   },
   async ({ services }, c) => json(await services.templates.explain(param(c))),
 );
@@ -75,7 +75,7 @@ const undelete = route(
     ownership: "none",
     summary: "Keep an artifact that is about to be removed. Possible until its copies are gone",
     tag,
-    answers: { 200: { description: "the artifact", schema: Artifact } },
+    responses: { 200: { description: "the artifact", schema: Artifact } },
   },
   async ({ services }, c) => json(await services.artifacts.undelete(param(c), callContext(c))),
 );

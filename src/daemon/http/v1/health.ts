@@ -21,12 +21,16 @@ interface Report {
   readonly checks: readonly HealthCheck[];
 }
 
-function answer(c: AppContext, report: Report, asked: boolean | "" | undefined): Response {
+function probeResponse(
+  c: AppContext,
+  report: Report,
+  requested: boolean | "" | undefined,
+): Response {
   const status = report.ok ? 200 : 503;
   const word = report.ok ? "ok" : "unavailable";
   const accept = c.req.header("accept") ?? "";
-  const wantsText = asked === "" ? !accept.includes("json") : accept.startsWith("text/");
-  const isVerbose = asked === "" || asked === true;
+  const wantsText = requested === "" ? !accept.includes("json") : accept.startsWith("text/");
+  const isVerbose = requested === "" || requested === true;
   if (isVerbose && wantsText) {
     const lines = report.checks.map(
       ({ name, ok, detail }) => `[${ok ? "+" : "-"}]${name} ${detail || (ok ? "ok" : "failed")}`,
@@ -49,12 +53,12 @@ const probe = (path: string, summary: string, read: "live" | "ready"): Route =>
       summary,
       tag,
       query,
-      answers: {
+      responses: {
         200: { description: "yes", schema: Health },
         503: { description: "no", schema: Health },
       },
     },
-    ({ health }, c, input) => answer(c, health[read](), input.query.verbose),
+    ({ health }, c, input) => probeResponse(c, health[read](), input.query.verbose),
   );
 
 const metrics = route(
@@ -67,7 +71,7 @@ const metrics = route(
     queue: "metrics",
     summary: "Metrics in Prometheus' text format",
     tag,
-    answers: { 200: { description: "the metrics", contentType: "text/plain" } },
+    responses: { 200: { description: "the metrics", contentType: "text/plain" } },
   },
   async (deps) =>
     new Response(await deps.metrics.metrics(), {

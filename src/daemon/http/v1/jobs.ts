@@ -10,7 +10,7 @@ import { json } from "../kit/response.ts";
 import { followOthers, parseEventId } from "../../control/jobs/other-lines.ts";
 import type { EventSink, RouteDeps } from "../kit/ports.ts";
 import { count, param, route, type Route } from "../kit/route.ts";
-import { Job, JobLogEntry, pageOf, pageQuery, statusQuery } from "./schemas.ts";
+import { Job, JobLogEntry, pageSchema, pageQuery, statusQuery } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "jobs";
@@ -29,7 +29,7 @@ const list = route(
       status: statusQuery(JOB_STATUSES).optional(),
       template_id: z.string().max(256).optional().describe("only of this template, by id or name"),
     }),
-    answers: { 200: { description: "one page of jobs", schema: pageOf(Job) } },
+    responses: { 200: { description: "one page of jobs", schema: pageSchema(Job) } },
   },
   ({ services }, _c, { query }) => json(services.jobs.list(query)),
 );
@@ -43,12 +43,12 @@ const info = route(
     ownership: "none",
     summary: "One job with its progress",
     tag,
-    answers: { 200: { description: "the job", schema: Job } },
+    responses: { 200: { description: "the job", schema: Job } },
   },
   ({ services }, c) => json(services.jobs.get(param(c))),
 );
 
-const FRAME_OF: Partial<Record<ChangeEvent["type"], string>> = {
+const FRAME_BY_EVENT: Partial<Record<ChangeEvent["type"], string>> = {
   job: "job",
   "job-progress": "progress",
   "job-log": "log",
@@ -77,17 +77,17 @@ function follow(deps: RouteDeps, jobId: string, last: string | undefined, sink: 
     sink.send({ event, id: others.idAt(id), data });
   const finish = async (job: JobInfo | undefined, id: string): Promise<void> => {
     ended = true;
-    await others.look({ isLast: true });
+    await others.poll({ isLast: true });
     send("end", id, job ?? { job_id: jobId, deleted: true });
     sink.end();
   };
   const relay = (event: ChangeEvent): void => {
-    const name = FRAME_OF[event.type];
+    const name = FRAME_BY_EVENT[event.type];
     if (ended || name === undefined || event.subject !== jobId) return;
     if (name === "log") return send(name, event.id, event.data);
     const job = current();
     if (job !== undefined) send(name, event.id, job);
-    void (job === undefined || !isActiveJob(job) ? finish(job, event.id) : others.look());
+    void (job === undefined || !isActiveJob(job) ? finish(job, event.id) : others.poll());
   };
   const missed = last === undefined ? undefined : services.events.since(after.event);
   // The ring has the lines since the caller's last event. Everything else is in the current state.
@@ -100,7 +100,7 @@ function follow(deps: RouteDeps, jobId: string, last: string | undefined, sink: 
   const now = current();
   void (now === undefined || !isActiveJob(now)
     ? finish(now, services.events.lastId())
-    : others.look());
+    : others.poll());
   return services.events.subscribe(relay);
 }
 
@@ -114,7 +114,7 @@ const events = route(
     summary: "Stream of the job's events: snapshot, then job, progress and log, and finally end",
     tag,
     headers: { "Last-Event-ID": "id of the last received event" },
-    answers: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
+    responses: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
   },
   (deps, c) => {
     const job = deps.services.jobs.get(param(c));
@@ -160,7 +160,7 @@ const log = route(
         .optional()
         .describe("only the lines that this node keeps, by its id or address"),
     }),
-    answers: { 200: { description: "the lines", schema: logPage } },
+    responses: { 200: { description: "the lines", schema: logPage } },
   },
   async ({ services }, c, { query }) => json(await services.jobs.log(param(c), query)),
 );
@@ -174,7 +174,7 @@ const cancel = route(
     ownership: "none",
     summary: "Cancel the job. It ends FAILED",
     tag,
-    answers: { 202: { description: "the job, which is being cancelled", schema: Job } },
+    responses: { 202: { description: "the job, which is being cancelled", schema: Job } },
   },
   async ({ services }, c) => json(await services.jobs.cancel(param(c), callContext(c)), 202),
 );

@@ -2,7 +2,7 @@ import { z } from "@hono/zod-openapi";
 import { pageOfAll } from "../../control/records/pages.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
-import { Node, pageOf, pageQuery } from "./schemas.ts";
+import { Node, pageSchema, pageQuery } from "./schemas.ts";
 
 const tag = "nodes";
 
@@ -16,7 +16,7 @@ const list = route(
     summary: "Known nodes by id: all of them, or one page",
     tag,
     query: z.strictObject(pageQuery),
-    answers: { 200: { description: "the nodes", schema: pageOf(Node) } },
+    responses: { 200: { description: "the nodes", schema: pageSchema(Node) } },
   },
   ({ services }, _c, { query }) =>
     json(pageOfAll(services.nodes.list(), query, ({ node_id }) => node_id)),
@@ -31,7 +31,7 @@ const self = route(
     ownership: "none",
     summary: "The node that receives the request",
     tag,
-    answers: { 200: { description: "this node", schema: Node } },
+    responses: { 200: { description: "this node", schema: Node } },
   },
   ({ services }) => json(services.nodes.get("self")),
 );
@@ -45,7 +45,7 @@ const info = route(
     ownership: "none",
     summary: "One node, by id or address",
     tag,
-    answers: { 200: { description: "the node", schema: Node } },
+    responses: { 200: { description: "the node", schema: Node } },
   },
   ({ services }, c) => json(services.nodes.get(param(c))),
 );

@@ -1,7 +1,7 @@
 /** Generates openapi.json from the table of routes. */
 import { OpenAPIHono, z } from "@hono/zod-openapi";
-import { HIDDEN } from "../../../domain/index.ts";
-import type { AnswerSpec, Route, RouteSpec } from "../kit/route.ts";
+import { REDACTED } from "../../../domain/index.ts";
+import type { ResponseSpec, Route, RouteSpec } from "../kit/route.ts";
 import { ROUTES } from "./all.ts";
 import { Problem } from "./schemas.ts";
 
@@ -9,7 +9,7 @@ const text = z.string();
 const bytes = z.string().openapi({ format: "binary" });
 const isText = (type: string): boolean => type.startsWith("text/");
 
-function answerOf(spec: AnswerSpec) {
+function describeResponse(spec: ResponseSpec) {
   const type = spec.contentType ?? (spec.schema === undefined ? undefined : "application/json");
   const types = type === undefined ? [] : [type, ...(spec.orTypes ?? [])];
   const bodies = types.map((one) => [one, { schema: spec.schema ?? (isText(one) ? text : bytes) }]);
@@ -45,23 +45,23 @@ function operationId({ method, path }: RouteSpec): string {
   return method + name.join("");
 }
 
-function bodyOf({ body, upload, mayOmitBody }: RouteSpec) {
+function describeBody({ body, upload, mayOmitBody }: RouteSpec) {
   if (body === undefined && upload === undefined) return {};
   const type = upload?.type ?? "application/json";
   const required = mayOmitBody !== true;
   return { body: { required, content: { [type]: { schema: body ?? bytes } } } };
 }
 
-function accessOf({ role }: RouteSpec) {
+function describeAccess({ role }: RouteSpec) {
   return role === "open" ? { security: [] } : { description: `Needs the role ${role}.` };
 }
 
 function register(app: OpenAPIHono, { spec }: Route): void {
   const names = [...spec.path.matchAll(/\{(\w+)\}/g)].map((match) => match[1] ?? "");
   const params = z.object(Object.fromEntries(names.map((name) => [name, text])));
-  const answers = Object.entries(spec.answers).map(([status, answer]) => [
+  const responses = Object.entries(spec.responses).map(([status, response]) => [
     status,
-    answerOf(answer),
+    describeResponse(response),
   ]);
   const failure = { "application/problem+json": { schema: Problem } };
   app.openAPIRegistry.registerPath({
@@ -74,13 +74,13 @@ function register(app: OpenAPIHono, { spec }: Route): void {
       ...(names.length === 0 ? {} : { params }),
       query: spec.query as z.ZodObject,
       headers: requestHeaders(spec),
-      ...bodyOf(spec),
+      ...describeBody(spec),
     },
     responses: {
-      ...(Object.fromEntries(answers) as Record<string, ReturnType<typeof answerOf>>),
+      ...(Object.fromEntries(responses) as Record<string, ReturnType<typeof describeResponse>>),
       default: { description: "the error, with its code", content: failure },
     },
-    ...accessOf(spec),
+    ...describeAccess(spec),
   });
 }
 
@@ -120,7 +120,7 @@ export function openApiDocument(version: string): Record<string, unknown> {
     description:
       "Access token, needed over TCP as soon as there are any. With only `api_token_file`, reads " +
       "work without it, but show values of environment variables and annotations as " +
-      `"${HIDDEN}".`,
+      `"${REDACTED}".`,
   });
   app.openAPIRegistry.registerComponent("securitySchemes", "apiKey", {
     type: "apiKey",

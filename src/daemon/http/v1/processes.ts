@@ -19,11 +19,11 @@ import {
   type ProcessEvent,
 } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
-import { assertMayLookInside } from "../middleware/auth.ts";
+import { assertMayAccessInside } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
-import { listOf, named } from "./schemas.ts";
-import { bytesOf } from "../kit/upload.ts";
+import { listSchema, named } from "./schemas.ts";
+import { streamBody } from "../kit/upload.ts";
 
 const tag = "sandboxes";
 const LINES = "application/x-ndjson";
@@ -37,19 +37,19 @@ const Event = named("ProcessEvent", processEventSchema);
 const processPath = "/v1/sandboxes/{id}/processes/{pid}";
 const guestRoute = { inside: "guest", queue: "sandbox" } as const;
 
-function guestsOf(deps: RouteDeps, c: AppContext) {
-  assertMayLookInside(c, deps.auth);
+function requireGuests(deps: RouteDeps, c: AppContext) {
+  assertMayAccessInside(c, deps.auth);
   if (deps.guests === undefined) throw new AppError("driver_unsupported");
   return deps.guests;
 }
 
-const pidOf = (c: AppContext): number => {
+const readPid = (c: AppContext): number => {
   const pid = Number(param(c, "pid"));
   if (Number.isInteger(pid) && pid > 0) return pid;
   throw new AppError("invalid_request", "a process is named by its number");
 };
 
-async function* eventsOf(pid: number, output: OutputReader): AsyncGenerator<ProcessEvent> {
+async function* processEvents(pid: number, output: OutputReader): AsyncGenerator<ProcessEvent> {
   yield { started: { pid } };
   try {
     for (;;) {
@@ -69,7 +69,7 @@ async function* eventsOf(pid: number, output: OutputReader): AsyncGenerator<Proc
 /** Streams one event a line, as fast as the client reads. */
 function lines(deps: RouteDeps, process: GuestProcess): Response {
   const output = process.output();
-  const events = eventsOf(process.pid, output);
+  const events = processEvents(process.pid, output);
   const encoder = new TextEncoder();
   const encode = (event: ProcessEvent) => encoder.encode(`${JSON.stringify(event)}\n`);
   let timer: { cancel(): void } | undefined;
@@ -109,12 +109,12 @@ const start = route(
     summary: "Run a command in a sandbox, and stream its output",
     tag,
     body: named("StartProcessRequest", startProcessSchema),
-    answers: streamed,
+    responses: streamed,
   },
   async (deps, c, { body }) => {
     // Only the program: its arguments may be secrets.
     c.set("object", body.command[0] ?? "");
-    return lines(deps, await guestsOf(deps, c).start(param(c), body));
+    return lines(deps, await requireGuests(deps, c).start(param(c), body));
   },
 );
 
@@ -128,10 +128,10 @@ const list = route(
     ...guestRoute,
     summary: "Processes that were started in a sandbox by this API",
     tag,
-    answers: { 200: { description: "the processes", schema: listOf(Process) } },
+    responses: { 200: { description: "the processes", schema: listSchema(Process) } },
   },
   async (deps, c) => {
-    const all = await (await guestsOf(deps, c).access(param(c))).processes();
+    const all = await (await requireGuests(deps, c).access(param(c))).processes();
     return json({ items: all.map(({ pid, command }) => ({ pid, command })) });
   },
 );
@@ -146,9 +146,9 @@ const attach = route(
     ...guestRoute,
     summary: "Stream the output of a running process, from now on",
     tag,
-    answers: streamed,
+    responses: streamed,
   },
-  async (deps, c) => lines(deps, await guestsOf(deps, c).process(param(c), pidOf(c))),
+  async (deps, c) => lines(deps, await requireGuests(deps, c).process(param(c), readPid(c))),
 );
 
 const input = route(
@@ -163,11 +163,11 @@ const input = route(
     tag,
     query: z.strictObject({ end: flag.optional().describe("ends the input after the body") }),
     upload: { type: BYTES, interactive: true },
-    answers: { 204: { description: "the process has taken it, or has ended" } },
+    responses: { 204: { description: "the process has taken it, or has ended" } },
   },
   async (deps, c, { query }) => {
-    const process = await guestsOf(deps, c).process(param(c), pidOf(c));
-    for await (const part of bytesOf(c)) if (!(await process.write(part))) break;
+    const process = await requireGuests(deps, c).process(param(c), readPid(c));
+    for await (const part of streamBody(c)) if (!(await process.write(part))) break;
     if (query.end === true) process.endInput();
     return new Response(null, { status: 204 });
   },
@@ -184,10 +184,10 @@ const change = route(
     summary: "Send a signal to a process, or change the size of its terminal",
     tag,
     body: named("ChangeProcessRequest", changeProcessSchema),
-    answers: { 204: { description: "it was sent" } },
+    responses: { 204: { description: "it was sent" } },
   },
   async (deps, c, { body }) => {
-    const process = await guestsOf(deps, c).process(param(c), pidOf(c));
+    const process = await requireGuests(deps, c).process(param(c), readPid(c));
     if (body.terminal !== undefined) process.resize(body.terminal);
     if (body.signal !== undefined) process.signal(body.signal, { group: true });
     return new Response(null, { status: 204 });
@@ -233,12 +233,12 @@ const read = route(
         .optional()
         .describe("gives a tar archive, whose names begin with the path's last part"),
     }),
-    answers: {
+    responses: {
       200: { description: "the bytes, or the archive", contentType: BYTES, orTypes: [TAR] },
     },
   },
   async (deps, c, { query }) => {
-    const guest = await guestsOf(deps, c).access(param(c));
+    const guest = await requireGuests(deps, c).access(param(c));
     if (query.archive === true) {
       const headers = { ...API_HEADERS, "content-type": TAR };
       return new Response(stream(c, await guest.pack(query.path)), { headers });
@@ -249,7 +249,7 @@ const read = route(
   },
 );
 
-const shownFile = ({ sizeBytes, modifiedMs, targetMode, attributes, ...found }: GuestFile) => ({
+const fileView = ({ sizeBytes, modifiedMs, targetMode, attributes, ...found }: GuestFile) => ({
   ...found,
   size_bytes: sizeBytes,
   modified_at: new Date(modifiedMs).toISOString(),
@@ -266,11 +266,11 @@ const info = route(
     summary: "One file or folder of a sandbox",
     tag,
     query: z.strictObject({ path }),
-    answers: { 200: { description: "its type, size and owner", schema: File } },
+    responses: { 200: { description: "its type, size and owner", schema: File } },
   },
   async (deps, c, { query }) => {
-    const guest = await guestsOf(deps, c).access(param(c));
-    return json(shownFile(await guest.stat(query.path)));
+    const guest = await requireGuests(deps, c).access(param(c));
+    return json(fileView(await guest.stat(query.path)));
   },
 );
 
@@ -285,11 +285,11 @@ const listFolder = route(
     summary: "The files and folders in a folder of a sandbox",
     tag,
     query: z.strictObject({ path }),
-    answers: { 200: { description: "in the order of their names", schema: listOf(File) } },
+    responses: { 200: { description: "in the order of their names", schema: listSchema(File) } },
   },
   async (deps, c, { query }) => {
-    const guest = await guestsOf(deps, c).access(param(c));
-    return json({ items: (await guest.folders.list(query.path)).map(shownFile) });
+    const guest = await requireGuests(deps, c).access(param(c));
+    return json({ items: (await guest.folders.list(query.path)).map(fileView) });
   },
 );
 
@@ -304,10 +304,10 @@ const remove = route(
     summary: "Remove a file of a sandbox, or a folder with everything in it",
     tag,
     query: z.strictObject({ path }),
-    answers: { 204: { description: "it does not exist" } },
+    responses: { 204: { description: "it does not exist" } },
   },
   async (deps, c, { query }) => {
-    const guest = await guestsOf(deps, c).access(param(c));
+    const guest = await requireGuests(deps, c).access(param(c));
     await guest.folders.remove(query.path);
     return new Response(null, { status: 204 });
   },
@@ -330,13 +330,13 @@ const write = route(
       user: z.string().max(256).optional().describe("owner of a new file; root by default"),
     }),
     upload: { type: BYTES },
-    answers: { 204: { description: "everything is written" } },
+    responses: { 204: { description: "everything is written" } },
   },
   async (deps, c, { query }) => {
-    const guest = await guestsOf(deps, c).access(param(c));
+    const guest = await requireGuests(deps, c).access(param(c));
     const { user = "", create = false } = query;
-    if (query.archive === true) await guest.unpack(query.path, bytesOf(c), { create });
-    else await guest.write(query.path, bytesOf(c), { user });
+    if (query.archive === true) await guest.unpack(query.path, streamBody(c), { create });
+    else await guest.write(query.path, streamBody(c), { user });
     return new Response(null, { status: 204 });
   },
 );
@@ -353,10 +353,10 @@ const log = route(
     summary: "What a sandbox's command has written, and messages of its kernel",
     tag,
     query: z.strictObject({ follow: flag.optional().describe("streams what comes later, too") }),
-    answers: { 200: { description: "the last 1 to 2 MiB", contentType: "text/plain" } },
+    responses: { 200: { description: "the last 1 to 2 MiB", contentType: "text/plain" } },
   },
   async (deps, c, { query }) => {
-    const guests = guestsOf(deps, c);
+    const guests = requireGuests(deps, c);
     const headers = { ...API_HEADERS, "content-type": "text/plain; charset=utf-8" };
     if (query.follow !== true) {
       const { bytes } = await guests.log(param(c), {});
@@ -368,7 +368,7 @@ const log = route(
 
 /** Chunks that may wait for a reader. A slower reader misses some. */
 const MAX_WAITING = 1_000;
-const LOOK_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 
 /** Ends when the sandbox does, or when the reader disconnects. */
 async function followLog(
@@ -390,18 +390,18 @@ async function followLog(
   return new ReadableStream<Uint8Array>({
     start(controller) {
       onPart = ({ position, bytes }) => {
-        const hasRoom = (controller.desiredSize ?? 0) > -MAX_WAITING;
-        if (position >= known && hasRoom) controller.enqueue(bytes);
+        const hasCapacity = (controller.desiredSize ?? 0) > -MAX_WAITING;
+        if (position >= known && hasCapacity) controller.enqueue(bytes);
       };
       if (first.bytes.length > 0) controller.enqueue(first.bytes);
       for (const part of early) onPart(part);
       signal.addEventListener("abort", () => isOpen && controller.close(), { once: true });
-      const look = (): void => {
+      const check = (): void => {
         if (signal.aborted) return;
-        if (isRunning()) clock.after(LOOK_MS, look);
+        if (isRunning()) clock.after(CHECK_INTERVAL_MS, check);
         else stop.abort();
       };
-      look();
+      check();
     },
     cancel() {
       isOpen = false;

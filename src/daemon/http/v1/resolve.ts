@@ -15,13 +15,13 @@ import { logFailure } from "../middleware/access-log.ts";
 import type { Identify } from "../middleware/auth.ts";
 import type { HostCheck } from "../middleware/host.ts";
 import type { HttpMetrics } from "../middleware/metrics.ts";
-import { requestIdOf } from "../middleware/request-id.ts";
+import { chooseRequestId } from "../middleware/request-id.ts";
 import { isTrusted } from "../kit/callers.ts";
 import type { Bindings, RouteDeps } from "../kit/ports.ts";
 import { noQuery, type Route } from "../kit/route.ts";
 import { addRoute } from "../kit/route-table.ts";
 import { Resolved, SandboxRequestBody } from "./schemas.ts";
-import { hideResolved, maySeeValues, withoutValuesIn } from "../middleware/redaction.ts";
+import { redactResolved, maySeeValues, withoutValuesIn } from "../middleware/redaction.ts";
 
 const RESOLVE_PATH = "/v1/resolve";
 
@@ -37,7 +37,7 @@ const spec: Route["spec"] = {
   tag: "resolve",
   query: noQuery,
   body: SandboxRequestBody,
-  answers: { 200: { description: "the node and the effective request", schema: Resolved } },
+  responses: { 200: { description: "the node and the effective request", schema: Resolved } },
 };
 
 /**
@@ -56,7 +56,7 @@ export type ResolveHandler = (request: Request, bindings?: Bindings) => Promise<
  * Uses the headers that Node.js has parsed. In tests without a listener it reads those of the
  * request.
  */
-const headerOf = (request: Request, bindings: Bindings | undefined, name: string) => {
+const readHeader = (request: Request, bindings: Bindings | undefined, name: string) => {
   const value =
     bindings?.incoming === undefined
       ? (request.headers.get(name) ?? undefined)
@@ -65,21 +65,21 @@ const headerOf = (request: Request, bindings: Bindings | undefined, name: string
 };
 
 /** Number of cached responses. The other limit is the longest request whose response is cached. */
-const KEPT_ANSWERS = 1_024;
-const KEPT_REQUEST_CHARACTERS = 4_096;
+const MAX_CACHED_RESPONSES = 1_024;
+const MAX_CACHED_REQUEST_CHARACTERS = 4_096;
 
 /**
  * Caches responses until a template, replica or node changes. The response depends only on the
  * request's text and the state, and a fleet sends the same requests over and over.
  */
-function createAnswers(deps: RouteDeps): (text: string, mayKnow: boolean) => string {
+function createResolveCache(deps: RouteDeps): (text: string, mayKnow: boolean) => string {
   const { services } = deps;
   const kept = new Map<string, string>();
-  const answerTo = (text: string, mayKnow: boolean): string => {
+  const resolveText = (text: string, mayKnow: boolean): string => {
     const request = parseBody(text, SandboxRequestBody);
     try {
-      const answer = services.templates.resolve(request);
-      return JSON.stringify(mayKnow ? answer : hideResolved(services, answer, request));
+      const response = services.templates.resolve(request);
+      return JSON.stringify(mayKnow ? response : redactResolved(services, response, request));
     } catch (error) {
       throw mayKnow ? error : withoutValuesIn(services, error, request.template_id);
     }
@@ -93,9 +93,10 @@ function createAnswers(deps: RouteDeps): (text: string, mayKnow: boolean) => str
     const key = mayKnow ? text : `hidden ${text}`;
     const known = kept.get(key);
     if (known !== undefined) return known;
-    const answer = answerTo(text, mayKnow);
-    if (text.length <= KEPT_REQUEST_CHARACTERS && kept.size < KEPT_ANSWERS) kept.set(key, answer);
-    return answer;
+    const response = resolveText(text, mayKnow);
+    if (text.length <= MAX_CACHED_REQUEST_CHARACTERS && kept.size < MAX_CACHED_RESPONSES)
+      kept.set(key, response);
+    return response;
   };
 }
 
@@ -103,17 +104,17 @@ function createAnswers(deps: RouteDeps): (text: string, mayKnow: boolean) => str
  * Returns the error for a caller who may not read. The others go on without further checks, and
  * nobody is identified while tokens are not required for reading.
  */
-export function refusalOf(
+export function findAuthError(
   { auth }: Pick<RouteDeps, "auth">,
   identify: Identify,
   request: Request,
   bindings: Bindings | undefined,
 ): Error | undefined {
-  const door = bindings?.listener ?? "tcp";
-  if (door !== "tcp" || auth.issued?.isRequired() !== true) return undefined;
+  const listener = bindings?.listener ?? "tcp";
+  if (listener !== "tcp" || auth.issued?.isRequired() !== true) return undefined;
   const from = bindings?.incoming?.socket.remoteAddress ?? "";
   try {
-    const { role } = identify(door, (name) => headerOf(request, bindings, name), from);
+    const { role } = identify(listener, (name) => readHeader(request, bindings, name), from);
     return role === undefined
       ? new AppError("unauthorized", "requests over TCP need a bearer token")
       : undefined;
@@ -128,8 +129,8 @@ export function createResolve(
   parts: { checkHost: HostCheck; identify: Identify; metrics: HttpMetrics },
 ): ResolveHandler {
   const { clock, log, random } = deps;
-  const answerTo = createAnswers(deps);
-  const bodyOf = (request: Request, header: (name: string) => string | undefined) => {
+  const resolveText = createResolveCache(deps);
+  const readText = (request: Request, header: (name: string) => string | undefined) => {
     checkDeclaredLength(header("content-length"));
     checkJsonType(header("content-type"));
     if (header("transfer-encoding") !== undefined) return countedBody(request).then(decodeBody);
@@ -137,26 +138,26 @@ export function createResolve(
   };
   return async (request, bindings) => {
     const started = clock.monotonic();
-    const header = (name: string) => headerOf(request, bindings, name);
-    const requestId = requestIdOf(header("x-request-id"), random);
-    const door = bindings?.listener ?? "tcp";
-    let answer: Response;
+    const header = (name: string) => readHeader(request, bindings, name);
+    const requestId = chooseRequestId(header("x-request-id"), random);
+    const listener = bindings?.listener ?? "tcp";
+    let response: Response;
     try {
-      parts.checkHost(door, header("host"));
+      parts.checkHost(listener, header("host"));
       const from = bindings?.incoming?.socket.remoteAddress ?? "";
-      const caller = parts.identify(door, header, from);
+      const caller = parts.identify(listener, header, from);
       const mayKnow = maySeeValues({ trusted: isTrusted(caller) }, deps.auth);
-      const text = await bodyOf(request, header);
+      const text = await readText(request, header);
       const headers = { ...HEADERS, "x-request-id": requestId };
-      answer = new Response(answerTo(text, mayKnow), { headers });
+      response = new Response(resolveText(text, mayKnow), { headers });
     } catch (error) {
       logFailure(log, error, { request_id: requestId, route: RESOLVE_PATH });
-      answer = problem(error, requestId, { "x-request-id": requestId });
+      response = problem(error, requestId, { "x-request-id": requestId });
     }
     const ms = clock.monotonic() - started;
-    parts.metrics.observe(RESOLVE_PATH, "POST", answer.status, ms / 1_000);
-    log.debug("request", { request_id: requestId, route: RESOLVE_PATH, door, ms });
-    return answer;
+    parts.metrics.observe(RESOLVE_PATH, "POST", response.status, ms / 1_000);
+    log.debug("request", { request_id: requestId, route: RESOLVE_PATH, door: listener, ms });
+    return response;
   };
 }
 

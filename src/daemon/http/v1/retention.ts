@@ -23,7 +23,7 @@ const apply = route(
         .optional()
         .describe("replaces the configured value, for example 720h"),
     }),
-    answers: {
+    responses: {
       200: {
         description: "the deleted templates with reasons, and the kept ones",
         schema: RetentionReportView,

@@ -3,7 +3,7 @@ import type { RuntimeRef } from "../../../domain/index.ts";
 import { pageOfAll } from "../../control/records/pages.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
-import { AcquireRef, ObservedRefsBody, RuntimeRefView, pageOf, pageQuery } from "./schemas.ts";
+import { AcquireRef, ObservedRefsBody, RuntimeRefView, pageSchema, pageQuery } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "runtime-refs";
@@ -12,7 +12,7 @@ const ofSandbox = {
   sandbox_id: z.string().trim().min(1, "must not be blank").max(256),
 };
 
-const refList = pageOf(RuntimeRefView).extend({
+const refList = pageSchema(RuntimeRefView).extend({
   count: z.number().int().describe("number of all refs"),
   unanswered: z
     .array(z.object({ node_id: z.string(), reason: z.string() }))
@@ -29,12 +29,12 @@ const listOfSnapshot = route(
     summary: "Sandboxes that use a snapshot or template now, from all nodes: all, or one page",
     tag,
     query: z.strictObject(pageQuery),
-    answers: { 200: { description: "the active refs", schema: refList } },
+    responses: { 200: { description: "the active refs", schema: refList } },
   },
   async ({ services }, c, { query }) => {
     const { items, ...rest } = await services.refs.list(param(c));
-    const keyOf = ({ node_id, id }: RuntimeRef) => `${node_id}/${String(id).padStart(16, "0")}`;
-    return json({ ...pageOfAll(items, query, keyOf), ...rest });
+    const sortKey = ({ node_id, id }: RuntimeRef) => `${node_id}/${String(id).padStart(16, "0")}`;
+    return json({ ...pageOfAll(items, query, sortKey), ...rest });
   },
 );
 
@@ -48,7 +48,7 @@ const ofOne = route(
     summary: "The newest active ref of a sandbox, from any node",
     tag,
     query: z.strictObject(ofSandbox),
-    answers: { 200: { description: "the ref", schema: RuntimeRefView } },
+    responses: { 200: { description: "the ref", schema: RuntimeRefView } },
   },
   async ({ services }, _c, { query }) => json(await services.refs.findBySandbox(query.sandbox_id)),
 );
@@ -63,7 +63,7 @@ const acquire = route(
     summary: "Register that a sandbox of another runtime uses a snapshot",
     tag,
     body: AcquireRef,
-    answers: {
+    responses: {
       201: {
         description: "the ref; the sandbox's other refs are released",
         schema: RuntimeRefView,
@@ -86,7 +86,7 @@ const release = route(
       ...ofSandbox,
       reason: z.string().min(1).max(1_024).optional(),
     }),
-    answers: {
+    responses: {
       200: { description: "number of released refs", schema: z.object({ released: z.number() }) },
     },
   },
@@ -108,7 +108,7 @@ const observe = route(
       "Report the sandboxes that another runtime has on this node, or why it can't list them",
     tag,
     body: ObservedRefsBody,
-    answers: {
+    responses: {
       204: { description: "the refs match the report; after an error they stay unchanged" },
     },
   },

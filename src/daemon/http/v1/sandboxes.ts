@@ -18,9 +18,9 @@ import {
   Sandbox,
   SandboxTimeout,
   Stats,
-  listOf,
+  listSchema,
   named,
-  pageOf,
+  pageSchema,
   pageQuery,
 } from "./schemas.ts";
 import { callContext } from "./templates.ts";
@@ -42,7 +42,7 @@ const run = route(
     summary: "Start a sandbox on this node from a template's snapshot",
     tag,
     body: RunSandbox,
-    answers: { 201: isRunning("the sandbox is running") },
+    responses: { 201: isRunning("the sandbox is running") },
   },
   async ({ services }, c, { body }) => {
     const context = { ...callContext(c), signal: c.req.raw.signal };
@@ -75,7 +75,7 @@ const listQuery = z.strictObject({
   ...pageQuery,
 });
 
-function filterOf(c: AppContext, query: z.output<typeof listQuery>): SandboxFilter {
+function toFilter(c: AppContext, query: z.output<typeof listQuery>): SandboxFilter {
   const { status, label: _first, order, ...same } = query;
   const labels = c.req.queries("label");
   const given = Object.entries(same).filter(([, value]) => value !== undefined);
@@ -97,11 +97,11 @@ const list = route(
     summary: "Sandboxes of this node, newest first; all of them unless a limit is given",
     tag,
     query: listQuery,
-    answers: {
-      200: { description: "the sandboxes", schema: pageOf(Sandbox).extend({ unanswered }) },
+    responses: {
+      200: { description: "the sandboxes", schema: pageSchema(Sandbox).extend({ unanswered }) },
     },
   },
-  async ({ services }, c, { query }) => json(await services.sandboxes.list(filterOf(c, query))),
+  async ({ services }, c, { query }) => json(await services.sandboxes.list(toFilter(c, query))),
 );
 
 /** The sandbox's own tokens, for callers who may work in it. */
@@ -123,7 +123,7 @@ const info = route(
     summary: "One sandbox, by its id or name",
     tag,
     query: z.strictObject({ all: ended }),
-    answers: { 200: { description: "the sandbox", schema: Sandbox } },
+    responses: { 200: { description: "the sandbox", schema: Sandbox } },
   },
   async (deps, c, { query }) => {
     const sandbox = deps.services.sandboxes.get(param(c), { all: query.all === true });
@@ -140,7 +140,7 @@ const stats = route(
     ownership: "none",
     summary: "What a sandbox uses: processors, memory, disk and network",
     tag,
-    answers: { 200: { description: "as of now", schema: Stats } },
+    responses: { 200: { description: "as of now", schema: Stats } },
   },
   async ({ services }, c) => json(await services.sandboxes.stats(param(c))),
 );
@@ -154,7 +154,7 @@ const pause = route(
     ownership: "sandbox",
     summary: "Save a sandbox with its memory, and end its process",
     tag,
-    answers: { 200: { description: "the sandbox is PAUSED", schema: Sandbox } },
+    responses: { 200: { description: "the sandbox is PAUSED", schema: Sandbox } },
   },
   async ({ services }, c) => json(await services.sandboxes.pause(param(c), callContext(c))),
 );
@@ -170,7 +170,7 @@ const resume = route(
     tag,
     body: ResumeSandbox,
     mayOmitBody: true,
-    answers: {
+    responses: {
       200: { description: "the sandbox was running already", schema: Sandbox },
       201: { description: "the sandbox runs again", schema: Sandbox },
     },
@@ -192,8 +192,8 @@ const fork = route(
     tag,
     body: ForkSandbox,
     mayOmitBody: true,
-    answers: {
-      201: { description: "a sandbox or an error for each copy", schema: listOf(Forked) },
+    responses: {
+      201: { description: "a sandbox or an error for each copy", schema: listSchema(Forked) },
     },
   },
   async ({ services }, c, { body }) =>
@@ -210,7 +210,7 @@ const setTimeout = route(
     summary: "Change when a sandbox ends",
     tag,
     body: SandboxTimeout,
-    answers: { 200: { description: "the sandbox with its new end", schema: Sandbox } },
+    responses: { 200: { description: "the sandbox with its new end", schema: Sandbox } },
   },
   async ({ services }, c, { body }) => json(await services.sandboxes.setTimeout(param(c), body)),
 );
@@ -224,7 +224,7 @@ const remove = route(
     ownership: "sandbox",
     summary: "End a sandbox",
     tag,
-    answers: { 204: { description: "the sandbox was deleted" } },
+    responses: { 204: { description: "the sandbox was deleted" } },
   },
   async ({ services }, c) => {
     await services.sandboxes.delete(param(c), callContext(c));
@@ -242,7 +242,7 @@ const network = route(
     summary: "Replace the rules for what a running sandbox may reach",
     tag,
     body: named("NetworkConfig", networkConfigSchema),
-    answers: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
+    responses: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
   },
   async ({ services }, c, { body }) =>
     json(await services.sandboxes.setNetwork(param(c), body, callContext(c))),

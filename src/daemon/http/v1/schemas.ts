@@ -188,10 +188,10 @@ export const Problem = z
   })
   .openapi("Problem");
 
-export const pageOf = (item: z.ZodType) =>
+export const pageSchema = (item: z.ZodType) =>
   z.object({ items: z.array(item), next_token: z.string().optional() });
 
-export const listOf = (item: z.ZodType) => z.object({ items: z.array(item) });
+export const listSchema = (item: z.ZodType) => z.object({ items: z.array(item) });
 
 /** A status to filter by, in any case. The query rejects any other. */
 export const statusQuery = (known: readonly string[]) =>

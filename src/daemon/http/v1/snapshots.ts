@@ -10,15 +10,15 @@ import {
   Rollback,
   SnapshotOperationView,
   SnapshotView,
-  pageOf,
-  listOf,
+  pageSchema,
+  listSchema,
 } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "snapshots";
 
 /** The request stops waiting when its caller disconnects. The operation continues. */
-const waiting = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
+const abortableContext = (c: AppContext) => ({ ...callContext(c), signal: c.req.raw.signal });
 
 const create = route(
   {
@@ -31,7 +31,7 @@ const create = route(
     summary: "Snapshot a running sandbox. Responds when the snapshot is READY",
     tag,
     body: CreateSnapshot,
-    answers: {
+    responses: {
       201: {
         description: "the finished operation",
         schema: SnapshotOperationView,
@@ -40,7 +40,7 @@ const create = route(
     },
   },
   async ({ services }, c, { body }) => {
-    const done = await services.snapshots.create(param(c), body, waiting(c));
+    const done = await services.snapshots.create(param(c), body, abortableContext(c));
     return json(done, 201, { location: `/v1/snapshots/${done.snapshot_id}` });
   },
 );
@@ -56,12 +56,12 @@ const rollback = route(
     summary: "Roll a running sandbox back to one of its own snapshots",
     tag,
     body: Rollback,
-    answers: {
+    responses: {
       200: { description: "the sandbox runs on the snapshot", schema: SnapshotOperationView },
     },
   },
   async ({ services }, c, { body }) =>
-    json(await services.snapshots.rollback(param(c), body, waiting(c))),
+    json(await services.snapshots.rollback(param(c), body, abortableContext(c))),
 );
 
 const list = route(
@@ -87,7 +87,7 @@ const list = route(
       limit: z.coerce.number().int().min(1).optional().describe("20 by default, 100 at most"),
       next_token: z.string().max(1_024).optional(),
     }),
-    answers: { 200: { description: "one page of snapshots", schema: pageOf(SnapshotView) } },
+    responses: { 200: { description: "one page of snapshots", schema: pageSchema(SnapshotView) } },
   },
   ({ services }, _c, { query }) => json(services.snapshots.list(query)),
 );
@@ -102,7 +102,7 @@ const info = route(
     summary: "One snapshot, with its replicas and users",
     tag,
     query: z.strictObject({ include_request: flag.optional() }),
-    answers: { 200: { description: "the snapshot", schema: SnapshotView } },
+    responses: { 200: { description: "the snapshot", schema: SnapshotView } },
   },
   ({ services }, c, { query }) =>
     json(services.snapshots.get(param(c), { includeRequest: query.include_request === true })),
@@ -117,7 +117,7 @@ const nodes = route(
     ownership: "none",
     summary: "Nodes that can start a sandbox from the snapshot",
     tag,
-    answers: { 200: { description: "ids of the nodes", schema: listOf(z.string()) } },
+    responses: { 200: { description: "ids of the nodes", schema: listSchema(z.string()) } },
   },
   ({ services }, c) => json({ items: services.snapshots.readyNodes(param(c)) }),
 );
@@ -132,10 +132,12 @@ const deliver = route(
     summary: "Deliver a snapshot to other nodes. Responds when they can start a sandbox from it",
     tag,
     body: DeliverSnapshot,
-    answers: { 200: { description: "the nodes have the snapshot", schema: SnapshotOperationView } },
+    responses: {
+      200: { description: "the nodes have the snapshot", schema: SnapshotOperationView },
+    },
   },
   async ({ services }, c, { body }) =>
-    json(await services.snapshots.deliver(param(c), body, waiting(c))),
+    json(await services.snapshots.deliver(param(c), body, abortableContext(c))),
 );
 
 const remove = route(
@@ -148,7 +150,7 @@ const remove = route(
     summary: "Delete an unused snapshot. Responds when it is deleted",
     tag,
     query: z.strictObject({ request_id: z.string().trim().min(1).max(256).optional() }),
-    answers: { 200: { description: "the snapshot was deleted", schema: SnapshotOperationView } },
+    responses: { 200: { description: "the snapshot was deleted", schema: SnapshotOperationView } },
   },
   async ({ services }, c, { query }) =>
     json(await services.snapshots.delete(param(c), query, callContext(c))),
@@ -163,7 +165,7 @@ const operation = route(
     ownership: "none",
     summary: "One operation on a snapshot",
     tag,
-    answers: { 200: { description: "the operation", schema: SnapshotOperationView } },
+    responses: { 200: { description: "the operation", schema: SnapshotOperationView } },
   },
   ({ services }, c) => json(services.snapshots.operation(param(c))),
 );
@@ -184,8 +186,8 @@ const tree = route(
         .optional()
         .describe("only the tree with this template or snapshot, by id or name"),
     }),
-    answers: {
-      200: { description: "parents before their children", schema: listOf(Lineage) },
+    responses: {
+      200: { description: "parents before their children", schema: listSchema(Lineage) },
     },
   },
   ({ services }, _c, { query }) => json({ items: services.snapshots.lineage(query.id) }),

@@ -14,7 +14,7 @@ const list = route(
     summary: "The storage of every node. Nodes with an old or unknown state are queried first",
     tag: "storage",
     query: z.strictObject({ refresh: flag.optional().describe("query all nodes") }),
-    answers: {
+    responses: {
       200: {
         description: "one entry per node; `error` if the node did not respond",
         schema: StorageStates,

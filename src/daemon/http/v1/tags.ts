@@ -8,7 +8,7 @@ import {
   SnapshotView,
   Tag,
   Template,
-  pageOf,
+  pageSchema,
   pageQuery,
 } from "./schemas.ts";
 import { callContext } from "./templates.ts";
@@ -26,7 +26,7 @@ const list = route(
     summary: "Tags by name, each with its history",
     tag,
     query: z.strictObject(pageQuery),
-    answers: { 200: { description: "one page of tags", schema: pageOf(Tag) } },
+    responses: { 200: { description: "one page of tags", schema: pageSchema(Tag) } },
   },
   ({ services }, _c, { query }) => json(services.tags.list(query)),
 );
@@ -40,7 +40,7 @@ const info = route(
     ownership: "none",
     summary: "A tag's template, and its previous ones",
     tag,
-    answers: one("the tag"),
+    responses: one("the tag"),
   },
   ({ services }, c) => json(services.tags.get(param(c, "name"))),
 );
@@ -56,7 +56,7 @@ const promote = route(
       "Create a tag, or move it to another template, optionally only if it points to a given one",
     tag,
     body: PromoteTag,
-    answers: one("the tag's new state"),
+    responses: one("the tag's new state"),
   },
   async ({ services }, c, { body }) =>
     json(await services.tags.promote(param(c, "name"), body, callContext(c))),
@@ -72,7 +72,7 @@ const rollback = route(
     summary: "Move a tag back to its previous template",
     tag,
     body: RollbackTag,
-    answers: one("the tag's new state"),
+    responses: one("the tag's new state"),
   },
   async ({ services }, c, { body }) =>
     json(await services.tags.rollback(param(c, "name"), body, callContext(c))),
@@ -87,7 +87,7 @@ const remove = route(
     ownership: "none",
     summary: "Delete a tag. Its template stays",
     tag,
-    answers: { 204: { description: "the tag was deleted" } },
+    responses: { 204: { description: "the tag was deleted" } },
   },
   async ({ services }, c) => {
     await services.tags.delete(param(c, "name"), callContext(c));
@@ -107,7 +107,7 @@ const rename = route(
     summary: "Set a template's name, which can be used instead of its id, or remove it",
     tag: "templates",
     body: z.strictObject({ alias: z.string().max(64).nullable().optional() }),
-    answers: template,
+    responses: template,
   },
   async ({ services }, c, { body }) =>
     json(await services.templates.rename(param(c), body.alias ?? "", callContext(c))),
@@ -123,7 +123,7 @@ const label = route(
     summary: "Set labels, and remove those that are null",
     tag: "templates",
     body: LabelTemplate,
-    answers: template,
+    responses: template,
   },
   async ({ services }, c, { body }) =>
     json(await services.templates.label(param(c), body, callContext(c))),
@@ -141,7 +141,7 @@ const protect = route(
     summary: "Protect a template from deletion, even a forced one, or end the protection",
     tag: "templates",
     body: protection,
-    answers: template,
+    responses: template,
   },
   async ({ services }, c, { body }) =>
     json(await services.templates.protect(param(c), body.protected, callContext(c))),
@@ -157,7 +157,7 @@ const protectSnapshot = route(
     summary: "Protect a snapshot from deletion, or end the protection",
     tag: "snapshots",
     body: protection,
-    answers: { 200: { description: "the snapshot", schema: SnapshotView } },
+    responses: { 200: { description: "the snapshot", schema: SnapshotView } },
   },
   async ({ services }, c, { body }) => {
     const { snapshot_id: id } = services.snapshots.get(param(c));

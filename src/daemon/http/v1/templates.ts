@@ -14,12 +14,12 @@ import {
   Replica,
   SandboxRequestBody,
   Template,
-  pageOf,
+  pageSchema,
   pageQuery,
-  listOf,
+  listSchema,
   statusQuery,
 } from "./schemas.ts";
-import { pageInTurns } from "../kit/whole-list.ts";
+import { readPageInChunks } from "../kit/whole-list.ts";
 
 const tag = "templates";
 
@@ -46,7 +46,7 @@ const fromImage = route(
     headers: {
       Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
-    answers: {
+    responses: {
       202: {
         description: "the job has been accepted",
         schema: Job,
@@ -74,7 +74,7 @@ const build = route(
     headers: {
       Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
-    answers: {
+    responses: {
       202: {
         description: "the job has been accepted",
         schema: Job,
@@ -99,7 +99,7 @@ const create = route(
     summary: "Create a template from a prepared request and an existing root filesystem",
     tag,
     body: CreateTemplate,
-    answers: {
+    responses: {
       201: {
         description: "the template; its job has ended",
         schema: Template,
@@ -128,7 +128,7 @@ const commit = route(
     headers: {
       Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
-    answers: {
+    responses: {
       202: {
         description: "the job was accepted, now or earlier",
         schema: Job,
@@ -156,7 +156,7 @@ const redo = route(
     headers: {
       Prefer: "wait=N delays the response until the job has ended, at most N (900) seconds",
     },
-    answers: {
+    responses: {
       202: {
         description: "the job has been accepted",
         schema: Job,
@@ -187,11 +187,11 @@ const list = route(
       text: z.string().max(256).optional().describe("part of the id, name or image"),
       kind: z.enum(["template", "snapshot"]).optional().describe("without it, both are listed"),
     }),
-    answers: { 200: { description: "one page of templates", schema: pageOf(Template) } },
+    responses: { 200: { description: "one page of templates", schema: pageSchema(Template) } },
   },
   async ({ services }, _c, { query }) => {
     const read = (page: PageRequest) => services.templates.list({ ...query, ...page });
-    return json(await pageInTurns(read, query));
+    return json(await readPageInChunks(read, query));
   },
 );
 
@@ -205,7 +205,7 @@ const info = route(
     summary: "One template, by id or display name, with its replicas",
     tag,
     query: z.strictObject({ include_request: flag.optional() }),
-    answers: {
+    responses: {
       200: {
         description: "the template; with include_request=true also its create_request",
         schema: Template.extend({ create_request: SandboxRequestBody.optional() }),
@@ -229,7 +229,7 @@ const request = route(
     ownership: "none",
     summary: "The stored create request, with a fresh request id",
     tag,
-    answers: { 200: { description: "the request", schema: SandboxRequestBody } },
+    responses: { 200: { description: "the request", schema: SandboxRequestBody } },
   },
   ({ services }, c) =>
     json(services.templates.storedRequest(services.templates.get(param(c)).template_id)),
@@ -245,7 +245,7 @@ const render = route(
     summary: "The request that a sandbox would be started with, without starting it",
     tag,
     body: SandboxRequestBody,
-    answers: {
+    responses: {
       200: { description: "the merged request, and the resulting guest", schema: Rendered },
     },
   },
@@ -261,7 +261,7 @@ const replicas = route(
     ownership: "none",
     summary: "The template's replicas, by node",
     tag,
-    answers: { 200: { description: "the replicas", schema: listOf(Replica) } },
+    responses: { 200: { description: "the replicas", schema: listSchema(Replica) } },
   },
   ({ services }, c) =>
     json({ items: services.templates.replicas(services.templates.get(param(c)).template_id) }),
@@ -276,7 +276,7 @@ const kind = route(
     ownership: "none",
     summary: "Whether the id belongs to a template or a snapshot",
     tag,
-    answers: {
+    responses: {
       200: {
         description: "the kind",
         schema: z.object({ template_id: z.string(), kind: z.enum(["template", "snapshot"]) }),
@@ -299,7 +299,7 @@ const remove = route(
     summary: "Delete a template and its replicas",
     tag,
     query: z.strictObject({ force: flag.optional() }),
-    answers: {
+    responses: {
       200: {
         description: "the template was deleted",
         schema: z.object({ template_id: z.string() }),

@@ -16,7 +16,7 @@ const list = route(
     ownership: "none",
     summary: "Access tokens with their roles, newest first, without their secrets",
     tag,
-    answers: { 200: { description: "the tokens", schema: AccessTokens } },
+    responses: { 200: { description: "the tokens", schema: AccessTokens } },
   },
   ({ services }) => json(services.accessTokens.list()),
 );
@@ -33,7 +33,7 @@ const create = route(
       "Create an access token. From the first one on, requests over TCP need a token at every node",
     tag,
     body: CreateAccessToken,
-    answers: { 201: { description: "the token, shown once", schema: CreatedAccessToken } },
+    responses: { 201: { description: "the token, shown once", schema: CreatedAccessToken } },
   },
   async ({ services }, c, { body }) => {
     const made = await services.accessTokens.create(body, callContext(c));
@@ -50,7 +50,7 @@ const revoke = route(
     ownership: "none",
     summary: "Revoke an access token, by its id or name",
     tag,
-    answers: { 204: { description: "the token is revoked" } },
+    responses: { 204: { description: "the token is revoked" } },
   },
   async ({ services }, c) => {
     await services.accessTokens.revoke(param(c), callContext(c));
@@ -68,7 +68,7 @@ const reset = route(
     replayable: false,
     summary: "Delete all access tokens, so that everything is as before the first one",
     tag,
-    answers: { 204: { description: "there are no access tokens" } },
+    responses: { 204: { description: "there are no access tokens" } },
   },
   async ({ services }, c) => {
     await services.accessTokens.reset(callContext(c));

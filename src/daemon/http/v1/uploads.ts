@@ -2,9 +2,9 @@
 import { z } from "@hono/zod-openapi";
 import { AppError, uploadHash } from "../../../domain/index.ts";
 import { API_HEADERS, invalidField, json } from "../kit/response.ts";
-import { doorOf, type AppContext, type RouteDeps } from "../kit/ports.ts";
+import { listenerKind, type AppContext, type RouteDeps } from "../kit/ports.ts";
 import { param, route, type Route } from "../kit/route.ts";
-import { bytesOf } from "../kit/upload.ts";
+import { streamBody } from "../kit/upload.ts";
 
 const tag = "templates";
 const TAR = "application/x-tar";
@@ -17,7 +17,7 @@ function hashIn(c: AppContext): string {
 }
 
 /** @throws AppError driver_unsupported where no steps run */
-export function uploadsOf({ uploads }: Pick<RouteDeps, "uploads">) {
+export function requireUploads({ uploads }: Pick<RouteDeps, "uploads">) {
   if (uploads !== undefined) return uploads;
   throw new AppError("driver_unsupported", "this node takes no uploads: it runs no builds");
 }
@@ -35,14 +35,14 @@ const put = route(
     summary: "Upload a tar archive, plain or compressed, from which steps of a build copy files",
     tag,
     upload: { type: TAR },
-    answers: {
+    responses: {
       201: {
         description: "the upload, which is deleted after a day without use",
         schema: z.object({ sha256: z.string(), size_bytes: z.number() }),
       },
     },
   },
-  async (deps, c) => json(await uploadsOf(deps).receive(hashIn(c), bytesOf(c)), 201),
+  async (deps, c) => json(await requireUploads(deps).receive(hashIn(c), streamBody(c)), 201),
 );
 
 const get = route(
@@ -54,13 +54,13 @@ const get = route(
     ownership: "none",
     summary: "Whether a node has the upload, so that it need not be sent again",
     tag,
-    answers: { 200: { description: "it is there", schema: z.object({ sha256: z.string() }) } },
+    responses: { 200: { description: "it is there", schema: z.object({ sha256: z.string() }) } },
   },
   async (deps, c) => {
     const hash = hashIn(c);
-    const uploads = uploadsOf(deps);
+    const uploads = requireUploads(deps);
     // Other members query only this node's uploads.
-    const isOwn = doorOf(c) === "member";
+    const isOwn = listenerKind(c) === "member";
     const isThere = isOwn ? (await uploads.own(hash)) !== undefined : await uploads.has(hash);
     if (!isThere) throw notFound(hash);
     return json({ sha256: hash });
@@ -76,11 +76,11 @@ const content = route(
     ownership: "none",
     summary: "The uploaded archive, if it is on this node",
     tag,
-    answers: { 200: { description: "the archive", contentType: TAR } },
+    responses: { 200: { description: "the archive", contentType: TAR } },
   },
   async (deps, c) => {
     const hash = hashIn(c);
-    const uploads = uploadsOf(deps);
+    const uploads = requireUploads(deps);
     const size = await uploads.own(hash);
     if (size === undefined) throw notFound(hash);
     const headers = { ...API_HEADERS, "content-type": TAR, "content-length": String(size) };

@@ -17,7 +17,7 @@ const create = route(
     summary: "Create an empty volume on this node",
     tag,
     body: CreateVolume,
-    answers: { 201: { description: "the volume", schema: Volume } },
+    responses: { 201: { description: "the volume", schema: Volume } },
   },
   async ({ services }, c, { body }) =>
     json(await services.volumes.create(body, callContext(c)), 201),
@@ -32,7 +32,7 @@ const list = route(
     ownership: "none",
     summary: "The volumes of all nodes, by name; `unanswered` names nodes that did not respond",
     tag,
-    answers: { 200: { description: "the volumes", schema: VolumeListed } },
+    responses: { 200: { description: "the volumes", schema: VolumeListed } },
   },
   async ({ services }) => json(await services.volumes.list()),
 );
@@ -46,7 +46,7 @@ const info = route(
     ownership: "none",
     summary: "One volume of any node, and the sandboxes that have it",
     tag,
-    answers: { 200: { description: "the volume", schema: Volume } },
+    responses: { 200: { description: "the volume", schema: Volume } },
   },
   async ({ services }, c) => json(await services.volumes.get(param(c, "name"))),
 );
@@ -61,7 +61,7 @@ const remove = route(
     ownership: "none",
     summary: "Delete a volume with everything in it",
     tag,
-    answers: { 204: { description: "the volume was deleted" } },
+    responses: { 204: { description: "the volume was deleted" } },
   },
   async ({ services }, c) => {
     await services.volumes.delete(param(c, "name"), callContext(c));

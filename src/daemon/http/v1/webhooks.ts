@@ -19,7 +19,7 @@ import { callContext } from "./templates.ts";
 const tag = "webhooks";
 const path = "/v1/webhooks/{name}";
 
-function serviceOf({ webhooks }: RouteDeps): WebhookService {
+function requireWebhooks({ webhooks }: RouteDeps): WebhookService {
   if (webhooks !== undefined) return webhooks;
   throw new AppError("webhook_not_found", "this server has no webhooks");
 }
@@ -33,11 +33,11 @@ const list = route(
     ownership: "none",
     summary: "Webhooks with their waiting events and their last failure, without their secrets",
     tag,
-    answers: {
+    responses: {
       200: { description: "the webhooks", schema: named("WebhookList", webhookListSchema) },
     },
   },
-  async (deps) => json(await serviceOf(deps).list()),
+  async (deps) => json(await requireWebhooks(deps).list()),
 );
 
 const create = route(
@@ -51,13 +51,13 @@ const create = route(
     summary: "Create a webhook for the whole cluster. It receives events from now on",
     tag,
     body: named("CreateWebhookRequest", createWebhookSchema),
-    answers: {
+    responses: {
       201: { description: "the webhook", schema: named("CreatedWebhook", createdWebhookSchema) },
     },
   },
   async (deps, c, { body }) => {
     c.set("subject", body.name);
-    const made = await serviceOf(deps).create(body, callContext(c));
+    const made = await requireWebhooks(deps).create(body, callContext(c));
     c.set("object", made.origin);
     return json(made, 201, { location: `/v1/webhooks/${made.name}` });
   },
@@ -72,11 +72,11 @@ const info = route(
     ownership: "none",
     summary: "One webhook with its latest failures, from all nodes",
     tag,
-    answers: {
+    responses: {
       200: { description: "the webhook", schema: named("WebhookInfo", webhookInfoSchema) },
     },
   },
-  async (deps, c) => json(await serviceOf(deps).info(param(c, "name"))),
+  async (deps, c) => json(await requireWebhooks(deps).info(param(c, "name"))),
 );
 
 const change = route(
@@ -89,10 +89,10 @@ const change = route(
     summary: "Change the given settings of a webhook. Waiting events stay, and are tried at once",
     tag,
     body: named("ChangeWebhookRequest", changeWebhookSchema),
-    answers: { 200: { description: "the webhook", schema: named("Webhook", webhookViewSchema) } },
+    responses: { 200: { description: "the webhook", schema: named("Webhook", webhookViewSchema) } },
   },
   async (deps, c, { body }) => {
-    const changed = await serviceOf(deps).change(param(c, "name"), body);
+    const changed = await requireWebhooks(deps).change(param(c, "name"), body);
     c.set("object", changed.origin);
     return json(changed);
   },
@@ -107,10 +107,10 @@ const remove = route(
     ownership: "none",
     summary: "Delete a webhook, and the events that wait for it",
     tag,
-    answers: { 204: { description: "the webhook is deleted" } },
+    responses: { 204: { description: "the webhook is deleted" } },
   },
   async (deps, c) => {
-    await serviceOf(deps).remove(param(c, "name"));
+    await requireWebhooks(deps).remove(param(c, "name"));
     return new Response(null, { status: 204 });
   },
 );
@@ -124,14 +124,14 @@ const test = route(
     ownership: "none",
     summary: "Send the event webhook.test from this node, once",
     tag,
-    answers: {
+    responses: {
       200: {
         description: "whether it was delivered",
         schema: named("WebhookTest", webhookTestSchema),
       },
     },
   },
-  async (deps, c) => json(await serviceOf(deps).test(param(c, "name"))),
+  async (deps, c) => json(await requireWebhooks(deps).test(param(c, "name"))),
 );
 
 const retry = route(
@@ -143,10 +143,10 @@ const retry = route(
     ownership: "none",
     summary: "Retry the waiting events now, without their backoff",
     tag,
-    answers: { 204: { description: "they are tried now" } },
+    responses: { 204: { description: "they are tried now" } },
   },
   async (deps, c) => {
-    await serviceOf(deps).change(param(c, "name"), {});
+    await requireWebhooks(deps).change(param(c, "name"), {});
     return new Response(null, { status: 204 });
   },
 );

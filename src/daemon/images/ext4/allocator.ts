@@ -65,8 +65,8 @@ export class Allocator {
       }
       let stop = group + 1;
       while (!hasSuperblock(stop)) stop++;
-      const room = stop * BLOCKS_PER_GROUP - this.#next;
-      const count = Math.min(length - placed, room, MAX_EXTENT);
+      const freeBlocks = stop * BLOCKS_PER_GROUP - this.#next;
+      const count = Math.min(length - placed, freeBlocks, MAX_EXTENT);
       extents.push({ logical: logical + placed, physical: this.#next, length: count });
       this.#next += count;
       placed += count;

@@ -9,7 +9,7 @@ import { buildDirectory, type DirectoryEntry } from "./directory.ts";
 import { joinExtents, writeExtentTree } from "./extents.ts";
 import { FILE_TYPE, FLAG_EXTENTS, FLAG_INDEX, InodeTable, deviceData, inodeSeed } from "./inode.ts";
 import {
-  ATTRIBUTES_ROOM,
+  INODE_ATTRIBUTE_BYTES,
   BLOCKS_PER_GROUP,
   BLOCK_BYTES,
   FIRST_INODE,
@@ -17,14 +17,14 @@ import {
   JOURNAL_INODE,
   MAX_GROUPS,
   ROOT_INODE,
-  geometryOf,
+  computeGeometry,
   imageBytes,
   journalBlocks,
   type Geometry,
 } from "./layout.ts";
-import { Ext4Node, entriesOf } from "./node.ts";
+import { Ext4Node, directoryEntries } from "./node.ts";
 import {
-  checksumSeedOf,
+  computeChecksumSeed,
   encodeDescriptors,
   encodeSuperblock,
   journalSuperblock,
@@ -54,7 +54,7 @@ export interface Finished {
 /** State that the steps of finishing share. */
 interface Work {
   readonly allocator: Allocator;
-  readonly place: Placement;
+  readonly placement: Placement;
   readonly inodes: InodeTable;
   /** Seeds of the checksums and of the directories' hashes. */
   readonly seed: number;
@@ -97,7 +97,7 @@ export async function finishImage(input: FinishInput): Promise<Finished> {
   root.number = ROOT_INODE;
   live.forEach((node, index) => (node.number = FIRST_INODE + index));
   const work = beginWork(input, FIRST_INODE + live.length - 1);
-  const { place, inodes, seed } = work;
+  const { placement, inodes, seed } = work;
   // Data and metadata never share a chunk.
   allocator.alignChunk();
   let dataBytes = 0;
@@ -110,30 +110,30 @@ export async function finishImage(input: FinishInput): Promise<Finished> {
   const plan = planSize(input, FIRST_INODE + live.length);
   allocator.alignChunk();
   const journal = writeJournal(input, plan, work);
-  writeGroups(input, plan, place, {
+  writeGroups(input, plan, placement, {
     inodes,
     journal,
     seed,
     directories: countDirectories(root, live),
   });
-  await place.flush(sink);
+  await placement.flush(sink);
   const hashes = await sink.finish(plan.sizeBytes, input.sync);
   return { sizeBytes: plan.sizeBytes, hashes, dataBytes, entries };
 }
 
 function beginWork({ allocator, identity }: FinishInput, inodes: number): Work {
-  const place = new Placement();
+  const placement = new Placement();
   const words = Buffer.from(identity.hashSeed);
   return {
     allocator,
-    place,
+    placement,
     inodes: new InodeTable(inodes),
-    seed: checksumSeedOf(identity.uuid),
+    seed: computeChecksumSeed(identity.uuid),
     hashSeed: [0, 4, 8, 12].map((at) => words.readUInt32LE(at)),
     addBlock(bytes) {
       const block = allocator.takeRun(1);
-      place.mark(block, 1);
-      place.write(block, bytes);
+      placement.mark(block, 1);
+      placement.write(block, bytes);
       return block;
     },
   };
@@ -151,12 +151,12 @@ function mergeRanges(freed: readonly { start: number; length: number }[]) {
 
 /** Creates the folder where e2fsck puts recovered files, unless the image has one. */
 function addLostAndFound({ root, nodes }: FinishInput): void {
-  if (entriesOf(root).has("lost+found")) return;
+  if (directoryEntries(root).has("lost+found")) return;
   const node = new Ext4Node("directory", { ...root.metadata, mode: 0o700, xattrs: new Map() });
   node.linkCount = 2;
   node.parent = root;
   root.linkCount++;
-  entriesOf(root).set("lost+found", node);
+  directoryEntries(root).set("lost+found", node);
   (nodes as Ext4Node[]).push(node);
 }
 
@@ -165,7 +165,7 @@ const countDirectories = (root: Ext4Node, live: readonly Ext4Node[]): number[] =
 
 /** Places the metadata of one inode, and encodes it. */
 function writeNode(node: Ext4Node, work: Work): void {
-  const { allocator, place, inodes } = work;
+  const { allocator, placement, inodes } = work;
   const { number, kind, metadata, device, target } = node;
   const ownSeed = inodeSeed(work.seed, number);
   let flags = 0;
@@ -174,14 +174,14 @@ function writeNode(node: Ext4Node, work: Work): void {
   if (kind === "directory") {
     const built = directoryBlocks(node, ownSeed, work.hashSeed);
     node.extents = allocator.take(0, built.blocks.length);
-    writeBlocks(node.extents, built.blocks, place);
+    writeBlocks(node.extents, built.blocks, placement);
     sizeBytes = built.blocks.length * BLOCK_BYTES;
     flags |= built.indexed ? FLAG_INDEX : 0;
   } else if (target !== undefined && target.length >= 60) {
     node.extents = allocator.take(0, 1);
     const bytes = Buffer.alloc(BLOCK_BYTES);
     bytes.write(target, "latin1");
-    writeBlocks(node.extents, [bytes], place);
+    writeBlocks(node.extents, [bytes], placement);
   }
   if (device !== undefined) {
     inodes.bytes.set(deviceData(device.major, device.minor), inodes.dataAt(number));
@@ -205,7 +205,7 @@ function writeExtents(number: number, extents: Extent[], ownSeed: number, work: 
   const root = { view: work.inodes.view, start: work.inodes.dataAt(number) };
   let blocks = writeExtentTree(root, joinExtents(extents), ownSeed, work.addBlock);
   extents.forEach(({ physical, length }) => {
-    work.place.mark(physical, length);
+    work.placement.mark(physical, length);
     blocks += length;
   });
   return blocks;
@@ -215,17 +215,17 @@ const NO_ATTRIBUTES = { attributes: [], attributeBlock: 0 };
 
 function placeAttributes(xattrs: ReadonlyMap<string, Uint8Array>, work: Work) {
   if (xattrs.size === 0) return NO_ATTRIBUTES;
-  const { inode, block } = splitAttributes(parseAttributes(xattrs), ATTRIBUTES_ROOM);
+  const { inode, block } = splitAttributes(parseAttributes(xattrs), INODE_ATTRIBUTE_BYTES);
   if (block.length === 0) return { attributes: inode, attributeBlock: 0 };
   const at = work.allocator.takeRun(1);
-  work.place.mark(at, 1);
-  work.place.write(at, attributeBlock(block, at, work.seed));
+  work.placement.mark(at, 1);
+  work.placement.write(at, attributeBlock(block, at, work.seed));
   return { attributes: inode, attributeBlock: at };
 }
 
 function directoryBlocks(node: Ext4Node, seed: number, hashSeed: readonly number[]) {
   const entries: DirectoryEntry[] = [];
-  entriesOf(node).forEach((child, name) => {
+  directoryEntries(node).forEach((child, name) => {
     entries.push({ name, inode: child.number, type: FILE_TYPE[child.kind] });
   });
   const dir = { inode: node.number, parent: node.parent?.number ?? ROOT_INODE };
@@ -235,10 +235,10 @@ function directoryBlocks(node: Ext4Node, seed: number, hashSeed: readonly number
 function writeBlocks(
   extents: readonly Extent[],
   blocks: readonly Buffer[],
-  place: Placement,
+  placement: Placement,
 ): void {
   for (const { logical, physical, length } of extents) {
-    for (let i = 0; i < length; i++) place.write(physical + i, blocks[logical + i] as Buffer);
+    for (let i = 0; i < length; i++) placement.write(physical + i, blocks[logical + i] as Buffer);
   }
 }
 
@@ -254,7 +254,7 @@ function planSize({ allocator, freeBytes }: FinishInput, inodes: number): Plan {
   for (let round = 0; round < 16; round++) {
     const usedBytes = (allocator.end + metadataBlocks) * BLOCK_BYTES;
     const sizeBytes = imageBytes({ usedBytes, freeBytes, inodes });
-    const geometry = geometryOf(sizeBytes, inodes);
+    const geometry = computeGeometry(sizeBytes, inodes);
     if (geometry.groups > MAX_GROUPS) {
       throw new AppError("image_too_large", `an image of ${sizeBytes} bytes has too many groups`, {
         meta: { size_bytes: sizeBytes, max_groups: MAX_GROUPS },
@@ -271,7 +271,7 @@ function planSize({ allocator, freeBytes }: FinishInput, inodes: number): Plan {
 function writeJournal(input: FinishInput, plan: Plan, work: Work) {
   const extents = input.allocator.take(0, plan.journalBlocks);
   const first = extents[0] as Extent;
-  work.place.write(first.physical, journalSuperblock(plan.journalBlocks, input.identity.uuid));
+  work.placement.write(first.physical, journalSuperblock(plan.journalBlocks, input.identity.uuid));
   const ownSeed = inodeSeed(work.seed, JOURNAL_INODE);
   const sizeBytes = plan.journalBlocks * BLOCK_BYTES;
   work.inodes.encode(
@@ -303,9 +303,9 @@ function setBits(bits: Buffer, start: number, length: number): void {
 }
 
 /** Bitmap of the used blocks of the whole image. */
-function blockBits(geometry: Geometry, place: Placement): Buffer {
+function blockBits(geometry: Geometry, placement: Placement): Buffer {
   const bits = Buffer.alloc(geometry.groups * BLOCK_BYTES);
-  for (const { start, length } of place.used) setBits(bits, start, length);
+  for (const { start, length } of placement.used) setBits(bits, start, length);
   for (let group = 0; group < geometry.groups; group++) {
     setBits(bits, group * BLOCKS_PER_GROUP, superblockBlocks(group, geometry));
   }
@@ -325,7 +325,7 @@ const zeroBits = (bytes: Buffer): number => {
 function writeGroups(
   { allocator, identity }: FinishInput,
   { geometry }: Plan,
-  place: Placement,
+  placement: Placement,
   content: {
     inodes: InodeTable;
     journal: { data: Buffer; sizeBytes: number };
@@ -338,13 +338,13 @@ function writeGroups(
   const take = (blocks: number) =>
     Array.from({ length: count }, () => {
       const start = allocator.takeRun(blocks);
-      place.mark(start, blocks);
+      placement.mark(start, blocks);
       return start;
     });
   const blockBitmaps = take(1);
   const inodeBitmaps = take(1);
   const tables = take(inodeTableBlocks);
-  const bits = blockBits(geometry, place);
+  const bits = blockBits(geometry, placement);
   const groups = tables.map((table, index): GroupState => {
     const firstInode = index * inodesPerGroup + 1;
     const used = Math.min(Math.max(content.inodes.count - firstInode + 1, 0), inodesPerGroup);
@@ -353,10 +353,10 @@ function writeGroups(
     setBits(inodeBitmap, inodesPerGroup, BLOCK_BYTES * 8 - inodesPerGroup);
     const start = (firstInode - 1) * INODE_BYTES;
     const bytes = content.inodes.bytes.subarray(start, start + used * INODE_BYTES);
-    if (bytes.length > 0) place.write(table, bytes);
+    if (bytes.length > 0) placement.write(table, bytes);
     const blockBitmap = bits.subarray(index * BLOCK_BYTES, (index + 1) * BLOCK_BYTES);
-    place.write(blockBitmaps[index] as number, blockBitmap);
-    place.write(inodeBitmaps[index] as number, inodeBitmap);
+    placement.write(blockBitmaps[index] as number, blockBitmap);
+    placement.write(inodeBitmaps[index] as number, inodeBitmap);
     return {
       blockBitmapBlock: blockBitmaps[index] as number,
       inodeBitmapBlock: inodeBitmaps[index] as number,
@@ -370,13 +370,13 @@ function writeGroups(
       ).length,
     };
   });
-  writeSuperblocks(groups, geometry, place, { identity, ...content });
+  writeSuperblocks(groups, geometry, placement, { identity, ...content });
 }
 
 function writeSuperblocks(
   groups: readonly GroupState[],
   geometry: Geometry,
-  place: Placement,
+  placement: Placement,
   content: {
     identity: FilesystemIdentity;
     journal: { data: Buffer; sizeBytes: number };
@@ -399,7 +399,7 @@ function writeSuperblocks(
     const block = Buffer.alloc(BLOCK_BYTES);
     // The first 1024 bytes of group 0 belong to the boot sector.
     block.set(encodeSuperblock(fields, group), group === 0 ? 1_024 : 0);
-    place.write(group * BLOCKS_PER_GROUP, block);
-    place.write(group * BLOCKS_PER_GROUP + 1, descriptors);
+    placement.write(group * BLOCKS_PER_GROUP, block);
+    placement.write(group * BLOCKS_PER_GROUP + 1, descriptors);
   }
 }

@@ -5,7 +5,7 @@ export const INODE_BYTES = 256;
 /** Fields of an inode beyond its first 128 bytes. Extended attributes have the rest. */
 export const EXTRA_BYTES = 32;
 export const ATTRIBUTES_START = 128 + EXTRA_BYTES;
-export const ATTRIBUTES_ROOM = INODE_BYTES - ATTRIBUTES_START;
+export const INODE_ATTRIBUTE_BYTES = INODE_BYTES - ATTRIBUTES_START;
 export const DESCRIPTOR_BYTES = 64;
 export const CHUNK_BLOCKS = 16;
 export const ROOT_INODE = 2;
@@ -68,7 +68,7 @@ export interface Geometry {
 /**
  * Provides one inode per 16 KiB, like mke2fs, but at least half as many again as the image uses.
  */
-export function geometryOf(sizeBytes: number, usedInodes: number): Geometry {
+export function computeGeometry(sizeBytes: number, usedInodes: number): Geometry {
   const blocks = sizeBytes / BLOCK_BYTES;
   const groups = Math.ceil(blocks / BLOCKS_PER_GROUP);
   const wanted = Math.max(Math.ceil(sizeBytes / 16_384), Math.ceil(usedInodes * 1.5));

@@ -25,7 +25,7 @@ export class Ext4Node implements TreeNode {
   }
 }
 
-export const entriesOf = (node: Ext4Node): Map<string, Ext4Node> => {
+export const directoryEntries = (node: Ext4Node): Map<string, Ext4Node> => {
   if (node.children === undefined) throw new TypeError("not a directory");
   return node.children;
 };

@@ -41,7 +41,7 @@ export interface GroupState {
   readonly directories: number;
 }
 
-export const checksumSeedOf = (uuid: Uint8Array): number => crc32c(0xffffffff, uuid);
+export const computeChecksumSeed = (uuid: Uint8Array): number => crc32c(0xffffffff, uuid);
 
 const low16 = (value: number): number => value & 0xffff;
 const high16 = (value: number): number => (value >>> 16) & 0xffff;

@@ -15,7 +15,7 @@ import { ChunkSink } from "./chunk-sink.ts";
 import { FileData } from "./file-data.ts";
 import { finishImage } from "./finish.ts";
 import { BLOCK_BYTES, blocksFor } from "./layout.ts";
-import { Ext4Node, entriesOf } from "./node.ts";
+import { Ext4Node, directoryEntries } from "./node.ts";
 
 export interface Ext4Options {
   /** 16 bytes, derived from the content by the caller. */
@@ -81,7 +81,7 @@ export class Ext4Writer implements RootfsTree {
   }
 
   children(directory: TreeNode): IterableIterator<readonly [string, TreeNode]> {
-    return entriesOf(directory as Ext4Node).entries();
+    return directoryEntries(directory as Ext4Node).entries();
   }
 
   addDirectory(parent: TreeNode, name: string, metadata: NodeMetadata): Ext4Node {
@@ -145,11 +145,11 @@ export class Ext4Writer implements RootfsTree {
     // Counted first, because the replaced entry may be the folder with the inode's only other name.
     linked.linkCount++;
     this.remove(parent, name);
-    entriesOf(parent as Ext4Node).set(name, linked);
+    directoryEntries(parent as Ext4Node).set(name, linked);
   }
 
   remove(parent: TreeNode, name: string): void {
-    const entries = entriesOf(parent as Ext4Node);
+    const entries = directoryEntries(parent as Ext4Node);
     const node = entries.get(name);
     if (node === undefined) return;
     entries.delete(name);
@@ -225,7 +225,7 @@ export class Ext4Writer implements RootfsTree {
       });
     }
     this.remove(parent, name);
-    entriesOf(parent).set(name, node);
+    directoryEntries(parent).set(name, node);
     node.linkCount = 1;
     this.#nodes.push(node);
     return node;

@@ -3,7 +3,7 @@
  * Attributes").
  */
 import { AppError, crc32c } from "../../../domain/core.ts";
-import { ATTRIBUTES_ROOM, BLOCK_BYTES } from "./layout.ts";
+import { INODE_ATTRIBUTE_BYTES, BLOCK_BYTES } from "./layout.ts";
 
 const MAGIC = 0xea020000;
 const ENTRY_BYTES = 16;
@@ -43,7 +43,7 @@ export function fitAttributes(xattrs: ReadonlyMap<string, Uint8Array>): {
     .filter(([name, value]) => name.startsWith("system.posix_acl_") && !isKernelAcl(value))
     .map(([name]) => name);
   for (const name of unfit) kept.delete(name);
-  while (blockNeed(divide(parseAttributes(kept), ATTRIBUTES_ROOM).block) > BLOCK_BYTES) {
+  while (blockNeed(divide(parseAttributes(kept), INODE_ATTRIBUTE_BYTES).block) > BLOCK_BYTES) {
     const [largest = ""] = [...kept].sort(([, a], [, b]) => b.length - a.length)[0] ?? [];
     kept.delete(largest);
     unfit.push(largest);
@@ -76,18 +76,18 @@ export function parseAttributes(xattrs: ReadonlyMap<string, Uint8Array>): Attrib
   );
 }
 
-const bufferOf = (value: Uint8Array): Buffer =>
+const toBuffer = (value: Uint8Array): Buffer =>
   Buffer.from(value.buffer, value.byteOffset, value.byteLength);
 
 const isKernelAcl = (value: Uint8Array): boolean =>
-  value.length >= 4 && (value.length - 4) % 8 === 0 && bufferOf(value).readUInt32LE(0) === 2;
+  value.length >= 4 && (value.length - 4) % 8 === 0 && toBuffer(value).readUInt32LE(0) === 2;
 
 /**
  * Converts a POSIX ACL from the kernel's format (version 2, 8 bytes per entry) to the shorter one
  * of the disk (version 1).
  */
 function diskAcl(value: Uint8Array): Uint8Array {
-  const input = bufferOf(value);
+  const input = toBuffer(value);
   if (!isKernelAcl(value)) {
     throw new AppError("image_refused", "a POSIX ACL attribute is invalid", {
       meta: { reason: "xattr_value" },
@@ -122,17 +122,17 @@ function entryHash(attribute: Attribute): number {
 function writeEntries(
   target: Buffer,
   attributes: readonly Attribute[],
-  place: { first: number; base: number; end: number; hashes: boolean },
+  layout: { first: number; base: number; end: number; hashes: boolean },
 ): void {
-  let entry = place.first;
-  let value = place.end;
+  let entry = layout.first;
+  let value = layout.end;
   for (const attribute of attributes) {
     value -= valueBytes(attribute);
     target.writeUInt8(attribute.name.length, entry);
     target.writeUInt8(attribute.index, entry + 1);
-    target.writeUInt16LE(attribute.value.length === 0 ? 0 : value - place.base, entry + 2);
+    target.writeUInt16LE(attribute.value.length === 0 ? 0 : value - layout.base, entry + 2);
     target.writeUInt32LE(attribute.value.length, entry + 8);
-    target.writeUInt32LE(place.hashes ? entryHash(attribute) : 0, entry + 12);
+    target.writeUInt32LE(layout.hashes ? entryHash(attribute) : 0, entry + 12);
     target.write(attribute.name, entry + ENTRY_BYTES, "latin1");
     target.set(attribute.value, value);
     entry += entryBytes(attribute);
@@ -145,9 +145,9 @@ function writeEntries(
  */
 export function splitAttributes(
   attributes: readonly Attribute[],
-  room: number,
+  freeBytes: number,
 ): { inode: Attribute[]; block: Attribute[] } {
-  const { inode, block } = divide(attributes, room);
+  const { inode, block } = divide(attributes, freeBytes);
   const need = blockNeed(block);
   if (need > BLOCK_BYTES) {
     throw new AppError(
@@ -166,12 +166,12 @@ const blockNeed = (block: readonly Attribute[]): number =>
 
 function divide(
   attributes: readonly Attribute[],
-  room: number,
+  freeBytes: number,
 ): { inode: Attribute[]; block: Attribute[] } {
   const inode: Attribute[] = [];
   const block: Attribute[] = [];
   // The magic number precedes the entries, and four zero bytes follow them.
-  let left = room - 8;
+  let left = freeBytes - 8;
   for (const attribute of attributes) {
     const need = entryBytes(attribute) + valueBytes(attribute);
     if (need <= left) {
@@ -203,8 +203,8 @@ export function attributeBlock(
   block.writeUInt32LE(MAGIC, 0);
   block.writeUInt32LE(1, 4);
   block.writeUInt32LE(1, 8);
-  const place = { first: BLOCK_HEADER_BYTES, base: 0, end: BLOCK_BYTES, hashes: true };
-  writeEntries(block, attributes, place);
+  const layout = { first: BLOCK_HEADER_BYTES, base: 0, end: BLOCK_BYTES, hashes: true };
+  writeEntries(block, attributes, layout);
   let hash = 0;
   for (const attribute of attributes) {
     const one = entryHash(attribute);

@@ -32,16 +32,16 @@ export class AufsFile {
 
 export class AufsLinks {
   readonly #files = new Map<string, AufsFile>();
-  #room: number;
+  #freeBytes: number;
 
   constructor(maxBytes: number) {
-    this.#room = maxBytes;
+    this.#freeBytes = maxBytes;
   }
 
   /** @returns undefined if there is no memory for the file */
   add(name: string, metadata: NodeMetadata, sizeBytes: number): FileSink | undefined {
-    if (sizeBytes > this.#room) return undefined;
-    this.#room -= sizeBytes;
+    if (sizeBytes > this.#freeBytes) return undefined;
+    this.#freeBytes -= sizeBytes;
     const file = new AufsFile(metadata, sizeBytes);
     this.#files.set(name, file);
     return {

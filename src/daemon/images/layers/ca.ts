@@ -42,7 +42,7 @@ export const caFingerprint = (pem: Uint8Array): string =>
   createHash("sha256").update(parseCa(pem).der).digest("hex");
 
 /** Reports whether a bundle contains the certificate, however its PEM text is wrapped. */
-export function bundleHolds(bundle: Uint8Array, der: Buffer): boolean {
+export function bundleContains(bundle: Uint8Array, der: Buffer): boolean {
   const text = Buffer.from(bundle.buffer, bundle.byteOffset, bundle.length).toString("latin1");
   for (const [block] of text.matchAll(
     /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g,

@@ -6,13 +6,13 @@
  * New files belong to root, with mode 0644 (the agent 0755) and the epoch as their time, so that
  * builds are reproducible. An existing certificate bundle keeps its time, owner and attributes.
  */
-import type { BakeInputs, BakeResult } from "../../../domain/index.ts";
+import type { InjectInputs, InjectResult } from "../../../domain/index.ts";
 import type { CaCertificate } from "./ca.ts";
 import type { LayerLimits } from "../tar/limits.ts";
 import type { DirectoryRef } from "./tree-path.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { bundleHolds, parseCa } from "./ca.ts";
-import { refusal } from "../image-error.ts";
+import { bundleContains, parseCa } from "./ca.ts";
+import { imageError } from "../image-error.ts";
 import { IMPLIED_DIRECTORY, TreePaths } from "./tree-path.ts";
 
 const ENVD_PATH = "usr/local/bin/envd";
@@ -30,7 +30,7 @@ const ANCHOR_DIRECTORIES = [
 const ANCHOR_NAME = "cube-egress-root.crt";
 
 /** A location in the tree: a directory, a name in it, and the existing entry. */
-interface Spot {
+interface TreeLocation {
   readonly directory: DirectoryRef;
   readonly name: string;
   readonly node: TreeNode | undefined;
@@ -41,22 +41,22 @@ interface Spot {
  * counts as injected.
  * @throws AppError ca_invalid before anything is written
  */
-export async function bake(
+export async function injectFiles(
   tree: RootfsTree,
-  inputs: BakeInputs,
+  inputs: InjectInputs,
   limits: LayerLimits,
-): Promise<BakeResult> {
+): Promise<InjectResult> {
   const ca = inputs.caPem === undefined ? undefined : parseCa(inputs.caPem);
-  const baker = new Baker(tree, limits);
-  if (inputs.envd !== undefined) await baker.installEnvd(inputs.envd);
+  const injector = new Injector(tree, limits);
+  if (inputs.envd !== undefined) await injector.installEnvd(inputs.envd);
   const certificates =
     ca === undefined
       ? { ca_baked: false, ca_seeded: false, ca_targets_written: 0 }
-      : await baker.installCa(ca);
+      : await injector.installCa(ca);
   return { ...certificates, envd_installed: inputs.envd !== undefined };
 }
 
-class Baker {
+class Injector {
   readonly #tree: RootfsTree;
   readonly #paths: TreePaths;
   readonly #limits: LayerLimits;
@@ -68,13 +68,13 @@ class Baker {
   }
 
   async installEnvd(envd: Uint8Array): Promise<void> {
-    const spot = this.#find(ENVD_PATH, true);
-    if (spot === undefined) throw unusable(ENVD_PATH);
-    if (await this.#holds(spot.node, envd, 0o755)) return;
-    this.#write(spot, envd, { ...IMPLIED_DIRECTORY, mode: 0o755 });
+    const location = this.#find(ENVD_PATH, true);
+    if (location === undefined) throw unusable(ENVD_PATH);
+    if (await this.#hasContent(location.node, envd, 0o755)) return;
+    this.#write(location, envd, { ...IMPLIED_DIRECTORY, mode: 0o755 });
   }
 
-  async installCa(ca: CaCertificate): Promise<Omit<BakeResult, "envd_installed">> {
+  async installCa(ca: CaCertificate): Promise<Omit<InjectResult, "envd_installed">> {
     let written = 0;
     let found = 0;
     for (const path of BUNDLE_PATHS) {
@@ -88,46 +88,46 @@ class Baker {
       if (outcome !== "absent") found++;
     }
     if (found > 0) return { ca_baked: true, ca_seeded: false, ca_targets_written: written };
-    const spot = this.#find(SEED_PATH, true);
-    if (spot === undefined) throw unusable(SEED_PATH);
-    this.#write(spot, Buffer.from(ca.pem, "latin1"), { ...IMPLIED_DIRECTORY, mode: 0o644 });
+    const location = this.#find(SEED_PATH, true);
+    if (location === undefined) throw unusable(SEED_PATH);
+    this.#write(location, Buffer.from(ca.pem, "latin1"), { ...IMPLIED_DIRECTORY, mode: 0o644 });
     return { ca_baked: true, ca_seeded: true, ca_targets_written: 1 };
   }
 
   async #appendToBundle(path: string, ca: CaCertificate): Promise<Outcome> {
-    const spot = this.#find(path, false);
-    if (spot?.node?.kind !== "file") return "absent";
-    const bundle = await this.#tree.readFile(spot.node);
-    if (bundleHolds(bundle, ca.der)) return "present";
+    const location = this.#find(path, false);
+    if (location?.node?.kind !== "file") return "absent";
+    const bundle = await this.#tree.readFile(location.node);
+    if (bundleContains(bundle, ca.der)) return "present";
     const newline = bundle.length > 0 && bundle[bundle.length - 1] !== 10 ? "\n" : "";
     const content = Buffer.concat([bundle, Buffer.from(newline + ca.pem, "latin1")]);
-    this.#write(spot, content, { ...spot.node.metadata, mode: 0o644 });
+    this.#write(location, content, { ...location.node.metadata, mode: 0o644 });
     return "written";
   }
 
   async #writeAnchor(path: string, ca: CaCertificate): Promise<Outcome> {
-    const directory = this.#paths.directory(path.split("/"), LOOK);
+    const directory = this.#paths.directory(path.split("/"), LOOKUP_ONLY);
     if (directory === undefined) return "absent";
     const content = Buffer.from(ca.pem, "latin1");
     const node = this.#tree.child(directory.node, ANCHOR_NAME);
-    if (await this.#holds(node, content)) return "present";
-    const spot = { directory, name: ANCHOR_NAME, node };
-    this.#write(spot, content, { ...IMPLIED_DIRECTORY, mode: 0o644 });
+    if (await this.#hasContent(node, content)) return "present";
+    const location = { directory, name: ANCHOR_NAME, node };
+    this.#write(location, content, { ...IMPLIED_DIRECTORY, mode: 0o644 });
     return "written";
   }
 
   /** Returns the file at the end of the path, following symlinks. */
-  #find(path: string, create: boolean): Spot | undefined {
+  #find(path: string, create: boolean): TreeLocation | undefined {
     let parts = path.split("/");
     for (let hop = 0; hop < this.#limits.linkHops; hop++) {
       const name = parts.at(-1) ?? "";
-      const directory = this.#paths.directory(parts.slice(0, -1), { ...LOOK, create });
+      const directory = this.#paths.directory(parts.slice(0, -1), { ...LOOKUP_ONLY, create });
       if (directory === undefined) return undefined;
       const node = this.#tree.child(directory.node, name);
       if (node?.kind === "directory") return undefined;
       if (node?.kind !== "symlink") return { directory, name, node };
       const target = node.target ?? "";
-      const base = target.startsWith("/") ? [] : pathOf(directory);
+      const base = target.startsWith("/") ? [] : directoryPath(directory);
       const joined = lexicalJoin(base, target);
       if (joined.length === 0) return undefined;
       parts = joined;
@@ -135,14 +135,23 @@ class Baker {
     return undefined;
   }
 
-  async #holds(node: TreeNode | undefined, content: Uint8Array, mode?: number): Promise<boolean> {
+  async #hasContent(
+    node: TreeNode | undefined,
+    content: Uint8Array,
+    mode?: number,
+  ): Promise<boolean> {
     if (node?.kind !== "file" || node.sizeBytes !== content.length) return false;
     if (mode !== undefined && node.metadata.mode !== mode) return false;
     return Buffer.from(content).equals(await this.#tree.readFile(node));
   }
 
-  #write(spot: Spot, content: Uint8Array, metadata: NodeMetadata): void {
-    const writer = this.#tree.addFile(spot.directory.node, spot.name, metadata, content.length);
+  #write(location: TreeLocation, content: Uint8Array, metadata: NodeMetadata): void {
+    const writer = this.#tree.addFile(
+      location.directory.node,
+      location.name,
+      metadata,
+      content.length,
+    );
     writer.write(content);
     writer.end();
   }
@@ -150,9 +159,9 @@ class Baker {
 
 type Outcome = "absent" | "present" | "written";
 
-const LOOK = { create: false } as const;
+const LOOKUP_ONLY = { create: false } as const;
 
-function pathOf(directory: DirectoryRef): string[] {
+function directoryPath(directory: DirectoryRef): string[] {
   const parts: string[] = [];
   for (let at: DirectoryRef | undefined = directory; at?.parent !== undefined; at = at.parent) {
     parts.unshift(at.name);
@@ -175,4 +184,4 @@ function lexicalJoin(base: readonly string[], target: string): string[] {
 }
 
 const unusable = (path: string) =>
-  refusal("parent_not_directory", `/${path} cannot be written into the image`, { path });
+  imageError("parent_not_directory", `/${path} cannot be written into the image`, { path });

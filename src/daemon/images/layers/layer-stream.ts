@@ -3,7 +3,7 @@ import type { Piece } from "./layer-content.ts";
 import type { LayerLimits } from "../tar/limits.ts";
 import type { Overlay } from "./overlay.ts";
 import type { RootfsTree } from "../rootfs-tree.ts";
-import { atPlace, refusal } from "../image-error.ts";
+import { withLocation, imageError } from "../image-error.ts";
 import { TarReader } from "../tar/tar-reader.ts";
 
 export interface LayerRun {
@@ -43,20 +43,20 @@ export async function applyLayer(
     }
     reader.end();
   } catch (error) {
-    throw atPlace(error, { layer: index, after: run.overlay.last });
+    throw withLocation(error, { layer: index, after: run.overlay.last });
   }
 }
 
 function checkSize({ limits, expandedBytes, blobBytes, tree }: LayerRun): void {
   if (expandedBytes > limits.expandedBytes) {
-    throw refusal(
+    throw imageError(
       "decompression_bomb",
       `the image's layers expand to more than ${limits.expandedBytes} bytes`,
     );
   }
   const { storedBytes } = tree;
   if (storedBytes > limits.ratioFloorBytes && storedBytes > blobBytes * limits.ratio) {
-    throw refusal(
+    throw imageError(
       "decompression_bomb",
       `the image's layers take more than ${limits.ratio} times their size on the disk`,
     );

@@ -10,7 +10,7 @@ import type { DirectoryRef } from "./tree-path.ts";
 import type { FileSink, TarEntry, TarHandler } from "../tar/tar-entry.ts";
 import type { LayerLimits } from "../tar/limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { atPlace, readableName, refusal } from "../image-error.ts";
+import { withLocation, readableName, imageError } from "../image-error.ts";
 import { PackageNotes } from "./package-notes.ts";
 import { IMPLIED_DIRECTORY, splitName, TreePaths } from "./tree-path.ts";
 
@@ -62,44 +62,48 @@ export class Overlay implements TarHandler {
     try {
       return this.#apply(entry);
     } catch (error) {
-      throw atPlace(error, { path: entry.name });
+      throw withLocation(error, { path: entry.name });
     }
   }
 
   #apply(entry: TarEntry): FileSink | undefined {
     this.counts.entries++;
     if (this.counts.entries > this.#limits.entries) {
-      throw refusal("too_many_entries", `the image has more than ${this.#limits.entries} entries`, {
-        path: entry.name,
-      });
+      throw imageError(
+        "too_many_entries",
+        `the image has more than ${this.#limits.entries} entries`,
+        {
+          path: entry.name,
+        },
+      );
     }
     const parts = splitName(entry.name, this.#limits);
     const base = parts.pop();
     if (base === undefined) return this.#describeRoot(entry);
     if (parts.some((part) => part.startsWith(AUFS))) return this.#aufsFile(parts, base, entry);
     if (base.startsWith(WHITEOUT)) return this.#whiteout(parts, base, entry.name);
-    const parent = this.#parentOf(parts);
+    const parent = this.#resolveParent(parts);
     return this.#put(parent, base, entry);
   }
 
   #aufsFile(parts: readonly string[], base: string, entry: TarEntry): FileSink {
     this.dropped.add("aufs", () => readableName(entry.name));
     const isLinked = parts.length === 1 && parts[0] === AUFS_LINKS && entry.kind === "file";
-    const kept = isLinked && this.#aufs.add(base, metadataOf(entry), entry.sizeBytes);
+    const kept = isLinked && this.#aufs.add(base, toMetadata(entry), entry.sizeBytes);
     return kept || DISCARD;
   }
 
   #describeRoot(entry: TarEntry): undefined {
     if (entry.kind !== "directory") {
-      throw refusal("root_not_directory", "the layer changes the type of the root directory", {
+      throw imageError("root_not_directory", "the layer changes the type of the root directory", {
         path: entry.name,
       });
     }
-    this.#tree.setMetadata(this.#tree.root, metadataOf(entry));
+    this.#tree.setMetadata(this.#tree.root, toMetadata(entry));
     return undefined;
   }
 
-  #parentOf(parts: readonly string[]): DirectoryRef {
+  #resolveParent(parts: readonly string[]): DirectoryRef {
     const key = parts.join("/");
     if (this.#lastParent?.key === key) return this.#lastParent.directory;
     const directory = this.#paths.directory(parts, {
@@ -111,7 +115,7 @@ export class Overlay implements TarHandler {
       },
     });
     if (directory === undefined) {
-      throw refusal("parent_not_directory", "a layer entry's parent is not a directory", {
+      throw imageError("parent_not_directory", "a layer entry's parent is not a directory", {
         path: key,
       });
     }
@@ -122,7 +126,7 @@ export class Overlay implements TarHandler {
   #put(parent: DirectoryRef, name: string, entry: TarEntry): FileSink | undefined {
     const tree = this.#tree;
     const existing = tree.child(parent.node, name);
-    const metadata = metadataOf(entry);
+    const metadata = toMetadata(entry);
     if (existing !== undefined && !(existing.kind === "directory" && entry.kind === "directory")) {
       this.#forgetPaths(existing);
     }
@@ -172,12 +176,12 @@ export class Overlay implements TarHandler {
 
   #linkTarget(entry: TarEntry): string {
     const { linkName: target, name: path } = entry;
-    if (target === "") throw refusal("empty_link", "a symlink in the layer is empty", { path });
+    if (target === "") throw imageError("empty_link", "a symlink in the layer is empty", { path });
     if (target.includes("\0")) {
-      throw refusal("nul_in_name", "a link target in the layer has a NUL byte", { path });
+      throw imageError("nul_in_name", "a link target in the layer has a NUL byte", { path });
     }
     if (target.length > this.#limits.pathBytes) {
-      throw refusal("name_too_long", "a link target in the layer is too long", { path });
+      throw imageError("name_too_long", "a link target in the layer is too long", { path });
     }
     return target;
   }
@@ -200,23 +204,27 @@ export class Overlay implements TarHandler {
         : this.#tree.child(directory.node, base);
     const itself = directory?.node === parent.node && base === name;
     if (base === undefined || target?.kind === "directory") {
-      throw refusal("hardlink_to_directory", "a hard link in the layer names a directory", {
+      throw imageError("hardlink_to_directory", "a hard link in the layer names a directory", {
         path,
       });
     }
     // GNU tar writes a file that is named twice as a link to itself.
     if (target !== undefined && itself) return;
     if (target === undefined) {
-      throw refusal("hardlink_missing_target", "a hard link in the layer names no entry", {
+      throw imageError("hardlink_missing_target", "a hard link in the layer names no entry", {
         path,
       });
     }
     const replaced = this.#tree.child(parent.node, name);
     for (let at = directory; at !== undefined; at = at.parent) {
       if (at.node !== replaced) continue;
-      throw refusal("hardlink_missing_target", "a hard link in the layer replaces what it names", {
-        path,
-      });
+      throw imageError(
+        "hardlink_missing_target",
+        "a hard link in the layer replaces what it names",
+        {
+          path,
+        },
+      );
     }
     this.#tree.addLink(parent.node, name, target);
   }
@@ -225,7 +233,7 @@ export class Overlay implements TarHandler {
     const file = this.#aufs.find(target);
     if (file === undefined) {
       const message = `a hard link names a file of aufs that is missing or does not fit into memory`;
-      throw refusal("hardlink_missing_target", message, { path });
+      throw imageError("hardlink_missing_target", message, { path });
     }
     if (file.node !== undefined && file.node.linkCount > 0) {
       this.#tree.addLink(parent.node, name, file.node);
@@ -298,7 +306,7 @@ const DISCARD: FileSink = {
   end: () => undefined,
 };
 
-function metadataOf(entry: TarEntry): NodeMetadata {
+function toMetadata(entry: TarEntry): NodeMetadata {
   return {
     mode: entry.mode,
     uid: entry.uid,

@@ -4,7 +4,7 @@
  */
 import type { LayerLimits } from "../tar/limits.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 
 /** A directory with its parent. The root has none. */
 export interface DirectoryRef {
@@ -33,10 +33,10 @@ export const IMPLIED_DIRECTORY: NodeMetadata = {
  */
 export function splitName(name: string, limits: LayerLimits): string[] {
   if (name.includes("\0")) {
-    throw refusal("nul_in_name", "a name in the layer has a NUL byte", { path: name });
+    throw imageError("nul_in_name", "a name in the layer has a NUL byte", { path: name });
   }
   if (name.length > limits.pathBytes) {
-    throw refusal("name_too_long", "a path in the layer is too long", { path: name });
+    throw imageError("name_too_long", "a path in the layer is too long", { path: name });
   }
   const parts: string[] = [];
   for (const part of name.split("/")) {
@@ -46,7 +46,7 @@ export function splitName(name: string, limits: LayerLimits): string[] {
       continue;
     }
     if (part.length > limits.nameBytes) {
-      throw refusal("name_too_long", "a name in the layer is too long", { path: name });
+      throw imageError("name_too_long", "a name in the layer is too long", { path: name });
     }
     parts.push(part);
   }
@@ -112,7 +112,7 @@ export class TreePaths {
   #implied(parent: DirectoryRef, name: string, options: LookupOptions): DirectoryRef {
     const path = { path: name };
     if (name.length > this.#limits.nameBytes) {
-      throw refusal("name_too_long", "the target of a link in the layer is too long", path);
+      throw imageError("name_too_long", "the target of a link in the layer is too long", path);
     }
     const node = this.#tree.addDirectory(parent.node, name, IMPLIED_DIRECTORY);
     const directory = { node, parent, name };
@@ -122,11 +122,13 @@ export class TreePaths {
 
   #loop(parts: readonly string[]) {
     const path = parts.join("/");
-    return refusal("link_loop", "the symlinks above a layer entry form a loop", { path });
+    return imageError("link_loop", "the symlinks above a layer entry form a loop", { path });
   }
 
   #notDirectory(parts: readonly string[]) {
     const path = parts.join("/");
-    return refusal("parent_not_directory", "a layer entry's parent is not a directory", { path });
+    return imageError("parent_not_directory", "a layer entry's parent is not a directory", {
+      path,
+    });
   }
 }

@@ -4,7 +4,7 @@ import type { InstalledPackage, PackageKind } from "../../../domain/core.ts";
 const FIELD_CHARACTERS = 256;
 
 /** Makes a package of untrusted fields, or nothing if it has no name or version. */
-export function packageOf(
+export function toPackage(
   kind: PackageKind,
   name: unknown,
   version: unknown,
@@ -33,7 +33,7 @@ export const parseDpkg = (text: string): InstalledPackage[] =>
   text.split("\n\n").flatMap((paragraph) => {
     const isInstalled = (statusIn(paragraph) ?? " installed").endsWith(" installed");
     const [name, version] = [packageIn(paragraph), versionIn(paragraph)];
-    return isInstalled ? packageOf("deb", name, version, architectureIn(paragraph)) : [];
+    return isInstalled ? toPackage("deb", name, version, architectureIn(paragraph)) : [];
   });
 
 /** Reads apk's `installed`, whose fields have names of one letter. */
@@ -42,7 +42,7 @@ export const parseApk = (text: string): InstalledPackage[] => {
   let fields: Record<string, string> = {};
   for (const line of [...text.split("\n"), ""]) {
     if (line === "") {
-      found.push(...packageOf("apk", fields["P"], fields["V"], fields["A"]));
+      found.push(...toPackage("apk", fields["P"], fields["V"], fields["A"]));
       fields = {};
     } else if (/^[PVA]:/.test(line)) fields[line.charAt(0)] = line.slice(2);
   }
@@ -56,7 +56,7 @@ export function parsePython(text: string): InstalledPackage[] {
     ?.trim()
     .toLowerCase()
     .replaceAll(/[-_.]+/g, "-");
-  return packageOf("pypi", name, versionIn(fields));
+  return toPackage("pypi", name, versionIn(fields));
 }
 
 /** Reads a `package.json`. @throws SyntaxError */
@@ -65,7 +65,7 @@ export function parseNpm(text: string): InstalledPackage[] {
     name?: unknown;
     version?: unknown;
   } | null;
-  return packageOf("npm", value?.name, value?.version);
+  return toPackage("npm", value?.name, value?.version);
 }
 
 /** Reads `os-release`: `debian-12`. */

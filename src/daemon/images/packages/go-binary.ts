@@ -1,6 +1,6 @@
 /** Reads the modules that the Go linker writes into each program (Go 1.18 and later). */
 import type { InstalledPackage } from "../../../domain/core.ts";
-import { packageOf } from "./databases.ts";
+import { toPackage } from "./databases.ts";
 
 /** Reads a part of the program. */
 export type ReadPart = (start: number, length: number) => Promise<Buffer>;
@@ -24,7 +24,7 @@ export async function readGoModules(read: ReadPart): Promise<InstalledPackage[]>
   const [framed] = text(info, next);
   const modules = framed.subarray(FRAME, -FRAME).toString("utf8");
   return [
-    ...packageOf("golang", "stdlib", /^go(\d[\w.]*)/.exec(compiler.toString("latin1"))?.[1]),
+    ...toPackage("golang", "stdlib", /^go(\d[\w.]*)/.exec(compiler.toString("latin1"))?.[1]),
     ...parseModules(modules),
   ];
 }
@@ -38,19 +38,19 @@ async function readSection(read: ReadPart, wanted: string): Promise<Buffer | und
   const at = (index: number) => {
     const entry = table.subarray(index * SECTION_BYTES, (index + 1) * SECTION_BYTES);
     if (entry.length < SECTION_BYTES) return undefined;
-    const place = Number(entry.readBigUInt64LE(24));
+    const offset = Number(entry.readBigUInt64LE(24));
     const size = Math.min(Number(entry.readBigUInt64LE(32)), MAX_BYTES);
-    return { name: entry.readUInt32LE(0), place, size };
+    return { name: entry.readUInt32LE(0), offset, size };
   };
   const names = at(head.readUInt16LE(62));
   if (names === undefined) return undefined;
-  const strings = await read(names.place, names.size);
+  const strings = await read(names.offset, names.size);
   for (let index = 0; index < count; index++) {
     const section = at(index);
     if (section === undefined) continue;
     const name = strings.subarray(section.name, section.name + wanted.length + 1);
     if (name.toString("latin1") !== `${wanted}\0`) continue;
-    return read(section.place, section.size);
+    return read(section.offset, section.size);
   }
   return undefined;
 }
@@ -74,7 +74,7 @@ function parseModules(modules: string): InstalledPackage[] {
     const [kind, name, version] = line.split("\t");
     if (kind === "=>") found.pop();
     else if (kind !== "mod" && kind !== "dep") continue;
-    found.push(packageOf("golang", name, version || "(devel)"));
+    found.push(toPackage("golang", name, version || "(devel)"));
   }
   return found.flat();
 }

@@ -25,7 +25,7 @@ const MAX_PACKAGES = 20_000;
 const MAX_UNREAD = 20;
 const PARALLEL = 32;
 
-type Read = (node: TreeNode, most: number) => Promise<Buffer>;
+type Read = (node: TreeNode, maxBytes: number) => Promise<Buffer>;
 interface Source {
   readonly path: string;
   readonly packages: () => Promise<InstalledPackage[]>;
@@ -37,8 +37,8 @@ export async function readPackages(
   notes: Pick<PackageNotes, "find">,
 ): Promise<PackageList> {
   const unread: string[] = [];
-  const read: Read = async (node, most) => {
-    if (node.sizeBytes > most) throw new Error(`it has ${node.sizeBytes} bytes`);
+  const read: Read = async (node, maxBytes) => {
+    if (node.sizeBytes > maxBytes) throw new Error(`it has ${node.sizeBytes} bytes`);
     return notes.find(node) ?? Buffer.from(await tree.readFile(node));
   };
   const system = systemSources(tree, new TreePaths(tree, limits), read, unread);
@@ -67,7 +67,7 @@ export async function readPackages(
   }
   const more = unread.length - MAX_UNREAD;
   return {
-    distribution: await distributionOf(tree, new TreePaths(tree, limits), read),
+    distribution: await readDistribution(tree, new TreePaths(tree, limits), read),
     packages: packages.slice(0, MAX_PACKAGES),
     unread: [...unread.slice(0, MAX_UNREAD), ...(more > 0 ? [`${more} further files`] : [])],
   };
@@ -86,7 +86,7 @@ function find(tree: RootfsTree, paths: TreePaths, path: string): TreeNode | unde
   }
 }
 
-async function distributionOf(tree: RootfsTree, paths: TreePaths, read: Read): Promise<string> {
+async function readDistribution(tree: RootfsTree, paths: TreePaths, read: Read): Promise<string> {
   for (const path of ["usr/lib/os-release", "etc/os-release"]) {
     const node = find(tree, paths, path);
     if (node?.kind !== "file") continue;
@@ -135,7 +135,7 @@ function systemSources(tree: RootfsTree, paths: TreePaths, read: Read, unread: s
 /** Where npm packages can be: in a modules folder, or in one of its packages. */
 type Inside = "nothing" | "modules" | "package";
 
-interface Place {
+interface Folder {
   readonly node: TreeNode;
   readonly path: string;
   readonly inside: Inside;
@@ -150,35 +150,35 @@ function scattered(tree: RootfsTree, read: Read, notes: Pick<PackageNotes, "find
     const bytes = notes.find(node) ?? Buffer.from(await tree.readFile(node, part));
     return bytes.toString("utf8", 0, METADATA_BYTES);
   };
-  const add = (place: Place, name: string, packages: Source["packages"]) => {
-    found.push({ path: readableName(`${place.path}/${name}`.slice(1)), packages });
+  const add = (folder: Folder, name: string, packages: Source["packages"]) => {
+    found.push({ path: readableName(`${folder.path}/${name}`.slice(1)), packages });
   };
-  const places: Place[] = [{ node: tree.root, path: "", inside: "nothing" }];
-  for (let place = places.pop(); place !== undefined; place = places.pop()) {
-    const { inside, path } = place;
+  const folders: Folder[] = [{ node: tree.root, path: "", inside: "nothing" }];
+  for (let folder = folders.pop(); folder !== undefined; folder = folders.pop()) {
+    const { inside, path } = folder;
     const isPackage = inside === "package";
     const isPython = path.endsWith(".dist-info") || path.endsWith(".egg-info");
     // Walks through every entry of the image, so it must be cheap.
-    for (const [name, node] of tree.children(place.node)) {
+    for (const [name, node] of tree.children(folder.node)) {
       if (node.kind === "directory") {
-        places.push({ node, path: `${path}/${name}`, inside: insideOf(inside, name) });
+        folders.push({ node, path: `${path}/${name}`, inside: classifyChild(inside, name) });
       } else if (node.kind !== "file") continue;
       else if (isPackage && name === "package.json") {
-        add(place, name, async () => parseNpm((await read(node, NOTE_BYTES)).toString("utf8")));
+        add(folder, name, async () => parseNpm((await read(node, NOTE_BYTES)).toString("utf8")));
       } else if ((isPython && PYTHON.has(name)) || name.endsWith(".egg-info")) {
-        add(place, name, async () => parsePython(await head(node)));
+        add(folder, name, async () => parsePython(await head(node)));
       } else if (isProgram(node) && !programs.has(node)) {
         programs.add(node);
         const part: ReadPart = async (start, length) =>
           Buffer.from(await tree.readFile(node, { start, length }));
-        add(place, name, () => readGoModules(part));
+        add(folder, name, () => readGoModules(part));
       }
     }
   }
   return found;
 }
 
-function insideOf(inside: Inside, name: string): Inside {
+function classifyChild(inside: Inside, name: string): Inside {
   if (name === "node_modules") return "modules";
   if (inside !== "modules") return "nothing";
   return name.startsWith("@") ? "modules" : "package";

@@ -1,6 +1,6 @@
 /** Reads rpm's database of installed packages, an SQLite file with one header for each package. */
 import type { InstalledPackage } from "../../../domain/core.ts";
-import { packageOf } from "./databases.ts";
+import { toPackage } from "./databases.ts";
 import { readTable } from "./sqlite-table.ts";
 
 const TAGS = { name: 1000, version: 1001, release: 1002, epoch: 1003, architecture: 1022 } as const;
@@ -36,5 +36,5 @@ function packageIn(header: Buffer): InstalledPackage[] {
   const epoch = values.get(TAGS.epoch);
   const version = `${values.get(TAGS.version) ?? ""}-${values.get(TAGS.release) ?? ""}`;
   const full = epoch === undefined ? version : `${epoch}:${version}`;
-  return packageOf("rpm", name, full, values.get(TAGS.architecture));
+  return toPackage("rpm", name, full, values.get(TAGS.architecture));
 }

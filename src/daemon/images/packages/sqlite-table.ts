@@ -57,7 +57,7 @@ class Pages {
     for (let index = 0; index < page.readUInt16BE(at + 3); index++) {
       const cell = page.readUInt16BE(cells + index * 2);
       if (type === INTERIOR) yield* this.rows(page.readUInt32BE(cell), depth + 1);
-      else yield columnsOf(this.#payload(page, cell));
+      else yield parseColumns(this.#payload(page, cell));
     }
     if (type === INTERIOR) yield* this.rows(page.readUInt32BE(at + 8), depth + 1);
   }
@@ -66,12 +66,12 @@ class Pages {
   #payload(page: Buffer, cell: number): Buffer {
     const [length, afterLength] = varint(page, cell);
     const [, start] = varint(page, afterLength);
-    const most = this.#usable - 35;
-    if (length <= most) return page.subarray(start, start + length);
+    const maxLocal = this.#usable - 35;
+    if (length <= maxLocal) return page.subarray(start, start + length);
     if (length > this.#file.length) throw new Error("a row is longer than the file");
     const least = Math.floor(((this.#usable - 12) * 32) / 255) - 23;
     const wanted = least + ((length - least) % (this.#usable - 4));
-    const here = wanted <= most ? wanted : least;
+    const here = wanted <= maxLocal ? wanted : least;
     const parts = [page.subarray(start, start + here)];
     let next = page.readUInt32BE(start + here);
     for (let left = length - here; left > 0;) {
@@ -97,7 +97,7 @@ function varint(bytes: Buffer, start: number): [number, number] {
 
 const INTEGER_BYTES = [0, 1, 2, 3, 4, 6, 8] as const;
 
-function columnsOf(row: Buffer): Column[] {
+function parseColumns(row: Buffer): Column[] {
   const [end, first] = varint(row, 0);
   const columns: Column[] = [];
   let data = end;

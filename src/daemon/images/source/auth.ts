@@ -7,14 +7,14 @@ import type { AppError, Clock } from "../../../domain/index.ts";
 import { parseChallenges } from "./challenge.ts";
 import type { Challenge } from "./challenge.ts";
 import { networkFailure, unavailable } from "./http.ts";
-import type { HttpAnswer, HttpClient } from "./http.ts";
+import type { HttpResponse, HttpClient } from "./http.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { refusedLogin, type Login, type LoginSearch } from "./login.ts";
 import { readLimited, statusFailure } from "./status.ts";
 
 /** Token servers also write null, a blank, or a number as text. */
 const text = z.string().catch("");
-export const answerSchema = z.object({
+export const tokenResponseSchema = z.object({
   token: text,
   access_token: text,
   refresh_token: text,
@@ -29,7 +29,7 @@ interface Token {
 }
 
 /** Request for a token, kept so that the token can be renewed before it expires. */
-interface Asked {
+interface TokenRequest {
   readonly registry: URL;
   readonly challenge: Challenge;
   /** Scopes, separated by spaces. */
@@ -52,7 +52,7 @@ export class Authorizer {
   /** Header that is sent with every request: a password, or a token that does not expire. */
   #fixed: string | undefined;
   #token: Token | undefined;
-  #asked: Asked | undefined;
+  #tokenRequest: TokenRequest | undefined;
   #pending: Promise<void> | undefined;
   /** Refresh token that has replaced the saved one. */
   #refreshToken: string | undefined;
@@ -64,8 +64,8 @@ export class Authorizer {
   /** Returns the `Authorization` header, or undefined while the registry has not requested one. */
   async header(): Promise<string | undefined> {
     if (this.#fixed !== undefined) return this.#fixed;
-    if (this.#asked === undefined) return undefined;
-    if (!this.#isFresh()) await this.#share(this.#asked);
+    if (this.#tokenRequest === undefined) return undefined;
+    if (!this.#isFresh()) await this.#share(this.#tokenRequest);
     return this.#token?.header;
   }
 
@@ -75,29 +75,33 @@ export class Authorizer {
    * one is used
    * @throws AppError registry_unauthorized without a suitable login
    */
-  async renew(answer: HttpAnswer, used: string | undefined): Promise<void> {
+  async renew(response: HttpResponse, used: string | undefined): Promise<void> {
     if (this.#isFresh() && this.#token?.header !== used) return;
-    const challenges = parseChallenges(answer.headers("www-authenticate"));
+    const challenges = parseChallenges(response.headers("www-authenticate"));
     const isBasic = challenges.some(({ scheme }) => scheme === "basic");
     // Harbor demands a password once a token has expired, also where everybody may pull.
     const bearer =
       challenges.find(
         ({ scheme, parameters }) => scheme === "bearer" && (parameters.has("realm") || !isBasic),
-      ) ?? this.#asked?.challenge;
+      ) ?? this.#tokenRequest?.challenge;
     const { login } = await this.#found();
     const fixed = bearer === undefined ? basicHeader(login) : tokenHeader(login?.registryToken);
     if (fixed !== undefined && this.#fixed === undefined && (isBasic || bearer !== undefined)) {
       this.#fixed = fixed;
       return;
     }
-    if (bearer === undefined || this.#fixed !== undefined) throw await this.refusal(answer);
+    if (bearer === undefined || this.#fixed !== undefined)
+      throw await this.unauthorizedError(response);
     const scope = this.#scopeAfter(used, bearer);
     this.#token = undefined;
-    await this.#share({ registry: answer.url, challenge: bearer, scope });
+    await this.#share({ registry: response.url, challenge: bearer, scope });
   }
 
   /** Returns the error for a 401 or 403 that no other header would change. */
-  async refusal({ url, status }: Pick<HttpAnswer, "url" | "status">): Promise<AppError> {
+  async unauthorizedError({
+    url,
+    status,
+  }: Pick<HttpResponse, "url" | "status">): Promise<AppError> {
     const isKnown = this.#token !== undefined || (this.#fixed !== undefined && status === 403);
     return refusedLogin({ host: url.host, status, isKnown }, await this.#found());
   }
@@ -123,48 +127,48 @@ export class Authorizer {
   }
 
   /** Parallel downloads that find the token expired share one new token. */
-  async #share(asked: Asked): Promise<void> {
+  async #share(tokenRequest: TokenRequest): Promise<void> {
     if (this.#pending === undefined) {
-      this.#asked = asked;
-      this.#pending = this.#fetchToken(asked).finally(() => {
+      this.#tokenRequest = tokenRequest;
+      this.#pending = this.#fetchToken(tokenRequest).finally(() => {
         this.#pending = undefined;
       });
     }
     await this.#pending;
   }
 
-  async #fetchToken({ registry, challenge, scope }: Asked): Promise<void> {
+  async #fetchToken({ registry, challenge, scope }: TokenRequest): Promise<void> {
     const { client, clock, signal } = this.#input;
     const { login } = await this.#found();
     const url = tokenUrl(registry, challenge);
     const service = challenge.parameters.get("service");
     const refreshToken = this.#refreshToken ?? login?.identityToken;
     const headers = { accept: "application/json" };
-    let answer: HttpAnswer;
+    let response: HttpResponse;
     if (refreshToken === undefined) {
       if (service !== undefined) url.searchParams.set("service", service);
       url.searchParams.delete("scope");
       for (const one of scope.split(" ")) url.searchParams.append("scope", one);
-      answer = await client.get({ url, headers, authorization: basicHeader(login), signal });
+      response = await client.get({ url, headers, authorization: basicHeader(login), signal });
     } else {
       const grant = { grant_type: "refresh_token", refresh_token: refreshToken };
       const form = new URLSearchParams({ ...grant, client_id: "templatecenter", scope });
       if (service !== undefined) form.set("service", service);
-      answer = await client.get({ url, headers, form, signal });
+      response = await client.get({ url, headers, form, signal });
     }
-    const { status } = answer;
+    const { status } = response;
     if (status !== 200) {
-      await answer.discard();
+      await response.discard();
       const isRefused = status === 401 || status === 403;
       // OAuth2 responds with 400 to a refresh token that has expired.
       if (isRefused || (status === 400 && refreshToken !== undefined)) {
-        throw await this.refusal({ url: registry, status });
+        throw await this.unauthorizedError({ url: registry, status });
       }
       // An unknown repository at the token server does not mean that the image is missing.
       if (status === 404) throw unavailable(url.host, "no token endpoint", { status });
-      throw statusFailure(answer, clock);
+      throw statusFailure(response, clock);
     }
-    const parsed = await this.#readAnswer(answer);
+    const parsed = await this.#readResponse(response);
     if (parsed.refresh_token !== "") this.#refreshToken = parsed.refresh_token;
     const header = tokenHeader(parsed.token || parsed.access_token);
     if (header === undefined)
@@ -176,11 +180,11 @@ export class Authorizer {
     this.#token = { header, scope, expiresAtMs: clock.monotonic() + lifetimeMs - marginMs };
   }
 
-  async #readAnswer(answer: HttpAnswer): Promise<z.output<typeof answerSchema>> {
-    const { host } = answer.url;
+  async #readResponse(response: HttpResponse): Promise<z.output<typeof tokenResponseSchema>> {
+    const { host } = response.url;
     try {
-      const bytes = await readLimited(answer, SOURCE_LIMITS.tokenBytes);
-      return answerSchema.parse(JSON.parse(Buffer.from(bytes).toString("utf8")));
+      const bytes = await readLimited(response, SOURCE_LIMITS.tokenBytes);
+      return tokenResponseSchema.parse(JSON.parse(Buffer.from(bytes).toString("utf8")));
     } catch (error) {
       if (!(error instanceof SyntaxError) && !(error instanceof z.ZodError)) {
         throw networkFailure(error, host, this.#input.signal);

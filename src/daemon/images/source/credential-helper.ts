@@ -3,7 +3,7 @@
  * `docker-credential-ecr-login`. They run as the user of this process, with its environment.
  */
 import { execa } from "execa";
-import { loginOf, type Login } from "./login.ts";
+import { toLogin, type Login } from "./login.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 
 export interface HelperOptions {
@@ -25,7 +25,7 @@ const NAME = /^[\w.-]+$/;
  * @returns undefined if the helper has no login for the server
  * @throws HelperFailure
  */
-export async function askHelper(
+export async function callHelper(
   name: string,
   server: string,
   { file, signal, timeoutMs = SOURCE_LIMITS.helperTimeoutMs }: HelperOptions,
@@ -58,13 +58,13 @@ export async function askHelper(
   if (ended.code === "ENOENT") throw failure("is not in PATH");
   if (ended.exitCode === undefined) throw failure(`could not run (${ended.code ?? ended.signal})`);
   if (ended.exitCode !== 0) {
-    const said = `${ended.stdout}\n${ended.stderr}`.trim();
-    if (/credentials not found/i.test(said)) return undefined;
-    throw failure(`failed with exit code ${ended.exitCode}${quoted(said)}`);
+    const output = `${ended.stdout}\n${ended.stderr}`.trim();
+    if (/credentials not found/i.test(output)) return undefined;
+    throw failure(`failed with exit code ${ended.exitCode}${quoted(output)}`);
   }
-  const answer = parseAnswer(ended.stdout);
-  if (answer === undefined) throw failure("returned a response that is not valid");
-  return loginOf({ ...answer, origin: `from ${program}, which ${file} names` });
+  const response = parseResponse(ended.stdout);
+  if (response === undefined) throw failure("returned a response that is not valid");
+  return toLogin({ ...response, origin: `from ${program}, which ${file} names` });
 }
 
 function endGroup(pid: number | undefined): void {
@@ -76,12 +76,12 @@ function endGroup(pid: number | undefined): void {
 }
 
 /** The first line of a helper's message, unless it may be a response with a password. */
-function quoted(said: string): string {
-  const line = said.split("\n")[0] ?? "";
+function quoted(output: string): string {
+  const line = output.split("\n")[0] ?? "";
   return line === "" || /secret|password/i.test(line) ? "" : `: ${line.slice(0, 200)}`;
 }
 
-function parseAnswer(text: string): { username: string; password: string } | undefined {
+function parseResponse(text: string): { username: string; password: string } | undefined {
   try {
     const { Username, Secret } = JSON.parse(text) as Record<string, unknown>;
     if (typeof Username !== "string" || typeof Secret !== "string") return undefined;

@@ -5,14 +5,14 @@
 import { readFile, stat } from "node:fs/promises";
 import { AppError, decodeText, isAppError } from "../../../domain/index.ts";
 import type { Log } from "../../../domain/index.ts";
-import { askHelper, HelperFailure } from "./credential-helper.ts";
+import { callHelper, HelperFailure } from "./credential-helper.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
-import { loginOf, type Login, type LoginSearch } from "./login.ts";
+import { toLogin, type Login, type LoginSearch } from "./login.ts";
 import type { RegistryReference } from "./reference.ts";
 
 type Table = Readonly<Record<string, unknown>>;
 
-export interface LoginPlaces {
+export interface LoginPaths {
   /** Searched in this order. Files that do not exist are skipped. */
   readonly files: readonly string[];
   /** File that the operator has named: its absence is reported. */
@@ -22,7 +22,7 @@ export interface LoginPlaces {
 
 interface SearchInput {
   readonly reference: RegistryReference;
-  readonly places: LoginPlaces;
+  readonly paths: LoginPaths;
   readonly log: Log;
   readonly signal: AbortSignal;
 }
@@ -33,19 +33,19 @@ const HUB_SERVERS = ["https://index.docker.io/v1/", "docker.io"];
 
 const isTable = (value: unknown): value is Table =>
   typeof value === "object" && value !== null && !Array.isArray(value);
-const tableOf = (value: unknown): Table => (isTable(value) ? value : {});
-const textOf = (value: unknown): string => (typeof value === "string" ? value : "");
+const toTable = (value: unknown): Table => (isTable(value) ? value : {});
+const toText = (value: unknown): string => (typeof value === "string" ? value : "");
 
 /** Uses the first file with a login for the image. What can't be used is logged and skipped. */
 export async function findLogin(input: SearchInput): Promise<LoginSearch> {
-  const { places, log } = input;
+  const { paths, log } = input;
   const problems: string[] = [];
   const report = (problem: string) => {
     problems.push(problem);
     log.warn("a saved registry login cannot be used", { problem });
   };
-  for (const file of places.files) {
-    const saved = await readSaved(file, file === places.required, report);
+  for (const file of paths.files) {
+    const saved = await readSaved(file, file === paths.required, report);
     if (saved === undefined) continue;
     const login =
       (await fromHelper(saved, file, input, report)) ??
@@ -86,7 +86,7 @@ async function readTable(file: string): Promise<Table> {
 }
 
 /** Hosts under which logins for the reference are saved. */
-const hostsOf = ({ host }: RegistryReference): readonly string[] =>
+const loginHosts = ({ host }: RegistryReference): readonly string[] =>
   host === "docker.io" ? HUB_NAMES : [host.replace(/:443$/, "")];
 
 /**
@@ -96,7 +96,7 @@ const hostsOf = ({ host }: RegistryReference): readonly string[] =>
 function closeness(key: string, reference: RegistryReference): number {
   const [, scheme, rest = ""] = /^(https?:\/\/)?(.*)$/i.exec(key.trim()) ?? [];
   const [host = "", ...folders] = rest.replace(/(?<!\/)\/+$/, "").split("/");
-  if (!hostsOf(reference).includes(host.toLowerCase().replace(/:443$/, ""))) return -1;
+  if (!loginHosts(reference).includes(host.toLowerCase().replace(/:443$/, ""))) return -1;
   const path = folders.join("/");
   if (path !== "" && `${reference.repository}/`.startsWith(`${path}/`)) return path.length;
   return path === "" || scheme !== undefined || /^v[12]$/.test(path) ? 0 : -1;
@@ -114,17 +114,17 @@ const matches = (table: Table, reference: RegistryReference): (readonly [string,
 async function fromHelper(
   saved: Table,
   file: string,
-  { reference, signal, places }: SearchInput,
+  { reference, signal, paths }: SearchInput,
   report: (problem: string) => void,
 ): Promise<Login | undefined> {
-  const [own] = matches(tableOf(saved["credHelpers"]), reference);
-  const name = textOf(own?.[1]) || textOf(saved["credsStore"]);
+  const [own] = matches(toTable(saved["credHelpers"]), reference);
+  const name = toText(own?.[1]) || toText(saved["credsStore"]);
   if (name === "") return undefined;
   const servers = reference.host === "docker.io" ? HUB_SERVERS : [reference.host];
   try {
     for (const server of servers) {
-      const options = { file, signal, timeoutMs: places.helperTimeoutMs };
-      const login = await askHelper(name, server, options);
+      const options = { file, signal, timeoutMs: paths.helperTimeoutMs };
+      const login = await callHelper(name, server, options);
       if (login !== undefined) return login;
     }
   } catch (error) {
@@ -142,16 +142,16 @@ function fromEntries(
 ): Login | undefined {
   // The older `.dockercfg` has the entries without a table around them.
   const isOld = !["auths", "credHelpers", "credsStore"].some((key) => key in saved);
-  for (const [key, value] of matches(isOld ? saved : tableOf(saved["auths"]), reference)) {
-    const entry = tableOf(value);
-    const auth = textOf(entry["auth"]);
+  for (const [key, value] of matches(isOld ? saved : toTable(saved["auths"]), reference)) {
+    const entry = toTable(value);
+    const auth = toText(entry["auth"]);
     const pair = auth === "" ? undefined : decodePair(auth);
     if (auth !== "" && pair === undefined) report(`${file}: auth of ${key} is not user:password`);
-    const login = loginOf({
-      username: pair?.username ?? textOf(entry["username"]),
-      password: pair?.password ?? textOf(entry["password"]),
-      identityToken: textOf(entry["identitytoken"]) || undefined,
-      registryToken: textOf(entry["registrytoken"]) || undefined,
+    const login = toLogin({
+      username: pair?.username ?? toText(entry["username"]),
+      password: pair?.password ?? toText(entry["password"]),
+      identityToken: toText(entry["identitytoken"]) || undefined,
+      registryToken: toText(entry["registrytoken"]) || undefined,
       origin: `from ${file}`,
     });
     if (login !== undefined) return login;

@@ -8,7 +8,7 @@ import { pipeline, type Transform } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import zlib from "node:zlib";
 import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 import { CONTENT_PIECE_BYTES } from "./pieces.ts";
 
 /** Number of pieces that may wait for the reader. */
@@ -146,13 +146,13 @@ async function* onePieceATurn(stream: Transform): AsyncGenerator<Buffer> {
 }
 
 export const trailingData = (): Error =>
-  refusal("compressed_trailing_data", "other bytes follow the gzip data");
+  imageError("compressed_trailing_data", "other bytes follow the gzip data");
 
 /** Converts an error of zlib to `image_refused`. Other errors stay as they are. */
 export function gunzipError(error: unknown): unknown {
   const code = error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
   if (code?.startsWith("Z_") !== true) return error;
   return code === "Z_BUF_ERROR"
-    ? refusal("truncated_gzip", "the gzip data ends too early", {}, error)
-    : refusal("bad_gzip", "the gzip data is damaged", {}, error);
+    ? imageError("truncated_gzip", "the gzip data ends too early", {}, error)
+    : imageError("bad_gzip", "the gzip data is damaged", {}, error);
 }

@@ -11,7 +11,7 @@ const DIGEST = /^sha256:[0-9a-f]{64}$/;
 export const isDigest = (text: unknown): text is string =>
   typeof text === "string" && DIGEST.test(text);
 
-export const digestOf = (bytes: Uint8Array): string =>
+export const computeDigest = (bytes: Uint8Array): string =>
   `sha256:${createHash("sha256").update(bytes).digest("hex")}`;
 
 /** Returns the hex part for `blobs/sha256/<hex>`. Only for digests that passed `isDigest`. */
@@ -28,7 +28,7 @@ const mismatch = (message: string, meta: Record<string, unknown>): AppError =>
 /** @throws AppError image_digest_mismatch when the bytes differ from the descriptor */
 export function verifyBytes(bytes: Uint8Array, expected: ExpectedContent): void {
   if (bytes.length !== expected.sizeBytes) throw wrongSize(expected, bytes.length);
-  const actual = digestOf(bytes);
+  const actual = computeDigest(bytes);
   if (actual !== expected.digest) throw wrongDigest(expected.digest, actual);
 }
 

@@ -25,11 +25,11 @@ export function directTransport({ timeouts, tls }: TransportOptions): Transport 
       const onAbort = () => request.destroy();
       signal.addEventListener("abort", onAbort);
       request.on("close", () => signal.removeEventListener("abort", onAbort));
-      const answer = await answerTo(request.end(body), timeouts);
+      const response = await awaitResponse(request.end(body), timeouts);
       return {
-        statusCode: answer.statusCode ?? 0,
-        headers: answer.headersDistinct,
-        body: bodyOf(answer, timeouts.idleMs, signal),
+        statusCode: response.statusCode ?? 0,
+        headers: response.headersDistinct,
+        body: readBody(response, timeouts.idleMs, signal),
       };
     },
     async close() {
@@ -39,7 +39,10 @@ export function directTransport({ timeouts, tls }: TransportOptions): Transport 
   };
 }
 
-async function answerTo(request: ClientRequest, timeouts: HttpTimeouts): Promise<IncomingMessage> {
+async function awaitResponse(
+  request: ClientRequest,
+  timeouts: HttpTimeouts,
+): Promise<IncomingMessage> {
   let timer: NodeJS.Timeout | undefined;
   const expect = (what: string, ms: number) => {
     clearTimeout(timer);
@@ -54,7 +57,7 @@ async function answerTo(request: ClientRequest, timeouts: HttpTimeouts): Promise
   try {
     return await new Promise((resolve, reject) => {
       // Without a listener, an error of an unread body would end the process.
-      request.on("response", (answer) => resolve(answer.on("error", () => undefined)));
+      request.on("response", (response) => resolve(response.on("error", () => undefined)));
       request.on("error", reject);
       request.on("close", () => reject(new Error("the connection ended without a response")));
     });
@@ -63,17 +66,17 @@ async function answerTo(request: ClientRequest, timeouts: HttpTimeouts): Promise
   }
 }
 
-async function* bodyOf(
-  answer: IncomingMessage,
+async function* readBody(
+  response: IncomingMessage,
   idleMs: number,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array> {
   let isWaiting = true;
   const timer = setTimeout(() => {
-    if (isWaiting) answer.destroy(late("data", idleMs));
+    if (isWaiting) response.destroy(late("data", idleMs));
   }, idleMs).unref();
   try {
-    for await (const bytes of answer as AsyncIterable<Buffer>) {
+    for await (const bytes of response as AsyncIterable<Buffer>) {
       isWaiting = false;
       yield bytes;
       isWaiting = true;

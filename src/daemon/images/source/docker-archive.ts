@@ -10,7 +10,7 @@ import { AppError } from "../../../domain/index.ts";
 import type { LayerDescriptor, Platform } from "../../../domain/index.ts";
 import type { ArchiveFiles } from "./archive.ts";
 import { MAGIC_BYTES, sniffCompression } from "./compression.ts";
-import { digestOf, isDigest, limitStream, wrongDigest } from "./digest.ts";
+import { computeDigest, isDigest, limitStream, wrongDigest } from "./digest.ts";
 import type { ImageFile } from "./file-set.ts";
 import type { ImageContent } from "./image.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
@@ -55,7 +55,7 @@ export async function readDockerArchive(
   const entries = parseDocument(manifestSchema, parseJson(bytes, "manifest"), "manifest");
   const entry = selectEntry(entries, select);
   const configBytes = await (await archive.find(entry.Config)).read();
-  const digest = digestOf(configBytes);
+  const digest = computeDigest(configBytes);
   const named = /([0-9a-f]{64})(?:\.json)?$/.exec(entry.Config)?.[1];
   if (named !== undefined && `sha256:${named}` !== digest) {
     throw wrongDigest(`sha256:${named}`, digest);

@@ -5,7 +5,7 @@
 import { spawn, type ChildProcessWithoutNullStreams } from "node:child_process";
 import { pipeline } from "node:stream/promises";
 import { AppError } from "../../../domain/core.ts";
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 
 export type HostFormat = "xz" | "bzip2";
 
@@ -29,7 +29,7 @@ export async function* decodeOnHost(
   const program = spawn(format, ["-d", "-c"], {
     env: { ...process.env, LC_ALL: "C", XZ_DEFAULTS: MEMORY_LIMIT },
   });
-  const ended = endOf(program);
+  const ended = waitForExit(program);
   let failure: Error | undefined;
   const fed = pipeline(source, program.stdin).catch((error: unknown) => {
     // The program's own message tells why it no longer reads.
@@ -38,10 +38,10 @@ export async function* decodeOnHost(
   });
   try {
     yield* program.stdout as AsyncIterable<Buffer>;
-    const said = await ended;
+    const output = await ended;
     await fed;
     if (failure !== undefined) throw failure;
-    if (said !== undefined) throw failed(format, said);
+    if (output !== undefined) throw failed(format, output);
   } finally {
     program.kill("SIGKILL");
     await fed;
@@ -52,30 +52,30 @@ const isClosedPipe = ({ code = "" }: NodeJS.ErrnoException): boolean =>
   ["EPIPE", "ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"].includes(code);
 
 /** Resolves when the program exits: after a failure, with its error output or the spawn error. */
-function endOf(program: ChildProcessWithoutNullStreams): Promise<string | Error | undefined> {
-  let said = "";
+function waitForExit(program: ChildProcessWithoutNullStreams): Promise<string | Error | undefined> {
+  let output = "";
   program.stderr.setEncoding("utf8").on("data", (text: string) => {
-    said = (said + text).slice(0, MESSAGE_CHARACTERS);
+    output = (output + text).slice(0, MESSAGE_CHARACTERS);
   });
   return new Promise((resolve) => {
     program.on("error", resolve);
     program.on("close", (code) => {
-      resolve(code === 0 ? undefined : said.trim() || `exit code ${code ?? "of a signal"}`);
+      resolve(code === 0 ? undefined : output.trim() || `exit code ${code ?? "of a signal"}`);
     });
   });
 }
 
-function failed(format: HostFormat, said: string | Error): AppError {
-  if (said instanceof Error) {
-    return refusal(
+function failed(format: HostFormat, output: string | Error): AppError {
+  if (output instanceof Error) {
+    return imageError(
       "decoder_missing",
       `${format} data needs the program ${format} on this node: install ${PACKAGES[format]}`,
       {},
-      said,
+      output,
     );
   }
-  const isCut = /unexpected end|ends unexpectedly/i.test(said);
+  const isCut = /unexpected end|ends unexpectedly/i.test(output);
   const what = isCut ? "ends too early" : "is damaged";
   const reason = isCut ? TRUNCATED[format] : BAD[format];
-  return refusal(reason, `the ${format} data ${what}`, {}, new Error(said));
+  return imageError(reason, `the ${format} data ${what}`, {}, new Error(output));
 }

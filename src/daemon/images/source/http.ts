@@ -29,7 +29,7 @@ export interface HttpRequest {
   readonly signal: AbortSignal;
 }
 
-export interface HttpAnswer {
+export interface HttpResponse {
   readonly status: number;
   /** Final URL after redirects. */
   readonly url: URL;
@@ -76,7 +76,7 @@ export class HttpClient {
     this.#options = options;
     const insecure = options.insecureHosts.map(bareHost);
     this.#insecureHosts = new Set(insecure);
-    this.#insecureNetworks = networksOf(insecure);
+    this.#insecureNetworks = parseNetworks(insecure);
   }
 
   /** Reports whether `host[:port]` may be used without TLS and without a valid certificate. */
@@ -92,14 +92,14 @@ export class HttpClient {
    * @throws TransientFailure for network errors; AppError registry_unavailable for an invalid
    * certificate or a refused redirect; the signal's reason
    */
-  async get(request: HttpRequest): Promise<HttpAnswer> {
+  async get(request: HttpRequest): Promise<HttpResponse> {
     let url = request.url;
     for (let hop = 0; hop <= SOURCE_LIMITS.redirects; hop += 1) {
       const isSameOrigin = url.origin === request.url.origin;
-      const answer = await this.#once(url, request, isSameOrigin);
-      const location = REDIRECTS.has(answer.status) ? answer.header("location") : undefined;
-      if (location === undefined) return answer;
-      await answer.discard();
+      const response = await this.#once(url, request, isSameOrigin);
+      const location = REDIRECTS.has(response.status) ? response.header("location") : undefined;
+      if (location === undefined) return response;
+      await response.discard();
       url = redirectTarget(location, url);
       if (request.form !== undefined && url.origin !== request.url.origin)
         throw unavailable(request.url.host, "redirected a login to another server");
@@ -107,7 +107,7 @@ export class HttpClient {
     throw unavailable(url.host, "redirected too often");
   }
 
-  async #once(url: URL, request: HttpRequest, isSameOrigin: boolean): Promise<HttpAnswer> {
+  async #once(url: URL, request: HttpRequest, isSameOrigin: boolean): Promise<HttpResponse> {
     const { authorization, signal, form } = request;
     const transport = await this.#transportFor(url);
     const headers = {
@@ -122,7 +122,7 @@ export class HttpClient {
         : ({ method: "POST", body: form.toString() } as const);
     try {
       signal.throwIfAborted();
-      return new Answer(await transport.request({ url, headers, signal, ...sent }), url);
+      return new RawResponse(await transport.request({ url, headers, signal, ...sent }), url);
     } catch (error) {
       throw networkFailure(error, url.host, signal);
     }
@@ -147,7 +147,7 @@ export class HttpClient {
   }
 }
 
-class Answer implements HttpAnswer {
+class RawResponse implements HttpResponse {
   readonly #data: Received;
   readonly url: URL;
 
@@ -192,7 +192,7 @@ const bareHost = (text: string): string =>
     .replace(/^https?:\/\//, "")
     .replace(/\/$/, "");
 
-function networksOf(hosts: readonly string[]): BlockList {
+function parseNetworks(hosts: readonly string[]): BlockList {
   const networks = new BlockList();
   for (const host of hosts) {
     const [address = "", bits = ""] = host.split("/");

@@ -1,6 +1,6 @@
 /** Reads manifest and config of an image for a platform, beginning with its first document. */
 import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
-import { digestOf, verifyBytes } from "./digest.ts";
+import { computeDigest, verifyBytes } from "./digest.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { joinLayers, parseConfig, parseManifest, refused } from "./manifest.ts";
 import type { Descriptor } from "./manifest.ts";
@@ -39,7 +39,7 @@ export async function readImage(
   const seen: string[] = [];
   for (let depth = 0; depth <= SOURCE_LIMITS.indexDepth; depth += 1) {
     const parsed = parseManifest(document.bytes, document.mediaType);
-    const digest = digestOf(document.bytes);
+    const digest = computeDigest(document.bytes);
     seen.push(digest);
     if (parsed.kind === "manifest") {
       checkSize(parsed.config);

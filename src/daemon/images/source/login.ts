@@ -22,7 +22,7 @@ export interface LoginSearch {
 const TOKEN_USER = "<token>";
 
 /** Returns undefined if the fields contain no usable credentials. */
-export function loginOf(
+export function toLogin(
   saved: Omit<Login, "username" | "password"> & { username: string; password: string },
 ): Login | undefined {
   const { username, password } = saved;
@@ -36,7 +36,7 @@ const described = ({ username, origin }: Login): string =>
   username === "" ? `the token ${origin}` : `the login of ${username} ${origin}`;
 
 /** Reports how far a request got that was refused with 401 or 403. */
-export interface Refusal {
+export interface LoginFailure {
   readonly host: string;
   readonly status: number;
   /** True if the token server had accepted the login. */
@@ -44,7 +44,7 @@ export interface Refusal {
 }
 
 export function refusedLogin(
-  { host, status, isKnown }: Refusal,
+  { host, status, isKnown }: LoginFailure,
   { login, problems }: LoginSearch,
 ): AppError {
   const message =

@@ -69,7 +69,7 @@ export async function* openLayoutLayer(
   yield* limitStream(file.stream(signal), layer);
 }
 
-const namesOf = ({ annotations }: Descriptor): string[] =>
+const imageNames = ({ annotations }: Descriptor): string[] =>
   [annotations?.[REF_NAME], annotations?.[FULL_NAME]].filter((name) => name !== undefined);
 
 /**
@@ -80,9 +80,9 @@ function selectByTag(
   manifests: readonly Descriptor[],
   tag: string | undefined,
 ): readonly Descriptor[] {
-  const available = [...new Set(manifests.flatMap(namesOf))].slice(0, 50);
+  const available = [...new Set(manifests.flatMap(imageNames))].slice(0, 50);
   const tagged = manifests.filter((descriptor) =>
-    namesOf(descriptor).some((name) => tag === undefined || isSameName(name, tag)),
+    imageNames(descriptor).some((name) => tag === undefined || isSameName(name, tag)),
   );
   if (tag !== undefined && tagged.length === 0) {
     const message = `the image layout has no image of that name; it contains ${list(available)}`;

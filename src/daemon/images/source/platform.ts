@@ -32,7 +32,7 @@ const ALIASES: Readonly<Record<string, string>> = {
 };
 
 /** Converts an architecture to the image format's name. Unknown names are kept. */
-export function architectureOf(name: string): string {
+export function normalizeArchitecture(name: string): string {
   const lower = name.toLowerCase();
   return ALIASES[lower] ?? lower;
 }
@@ -43,7 +43,7 @@ export const isForPlatform = (
   platform: Platform,
 ): boolean =>
   (os === "" || os.toLowerCase() === platform.os) &&
-  (architecture === "" || architectureOf(architecture) === platform.architecture);
+  (architecture === "" || normalizeArchitecture(architecture) === platform.architecture);
 
 export const platformText = (platform: {
   os: string;
@@ -53,11 +53,11 @@ export const platformText = (platform: {
 
 /** Variants that run on the platform, best first. A CPU of level n also runs lower levels. */
 function acceptableVariants(platform: Platform): readonly string[] | undefined {
-  const asked = platform.variant ?? "";
-  if (asked === "") return BASELINE[platform.architecture];
-  const level = /^v([1-9])$/.exec(asked)?.[1];
+  const requested = platform.variant ?? "";
+  if (requested === "") return BASELINE[platform.architecture];
+  const level = /^v([1-9])$/.exec(requested)?.[1];
   const below = Array.from({ length: Number(level ?? 1) - 1 }, (_, index) => `v${index + 1}`);
-  return [asked, ...below.reverse(), ""];
+  return [requested, ...below.reverse(), ""];
 }
 
 /** Attestations are stored in indexes as manifests for a platform that does not exist. */
@@ -98,12 +98,12 @@ export function choosePlatform<Entry extends PlatformEntry>(
 }
 
 export const platformMissing = (platform: Platform, available: readonly string[]): AppError => {
-  const shown = [...new Set(available)].slice(0, 50);
-  const there = shown.length === 0 ? "nothing" : shown.join(", ");
+  const listed = [...new Set(available)].slice(0, 50);
+  const there = listed.length === 0 ? "nothing" : listed.join(", ");
   return new AppError(
     "image_platform_missing",
     `the image has no variant for ${platformText(platform)}; it has ${there}`,
-    { meta: { platform: platformText(platform), available: shown } },
+    { meta: { platform: platformText(platform), available: listed } },
   );
 };
 

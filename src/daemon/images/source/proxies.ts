@@ -11,12 +11,12 @@ export interface Proxies {
 const OWN = "localhost,127.0.0.1,[::1]";
 
 /** Returns undefined when the environment names no proxy. */
-export function proxiesOf(
+export function readProxies(
   environment: Readonly<Record<string, string | undefined>>,
 ): Proxies | undefined {
-  const valueOf = (name: string): string =>
+  const readVariable = (name: string): string =>
     environment[name] ?? environment[name.toUpperCase()] ?? "";
-  const [http, https, except] = ["http_proxy", "https_proxy", "no_proxy"].map(valueOf);
+  const [http, https, except] = ["http_proxy", "https_proxy", "no_proxy"].map(readVariable);
   if (!http && !https) return undefined;
   return { http: http ?? "", https: https ?? "", except: except ? `${except},${OWN}` : OWN };
 }

@@ -16,7 +16,7 @@ function assertAddress(variable: string, address: string): void {
 }
 
 /** @throws AppError config_invalid */
-export function routeOf(options: Agent.Options, proxies: Proxies | undefined): Route {
+export function createRoute(options: Agent.Options, proxies: Proxies | undefined): Route {
   const direct = new Agent(options);
   if (proxies === undefined) return () => direct;
   const { connect } = options;

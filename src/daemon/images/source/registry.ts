@@ -3,10 +3,17 @@ import { createHash } from "node:crypto";
 import { AppError, isAppError } from "../../../domain/index.ts";
 import type { Platform } from "../../../domain/index.ts";
 import { Authorizer } from "./auth.ts";
-import { digestOf, isDigest, limitStream, verifyBytes, wrongDigest, wrongSize } from "./digest.ts";
+import {
+  computeDigest,
+  isDigest,
+  limitStream,
+  verifyBytes,
+  wrongDigest,
+  wrongSize,
+} from "./digest.ts";
 import type { ExpectedContent } from "./digest.ts";
 import { HttpClient, networkFailure, unavailable } from "./http.ts";
-import type { HttpAnswer, HttpOptions } from "./http.ts";
+import type { HttpResponse, HttpOptions } from "./http.ts";
 import type { Document } from "./image.ts";
 import { checkSize, readImage } from "./image.ts";
 import type { ImageContent } from "./image.ts";
@@ -98,12 +105,12 @@ export class RegistrySession {
   async #manifest(version: string): Promise<Document> {
     const headers = { accept: ACCEPTED_MANIFESTS };
     return await this.#retried(async () => {
-      const answer = await this.#request(`manifests/${version}`, headers, this.#input.signal);
-      const bytes = await this.#body(answer);
+      const response = await this.#request(`manifests/${version}`, headers, this.#input.signal);
+      const bytes = await this.#body(response);
       if (isDigest(version)) checkDigest(version, bytes);
-      const announced = announcedDigest(answer.header("docker-content-digest"));
+      const announced = announcedDigest(response.header("docker-content-digest"));
       if (announced !== undefined) checkDigest(announced, bytes);
-      return { bytes, mediaType: answer.header("content-type") ?? "" };
+      return { bytes, mediaType: response.header("content-type") ?? "" };
     });
   }
 
@@ -117,11 +124,11 @@ export class RegistrySession {
     );
   }
 
-  async #body(answer: HttpAnswer): Promise<Uint8Array> {
+  async #body(response: HttpResponse): Promise<Uint8Array> {
     try {
-      return await readLimited(answer, SOURCE_LIMITS.documentBytes);
+      return await readLimited(response, SOURCE_LIMITS.documentBytes);
     } catch (error) {
-      throw networkFailure(error, answer.url.host, this.#input.signal);
+      throw networkFailure(error, response.url.host, this.#input.signal);
     }
   }
 
@@ -136,7 +143,7 @@ export class RegistrySession {
     path: string,
     headers: Readonly<Record<string, string>>,
     signal: AbortSignal,
-  ): Promise<HttpAnswer> {
+  ): Promise<HttpResponse> {
     const { reference, ports } = this.#input;
     this.#base ??= this.#findBase();
     const base = await this.#base.catch((error: unknown) => {
@@ -146,16 +153,16 @@ export class RegistrySession {
     const url = new URL(`/v2/${reference.repository}/${path}`, base);
     for (let round = 0; ; round += 1) {
       const authorization = await this.#authorizer.header();
-      const answer = await this.#client.get({ url, headers, authorization, signal });
-      const { status } = answer;
-      if (status === 200 || status === 206) return answer;
-      await answer.discard();
-      const isOurs = answer.url.origin === base.origin;
-      if (!isOurs || ![401, 403, 404].includes(status)) throw statusFailure(answer, ports.clock);
-      const demand = await this.#demand(answer, authorization, base);
+      const response = await this.#client.get({ url, headers, authorization, signal });
+      const { status } = response;
+      if (status === 200 || status === 206) return response;
+      await response.discard();
+      const isOurs = response.url.origin === base.origin;
+      if (!isOurs || ![401, 403, 404].includes(status)) throw statusFailure(response, ports.clock);
+      const demand = await this.#demand(response, authorization, base);
       if (demand === undefined || round === SOURCE_LIMITS.authRounds - 1) {
-        if (status === 404) throw statusFailure(answer, ports.clock);
-        throw await this.#authorizer.refusal(answer);
+        if (status === 404) throw statusFailure(response, ports.clock);
+        throw await this.#authorizer.unauthorizedError(response);
       }
       await this.#authorizer.renew(demand, authorization);
     }
@@ -166,13 +173,13 @@ export class RegistrySession {
    * 403 or 404, and say it only at `/v2/`, which docker requests first.
    */
   async #demand(
-    answer: HttpAnswer,
+    response: HttpResponse,
     authorization: string | undefined,
     base: URL,
-  ): Promise<HttpAnswer | undefined> {
-    const says = (one: HttpAnswer) =>
+  ): Promise<HttpResponse | undefined> {
+    const says = (one: HttpResponse) =>
       one.status === 401 && one.headers("www-authenticate").length > 0;
-    if (says(answer)) return answer;
+    if (says(response)) return response;
     if (authorization !== undefined) return undefined;
     const { signal } = this.#input;
     const first = await this.#client.get({ url: new URL("/v2/", base), signal });
@@ -226,16 +233,16 @@ export class RegistrySession {
     position: { offset: number; mayUseRange: boolean },
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array, void> {
-    const asksRange = position.offset > 0 && position.mayUseRange;
-    const headers: Record<string, string> = asksRange
+    const usesRange = position.offset > 0 && position.mayUseRange;
+    const headers: Record<string, string> = usesRange
       ? { range: `bytes=${position.offset}-${expected.sizeBytes - 1}` }
       : {};
-    const answer = await this.#blobAnswer(expected, headers, position, signal);
-    const { host } = answer.url;
+    const response = await this.#requestBlob(expected, headers, position, signal);
+    const { host } = response.url;
     // A server may ignore the range and send everything. The known part is then skipped.
-    let toSkip = answer.status === 206 ? 0 : position.offset;
+    let toSkip = response.status === 206 ? 0 : position.offset;
     try {
-      for await (const bytes of answer.body) {
+      for await (const bytes of response.body) {
         const rest = toSkip === 0 ? bytes : bytes.subarray(Math.min(toSkip, bytes.length));
         toSkip -= bytes.length - rest.length;
         if (rest.length === 0) continue;
@@ -249,15 +256,15 @@ export class RegistrySession {
     throw new TransientFailure(wrongSize(expected, position.offset));
   }
 
-  async #blobAnswer(
+  async #requestBlob(
     expected: ExpectedContent,
     headers: Readonly<Record<string, string>>,
     position: { offset: number; mayUseRange: boolean },
     signal: AbortSignal,
-  ): Promise<HttpAnswer> {
-    let answer: HttpAnswer;
+  ): Promise<HttpResponse> {
+    let response: HttpResponse;
     try {
-      answer = await this.#request(`blobs/${expected.digest}`, headers, signal);
+      response = await this.#request(`blobs/${expected.digest}`, headers, signal);
     } catch (error) {
       // For errors such as 416, the next attempt requests everything.
       const status = error instanceof AppError ? error.meta["status"] : undefined;
@@ -266,11 +273,11 @@ export class RegistrySession {
       throw new TransientFailure(unavailable("", "refused the range", { cause: error }));
     }
     try {
-      checkLength(answer, expected, position.offset);
-      return answer;
+      checkLength(response, expected, position.offset);
+      return response;
     } catch (error) {
-      await answer.discard();
-      if (answer.status === 206) position.mayUseRange = false;
+      await response.discard();
+      if (response.status === 206) position.mayUseRange = false;
       throw error;
     }
   }
@@ -280,22 +287,22 @@ export class RegistrySession {
  * @throws AppError image_digest_mismatch for an impossible length; TransientFailure for a wrong
  * range
  */
-function checkLength(answer: HttpAnswer, expected: ExpectedContent, offset: number): void {
-  if (answer.status === 200) {
-    const length = answer.header("content-length");
+function checkLength(response: HttpResponse, expected: ExpectedContent, offset: number): void {
+  if (response.status === 200) {
+    const length = response.header("content-length");
     if (length !== undefined && Number(length) !== expected.sizeBytes) {
       throw wrongSize(expected, Number(length));
     }
     return;
   }
-  const range = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(answer.header("content-range") ?? "");
+  const range = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(response.header("content-range") ?? "");
   const [, start, , total] = range ?? [];
   if (total !== undefined && total !== "*" && Number(total) !== expected.sizeBytes) {
     throw wrongSize(expected, Number(total));
   }
   if (start === undefined || Number(start) !== offset) {
     throw new TransientFailure(
-      unavailable(answer.url.host, "answered another range", { status: 206 }),
+      unavailable(response.url.host, "answered another range", { status: 206 }),
     );
   }
 }
@@ -317,6 +324,6 @@ function checkDigest(expected: string, bytes: Uint8Array): void {
   const isLong = /^sha512:[0-9a-f]{128}$/.test(expected);
   const actual = isLong
     ? `sha512:${createHash("sha512").update(bytes).digest("hex")}`
-    : digestOf(bytes);
+    : computeDigest(bytes);
   if (actual !== expected) throw wrongDigest(expected.slice(0, 140), actual);
 }

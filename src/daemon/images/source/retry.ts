@@ -53,9 +53,9 @@ export class Backoff {
     const full = backoffMs({ firstMs: backoffBaseMs, maxMs: backoffCapMs }, this.#failures);
     const share = (this.#ports.random.bytes(1)[0] ?? 0) / 255;
     const delayMs = full / 2 + (full / 2) * share;
-    const askedMs = Math.min(error.retryAfterMs ?? 0, retryAfterCapMs);
+    const requestedMs = Math.min(error.retryAfterMs ?? 0, retryAfterCapMs);
     await this.#ports.clock.sleep(
-      Math.max(delayMs, askedMs),
+      Math.max(delayMs, requestedMs),
       signal === undefined ? {} : { signal },
     );
   }

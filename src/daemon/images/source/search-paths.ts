@@ -1,8 +1,8 @@
 /** Paths in which docker, podman and the system store logins and certificates for registries. */
 import { homedir } from "node:os";
 import { join } from "node:path";
-import type { LoginPlaces } from "./credentials.ts";
-import type { TrustPlaces } from "./trust.ts";
+import type { LoginPaths } from "./credentials.ts";
+import type { TrustPaths } from "./trust.ts";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -15,13 +15,13 @@ const SYSTEM_BUNDLES = [
 ];
 
 const isGiven = (path: string | undefined): path is string => path !== undefined && path !== "";
-const homeOf = (environment: Environment): string => environment["HOME"] || homedir();
-const configOf = (environment: Environment): string =>
-  environment["XDG_CONFIG_HOME"] || join(homeOf(environment), ".config");
+const homeDir = (environment: Environment): string => environment["HOME"] || homedir();
+const configDir = (environment: Environment): string =>
+  environment["XDG_CONFIG_HOME"] || join(homeDir(environment), ".config");
 
 /** @param required file that the operator has named, which comes first; blank for none */
-export function loginPlaces(environment: Environment, required: string): LoginPlaces {
-  const docker = environment["DOCKER_CONFIG"] || join(homeOf(environment), ".docker");
+export function loginPaths(environment: Environment, required: string): LoginPaths {
+  const docker = environment["DOCKER_CONFIG"] || join(homeDir(environment), ".docker");
   const runtime = environment["XDG_RUNTIME_DIR"];
   const files = [
     required,
@@ -30,16 +30,16 @@ export function loginPlaces(environment: Environment, required: string): LoginPl
     runtime ? join(runtime, "containers/auth.json") : undefined,
     // Podman's path for users without a session, such as those of services.
     `/run/containers/${process.getuid?.() ?? 0}/auth.json`,
-    join(configOf(environment), "containers/auth.json"),
-    join(homeOf(environment), ".dockercfg"),
+    join(configDir(environment), "containers/auth.json"),
+    join(homeDir(environment), ".dockercfg"),
   ].filter(isGiven);
   return { files: [...new Set(files)], ...(required === "" ? {} : { required }) };
 }
 
 /** @param caFile file that the operator has named; blank for none */
-export function trustPlaces(environment: Environment, caFile: string): TrustPlaces {
+export function trustPaths(environment: Environment, caFile: string): TrustPaths {
   const named = [environment["SSL_CERT_FILE"], environment["NODE_EXTRA_CA_CERTS"]].filter(isGiven);
-  const config = configOf(environment);
+  const config = configDir(environment);
   return {
     ...(caFile === "" ? {} : { caFile }),
     systemFiles: [...named, ...SYSTEM_BUNDLES],

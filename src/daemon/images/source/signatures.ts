@@ -91,7 +91,7 @@ const isSignedBy = ({ signed, signature }: Claim, keys: readonly KeyObject[]): b
 async function* claimsBeside(documents: Documents, digest: string): AsyncGenerator<Claim> {
   const tag = `sha256-${digestHex(digest)}`;
   const beside = await documents.findManifest(`${tag}.sig`);
-  if (beside !== undefined) yield* claimsOf(documents, beside);
+  if (beside !== undefined) yield* readClaims(documents, beside);
   const referrers = (await documents.findReferrers(digest)) ?? (await documents.findManifest(tag));
   if (referrers === undefined) return;
   const index = readable(() =>
@@ -102,11 +102,11 @@ async function* claimsBeside(documents: Documents, digest: string): AsyncGenerat
   );
   for (const { digest: version } of signatures.slice(0, MAX_SIGNATURES)) {
     const manifest = await documents.findManifest(version);
-    if (manifest !== undefined) yield* claimsOf(documents, manifest);
+    if (manifest !== undefined) yield* readClaims(documents, manifest);
   }
 }
 
-async function* claimsOf(documents: Documents, manifest: Uint8Array): AsyncGenerator<Claim> {
+async function* readClaims(documents: Documents, manifest: Uint8Array): AsyncGenerator<Claim> {
   const parsed = readable(() =>
     parseDocument(manifestSchema, parseJson(manifest, "signature"), "signature"),
   );
@@ -114,7 +114,7 @@ async function* claimsOf(documents: Documents, manifest: Uint8Array): AsyncGener
     const signature = layer.annotations?.[ANNOTATION];
     const isBundle = BUNDLE_TYPE.test(layer.mediaType);
     if (signature === undefined && !isBundle) continue;
-    const bytes = await blobOf(documents, layer);
+    const bytes = await readBlob(documents, layer);
     if (bytes === undefined) continue;
     if (isBundle) yield* bundleClaims(bytes);
     else yield payloadClaim(bytes, signature ?? "");
@@ -124,7 +124,7 @@ async function* claimsOf(documents: Documents, manifest: Uint8Array): AsyncGener
 /**
  * A signature whose payload is missing or damaged is ignored; errors of the registry end the pull.
  */
-async function blobOf(documents: Documents, layer: Descriptor): Promise<Uint8Array | undefined> {
+async function readBlob(documents: Documents, layer: Descriptor): Promise<Uint8Array | undefined> {
   try {
     return await documents.readBlob(layer);
   } catch (error) {

@@ -16,7 +16,7 @@ import type {
 import { openArchive, type ArchiveFiles } from "./archive.ts";
 import { sniffCompression } from "./compression.ts";
 import { findLogin } from "./credentials.ts";
-import type { LoginPlaces } from "./credentials.ts";
+import type { LoginPaths } from "./credentials.ts";
 import { openDockerLayer, readDockerArchive } from "./docker-archive.ts";
 import { FolderFiles } from "./file-set.ts";
 import type { FileSet } from "./file-set.ts";
@@ -31,21 +31,21 @@ import type { LocalReference, RegistryReference } from "./reference.ts";
 import type { Proxies } from "./proxies.ts";
 import { RegistrySession } from "./registry.ts";
 import { assertSigned } from "./signatures.ts";
-import { naming } from "../image-error.ts";
+import { withLocationInMessage } from "../image-error.ts";
 import { TrustStore } from "./trust.ts";
-import type { TrustPlaces } from "./trust.ts";
+import type { TrustPaths } from "./trust.ts";
 
 export interface SourceOptions {
   /** Number of layers to download in advance, as configured, possibly as text. Default 6. */
   readonly prefetchLayers?: number | string | undefined;
   /** Search paths for certificates, besides those of Node.js. */
-  readonly trust?: TrustPlaces | undefined;
+  readonly trust?: TrustPaths | undefined;
   /**
    * `host[:port]` of registries whose certificates are not checked, and which may use plain HTTP.
    */
   readonly insecureRegistries?: readonly string[] | undefined;
   /** Search paths for saved logins. */
-  readonly logins?: LoginPlaces | undefined;
+  readonly logins?: LoginPaths | undefined;
   readonly timeouts?: Partial<HttpTimeouts> | undefined;
   readonly proxies?: Proxies | undefined;
   /** Absent: every image may be used. */
@@ -83,7 +83,7 @@ export function createImageSource(input: SourceInput): ImageSource {
           return await resolveRemote(input, reference, options, store);
         return await resolveLocal(await allowedLocal(input, reference), options);
       } catch (error) {
-        throw naming(error, { reference: normalizedReference(reference) });
+        throw withLocationInMessage(error, { reference: normalizedReference(reference) });
       }
     },
   };
@@ -143,12 +143,12 @@ async function resolveRemote(
   const secureContext =
     reference.scheme === "http" ? undefined : await trust?.contextFor(reference.host);
   const stop = linkedAbort(signal);
-  const places = options.logins ?? { files: [] };
+  const paths = options.logins ?? { files: [] };
   const session = new RegistrySession({
     reference,
     findLogin: async () =>
       credentials === undefined
-        ? await findLogin({ reference, places, log, signal: stop.signal })
+        ? await findLogin({ reference, paths, log, signal: stop.signal })
         : { login: { ...credentials, origin: "given for this pull" }, problems: [] },
     ports: { clock, random },
     http: {
@@ -200,9 +200,9 @@ async function resolveLocal(
   { platform, scratchDir, signal }: ResolveOptions,
 ): Promise<ResolvedImage> {
   const { kind, path, select } = reference;
-  const shown = normalizedReference(reference);
+  const displayName = normalizedReference(reference);
   if (kind === "oci") {
-    return await layoutImage(new FolderFiles(path), shown, select, platform);
+    return await layoutImage(new FolderFiles(path), displayName, select, platform);
   }
   const archive = await openArchive(path, scratchDir, signal);
   // Docker and podman write both kinds of archive, and docker 25 writes archives that are both at
@@ -212,12 +212,12 @@ async function resolveLocal(
       ? archive.has("manifest.json") || !archive.has("index.json")
       : archive.has("manifest.json") && !archive.has("index.json");
   const read = isDocker ? dockerImage : layoutImage;
-  return await read(archive, shown, select, platform);
+  return await read(archive, displayName, select, platform);
 }
 
 async function dockerImage(
   files: ArchiveFiles,
-  shown: string,
+  displayName: string,
   tag: string | undefined,
   platform: Platform,
 ): Promise<ResolvedImage> {
@@ -227,19 +227,19 @@ async function dockerImage(
   );
   const open = (index: number, ending?: AbortSignal) =>
     openDockerLayer(at(image.files, index), at(image.layers, index), ending);
-  return localImage(files, image, shown, open);
+  return localImage(files, image, displayName, open);
 }
 
 async function layoutImage(
   files: FileSet,
-  shown: string,
+  displayName: string,
   tag: string | undefined,
   platform: Platform,
 ): Promise<ResolvedImage> {
   const image = await closingOnError(files, async () => await readLayout(files, tag, platform));
   const open = (index: number, ending?: AbortSignal) =>
     openLayoutLayer(files, at(image.layers, index), ending);
-  return localImage(files, image, shown, open);
+  return localImage(files, image, displayName, open);
 }
 
 function localImage(

@@ -1,7 +1,7 @@
 import { AppError } from "../../../domain/index.ts";
 import type { Clock } from "../../../domain/index.ts";
 import { unavailable } from "./http.ts";
-import type { HttpAnswer } from "./http.ts";
+import type { HttpResponse } from "./http.ts";
 import { documentTooLarge } from "./image.ts";
 import { parseRetryAfter, TransientFailure } from "./retry.ts";
 
@@ -9,8 +9,8 @@ import { parseRetryAfter, TransientFailure } from "./retry.ts";
  * Converts an unsuccessful response to an error. Quotes nothing of the body, because a server may
  * repeat what was sent to it.
  */
-export function statusFailure(answer: HttpAnswer, clock: Clock): AppError | TransientFailure {
-  const { status, url } = answer;
+export function statusFailure(response: HttpResponse, clock: Clock): AppError | TransientFailure {
+  const { status, url } = response;
   const meta = { host: url.host, status };
   // From the storage behind a registry, which gets no login.
   if (status === 401 || status === 403) {
@@ -25,16 +25,19 @@ export function statusFailure(answer: HttpAnswer, clock: Clock): AppError | Tran
   const failure = unavailable(url.host, `answered ${status}${advice}`, { status });
   const isTransient = status === 429 || status === 408 || status >= 500;
   if (!isTransient) return failure;
-  return new TransientFailure(failure, parseRetryAfter(answer.header("retry-after"), clock.now()));
+  return new TransientFailure(
+    failure,
+    parseRetryAfter(response.header("retry-after"), clock.now()),
+  );
 }
 
 /** @throws AppError image_refused reason `document_too_large` as soon as the limit is exceeded */
-export async function readLimited(answer: HttpAnswer, limitBytes: number): Promise<Uint8Array> {
+export async function readLimited(response: HttpResponse, limitBytes: number): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   let size = 0;
-  for await (const bytes of answer.body) {
+  for await (const bytes of response.body) {
     size += bytes.length;
-    if (size > limitBytes) throw documentTooLarge(`a response of ${answer.url.host}`);
+    if (size > limitBytes) throw documentTooLarge(`a response of ${response.url.host}`);
     parts.push(bytes);
   }
   return Buffer.concat(parts);

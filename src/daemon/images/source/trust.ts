@@ -9,9 +9,9 @@ import { createSecureContext, rootCertificates } from "node:tls";
 import type { SecureContext } from "node:tls";
 import { decodeText } from "../../../domain/index.ts";
 import type { Log } from "../../../domain/index.ts";
-import { certificatesOf, readCertificates } from "../../host/certificates.ts";
+import { parseCertificates, readCertificates } from "../../host/certificates.ts";
 
-export interface TrustPlaces {
+export interface TrustPaths {
   /** File of the operator, which must have certificates. */
   readonly caFile?: string | undefined;
   /** Files of the system. Those that do not exist are skipped. */
@@ -27,15 +27,15 @@ interface Pair {
 }
 
 export class TrustStore {
-  readonly #places: TrustPlaces;
+  readonly #paths: TrustPaths;
   readonly #log: Log;
   /** Certificates of the system's files, which rarely change and are long, by path and time. */
   readonly #system = new Map<string, { stamp: string; found: readonly string[] }>();
   /** The latest context: creating a context takes 50 ms. */
   #made: { key: string; context: SecureContext } | undefined;
 
-  constructor(places: TrustPlaces, log: Log) {
-    this.#places = places;
+  constructor(paths: TrustPaths, log: Log) {
+    this.#paths = paths;
     this.#log = log;
   }
 
@@ -44,7 +44,7 @@ export class TrustStore {
    * @throws AppError config_invalid for the operator's file
    */
   async contextFor(host: string): Promise<SecureContext | undefined> {
-    const { caFile, systemFiles, hostDirs } = this.#places;
+    const { caFile, systemFiles, hostDirs } = this.#paths;
     const own = caFile === undefined ? [] : await readCertificates("registry_ca_file", caFile);
     const system = await Promise.all(systemFiles.map((file) => this.#systemFile(file)));
     const folders = await Promise.all(hostDirs.map((dir) => this.#folder(join(dir, host))));
@@ -86,7 +86,7 @@ export class TrustStore {
         const bytes = await readFile(path);
         return name.endsWith(".key")
           ? [decodeText(bytes, path)]
-          : certificatesOf(bytes, path, "config_invalid");
+          : parseCertificates(bytes, path, "config_invalid");
       } catch (err) {
         this.#log.warn("a file for a registry's certificate cannot be read", { path, err });
         return [];

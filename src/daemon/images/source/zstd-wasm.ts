@@ -3,7 +3,7 @@
  * `zstddec` never frees the memory of a stream that is damaged or not read to its end.
  */
 import { loadZstd, type ZstdFunctions } from "../../host/zstd-library.ts";
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 
 /** Size of the input pieces, each of which is copied into the decoder's memory. */
 const INPUT_BYTES = 256 * 1024;
@@ -25,7 +25,7 @@ export async function* decodeZstd(source: AsyncIterable<Uint8Array>): AsyncGener
         isWhole = yield* decodePiece(zstd, context, area, bytes.subarray(at, at + INPUT_BYTES));
       }
     }
-    if (!isWhole) throw refusal("truncated_zstd", "the zstd data ends too early");
+    if (!isWhole) throw imageError("truncated_zstd", "the zstd data ends too early");
   } finally {
     zstd.free(area);
     zstd.ZSTD_freeDCtx(context);
@@ -48,7 +48,7 @@ function* decodePiece(
   for (;;) {
     cursors().set([output, OUTPUT_BYTES, 0], 3);
     const result = zstd.ZSTD_decompressStream(context, area + CURSOR_BYTES, area);
-    if (result < 0) throw refusal("bad_zstd", "the zstd data is damaged");
+    if (result < 0) throw imageError("bad_zstd", "the zstd data is damaged");
     const [, , taken, , , written = 0] = cursors();
     if (written > 0) yield Buffer.from(zstd.memory.buffer.slice(output, output + written));
     if (taken === piece.length) return result === 0;

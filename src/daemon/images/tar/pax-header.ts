@@ -3,7 +3,7 @@
  * records `LENGTH KEY=VALUE` and a newline, with the length of the whole record. Keys and values
  * are byte strings here.
  */
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 
 export interface PaxHeader {
   /** In their original order. This is not a map, because GNU sparse 0.0 repeats its keys. */
@@ -24,15 +24,15 @@ export function parsePaxHeader(buffer: Buffer): PaxHeader {
     const equals = buffer.indexOf(61, space + 1);
     const complete = length > 0 && end <= buffer.length && equals > space + 1 && equals < end;
     if (!complete || buffer[end - 1] !== 10) {
-      throw refusal("bad_pax_record", "an extended header of the layer is malformed");
+      throw imageError("bad_pax_record", "an extended header of the layer is malformed");
     }
     const key = buffer.toString("latin1", space + 1, equals);
     const value = buffer.toString("latin1", equals + 1, end - 1);
     if (key.includes("\0")) {
-      throw refusal("bad_pax_record", "an extended header of the layer has a NUL in a key");
+      throw imageError("bad_pax_record", "an extended header of the layer has a NUL in a key");
     }
     if (nulForbidden.has(key) && value.includes("\0")) {
-      throw refusal("nul_in_name", "a name in the layer has a NUL byte", { path: value });
+      throw imageError("nul_in_name", "a name in the layer has a NUL byte", { path: value });
     }
     records.push([key, value]);
     at = end;

@@ -3,7 +3,7 @@
  * formats: old GNU (in the header and the following blocks) and GNU's PAX versions 0.0, 0.1 and
  * 1.0.
  */
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 import { BLOCK_BYTES, numberField } from "./tar-header.ts";
 import { parsePaxNumber } from "./pax-header.ts";
 
@@ -13,7 +13,7 @@ export interface SparseRegion {
 }
 
 const bad = (path: string, why: string) =>
-  refusal("bad_sparse_map", `the sparse map of a layer entry ${why}`, { path });
+  imageError("bad_sparse_map", `the sparse map of a layer entry ${why}`, { path });
 
 /**
  * @param archivedBytes size of the file's data in the archive, which must be the sum of the regions

@@ -10,7 +10,7 @@ import type { PaxHeader } from "./pax-header.ts";
 import type { SparseRegion } from "./sparse-map.ts";
 import type { TarHeader } from "./tar-header.ts";
 import { fitAttributes } from "../ext4/xattr.ts";
-import { readableName, refusal } from "../image-error.ts";
+import { readableName, imageError } from "../image-error.ts";
 import { parsePaxHeader, parsePaxNumber, parsePaxTime } from "./pax-header.ts";
 import { pairSparse } from "./sparse-map.ts";
 
@@ -102,7 +102,7 @@ export class TarExtensions {
     this.#longName = this.#longLink = this.#local = undefined;
     let kind = KINDS[header.type];
     if (kind === undefined) {
-      throw refusal(
+      throw imageError(
         "unsupported_entry_type",
         `the layer has an entry of the unknown type ${JSON.stringify(header.type)}`,
         { path: name },
@@ -111,10 +111,10 @@ export class TarExtensions {
     // Only the V7 format marks directories by a trailing slash alone.
     if (header.type === "\0" && name.endsWith("/")) kind = "directory";
     const archivedBytes = archivedSize(header, pax.size, kind, name);
-    const sparse = sparseOf(pax, kind, name);
+    const sparse = readSparseMap(pax, kind, name);
     const sizeBytes = sparse === undefined ? archivedBytes : pax.sparseSize;
     if (sizeBytes === undefined || sizeBytes > this.#limits.fileBytes) {
-      throw refusal("bad_sparse_map", "a sparse layer entry has no usable size", { path: name });
+      throw imageError("bad_sparse_map", "a sparse layer entry has no usable size", { path: name });
     }
     const entry: TarEntry = {
       kind,
@@ -139,7 +139,7 @@ export class TarExtensions {
     const unsigned = id < 0 && id >= -(2 ** 31) ? id + 2 ** 32 : id;
     if (unsigned >= 0 && unsigned <= ID_MAX) return unsigned;
     if (unsigned !== NO_ID) {
-      throw refusal("bad_number", `the ${field} of a layer entry is out of range`, { path });
+      throw imageError("bad_number", `the ${field} of a layer entry is out of range`, { path });
     }
     this.#dropped.add("owners", () => readableName(path));
     return 0;
@@ -241,7 +241,9 @@ function longText(content: Buffer): string {
 }
 
 const badRecord = (key: string, path: string) =>
-  refusal("bad_pax_record", `the extended header ${key} of a layer entry is malformed`, { path });
+  imageError("bad_pax_record", `the extended header ${key} of a layer entry is malformed`, {
+    path,
+  });
 
 function percentDecoded(text: string): string {
   return text.replace(/%([0-9A-Fa-f]{2})/g, (_, hex: string) =>
@@ -261,11 +263,11 @@ function archivedSize(
 ): number {
   if (kind !== "file" && header.type !== "D") return 0;
   const size = paxSize ?? header.size;
-  if (size < 0) throw refusal("bad_number", "a layer entry has a negative size", { path });
+  if (size < 0) throw imageError("bad_number", "a layer entry has a negative size", { path });
   return size;
 }
 
-function sparseOf(
+function readSparseMap(
   pax: PaxFields,
   kind: TarEntryKind,
   path: string,
@@ -273,7 +275,7 @@ function sparseOf(
   if (kind !== "file") return undefined;
   if (pax.sparseVersion === "1.0") return "in-data";
   if (pax.sparseVersion !== undefined && !/^0\.[01]$/.test(pax.sparseVersion)) {
-    throw refusal("bad_sparse_map", "a sparse layer entry has an unknown version", { path });
+    throw imageError("bad_sparse_map", "a sparse layer entry has an unknown version", { path });
   }
   return pax.sparseNumbers === undefined ? undefined : pairSparse(pax.sparseNumbers, path);
 }
@@ -282,5 +284,5 @@ function sparseOf(
 function checkDevice({ deviceMajor, deviceMinor, name }: TarEntry): void {
   const fits = deviceMajor >= 0 && deviceMajor < 1 << 12;
   if (fits && deviceMinor >= 0 && deviceMinor < 1 << 20) return;
-  throw refusal("bad_number", "a device number of the layer is out of range", { path: name });
+  throw imageError("bad_number", "a device number of the layer is out of range", { path: name });
 }

@@ -2,7 +2,7 @@
  * Parses a 512-byte header block: ustar (POSIX.1-1988), GNU and the old V7 format. Fields are read
  * as Go's archive/tar reads them, so docker, skopeo and umoci see the same entries.
  */
-import { refusal } from "../image-error.ts";
+import { imageError } from "../image-error.ts";
 
 export const BLOCK_BYTES = 512;
 
@@ -29,12 +29,12 @@ export function isZeroBlock(buffer: Buffer, offset: number): boolean {
  * Reports whether the header's checksum is right. Some old writers summed signed bytes, so both
  * sums are accepted.
  */
-export function checksumHolds(buffer: Buffer, offset: number): boolean {
+export function hasValidChecksum(buffer: Buffer, offset: number): boolean {
   let sum = 0;
   for (let i = offset; i < offset + BLOCK_BYTES; i++) sum += buffer[i] as number;
   // The checksum's own field counts as spaces.
   for (let i = offset + 148; i < offset + 156; i++) sum += 32 - (buffer[i] as number);
-  const stored = octalOf(buffer, offset + 148, 8);
+  const stored = parseOctal(buffer, offset + 148, 8);
   if (stored === sum) return true;
   const block = buffer.subarray(offset, offset + BLOCK_BYTES);
   const negative = block.filter((byte, at) => byte >= 128 && (at < 148 || at >= 156));
@@ -82,7 +82,7 @@ function isOldGoPrefix(buffer: Buffer, offset: number): boolean {
   if (first === 0 || first >= 0x80) return false;
   const areTimes = [345, 357].every((at) => {
     const isBinary = (buffer[offset + at] as number) >= 0x80;
-    return isBinary || octalOf(buffer, offset + at, 12) !== undefined;
+    return isBinary || parseOctal(buffer, offset + at, 12) !== undefined;
   });
   return !areTimes && /^[\0-\x7f]*$/.test(textField(buffer, offset + 345, 155));
 }
@@ -108,14 +108,17 @@ export function numberField(
   path: string,
 ): number {
   const first = buffer[start] as number;
-  const value = first >= 0x80 ? base256Of(buffer, start, length) : octalOf(buffer, start, length);
+  const value =
+    first >= 0x80 ? parseBase256(buffer, start, length) : parseOctal(buffer, start, length);
   if (value === undefined || !Number.isSafeInteger(value)) {
-    throw refusal("bad_number", `the ${field} of a layer entry is not a usable number`, { path });
+    throw imageError("bad_number", `the ${field} of a layer entry is not a usable number`, {
+      path,
+    });
   }
   return value;
 }
 
-function base256Of(buffer: Buffer, start: number, length: number): number {
+function parseBase256(buffer: Buffer, start: number, length: number): number {
   // Bit 6 of the first byte is the sign. The marker bit is not part of the number.
   let value = (buffer[start] as number) & 0x7f;
   if (value >= 0x40) value -= 0x80;
@@ -123,7 +126,7 @@ function base256Of(buffer: Buffer, start: number, length: number): number {
   return value;
 }
 
-function octalOf(buffer: Buffer, start: number, length: number): number | undefined {
+function parseOctal(buffer: Buffer, start: number, length: number): number | undefined {
   const end = start + length;
   let at = start;
   while (at < end && (buffer[at] === 32 || buffer[at] === 0)) at++;

@@ -7,7 +7,7 @@ import { AppError, isAppError } from "../../../domain/core.ts";
 import { parsePaxHeader, parsePaxNumber } from "./pax-header.ts";
 import {
   BLOCK_BYTES,
-  checksumHolds,
+  hasValidChecksum,
   isZeroBlock,
   parseTarHeader,
   type TarHeader,
@@ -79,7 +79,7 @@ export async function indexTar(
       if (at === 0) throw notTar("it is empty");
       return members;
     }
-    if (!checksumHolds(block, 0)) throw notTar("a header's checksum is wrong");
+    if (!hasValidChecksum(block, 0)) throw notTar("a header's checksum is wrong");
     const header = parseInArchive(() => parseTarHeader(block, 0), "a number is malformed");
     const { type } = header;
     const isMeta = "xgLK".includes(type);

@@ -10,10 +10,10 @@ import type { LayerLimits } from "./limits.ts";
 import type { ResolvedEntry } from "./tar-extensions.ts";
 import type { SparseRegion } from "./sparse-map.ts";
 import type { TarHeader } from "./tar-header.ts";
-import { BLOCK_BYTES, checksumHolds, isZeroBlock, numberField } from "./tar-header.ts";
+import { BLOCK_BYTES, hasValidChecksum, isZeroBlock, numberField } from "./tar-header.ts";
 import { checkSparseMap, readOldSparse, SparseMapReader } from "./sparse-map.ts";
 import { parseTarHeader } from "./tar-header.ts";
-import { readableName, refusal } from "../image-error.ts";
+import { readableName, imageError } from "../image-error.ts";
 import { TarExtensions } from "./tar-extensions.ts";
 
 /** Meaning of the next bytes. */
@@ -42,7 +42,7 @@ export class TarReader {
   #sparseHeader: TarHeader | undefined;
   #sparseSize = 0;
   #mapReader: SparseMapReader | undefined;
-  #waiting: ResolvedEntry | undefined;
+  #pending: ResolvedEntry | undefined;
   #zeroBlocks = 0;
   #headers = 0;
 
@@ -82,8 +82,8 @@ export class TarReader {
     if (this.#mode === "end" || this.#mode === "padding") return;
     const begun = this.#partial.subarray(0, this.#partialBytes);
     if (this.#mode === "header" && begun.every((byte) => byte === 0)) return;
-    if (this.#headers === 0) throw refusal("not_a_tar", "the layer is not a tar archive");
-    throw refusal("truncated_tar", "the layer's archive ends in the middle of an entry");
+    if (this.#headers === 0) throw imageError("not_a_tar", "the layer is not a tar archive");
+    throw imageError("truncated_tar", "the layer's archive ends in the middle of an entry");
   }
 
   #takeBlock(chunk: Buffer, at: number): number {
@@ -113,10 +113,10 @@ export class TarReader {
       if (this.#zeroBlocks === 2) this.#mode = "end";
       return;
     }
-    if (this.#zeroBlocks > 0 || !checksumHolds(buffer, at)) {
+    if (this.#zeroBlocks > 0 || !hasValidChecksum(buffer, at)) {
       throw this.#headers === 0
-        ? refusal("not_a_tar", "the layer is not a tar archive")
-        : refusal("bad_checksum", "a header in the layer's archive does not match its checksum");
+        ? imageError("not_a_tar", "the layer is not a tar archive")
+        : imageError("bad_checksum", "a header in the layer's archive does not match its checksum");
     }
     this.#headers++;
     const header = parseTarHeader(buffer, at);
@@ -129,9 +129,9 @@ export class TarReader {
   #startExtension(header: TarHeader): void {
     const long = header.type === "L" || header.type === "K";
     const limit = this.#limits.paxHeaderBytes;
-    if (header.size < 0) throw refusal("bad_number", "an extended header has a negative size");
+    if (header.size < 0) throw imageError("bad_number", "an extended header has a negative size");
     if (header.size > limit) {
-      throw refusal(
+      throw imageError(
         long ? "name_too_long" : "pax_header_too_large",
         `an extended header in the layer is longer than ${limit} bytes`,
       );
@@ -170,7 +170,7 @@ export class TarReader {
     const name = this.#sparseHeader?.name ?? "";
     const regions = (this.#regions ??= []);
     if (regions.length * 24 > this.#limits.paxHeaderBytes) {
-      throw refusal("bad_sparse_map", "a sparse map in the layer is longer than the limit", {
+      throw imageError("bad_sparse_map", "a sparse map in the layer is longer than the limit", {
         path: name,
       });
     }
@@ -184,7 +184,7 @@ export class TarReader {
     const resolved = this.#extensions.resolve(header);
     if (this.#sparseSize < 0 || this.#sparseSize > this.#limits.fileBytes) {
       const path = header.name;
-      throw refusal("bad_sparse_map", "a sparse layer entry has no usable size", { path });
+      throw imageError("bad_sparse_map", "a sparse layer entry has no usable size", { path });
     }
     const entry = { ...resolved.entry, sizeBytes: this.#sparseSize };
     this.#startData({ ...resolved, entry }, resolved.archivedBytes, this.#regions);
@@ -199,7 +199,7 @@ export class TarReader {
 
   #startEntry(resolved: ResolvedEntry): void {
     if (resolved.sparse === "in-data") {
-      this.#waiting = resolved;
+      this.#pending = resolved;
       this.#mapReader = new SparseMapReader(this.#limits.paxHeaderBytes, resolved.entry.name);
       this.#mode = "sparse-map";
       return;
@@ -208,16 +208,16 @@ export class TarReader {
   }
 
   #sparseMapBlock(buffer: Buffer, at: number): void {
-    const [waiting, mapReader] = [this.#waiting, this.#mapReader];
-    if (waiting === undefined || mapReader === undefined) return;
+    const [pending, mapReader] = [this.#pending, this.#mapReader];
+    if (pending === undefined || mapReader === undefined) return;
     const regions = mapReader.block(buffer, at);
-    if (mapReader.bytes > waiting.archivedBytes) {
-      const path = waiting.entry.name;
-      throw refusal("bad_sparse_map", "a sparse map exceeds its entry's data", { path });
+    if (mapReader.bytes > pending.archivedBytes) {
+      const path = pending.entry.name;
+      throw imageError("bad_sparse_map", "a sparse map exceeds its entry's data", { path });
     }
     if (regions === undefined) return;
-    this.#mapReader = this.#waiting = undefined;
-    this.#startData(waiting, waiting.archivedBytes - mapReader.bytes, regions);
+    this.#mapReader = this.#pending = undefined;
+    this.#startData(pending, pending.archivedBytes - mapReader.bytes, regions);
   }
 
   #startData(

@@ -115,11 +115,11 @@ export class AgentClient implements GuestAccess {
   }
 
   async start(command: GuestCommand): Promise<GuestProcess> {
-    if (command.words.length === 0) throw new AppError("invalid_request", "there is no command");
+    if (command.argv.length === 0) throw new AppError("invalid_request", "there is no command");
     const note = noteFor(command);
     const { stream, pid } = await startCommand(this.#connection, command, { note });
     const process = new AgentProcess(stream, pid, {
-      command: command.words,
+      command: command.argv,
       note: command.notes?.[0],
     });
     this.#processes.set(stream, process);
@@ -211,7 +211,7 @@ export class AgentClient implements GuestAccess {
 
   /** Runs a part of busybox, which needs nothing of the image. */
   async #tool(argv: readonly string[], hasInput = false): Promise<GuestStream> {
-    const command = { words: argv, env: [], user: "", workingDir: "/", hasInput };
+    const command = { argv, env: [], user: "", workingDir: "/", hasInput };
     return (await startCommand(this.#connection, command, { tool: true })).stream;
   }
 }

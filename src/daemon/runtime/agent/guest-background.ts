@@ -37,7 +37,7 @@ export async function startBeside(
 ): Promise<() => void> {
   const run = async (text: string) => {
     const argv = ["/bin/sh", "-c", text];
-    const command = { words: argv, env: ["HOSTNAME=sandbox", ...env], user, workingDir };
+    const command = { argv, env: ["HOSTNAME=sandbox", ...env], user, workingDir };
     return (await startCommand(connection, command)).stream;
   };
   let ended = "";

@@ -81,7 +81,7 @@ export async function startCommand(
   options: { main?: boolean; tool?: boolean; note?: string } = {},
 ): Promise<Started> {
   const user = await resolveUser(connection, command.user);
-  const { words: argv, workingDir, terminal } = command;
+  const { argv, workingDir, terminal } = command;
   const flags =
     (command.hasInput === true ? FLAG.input : 0) |
     (terminal === undefined ? 0 : FLAG.terminal) |

@@ -48,10 +48,10 @@ export async function startGuest(
   const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
   const user = guest.user ?? "";
   const hostName = "HOSTNAME=sandbox";
-  const command = { words: argv, env: [hostName, ...guest.env], user, workingDir };
+  const command = { argv, env: [hostName, ...guest.env], user, workingDir };
   const { stream } = await startCommand(connection, command, { main: true, tool: isIdle });
   if (await isProgram(connection, ENVD)) {
-    const envd = { words: [ENVD], env: [], user: "", workingDir: "/" };
+    const envd = { argv: [ENVD], env: [], user: "", workingDir: "/" };
     (await startCommand(connection, envd)).stream.forget();
   }
   const ended = stream.collect().then(({ end }) => {

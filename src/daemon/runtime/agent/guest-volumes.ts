@@ -43,7 +43,7 @@ export async function parkDrives(
 
 /** Runs a part of busybox, which needs nothing of the image. @returns what it complained about */
 async function runTool(connection: AgentConnection, ...argv: string[]): Promise<string> {
-  const command = { words: argv, env: [], user: "", workingDir: "/" };
+  const command = { argv, env: [], user: "", workingDir: "/" };
   const { stream } = await startCommand(connection, command, { tool: true });
   const { bytes, end } = await stream.collect();
   if (end.code === 0 && end.signal === 0) return "";

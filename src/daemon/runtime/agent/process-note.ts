@@ -14,7 +14,7 @@ export interface Note {
 const OTHER_BYTES = 12_288;
 
 /** Describes a process as far as that fits beside its argv and environment. */
-export function noteFor({ words: argv, env, notes = [] }: GuestCommand): string {
+export function noteFor({ argv, env, notes = [] }: GuestCommand): string {
   const used = [...argv, ...env].reduce((sum, text) => sum + Buffer.byteLength(text) + 1, 0);
   const first = argv.slice(0, 1);
   const all: Note[] = [

@@ -220,7 +220,7 @@ export class ExecDriver implements RuntimeDriver {
     await rm(dir, { recursive: true, force: true });
   }
 
-  lackOf({ dir }: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
+  verifySnapshot({ dir }: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
     return verifySnapshot(dir, this.#runtime, mayBlock);
   }
 
@@ -243,7 +243,7 @@ export class ExecDriver implements RuntimeDriver {
     return sandbox;
   }
 
-  watchEnds(listener: (sandboxId: string, pid: number) => void): void {
+  watchExits(listener: (sandboxId: string, pid: number) => void): void {
     this.#pids.listener = listener;
   }
 

@@ -169,7 +169,7 @@ export function createRootfsDriver(options: {
     versions: () => Promise.resolve(VERSIONS),
     makeSnapshot,
     removeSnapshot: ({ dir }) => rm(dir, { recursive: true, force: true }),
-    async lackOf({ dir }, mayBlock) {
+    async verifySnapshot({ dir }, mayBlock) {
       const record = await readSnapshot(dir, mayBlock);
       if (record === undefined) return `its ${SNAPSHOT} cannot be read`;
       const { rootfs_path: path, rootfs_bytes: bytes } = record;

@@ -31,7 +31,7 @@ export const volumesFrom = (
     return { ...volume, path };
   });
 
-/** Reads a record. @param mayBlock see `RuntimeDriver.lackOf` */
+/** Reads a record. @param mayBlock see `RuntimeDriver.verifySnapshot` */
 export const readJson = async (path: string, mayBlock = false): Promise<unknown> =>
   JSON.parse(mayBlock ? readFileSync(path, "utf8") : await readFile(path, "utf8")) as unknown;
 

@@ -162,7 +162,7 @@ export class VmDriver implements RuntimeDriver {
     await rm(snapshot.dir, { recursive: true, force: true });
   }
 
-  lackOf(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
+  verifySnapshot(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {
     return verifySnapshot(this.#hypervisor.format, snapshot, mayBlock);
   }
 
@@ -383,11 +383,11 @@ export class VmDriver implements RuntimeDriver {
   commandLog: RuntimeDriver["commandLog"] = (sandboxId, options) =>
     this.#agents.commandLog(sandboxId, options);
 
-  watchEnds(listener: (sandboxId: string, pid: number) => void): void {
+  watchExits(listener: (sandboxId: string, pid: number) => void): void {
     this.#exits.listener = listener;
   }
 
-  endOf = (sandboxId: string) => this.#exits.status(sandboxId);
+  exitStatus = (sandboxId: string) => this.#exits.status(sandboxId);
 
   measure = (sandboxId: string) =>
     measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);

@@ -2,7 +2,7 @@
  * Finds out why sandboxes exit: from what the guest's agent reports about its command, from the
  * hypervisor's shutdown event, and from the last messages of the guest's kernel.
  */
-import type { Clock, DriverEnd } from "../../../domain/index.ts";
+import type { Clock, DriverExit } from "../../../domain/index.ts";
 import { readCommandLog } from "../agent/command-log.ts";
 import { awaitMainExit } from "../agent/agent-client.ts";
 import type { StreamEnd } from "../agent/guest-stream.ts";
@@ -38,7 +38,7 @@ export interface ExitEvidence {
   readonly log: string;
 }
 
-export function toExitStatus({ main, isGuestShutdown, log }: ExitEvidence): DriverEnd {
+export function toExitStatus({ main, isGuestShutdown, log }: ExitEvidence): DriverExit {
   const detail = [...log.matchAll(OUT_OF_MEMORY)].at(-1)?.[1];
   if (main !== undefined) {
     const isKilled = main.signal === SIGKILL || main.code === KILLED_CODE;
@@ -56,7 +56,7 @@ export function toExitStatus({ main, isGuestShutdown, log }: ExitEvidence): Driv
 interface Watched {
   readonly pid: number;
   isGuestShutdown: boolean;
-  over: Promise<DriverEnd>;
+  over: Promise<DriverExit>;
 }
 
 interface Listening {
@@ -123,7 +123,7 @@ export class SandboxExits {
   }
 
   /** Explains why a sandbox's VM has exited. Call it only for a sandbox that has no process. */
-  async status(sandboxId: string): Promise<DriverEnd> {
+  async status(sandboxId: string): Promise<DriverExit> {
     const watched = this.#watched.get(sandboxId);
     if (watched !== undefined) return watched.over;
     const record = await readVmRecord(this.#folder(sandboxId));
@@ -131,7 +131,7 @@ export class SandboxExits {
     return { reason: isLost ? "node_lost" : "unknown" };
   }
 
-  async #conclude(sandboxId: string, { isGuestShutdown }: Watched): Promise<DriverEnd> {
+  async #conclude(sandboxId: string, { isGuestShutdown }: Watched): Promise<DriverExit> {
     const listening = this.#listening.get(sandboxId);
     let main: StreamEnd | undefined;
     if (listening !== undefined) {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { shownFields } from "../../../../src/daemon/debug/fields.ts";
-import { shownLogLine } from "../../../../src/daemon/debug/log-lines.ts";
-import { configText, secretsOf } from "../../../../src/daemon/debug/settings.ts";
+import { redactFields } from "../../../../src/daemon/debug/fields.ts";
+import { redactLogLine } from "../../../../src/daemon/debug/log-lines.ts";
+import { configText, listSecrets } from "../../../../src/daemon/debug/settings.ts";
 import { createCleanText } from "../../../../src/daemon/debug/texts.ts";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
 import { realClock as clock } from "../../../../src/daemon/host/effects/clock.ts";
@@ -12,8 +12,8 @@ const clean = createCleanText([]);
 
 test("fields and configuration keys that no list names are hidden", () => {
   const record = { status: "READY", runs: 2, later: "x", more: { status: "x" }, list: ["x"] };
-  const hidden = { later: "(hidden)", more: "(hidden)", list: ["(hidden)"] };
-  expect(shownFields(record, clean)).toEqual({ ...record, ...hidden });
+  const redacted = { later: "(hidden)", more: "(hidden)", list: ["(hidden)"] };
+  expect(redactFields(record, clean)).toEqual({ ...record, ...redacted });
   const { config, sources } = loadConfig({ flags: {}, environment: {}, hostname: "a" });
   const later = { ...config, later_key: "x" };
   const text = configText({ config: later, sources: { ...sources, later_key: "file" } });
@@ -29,8 +29,8 @@ test.each([
   ["DB_PASSWORD=abc set", "DB_PASSWORD=(hidden) set"],
   ["the command ended with code 1:\nabc", "the command ended with code 1: (hidden)"],
   ["not ready; it ended with code 1: abc", "not ready; it ended with code 1 (hidden)"],
-])("the text %j is shown as %j", (text, shown) => {
-  expect(clean(text)).toBe(shown);
+])("the text %j is shown as %j", (text, redacted) => {
+  expect(clean(text)).toBe(redacted);
 });
 
 test("digests, image references and peer ids stay", () => {
@@ -40,7 +40,7 @@ test("digests, image references and peer ids stay", () => {
 
 test("passwords and headers of the environment are hidden wherever a text quotes them", () => {
   const environment = { https_proxy: "http://u:pass%20word@p", OTEL_HEADERS: "a=first1,b=second" };
-  const hide = createCleanText(secretsOf(undefined, environment));
+  const hide = createCleanText(listSecrets(undefined, environment));
   expect(hide("pass word, first1, second")).toBe("(hidden), (hidden), (hidden)");
 });
 
@@ -48,11 +48,11 @@ test.each(["json", "pretty", "journal"] as const)("a log in the format %s is rea
   let line = "";
   const log = createLog({ level: "info", format, clock, write: (text) => (line = text.trim()) });
   log.warn("it failed", { job_id: "j", ms: 3, line: 'a" status=abc', err: new Error("no\nabc") });
-  const shown = shownLogLine(line, clean);
-  expect(shown).not.toContain("abc");
+  const redacted = redactLogLine(line, clean);
+  expect(redacted).not.toContain("abc");
   const stack = expect.arrayContaining([expect.stringContaining("debug-bundle.test.ts")]);
-  expect(JSON.parse(shown)).toMatchObject({ msg: "it failed", job_id: "j", ms: 3, stack });
-  expect(shownLogLine(line.slice(0, line.indexOf("abc") + 3), clean)).not.toContain("abc");
+  expect(JSON.parse(redacted)).toMatchObject({ msg: "it failed", job_id: "j", ms: 3, stack });
+  expect(redactLogLine(line.slice(0, line.indexOf("abc") + 3), clean)).not.toContain("abc");
 });
 
 test("the recent log is bounded, and keeps a warning through a flood of requests", () => {

@@ -10,7 +10,7 @@ function watched(reload: () => Promise<void> = () => Promise.resolve()) {
     on: (event: string, listener: (reason: unknown) => void) => listeners.set(event, listener),
     exit: (code: number) => void exits.push(code),
   };
-  const log = { error: (...words: unknown[]) => errors.push(words) } as unknown as Log;
+  const log = { error: (...args: unknown[]) => errors.push(args) } as unknown as Log;
   const { stopped } = watchProcess(events, log, reload);
   return {
     stopped,

@@ -1,18 +1,18 @@
 import { describe, expect, test } from "vitest";
 import { createLogOutput } from "../../../../src/daemon/host/log-output.ts";
 
-const refusal = (code: string) => Object.assign(new Error(`${code}: refused`), { code });
+const rejection = (code: string) => Object.assign(new Error(`${code}: refused`), { code });
 
 /** A log output whose destination accepts this many bytes, then fails. */
-function outputOver(room: number, code = "ENOSPC") {
-  const state = { room, written: "", tries: 0 };
+function outputOver(freeBytes: number, code = "ENOSPC") {
+  const state = { freeBytes, written: "", tries: 0 };
   const timers: { ms: number; run: () => void }[] = [];
   const output = createLogOutput({
     sink(bytes) {
       state.tries++;
-      const taken = Math.min(state.room, bytes.length);
-      if (taken === 0) throw refusal(code);
-      state.room -= taken;
+      const taken = Math.min(state.freeBytes, bytes.length);
+      if (taken === 0) throw rejection(code);
+      state.freeBytes -= taken;
       state.written += Buffer.from(bytes.subarray(0, taken)).toString();
       return taken;
     },
@@ -40,7 +40,7 @@ describe("a log whose destination fails", () => {
     for (const line of ["first\n", "second\n", "third\n"]) output.write(line);
     expect(state.written).toBe("first\nse");
     next();
-    state.room = Infinity;
+    state.freeBytes = Infinity;
     next();
     expect(state.written).toBe("first\nsecond\nthird\n");
     output.write("fourth\n");
@@ -54,7 +54,7 @@ describe("a log whose destination fails", () => {
     for (let count = 0; count < 1_000; count++) output.write(line);
     const kept = 1_000 - output.lostLines();
     expect(kept).toBe(256);
-    state.room = Infinity;
+    state.freeBytes = Infinity;
     next();
     output.write("later\n");
     expect(state.written).toBe(`${line.repeat(kept)}744 lost: ENOSPC: refused\nlater\n`);
@@ -80,7 +80,7 @@ describe("a log whose destination fails", () => {
     slow.output.write("x\n");
     slow.output.flush();
     expect(slow.state.tries).toBe(51);
-    slow.state.room = Infinity;
+    slow.state.freeBytes = Infinity;
     slow.output.flush();
     expect(slow.state.written).toBe("x\n");
   });

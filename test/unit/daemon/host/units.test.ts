@@ -20,16 +20,16 @@ const filesBelow = (folder: string) =>
 describe("install-units", () => {
   test("installs every shipped file where systemd looks for it", async () => {
     const { written, kept, next } = await install();
-    const places = {
+    const paths = {
       "etc/templatecenter/config.toml": "config.toml",
       "usr/local/lib/systemd/system/templatecenter.service": "templatecenter.service",
       "usr/local/lib/sysusers.d/templatecenter.conf": "templatecenter.sysusers.conf",
       "usr/local/lib/tmpfiles.d/templatecenter.conf": "templatecenter.tmpfiles.conf",
     };
-    expect(filesBelow(dir)).toEqual(Object.keys(places).sort());
-    for (const [place, name] of Object.entries(places)) {
-      const text = readFileSync(join(dir, place), "utf8");
-      expect(text, place).toBe(readFileSync(join(shipped, name), "utf8"));
+    expect(filesBelow(dir)).toEqual(Object.keys(paths).sort());
+    for (const [location, name] of Object.entries(paths)) {
+      const text = readFileSync(join(dir, location), "utf8");
+      expect(text, location).toBe(readFileSync(join(shipped, name), "utf8"));
     }
     expect([...written].sort()).toEqual(filesBelow(dir).map((path) => join(dir, path)));
     expect(kept).toEqual([]);

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { changeArchive, listArchive } from "../../../../src/daemon/images/archives.ts";
-import { piecesOf } from "../../../support/layers.ts";
+import { splitPieces } from "../../../support/layers.ts";
 
 let dir: string;
 beforeEach(() => {
@@ -31,7 +31,7 @@ function archive(...flags: string[]): Buffer {
 
 async function changed(bytes: Buffer, change: Parameters<typeof changeArchive>[1]) {
   const parts: Uint8Array[] = [];
-  for await (const part of changeArchive(piecesOf(bytes, 700), change)) parts.push(part);
+  for await (const part of changeArchive(splitPieces(bytes, 700), change)) parts.push(part);
   const to = join(dir, "to");
   mkdirSync(to);
   execFileSync("tar", ["-x", "-p", "-C", to], { input: Buffer.concat(parts) });
@@ -42,7 +42,7 @@ test.each([["--format=gnu"], ["--format=pax"], ["--format=gnu", "--sparse"]])(
   "an archive of tar %s %s",
   async (...flags) => {
     const bytes = archive(...flags.filter(Boolean));
-    const listed = await listArchive(piecesOf(gzipSync(bytes)));
+    const listed = await listArchive(splitPieces(gzipSync(bytes)));
     expect(listed.filter(({ isFolder }) => isFolder)).toHaveLength(2);
     const rename = (name: string) => name.replace(/^a\//, "b/c/");
     const to = join(
@@ -68,5 +68,5 @@ test("a hard link whose file is left out is refused by name", async () => {
 });
 
 test("other files are refused", async () => {
-  await expect(listArchive(piecesOf(Buffer.alloc(2_000, 7)))).rejects.toThrow(/cannot be read/);
+  await expect(listArchive(splitPieces(Buffer.alloc(2_000, 7)))).rejects.toThrow(/cannot be read/);
 });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
 import { checkConfig, checkDriver, unusableFiles } from "../../../../src/daemon/start/check.ts";
-import { readBakePlan } from "../../../../src/daemon/start/injected-files.ts";
+import { readInjectionPlan } from "../../../../src/daemon/start/injected-files.ts";
 import { readTokens } from "../../../../src/daemon/start/secrets.ts";
 import { readCertificates } from "../../../../src/daemon/host/certificates.ts";
 import { makeCertificate } from "../../../support/certificates.ts";
@@ -55,7 +55,7 @@ describe("registries' CAs", () => {
 
 test("the CA that guests should trust may be DER as well", async () => {
   const plan = (content: string | Buffer) =>
-    readBakePlan({ with_cube_ca: true }, { caFile: save(content), envdPath: "" });
+    readInjectionPlan({ with_cube_ca: true }, { caFile: save(content), envdPath: "" });
   expect((await plan(DER)).caFingerprint).toBe((await plan(PEM)).caFingerprint);
 });
 

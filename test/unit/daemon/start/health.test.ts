@@ -41,9 +41,9 @@ describe("health", () => {
   });
   test("is not ready while the disk accepts no file, even if the catalog still has space", () => {
     const health = createHealth(() => 0);
-    const refusal = "no file can be written: EROFS: read-only file system";
-    health.opened(catalog(true, ""), () => refusingStorage(disk, "EROFS", refusal));
-    expect(failing(health.ready())).toEqual([`storage: delete_only: ${refusal}`]);
+    const rejection = "no file can be written: EROFS: read-only file system";
+    health.opened(catalog(true, ""), () => refusingStorage(disk, "EROFS", rejection));
+    expect(failing(health.ready())).toEqual([`storage: delete_only: ${rejection}`]);
   });
   test("is not ready during the stop", () => {
     const health = createHealth(() => 0);

@@ -3,8 +3,8 @@ import {
   JSON_LEVELS,
   decodeText,
   isTooDeep,
-  passwordOf,
-  tokenOf,
+  parsePassword,
+  parseBearerToken,
   visibleText,
 } from "../../../../src/domain/index.ts";
 
@@ -43,7 +43,7 @@ describe("a token", () => {
   test.each(["secret", "secret\r\n", "\n  secret \n\n"])(
     "%j is read without its margin",
     (text) => {
-      expect(tokenOf(text, "the file")).toBe("secret");
+      expect(parseBearerToken(text, "the file")).toBe("secret");
     },
   );
 
@@ -55,14 +55,14 @@ describe("a token", () => {
     ["a\u200bb", "U+200B"],
     ["\r\n", "is blank"],
   ])("%j is refused, because no request could carry it", (text, detail) => {
-    expect(() => tokenOf(text, "the file")).toThrow(detail);
+    expect(() => parseBearerToken(text, "the file")).toThrow(detail);
   });
 });
 
 test("a password keeps its blanks, loses line breaks at its end, and has one line", () => {
-  expect(passwordOf(" a b \r\n\n", "the file")).toBe(" a b ");
-  expect(passwordOf("", "the file")).toBe("");
-  expect(() => passwordOf("a\r\nb\r\n", "the file")).toThrow("the file has 2 lines");
+  expect(parsePassword(" a b \r\n\n", "the file")).toBe(" a b ");
+  expect(parsePassword("", "the file")).toBe("");
+  expect(() => parsePassword("a\r\nb\r\n", "the file")).toThrow("the file has 2 lines");
 });
 
 test("text that was copied loses its invisible characters", () => {

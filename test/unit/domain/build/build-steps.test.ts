@@ -4,10 +4,10 @@ import {
   absolutePath,
   afterStep,
   assertBuild,
-  baseOf,
+  findBuildBase,
   builtConfig,
   buildTemplateSchema,
-  contextOf,
+  initialStepContext,
   expandText,
   neededStages,
   planCopy,
@@ -36,11 +36,11 @@ test.each([
   ["${PATH:+set} ${EMPTY:+set} ${EMPTY+set}.", "set  set."],
   ["${NONE:-$PATH}", "/bin"],
 ])("expands %s", (text, expected) => {
-  expect(expandText(text, contextOf(image))).toBe(expected);
+  expect(expandText(text, initialStepContext(image))).toBe(expected);
 });
 
 test("values of one step see the variables as they were before it", () => {
-  const first = afterStep(contextOf(image), { type: "env", values: [["A", "1"]] });
+  const first = afterStep(initialStepContext(image), { type: "env", values: [["A", "1"]] });
   const values: [string, string][] = [
     ["A", "2"],
     ["B", "$A"],
@@ -53,19 +53,19 @@ test("variables of the image count more than arguments, and only they stay", () 
     ["PATH", "/other"],
     ["ONLY", "here"],
   ];
-  const context = afterStep(contextOf(image), { type: "arguments", values });
+  const context = afterStep(initialStepContext(image), { type: "arguments", values });
   expect(expandText("$PATH $ONLY", context)).toBe("/bin here");
   expect(builtConfig(image, context, {}).env).toEqual(image.env);
 });
 
 test("folders follow each other as in a shell", () => {
   expect(absolutePath("/srv", "../a/./b/")).toBe("/a/b");
-  const inside = afterStep(contextOf(image), { type: "workdir", path: "srv" });
+  const inside = afterStep(initialStepContext(image), { type: "workdir", path: "srv" });
   expect(afterStep(inside, { type: "workdir", path: "app" }).workingDir).toBe("/srv/app");
 });
 
 describe("the configuration of the result", () => {
-  const context = contextOf(image);
+  const context = initialStepContext(image);
   test("a new entrypoint drops the arguments of the old one", () => {
     const changed = builtConfig(image, context, { image_changes: { entrypoint: ["/bin/sh"] } });
     expect(changed).toMatchObject({ entrypoint: ["/bin/sh"], cmd: [] });
@@ -74,8 +74,10 @@ describe("the configuration of the result", () => {
     const start = { command: "serve" };
     const first = builtConfig(image, context, { start });
     expect(first).toMatchObject({ entrypoint: [], cmd: [], start });
-    expect(builtConfig(first, contextOf(first), {})).toMatchObject({ start });
-    const other = builtConfig(first, contextOf(first), { image_changes: { cmd: ["/bin/sh"] } });
+    expect(builtConfig(first, initialStepContext(first), {})).toMatchObject({ start });
+    const other = builtConfig(first, initialStepContext(first), {
+      image_changes: { cmd: ["/bin/sh"] },
+    });
     expect(other).not.toHaveProperty("start");
   });
 });
@@ -142,7 +144,7 @@ describe("stages", () => {
     );
     expect(() => assertBuild(all)).not.toThrow();
     expect(neededStages(all)).toEqual([0, 2, 3]);
-    expect(baseOf(all)).toBe("c");
+    expect(findBuildBase(all)).toBe("c");
   });
   test.each([
     [{ image: "a", template: "b", steps: [] }, /exactly one of image, template and stage/],

@@ -8,7 +8,7 @@ import {
   endWatched,
   isOver,
   latestAccepted,
-  majorityOf,
+  majoritySize,
   nextVoters,
   prepareStep,
   sessionValidityMs,
@@ -48,8 +48,8 @@ describe("a voter", () => {
   test("accepts a value without a prepare phase only if it has neither promised nor accepted others", () => {
     const first = { ballot: firstBallot("a"), version: 1, value: "x" };
     expect(acceptStep(EMPTY_ROW, first, ballot(2), 1).ok).toBe(true);
-    const asked = prepareStep(EMPTY_ROW, ballot(2, "b"));
-    if (asked.ok) expect(acceptStep(asked.row, first, ballot(2), 1).ok).toBe(false);
+    const requested = prepareStep(EMPTY_ROW, ballot(2, "b"));
+    if (requested.ok) expect(acceptStep(requested.row, first, ballot(2), 1).ok).toBe(false);
     const lone = { promised: ballot(0, ""), accepted: { ballot: ballot(0, ""), version: 7 } };
     expect(acceptStep(lone, first, ballot(2), 1).ok).toBe(false);
     const other = acceptStep(EMPTY_ROW, first, firstBallot("a"), 1);
@@ -69,7 +69,7 @@ test("the value with the highest ballot counts; among values without a prepare p
 
 test("any two majorities of the same voters share a voter", () => {
   for (let voters = 1; voters <= 7; voters++) {
-    expect(2 * majorityOf(voters)).toBeGreaterThan(voters);
+    expect(2 * majoritySize(voters)).toBeGreaterThan(voters);
   }
 });
 

@@ -137,8 +137,8 @@ describe("stored and current status", () => {
   });
   test("if all READY replicas are stale, the error lists their nodes in order", () => {
     const all = ["c", "a", "b"].map((id) => ({ ...moved, node_id: id }));
-    const refusal = choose([node("b"), node("c"), node("a")], all);
-    expect(refusal).toMatchObject({
+    const rejection = choose([node("b"), node("c"), node("a")], all);
+    expect(rejection).toMatchObject({
       code: "template_stale_needs_redo",
       meta: { template_id: "t", nodes: ["a", "b", "c"] },
     });

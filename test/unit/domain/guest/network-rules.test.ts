@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
-  guestNetworkOf,
+  toGuestNetwork,
   isDomain,
   networkProblems,
   networkWarning,
@@ -42,20 +42,20 @@ describe("a network rule", () => {
 
 describe("a guest's network", () => {
   test("has no rules without any denial, and leaves out invalid stored rules", () => {
-    expect(guestNetworkOf({ allow_out: ["10.0.0.1"] })).toEqual({ isolated: false });
-    expect(guestNetworkOf({ deny_out: ["quatsch !!"] })).toEqual({ isolated: false });
+    expect(toGuestNetwork({ allow_out: ["10.0.0.1"] })).toEqual({ isolated: false });
+    expect(toGuestNetwork({ deny_out: ["quatsch !!"] })).toEqual({ isolated: false });
   });
   test("is isolated when everything is denied and nothing allowed", () => {
     const denyOut = ["0.0.0.0/0"];
     const closed = { isolated: true, network: { allowOut: [], denyOut } };
-    expect(guestNetworkOf({ allow_internet_access: false })).toEqual(closed);
-    expect(guestNetworkOf({ deny_out: ["10.0.0.0/8", "0.0.0.0/0"] })).toEqual(closed);
+    expect(toGuestNetwork({ allow_internet_access: false })).toEqual(closed);
+    expect(toGuestNetwork({ deny_out: ["10.0.0.0/8", "0.0.0.0/0"] })).toEqual(closed);
     const allow_out = ["10.0.0.1"];
-    expect(guestNetworkOf({ allow_internet_access: false, allow_out })).toEqual({
+    expect(toGuestNetwork({ allow_internet_access: false, allow_out })).toEqual({
       isolated: false,
       network: { allowOut: allow_out, denyOut },
     });
-    expect(guestNetworkOf({ allow_out }, true)).toEqual({ isolated: true });
+    expect(toGuestNetwork({ allow_out }, true)).toEqual({ isolated: true });
   });
   test("has a warning where its rules are not applied", () => {
     const driver = (name: "qemu" | "rootfs" | "exec", ...enabled: DriverCapability[]) => ({

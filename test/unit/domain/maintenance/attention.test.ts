@@ -62,8 +62,8 @@ describe("failed builds", () => {
     expect(ids(failedBuilds(running, none))).toEqual({ attention: [], settled: ["b", "a"] });
   });
   test("that somebody cancelled need nobody", () => {
-    const jobOf = () => aJob({ status: "FAILED", error_code: "job_cancelled" });
-    expect(ids(failedBuilds([build("a", 1, failed)], jobOf))).toEqual({
+    const findJob = () => aJob({ status: "FAILED", error_code: "job_cancelled" });
+    expect(ids(failedBuilds([build("a", 1, failed)], findJob))).toEqual({
       attention: [],
       settled: [],
     });

@@ -1,7 +1,7 @@
 /** Tests the rules for rebuilding stale replicas: their order, and how each one ends. */
 import { describe, expect, test } from "vitest";
 import {
-  RESNAPSHOT_ASK_MS,
+  RESNAPSHOT_REQUEST_MS,
   RESNAPSHOT_HEAR_MS,
   applyResnapshot,
   resnapshotAttention,
@@ -56,7 +56,7 @@ const world = (change: Partial<World> = {}): World => ({
   now: NOW,
   ...change,
 });
-const sightOf = (one: World): ResnapshotSight => ({
+const createSight = (one: World): ResnapshotSight => ({
   template: (id) => one.templates.find(({ template_id }) => template_id === id),
   node: (id) => one.nodes.find(({ node_id }) => node_id === id),
   candidates: () =>
@@ -75,7 +75,7 @@ const sightOf = (one: World): ResnapshotSight => ({
   hasActiveJob: (id) => one.jobs.some((job) => job.template_id === id && job.status === "RUNNING"),
   now: one.now,
 });
-const step = (one: World, record?: ResnapshotRecord) => resnapshotStep(record, sightOf(one));
+const step = (one: World, record?: ResnapshotRecord) => resnapshotStep(record, createSight(one));
 /** Returns the record after the next step. */
 const next = (one: World, record?: ResnapshotRecord) =>
   applyResnapshot(record, step(one, record), one.now);
@@ -141,7 +141,7 @@ describe("a rebuild", () => {
     const own = world({ jobs: [redo({ status: "RUNNING" })] });
     expect(step(own, running)).toEqual({ step: "wait", ms: 3_600_000 });
     const other = world({ jobs: [redo({ request_id: "r", status: "RUNNING" })] });
-    expect(step(other, running)).toEqual({ step: "wait", ms: RESNAPSHOT_ASK_MS });
+    expect(step(other, running)).toEqual({ step: "wait", ms: RESNAPSHOT_REQUEST_MS });
   });
 
   test("is done when the replica is OK, and the next one waits for the pause", () => {
@@ -197,7 +197,7 @@ describe("a rebuild", () => {
   });
 
   test("fails if its redo cannot be requested in time, unless another job is the reason", () => {
-    const late = world({ now: NOW + RESNAPSHOT_ASK_MS });
+    const late = world({ now: NOW + RESNAPSHOT_REQUEST_MS });
     expect(step(late, running)).toMatchObject({ step: "fail" });
     late.jobs = [redo({ request_id: "r", status: "RUNNING" })];
     expect(step(late, running)).toEqual({ step: "drop" });
@@ -211,7 +211,7 @@ describe("a rebuild", () => {
 
 describe("the state for operators", () => {
   const view = (one: World, record?: ResnapshotRecord) =>
-    resnapshotView(record, sightOf(one), one.nodes);
+    resnapshotView(record, createSight(one), one.nodes);
 
   test("is off, idle, waiting, running or stopped", () => {
     expect(view(world({ nodes: [aNode()] }))).toMatchObject({ state: "off", pending: 0 });

@@ -3,7 +3,7 @@ import {
   STORAGE_TTL_SECONDS,
   assertGrowable,
   assertWritable,
-  lacksRoom,
+  isDiskFull,
   needsRefresh,
   refusingStorage,
   storageFrom,
@@ -100,10 +100,10 @@ describe("limits other than free bytes", () => {
   });
   test("deleting files helps a full disk, but not a read-only one", () => {
     const storage = storageFrom(roomy, NOW);
-    expect(lacksRoom(storage)).toBe(false);
-    expect(lacksRoom(at(96))).toBe(true);
-    expect(lacksRoom(refusingStorage(storage, "EDQUOT", "x"))).toBe(true);
-    expect(lacksRoom(refusingStorage(storage, "EROFS", "x"))).toBe(false);
+    expect(isDiskFull(storage)).toBe(false);
+    expect(isDiskFull(at(96))).toBe(true);
+    expect(isDiskFull(refusingStorage(storage, "EDQUOT", "x"))).toBe(true);
+    expect(isDiskFull(refusingStorage(storage, "EROFS", "x"))).toBe(false);
   });
 });
 

@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest";
 import {
   claimName,
   isForgotten,
-  isNameOf,
+  ownsName,
   nameSchema,
   promoteTag,
   rollbackTag,
@@ -89,7 +89,10 @@ describe("a tag", () => {
 });
 
 describe("a display name", () => {
-  const build = (askedAt: string) => ({ ...change({ at: "2026-01-01T01:00:00Z" }), askedAt });
+  const build = (requestedAt: string) => ({
+    ...change({ at: "2026-01-01T01:00:00Z" }),
+    requestedAt,
+  });
 
   it("belongs to the build that was requested last, whichever ends last", () => {
     const newer = claimName(undefined, "tpl-2", build("2026-01-01T00:00:30Z"));
@@ -111,9 +114,9 @@ describe("a display name", () => {
   });
 
   it("does not return to a template that has lost it", () => {
-    expect(isNameOf(undefined, "tpl-1")).toBe(true);
-    expect(isNameOf(pointing("tpl-1"), "tpl-1")).toBe(true);
-    expect(isNameOf(pointing("tpl-1", "tpl-2"), "tpl-1")).toBe(false);
+    expect(ownsName(undefined, "tpl-1")).toBe(true);
+    expect(ownsName(pointing("tpl-1"), "tpl-1")).toBe(true);
+    expect(ownsName(pointing("tpl-1", "tpl-2"), "tpl-1")).toBe(false);
   });
 
   it.each(["", "Web", "-web", "a.b", "tpl-web", "snap-1", "x".repeat(65)])("is not %j", (name) => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import {
   abandonedDelivery,
-  askedNodes,
+  requestedNodes,
   assertNoOther,
   assertSameRequest,
   deliverSnapshotSchema,
@@ -48,9 +48,9 @@ const sight = (more: Partial<DeliverySight> = {}): DeliverySight => ({
   rootfsBytes: () => 500,
   ...more,
 });
-const refusal = (of: Partial<DeliverySight>, asked: readonly string[] = ["c"]): unknown => {
+const rejection = (of: Partial<DeliverySight>, requested: readonly string[] = ["c"]): unknown => {
   try {
-    return planDelivery(sight(of), asked);
+    return planDelivery(sight(of), requested);
   } catch (error) {
     return error;
   }
@@ -66,10 +66,10 @@ describe("receivers of a delivery, and the node that carries it out", () => {
   });
 
   it("receivers are given by id or address, and counted once, including holders", () => {
-    const asked = askedNodes({ nodes: ["c", "10.0.0.99", "b", "c"] });
-    expect(asked).toEqual(["10.0.0.99", "b", "c"]);
-    expect(planDelivery(sight(), asked).targets).toEqual(["b", "c"]);
-    expect(askedNodes({ nodes: "ALL" })).toEqual([]);
+    const requested = requestedNodes({ nodes: ["c", "10.0.0.99", "b", "c"] });
+    expect(requested).toEqual(["10.0.0.99", "b", "c"]);
+    expect(planDelivery(sight(), requested).targets).toEqual(["b", "c"]);
+    expect(requestedNodes({ nodes: "ALL" })).toEqual([]);
     expect(deliverSnapshotSchema.safeParse({ nodes: [] }).success).toBe(false);
     expect(deliverSnapshotSchema.safeParse({ nodes: "all" }).success).toBe(false);
   });
@@ -90,7 +90,7 @@ describe("receivers of a delivery, and the node that carries it out", () => {
       "e: the snapshot cannot resume on node e: it was frozen by the driver qemu, but the node runs rootfs",
     ]);
     const nobody = [node("b"), node("c", { drained: true })];
-    expect(refusal({ nodes: nobody }, [])).toMatchObject({ code: "invalid_request" });
+    expect(rejection({ nodes: nobody }, [])).toMatchObject({ code: "invalid_request" });
     expect(planDelivery(sight({ nodes: [node("b")] }), []).targets).toEqual(["b"]);
   });
 });
@@ -139,30 +139,30 @@ describe("errors before anything is copied", () => {
       "snapshot_incompatible",
     ],
   ] as const)("%s", (_, more, code) => {
-    expect(refusal(more)).toMatchObject({ code });
+    expect(rejection(more)).toMatchObject({ code });
   });
 
   it("a disk that accepts no data, or lacks space for the snapshot and its root filesystem", () => {
     const storage = { ...node("c").storage, mode: "reject", usage_pct: 90 } as const;
-    expect(refusal({ nodes: [node("b"), node("c", { storage })] })).toMatchObject({
+    expect(rejection({ nodes: [node("b"), node("c", { storage })] })).toMatchObject({
       code: "storage_not_writable",
       meta: { node_id: "c" },
     });
     const small = (free_bytes: number) => ({ ...node("c").storage, free_bytes });
     const nodes = (free: number) => [node("b"), node("c", { storage: small(free) })];
-    expect(refusal({ nodes: nodes(1_499) })).toMatchObject({
+    expect(rejection({ nodes: nodes(1_499) })).toMatchObject({
       code: "disk_space_low",
       meta: { needed: 1_500, available: 1_499 },
     });
-    expect(refusal({ nodes: nodes(1_500) })).toMatchObject({ targets: ["c"] });
-    expect(refusal({ nodes: nodes(1_000), rootfsBytes: () => 0 })).toMatchObject({
+    expect(rejection({ nodes: nodes(1_500) })).toMatchObject({ targets: ["c"] });
+    expect(rejection({ nodes: nodes(1_000), rootfsBytes: () => 0 })).toMatchObject({
       targets: ["c"],
     });
   });
 
   it("list each of several nodes with its reason", () => {
     const nodes = [node("b"), node("c", { driver: "exec" }), node("d", { healthy: false })];
-    expect(refusal({ nodes }, ["c", "d"])).toMatchObject({
+    expect(rejection({ nodes }, ["c", "d"])).toMatchObject({
       code: "snapshot_incompatible",
       message: expect.stringMatching(/on node c: .*the node runs exec; node d is down/) as string,
       meta: { nodes: [{ node_id: "c" }, { node_id: "d", reason: "node d is down" }] },
@@ -185,7 +185,7 @@ describe("errors before anything is copied", () => {
       description: {},
       files: [],
     };
-    expect(refusal({ snapshot: aSnapshot("snap-1", { frozen }) })).toMatchObject({
+    expect(rejection({ snapshot: aSnapshot("snap-1", { frozen }) })).toMatchObject({
       code: "snapshot_incompatible",
       message:
         "the snapshot cannot resume on node c: it needs guest_image g0 instead of g1, machine (unknown) instead of q35, qemu (unknown) instead of 9.1",
@@ -245,10 +245,12 @@ describe("a delivery in progress", () => {
   });
 
   it("is only repeated by a request with the same nodes", () => {
-    const asked = { ...job, asked_nodes: ["a", "b"] };
-    expect(() => assertSameRequest(asked, { ...asked })).not.toThrow();
+    const requested = { ...job, asked_nodes: ["a", "b"] };
+    expect(() => assertSameRequest(requested, { ...requested })).not.toThrow();
     for (const asked_nodes of [["a"], [], ["a", "b", "c"]]) {
-      expect(() => assertSameRequest(asked, { ...asked, asked_nodes })).toThrow("already used");
+      expect(() => assertSameRequest(requested, { ...requested, asked_nodes })).toThrow(
+        "already used",
+      );
     }
   });
 

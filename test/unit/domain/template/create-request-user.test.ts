@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import {
   generateCreateRequest,
-  guestSpecOf,
-  isFormerRequest,
+  toGuestSpec,
+  isLegacyRequest,
   withEnvironment,
   type CreateRequestInput,
 } from "../../../../src/domain/index.ts";
@@ -26,32 +26,32 @@ const input: CreateRequestInput = {
   },
   request: { source_image_ref: "image", writable_layer_size: "1Gi" },
 };
-const guestOf = (change: Partial<CreateRequestInput>) =>
-  guestSpecOf(generateCreateRequest({ ...input, ...change }));
+const toGuest = (change: Partial<CreateRequestInput>) =>
+  toGuestSpec(generateCreateRequest({ ...input, ...change }));
 
 describe("the command of a template", () => {
   test("has the image's user and arguments", () => {
-    expect(guestOf({})).toMatchObject({ command: ["serve"], args: ["--all"], user: "app" });
+    expect(toGuest({})).toMatchObject({ command: ["serve"], args: ["--all"], user: "app" });
   });
 
   test("loses the image's arguments with the image's command", () => {
     const request = { ...input.request, container_overrides: { command: ["sh"] } };
-    expect(guestOf({ request })).toMatchObject({ command: ["sh"], args: [], user: "app" });
+    expect(toGuest({ request })).toMatchObject({ command: ["sh"], args: [], user: "app" });
   });
 
   test("keeps user and arguments of a legacy release when it is made again", () => {
     const request = { ...input.request, container_overrides: { command: ["sh"] } };
-    const made = generateCreateRequest({ ...input, request, isFormer: true });
-    expect(guestSpecOf(made)).toMatchObject({ command: ["sh"], args: ["--all"] });
-    expect(guestSpecOf(made)).not.toHaveProperty("user");
-    expect([isFormerRequest(made), isFormerRequest(generateCreateRequest(input))]).toEqual([
+    const made = generateCreateRequest({ ...input, request, isLegacy: true });
+    expect(toGuestSpec(made)).toMatchObject({ command: ["sh"], args: ["--all"] });
+    expect(toGuestSpec(made)).not.toHaveProperty("user");
+    expect([isLegacyRequest(made), isLegacyRequest(generateCreateRequest(input))]).toEqual([
       ...[true, false],
     ]);
-    expect(isFormerRequest(undefined)).toBe(false);
+    expect(isLegacyRequest(undefined)).toBe(false);
   });
 
   test("gets a sandbox's own environment after the template's", () => {
     const request = withEnvironment(generateCreateRequest(input), { A: "2", B: "" });
-    expect(guestSpecOf(request).env).toEqual(["A=1", "A=2", "B="]);
+    expect(toGuestSpec(request).env).toEqual(["A=1", "A=2", "B="]);
   });
 });

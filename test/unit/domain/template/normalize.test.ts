@@ -4,7 +4,7 @@ import {
   createFromImageSchema,
   fingerprintInput,
   generateCreateRequest,
-  guestSpecOf,
+  toGuestSpec,
   isDomain,
   normalizeFromImage,
   parseSizeBytes,
@@ -207,7 +207,7 @@ describe("generated create request", () => {
       },
     });
     expect(made.annotations?.["com.exposed_ports"]).toBe("80:8080");
-    const guest = guestSpecOf(made);
+    const guest = toGuestSpec(made);
     expect(guest.exposedPorts).toEqual([80, 8080, 9]);
     expect(guest).toMatchObject({ command: ["/init"], args: ["serve"], memoryMib: 2_000 });
     expect(guest.env).toEqual(["A=1=2", "PATH=/bin"]);
@@ -220,9 +220,9 @@ describe("generated create request", () => {
 
 describe("the agent's version in the request for a template's sandboxes", () => {
   const KEY = "cube.master.components.envd.version";
-  const told = (agent_version: string, status = "READY") => ({ status, agent_version });
+  const reported = (agent_version: string, status = "READY") => ({ status, agent_version });
   test('"envd version 0.5.11" and "0.5.11" are 0.5.11, stored once', () => {
-    const replicas = [told("none"), told("envd version 0.5.11"), told("0.5.11")];
+    const replicas = [reported("none"), reported("envd version 0.5.11"), reported("0.5.11")];
     const first = withAgentVersion({ annotations: { a: "b" } }, replicas);
     expect(first).toEqual({
       request: { annotations: { a: "b", [KEY]: "0.5.11" } },
@@ -231,10 +231,10 @@ describe("the agent's version in the request for a template's sandboxes", () => 
     expect(withAgentVersion(first.request, replicas).request).toBe(first.request);
   });
   test("is that of the first READY replica; others are returned as differences", () => {
-    const replicas = [told("9.9.9", "FAILED"), told("1.2.3"), told("1.2.4")];
+    const replicas = [reported("9.9.9", "FAILED"), reported("1.2.3"), reported("1.2.4")];
     const { request, differing } = withAgentVersion({}, replicas);
     expect([request.annotations?.[KEY], differing]).toEqual(["1.2.3", ["1.2.4"]]);
     const unchanged = { annotations: {} };
-    expect(withAgentVersion(unchanged, [told("none")]).request).toBe(unchanged);
+    expect(withAgentVersion(unchanged, [reported("none")]).request).toBe(unchanged);
   });
 });

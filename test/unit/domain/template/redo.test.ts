@@ -6,9 +6,9 @@ import {
   giveUpRedo,
   isCounted,
   nextRedoGeneration,
-  redoModeOf,
+  deriveRedoMode,
   redoTargets,
-  resumePhaseOf,
+  chooseResumePhase,
   wantedGeneration,
   type JobPhase,
   type RedoRequest,
@@ -35,14 +35,16 @@ describe("modes", () => {
     [{ distribution_scope: ["a"], failed_only: true }, "FAILED_NODES"],
     [{ redo_mode: "FAILED_NODES", distribution_scope: ["a"] }, "FAILED_NODES"],
   ];
-  test.each(modes)("%j is %s", (request, mode) => expect(redoModeOf(request)).toBe(mode));
+  test.each(modes)("%j is %s", (request, mode) => expect(deriveRedoMode(request)).toBe(mode));
   const wrong: RedoRequest[] = [
     { redo_mode: "NODES" },
     { redo_mode: "ALL", distribution_scope: ["a"] },
     { redo_mode: "ALL", failed_only: true },
   ];
   test.each(wrong)("%j does not go together", (request) => {
-    expect(() => redoModeOf(request)).toThrow(expect.objectContaining({ code: "invalid_request" }));
+    expect(() => deriveRedoMode(request)).toThrow(
+      expect.objectContaining({ code: "invalid_request" }),
+    );
   });
 });
 
@@ -86,19 +88,19 @@ describe("the first phase", () => {
     ["REGISTERING", "SNAPSHOTTING"],
     ["READY", "SNAPSHOTTING"],
   ] satisfies [JobPhase, JobPhase][])("latest phase %s resumes at %s", (phase, resume) => {
-    expect(resumePhaseOf({ phase }, [failed("a", { last_error_phase: "SNAPSHOTTING" })])).toBe(
+    expect(chooseResumePhase({ phase }, [failed("a", { last_error_phase: "SNAPSHOTTING" })])).toBe(
       resume,
     );
   });
   test("is DISTRIBUTING for a READY template whose replica failed there", () => {
     const lost = failed("b", { last_error_phase: "DISTRIBUTING" });
     const snapped = failed("a", { last_error_phase: "SNAPSHOTTING" });
-    expect(resumePhaseOf({ phase: "READY" }, [snapped, lost])).toBe("DISTRIBUTING");
+    expect(chooseResumePhase({ phase: "READY" }, [snapped, lost])).toBe("DISTRIBUTING");
     const kept = replica("a", {
       redo: { generation: 2, phase: "FAILED", last_error_phase: "DISTRIBUTING" },
     });
-    expect(resumePhaseOf({ phase: "READY" }, [kept])).toBe("DISTRIBUTING");
-    expect(resumePhaseOf(undefined, [])).toBe("SNAPSHOTTING");
+    expect(chooseResumePhase({ phase: "READY" }, [kept])).toBe("DISTRIBUTING");
+    expect(chooseResumePhase(undefined, [])).toBe("SNAPSHOTTING");
   });
 });
 
@@ -107,39 +109,47 @@ describe("the record", () => {
   const plan = { jobId: "j2", mode: "NODES", targets: ["b", "c"], generation: 2 } as const;
 
   test("NODES requests a new generation from its nodes, and the present one from others", () => {
-    const asked = applyRedo(template, plan, "now");
-    expect(["a", "b", "c"].map((node) => wantedGeneration(asked, node))).toEqual([1, 2, 2]);
-    expect(asked).toMatchObject({ desired_nodes: ["a", "b", "c"], job_id: "j2", status: "READY" });
-    expect(applyRedo(asked, plan, "now")).toEqual(asked);
-    expect(nextRedoGeneration(asked, [])).toBe(3);
+    const requested = applyRedo(template, plan, "now");
+    expect(["a", "b", "c"].map((node) => wantedGeneration(requested, node))).toEqual([1, 2, 2]);
+    expect(requested).toMatchObject({
+      desired_nodes: ["a", "b", "c"],
+      job_id: "j2",
+      status: "READY",
+    });
+    expect(applyRedo(requested, plan, "now")).toEqual(requested);
+    expect(nextRedoGeneration(requested, [])).toBe(3);
     // A node that failed with a generation does not retry the same one.
     const tried = { node_id: "b", node_ip: "", status: "FAILED", phase: "FAILED" } as const;
-    expect(nextRedoGeneration(asked, [{ ...tried, generation: 5 }])).toBe(6);
+    expect(nextRedoGeneration(requested, [{ ...tried, generation: 5 }])).toBe(6);
     const redo = { generation: 7, phase: "FAILED", error_message: "" } as const;
-    expect(nextRedoGeneration(asked, [{ ...tried, generation: 1, redo }])).toBe(8);
+    expect(nextRedoGeneration(requested, [{ ...tried, generation: 1, redo }])).toBe(8);
   });
   test("ALL includes nodes that are away, and replaces requests to single nodes", () => {
     const before = applyRedo(template, plan, "now");
-    const asked = applyRedo(before, { ...plan, mode: "ALL", targets: ["a"], generation: 3 }, "now");
-    expect(asked.generations).toBeUndefined();
-    expect(["a", "b", "c"].map((node) => wantedGeneration(asked, node))).toEqual([3, 3, 3]);
+    const requested = applyRedo(
+      before,
+      { ...plan, mode: "ALL", targets: ["a"], generation: 3 },
+      "now",
+    );
+    expect(requested.generations).toBeUndefined();
+    expect(["a", "b", "c"].map((node) => wantedGeneration(requested, node))).toEqual([3, 3, 3]);
   });
   test("a FAILED template is PENDING during the redo", () => {
-    const asked = applyRedo({ ...template, status: "FAILED", last_error: "x" }, plan, "now");
-    expect(asked).toMatchObject({ status: "PENDING", last_error: "" });
+    const requested = applyRedo({ ...template, status: "FAILED", last_error: "x" }, plan, "now");
+    expect(requested).toMatchObject({ status: "PENDING", last_error: "" });
   });
   test("a failed redo requests from each node the generation that it still has", () => {
-    const asked = applyRedo(template, plan, "now");
-    const kept = giveUpRedo(asked, [replica("a"), replica("b"), failed("c")], 2);
+    const requested = applyRedo(template, plan, "now");
+    const kept = giveUpRedo(requested, [replica("a"), replica("b"), failed("c")], 2);
     expect(["a", "b", "c"].map((node) => wantedGeneration(kept, node))).toEqual([1, 1, 2]);
     expect(giveUpRedo(template, [replica("a")], undefined)).toBe(template);
   });
   test("replicas in service count, whatever is being made next to them", () => {
-    const asked = applyRedo(template, plan, "now");
+    const requested = applyRedo(template, plan, "now");
     const old = replica("b", { redo: { generation: 2, phase: "SNAPSHOTTING" } });
-    expect(isCounted(asked, old)).toBe(true);
+    expect(isCounted(requested, old)).toBe(true);
     expect(attemptAt(old, 2)?.phase).toBe("SNAPSHOTTING");
     expect(attemptAt(old, 3)).toBeUndefined();
-    expect(isCounted(asked, failed("b"))).toBe(false);
+    expect(isCounted(requested, failed("b"))).toBe(false);
   });
 });

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import {
   assertNothingLost,
   clusterAttention,
-  onlyCopiesOf,
+  findOnlyCopies,
   removalCost,
   type ReplicaStatus,
   type TemplateRecord,
@@ -73,12 +73,12 @@ describe("data that exists on one node only and cannot be made again", () => {
     nodes: Readonly<Record<string, readonly string[]>>,
   ) => ({
     templates,
-    replicasOf: (id: string) =>
+    listReplicas: (id: string) =>
       ["a", "b"].map((node_id) =>
         aReplica({ node_id, status: nodes[id]?.includes(node_id) === true ? "READY" : "FAILED" }),
       ),
-    buildKeyOf: (id: string) => (id === "rfs-committed" ? "commit:committed" : "image"),
-    holdersOf: (id: string) => nodes[id] ?? [],
+    findBuildKey: (id: string) => (id === "rfs-committed" ? "commit:committed" : "image"),
+    listHolders: (id: string) => nodes[id] ?? [],
     imported: new Set(["old-import"]),
   });
 
@@ -91,7 +91,7 @@ describe("data that exists on one node only and cannot be made again", () => {
       template("going", { ...snapshot, status: "DELETING" }),
     ];
     const nodes = { alone: ["a"], twice: ["a", "b"], elsewhere: ["b"], going: ["a"] };
-    const found = onlyCopiesOf("a", sight(templates, nodes));
+    const found = findOnlyCopies("a", sight(templates, nodes));
     expect(found).toEqual([{ kind: "snapshot", template_id: "alone", display_name: "before" }]);
   });
 
@@ -99,9 +99,9 @@ describe("data that exists on one node only and cannot be made again", () => {
     const failed = { status: "FAILED", kept: true } as const;
     const ready = aReplica({ node_id: "a", status: "READY" });
     const idsAt = (nodeId: string, replicas: readonly ReplicaStatus[]) =>
-      onlyCopiesOf(nodeId, {
+      findOnlyCopies(nodeId, {
         ...sight([template("snap-1", snapshot)], {}),
-        replicasOf: () => replicas,
+        listReplicas: () => replicas,
       }).map((one) => one.template_id);
     expect(idsAt("a", [aReplica({ node_id: "a", ...failed })])).toEqual(["snap-1"]);
     expect(idsAt("a", [ready, aReplica({ node_id: "b", ...failed })])).toEqual(["snap-1"]);
@@ -112,10 +112,10 @@ describe("data that exists on one node only and cannot be made again", () => {
     const ids = ["built", "committed", "old-import"];
     const templates = [...ids.map((id) => template(id)), template("new", { imported_at: "now" })];
     const held = Object.fromEntries([...ids, "new"].map((id) => [`rfs-${id}`, ["a"]]));
-    const idsOf = (nodes: Record<string, string[]>) =>
-      onlyCopiesOf("a", sight(templates, nodes)).map((one) => one.template_id);
-    expect(idsOf(held)).toEqual(["committed", "new", "old-import"]);
-    expect(idsOf({ ...held, "rfs-new": ["a", "b"] })).toEqual(["committed", "old-import"]);
+    const listIds = (nodes: Record<string, string[]>) =>
+      findOnlyCopies("a", sight(templates, nodes)).map((one) => one.template_id);
+    expect(listIds(held)).toEqual(["committed", "new", "old-import"]);
+    expect(listIds({ ...held, "rfs-new": ["a", "b"] })).toEqual(["committed", "old-import"]);
   });
 
   test("is listed in the error, with what to do", () => {
@@ -125,11 +125,11 @@ describe("data that exists on one node only and cannot be made again", () => {
       template_id: `snap-${index}`,
       display_name: index === 0 ? "before" : "",
     }));
-    const refusal = () => assertNothingLost("a", copies);
-    expect(refusal).toThrow("only a has snap-0 (before), snap-1, ");
-    expect(refusal).toThrow("snap-19 and 1 more");
-    expect(refusal).toThrow("--accept-data-loss");
-    expect(refusal).toThrow(
+    const rejection = () => assertNothingLost("a", copies);
+    expect(rejection).toThrow("only a has snap-0 (before), snap-1, ");
+    expect(rejection).toThrow("snap-19 and 1 more");
+    expect(rejection).toThrow("--accept-data-loss");
+    expect(rejection).toThrow(
       expect.objectContaining({ code: "data_would_be_lost", meta: { only_copies: copies } }),
     );
   });

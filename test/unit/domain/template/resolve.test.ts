@@ -61,7 +61,7 @@ const choose = (
     selfId: "b",
     ...rest,
   }).node_id;
-const refusal = (work: () => unknown): AppError => {
+const rejection = (work: () => unknown): AppError => {
   try {
     work();
   } catch (error) {
@@ -84,7 +84,7 @@ describe("the selected replica", () => {
   });
   test("does not exist if all READY ones are stale, and the error lists their nodes in order", () => {
     const old = { guest_image_version: "g0" };
-    const error = refusal(() =>
+    const error = rejection(() =>
       choose([replica("c", old), replica("a", old)], [node("a"), node("c")]),
     );
     expect(error.code).toBe("template_stale_needs_redo");
@@ -92,7 +92,7 @@ describe("the selected replica", () => {
     expect(error.message).toContain("[a, c]");
   });
   test("is not on another node if the preferred one is not ready", () => {
-    const error = refusal(() => choose([replica("a")], [node("a")], { preferredNodeId: "z" }));
+    const error = rejection(() => choose([replica("a")], [node("a")], { preferredNodeId: "z" }));
     expect(error.code).toBe("template_has_no_ready_replica");
     expect(error.message).toContain("node z");
   });

@@ -4,10 +4,10 @@ import {
   groupBy,
   limitOfLine,
   lineKey,
-  lineOf,
+  templateLine,
   planRetention,
   policyInForce,
-  retentionOf,
+  readRetention,
   type RetentionPolicy,
   type RetentionSight,
   type TagRecord,
@@ -93,8 +93,8 @@ describe("keeping the last templates", () => {
       made(10, { status: "DELETING" }),
     ];
     expect(going(plan({ keep_last: 1 }, templates))).toEqual(["tpl-1"]);
-    expect(lineOf(templates[0]!)).toBe("r.example:5000/web");
-    expect(lineOf({ image_info: "r.example:5000/web" })).toBe("r.example:5000/web");
+    expect(templateLine(templates[0]!)).toBe("r.example:5000/web");
+    expect(templateLine({ image_info: "r.example:5000/web" })).toBe("r.example:5000/web");
   });
 });
 
@@ -169,9 +169,11 @@ describe("selected templates that stay, and why", () => {
 test("a node's rule is read from the field that its release uses", () => {
   const rule = { keep_last: 2, unused_ttl_ms: 10, grace_ms: 5 };
   const retention = { keep_last: 2, unused_ttl_ms: 10 };
-  expect(retentionOf({ retention_rule: rule })).toEqual({ retention });
-  expect(retentionOf({ retention })).toEqual({ retention });
-  expect(retentionOf({ retention_rule: { ...rule, keep_last: 0, unused_ttl_ms: 0 } })).toEqual({});
+  expect(readRetention({ retention_rule: rule })).toEqual({ retention });
+  expect(readRetention({ retention })).toEqual({ retention });
+  expect(readRetention({ retention_rule: { ...rule, keep_last: 0, unused_ttl_ms: 0 } })).toEqual(
+    {},
+  );
   // An older release only reads `retention`, finds none, and deletes nothing.
   expect(policyInForce([{ retention }, { retention_rule: rule } as never]).keep_last).toBe(0);
   expect(graceInForce([{ retention_rule: rule }, {}])).toBe(5);

@@ -1,6 +1,6 @@
 /** Tests many nodes that want one leadership, on a network where every round trip is slow. */
 import { expect, test } from "vitest";
-import { configOf, SimNode } from "../../../simulation/node.ts";
+import { createConfig, SimNode } from "../../../simulation/node.ts";
 import { NO_FAULTS } from "../../../simulation/simulation.ts";
 import { Network, World } from "../../../simulation/world.ts";
 
@@ -24,7 +24,7 @@ class Claims {
     const slow = { latencyMs: 420, leastLatencyMs: 380, skewMs: 20 };
     this.#world = new World(seed, { ...NO_FAULTS, ...slow });
     const network = new Network(this.#world);
-    const config = configOf(NODES, NODES.slice(0, 5));
+    const config = createConfig(NODES, NODES.slice(0, 5));
     this.#nodes = NODES.map((name) => {
       const peers = () => this.#nodes;
       const hear = this.#hear;
@@ -59,7 +59,9 @@ class Claims {
     const untilMs = this.#world.now + 8 * TERM_MS;
     for (;;) {
       await this.run(100);
-      const leading = this.#nodes.find(({ life }) => life?.leadership.lease(ID) !== undefined);
+      const leading = this.#nodes.find(
+        ({ incarnation: life }) => life?.leadership.lease(ID) !== undefined,
+      );
       if (leading !== undefined) return leading.name;
       if (this.#world.now > untilMs) throw new Error("nobody leads");
     }
@@ -72,7 +74,9 @@ class Claims {
 
   /** The number of requests that voters have refused. */
   refused(): number {
-    const served = this.#nodes.map(({ life }) => life?.registers.counts().served ?? {});
+    const served = this.#nodes.map(
+      ({ incarnation: life }) => life?.registers.counts().served ?? {},
+    );
     return served
       .flatMap((counts) => Object.entries(counts))
       .reduce((sum, [what, count]) => (what.endsWith(":refused") ? sum + count : sum), 0);

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import {
   CLUSTER,
-  CLUSTER_CHORES,
+  CLUSTER_MAINTENANCE,
   type Entry,
   type LeaderRecord,
   type SessionRecord,
@@ -59,7 +59,7 @@ test("drops leaderships without template or jobs once no node can rely on them",
     "leader/kept": leader("kept", "b", true),
     "leader/being-made": leader("being-made", "b", true),
     "leader/held": leader("held", "b"),
-    [`leader/${CLUSTER_CHORES}`]: leader(CLUSTER_CHORES, "b", true),
+    [`leader/${CLUSTER_MAINTENANCE}`]: leader(CLUSTER_MAINTENANCE, "b", true),
   });
   expect(leftovers.isAny()).toBe(false);
   held.delete("job/j");
@@ -73,7 +73,7 @@ test("drops leaderships without template or jobs once no node can rely on them",
   await leftovers.drop();
   expect([...held.keys()].filter((key) => key.startsWith("leader/"))).toEqual([
     "leader/kept",
-    `leader/${CLUSTER_CHORES}`,
+    `leader/${CLUSTER_MAINTENANCE}`,
   ]);
   expect(leftovers.isAny()).toBe(false);
 });

@@ -1,6 +1,6 @@
 /** Tests which addresses a host with many interfaces publishes, and how often. */
 import { expect, test } from "vitest";
-import { addressToDial, addressesToTell } from "../../../../src/gossip/members/addresses.ts";
+import { addressToDial, addressesToPublish } from "../../../../src/gossip/members/addresses.ts";
 import { MemberNet } from "../../../support/members.ts";
 
 const at = (host: string) => `/ip4/${host}/tcp/7331`;
@@ -10,10 +10,10 @@ const many = (from: number) =>
 
 test("publishes the host's own interfaces, and loopback only when there is no other", () => {
   const own = [at("127.0.0.1"), at("10.0.0.7"), "/ip6/::1/tcp/7331", ...many(0)];
-  const told = addressesToTell(own);
-  expect(told[0]).toBe(at("10.0.0.7"));
-  expect(told).toHaveLength(8);
-  expect(addressesToTell([at("127.0.0.1")])).toEqual([at("127.0.0.1")]);
+  const reported = addressesToPublish(own);
+  expect(reported[0]).toBe(at("10.0.0.7"));
+  expect(reported).toHaveLength(8);
+  expect(addressesToPublish([at("127.0.0.1")])).toEqual([at("127.0.0.1")]);
 });
 
 test("a host with more addresses than its record holds can found and join a cluster", async () => {
@@ -60,8 +60,8 @@ test.each([
   ["[fd00::7]:7000", "/ip6/fd00::7/tcp/7000"],
   ["/dns4/host-2/tcp/7000", "/dns/host-2/tcp/7000"],
   ["/ip4/10.0.0.7/tcp/7000/p2p/12D3KooW", "/ip4/10.0.0.7/tcp/7000"],
-])("%s is dialled at %s", (place, address) => {
-  expect(addressToDial(place)).toBe(address);
+])("%s is dialled at %s", (input, address) => {
+  expect(addressToDial(input)).toBe(address);
 });
 
 test.each([
@@ -73,6 +73,6 @@ test.each([
   "http://host:7331",
   "[host",
   "/ip4/10.0.0.7",
-])("'%s' is not the address of a member", (place) => {
-  expect(() => addressToDial(place)).toThrow("is not an address");
+])("'%s' is not the address of a member", (input) => {
+  expect(() => addressToDial(input)).toThrow("is not an address");
 });

@@ -31,10 +31,10 @@ function setUp() {
     };
     const hello = createHello({ ...deps, transport, bootId: name, isInDoubt: () => isInDoubt });
     transport.handle("join", async (_from, body) =>
-      sent(await hello.answer(name === "a" ? "pb" : "pa", JSON.parse(text(body)) as never)),
+      sent(await hello.respond(name === "a" ? "pb" : "pa", JSON.parse(text(body)) as never)),
     );
     const say = async () => {
-      const verdict = hello.ask("pa", { timeoutMs: 4_000 }).then(
+      const verdict = hello.request("pa", { timeoutMs: 4_000 }).then(
         () => "well",
         (error: unknown) => {
           if (!isAppError(error, "identity_copied")) throw error;
@@ -78,7 +78,7 @@ test.each([
   const next = await start("next");
   connected.splice(0, 2, ...open);
   expect(await next.say()).toBe("well");
-  const late = a.hello.answer("pb", { v: 1, type: "hello", cluster_id: "c1", boot_id: "b" });
+  const late = a.hello.respond("pb", { v: 1, type: "hello", cluster_id: "c1", boot_id: "b" });
   await net.line.run(5_000);
   await late;
   expect(await next.say()).toBe("well");
@@ -163,33 +163,36 @@ test("daemons of an earlier version are judged by the order of their connections
 
 test("a member that has not entered its cluster yet is not in another one", async () => {
   const { net, a, clusters } = setUp();
-  const ask = async () => {
-    const asked = a.hello.ask("pb", { timeoutMs: 1_000 }).catch((error: unknown) => error);
+  const request = async () => {
+    const requested = a.hello.request("pb", { timeoutMs: 1_000 }).catch((error: unknown) => error);
     await net.line.run(1_000);
-    return asked;
+    return requested;
   };
   clusters["b"] = undefined;
-  expect(await ask()).toMatchObject({ code: "peer_unreachable" });
+  expect(await request()).toMatchObject({ code: "peer_unreachable" });
   clusters["b"] = "c2";
-  expect(await ask()).toMatchObject({ code: "cluster_mismatch" });
+  expect(await request()).toMatchObject({ code: "cluster_mismatch" });
 });
 
 test("clocks an hour apart are noticed by both sides of a hello", async () => {
   const { net, a, b, heard } = setUp();
   b.parts.clock.skewMs = 3_600_000;
-  const asked = b.hello.ask("pa", { timeoutMs: 1_000 }).then(
+  const requested = b.hello.request("pa", { timeoutMs: 1_000 }).then(
     () => undefined,
     (error: unknown) => error,
   );
   await net.line.run(1_000);
-  expect(await asked).toMatchObject({ code: "clock_skew", meta: { difference_ms: -3_600_005 } });
+  expect(await requested).toMatchObject({
+    code: "clock_skew",
+    meta: { difference_ms: -3_600_005 },
+  });
   expect(heard).toEqual(["clock_skew"]);
   b.parts.clock.skewMs = 0;
-  const again = b.hello.ask("pa", { timeoutMs: 1_000 });
+  const again = b.hello.request("pa", { timeoutMs: 1_000 });
   await net.line.run(1_000);
   expect((await again).status).toBe("member");
   expect(heard).toEqual(["clock_skew", undefined]);
-  expect(a.parts.members.nodeOf("pb")).toBe("b");
+  expect(a.parts.members.findNode("pb")).toBe("b");
 });
 
 test("a warning is listed until it is cleared, and logged at most once a minute", async () => {

@@ -61,9 +61,9 @@ async function detector(size: number) {
   /** The incarnation that n0 reports when it is probed. */
   const incarnation = async () => {
     const body = encode({ incarnation: 0, claims: [] });
-    const answer = stubs.get("n1")?.request("pn0", "probe", body, { timeoutMs: 500 });
+    const response = stubs.get("n1")?.request("pn0", "probe", body, { timeoutMs: 500 });
     await net.line.run(20);
-    return decode((await answer) ?? new Uint8Array()).incarnation ?? -1;
+    return decode((await response) ?? new Uint8Array()).incarnation ?? -1;
   };
   const cut = (node: string) => {
     net.cut.add(`pn0>p${node}`);
@@ -101,7 +101,7 @@ test("a claim with an impossible incarnation is ignored", async () => {
   await say("n1", "n0", "dead", 2 ** 48);
   expect(await incarnation()).toBe(before);
   await say("n1", "n2", "dead", 2 ** 48);
-  expect(liveness.stateOf("n2")).toBe("alive");
+  expect(liveness.getState("n2")).toBe("alive");
 });
 
 test("a refutation survives a restart: the next start has a higher incarnation", async () => {
@@ -122,11 +122,11 @@ test("only a higher incarnation ends a suspicion and prevents the declaration", 
   world.cut(suspect);
   const witness = suspect === "n1" ? "n2" : "n1";
   await say(witness, suspect, "suspect", 0);
-  expect(liveness.stateOf(suspect)).toBe("suspect");
+  expect(liveness.getState(suspect)).toBe("suspect");
   await say(witness, suspect, "alive", 0, suspect);
-  expect(liveness.stateOf(suspect)).toBe("suspect");
+  expect(liveness.getState(suspect)).toBe("suspect");
   await say(witness, suspect, "alive", 1, suspect);
-  expect(liveness.stateOf(suspect)).toBe("alive");
+  expect(liveness.getState(suspect)).toBe("alive");
   await net.line.run(12_000);
   expect(states.filter(([node, state]) => node === suspect && state === "dead")).toEqual([]);
 });
@@ -138,11 +138,11 @@ test("a dead node returns only with a higher incarnation, also through others", 
   world.cut(gone);
   const witness = gone === "n1" ? "n2" : "n1";
   await say(witness, gone, "dead", 3);
-  expect(liveness.stateOf(gone)).toBe("dead");
+  expect(liveness.getState(gone)).toBe("dead");
   await say(witness, gone, "alive", 3, gone);
-  expect(liveness.stateOf(gone)).toBe("dead");
+  expect(liveness.getState(gone)).toBe("dead");
   await say(witness, gone, "alive", 4, gone);
-  expect(liveness.stateOf(gone)).toBe("alive");
+  expect(liveness.getState(gone)).toBe("alive");
 });
 
 test.each([
@@ -179,7 +179,7 @@ test("a node that slept gives its suspects the whole time again", async () => {
   await net.line.run(60_000);
   deps.clock.thaw();
   await net.line.run(2_000);
-  expect(liveness.stateOf(suspect)).toBe("suspect");
+  expect(liveness.getState(suspect)).toBe("suspect");
   await say(witness, suspect, "alive", 1, suspect);
   await net.line.run(12_000);
   expect(states.filter(([, state]) => state === "dead")).toEqual([]);
@@ -191,9 +191,9 @@ test("a node that slept during a probe accuses nobody because of it", async () =
   await net.line.run(9_000);
   world.cut("n1");
   const before = probed.length;
-  const isAsked = () => probed.slice(before).some(({ message }) => message.target === "n1");
-  for (let ms = 0; ms < 10_000 && !isAsked(); ms++) await net.line.run(1);
-  expect(isAsked()).toBe(true);
+  const isProbed = () => probed.slice(before).some(({ message }) => message.target === "n1");
+  for (let ms = 0; ms < 10_000 && !isProbed(); ms++) await net.line.run(1);
+  expect(isProbed()).toBe(true);
   // The helpers got the requests, but their responses are lost while the node sleeps.
   deps.clock.frozen = true;
   net.down.add("pn0");

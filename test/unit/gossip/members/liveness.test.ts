@@ -12,7 +12,7 @@ async function cluster(size: number) {
   for (const { liveness } of hosts) liveness.start();
   await net.line.run(8_000);
   const states = (node: string) =>
-    hosts.filter((host) => host.parts.members.self !== node).map((h) => h.liveness.stateOf(node));
+    hosts.filter((host) => host.parts.members.self !== node).map((h) => h.liveness.getState(node));
   return { net, hosts, states };
 }
 

@@ -8,17 +8,17 @@ import { quietLog } from "../../../support/p2p.ts";
 
 const ROUND_MS = 20_000;
 
-function setUp(peers: readonly string[], isProven = true, first: Record<string, AppError> = {}) {
+function setUp(peers: readonly string[], isVerified = true, first: Record<string, AppError> = {}) {
   const copies: string[] = [];
   const identity = {
-    isProven: () => isProven,
-    prove: async () => void (isProven = true),
+    isVerified: () => isVerified,
+    markVerified: async () => void (isVerified = true),
   };
   const line = new Timeline();
   const clock = new HostClock(line);
   const warnings = createWarnings({ clock, log: quietLog });
-  const answers = new Map(Object.entries(first));
-  const asked: string[] = [];
+  const responses = new Map(Object.entries(first));
+  const contacted: string[] = [];
   const welcome = createWelcome({
     clock,
     log: quietLog,
@@ -26,7 +26,7 @@ function setUp(peers: readonly string[], isProven = true, first: Record<string, 
     random: { bytes: (count: number) => new Uint8Array(count) },
     members: {
       self: "me",
-      nodeOf: (peer: string) => `node-${peer}`,
+      findNode: (peer: string) => `node-${peer}`,
       has: () => true,
       config: () => undefined,
       onChange: () => () => undefined,
@@ -40,8 +40,8 @@ function setUp(peers: readonly string[], isProven = true, first: Record<string, 
     admission: {
       onHello: () => () => undefined,
       hello: async (peer: string) => {
-        asked.push(peer);
-        const error = answers.get(peer);
+        contacted.push(peer);
+        const error = responses.get(peer);
         if (error !== undefined) throw error;
       },
     },
@@ -50,58 +50,58 @@ function setUp(peers: readonly string[], isProven = true, first: Record<string, 
     identity,
   } as unknown as WelcomeDeps);
   welcome.start();
-  return { line, warnings, answers, asked, welcome, copies, identity };
+  return { line, warnings, responses, contacted, welcome, copies, identity };
 }
 
 test("the start sends a hello to all connected peers, and each round to a random one", async () => {
-  const { line, asked, welcome } = setUp(["a", "b", "c"]);
-  expect(asked.splice(0)).toEqual(["a", "b", "c"]);
+  const { line, contacted, welcome } = setUp(["a", "b", "c"]);
+  expect(contacted.splice(0)).toEqual(["a", "b", "c"]);
   await line.run(2 * ROUND_MS + 2_000);
-  expect(asked).toEqual(["a", "a"]);
+  expect(contacted).toEqual(["a", "a"]);
   welcome.stop();
 });
 
 test("a peer with a problem gets a hello in each round until the problem is gone", async () => {
-  const { line, warnings, answers, asked, welcome } = setUp(["a", "b", "c"]);
+  const { line, warnings, responses, contacted, welcome } = setUp(["a", "b", "c"]);
   await line.run(1);
-  asked.length = 0;
+  contacted.length = 0;
   const skew = { code: "clock_skew", node_id: "node-c", detail: "", advice: "" } as const;
   warnings.raise("asked node-c", skew);
-  answers.set("c", new AppError("clock_skew", "the clocks are 7200 s apart"));
+  responses.set("c", new AppError("clock_skew", "the clocks are 7200 s apart"));
   await line.run(ROUND_MS + 2_000);
-  expect(asked).toEqual(["c", "a"]);
+  expect(contacted).toEqual(["c", "a"]);
   expect(warnings.list()).toMatchObject([{ code: "clock_skew", node_id: "node-c" }]);
-  answers.clear();
+  responses.clear();
   await line.run(ROUND_MS);
   expect(warnings.list()).toEqual([]);
   await line.run(ROUND_MS);
-  expect(asked).toEqual(["c", "a", "c", "a", "a"]);
+  expect(contacted).toEqual(["c", "a", "c", "a", "a"]);
   welcome.stop();
 });
 
 test("a node that may run twice sends hellos to all peers until one responds", async () => {
   const away = new AppError("peer_unreachable");
   const set = setUp(["a", "b"], false, { a: away, b: away });
-  const { line, answers, asked, welcome, copies, identity } = set;
+  const { line, responses, contacted, welcome, copies, identity } = set;
   await line.run(1);
-  expect(asked).toEqual(["a", "b"]);
+  expect(contacted).toEqual(["a", "b"]);
   await line.run(7_000);
-  expect(asked).toEqual(["a", "b", "a", "b"]);
-  expect(identity.isProven()).toBe(false);
+  expect(contacted).toEqual(["a", "b", "a", "b"]);
+  expect(identity.isVerified()).toBe(false);
   // The peer's clock differs, but it has compared the identities.
-  answers.set("a", new AppError("clock_skew"));
+  responses.set("a", new AppError("clock_skew"));
   await line.run(7_000);
-  expect(identity.isProven()).toBe(true);
+  expect(identity.isVerified()).toBe(true);
   expect(copies).toEqual([]);
   welcome.stop();
 });
 
 test("of two daemons with one identity, the one at a new location stops", async () => {
   const conflict = new AppError("identity_copied", "two", { meta: { newcomer: false } });
-  for (const isProven of [true, false]) {
-    const { line, welcome, copies } = setUp(["a"], isProven, { a: conflict });
+  for (const isVerified of [true, false]) {
+    const { line, welcome, copies } = setUp(["a"], isVerified, { a: conflict });
     await line.run(ROUND_MS + 2_000);
-    expect(copies.includes("identity_copied")).toBe(!isProven);
+    expect(copies.includes("identity_copied")).toBe(!isVerified);
     welcome.stop();
   }
 });

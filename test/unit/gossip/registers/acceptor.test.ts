@@ -6,7 +6,7 @@ import { memorySettings } from "../../../support/fake-net-membership.ts";
 import { realClock } from "../../../support/real-clock.ts";
 import { openMemoryCatalog } from "../../../support/snapshot-node.ts";
 
-const lives = {
+const incarnations = {
   step: () => ({ write: { table: "setting", key: "voter.lives" } as const, done: () => undefined }),
 };
 
@@ -28,13 +28,13 @@ test("a voter that cannot write refuses requests without reading its registers a
     },
     health: () => ({ writable: false, reason: "the disk is full", entries: 0 }),
   };
-  const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, lives);
+  const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, incarnations);
   await acceptor.load();
   await acceptor.install({ number: 1, nodes: ["a"], previous: [] });
   await acceptor.activate(1, []);
   for (let turn = 0; turn < 3; turn++) {
-    const asked = acceptor.perform(1, [{ k: "template/one", p: [1, "a"] }]);
-    await expect(asked).rejects.toMatchObject({ code: "catalog_degraded" });
+    const requested = acceptor.perform(1, [{ k: "template/one", p: [1, "a"] }]);
+    await expect(requested).rejects.toMatchObject({ code: "catalog_degraded" });
   }
   expect(readings).toBe(1);
 });
@@ -42,20 +42,20 @@ test("a voter that cannot write refuses requests without reading its registers a
 test("a voter that took over only some registers does not serve, and continues after a restart", async () => {
   const catalog = await openMemoryCatalog();
   const start = async () => {
-    const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, lives);
+    const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, incarnations);
     await acceptor.load();
     await acceptor.install({ number: 2, nodes: ["a", "b"], previous: ["b"] });
     return acceptor;
   };
   const ballot = { counter: 7, node: "b" };
   const numbers = Array.from({ length: 500 }, (_, at) => at);
-  const rowOf = (at: number, isBare: boolean) => ({
+  const readRow = (at: number, isBare: boolean) => ({
     promised: ballot,
     accepted: { ballot, version: 1, value: { at } },
     isBare,
   });
   const dump = (bare?: number) =>
-    new Map(numbers.map((at) => [`job/${at}`, rowOf(at, at === bare)]));
+    new Map(numbers.map((at) => [`job/${at}`, readRow(at, at === bare)]));
   await expect((await start()).activate(2, [dump(499)])).rejects.toThrow("job/499 is missing");
   const second = await start();
   expect([second.row("job/0").accepted.version, second.isServing(2)]).toEqual([1, false]);

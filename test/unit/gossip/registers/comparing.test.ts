@@ -5,28 +5,28 @@ import { expect, test } from "vitest";
 import type { VoterConfig } from "../../../../src/domain/index.ts";
 import { Comparing } from "../../../../src/gossip/registers/comparing.ts";
 import { VoteGate } from "../../../../src/gossip/registers/gate.ts";
-import { Lives, type Life } from "../../../../src/gossip/registers/incarnations.ts";
+import { Incarnations, type Incarnation } from "../../../../src/gossip/registers/incarnations.ts";
 import { MemberNet } from "../../../support/members.ts";
 
 test("a start is soon reported to a voter that was compared before it was durable", async () => {
   const net = new MemberNet();
   const { catalog, clock, log, config } = await net.found("a");
   const voters: VoterConfig = { ...config().voters, nodes: ["a", "b"] };
-  const told: (Life | undefined)[] = [];
+  const reported: (Incarnation | undefined)[] = [];
   const never = () => () => undefined;
   const comparing = new Comparing({
     clock,
     log,
     gate: new VoteGate(clock),
-    lives: new Lives(catalog, clock, "new"),
-    members: { self: "a", peerOf: () => "pb", nodeOf: () => "b", onChange: never },
+    incarnations: new Incarnations(catalog, clock, "new"),
+    members: { self: "a", findPeer: () => "pb", findNode: () => "b", onChange: never },
     transport: { onConnection: never },
     isUp: () => true,
     restored: () => [],
     voters: () => voters,
     onForgotten: () => undefined,
-    async ask(_voter, { life }) {
-      told.push(life);
+    async request(_voter, { life }) {
+      reported.push(life);
       await clock.sleep(200);
       return { v: 1, served: false };
     },
@@ -36,5 +36,5 @@ test("a start is soon reported to a voter that was compared before it was durabl
   for (let ms = 0; ms < 5_000; ms += 50) await net.line.run(50);
   comparing.stop();
   await net.stop();
-  expect(told).toEqual([undefined, ["new", 1]]);
+  expect(reported).toEqual([undefined, ["new", 1]]);
 });

@@ -10,7 +10,7 @@ test("a node that must be compared first votes after another voter has responded
   net.down.add("pa");
   const again = await net.host("b", b.database);
   const gate = again.cluster.voteGate;
-  gate.holdUntilCompared("the folder was moved");
+  gate.closeUntilCompared("the folder was moved");
   net.down.delete("pb");
   await net.start(again);
   await net.line.run(10_000);
@@ -37,7 +37,7 @@ test("a node does not vote until every hold on its gate is released", async () =
     );
   await write("before");
   const gate = b.cluster.voteGate;
-  const release = [gate.hold("the folder was moved"), gate.hold("it is looked at")];
+  const release = [gate.close("the folder was moved"), gate.close("it is looked at")];
   await expect(write("meanwhile")).rejects.toMatchObject({ code: "no_quorum" });
   release[0]?.();
   expect(gate.reasons()).toEqual(["it is looked at"]);

@@ -8,17 +8,17 @@ import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
 const voters = { number: 1, nodes: ["n0", "n1", "n2"], previous: [] };
 const TIMEOUT_MS = 5_000;
 
-type Answer = ProposerDeps["ask"];
-const never: Answer = () => new Promise(() => undefined);
-const agrees: Answer = async () => ({ ok: true });
-const unreachable: Answer = async () => {
+type VoterResponse = ProposerDeps["request"];
+const never: VoterResponse = () => new Promise(() => undefined);
+const agrees: VoterResponse = async () => ({ ok: true });
+const unreachable: VoterResponse = async () => {
   throw new AppError("peer_unreachable", "no such host");
 };
-const outbid: Answer = async () => ({ ok: false, promised: [9, "n9"] });
-const busy: Answer = async () => undefined;
+const outbid: VoterResponse = async () => ({ ok: false, promised: [9, "n9"] });
+const busy: VoterResponse = async () => undefined;
 
 /** Updates one register at voters that respond as given in `answers`. */
-async function update(answers: Record<string, Answer>, isNew = false) {
+async function update(responses: Record<string, VoterResponse>, isNew = false) {
   const net = new Net();
   const { clock, random } = hostDeps(net, "n0", voters.nodes);
   const proposer = new Proposer({
@@ -28,7 +28,7 @@ async function update(answers: Record<string, Answer>, isNew = false) {
     voters: () => voters,
     votersIn: () => undefined,
     learn: async () => undefined,
-    ask: (voter, ...rest) => (answers[voter] ?? never)(voter, ...rest),
+    request: (voter, ...rest) => (responses[voter] ?? never)(voter, ...rest),
   });
   const untilMs = clock.monotonic() + TIMEOUT_MS;
   const result = proposer
@@ -46,16 +46,16 @@ test("two of three voters are enough", async () => {
 test("a new register is written without a prepare phase, unless that is refused", async () => {
   const steps: string[] = [];
   const noted =
-    (answer: Answer): Answer =>
+    (response: VoterResponse): VoterResponse =>
     (voter, config, operation) => {
       steps.push(operation.a === undefined ? "prepare" : "accept");
-      return answer(voter, config, operation);
+      return response(voter, config, operation);
     };
-  const all = (answer: Answer) => ({ n0: answer, n1: answer, n2: answer });
+  const all = (response: VoterResponse) => ({ n0: response, n1: response, n2: response });
   expect(await update(all(noted(agrees)), true)).toMatchObject({ value: { name: "one" } });
   expect(steps).toEqual(["accept", "accept", "accept"]);
   steps.length = 0;
-  const notFirst: Answer = async (_voter, _config, { a }) => ({ ok: a?.b[0] !== 1 });
+  const notFirst: VoterResponse = async (_voter, _config, { a }) => ({ ok: a?.b[0] !== 1 });
   expect(await update(all(noted(notFirst)), true)).toMatchObject({ value: { name: "one" } });
   expect(steps.slice(3)).toEqual([...Array(3).fill("prepare"), ...Array(3).fill("accept")]);
 });
@@ -81,8 +81,9 @@ test("a voter that responds but refuses is not listed as silent", async () => {
 });
 
 test("a voter that stops responding during an update is named", async () => {
-  let asked = 0;
-  const dies: Answer = async (...rest) => (++asked > 2 ? unreachable(...rest) : outbid(...rest));
+  let requested = 0;
+  const dies: VoterResponse = async (...rest) =>
+    ++requested > 2 ? unreachable(...rest) : outbid(...rest);
   const error = await update({ n0: agrees, n1: dies, n2: unreachable });
   expect(error).toMatchObject({ code: "no_quorum", meta: { silent: ["n1", "n2"] } });
 });
@@ -98,7 +99,7 @@ test("a written value is kept for as long as a promise is valid, and no longer",
     voters: () => voters,
     votersIn: () => undefined,
     learn: async () => undefined,
-    ask: agrees,
+    request: agrees,
   });
   const write = async (key: string) => {
     const value = { name: key };

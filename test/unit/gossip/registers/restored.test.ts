@@ -1,6 +1,6 @@
 /** Tests voters whose disk is restored from an older copy, and voters that only seem to be. */
 import { afterEach, expect, test } from "vitest";
-import { CLUSTER, majorityOf, type Entry } from "../../../../src/domain/index.ts";
+import { CLUSTER, majoritySize, type Entry } from "../../../../src/domain/index.ts";
 import { MemberNet, type Member } from "../../../support/members.ts";
 import { templateValue } from "../../../support/storage.ts";
 
@@ -57,7 +57,7 @@ async function forget(members: Member[], copied: "stopped" | "running"): Promise
     // An idle voter publishes its state once a minute.
     await net.line.run(70_000);
   }
-  const away = members.slice(1, members.length - majorityOf(members.length) + 1);
+  const away = members.slice(1, members.length - majoritySize(members.length) + 1);
   for (const one of away) net.down.add(`p${one.name}`);
   await write(at(members, 0), "kept", "7");
   await net.halt(member);
@@ -139,8 +139,8 @@ function speakAsBefore(name: string): void {
     if (handler === undefined) continue;
     handlers.set("register", async (from, body) => {
       if (from !== `p${name}` && peer !== `p${name}`) return handler(from, body);
-      const answer = await handler(from, pick(body, ["v", "voters", "ops", "dump"]));
-      return pick(answer, ["v", "voters", "served", "results", "rows", "next"]);
+      const response = await handler(from, pick(body, ["v", "voters", "ops", "dump"]));
+      return pick(response, ["v", "voters", "served", "results", "rows", "next"]);
     });
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Acceptor } from "../../../../src/gossip/registers/acceptor.ts";
-import { Lives } from "../../../../src/gossip/registers/incarnations.ts";
+import { Incarnations } from "../../../../src/gossip/registers/incarnations.ts";
 import { together } from "../../../../src/gossip/registers/together.ts";
 import { openMemoryCatalog } from "../../../support/snapshot-node.ts";
 import { realClock } from "../../../support/storage.ts";
@@ -19,8 +19,8 @@ test("two voters that have not been compared do not count together", () => {
 test("a voter refuses ballots below its raised floor, also after a restart", async () => {
   const catalog = await openMemoryCatalog();
   const open = async () => {
-    const lives = new Lives(catalog, realClock, "one");
-    const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, lives);
+    const incarnations = new Incarnations(catalog, realClock, "one");
+    const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, incarnations);
     await acceptor.load();
     return acceptor;
   };

@@ -1,7 +1,7 @@
 /** Tests the traffic when the voters change. All writes wait for it. */
 import { expect, test } from "vitest";
 import { CONFIG_ID } from "../../../../src/domain/index.ts";
-import { configOf, SimNode } from "../../../simulation/node.ts";
+import { createConfig, SimNode } from "../../../simulation/node.ts";
 import { NO_FAULTS } from "../../../simulation/simulation.ts";
 import { Network, World } from "../../../simulation/world.ts";
 
@@ -14,7 +14,7 @@ const VALUE = "of-a-record";
 test("a voter requests only values that it lacks, and each once", async () => {
   const world = new World(1, { ...NO_FAULTS, skewMs: 20 });
   const network = new Network(world);
-  const config = configOf(NAMES, NAMES.slice(0, 3));
+  const config = createConfig(NAMES, NAMES.slice(0, 3));
   /** The number of values received in responses, by the requesting node. */
   const fetched = new Map<string, number>();
   const open = network.transport.bind(network);
@@ -23,11 +23,11 @@ test("a voter requests only values that it lacks, and each once", async () => {
     return {
       ...transport,
       request: async (to, protocol, body, options) => {
-        const answer = await transport.request(to, protocol, body, options);
-        const { rows = [] } = JSON.parse(Buffer.from(answer).toString()) as { rows?: unknown[] };
+        const response = await transport.request(to, protocol, body, options);
+        const { rows = [] } = JSON.parse(Buffer.from(response).toString()) as { rows?: unknown[] };
         const values = protocol === "register" ? JSON.stringify(rows).split(VALUE).length - 1 : 0;
         fetched.set(host.name, (fetched.get(host.name) ?? 0) + values);
-        return answer;
+        return response;
       },
     };
   };
@@ -43,7 +43,7 @@ test("a voter requests only values that it lacks, and each once", async () => {
       ),
   );
   for (const node of nodes) await node.start(() => undefined);
-  const registers = nodes[0]?.life?.registers;
+  const registers = nodes[0]?.incarnation?.registers;
   if (registers === undefined) throw new Error("the node did not start");
   const run = () => world.runUntil(world.now + 5_000, () => undefined);
   for (let index = 0; index < REGISTERS; index++) {
@@ -64,7 +64,7 @@ test("a voter requests only values that it lacks, and each once", async () => {
     return { ...current, voters: { number: 2, nodes: NAMES, previous } };
   });
   await run();
-  const active = nodes.map(({ life }) => life?.registers.status());
+  const active = nodes.map(({ incarnation: life }) => life?.registers.status());
   expect(active).toEqual(NAMES.map(() => ({ number: 2, active: true })));
   expect(Object.fromEntries(fetched)).toEqual({ a: 0, b: 0, c: 0, d: REGISTERS });
   const read = registers.read("leader", "r7");

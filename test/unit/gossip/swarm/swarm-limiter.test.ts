@@ -41,10 +41,10 @@ describe("the rate limiter", () => {
     const { clock, advance } = steppedClock();
     const limiter = new Limiter(clock, 1_000_000);
     const got = new Map<string, number>();
-    const ask = (lane: string, bytes: number) =>
-      void limiter.take(lane, bytes).then(() => got.set(lane, (got.get(lane) ?? 0) + bytes));
-    for (let i = 0; i < 400; i++) ask("greedy", 10_000);
-    for (let i = 0; i < 40; i++) ask("modest", 10_000);
+    const request = (queue: string, bytes: number) =>
+      void limiter.take(queue, bytes).then(() => got.set(queue, (got.get(queue) ?? 0) + bytes));
+    for (let i = 0; i < 400; i++) request("greedy", 10_000);
+    for (let i = 0; i < 40; i++) request("modest", 10_000);
     await advance(500);
     const [greedy = 0, modest = 0] = [got.get("greedy"), got.get("modest")];
     expect(greedy + modest).toBeGreaterThanOrEqual(500_000);
@@ -58,8 +58,8 @@ describe("the rate limiter", () => {
     const { clock, advance, stall } = steppedClock();
     const limiter = new Limiter(clock, 1_000_000);
     let got = 0;
-    const ask = () => void limiter.take("a", 10_000).then(() => (got += 10_000));
-    for (let i = 0; i < 400; i++) ask();
+    const request = () => void limiter.take("a", 10_000).then(() => (got += 10_000));
+    for (let i = 0; i < 400; i++) request();
     for (let turn = 0; turn < 10; turn++) {
       stall(200);
       await advance(1);
@@ -69,7 +69,7 @@ describe("the rate limiter", () => {
     await advance(5_000);
     stall(60_000);
     got = 0;
-    for (let i = 0; i < 400; i++) ask();
+    for (let i = 0; i < 400; i++) request();
     await advance(0);
     expect(got).toBeLessThanOrEqual(60_000);
   });

@@ -13,7 +13,7 @@ function withHolders(names: readonly string[], up: (nodeId: string) => boolean =
 }
 
 const missingAll = () => new LackingChunks(new Bitfield(CHUNKS));
-const tell = (neighbours: Neighbours, nodeId: string, have: number[]) => {
+const report = (neighbours: Neighbours, nodeId: string, have: number[]) => {
   const bits = new Bitfield(CHUNKS);
   for (const index of have) bits.set(index);
   const part = { complete: false, log: nodeId, cursor: 0 };
@@ -29,7 +29,7 @@ describe("the neighbours of a download", () => {
     // No neighbour has reported its chunks yet, so all stay.
     neighbours.meet(missingAll());
     expect(neighbours.get("n16")).toBeUndefined();
-    for (const { nodeId } of neighbours) tell(neighbours, nodeId, nodeId === "n3" ? [] : [1]);
+    for (const { nodeId } of neighbours) report(neighbours, nodeId, nodeId === "n3" ? [] : [1]);
     neighbours.meet(missingAll());
     expect([...neighbours]).toHaveLength(16);
     expect(neighbours.get("n3")).toBeUndefined();
@@ -42,7 +42,7 @@ describe("the neighbours of a download", () => {
     const missing = missingAll();
     neighbours.meet(missing);
     expect(neighbours.isAnyWithin(missing)).toBe(false);
-    tell(neighbours, "a", [2]);
+    report(neighbours, "a", [2]);
     expect(neighbours.isAnyWithin(missing)).toBe(true);
     up = false;
     expect(neighbours.isAnyWithin(missing)).toBe(false);

@@ -4,7 +4,7 @@ import {
   AWHILE,
   ReplicaNet,
   bulky,
-  idsOf,
+  listIds,
   replicaEntry,
   templateEntry,
   templates,
@@ -20,7 +20,7 @@ async function cluster(size: number, options: { rounds?: boolean } = {}) {
   const nodes: Replica[] = [];
   for (const name of names) nodes.push(await net.open(name, options));
   await net.line.run(AWHILE);
-  for (const node of nodes) node.forgetQuestions();
+  for (const node of nodes) node.clearRequests();
   return { net, nodes: nodes as [Replica, Replica, Replica, ...Replica[]] };
 }
 
@@ -35,7 +35,7 @@ test("concurrent changes go to all nodes in one message, with the new state hash
   expect(sizes(writer)).toEqual([3]);
   expect(writer.batches[0]?.h).toBe(writer.catalog.stateHash());
   for (const node of nodes) {
-    expect(idsOf(node, "template")).toEqual(["a", "b"]);
+    expect(listIds(node, "template")).toEqual(["a", "b"]);
     expect(node.catalog.stateHash()).toBe(writer.catalog.stateHash());
   }
 });
@@ -46,7 +46,7 @@ test("changes from other nodes are not published again, not even after a pull", 
   net.deaf.add("pn1");
   await writer.write(...templates(3));
   await net.line.run(AWHILE);
-  expect(idsOf(deaf, "template")).toHaveLength(3);
+  expect(listIds(deaf, "template")).toHaveLength(3);
   expect([...deaf.batches, ...third.batches]).toEqual([]);
 });
 
@@ -67,11 +67,11 @@ test("a node that missed a message notices by the echo a second later, and pulls
   await net.line.run(100);
   net.deaf.delete("pn1");
   await net.line.run(800);
-  expect(idsOf(deaf, "template")).toEqual([]);
+  expect(listIds(deaf, "template")).toEqual([]);
   await net.line.run(1_500);
   expect(sizes(writer)).toEqual([1, 0]);
-  expect(idsOf(deaf, "template")).toEqual(["a"]);
-  expect(third.asked("headers")).toEqual([]);
+  expect(listIds(deaf, "template")).toEqual(["a"]);
+  expect(third.requested("headers")).toEqual([]);
   // There is only one echo. A node that misses that too finds out at its next comparison.
   await net.line.run(AWHILE);
   expect(sizes(writer)).toEqual([1, 0]);
@@ -149,7 +149,7 @@ test("an entry that fits in no message is announced by the echo", async () => {
   await writer.write(bulky("huge", 200 * 1024));
   await net.line.run(3_000);
   expect(sizes(writer)).toEqual([0]);
-  expect(idsOf(other, "template")).toEqual(["huge"]);
+  expect(listIds(other, "template")).toEqual(["huge"]);
 });
 
 test("nothing is published after the stop", async () => {

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import type { Question } from "../../../../src/gossip/sync/messages.ts";
+import type { FeedRequest } from "../../../../src/gossip/sync/messages.ts";
 import { encode } from "../../../../src/gossip/sync/messages.ts";
 import {
   AWHILE,
   ReplicaNet,
   bulky,
-  idsOf,
+  listIds,
   replicaEntry,
   templateEntry,
   templates,
@@ -13,7 +13,7 @@ import {
   type Replica,
 } from "../../../support/replicas.ts";
 
-const since = (node: Replica) => node.asked("headers").map((question) => question.since);
+const since = (node: Replica) => node.requested("headers").map((request) => request.since);
 const sameState = (nodes: readonly Replica[]) =>
   new Set(nodes.map(({ catalog }) => catalog.stateHash())).size === 1;
 
@@ -25,7 +25,7 @@ async function pair() {
   const b = await net.open("b", { rounds: false });
   await net.line.run(100);
   net.deaf.add("pa").add("pb");
-  for (const node of [a, b]) node.forgetQuestions();
+  for (const node of [a, b]) node.clearRequests();
   return { net, a, b };
 }
 
@@ -37,9 +37,9 @@ describe("a first comparison", () => {
     const late = await net.open("late", { rounds: false });
     await late.syncWith("a");
     expect(sameState([a, late])).toBe(true);
-    expect(late.asked("headers").length).toBeGreaterThanOrEqual(3);
+    expect(late.requested("headers").length).toBeGreaterThanOrEqual(3);
     expect(since(late)[0]).toBe(0);
-    const values = late.asked("values").map(({ keys }) => keys.length);
+    const values = late.requested("values").map(({ keys }) => keys.length);
     expect(Math.max(...values)).toBe(100);
     expect(values.reduce((sum, count) => sum + count, 0)).toBe(4_500);
     expect(late.replication.counts()).toMatchObject({ entries: { merged: 4_500 } });
@@ -54,7 +54,7 @@ describe("a first comparison", () => {
     await late.syncWith("a");
     expect(sameState([a, late])).toBe(true);
     // Three values fit in one response of 100 KiB.
-    expect(late.asked("values").map(({ keys }) => keys.length)).toEqual([12, 9, 6, 3]);
+    expect(late.requested("values").map(({ keys }) => keys.length)).toEqual([12, 9, 6, 3]);
   });
 });
 
@@ -76,9 +76,9 @@ describe("a later comparison", () => {
     const { a, b } = await pair();
     await a.write(...templates(3));
     await b.syncWith("a");
-    b.forgetQuestions();
+    b.clearRequests();
     await b.syncWith("a");
-    expect(b.questions.map(({ question }) => question.q)).toEqual(["state"]);
+    expect(b.requests.map(({ request }) => request.q)).toEqual(["state"]);
     expect(b.replication.peers()[0]).toMatchObject({ inSync: true, divergedSince: 0 });
   });
 
@@ -92,7 +92,7 @@ describe("a later comparison", () => {
     const again = await net.open("b", { database: b.database, rounds: false });
     await again.syncWith("a");
     expect(since(again)).toEqual([done]);
-    expect(again.asked("values").map(({ keys }) => keys.length)).toEqual([3]);
+    expect(again.requested("values").map(({ keys }) => keys.length)).toEqual([3]);
     expect(sameState([a, again])).toBe(true);
   });
 
@@ -103,10 +103,10 @@ describe("a later comparison", () => {
     await a.stop();
     const other = await net.open("a", { rounds: false });
     await other.write(...templates(5, 100));
-    b.forgetQuestions();
+    b.clearRequests();
     await b.syncWith("a");
     expect(since(b)[0]).toBe(0);
-    expect(idsOf(b, "template")).toHaveLength(55);
+    expect(listIds(b, "template")).toHaveLength(55);
     // The peer also learns that it lacks the other fifty.
     await net.line.run(5_000);
     expect(sameState([other, b])).toBe(true);
@@ -115,16 +115,16 @@ describe("a later comparison", () => {
   test("continues after the last complete page when one was lost", async () => {
     const { net, a, b } = await pair();
     await a.write(...templates(5_000));
-    const ask = handlerOf(net, "a");
+    const request = feedHandler(net, "a");
     let pages = 0;
     net.hosts.get("pa")!.handlers.set("feed", async (from, body) => {
-      if (questionOf(body).q === "headers" && ++pages === 3) throw new Error("cut");
-      return ask(from, body);
+      if (parseRequest(body).q === "headers" && ++pages === 3) throw new Error("cut");
+      return request(from, body);
     });
     await expect(b.syncWith("a")).rejects.toThrow("cut");
-    expect(idsOf(b, "template")).toHaveLength(2_000);
+    expect(listIds(b, "template")).toHaveLength(2_000);
     expect(b.replication.isCatchingUp()).toBe(true);
-    b.forgetQuestions();
+    b.clearRequests();
     await b.syncWith("a");
     expect(since(b)[0]).toBeGreaterThanOrEqual(2_000);
     expect(sameState([a, b])).toBe(true);
@@ -132,21 +132,26 @@ describe("a later comparison", () => {
   });
 });
 
-const questionOf = (body: Uint8Array) => JSON.parse(Buffer.from(body).toString()) as Question;
+const parseRequest = (body: Uint8Array) => JSON.parse(Buffer.from(body).toString()) as FeedRequest;
 
-function handlerOf(net: ReplicaNet, name: string) {
+function feedHandler(net: ReplicaNet, name: string) {
   const handler = net.hosts.get(`p${name}`)?.handlers.get("feed");
   if (handler === undefined) throw new Error(`${name} answers nothing`);
   return handler;
 }
 
 /** Replaces the node's responses to one kind of request. */
-function pretend(net: ReplicaNet, name: string, kind: Question["q"], answer: () => object): void {
-  const handler = handlerOf(net, name);
+function pretend(
+  net: ReplicaNet,
+  name: string,
+  kind: FeedRequest["q"],
+  response: () => object,
+): void {
+  const handler = feedHandler(net, name);
   net.hosts
     .get(`p${name}`)!
     .handlers.set("feed", async (from, body) =>
-      questionOf(body).q === kind ? encode(answer()) : handler(from, body),
+      parseRequest(body).q === kind ? encode(response()) : handler(from, body),
     );
 }
 
@@ -165,8 +170,8 @@ describe("a peer that gives invalid responses", () => {
     const e = [{ o: "@cluster", k: "template", i: "y", n: 9, x: value }];
     pretend(net, "a", "values", () => ({ e }));
     await b.syncWith("a");
-    expect(idsOf(b, "template")).toEqual([]);
-    expect(b.asked("values")).toHaveLength(1);
+    expect(listIds(b, "template")).toEqual([]);
+    expect(b.requested("values")).toHaveLength(1);
   });
 
   test("has its invalid values counted, while the valid ones are merged", async () => {
@@ -176,7 +181,7 @@ describe("a peer that gives invalid responses", () => {
     const e = [{ ...good, i: "x", x: { template_id: 7 } }, good];
     pretend(net, "a", "values", () => ({ e }));
     await b.syncWith("a");
-    expect(idsOf(b, "template")).toEqual(["y"]);
+    expect(listIds(b, "template")).toEqual(["y"]);
     expect(b.replication.counts().entries).toEqual({ merged: 1, schema: 1 });
   });
 });
@@ -194,7 +199,7 @@ describe("a difference that pulling does not resolve", () => {
     await net.line.run(AWHILE);
     await a.catalog.merge([replicaEntry("t", "ghost", 1)]);
     await net.line.run(AWHILE);
-    for (const node of [a, b]) node.forgetQuestions();
+    for (const node of [a, b]) node.clearRequests();
     return { net, a, b };
   }
 
@@ -205,7 +210,7 @@ describe("a difference that pulling does not resolve", () => {
     const whole = since(b).filter((at) => at === 0).length;
     expect(whole).toBeLessThanOrEqual(8);
     for (const node of [a, b]) {
-      const times = node.questions.filter(({ question }) => question.q === "state");
+      const times = node.requests.filter(({ request }) => request.q === "state");
       // Each comparison takes two requests. There is one in 16 s, also when both nodes start them.
       expect(times.length).toBeLessThanOrEqual((2 * minutes * 60) / 16 + 4);
       expect(times.length).toBeGreaterThan(minutes);
@@ -229,14 +234,14 @@ describe("a difference that pulling does not resolve", () => {
     await net.line.run(10 * 60_000);
     net.setMembers(["a", "b", "ghost"]);
     await net.line.run(40_000);
-    expect(idsOf(b, "replica")).toEqual(["t"]);
+    expect(listIds(b, "replica")).toEqual(["t"]);
     expect(b.replication.divergence()).toEqual([]);
     // The next change arrives as fast as usual.
-    b.forgetQuestions();
+    b.clearRequests();
     net.deaf.add("pb");
     await a.write(templateEntry("x", 1));
     await net.line.run(5_500);
-    expect(idsOf(b, "template")).toEqual(["x"]);
+    expect(listIds(b, "template")).toEqual(["x"]);
   });
 });
 
@@ -253,7 +258,7 @@ describe("a node that joins or returns", () => {
     await net.line.run(AWHILE);
     const late = await net.open("late");
     await net.line.run(5_000);
-    expect(idsOf(late, "template")).toHaveLength(150);
+    expect(listIds(late, "template")).toHaveLength(150);
     expect(sameState([...nodes, late])).toBe(true);
     expect(late.batches).toEqual([]);
     for (const { inSync } of late.replication.peers()) expect(inSync).toBe(true);
@@ -270,9 +275,9 @@ describe("a node that joins or returns", () => {
     await b.write(tombstone(entry));
     await net.line.run(AWHILE);
     const back = await net.open("c", { database: c.database });
-    expect(idsOf(back, "template")).toEqual(["x", "y"]);
+    expect(listIds(back, "template")).toEqual(["x", "y"]);
     await net.line.run(AWHILE);
-    for (const node of [a, b, back]) expect(idsOf(node, "template")).toEqual(["y"]);
+    for (const node of [a, b, back]) expect(listIds(node, "template")).toEqual(["y"]);
   });
 
   test("requests the changes that it missed from one of many members, not from all", async () => {
@@ -288,8 +293,8 @@ describe("a node that joins or returns", () => {
     const back = await net.open("n0", { database: away.database });
     await net.line.run(5_000);
     expect(sameState([back, writer])).toBe(true);
-    expect(back.asked("values").flatMap(({ keys }) => keys)).toHaveLength(300);
-    expect(back.asked("headers").length).toBeLessThanOrEqual(2);
+    expect(back.requested("values").flatMap(({ keys }) => keys)).toHaveLength(300);
+    expect(back.requested("headers").length).toBeLessThanOrEqual(2);
     for (const { inSync } of back.replication.peers()) expect(inSync).toBe(true);
   });
 });

@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { ReplicaNet, idsOf, replicaEntry, templateEntry } from "../../../support/replicas.ts";
+import { ReplicaNet, listIds, replicaEntry, templateEntry } from "../../../support/replicas.ts";
 
 async function member() {
   const net = new ReplicaNet();
   net.setMembers(["a", "b", "c"]);
   const node = await net.open("a", { rounds: false });
-  const tell = async (signer: string, body: unknown) => {
-    const verdict = net.tell(node, signer, body);
+  const deliver = async (signer: string, body: unknown) => {
+    const verdict = net.injectMessage(node, signer, body);
     await net.line.run(10);
     return verdict;
   };
-  return { net, node, tell };
+  return { net, node, deliver };
 }
 
 const replica = (owner: string, version = 1) => {
@@ -25,12 +25,12 @@ const batch = (...e: object[]) => ({ v: 1, h: "", e });
 
 describe("a message of changes from a member", () => {
   test("with its own facts and with records is merged and forwarded", async () => {
-    const { node, tell } = await member();
-    expect(await tell("b", batch(replica("b"), template("t")))).toBe("accept");
-    expect([idsOf(node, "replica"), idsOf(node, "template")]).toEqual([["t"], ["t"]]);
+    const { node, deliver } = await member();
+    expect(await deliver("b", batch(replica("b"), template("t")))).toBe("accept");
+    expect([listIds(node, "replica"), listIds(node, "template")]).toEqual([["t"], ["t"]]);
     expect(node.replication.counts().entries).toEqual({ merged: 2 });
     // Entries that are already here are neither merged again nor refused.
-    expect(await tell("b", batch(replica("b"), template("t")))).toBe("accept");
+    expect(await deliver("b", batch(replica("b"), template("t")))).toBe("accept");
     expect(node.replication.counts().entries).toEqual({ merged: 2 });
   });
 
@@ -41,17 +41,17 @@ describe("a message of changes from a member", () => {
     ["this node's facts", replica("a"), "owner"],
     ["a value that fits no schema", { ...template("x"), x: { template_id: 7 } }, "schema"],
   ])("with %s is not forwarded, but its other entries are merged", async (_what, wrong, reason) => {
-    const { node, tell } = await member();
-    expect(await tell("b", batch(wrong, template("t")))).toBe("reject");
-    expect(idsOf(node, "template")).toEqual(["t"]);
-    expect(idsOf(node, "replica")).toEqual([]);
+    const { node, deliver } = await member();
+    expect(await deliver("b", batch(wrong, template("t")))).toBe("reject");
+    expect(listIds(node, "template")).toEqual(["t"]);
+    expect(listIds(node, "replica")).toEqual([]);
     expect(node.replication.counts().entries).toEqual({ merged: 1, [reason]: 1 });
   });
 
   test("with a kind that only newer versions know is still forwarded", async () => {
-    const { node, tell } = await member();
+    const { node, deliver } = await member();
     const newer = { o: "b", k: "weather", i: "x", n: 1, x: { sun: true } };
-    expect(await tell("b", batch(newer, template("t")))).toBe("accept");
+    expect(await deliver("b", batch(newer, template("t")))).toBe("accept");
     expect(node.replication.counts().entries).toEqual({ merged: 1, unknown: 1 });
   });
 
@@ -61,20 +61,20 @@ describe("a message of changes from a member", () => {
     ["entries without versions", batch({ o: "b", k: "replica", i: "t" })],
     ["no entries", { v: 1, h: "" }],
   ])("that is malformed (%s) is counted and not forwarded", async (_what, body) => {
-    const { node, tell } = await member();
-    expect(await tell("b", body)).toBe("reject");
+    const { node, deliver } = await member();
+    expect(await deliver("b", body)).toBe("reject");
     expect(node.replication.counts().entries).toEqual({ schema: 1 });
-    expect(await tell("b", batch(template("t")))).toBe("accept");
+    expect(await deliver("b", batch(template("t")))).toBe("accept");
   });
 
   test("that is repeatedly invalid is logged once a minute, with its sender", async () => {
-    const { net, node, tell } = await member();
+    const { net, node, deliver } = await member();
     const warnings = () => node.log.lines.filter(({ level }) => level === "warn");
-    for (let turn = 0; turn < 20; turn++) await tell("b", batch(replica("c")));
+    for (let turn = 0; turn < 20; turn++) await deliver("b", batch(replica("c")));
     expect(warnings()).toHaveLength(1);
     expect(warnings()[0]?.fields).toMatchObject({ from: "b", owner: "c", reason: "owner" });
     await net.line.run(60_000);
-    await tell("b", batch(replica("c")));
+    await deliver("b", batch(replica("c")));
     expect(warnings()).toHaveLength(2);
     expect(node.replication.counts().entries).toEqual({ owner: 21 });
   });
@@ -87,30 +87,30 @@ describe("an entry that this node cannot read", () => {
     replication.refused().map(({ kind, id, from }) => `${kind}/${id} of ${from}`);
 
   test("is listed until a readable version arrives", async () => {
-    const { node, tell } = await member();
-    await tell("b", batch(unreadable, tooNew, template("t")));
+    const { node, deliver } = await member();
+    await deliver("b", batch(unreadable, tooNew, template("t")));
     expect(refused(node)).toEqual(["template/x of b", "weather/x of b"]);
-    await tell(
+    await deliver(
       "b",
       batch({ ...template("x"), n: 2 }, { o: "@cluster", k: "weather", i: "x", n: 2 }),
     );
     expect(refused(node)).toEqual([]);
     // An older version that arrives late changes nothing.
-    await tell("c", batch(unreadable));
+    await deliver("c", batch(unreadable));
     expect(refused(node)).toEqual([]);
   });
 
   test("is removed from the list with the member that sent it", async () => {
-    const { net, node, tell } = await member();
-    await tell("b", batch(unreadable));
-    await tell("c", batch(tooNew));
+    const { net, node, deliver } = await member();
+    await deliver("b", batch(unreadable));
+    await deliver("c", batch(tooNew));
     net.setMembers(["a", "c"]);
     expect(refused(node)).toEqual(["weather/x of c"]);
   });
 
   test("is removed from the list when its sender no longer has more than this node", async () => {
-    const { net, node, tell } = await member();
-    await tell("b", batch(unreadable));
+    const { net, node, deliver } = await member();
+    await deliver("b", batch(unreadable));
     const b = await net.open("b", { rounds: false });
     await node.syncWith("b");
     expect(refused(node)).toEqual([]);
@@ -141,10 +141,10 @@ test("members that differ are apart: at once after a start, later only if it las
 });
 
 test("messages of nodes that are no members are ignored and not counted", async () => {
-  const { node, tell } = await member();
-  expect(await tell("stranger", batch(template("t")))).toBe("ignore");
-  expect(await tell("stranger", "{")).toBe("ignore");
-  expect(idsOf(node, "template")).toEqual([]);
+  const { node, deliver } = await member();
+  expect(await deliver("stranger", batch(template("t")))).toBe("ignore");
+  expect(await deliver("stranger", "{")).toBe("ignore");
+  expect(listIds(node, "template")).toEqual([]);
   expect(node.replication.counts().entries).toEqual({});
 });
 
@@ -163,19 +163,19 @@ describe("pulling an entry from a peer", () => {
 
   test("works for a fact of a third member, as it need not come from its owner", async () => {
     const { a } = await pulled(replicaEntry("t", "c", 1));
-    expect(idsOf(a, "replica")).toEqual(["t"]);
+    expect(listIds(a, "replica")).toEqual(["t"]);
   });
 
   test("skips facts of a node that is not a member", async () => {
     const { a } = await pulled(replicaEntry("t", "ghost", 1));
-    expect(idsOf(a, "replica")).toEqual([]);
-    expect(a.asked("values")).toEqual([]);
+    expect(listIds(a, "replica")).toEqual([]);
+    expect(a.requested("values")).toEqual([]);
   });
 
   test("skips facts in this node's own name", async () => {
     const { a } = await pulled(replicaEntry("t", "a", 7));
-    expect(idsOf(a, "replica")).toEqual([]);
-    expect(a.asked("values")).toEqual([]);
+    expect(listIds(a, "replica")).toEqual([]);
+    expect(a.requested("values")).toEqual([]);
   });
 });
 
@@ -185,10 +185,10 @@ test("the facts of a removed member are deleted on all nodes", async () => {
   const [a, b, c] = [await net.open("a"), await net.open("b"), await net.open("c")];
   await c.write(replicaEntry("t", "c", 1));
   await net.line.run(10_000);
-  expect([a, b].map((node) => idsOf(node, "replica"))).toEqual([["t"], ["t"]]);
+  expect([a, b].map((node) => listIds(node, "replica"))).toEqual([["t"], ["t"]]);
   await c.stop();
   net.setMembers(["a", "b"]);
   await net.line.run(100);
-  expect([a, b].map((node) => idsOf(node, "replica"))).toEqual([[], []]);
+  expect([a, b].map((node) => listIds(node, "replica"))).toEqual([[], []]);
   expect(a.catalog.stateHash()).toBe(b.catalog.stateHash());
 });

@@ -31,15 +31,15 @@ async function apart(skewMs = -3 * HOUR) {
   return { net, a, b, write };
 }
 
-const lagOf = ({ replication }: Replica) => replication.peers()[0]?.lagMs;
+const lagMs = ({ replication }: Replica) => replication.peers()[0]?.lagMs;
 
 test("the lag is the time that a change takes, whichever clock is ahead", async () => {
   for (const skewMs of [-3 * HOUR, 0, 2 * HOUR]) {
     const { a, b, write } = await apart(skewMs);
-    expect([lagOf(a), lagOf(b)]).toEqual([undefined, undefined]);
+    expect([lagMs(a), lagMs(b)]).toEqual([undefined, undefined]);
     await write(a);
     await write(b);
-    expect([lagOf(a), lagOf(b)]).toEqual([40 + MOMENT_MS, 40 + MOMENT_MS]);
+    expect([lagMs(a), lagMs(b)]).toEqual([40 + MOMENT_MS, 40 + MOMENT_MS]);
   }
 });
 
@@ -48,13 +48,13 @@ test("the lag is the median of the latest changes, so one slow change does not c
   await write(a, 5);
   net.delayMs = () => 400;
   await write(a);
-  expect(lagOf(b)).toBe(40 + MOMENT_MS);
+  expect(lagMs(b)).toBe(40 + MOMENT_MS);
   // Now eleven of the 21 latest changes are slow.
   await write(a, 5);
-  expect(lagOf(b)).toBe(400 + MOMENT_MS);
+  expect(lagMs(b)).toBe(400 + MOMENT_MS);
   net.delayMs = () => 100;
   await write(a, 21);
-  expect(lagOf(b)).toBe(100 + MOMENT_MS);
+  expect(lagMs(b)).toBe(100 + MOMENT_MS);
 });
 
 test("the offset is measured again after a clock change, and old values are dropped", async () => {
@@ -64,9 +64,9 @@ test("the offset is measured again after a clock change, and old values are drop
   await write(b, 30);
   a.probe(b);
   await net.line.run(2_000);
-  expect(lagOf(a)).toBeUndefined();
+  expect(lagMs(a)).toBeUndefined();
   await write(b);
-  expect(lagOf(a)).toBe(40 + MOMENT_MS);
+  expect(lagMs(a)).toBe(40 + MOMENT_MS);
 });
 
 test("changes that were pulled or already known do not count", async () => {
@@ -78,7 +78,7 @@ test("changes that were pulled or already known do not count", async () => {
   net.deaf.clear();
   const [batch] = a.batches;
   await net.line.run(5_000);
-  net.tell(b, "a", { v: 1, ...batch });
+  net.injectMessage(b, "a", { v: 1, ...batch });
   await net.line.run(100);
-  expect(lagOf(b)).toBeUndefined();
+  expect(lagMs(b)).toBeUndefined();
 });

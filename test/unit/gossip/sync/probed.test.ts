@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import {
   AWHILE,
   ReplicaNet,
-  idsOf,
+  listIds,
   templateEntry,
   type Replica,
 } from "../../../support/replicas.ts";
@@ -19,7 +19,7 @@ async function deafPair(options: { rounds: boolean }) {
     a.probe(b);
     await net.line.run(3_000);
   }
-  for (const node of [a, b]) node.forgetQuestions();
+  for (const node of [a, b]) node.clearRequests();
   return { net, a, b };
 }
 
@@ -33,7 +33,7 @@ async function probeFor(milliseconds: number, net: ReplicaNet, a: Replica, b: Re
 test("nodes whose probes show equal states send no requests", async () => {
   const { net, a, b } = await deafPair({ rounds: true });
   await probeFor(AWHILE, net, a, b);
-  expect([...a.questions, ...b.questions]).toEqual([]);
+  expect([...a.requests, ...b.requests]).toEqual([]);
   expect(a.replication.peers()).toMatchObject([{ nodeId: "b", inSync: true, divergedSince: 0 }]);
   expect(b.replication.peers()).toMatchObject([{ nodeId: "a", inSync: true, divergedSince: 0 }]);
 });
@@ -41,7 +41,7 @@ test("nodes whose probes show equal states send no requests", async () => {
 test("a node starts a comparison when no probe has reported a state for a while", async () => {
   const { net, a } = await deafPair({ rounds: true });
   await net.line.run(AWHILE);
-  expect(a.asked("state").length).toBeGreaterThan(0);
+  expect(a.requested("state").length).toBeGreaterThan(0);
 });
 
 test("a difference that a probe shows is resolved in both directions", async () => {
@@ -49,8 +49,8 @@ test("a difference that a probe shows is resolved in both directions", async () 
   await a.write(templateEntry("t1", 1));
   await b.write(templateEntry("t2", 1));
   await probeFor(4_000, net, a, b);
-  expect(idsOf(a, "template")).toEqual(["t1", "t2"]);
-  expect(idsOf(b, "template")).toEqual(["t1", "t2"]);
+  expect(listIds(a, "template")).toEqual(["t1", "t2"]);
+  expect(listIds(b, "template")).toEqual(["t1", "t2"]);
 });
 
 test("changes from before a probe with equal states are not pulled again", async () => {
@@ -60,8 +60,8 @@ test("changes from before a probe with equal states are not pulled again", async
   await probeFor(2_000, net, a, b);
   const known = a.catalog.sequence();
   await a.write(templateEntry("t3", 1));
-  for (const node of [a, b]) node.forgetQuestions();
+  for (const node of [a, b]) node.clearRequests();
   await probeFor(4_000, net, a, b);
-  expect(idsOf(b, "template")).toEqual(["t1", "t2", "t3"]);
-  expect(b.asked("headers").map(({ since }) => since)).toEqual([known]);
+  expect(listIds(b, "template")).toEqual(["t1", "t2", "t3"]);
+  expect(b.requested("headers").map(({ since }) => since)).toEqual([known]);
 });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   ReplicaNet,
-  idsOf,
+  listIds,
   replicaEntry,
   templateEntry,
   tombstone,
@@ -52,15 +52,15 @@ describe("a tombstone", () => {
     await net.line.run(3 * HOUR);
     for (const node of [a, b]) expect(await tombstones(node)).toHaveLength(2);
     const back = await net.open("c", { database: c.database, purge });
-    expect(idsOf(back, "template")).toEqual(["t"]);
+    expect(listIds(back, "template")).toEqual(["t"]);
     await net.line.run(HOUR / 10);
     for (const node of [a, b, back]) {
-      expect([...idsOf(node, "template"), ...idsOf(node, "replica")]).toEqual([]);
+      expect([...listIds(node, "template"), ...listIds(node, "replica")]).toEqual([]);
     }
     await net.line.run(2 * HOUR);
     for (const node of [a, b, back]) {
       expect(await tombstones(node)).toEqual([]);
-      expect([...idsOf(node, "template"), ...idsOf(node, "replica")]).toEqual([]);
+      expect([...listIds(node, "template"), ...listIds(node, "replica")]).toEqual([]);
     }
   });
 
@@ -76,16 +76,16 @@ describe("a tombstone", () => {
   test("is kept when a new member joins while the others are being queried", async () => {
     const { net, a, b } = await deleted();
     const handlers = net.hosts.get("pb")!.handlers;
-    const answer = handlers.get("feed")!;
+    const response = handlers.get("feed")!;
     handlers.set("feed", async (from, body) => {
       // There are as many members as before, but one of them was not queried.
       if (Buffer.from(body).includes('"settled"')) net.setMembers(["a", "b", "d"]);
-      return answer(from, body);
+      return response(from, body);
     });
     await net.line.run(2 * HOUR);
     expect(await tombstones(a)).toEqual(["replica", "template"]);
     expect(a.replication.counts().purged).toBe(0);
-    expect(idsOf(b, "template")).toEqual([]);
+    expect(listIds(b, "template")).toEqual([]);
   });
 
   test("does not get younger by a restart", async () => {
@@ -115,7 +115,7 @@ test("a new entry with the same name as a tombstone is kept", async () => {
   await a.write({ ...RECORD, version: 3 });
   await net.line.run(2 * HOUR);
   for (const node of [a, b, c]) {
-    expect(idsOf(node, "template")).toEqual(["t"]);
+    expect(listIds(node, "template")).toEqual(["t"]);
     expect(await tombstones(node)).toEqual([]);
   }
 });

@@ -37,7 +37,7 @@ class BusyCluster {
     for (const name of [...net.members]) nodes.push(await net.open(name));
     for (const index of nodes.keys()) net.line.after(SECOND * random(), () => busy.#probe(index));
     await net.line.run(AWHILE);
-    for (const node of nodes) node.forgetQuestions();
+    for (const node of nodes) node.clearRequests();
     return busy;
   }
 
@@ -78,8 +78,8 @@ describe("members under constant change", () => {
     }
     for (const node of busy.nodes) {
       // The limits are for one minute, with 1,200 changes.
-      expect(node.asked("state").length).toBeLessThan(30);
-      expect(node.asked("headers").length).toBeLessThan(6);
+      expect(node.requested("state").length).toBeLessThan(30);
+      expect(node.requested("headers").length).toBeLessThan(6);
     }
   });
 

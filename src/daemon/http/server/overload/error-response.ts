@@ -5,18 +5,18 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { AppError, OVERLOADED } from "../../../../domain/index.ts";
 import { API_HEADERS } from "../../kit/response.ts";
-import { retCodeOf } from "../../cube/codes.ts";
+import { toRetCode } from "../../cube/codes.ts";
 import { isCubePath } from "../../cube/envelope.ts";
 import { isE2bPath } from "../../e2b/e2b.ts";
-import { errorOf } from "../../e2b/error-response.ts";
+import { toE2bError } from "../../e2b/error-response.ts";
 import { single } from "../../gateway/target.ts";
 import { createSandboxDomains, hostName } from "../../middleware/host.ts";
-import { requestIdOf } from "../../middleware/request-id.ts";
+import { chooseRequestId } from "../../middleware/request-id.ts";
 import type { AppDeps } from "../../kit/ports.ts";
 
 const message = "the node is overloaded and has not started this request: try again in a second";
 const error = new AppError("too_many_requests", message, { meta: { reason: OVERLOADED } });
-const ret = { ret_code: retCodeOf(error), ret_msg: message, error_code: error.code };
+const ret = { ret_code: toRetCode(error), ret_msg: message, error_code: error.code };
 const [beforeId = "", afterId = ""] = JSON.stringify(error.toProblem("ID")).split('"ID"');
 
 interface Form {
@@ -29,7 +29,7 @@ const FORMS = {
     headers: { "content-type": "application/problem+json" },
     body: (id) => `${beforeId}${JSON.stringify(id)}${afterId}`,
   },
-  e2b: { headers: { "should-retry": "true" }, body: () => JSON.stringify(errorOf(error)) },
+  e2b: { headers: { "should-retry": "true" }, body: () => JSON.stringify(toE2bError(error)) },
   connect: { body: () => JSON.stringify({ code: "resource_exhausted", message }) },
   cube: { body: (requestID) => JSON.stringify({ requestID, ret }) },
   page: { headers: { "content-type": "text/plain; charset=utf-8" }, body: () => `${message}\n` },
@@ -51,17 +51,17 @@ export interface Arrival {
   readonly isForPort: boolean;
 }
 
-export function createRefusal({ allowedHosts, random }: Pick<AppDeps, "allowedHosts" | "random">) {
+export function createReject({ allowedHosts, random }: Pick<AppDeps, "allowedHosts" | "random">) {
   const domains = createSandboxDomains(allowedHosts);
-  const formOf = ({ request: { headers }, path, isForPort }: Arrival): Form => {
+  const chooseForm = ({ request: { headers }, path, isForPort }: Arrival): Form => {
     if (isForPort) return "connect-protocol-version" in headers ? FORMS.connect : FORMS.e2b;
     if (isE2bPath(path) || domains.isApi(hostName(headers.host ?? ""))) return FORMS.e2b;
     if (isCubePath(path)) return FORMS.cube;
     return /^\/(?:ui(?:\/|$)|$)/.test(path) ? FORMS.page : FORMS.problem;
   };
   return (arrival: Arrival): void => {
-    const form = formOf(arrival);
-    const id = requestIdOf(single(arrival.request.headers["x-request-id"]), random);
+    const form = chooseForm(arrival);
+    const id = chooseRequestId(single(arrival.request.headers["x-request-id"]), random);
     const body = form.body(id);
     const own = ["content-length", String(Buffer.byteLength(body)), "x-request-id", id];
     arrival.response.writeHead(error.row.status, own.concat(HEADERS.get(form) ?? []));

@@ -4,12 +4,12 @@
  */
 import { waitSeconds } from "../../middleware/prefer-wait.ts";
 import { single } from "../../gateway/target.ts";
-import type { AppDeps, Door } from "../../kit/ports.ts";
+import type { AppDeps, ListenerKind } from "../../kit/ports.ts";
 import type { RoutePolicy } from "../../kit/route-table.ts";
 import type { OverloadMetrics } from "../../middleware/overload-metrics.ts";
 import { createPaced } from "./paced.ts";
 import type { Queued } from "./queue.ts";
-import { createRefusal, type Arrival } from "./error-response.ts";
+import { createReject, type Arrival } from "./error-response.ts";
 import { Scheduler } from "./scheduler.ts";
 
 /** Shortest time between two warnings in the log. */
@@ -17,7 +17,7 @@ const WARN_MS = 60_000;
 
 type RoutedArrival = Arrival & { readonly policy: RoutePolicy };
 
-function kindOf({ request: { method }, policy, isForPort }: RoutedArrival) {
+function queueKind({ request: { method }, policy, isForPort }: RoutedArrival) {
   if (isForPort) return "sandbox";
   if (policy.queue !== undefined) return policy.queue;
   return method === "GET" || method === "HEAD" ? "read" : "change";
@@ -33,7 +33,11 @@ export interface Gate {
    * Calls `serve` now or later, or responds with 429. Its promise settles at the end of the
    * response.
    */
-  enter(arrival: RoutedArrival, door: Door, serve: () => Promise<unknown> | undefined): void;
+  enter(
+    arrival: RoutedArrival,
+    listener: ListenerKind,
+    serve: () => Promise<unknown> | undefined,
+  ): void;
   /** Notes a new connection. */
   accepted(): void;
 }
@@ -42,21 +46,21 @@ export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
   const { clock, log } = deps;
   const scheduler = new Scheduler(clock);
   metrics.watchWaiting(() => scheduler.waiting);
-  const refuse = createRefusal(deps);
+  const reject = createReject(deps);
   const paced = createPaced();
   let warnedAt = -Infinity;
-  const note = (door: Door, kind: string): void => {
-    metrics.shed(door, kind);
+  const note = (listener: ListenerKind, kind: string): void => {
+    metrics.shed(listener, kind);
     if (clock.monotonic() - warnedAt < WARN_MS) return;
     warnedAt = clock.monotonic();
-    log.warn("the node is overloaded and refuses requests", { door, kind });
+    log.warn("the node is overloaded and refuses requests", { door: listener, kind });
   };
   return {
     accepted: () => scheduler.accepted(),
-    enter(arrival, door, serve) {
-      const kind = kindOf(arrival);
+    enter(arrival, listener, serve) {
+      const kind = queueKind(arrival);
       if (kind === "none") return void serve();
-      const queue = scheduler.queue(`${door} ${kind}`);
+      const queue = scheduler.queue(`${listener} ${kind}`);
       const leave = () => queue.remove(queued);
       const queued: Queued = {
         start() {
@@ -68,9 +72,9 @@ export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {
         },
         staysOpen: () => staysOpen(arrival),
         refuse() {
-          note(door, kind);
+          note(listener, kind);
           paced(() => {
-            if (!arrival.request.destroyed) refuse(arrival);
+            if (!arrival.request.destroyed) reject(arrival);
           });
         },
       };

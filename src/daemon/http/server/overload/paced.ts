@@ -6,16 +6,16 @@ import { QUEUE_LIMITS } from "./queue.ts";
 
 const PER_TURN = 32;
 
-export function createPaced(): (refuse: () => void) => void {
+export function createPaced(): (reject: () => void) => void {
   const due: (() => void)[] = [];
   const turn = (): void => {
     const some = due.splice(0, PER_TURN);
     if (due.length > 0) setImmediate(turn);
-    for (const refuse of some) refuse();
+    for (const reject of some) reject();
   };
-  return (refuse) => {
+  return (reject) => {
     // Each waiting rejection holds its request in memory.
-    if (due.length >= QUEUE_LIMITS.waitingMost) refuse();
-    else if (due.push(refuse) === 1) setImmediate(turn);
+    if (due.length >= QUEUE_LIMITS.maxWaiting) reject();
+    else if (due.push(reject) === 1) setImmediate(turn);
   };
 }

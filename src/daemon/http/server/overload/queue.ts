@@ -12,7 +12,7 @@ export const QUEUE_LIMITS = {
   /** Longest wait in a longer queue, and thus the time that a recovery takes. */
   waitMs: 1_000,
   /** Requests that may wait at all: each holds memory. */
-  waitingMost: 8_192,
+  maxWaiting: 8_192,
   /** Requests in progress. Writes that share a flush end in one turn, which has to stay short. */
   running: 64,
   /** A request that takes longer waits for something else than this process, and frees its slot. */
@@ -24,7 +24,7 @@ export const QUEUE_LIMITS = {
 } as const;
 
 /** The mean cost follows about this many requests, and one pause of the process barely moves it. */
-const COST = { samples: 32, mostMs: 20 } as const;
+const COST = { samples: 32, maxMs: 20 } as const;
 
 export interface Queued {
   /** Starts the request. It counts as in progress only if this returns a promise of its end. */
@@ -36,7 +36,7 @@ export interface Queued {
 
 export class RequestQueue {
   readonly #clock: Clock;
-  readonly #onRoom: () => void;
+  readonly #onCapacity: () => void;
   /** Times of arrival, oldest first. */
   readonly #waiting = new Map<Queued, number>();
   readonly #started = { running: 0, slow: 0 };
@@ -45,9 +45,9 @@ export class RequestQueue {
   #isWatched = false;
 
   /** @param onCapacity is called when a waiting request may be able to start */
-  constructor(clock: Clock, onRoom: () => void) {
+  constructor(clock: Clock, onCapacity: () => void) {
     this.#clock = clock;
-    this.#onRoom = onRoom;
+    this.#onCapacity = onCapacity;
   }
 
   get size(): number {
@@ -62,7 +62,7 @@ export class RequestQueue {
   add(request: Queued): void {
     if (this.size >= QUEUE_LIMITS.waiting) {
       this.#isOverloaded ||=
-        this.size >= QUEUE_LIMITS.waitingMost ||
+        this.size >= QUEUE_LIMITS.maxWaiting ||
         this.size * this.#meanCostMs >= QUEUE_LIMITS.waitMs ||
         this.#late() !== undefined;
       if (this.#isOverloaded) {
@@ -71,7 +71,7 @@ export class RequestQueue {
       }
     }
     this.#waiting.set(request, this.#clock.monotonic());
-    this.#onRoom();
+    this.#onCapacity();
   }
 
   /** Takes out a waiting request. An overload ends with the last one. */
@@ -90,7 +90,7 @@ export class RequestQueue {
 
   /** Notes how long the start of a request has held the event loop. */
   noteCost(ms: number): void {
-    this.#meanCostMs += (Math.min(ms, COST.mostMs) - this.#meanCostMs) / COST.samples;
+    this.#meanCostMs += (Math.min(ms, COST.maxMs) - this.#meanCostMs) / COST.samples;
   }
 
   #count(request: Queued, ended: Promise<unknown>): void {
@@ -99,7 +99,7 @@ export class RequestQueue {
       if (stage !== undefined) this.#started[stage]--;
       if (next !== undefined) this.#started[next]++;
       stage = next;
-      if (this.canStart) this.#onRoom();
+      if (this.canStart) this.#onCapacity();
     };
     const end = (): void => {
       timer.cancel();

@@ -62,10 +62,10 @@ export class Scheduler {
   }
 
   #keepsAccepting(): boolean {
-    const keeps = this.#hasAccepted && this.waiting > 0 && this.#accepts < ACCEPTS_IN_A_ROW;
+    const continues = this.#hasAccepted && this.waiting > 0 && this.#accepts < ACCEPTS_IN_A_ROW;
     this.#hasAccepted = false;
-    this.#accepts = keeps ? this.#accepts + 1 : 0;
-    return keeps;
+    this.#accepts = continues ? this.#accepts + 1 : 0;
+    return continues;
   }
 
   #next(): [string, RequestQueue] | undefined {

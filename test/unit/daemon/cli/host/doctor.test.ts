@@ -37,10 +37,10 @@ describe("what doctor reports about a cluster", () => {
 
   test("names drained nodes, and fails when no node is left to build templates", () => {
     const view = aCluster();
-    const drainOf = (members: typeof view.members) =>
+    const drainFinding = (members: typeof view.members) =>
       clusterFindings({ ...view, members }).find(({ check }) => check === "drained");
-    expect(drainOf(view.members)).toMatchObject({ result: "warn", detail: "node-3" });
-    const all = drainOf(view.members.map((one) => ({ ...one, drained: true })));
+    expect(drainFinding(view.members)).toMatchObject({ result: "warn", detail: "node-3" });
+    const all = drainFinding(view.members.map((one) => ({ ...one, drained: true })));
     expect(all).toMatchObject({ result: "fail" });
     expect(all?.fix).toContain("templatecenter cluster undrain node-1");
   });

@@ -1,11 +1,11 @@
 /** Converts requests that CubeSandbox has stored. */
 import { describe, expect, it } from "vitest";
 import {
-  artifactOf,
-  imageRequestOf,
+  readArtifact,
+  toImageRequest,
   notesOn,
   readOldRequest,
-  sandboxRequestOf,
+  toSandboxRequest,
   type OldRequest,
 } from "../../../../../src/daemon/cli/import-cubesandbox/request.ts";
 import { serviceAddress } from "../../../../../src/daemon/cli/import-cubesandbox/service.ts";
@@ -59,18 +59,18 @@ const own = { id: "rfs-new", digest: "sha256:new", fingerprint: "f".repeat(64), 
 
 describe("a stored request", () => {
   it("names its root filesystem", () => {
-    expect(artifactOf(read())).toEqual({
+    expect(readArtifact(read())).toEqual({
       id: "rfs-old",
       token: "secret",
       sha256: "ab".repeat(32),
       sizeBytes: 1_073_741_824,
       writableLayerSize: "20Gi",
     });
-    expect(artifactOf(read({ containers: null }))).toMatchObject({ id: "", sizeBytes: 0 });
+    expect(readArtifact(read({ containers: null }))).toMatchObject({ id: "", sizeBytes: 0 });
   });
 
   it("becomes one that is valid here, without anything about the old file", () => {
-    const request = sandboxRequestSchema.parse(sandboxRequestOf(read(), "tpl-old", own));
+    const request = sandboxRequestSchema.parse(toSandboxRequest(read(), "tpl-old", own));
     const prepared = prepareRequest(request, steadyRandom);
     expect(prepared).toMatchObject({ template_id: "tpl-old", artifact_id: "rfs-new" });
     expect(JSON.stringify(prepared)).not.toMatch(/secret|rfs-old|requestID/);
@@ -95,7 +95,7 @@ describe("a stored request", () => {
     const request = read({
       containers: [{ ...container, security_context: { privileged: true } }],
     });
-    expect(sandboxRequestOf(request, "tpl-old", own).containers?.[0]).toMatchObject({
+    expect(toSandboxRequest(request, "tpl-old", own).containers?.[0]).toMatchObject({
       security_context: { user: "0" },
     });
   });
@@ -103,7 +103,7 @@ describe("a stored request", () => {
   it("probes a port that has no path", () => {
     const probe = { probe_handler: { tcp_socket: { port: 5432 } }, timeout_seconds: 20 };
     const request = read({ containers: [{ ...container, probe }] });
-    const [made] = sandboxRequestOf(request, "tpl-old", own).containers ?? [];
+    const [made] = toSandboxRequest(request, "tpl-old", own).containers ?? [];
     expect(made?.probe).toMatchObject({ port: 5432, timeout_ms: 20_000 });
     expect(made?.probe?.path).toBeUndefined();
   });
@@ -124,7 +124,7 @@ describe("a stored request", () => {
   it("becomes a build of the same image, by its digest where a registry knows that", () => {
     const digest = `sha256:${"a".repeat(64)}`;
     const build = (digest: string) =>
-      imageRequestOf(read(), { reference: "docker.io/library/web:1", digest }, "20Gi");
+      toImageRequest(read(), { reference: "docker.io/library/web:1", digest }, "20Gi");
     const request = normalizeFromImage(createFromImageSchema.parse(build(`x/web@${digest}`)));
     expect(request).toMatchObject({
       source_image_ref: `docker.io/library/web:1@${digest}`,

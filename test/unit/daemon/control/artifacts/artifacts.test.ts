@@ -15,7 +15,7 @@ import {
   type RootfsBuildResult,
 } from "../../../../../src/domain/index.ts";
 import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
-import { imageOf } from "../../../../support/resolved-image.ts";
+import { createImage } from "../../../../support/resolved-image.ts";
 import {
   manualClock,
   memoryDatabase,
@@ -23,12 +23,12 @@ import {
   recordedLog,
 } from "../../../../support/storage.ts";
 
-const BAKE = { inputs: {}, caFingerprint: "", envdSha256: "" };
+const INJECTION = { inputs: {}, caFingerprint: "", envdSha256: "" };
 const REQUEST = { source_image_ref: "test", writable_layer_size: "64Mi" };
 const AT = "2026-01-01T00:00:00.000Z";
 const THERE = { node_id: "there", template_id: "tpl-there", epoch: 1 };
 const HERE = { node_id: "here", template_id: "tpl-here", epoch: 1 };
-const { image } = imageOf([]);
+const { image } = createImage([]);
 type Change = (current: ArtifactRecord | undefined) => ArtifactRecord | null | undefined;
 
 const turn = () => new Promise<void>((resolve) => setImmediate(resolve));
@@ -42,7 +42,7 @@ let chosen: ArtifactRecord | undefined;
  * it.
  */
 let lasts: boolean;
-let asked: number;
+let requested: number;
 let builds: number;
 /** The record at the time of the last build. */
 let atBuild: ArtifactRecord | undefined;
@@ -64,7 +64,7 @@ const builder: RootfsBuilder = {
 beforeEach(async () => {
   chosen = undefined;
   lasts = true;
-  asked = 0;
+  requested = 0;
   builds = 0;
   built = undefined;
   between = () => undefined;
@@ -97,12 +97,12 @@ beforeEach(async () => {
     random: { uuid: () => "token" } as never,
     log,
     cleanup: { release: () => Promise.resolve() },
-    provenances: { sign: async () => undefined, statusOf: async () => "unknown" },
+    provenances: { sign: async () => undefined, getStatus: async () => "unknown" },
     files: new KeyedLock(),
-    holdSpace: async () => ({ wrote: () => undefined, release: () => undefined }),
+    reserveSpace: async () => ({ wrote: () => undefined, release: () => undefined }),
     isBuilding: () => false,
-    askBuilding: () => {
-      asked++;
+    confirmBuilding: () => {
+      requested++;
       return Promise.resolve(lasts);
     },
     isHeldElsewhere: (artifact) =>
@@ -110,7 +110,7 @@ beforeEach(async () => {
   });
 });
 
-const spec = () => artifacts.specOf(image, REQUEST, BAKE);
+const spec = () => artifacts.resolveSpec(image, REQUEST, INJECTION);
 const record = (more: Partial<ArtifactRecord>): ArtifactRecord => ({
   artifact_id: spec().artifactId,
   template_spec_fingerprint: spec().fingerprint,
@@ -136,7 +136,7 @@ const record = (more: Partial<ArtifactRecord>): ArtifactRecord => ({
 });
 const made = () => record({ status: "READY", digest: "sha256:00", built_on: "there" });
 const ensure = (signal: AbortSignal = new AbortController().signal) =>
-  artifacts.ensure(spec(), image, REQUEST, BAKE, {
+  artifacts.ensure(spec(), image, REQUEST, INJECTION, {
     signal,
     builder: HERE,
     onLog: () => undefined,
@@ -146,7 +146,7 @@ const ensure = (signal: AbortSignal = new AbortController().signal) =>
 it("waits for a builder whose lease has not been seen here, and uses the result", async () => {
   chosen = record({ builder: THERE });
   const ended = ensure();
-  while (asked < 3) await turn();
+  while (requested < 3) await turn();
   chosen = made();
   expect(await ended).toMatchObject({ fresh: false, artifact: { built_on: "there" } });
   expect(builds).toBe(0);
@@ -155,7 +155,7 @@ it("waits for a builder whose lease has not been seen here, and uses the result"
 it("does not wait for another job of this node, which waits for this one", async () => {
   chosen = record({ builder: { ...HERE, template_id: "tpl-parked" } });
   await expect(ensure(AbortSignal.timeout(2_000))).rejects.toThrow("built here");
-  expect([builds, asked]).toEqual([1, 0]);
+  expect([builds, requested]).toEqual([1, 0]);
 });
 
 it("builds the artifact itself when a quorum says that the other's lease has ended", async () => {
@@ -174,7 +174,7 @@ it("reports the artifact that it holds even if marking the record READY fails", 
     notes: [],
     timings: {},
     manifest: { sizeBytes: 1, chunkSizeBytes: 65_536, hashes: new Uint8Array(32) },
-    bake: { ca_baked: false, ca_seeded: false, ca_targets_written: 0, envd_installed: false },
+    inject: { ca_baked: false, ca_seeded: false, ca_targets_written: 0, envd_installed: false },
   };
   between = (next) => {
     if (next?.status === "READY") throw new AppError("no_quorum", "no answer in time");
@@ -235,7 +235,7 @@ it("sets a CLEANUP_PENDING artifact to BUILDING when a build claims it", async (
 it("keeps an artifact that becomes READY while a redo waits to build it", async () => {
   chosen = record({ builder: THERE, download_token: "before" });
   const ended = ensure();
-  while (asked < 1) await turn();
+  while (requested < 1) await turn();
   chosen = { ...made(), download_token: "fresh" };
   const { artifact, fresh } = await ended;
   expect([artifact.download_token, fresh, builds]).toEqual(["fresh", false, 0]);

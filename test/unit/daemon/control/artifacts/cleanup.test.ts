@@ -77,13 +77,13 @@ const records = () =>
       return catalog.get(CLUSTER, kind as "artifact", id);
     },
   } as never);
-const artifactOf = (id: string) => records().get("artifact", id);
+const getArtifact = (id: string) => records().get("artifact", id);
 
 const HOUR_MS = 3_600_000;
 /** Milliseconds that have passed on every node, whatever its wall clock says. */
 let passedMs = 0;
 
-const sideOf = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side => {
+const createSide = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side => {
   const clock = {
     ...manualClock(),
     now: () => Date.parse(AT) + aheadMs + passedMs,
@@ -113,13 +113,13 @@ const sideOf = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side => {
       get: (id) => ({ healthy: !down.has(id), drained: drained.has(id) }) as NodeFact,
     },
     isInTouch: () => !apart.has(name),
-    askHolds: async (id, { artifact_id, digest }) =>
+    confirmHolding: async (id, { artifact_id, digest }) =>
       sides[id as Node].files.get(artifact_id) === digest,
     isBuilding: () => false,
     graceMs,
     grace,
     files: new KeyedLock(),
-    keeps: {
+    pins: {
       async refresh() {
         for (const id of gone) kept.delete(id);
       },
@@ -144,10 +144,10 @@ beforeEach(async () => {
     clock: realClock,
     openDatabase,
   });
-  sides = { a: sideOf("a"), b: sideOf("b") };
+  sides = { a: createSide("a"), b: createSide("b") };
 });
 
-const hold = async (name: Node, id: string, digest = `sha256:${id}`) => {
+const publishHolding = async (name: Node, id: string, digest = `sha256:${id}`) => {
   sides[name].files.set(id, digest);
   await sides[name].facts.put("holding", id, {
     artifact_id: id,
@@ -182,7 +182,7 @@ const GOING = { status: "CLEANUP_PENDING", unreferenced_at: AT } as const;
 describe("releasing artifacts", () => {
   it("waits while files that no record mentions depend on the artifact", async () => {
     await artifact("rfs-1", GOING);
-    await hold("a", "rfs-1");
+    await publishHolding("a", "rfs-1");
     kept.set("rfs-1", "templates/snap-1 lies on it");
     expect(await sides.a.cleanup.clean("rfs-1")).toBe(false);
     expect(await sides.a.cleanup.evict("rfs-1")).toBe(false);
@@ -195,7 +195,7 @@ describe("releasing artifacts", () => {
   it("removes one of two artifacts whose shared bytes are still in use", async () => {
     for (const id of ["rfs-1", "rfs-2"]) {
       await artifact(id, GOING);
-      await hold("a", id, "sha256:same");
+      await publishHolding("a", id, "sha256:same");
       kept.set(id, "templates/tpl-1 lies on it");
     }
     expect(await sides.a.cleanup.clean("rfs-1")).toBe(true);
@@ -205,35 +205,35 @@ describe("releasing artifacts", () => {
 
   it("succeeds when the file is already gone, and waits when the node is down", async () => {
     await artifact("rfs-1", GOING);
-    await hold("a", "rfs-1");
-    await hold("b", "rfs-1");
+    await publishHolding("a", "rfs-1");
+    await publishHolding("b", "rfs-1");
     sides.a.files.clear();
     down.add("b");
     expect(await sides.a.cleanup.clean("rfs-1")).toBe(true);
     expect(sides.a.facts.get("holding", "rfs-1")).toBeUndefined();
     expect(await sides.a.cleanup.advance("rfs-1")).toBe("none");
-    expect(artifactOf("rfs-1")?.status).toBe("CLEANUP_PENDING");
+    expect(getArtifact("rfs-1")?.status).toBe("CLEANUP_PENDING");
   });
 
   it("keeps the record when the removal fails, and a retry finishes it", async () => {
     await artifact("rfs-1", { unreferenced_at: AT });
-    await hold("a", "rfs-1");
+    await publishHolding("a", "rfs-1");
     removal = () => Promise.reject(new Error("io error"));
     await expect(sides.a.cleanup.release("rfs-1")).rejects.toThrow("io error");
-    expect(artifactOf("rfs-1")?.status).toBe("CLEANUP_PENDING");
+    expect(getArtifact("rfs-1")?.status).toBe("CLEANUP_PENDING");
     expect(sides.a.facts.get("holding", "rfs-1")).toBeDefined();
     removal = () => Promise.resolve();
     expect(await sides.a.cleanup.clean("rfs-1")).toBe(true);
     expect(await sides.a.cleanup.advance("rfs-1")).toBe("forget");
-    expect(artifactOf("rfs-1")).toBeUndefined();
+    expect(getArtifact("rfs-1")).toBeUndefined();
   });
 
   it("keeps the file of a CLEANUP_PENDING artifact while a replica here uses it", async () => {
     await artifact("rfs-1", { unreferenced_at: AT });
-    await hold("a", "rfs-1");
+    await publishHolding("a", "rfs-1");
     await replica("a", "tpl-1", "rfs-1");
     await sides.a.cleanup.release("rfs-1");
-    expect(artifactOf("rfs-1")?.status).toBe("CLEANUP_PENDING");
+    expect(getArtifact("rfs-1")?.status).toBe("CLEANUP_PENDING");
     expect(sides.a.files.has("rfs-1")).toBe(true);
     await replica("a", "tpl-1", undefined);
     expect(await sides.a.cleanup.clean("rfs-1")).toBe(true);
@@ -243,7 +243,7 @@ describe("releasing artifacts", () => {
   it("collects the other artifacts when one of them fails", async () => {
     for (const id of ["rfs-1", "rfs-2", "rfs-3"]) {
       await artifact(id, GOING);
-      await hold("a", id);
+      await publishHolding("a", id);
     }
     removal = (id) => (id === "rfs-2" ? Promise.reject(new Error("panic")) : Promise.resolve());
     const { facts, cleanup, grace } = sides.a;
@@ -270,14 +270,14 @@ describe("a node that may lack references which other nodes know", () => {
   it("deletes nothing, but still restores artifacts that are in use", async () => {
     apart.add("a");
     await artifact("rfs-1", GOING);
-    await hold("a", "rfs-1");
-    await hold("b", "rfs-1");
+    await publishHolding("a", "rfs-1");
+    await publishHolding("b", "rfs-1");
     expect(await sides.a.cleanup.clean("rfs-1")).toBe(false);
     expect(await sides.a.cleanup.evict("rfs-1")).toBe(false);
     await artifact("rfs-2", { unreferenced_at: AT });
-    await hold("a", "rfs-2");
+    await publishHolding("a", "rfs-2");
     await sides.a.cleanup.release("rfs-2", { isUrgent: true });
-    expect(artifactOf("rfs-2")?.status).toBe("READY");
+    expect(getArtifact("rfs-2")?.status).toBe("READY");
     await template("tpl-1", { artifact_id: "rfs-1" });
     expect(await sides.a.cleanup.advance("rfs-1")).toBe("renew");
     expect([...sides.a.files.keys()]).toEqual(["rfs-1", "rfs-2"]);
@@ -285,7 +285,7 @@ describe("a node that may lack references which other nodes know", () => {
 });
 
 describe("when the first node in order cannot see the reference", () => {
-  const workerOf = (self: Node) => {
+  const workerFor = (self: Node) => {
     const { facts, cleanup, grace } = sides[self];
     const all = ["a", "b"].map((node_id) => ({ node_id, healthy: true, drained: false }));
     return new GcWorker({
@@ -309,20 +309,20 @@ describe("when the first node in order cannot see the reference", () => {
     // This node disagrees with the first, so it deletes nothing itself.
     apart.add(second);
     await artifact("rfs-1", state);
-    await hold("a", "rfs-1");
-    await hold("b", "rfs-1");
+    await publishHolding("a", "rfs-1");
+    await publishHolding("b", "rfs-1");
     await template("tpl-1", { artifact_id: "rfs-1" });
-    await workerOf(second).pass();
-    expect(artifactOf("rfs-1")).toMatchObject({ status: "READY" });
-    expect(artifactOf("rfs-1")?.unreferenced_at).toBeUndefined();
+    await workerFor(second).pass();
+    expect(getArtifact("rfs-1")).toMatchObject({ status: "READY" });
+    expect(getArtifact("rfs-1")?.unreferenced_at).toBeUndefined();
   });
 
   it("only the first node renews the deadline of an artifact in use", async () => {
     const [, second] = candidateOrder("rfs-1", ["a", "b"]) as [Node, Node];
     await artifact("rfs-1", { gc_deadline: 1 });
     await template("tpl-1", { artifact_id: "rfs-1" });
-    await workerOf(second).pass();
-    expect(artifactOf("rfs-1")?.gc_deadline).toBe(1);
+    await workerFor(second).pass();
+    expect(getArtifact("rfs-1")?.gc_deadline).toBe(1);
   });
 });
 
@@ -335,9 +335,9 @@ describe("the grace period, with clocks an hour apart", () => {
     ["an hour behind the one that ends it", behind, ahead],
     ["an hour ahead of the one that ends it", ahead, behind],
   ])("has the right length when started by a node that is %s", async (_name, maker, ender) => {
-    sides = { a: sideOf("a", maker), b: sideOf("b", ender) };
+    sides = { a: createSide("a", maker), b: createSide("b", ender) };
     await artifact("rfs-1");
-    await hold("b", "rfs-1");
+    await publishHolding("b", "rfs-1");
     expect(await sides.a.cleanup.advance("rfs-1")).toBe("grace");
     expect(await sides.b.cleanup.advance("rfs-1")).toBe("none");
     passedMs += GRACE_MS - 1;
@@ -347,7 +347,7 @@ describe("the grace period, with clocks an hour apart", () => {
   });
 
   it("starts when this node sees the artifact unused, and again after each use", async () => {
-    sides = { a: sideOf("a", behind), b: sideOf("b", ahead) };
+    sides = { a: createSide("a", behind), b: createSide("b", ahead) };
     await artifact("rfs-1");
     await sides.a.cleanup.advance("rfs-1");
     passedMs += GRACE_MS;
@@ -361,7 +361,7 @@ describe("the grace period, with clocks an hour apart", () => {
   });
 
   it("is never shorter than this node's own setting", async () => {
-    sides = { a: sideOf("a", { ...ahead, graceMs: 0 }), b: sideOf("b", ahead) };
+    sides = { a: createSide("a", { ...ahead, graceMs: 0 }), b: createSide("b", ahead) };
     await artifact("rfs-1");
     await sides.a.cleanup.advance("rfs-1");
     expect(await sides.b.cleanup.advance("rfs-1")).toBe("none");
@@ -370,9 +370,9 @@ describe("the grace period, with clocks an hour apart", () => {
   });
 
   it("is the long one on every node after an undelete", async () => {
-    sides = { a: sideOf("a", behind), b: sideOf("b", ahead) };
+    sides = { a: createSide("a", behind), b: createSide("b", ahead) };
     await artifact("rfs-1", { unreferenced_at: AT });
-    await hold("a", "rfs-1");
+    await publishHolding("a", "rfs-1");
     await sides.a.cleanup.undelete("rfs-1");
     await sides.b.cleanup.advance("rfs-1");
     passedMs += LIMITS.artifactTtlMs - 1;
@@ -396,7 +396,7 @@ describe("eviction under disk pressure", () => {
       { total_bytes: 100 * MIB, used_bytes: pct * MIB, volume_count: 0, snapshot_count: 0 },
       1,
     );
-  const evictionsOf = (name: Node, isInTouch = true) => {
+  const evictionsFor = (name: Node, isInTouch = true) => {
     disk = full(90);
     const { cleanup, files } = sides[name];
     return createEvictions({
@@ -420,8 +420,8 @@ describe("eviction under disk pressure", () => {
     await artifact("rfs-old", { unreferenced_at: AT });
     await artifact("rfs-used");
     await template("tpl-1", { artifact_id: "rfs-used", desired_nodes: ["a"] });
-    for (const id of ["rfs-new", "rfs-old", "rfs-used"]) await hold("a", id);
-    const evictions = evictionsOf("a");
+    for (const id of ["rfs-new", "rfs-old", "rfs-used"]) await publishHolding("a", id);
+    const evictions = evictionsFor("a");
     expect(evictions.due()).toEqual([
       expect.objectContaining({ node_id: "a", artifact_id: "rfs-old", kind: "unreferenced" }),
     ]);
@@ -438,40 +438,40 @@ describe("eviction under disk pressure", () => {
     const ids = ["rfs-1", "rfs-2", "rfs-3"];
     for (const id of ids) {
       await artifact(id, { unreferenced_at: AT });
-      await hold("a", id);
+      await publishHolding("a", id);
     }
     let active = 0;
-    const most: number[] = [];
+    const peak: number[] = [];
     removal = async () => {
-      most.push(++active);
+      peak.push(++active);
       for (let turn = 0; turn < 20; turn++) await new Promise((next) => setImmediate(next));
       active--;
-      if (most.length === 1) throw new Error("io error");
+      if (peak.length === 1) throw new Error("io error");
     };
-    const evictions = evictionsOf("a");
+    const evictions = evictionsFor("a");
     await Promise.all(ids.map(() => evictions.reclaim(10 * MIB)));
-    expect(most.every((count) => count === 1)).toBe(true);
+    expect(peak.every((count) => count === 1)).toBe(true);
     expect(sides.a.files.size).toBe(0);
   });
 
   it("deletes nothing while this node disagrees with another", async () => {
     await artifact("rfs-1", { unreferenced_at: AT });
-    await hold("a", "rfs-1");
-    await evictionsOf("a", false).relieve();
+    await publishHolding("a", "rfs-1");
+    await evictionsFor("a", false).relieve();
     expect(sides.a.files.size).toBe(1);
   });
 
   it("deletes a spare copy of a referenced artifact, but never the last one", async () => {
     await artifact("rfs-1");
     await template("tpl-1", { artifact_id: "rfs-1", desired_nodes: [] });
-    await hold("a", "rfs-1");
-    await hold("b", "rfs-1");
-    await Promise.all([evictionsOf("a").relieve(), evictionsOf("b").relieve()]);
+    await publishHolding("a", "rfs-1");
+    await publishHolding("b", "rfs-1");
+    await Promise.all([evictionsFor("a").relieve(), evictionsFor("b").relieve()]);
     const left = (["a", "b"] as const).filter((name) => sides[name].files.has("rfs-1"));
     expect(left).toHaveLength(1);
-    for (const name of left) await evictionsOf(name).reclaim(100 * MIB);
+    for (const name of left) await evictionsFor(name).reclaim(100 * MIB);
     expect(sides[left[0] ?? "a"].files.has("rfs-1")).toBe(true);
-    expect(artifactOf("rfs-1")?.status).toBe("READY");
+    expect(getArtifact("rfs-1")?.status).toBe("READY");
   });
 
   it.each([
@@ -482,22 +482,22 @@ describe("eviction under disk pressure", () => {
   ])("does not count a copy whose node %s", async (_name, spoil) => {
     await artifact("rfs-1");
     await template("tpl-1", { artifact_id: "rfs-1" });
-    await hold("a", "rfs-1");
-    await hold("b", "rfs-1");
+    await publishHolding("a", "rfs-1");
+    await publishHolding("b", "rfs-1");
     spoil();
-    await evictionsOf("a").reclaim(100 * MIB);
+    await evictionsFor("a").reclaim(100 * MIB);
     expect(sides.a.files.has("rfs-1")).toBe(true);
   });
 
   it("keeps artifacts that a template needs here or a job works on", async () => {
     for (const id of ["rfs-1", "rfs-2"]) {
       await artifact(id);
-      await hold("a", id);
-      await hold("b", id);
+      await publishHolding("a", id);
+      await publishHolding("b", id);
     }
     await template("tpl-1", { artifact_id: "rfs-1", desired_nodes: ["a"] });
     await put("job", "j-1", aJob({ job_id: "j-1", artifact_id: "rfs-2" }));
-    await evictionsOf("a").reclaim(100 * MIB);
+    await evictionsFor("a").reclaim(100 * MIB);
     expect([...sides.a.files.keys()]).toEqual(["rfs-1", "rfs-2"]);
   });
 });

@@ -1,6 +1,6 @@
 /** Guests of builds count in the memory that the node has for guests. */
 import { expect, test } from "vitest";
-import { MemoryRoom } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
+import { MemoryAdmission } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
 import {
   BuildGuest,
   type GuestDeps,
@@ -19,7 +19,7 @@ const NEED = LIMITS.buildMemoryBytes / MEBIBYTE;
 /** A node with that much free memory, whose guests take what `host.used` says. */
 function nodeWith(freeMib: number, memoryMib = 2_000) {
   const host = { used: 0, running: [] as string[] };
-  const memory = new MemoryRoom({
+  const memory = new MemoryAdmission({
     nodeId: "a",
     reserveBytes: 0,
     available: async () => (freeMib - host.used) * MEBIBYTE,
@@ -44,7 +44,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     memory,
     guest: { memoryMib },
     sandboxesDir: "/sandboxes",
-    cache: { place: () => ({ id: "x", dir: "/x" }) },
+    cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     signal: new AbortController().signal,
   } as unknown as GuestDeps;
   const start = (key = "base") => BuildGuest.start(deps, { key } as StepResult);
@@ -67,7 +67,7 @@ test("sandboxes get what a running build leaves, and all of it after its end", a
   const guest = await start();
   expect(host.running).toHaveLength(1);
   expect(await free()).toBe(10);
-  await expect(memory.hold("tpl-1")).rejects.toMatchObject({ code: "no_capacity" });
+  await expect(memory.reserve("tpl-1")).rejects.toMatchObject({ code: "no_capacity" });
   // The host lacks the memory that the guest has taken, so this is not held a second time.
   host.used = 100;
   expect(await free()).toBe(10);
@@ -102,7 +102,7 @@ test("a guest that does not start gives its memory back", async () => {
     driver: { capabilities: toCapabilities(["buildSteps"]), ...failing },
     memory,
     guest: { memoryMib: 512 },
-    cache: { place: () => ({ id: "x", dir: "/x" }) },
+    cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     sandboxesDir: "/sandboxes",
     signal: new AbortController().signal,
   } as unknown as GuestDeps;

@@ -5,18 +5,18 @@ import { Stage } from "../../../../../src/daemon/control/builds/stage.ts";
 
 test.each(["forget", "stop"])("a stage holds no result after %s has failed", async (failing) => {
   const held = new Set<unknown>();
-  const hold = async (result: object) => (held.add(result), result);
+  const pin = async (result: object) => (held.add(result), result);
   const onDisk = (name: string) => async () => {
     if (name === failing) throw new Error("EIO: i/o error");
   };
-  const room = { started: () => undefined, release: () => undefined };
+  const reservation = { started: () => undefined, release: () => undefined };
   const deps = {
     cache: {
-      find: () => hold({ key: "base", path: [] }),
-      keep: hold,
+      find: () => pin({ key: "base", path: [] }),
+      keep: pin,
       forget: onDisk("forget"),
       release: (result: object) => held.delete(result),
-      place: () => ({ id: "x" }),
+      allocate: () => ({ id: "x" }),
     },
     driver: {
       capabilities: toCapabilities(["buildSteps"]),
@@ -25,8 +25,8 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
       stop: onDisk("stop"),
       guest: async () => ({ folders: { make: onDisk("make") } }),
     },
-    memory: { holdBuild: async () => room },
-    space: { hold: async () => room },
+    memory: { reserveBuild: async () => reservation },
+    space: { reserve: async () => reservation },
     guest: { memoryMib: 1 },
     sandboxesDir: "/sandboxes",
     force: true,
@@ -34,7 +34,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
     say: () => undefined,
   };
   const base = { key: "base", image: { env: [], user: "", working_dir: "" } };
-  const input = { steps: [{ type: "workdir", path: "/app" }], base, place: () => "step 1" };
+  const input = { steps: [{ type: "workdir", path: "/app" }], base, location: () => "step 1" };
   const stage = new Stage(deps as never, input as never);
   await expect(stage.make()).rejects.toThrow("EIO");
   await stage.release();

@@ -19,7 +19,8 @@ afterEach(() => rmSync(dir, { recursive: true }));
 
 const driver = {
   name: "qemu",
-  lackOf: async ({ dir: own }: DriverSnapshot) => (lacks.includes(own) ? "a file" : undefined),
+  verifySnapshot: async ({ dir: own }: DriverSnapshot) =>
+    lacks.includes(own) ? "a file" : undefined,
   removeSnapshot: ({ dir: own }: DriverSnapshot) => realFolders.remove(own),
 } as const;
 
@@ -36,7 +37,7 @@ const open = (limitBytes = 100) =>
 
 /** Keeps a result of 40 bytes. */
 async function keep(cache: StepCache, ...path: string[]): Promise<StepResult> {
-  const { id, dir: own } = cache.place();
+  const { id, dir: own } = cache.allocate();
   mkdirSync(own);
   const versions = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
   const snapshot = { templateId: id, driver: "qemu", dir: own, versions, bytes: 40, timings: {} };

@@ -1,6 +1,9 @@
 /** Two nodes keep what a build copies. */
 import { expect, test } from "vitest";
-import { keepUploads, keepersOf } from "../../../../../src/daemon/control/builds/upload-copies.ts";
+import {
+  keepUploads,
+  chooseKeepers,
+} from "../../../../../src/daemon/control/builds/upload-copies.ts";
 import type { Entry, JobRecord } from "../../../../../src/domain/index.ts";
 import { recordingLog } from "../../../../support/http-app.ts";
 
@@ -17,13 +20,13 @@ test.each([
   ["gone", "a b"],
 ])("the uploads of a build that %s took are kept by %s", (submitted_to, expected) => {
   const nodes = [node("c"), node("b"), node("a")];
-  expect(keepersOf({ submitted_to }, nodes).join(" ")).toBe(expected);
+  expect(chooseKeepers({ submitted_to }, nodes).join(" ")).toBe(expected);
 });
 
 test("nodes that are down or drained keep none", () => {
   const nodes = [node("a"), node("b", { healthy: false }), node("c", { drained: true }), node("d")];
-  expect(keepersOf({ submitted_to: "a" }, nodes)).toEqual(["a", "d"]);
-  expect(keepersOf({ submitted_to: "b" }, nodes)).toEqual(["d", "a"]);
+  expect(chooseKeepers({ submitted_to: "a" }, nodes)).toEqual(["a", "d"]);
+  expect(chooseKeepers({ submitted_to: "b" }, nodes)).toEqual(["d", "a"]);
 });
 
 test("a copy that fails is fetched at the next change, and one that is here is not", async () => {
@@ -42,7 +45,7 @@ test("a copy that fails is fetched at the next change, and one that is here is n
   const jobs = [job("j"), job("over", { status: "READY" }), job("plain", { build: undefined })];
   jobs.push(job("other", { submitted_to: "c" }));
   let changed: (entry: Entry) => void = () => undefined;
-  const asked: string[] = [];
+  const requested: string[] = [];
   let isThere = false;
   const end = keepUploads({
     catalog: {
@@ -59,24 +62,24 @@ test("a copy that fails is fetched at the next change, and one that is here is n
     },
     uploads: {
       async keep(hash) {
-        asked.push(hash);
+        requested.push(hash);
         if (!isThere) throw new Error("no node has it");
       },
     },
     log: recordingLog([]),
   });
-  const tell = async () => {
+  const publish = async () => {
     changed({ kind: "job" } as Entry);
     await new Promise(setImmediate);
   };
   await new Promise(setImmediate);
-  expect(asked.splice(0)).toEqual([one]);
+  expect(requested.splice(0)).toEqual([one]);
   isThere = true;
-  await tell();
-  await tell();
-  expect(asked.splice(0)).toEqual([one, two]);
+  await publish();
+  await publish();
+  expect(requested.splice(0)).toEqual([one, two]);
   end();
   jobs.push(job("later"));
-  await tell();
-  expect(asked).toEqual([]);
+  await publish();
+  expect(requested).toEqual([]);
 });

@@ -22,7 +22,7 @@ test("a dead member is neither in sync nor has a lag", async () => {
       counters: () => ({}),
     },
     members: { self: "a", config: () => config, voters: () => voters },
-    liveness: { isUp, stateOf: (id: string) => (isUp(id) ? "alive" : "dead"), since: () => 0 },
+    liveness: { isUp, getState: (id: string) => (isUp(id) ? "alive" : "dead"), since: () => 0 },
     replication: {
       peers: () => [
         { nodeId: "b", ...peer },

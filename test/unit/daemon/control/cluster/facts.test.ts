@@ -14,20 +14,20 @@ it.each([1_000, 0, -60_000])(
   async (passedMs) => {
     const clock = manualClock();
     const kept = await openMemoryCatalog();
-    const told = await openMemoryCatalog();
-    const before = createFacts(told, clock, "a");
+    const reported = await openMemoryCatalog();
+    const before = createFacts(reported, clock, "a");
     await before.put("refs", "tpl-1", refs(1));
-    await kept.merge([...told.list("refs")]);
+    await kept.merge([...reported.list("refs")]);
     // The fact was published but never flushed here, as after a power loss.
     await before.put("refs", "tpl-1", refs(2));
-    const lost = told.get("a", "refs", "tpl-1");
+    const lost = reported.get("a", "refs", "tpl-1");
     clock.time += passedMs;
     const after = createFacts(kept, clock, "a");
     await after.put("refs", "tpl-1", refs(3));
     const news = kept.get("a", "refs", "tpl-1");
     expect(news?.version).toBeGreaterThan(lost?.version ?? 0);
-    expect(await told.merge([news!])).toHaveLength(1);
-    expect(told.get("a", "refs", "tpl-1")?.value?.count).toBe(3);
+    expect(await reported.merge([news!])).toHaveLength(1);
+    expect(reported.get("a", "refs", "tpl-1")?.value?.count).toBe(3);
   },
 );
 
@@ -35,20 +35,20 @@ it("a node that has forgotten a published fact writes a newer version, once", as
   const clock = manualClock();
   const catalog = await openMemoryCatalog();
   const facts = createFacts(catalog, clock, "a");
-  const told: Promise<void>[] = [];
+  const reported: Promise<void>[] = [];
   const intake = new Intake({
     catalog,
     clock,
     log: recordedLog(),
     members: { self: "a", has: () => true },
-    onForgotten: (entry: Entry) => void told.push(facts.restate(entry)),
+    onForgotten: (entry: Entry) => void reported.push(facts.restate(entry)),
   } as never);
   const address = { owner: "a", kind: "refs", id: "tpl-1" } as const;
   const heard: Entry = { ...address, version: 2_000_000_000_000, value: refs(2) };
   expect(intake.check([toWire(heard)], "b", undefined).good).toEqual([]);
   expect(intake.check([toWire(heard)], "c", undefined).good).toEqual([]);
-  expect(told).toHaveLength(1);
-  await told[0];
+  expect(reported).toHaveLength(1);
+  await reported[0];
   const after = catalog.get("a", "refs", "tpl-1");
   expect(after).toEqual({ ...address, version: heard.version + 1 });
   // A fact that is still true is published again unchanged.

@@ -21,7 +21,7 @@ let members: string[];
 let released: string[];
 let fails: Error[];
 let worker: RemovedNodesWorker;
-let told: () => void;
+let reported: () => void;
 
 beforeEach(async () => {
   catalog = await openMemoryCatalog();
@@ -37,7 +37,7 @@ beforeEach(async () => {
       all: () => members.map((node_id) => ({ node_id, healthy: true }) as NodeFact),
       wasRemoved: (id) => id === "gone" && !members.includes(id),
       onChange: (listener) => {
-        told = () => listener("gone");
+        reported = () => listener("gone");
         return () => undefined;
       },
     },
@@ -108,7 +108,7 @@ const artifact = (artifact_id: string): ArtifactRecord => ({
 });
 const removal = () => {
   members = ["a"];
-  told();
+  reported();
 };
 const reason = "gone, which had to carry it out, was removed from the cluster";
 const failed = { status: "FAILED", error_code: "job_interrupted", error_message: reason };
@@ -143,7 +143,7 @@ describe("when a node is removed", () => {
   it("its delivery is FAILED, and files that no record names are released", async () => {
     await put("d", { operation: "SNAPSHOT_DELIVER", artifact_ids: ["told", "untold"] });
     await putTemplate("of-d", "d");
-    const told = template("of-d") as TemplateRecord;
+    const reported = template("of-d") as TemplateRecord;
     const frozen = {
       generation: 0,
       template_id: "tpl-1",
@@ -155,7 +155,7 @@ describe("when a node is removed", () => {
       versions_extra: {},
       files: [{ name: "memory", artifact_id: "told" }],
     };
-    const value = { ...told, status: "READY", frozen } as const;
+    const value = { ...reported, status: "READY", frozen } as const;
     await catalog.merge([{ owner: CLUSTER, kind: "template", id: "of-d", version: 2, value }]);
     for (const id of ["told", "untold"]) {
       await catalog.merge([
@@ -192,7 +192,7 @@ describe("when a node is removed", () => {
     const open = () => [...catalog.list("job")].filter(({ value }) => value?.status !== "FAILED");
     await waitFor(() => open().length < 20);
     members = ["a"];
-    told();
+    reported();
     await waitFor(() => open().length === 0);
   });
 });

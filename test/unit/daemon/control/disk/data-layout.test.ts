@@ -1,6 +1,9 @@
 import { beforeEach, expect, it } from "vitest";
-import { keepsNothing } from "../../../../../src/daemon/control/disk/pins.ts";
-import { createPlaces, type Places } from "../../../../../src/daemon/control/disk/data-layout.ts";
+import { noPins } from "../../../../../src/daemon/control/disk/pins.ts";
+import {
+  createDataLayout,
+  type DataLayout,
+} from "../../../../../src/daemon/control/disk/data-layout.ts";
 import { createFacts, createRecords } from "../../../../../src/daemon/control/records/records.ts";
 import type { ArtifactStore } from "../../../../../src/domain/index.ts";
 import type { OpenedCatalog } from "../../../../../src/storage/index.ts";
@@ -9,19 +12,19 @@ import { realClock } from "../../../../support/real-clock.ts";
 import { replicaEntry, templateEntry } from "../../../../support/storage.ts";
 
 let catalog: OpenedCatalog;
-let places: Places;
+let layout: DataLayout;
 const working = new Set<string>();
 
 beforeEach(async () => {
   working.clear();
   catalog = await openMemoryCatalog();
-  places = createPlaces({
+  layout = createDataLayout({
     catalog,
     records: createRecords(catalog, loneRegisters(catalog) as never),
     facts: createFacts(catalog, realClock, "a"),
     store: { inventory: () => [] } as unknown as ArtifactStore,
     dataDir: "/nowhere",
-    keeps: keepsNothing,
+    pins: noPins,
     isWorking: (id) => working.has(id),
   });
 });
@@ -29,10 +32,10 @@ beforeEach(async () => {
 const row = (key: string, folder: string) =>
   catalog.table("driver-snapshot").put(key, { dir: `/data/templates/${folder}` });
 async function isKnown(name: string): Promise<boolean> {
-  await places.prepare();
-  const place = places.places.find(({ folder }) => folder === "templates");
-  if (place === undefined) throw new Error("templates are not looked at");
-  return place.isKnown(name);
+  await layout.prepare();
+  const entry = layout.layout.find(({ folder }) => folder === "templates");
+  if (entry === undefined) throw new Error("templates are not looked at");
+  return entry.isKnown(name);
 }
 
 it("knows the folders of the current generation and of those that sandboxes run on", async () => {
@@ -64,7 +67,7 @@ it("knows the folder of a sandbox's snapshot, which has no generation", async ()
 
 it("does not know the scratch files of ended jobs, and leaves other work alone", () => {
   const knows = (folder: string, name: string) =>
-    places.places.find((place) => place.folder === folder)?.isKnown(name);
+    layout.layout.find((entry) => entry.folder === folder)?.isKnown(name);
   for (const name of ["job-1", "commit-1", ".trial-1"]) expect(knows("work", name)).toBe(false);
   expect(knows("work/artifacts", "rfs-1.ext4")).toBe(false);
   expect(knows("work", "artifacts")).toBe(true);

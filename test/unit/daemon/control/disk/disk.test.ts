@@ -22,10 +22,10 @@ const disk = (used_bytes: number, total_bytes: number, seconds = NOW): NodeStora
 describe("the storage of all nodes", () => {
   const view = (
     facts: Record<string, NodeStorage>,
-    answers: Record<string, NodeStorage>,
+    responses: Record<string, NodeStorage>,
     self = "",
   ) => {
-    const asked: string[] = [];
+    const requested: string[] = [];
     const clock = { seconds: NOW };
     const made = createStorageView({
       nodes: {
@@ -37,15 +37,15 @@ describe("the storage of all nodes", () => {
       },
       diskRpc: {
         async measure(nodeId) {
-          asked.push(nodeId);
-          const answer = answers[nodeId];
-          if (answer === undefined) throw new AppError("peer_unreachable", "no answer");
-          return { ...answer, last_updated_at: clock.seconds };
+          requested.push(nodeId);
+          const response = responses[nodeId];
+          if (response === undefined) throw new AppError("peer_unreachable", "no answer");
+          return { ...response, last_updated_at: clock.seconds };
         },
       },
       clock: { now: () => clock.seconds * 1_000 },
     });
-    return { ...made, asked, clock };
+    return { ...made, requested, clock };
   };
 
   test("requests values again that are unknown or outdated, and only for those", async () => {
@@ -56,34 +56,34 @@ describe("the storage of all nodes", () => {
       ["b", "healthy"],
     ]);
     const [a, b] = (await one.refresh({ force: false })).items;
-    expect(one.asked).toEqual(["a"]);
+    expect(one.requested).toEqual(["a"]);
     expect(a).toMatchObject({ mode: "healthy", usage_pct: 20, writable: true });
     expect(b).toMatchObject({ usage_pct: 10 });
     await one.refresh({ force: false });
-    expect(one.asked).toEqual(["a"]);
+    expect(one.requested).toEqual(["a"]);
     one.clock.seconds += STORAGE_TTL_SECONDS + 1;
     const later = await one.refresh({ force: false });
-    expect(one.asked.sort()).toEqual(["a", "a", "b"]);
+    expect(one.requested.sort()).toEqual(["a", "a", "b"]);
     expect(later.items[1]).toMatchObject({ mode: "reject", writable: false });
   });
 
   test("a refresh queries all nodes, and returns the data together with the first error", async () => {
     const one = view({ a: disk(10, 100), b: disk(10, 100) }, { a: disk(30, 100) });
     const { items, error } = await one.refresh({ force: true });
-    expect(one.asked).toEqual(["a", "b"]);
+    expect(one.requested).toEqual(["a", "b"]);
     expect(items.map(({ mode }) => mode)).toEqual(["healthy", "unknown"]);
     expect(items[1]).toMatchObject({ usage_pct: 10, last_error: "no answer", writable: false });
     expect(error).toBe("b: no answer");
     // The node counts as unknown, so it is queried again although its fact is fresh.
     await one.refresh({ force: false });
-    expect(one.asked).toEqual(["a", "b", "b"]);
+    expect(one.requested).toEqual(["a", "b", "b"]);
   });
 
   test("measures this node's own disk each time", async () => {
     const full = refusingStorage(disk(10, 100), "ENOSPC", "no room");
     const one = view({ a: disk(10, 100), b: disk(10, 100) }, { a: full }, "a");
     const { items } = await one.refresh({ force: false });
-    expect(one.asked).toEqual(["a"]);
+    expect(one.requested).toEqual(["a"]);
     expect(items[0]).toMatchObject({ mode: "delete_only", healthy: false, writable: false });
     expect(items[1]).toMatchObject({ mode: "healthy", healthy: true, writable: true });
   });
@@ -92,7 +92,7 @@ describe("the storage of all nodes", () => {
     const facts: Record<string, NodeStorage> = { a: unknownStorage("x", NOW) };
     const one = view(facts, { a: disk(30, 100) });
     await Promise.all([one.refresh({ force: true }), one.refresh({ force: true })]);
-    expect(one.asked).toEqual(["a"]);
+    expect(one.requested).toEqual(["a"]);
     facts["a"] = disk(50, 100, NOW + 1);
     expect(one.list().items[0]).toMatchObject({ usage_pct: 50 });
   });
@@ -100,7 +100,7 @@ describe("the storage of all nodes", () => {
 
 describe("reserving space for big writes", () => {
   const GIB = 1024 ** 3;
-  const spaceOf = (first: NodeStorage) => {
+  const spaceFor = (first: NodeStorage) => {
     const state = { storage: first };
     const meter: DiskMeter = {
       thresholds: STORAGE_THRESHOLDS,
@@ -115,67 +115,67 @@ describe("reserving space for big writes", () => {
   const LOW = { code: "disk_space_low" };
 
   test("reserved space is not given out again until it is written or released", async () => {
-    const { space, state, refused } = spaceOf(disk(0, GIB));
-    const room = await space.hold(600 * MIB, "build");
-    await expect(space.hold(600 * MIB, "fetch")).rejects.toMatchObject(LOW);
+    const { space, state, refused } = spaceFor(disk(0, GIB));
+    const reservation = await space.reserve(600 * MIB, "build");
+    await expect(space.reserve(600 * MIB, "fetch")).rejects.toMatchObject(LOW);
     expect(refused).toEqual(["fetch"]);
-    (await space.hold(300 * MIB, "fetch")).release();
+    (await space.reserve(300 * MIB, "fetch")).release();
     // Written bytes no longer count as free on the disk, so the reservation must not count them
     // again.
-    room.wrote(500 * MIB);
+    reservation.wrote(500 * MIB);
     state.storage = disk(500 * MIB, GIB);
-    const second = await space.hold(400 * MIB, "fetch");
+    const second = await space.reserve(400 * MIB, "fetch");
     second.release();
     second.release();
-    room.release();
-    await expect(space.hold(500 * MIB, "fetch")).resolves.toBeDefined();
+    reservation.release();
+    await expect(space.reserve(500 * MIB, "fetch")).resolves.toBeDefined();
   });
 
   test("some space stays free, and the error says how much is needed and available", async () => {
-    const { space } = spaceOf(disk(0, 100 * MIB));
-    await expect(space.hold(100 * MIB, "build")).rejects.toMatchObject({
+    const { space } = spaceFor(disk(0, 100 * MIB));
+    await expect(space.reserve(100 * MIB, "build")).rejects.toMatchObject({
       ...LOW,
       meta: { needed: 100 * MIB, available: 99 * MIB },
     });
   });
 
   test("space is reclaimed first when it is short", async () => {
-    const { space, state } = spaceOf(disk(80 * MIB, 100 * MIB));
-    const asked: number[] = [];
+    const { space, state } = spaceFor(disk(80 * MIB, 100 * MIB));
+    const requested: number[] = [];
     space.onShort(async (bytes) => {
-      asked.push(bytes);
+      requested.push(bytes);
       state.storage = disk(40 * MIB, 100 * MIB);
     });
-    await expect(space.hold(50 * MIB, "build")).resolves.toBeDefined();
-    expect(asked).toEqual([31 * MIB]);
+    await expect(space.reserve(50 * MIB, "build")).resolves.toBeDefined();
+    expect(requested).toEqual([31 * MIB]);
   });
 
   test("delete_only refuses writes unless reclaiming brings the disk below reject", async () => {
-    const { space, state } = spaceOf(disk(96, 100));
-    await expect(space.hold(1, "fetch")).rejects.toMatchObject({ code: "storage_not_writable" });
+    const { space, state } = spaceFor(disk(96, 100));
+    await expect(space.reserve(1, "fetch")).rejects.toMatchObject({ code: "storage_not_writable" });
     space.onShort(async (bytes) => {
       expect(bytes).toBe(11);
       state.storage = disk(80, 100);
     });
-    await expect(space.hold(1, "fetch")).resolves.toBeDefined();
+    await expect(space.reserve(1, "fetch")).resolves.toBeDefined();
   });
 
   test("space is reclaimed when inodes are short, but not on a read-only disk", async () => {
-    const { space, state } = spaceOf(refusingStorage(disk(10, 100), "ENOSPC", "no inodes"));
-    const asked: number[] = [];
-    space.onShort(async (bytes) => void asked.push(bytes));
-    await expect(space.hold(1, "build")).rejects.toMatchObject({ code: "storage_not_writable" });
-    expect(asked).toEqual([1]);
+    const { space, state } = spaceFor(refusingStorage(disk(10, 100), "ENOSPC", "no inodes"));
+    const requested: number[] = [];
+    space.onShort(async (bytes) => void requested.push(bytes));
+    await expect(space.reserve(1, "build")).rejects.toMatchObject({ code: "storage_not_writable" });
+    expect(requested).toEqual([1]);
     state.storage = refusingStorage(disk(10, 100), "EROFS", "read-only");
-    await expect(space.hold(1_000, "build")).rejects.toMatchObject({
+    await expect(space.reserve(1_000, "build")).rejects.toMatchObject({
       code: "storage_not_writable",
     });
-    expect(asked).toEqual([1]);
+    expect(requested).toEqual([1]);
   });
 
   test("with an unknown disk, builds are allowed and snapshots are refused", async () => {
-    const { space } = spaceOf(unknownStorage("io error", NOW));
-    await expect(space.hold(GIB, "build")).resolves.toBeDefined();
+    const { space } = spaceFor(unknownStorage("io error", NOW));
+    await expect(space.reserve(GIB, "build")).resolves.toBeDefined();
     await expect(space.assertWritable()).rejects.toMatchObject({ code: "storage_not_writable" });
   });
 

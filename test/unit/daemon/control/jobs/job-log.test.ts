@@ -48,11 +48,11 @@ async function threeNodes() {
   const readAt = (self: string, range = {}, down: readonly string[] = []) => {
     const jobLog = logs.get(self);
     if (jobLog === undefined) throw new Error(`no node ${self}`);
-    const ask = async (node: string, id: string, asked: object) => {
+    const fetchLines = async (node: string, id: string, requested: object) => {
       if (down.includes(node)) throw new AppError("peer_unreachable", `${node} cannot be reached`);
-      return (await logs.get(node)?.read(id, asked)) ?? [];
+      return (await logs.get(node)?.read(id, requested)) ?? [];
     };
-    return readClusterLog({ self, jobLog, ask }, JOB, range);
+    return readClusterLog({ self, jobLog, fetchLines }, JOB, range);
   };
   return { logs, say, readAt };
 }
@@ -137,16 +137,16 @@ describe("the log of a job, kept by three nodes", () => {
 test("another node serves a request for more lines than one response holds", async () => {
   const jobLog = await aLog();
   jobLog.append("job-1", "info", "phase PULLING");
-  let answer: (from: string, body: Uint8Array) => Promise<Uint8Array> = () =>
+  let respond: (from: string, body: Uint8Array) => Promise<Uint8Array> = () =>
     Promise.reject(new Error("nobody listens"));
   const deps = {
-    members: { peerOf: (id: string) => id, nodeOf: (id: string) => id },
+    members: { findPeer: (id: string) => id, findNode: (id: string) => id },
     transport: {
-      handle: (_protocol: string, handler: typeof answer) => void (answer = handler),
-      request: (_peer: string, _protocol: string, body: Uint8Array) => answer("host-1", body),
+      handle: (_protocol: string, handler: typeof respond) => void (respond = handler),
+      request: (_peer: string, _protocol: string, body: Uint8Array) => respond("host-1", body),
     },
   } as never as Parameters<typeof createJobRpc>[0];
-  serveJobRpc({ ...deps, jobLog, records: {} as never, credentialsOf: () => undefined });
+  serveJobRpc({ ...deps, jobLog, records: {} as never, getCredentials: () => undefined });
   const lines = await createJobRpc(deps).jobLog("host-2", "job-1", { limit: 100_000 });
   expect(lines.map(({ message }) => message)).toEqual(["phase PULLING"]);
 });

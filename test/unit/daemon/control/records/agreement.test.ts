@@ -28,7 +28,7 @@ const why = () =>
   whyOutOfTouch({
     mounts: { changed: () => moved },
     cluster: {
-      members: { others: () => Object.keys(peers), peerOf: (id: string) => id },
+      members: { others: () => Object.keys(peers), findPeer: (id: string) => id },
       replication: {
         peers: () => Object.entries(peers).map(([nodeId, peer]) => ({ nodeId, ...peer })),
         refused: () => refused,

@@ -6,7 +6,7 @@ import type { NodeFact } from "../../../../../src/domain/index.ts";
 const node = (node_id: string, more: Partial<NodeFact> = {}): NodeFact =>
   ({ node_id, node_ip: `10.0.0.${node_id.length}`, healthy: true, ...more }) as NodeFact;
 
-function refusal(nodes: readonly NodeFact[], scope: readonly string[]): unknown {
+function rejection(nodes: readonly NodeFact[], scope: readonly string[]): unknown {
   try {
     return targetNodes(nodes, scope);
   } catch (error) {
@@ -22,7 +22,7 @@ describe("the nodes of a new template", () => {
 
   test("are refused with the names in the scope that are unhealthy or unknown", () => {
     const nodes = [node("b"), node("aa", { healthy: false })];
-    expect(refusal(nodes, ["b", "zz", "aa", "zz"])).toMatchObject({
+    expect(rejection(nodes, ["b", "zz", "aa", "zz"])).toMatchObject({
       code: "invalid_request",
       message: "target nodes are not healthy or not found: aa,zz",
       meta: { errors: [{ pointer: "/distribution_scope" }] },
@@ -35,7 +35,7 @@ describe("the nodes of a new template", () => {
 
   test("are refused with no_template_nodes when none is available", () => {
     for (const nodes of [[], [node("a", { healthy: false })], [node("a", { drained: true })]]) {
-      expect(refusal(nodes, [])).toMatchObject({ code: "no_template_nodes" });
+      expect(rejection(nodes, [])).toMatchObject({ code: "no_template_nodes" });
     }
   });
 });

@@ -29,12 +29,12 @@ let api: ReturnType<typeof node.api>["app"];
 const get = async (path: string): Promise<Response> =>
   api.fetch(new Request(`http://localhost${path}`, { headers: { host: "localhost" } }));
 
-async function pageOf(path: string, token?: string): Promise<Page<Record<string, unknown>>> {
+async function fetchPage(path: string, token?: string): Promise<Page<Record<string, unknown>>> {
   const next = token === undefined ? "" : `&next_token=${encodeURIComponent(token)}`;
   const url = `${path}${path.includes("?") ? "&" : "?"}limit=3${next}`;
-  const answer = await get(url);
-  const body = (await answer.json()) as Page<Record<string, unknown>>;
-  expect([answer.status, body]).toMatchObject([200, {}]);
+  const response = await get(url);
+  const body = (await response.json()) as Page<Record<string, unknown>>;
+  expect([response.status, body]).toMatchObject([200, {}]);
   return body;
 }
 
@@ -42,7 +42,7 @@ async function readAll(path: string, id: string, between: () => Promise<unknown>
   const seen: unknown[] = [];
   let token: string | undefined;
   do {
-    const page = await pageOf(path, token);
+    const page = await fetchPage(path, token);
     seen.push(...page.items.map((item) => item[id]));
     token = page.next_token;
     await between();
@@ -104,10 +104,10 @@ describe.each(records)("%s", (path, kind, id, make) => {
 
   it("continues where the last item of a page was deleted", async () => {
     for (const [index, key] of IDS.entries()) await put(key, make(key, index));
-    const first = await pageOf(path);
+    const first = await fetchPage(path);
     const last = String(first.items.at(-1)?.[id]);
     await put(last, null);
-    const second = await pageOf(path, first.next_token);
+    const second = await fetchPage(path, first.next_token);
     const order = IDS.indexOf(last) === 2 ? ["d", "e", "f"] : ["d", "c", "b"];
     expect(second.items.map((item) => item[id])).toEqual(order);
   });
@@ -145,8 +145,8 @@ const small: [string, string, Methods][] = [
 
 it.each(small)("%s has pages on request, and is whole otherwise", async (path, id, over) => {
   api = node.api({ services: withMethods(node.services, over) }).app;
-  const answer = await get(path);
-  const whole = (await answer.json()) as Page<Record<string, unknown>>;
+  const response = await get(path);
+  const whole = (await response.json()) as Page<Record<string, unknown>>;
   expect(whole.items).toHaveLength(IDS.length);
   expect(whole.next_token).toBeUndefined();
   const seen = await readAll(path, id, async () => undefined);
@@ -177,8 +177,8 @@ describe("tokens of the released version", () => {
     ["/v1/snapshots", "20"],
   ])("are refused by %s with the advice to start again", async (path, old) => {
     const url = `${path}?next_token=${old}`;
-    const answer = await get(url);
-    expect([answer.status, await answer.json()]).toMatchObject([
+    const response = await get(url);
+    expect([response.status, await response.json()]).toMatchObject([
       400,
       {
         code: "invalid_request",
@@ -195,7 +195,7 @@ describe("tokens of the released version", () => {
       await node.records.update("tag", key, () => tag);
     }
     const isJobs = path === "/v1/jobs";
-    const page = await pageOf(path, isJobs ? token(`${at(3)}/d`) : "d");
+    const page = await fetchPage(path, isJobs ? token(`${at(3)}/d`) : "d");
     const expected = isJobs ? ["c", "b", "a"] : ["e", "f", "g"];
     expect(page.items.map((one) => one["job_id"] ?? one["name"])).toEqual(expected);
   });
@@ -229,19 +229,19 @@ describe("filters", () => {
     ["/v1/snapshots?snapshot_id=frozen", ["snap-1"]],
     ["/v1/snapshots?snapshot_id=SNAP-1", ["snap-1"]],
   ])("%s finds %j", async (path, found) => {
-    const { items } = await pageOf(path);
+    const { items } = await fetchPage(path);
     expect(items.map((one) => one["job_id"] ?? one["snapshot_id"])).toEqual(found);
   });
 
   it.each(["one", "tag-one", "frozen", "snap-1"])("a family tree is found by %s", async (id) => {
-    const answer = await get(`/v1/lineage?id=${id}`);
-    const { items } = (await answer.json()) as Page<Record<string, unknown>>;
+    const response = await get(`/v1/lineage?id=${id}`);
+    const { items } = (await response.json()) as Page<Record<string, unknown>>;
     expect(items.map((one) => one["id"])).toEqual(["tpl-one", "snap-1"]);
   });
 
   it.each(["b", "10.0.0.b"])("a node is found by %s", async (id) => {
-    const answer = await get(`/v1/nodes/${id}`);
-    expect(await answer.json()).toMatchObject({ node_id: "b" });
+    const response = await get(`/v1/nodes/${id}`);
+    expect(await response.json()).toMatchObject({ node_id: "b" });
   });
 
   it.each([
@@ -252,8 +252,8 @@ describe("filters", () => {
     ["/v1/templates?before=1", "known: limit, next_token, status, label, text"],
     ["/v1/cluster?x=1", "known: none"],
   ])("%s is refused with what is possible", async (path, possible) => {
-    const answer = await get(path);
-    const { detail } = (await answer.json()) as { detail: string };
-    expect([answer.status, detail]).toEqual([400, expect.stringContaining(possible)]);
+    const response = await get(path);
+    const { detail } = (await response.json()) as { detail: string };
+    expect([response.status, detail]).toEqual([400, expect.stringContaining(possible)]);
   });
 });

@@ -57,20 +57,20 @@ beforeEach(async () => {
 
 const acquire = (sandbox_id: string, snapshot_id = SNAP) =>
   refs.acquire({ snapshot_id, sandbox_id }, "driver");
-const told = () => catalog.get("a", "refs", SNAP)?.value;
+const reported = () => catalog.get("a", "refs", SNAP)?.value;
 
 it("keeps refs over a restart, and publishes their number", async () => {
   await acquire("sb-1");
   await acquire("sb-2");
-  await waitFor(() => told()?.count === 2);
-  expect(told()?.sandboxes).toEqual(["sb-1", "sb-2"]);
+  await waitFor(() => reported()?.count === 2);
+  expect(reported()?.sandboxes).toEqual(["sb-1", "sb-2"]);
   refs = await start();
   expect(refs.active({ templateId: SNAP }).map((ref) => ref.sandbox_id)).toEqual(["sb-1", "sb-2"]);
   expect(await refs.releaseBySandbox("sb-1", "sandbox destroyed")).toBe(1);
   expect(await refs.releaseBySandbox("sb-1", "sandbox destroyed")).toBe(0);
-  await waitFor(() => told()?.count === 1);
+  await waitFor(() => reported()?.count === 1);
   await refs.releaseBySandbox("sb-2", "sandbox destroyed");
-  await waitFor(() => told()?.count === 0);
+  await waitFor(() => reported()?.count === 0);
 });
 
 it("publishes the time of the last use, also after a restart", async () => {
@@ -79,17 +79,17 @@ it("publishes the time of the last use, also after a restart", async () => {
   clock.time += 60_000;
   await refs.releaseBySandbox("sb-1", "sandbox destroyed");
   const released = new Date(clock.time).toISOString();
-  await waitFor(() => told()?.count === 0);
-  expect(told()?.last_used_at).toBe(released);
+  await waitFor(() => reported()?.count === 0);
+  expect(reported()?.last_used_at).toBe(released);
   clock.time += 60_000;
   refs = await start();
   // The use of another template does not change it.
   await catalog.merge([templateEntry("snap-2", 1)]);
   await acquire("sb-2", "snap-2");
   await waitFor(() => catalog.get("a", "refs", "snap-2")?.value?.count === 1);
-  expect(told()).toMatchObject({ count: 0, last_used_at: released });
+  expect(reported()).toMatchObject({ count: 0, last_used_at: released });
   await catalog.merge([{ owner: CLUSTER, kind: "template", id: SNAP, version: 2 }]);
-  await waitFor(() => told() === undefined);
+  await waitFor(() => reported() === undefined);
 });
 
 it("refuses a ref to a snapshot that is missing, being deleted or fenced", async () => {
@@ -196,12 +196,12 @@ it("stops releasing by an old report when a newer one has seen the sandbox", asy
 
 it("corrects a published count at the start, and leaves a right one alone", async () => {
   await acquire("sb-1");
-  await waitFor(() => told()?.count === 1);
+  await waitFor(() => reported()?.count === 1);
   const sequence = catalog.sequence();
   await start();
   await catalog.merge([]);
   expect(catalog.sequence()).toBe(sequence);
   await createFacts(catalog, clock, "a").update("refs", SNAP, (fact) => ({ ...fact, count: 0 }));
   await start();
-  await waitFor(() => told()?.count === 1);
+  await waitFor(() => reported()?.count === 1);
 });

@@ -45,7 +45,7 @@ const versions = { guest_image_version: "g1", agent_version: "a1", kernel_versio
 const host = (id: string): Host => hosts.get(id) as Host;
 const stored = (id: string, template = "tpl-1") =>
   catalog.get(id, "replica", template)?.value as ReplicaStatus;
-const hold = (id: string, change: Partial<ReplicaStatus> = {}, template = "tpl-1") =>
+const putReplica = (id: string, change: Partial<ReplicaStatus> = {}, template = "tpl-1") =>
   host(id).facts.put("replica", template, {
     ...aReplica({ node_id: id, compat_status: "OK", compat_policy: "STRICT", ...versions }),
     ...change,
@@ -78,7 +78,7 @@ function openHost(id: string, handlers: Map<string, Handler>): Host {
     },
     members: {
       self: id,
-      peerOf: (one: string) => one,
+      findPeer: (one: string) => one,
       // The tests use only these two.
     } as never,
     transport: {
@@ -109,13 +109,13 @@ beforeEach(async () => {
   for (const id of ["a", "b"]) hosts.set(id, openHost(id, handlers));
   for (const id of ["a", "b"]) {
     await publish(id);
-    await hold(id);
+    await putReplica(id);
   }
 });
 
 describe("scans of a node", () => {
   it("writes only verdicts that changed, with the time", async () => {
-    await hold("a", { guest_image_version: "g0" }, "tpl-2");
+    await putReplica("a", { guest_image_version: "g0" }, "tpl-2");
     const before = stored("a");
     expect(await host("a").worker.scan()).toEqual({
       node_id: "a",
@@ -134,7 +134,7 @@ describe("scans of a node", () => {
   });
 
   it("runs at start and when a version changes, once for several changes in a row", async () => {
-    await hold("a", { guest_image_version: "g0" });
+    await putReplica("a", { guest_image_version: "g0" });
     host("a").worker.start();
     expect(clock.fire()).toBeLessThan(1_000);
     expect(clock.timers).toHaveLength(0);
@@ -157,7 +157,7 @@ describe("scans of a node", () => {
 
   it("starts one more scan for all requests that arrive during a scan", async () => {
     const { worker } = host("a");
-    await hold("a", { guest_image_version: "g0" });
+    await putReplica("a", { guest_image_version: "g0" });
     const first = worker.scan();
     const [second, third] = [worker.scan(), worker.scan()];
     expect(second).not.toBe(first);
@@ -167,7 +167,7 @@ describe("scans of a node", () => {
   });
 
   it("leaves a replica alone that is being redone meanwhile", async () => {
-    await hold("a", { guest_image_version: "g0" });
+    await putReplica("a", { guest_image_version: "g0" });
     const making = host("a").facts.put("replica", "tpl-1", {
       ...stored("a"),
       status: "FAILED",
@@ -181,8 +181,8 @@ describe("scans of a node", () => {
 
 describe("rescan over nodes", () => {
   it("refuses a request without node ids unless all_nodes is set", async () => {
-    const asked = host("a").compat.rescan({ node_ids: [], all_nodes: false });
-    await expect(asked).rejects.toMatchObject({ code: "invalid_request" });
+    const requested = host("a").compat.rescan({ node_ids: [], all_nodes: false });
+    await expect(requested).rejects.toMatchObject({ code: "invalid_request" });
   });
 
   it("makes each healthy node publish the versions that it would boot, and then scan", async () => {
@@ -196,7 +196,7 @@ describe("rescan over nodes", () => {
   });
 
   it("counts replicas on a node that is down as UNKNOWN, unless they were STALE", async () => {
-    await hold("b", { compat_status: "STALE" }, "tpl-2");
+    await putReplica("b", { compat_status: "STALE" }, "tpl-2");
     down.add("b");
     const { nodes } = await host("a").compat.rescan({ node_ids: ["ip-b"], all_nodes: false });
     expect(nodes).toEqual([
@@ -207,8 +207,8 @@ describe("rescan over nodes", () => {
   });
 
   it("refuses an unknown node before it scans any other", async () => {
-    const asked = host("a").compat.rescan({ node_ids: ["a", "c"], all_nodes: false });
-    await expect(asked).rejects.toMatchObject({ code: "node_not_found" });
+    const requested = host("a").compat.rescan({ node_ids: ["a", "c"], all_nodes: false });
+    await expect(requested).rejects.toMatchObject({ code: "node_not_found" });
   });
 });
 
@@ -216,8 +216,8 @@ describe("adopting baselines", () => {
   const legacy = { guest_image_version: "", agent_version: "", compat_status: "UNKNOWN" } as const;
 
   it("records the node's versions only for UNKNOWN replicas, not for STALE ones", async () => {
-    await hold("a", { guest_image_version: "g0", compat_status: "STALE" });
-    await hold("b", legacy);
+    await putReplica("a", { guest_image_version: "g0", compat_status: "STALE" });
+    await putReplica("b", legacy);
     const { compat } = host("a");
     expect(await compat.adopt("tpl-1")).toEqual({
       template_id: "tpl-1",
@@ -230,8 +230,8 @@ describe("adopting baselines", () => {
   });
 
   it("fails with template_not_found for an unknown template", async () => {
-    const asked = host("a").compat.adopt("tpl-9");
-    await expect(asked).rejects.toMatchObject({ code: "template_not_found" });
+    const requested = host("a").compat.adopt("tpl-9");
+    await expect(requested).rejects.toMatchObject({ code: "template_not_found" });
   });
 });
 
@@ -259,7 +259,7 @@ it("the totals of the matrix follow every change, as if it was computed anew", a
     expect(compat.matrix({})).toEqual(whole);
   };
   expectWhole();
-  await hold("a", { guest_image_version: "g0" });
+  await putReplica("a", { guest_image_version: "g0" });
   expectWhole();
   await catalog.merge([templateEntry("tpl-0", 1)]);
   expectWhole();

@@ -45,11 +45,11 @@ const snapshot = () => records.get("template", "snap-1");
 /**
  * Makes a snapshot that is READY on `nodes`. Only the members in `told` have published their fact.
  */
-async function make(nodes: string[], told: readonly Member[]): Promise<void> {
-  const place = { desired_nodes: nodes, distribution_scope: nodes };
-  const value: TemplateRecord = { ...templateValue("snap-1"), kind: "snapshot", ...place };
+async function make(nodes: string[], reported: readonly Member[]): Promise<void> {
+  const placement = { desired_nodes: nodes, distribution_scope: nodes };
+  const value: TemplateRecord = { ...templateValue("snap-1"), kind: "snapshot", ...placement };
   await net.run(records.update("template", "snap-1", () => value));
-  for (const { catalog, name } of told) await catalog.merge([replicaEntry("snap-1", name, 1)]);
+  for (const { catalog, name } of reported) await catalog.merge([replicaEntry("snap-1", name, 1)]);
   await net.line.run(5_000);
   expect(snapshot()).toMatchObject({ status: "READY", desired_nodes: nodes });
 }

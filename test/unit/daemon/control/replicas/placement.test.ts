@@ -13,10 +13,10 @@ import { manualClock } from "../../../../support/storage.ts";
 
 test("a change of free disk space does not trigger a check, other changes do", async () => {
   const catalog = await openMemoryCatalog();
-  let looks = 0;
+  let checks = 0;
   const worker = new PlacementWorker({
     catalog,
-    records: { list: () => (looks++, []) },
+    records: { list: () => (checks++, []) },
     nodes: {
       get: (id: string) => catalog.get(id, "node", id)?.value,
       onChange: () => () => undefined,
@@ -26,20 +26,20 @@ test("a change of free disk space does not trigger a check, other changes do", a
   } as unknown as PlacementDeps);
   worker.start();
   let version = 0;
-  const looksAfter = async (value: NodeFact | undefined): Promise<number> => {
-    const before = looks;
+  const checksAfter = async (value: NodeFact | undefined): Promise<number> => {
+    const before = checks;
     const entry = { owner: "b", kind: "node", id: "b", version: ++version } as const;
     await catalog.merge([value === undefined ? entry : { ...entry, value }]);
-    return looks - before;
+    return checks - before;
   };
   const fact = (free_bytes: number, more = {}): NodeFact =>
     aNode({ node_id: "b", storage: { ...aNode().storage, free_bytes }, ...more });
-  expect(await looksAfter(fact(9))).toBe(1);
-  expect(await looksAfter(fact(5))).toBe(0);
-  expect(await looksAfter(fact(5, { warm: true }))).toBe(1);
-  expect(await looksAfter(fact(5, { warm: true, drained: true }))).toBe(1);
-  expect(await looksAfter(fact(1, { warm: true, drained: true }))).toBe(0);
-  expect(await looksAfter(undefined)).toBe(1);
+  expect(await checksAfter(fact(9))).toBe(1);
+  expect(await checksAfter(fact(5))).toBe(0);
+  expect(await checksAfter(fact(5, { warm: true }))).toBe(1);
+  expect(await checksAfter(fact(5, { warm: true, drained: true }))).toBe(1);
+  expect(await checksAfter(fact(1, { warm: true, drained: true }))).toBe(0);
+  expect(await checksAfter(undefined)).toBe(1);
   worker.stop();
   await catalog.close();
 });
@@ -50,7 +50,7 @@ test("changes during a pass over all templates share its turns, and wait for no 
   const all = Array.from({ length: 1_000 }, (_, at) => ({ template_id: `tpl-${at}` }));
   const turns: string[][] = [[]];
   const sleeping: (() => void)[] = [];
-  let look: (templateId: string) => void = () => undefined;
+  let check: (templateId: string) => void = () => undefined;
   const worker = new PlacementWorker({
     catalog,
     records: {
@@ -58,12 +58,12 @@ test("changes during a pass over all templates share its turns, and wait for no 
       get: (_kind: string, id: string) => void turns.at(-1)?.push(id),
     },
     nodes: { all: () => [], onChange: () => () => undefined },
-    leases: { onOpportunity: (listener: typeof look) => ((look = listener), () => undefined) },
+    leases: { onOpportunity: (listener: typeof check) => ((check = listener), () => undefined) },
     clock: { ...clock, sleep: () => new Promise<void>((resolve) => sleeping.push(resolve)) },
   } as unknown as PlacementDeps);
   worker.start();
   clock.fire();
-  for (let at = 0; at < 200; at++) look(`changed-${at}`);
+  for (let at = 0; at < 200; at++) check(`changed-${at}`);
   clock.fire();
   while (sleeping.length > 0) {
     turns.push([]);

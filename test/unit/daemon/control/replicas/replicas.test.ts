@@ -10,7 +10,7 @@ import {
 } from "../../../../../src/daemon/control/replicas/replicas.ts";
 import {
   UNDER_WAY,
-  tellReplica,
+  publishReplica,
 } from "../../../../../src/daemon/control/replicas/publish-replica.ts";
 import {
   AppError,
@@ -80,7 +80,11 @@ it("ends an interrupted replica of a template that has failed meanwhile", async 
   const failed = { ...templateValue("tpl-2"), desired_nodes: [NODE], status: "FAILED" as const };
   await node.records.update("template", "tpl-2", () => failed);
   const facts = createFacts(catalog, manualClock(), NODE);
-  await tellReplica({ facts, nodeIp: "" }, failed, { change: UNDER_WAY, isMade: false, local: [] });
+  await publishReplica({ facts, nodeIp: "" }, failed, {
+    change: UNDER_WAY,
+    isMade: false,
+    local: [],
+  });
   node.replicas.reconcile();
   await node.replicas.settled("tpl-2");
   expect(facts.get("replica", "tpl-2")).toMatchObject({ phase: "FAILED" });
@@ -156,38 +160,38 @@ describe("a replica that is no longer wanted", () => {
       timings: {},
     };
     await node.replicas.adopt(value, snapshot);
-    const told: unknown[] = [];
+    const reported: unknown[] = [];
     catalog.subscribe(({ kind, id, value: now }) => {
       if (kind !== "replica" || id !== "tpl-2") return;
       const { status, phase } = (now ?? {}) as { status?: string; phase?: string };
-      told.push([status, phase, setup.fake.files.has(dir)]);
+      reported.push([status, phase, setup.fake.files.has(dir)]);
     });
     const drop = () =>
       node.records.update("template", "tpl-2", () => ({ ...value, desired_nodes: [] }));
-    return { ...setup, told, drop };
+    return { ...setup, reported, drop };
   }
 
   it("reports that it is being cleaned before its files are deleted", async () => {
-    const { told, drop } = await ready();
+    const { reported: reported, drop } = await ready();
     await drop();
-    await waitFor(() => told.length === 2);
-    expect(told).toEqual([
+    await waitFor(() => reported.length === 2);
+    expect(reported).toEqual([
       ["FAILED", "CLEANING", true],
       [undefined, undefined, false],
     ]);
   });
 
   it("keeps its files when a sandbox has started meanwhile", async () => {
-    const { node, catalog, fake, told, drop } = await ready();
+    const { node, catalog, fake, reported: reported, drop } = await ready();
     const used = new Set<string>();
     Object.assign(node.sandboxes, { uses: (id: string) => used.has(id) });
     catalog.subscribe(({ kind, value }) => {
       const { phase } = (value ?? {}) as { phase?: string };
-      if (kind === "replica" && phase === "CLEANING" && told.length === 1) used.add("tpl-2");
+      if (kind === "replica" && phase === "CLEANING" && reported.length === 1) used.add("tpl-2");
     });
     await drop();
-    await waitFor(() => told.length === 2);
-    expect(told[1]).toEqual(["READY", "READY", true]);
+    await waitFor(() => reported.length === 2);
+    expect(reported[1]).toEqual(["READY", "READY", true]);
     used.clear();
     node.replicas.reconcile();
     await waitFor(() => !fake.files.has("tpl-2"));

@@ -25,13 +25,13 @@ const NAMES = ["a", "b"];
 const [FIRST = "", SECOND = ""] = candidateOrder(RESNAPSHOT, NAMES);
 let catalog: OpenedCatalog;
 let down: Set<string>;
-let asked: string[];
+let requested: string[];
 let refuse: AppError | undefined;
 
 const record = () => catalog.get(CLUSTER, "resnapshot", RESNAPSHOT)?.value;
 const fact = (id: string): NodeFact =>
   aNode({ node_id: id, resnapshot_interval_ms: 1_000, healthy: !down.has(id) });
-function workerOf(self: string, clock = manualClock()): ResnapshotWorker {
+function workerFor(self: string, clock = manualClock()): ResnapshotWorker {
   return new ResnapshotWorker({
     catalog,
     records: createRecords(catalog, registers),
@@ -46,15 +46,15 @@ function workerOf(self: string, clock = manualClock()): ResnapshotWorker {
     clock,
     log: recordedLog(),
     redo: async (templateId, nodeId, requestId) => {
-      asked.push(`${self}: ${templateId} on ${nodeId} as ${requestId}`);
+      requested.push(`${self}: ${templateId} on ${nodeId} as ${requestId}`);
       if (refuse !== undefined) throw refuse;
     },
   });
 }
 /** Starts a daemon for a single pass. It keeps no state from earlier passes. */
-async function look(id: string): Promise<void> {
+async function rescan(id: string): Promise<void> {
   const clock = manualClock();
-  const worker = workerOf(id, clock);
+  const worker = workerFor(id, clock);
   worker.start();
   clock.fire();
   await worker.stop();
@@ -74,7 +74,7 @@ const registers = {
 
 beforeEach(async () => {
   down = new Set();
-  asked = [];
+  requested = [];
   refuse = undefined;
   catalog = await openCatalog({
     dir: "unused",
@@ -90,30 +90,30 @@ beforeEach(async () => {
 });
 
 it("the first healthy node takes each step, and the next one when it is down", async () => {
-  await look(SECOND);
+  await rescan(SECOND);
   expect(record()).toBeUndefined();
-  await look(FIRST);
+  await rescan(FIRST);
   expect(record()?.current).toMatchObject({ template_id: "t1", node_id: SECOND });
-  await look(SECOND);
-  expect(asked).toEqual([]);
+  await rescan(SECOND);
+  expect(requested).toEqual([]);
   down.add(FIRST);
-  await look(SECOND);
-  expect(asked).toEqual([`${SECOND}: t1 on ${SECOND} as resnapshot-1-${SECOND}`]);
+  await rescan(SECOND);
+  expect(requested).toEqual([`${SECOND}: t1 on ${SECOND} as resnapshot-1-${SECOND}`]);
 });
 
 it("a permanent error stops the queue, and a temporary one is retried", async () => {
-  await look(FIRST);
+  await rescan(FIRST);
   refuse = new AppError("template_attempt_in_progress", "another job has it");
-  await look(FIRST);
+  await rescan(FIRST);
   expect(record()?.failure).toBeUndefined();
   refuse = new AppError("invalid_request", "there is nothing to go on from");
-  await look(FIRST);
-  expect(asked).toHaveLength(2);
+  await rescan(FIRST);
+  expect(requested).toHaveLength(2);
   expect(record()).toMatchObject({
     failed: 1,
     failure: { template_id: "t1", error: "there is nothing to go on from" },
   });
-  expect(workerOf(FIRST).view()).toMatchObject({ state: "stopped", pending: 1 });
+  expect(workerFor(FIRST).view()).toMatchObject({ state: "stopped", pending: 1 });
   refuse = undefined;
-  expect(await workerOf(SECOND).resume()).toMatchObject({ state: "waiting" });
+  expect(await workerFor(SECOND).resume()).toMatchObject({ state: "waiting" });
 });

@@ -121,7 +121,7 @@ it("works off a backlog in the background, and notifies readers when it is done"
   const deps = await open();
   let evaluated = 0;
   const { read, isBehind, caughtUp } = trackTemplates(deps, {
-    traitsOf: () => 0,
+    nodeTraits: () => 0,
     evaluate: () => ++evaluated,
   });
   await deps.catalog.merge(Array.from({ length: 600 }, (_, at) => templateEntry(`tpl-${at}`, 1)));

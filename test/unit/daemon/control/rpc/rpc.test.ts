@@ -17,7 +17,10 @@ const protocol = defineProtocol({
 
 const depsWith = (transport: Partial<Transport>) =>
   ({
-    members: { self: "host-1", peerOf: (id: string) => (id === "host-2" ? "12D3KooW" : undefined) },
+    members: {
+      self: "host-1",
+      findPeer: (id: string) => (id === "host-2" ? "12D3KooW" : undefined),
+    },
     transport,
   }) as RpcDeps;
 

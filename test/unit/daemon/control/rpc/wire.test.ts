@@ -12,7 +12,7 @@ import { createCompat } from "../../../../../src/daemon/control/replicas/compat.
 import { createSandboxRpc } from "../../../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
 import { shareProgress } from "../../../../../src/daemon/control/webhooks/progress.ts";
 import { AppError, runtimeRefSchema, storageSchema } from "../../../../../src/domain/index.ts";
-import { examplesOf } from "../../../../fuzz/examples.ts";
+import { generateExamples } from "../../../../fuzz/examples.ts";
 import { aManifest } from "../../../../support/bundle.ts";
 
 type Handler = (from: string, body: Uint8Array) => Promise<Uint8Array>;
@@ -37,8 +37,8 @@ function pair<Part>(create: (deps: never) => Part, deps: (self: string) => objec
       self,
       nodes: () => ["a", "b"],
       others: () => [other],
-      peerOf: (node: string) => `peer-${node}`,
-      nodeOf: (peer: string) => peer.slice("peer-".length),
+      findPeer: (node: string) => `peer-${node}`,
+      findNode: (peer: string) => peer.slice("peer-".length),
     };
     const transport = {
       handle: (protocol: string, handler: Handler) => handlers.set(`${self} ${protocol}`, handler),
@@ -69,7 +69,7 @@ const jobs = () =>
     () => ({
       jobLog: { read: () => [] },
       records: { get: (kind: string) => (kind === "job" ? { status: "RUNNING" } : node("a")) },
-      credentialsOf: () => ({ username: "u", password: "p" }),
+      getCredentials: () => ({ username: "u", password: "p" }),
     }),
   );
 
@@ -91,9 +91,9 @@ const bundles = () =>
 const sandboxes = () =>
   pair(createSandboxRpc, (self) => ({
     nodes: nodes(self),
-    sandboxes: { list: () => [], ended: () => [{ sandbox_id: "s" }], signerOf: () => "s" },
+    sandboxes: { list: () => [], ended: () => [{ sandbox_id: "s" }], findSigner: () => "s" },
     ownVolumes: () => [],
-    roomFor: () => Infinity,
+    freeMemoryFor: () => Infinity,
   }));
 
 const scan = { node_id: "b", healthy: true, scanned: 1, stale: 0, unknown: 0, changed: 0 };
@@ -128,18 +128,18 @@ const audit = () =>
     },
   }));
 
-const storage = examplesOf(storageSchema)[0];
+const storage = generateExamples(storageSchema)[0];
 const disk = () =>
   pair(createDiskRpc, () => ({
     own: {
       measure: () => storage,
       holds: () => true,
       packages: () => Buffer.from("list"),
-      waste: () => ({ orphans: [], evictions: [] }),
+      reclaimable: () => ({ orphans: [], evictions: [] }),
     },
   }));
 
-const ref = examplesOf(runtimeRefSchema)[0];
+const ref = generateExamples(runtimeRefSchema)[0];
 const refs = () =>
   pair(createClusterRefs, (self) => ({
     nodes: nodes(self),
@@ -155,8 +155,8 @@ const refs = () =>
 
 const webhooks = () =>
   pair(shareProgress, () => ({
-    shared: { couriers: new Map() },
-    local: { couriers: new Map() },
+    shared: { dispatchers: new Map() },
+    local: { dispatchers: new Map() },
     history: { of: () => undefined },
   }));
 
@@ -193,9 +193,9 @@ describe("requests and responses keep the released form", () => {
   test("about sandboxes", async () => {
     const { a, wire } = sandboxes();
     await a.find("s");
-    await a.room("t", 1);
+    await a.findCapacity("t", 1);
     await a.volumes("b");
-    await a.signerOf({ path: "/p", user: "u", operation: "read", signature: "x" });
+    await a.findSigner({ path: "/p", user: "u", operation: "read", signature: "x" });
     await a.list({ name: "n", limit: 2 });
     expect(wire).toEqual([
       'sandboxes {"v":1,"what":"find","sandbox":"s"}',
@@ -243,7 +243,7 @@ describe("requests and responses keep the released form", () => {
     await a.measure("b");
     await a.holds("b", "r", "d");
     await a.packages("b", "d");
-    await a.waste("b", true, "f");
+    await a.reclaimable("b", true, "f");
     expect(wire).toEqual([
       'storage {"v":1,"what":"measure"}',
       `{"v":1,"storage":${json(storage)}}`,

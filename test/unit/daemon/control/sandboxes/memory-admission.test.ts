@@ -1,14 +1,14 @@
 /** Sandboxes start only where there is memory for them. */
 import { expect, it } from "vitest";
-import { MemoryRoom } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
+import { MemoryAdmission } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
 import { LIMITS } from "../../../../../src/domain/index.ts";
 
 const MEBIBYTE = 1_048_576;
 
-function roomOf(freeMib: number, reserveMib = 0) {
+function createAdmission(freeMib: number, reserveMib = 0) {
   const timers: (() => void)[] = [];
   const host = { free: freeMib * MEBIBYTE };
-  const room = new MemoryRoom({
+  const admission = new MemoryAdmission({
     nodeId: "a",
     available: () => Promise.resolve(host.free),
     reserveBytes: reserveMib * MEBIBYTE,
@@ -19,34 +19,36 @@ function roomOf(freeMib: number, reserveMib = 0) {
       },
     },
   });
-  return { room, host, settle: () => timers.splice(0).forEach((call) => call()) };
+  return { admission, host, settle: () => timers.splice(0).forEach((call) => call()) };
 }
 const accepted = (results: PromiseSettledResult<unknown>[]) =>
   results.filter(({ status }) => status === "fulfilled").length;
 
 it("as many sandboxes start at once as fit into memory together", async () => {
   const need = LIMITS.sandboxMemoryBytes / MEBIBYTE;
-  const { room, host, settle } = roomOf(3.5 * need + 100, 100);
-  const holds = await Promise.allSettled(Array.from({ length: 20 }, () => room.hold("tpl-1")));
-  expect(accepted(holds)).toBe(3);
-  const refused = holds.find((one) => one.status === "rejected");
+  const { admission, host, settle } = createAdmission(3.5 * need + 100, 100);
+  const reservations = await Promise.allSettled(
+    Array.from({ length: 20 }, () => admission.reserve("tpl-1")),
+  );
+  expect(accepted(reservations)).toBe(3);
+  const refused = reservations.find((one) => one.status === "rejected");
   expect(refused?.reason).toMatchObject({
     code: "no_capacity",
     message: expect.stringMatching(/^node a has no memory for another sandbox: about 48 MiB/),
   });
-  for (const one of holds) if (one.status === "fulfilled") one.value.started();
-  await expect(room.hold("tpl-1")).rejects.toThrow();
+  for (const one of reservations) if (one.status === "fulfilled") one.value.started();
+  await expect(admission.reserve("tpl-1")).rejects.toThrow();
   // They turned out to need little, and the measurement includes that.
   host.free -= 3 * MEBIBYTE;
   settle();
-  room.learn("tpl-1", MEBIBYTE);
-  const more = Array.from({ length: 500 }, () => room.hold("tpl-1"));
+  admission.learn("tpl-1", MEBIBYTE);
+  const more = Array.from({ length: 500 }, () => admission.reserve("tpl-1"));
   expect(accepted(await Promise.allSettled(more))).toBe(Math.floor(3.5 * need - 3));
 });
 
 it("copies are admitted together or not at all, and a failed start releases its reservation", async () => {
-  const { room } = roomOf(100);
-  await expect(room.hold("tpl-1", 3)).rejects.toThrow("no memory for 3 more sandboxes");
-  (await room.hold("tpl-1", 2)).release();
-  await room.hold("tpl-1", 2);
+  const { admission } = createAdmission(100);
+  await expect(admission.reserve("tpl-1", 3)).rejects.toThrow("no memory for 3 more sandboxes");
+  (await admission.reserve("tpl-1", 2)).release();
+  await admission.reserve("tpl-1", 2);
 });

@@ -2,7 +2,7 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { PoolDemand } from "../../../../../src/daemon/control/sandboxes/pool-demand.ts";
-import { guestSpecOf, type DriverSnapshot } from "../../../../../src/domain/index.ts";
+import { toGuestSpec, type DriverSnapshot } from "../../../../../src/domain/index.ts";
 import { manualClock, recordedLog } from "../../../../support/storage.ts";
 
 function node(poolSize: number | "auto" = "auto") {
@@ -22,7 +22,7 @@ function node(poolSize: number | "auto" = "auto") {
     },
   });
   const start = async (dir: string, count: number, exposedPorts = [80]) => {
-    const guest = { ...guestSpecOf({ containers: [] }), exposedPorts };
+    const guest = { ...toGuestSpec({ containers: [] }), exposedPorts };
     for (let n = 0; n < count; n++) demand.note({ dir } as DriverSnapshot, guest);
     await setImmediate();
   };

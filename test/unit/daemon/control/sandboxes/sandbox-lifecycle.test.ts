@@ -17,10 +17,10 @@ beforeEach(async () => {
 });
 
 const run = (request: Partial<RunSandboxRequest>) => {
-  const asked = { template_id: "tpl-1", ...request };
+  const requested = { template_id: "tpl-1", ...request };
   const snapshot = { templateId: "tpl-1", dir: "template" } as DriverSnapshot;
   const { sandboxes } = setup.node;
-  return sandboxes.run({ request: asked, templateId: "tpl-1", effective: asked, snapshot });
+  return sandboxes.run({ request: requested, templateId: "tpl-1", effective: requested, snapshot });
 };
 const restart = () => startNode(setup.catalog, setup.fake, setup.dir);
 
@@ -77,7 +77,7 @@ describe("a sandbox with a timeout", () => {
 });
 
 /** Holds the driver's next step until `end` is called. */
-function holdStep(): { begun: Promise<void>; end: () => void } {
+function blockStep(): { begun: Promise<void>; end: () => void } {
   let end = (): void => undefined;
   const held = new Promise<void>((resolve) => (end = resolve));
   const begun = new Promise<void>((resolve) => {
@@ -90,13 +90,13 @@ function holdStep(): { begun: Promise<void>; end: () => void } {
 }
 
 describe("a paused sandbox", () => {
-  const statusOf = (node: { sandboxes: typeof setup.node.sandboxes }, id = "sb-1") =>
+  const getStatus = (node: { sandboxes: typeof setup.node.sandboxes }, id = "sb-1") =>
     node.sandboxes.list().find(({ sandbox_id }) => sandbox_id === id)?.status;
 
   it("has no end, and gets its time again when it is resumed once by two requests", async () => {
     const { sandboxes, refs } = setup.node;
     await run({ sandbox_id: "short", timeout_s: 1, on_timeout: "pause", auto_resume: true });
-    await expect.poll(() => statusOf(setup.node, "short")).toBe("PAUSED");
+    await expect.poll(() => getStatus(setup.node, "short")).toBe("PAUSED");
     const paused = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
     expect(paused).not.toHaveProperty("end_at");
     expect(refs.active({ sandboxId: "short" })).toHaveLength(1);
@@ -114,7 +114,7 @@ describe("a paused sandbox", () => {
     expect(longer.sandbox.end_at).toBe(end_at);
     // A request to end it now does not shorten its next run.
     await sandboxes.lifecycle.setTimeout("short", { timeout_s: 0 });
-    await expect.poll(() => statusOf(setup.node, "short")).toBe("PAUSED");
+    await expect.poll(() => getStatus(setup.node, "short")).toBe("PAUSED");
     await sandboxes.wake("short");
     const next = sandboxes.list().find(({ sandbox_id }) => sandbox_id === "short")!;
     expect(Date.parse(next.end_at!) - Date.now()).toBeGreaterThan(590_000);
@@ -126,17 +126,17 @@ describe("a paused sandbox", () => {
     await expect(sandboxes.lifecycle.pause("sb-1")).rejects.toMatchObject({ code: "wrong_status" });
     expect(() => sandboxes.running("sb-1")).toThrow("is PAUSED, not RUNNING: resume it first");
     await sandboxes.wake("sb-1");
-    expect(statusOf(setup.node)).toBe("PAUSED");
+    expect(getStatus(setup.node)).toBe("PAUSED");
     await run({ sandbox_id: "sb-2", name: "sleeper", auto_resume: true });
     await sandboxes.lifecycle.pause("sb-2");
     await Promise.all([sandboxes.wake("sleeper"), sandboxes.wake("sleeper")]);
-    expect(statusOf(setup.node, "sb-2")).toBe("RUNNING");
+    expect(getStatus(setup.node, "sb-2")).toBe("RUNNING");
   });
 
   it("is used as soon as it can be when somebody comes while it is being paused", async () => {
     const { sandboxes } = setup.node;
     await run({ sandbox_id: "sb-2", auto_resume: true });
-    const { begun, end } = holdStep();
+    const { begun, end } = blockStep();
     const pausing = sandboxes.lifecycle.pause("sb-2");
     await begun;
     const woken = sandboxes.wake("sb-2");
@@ -144,7 +144,7 @@ describe("a paused sandbox", () => {
     end();
     await pausing;
     await woken;
-    expect(statusOf(setup.node, "sb-2")).toBe("RUNNING");
+    expect(getStatus(setup.node, "sb-2")).toBe("RUNNING");
   });
 
   it("is found as it is after the daemon has died during a pause or a resumption", async () => {
@@ -162,14 +162,14 @@ describe("a paused sandbox", () => {
       return restart();
     };
     const next = await dieDuring("pause");
-    expect(statusOf(next)).toBe("PAUSED");
+    expect(getStatus(next)).toBe("PAUSED");
     const last = await dieDuring("resume", next);
-    expect(statusOf(last)).toBe("RUNNING");
+    expect(getStatus(last)).toBe("RUNNING");
   });
 
   it("can be deleted, also while it is being paused", async () => {
     const { sandboxes } = setup.node;
-    const { begun } = holdStep();
+    const { begun } = blockStep();
     const pausing = sandboxes.lifecycle.pause("sb-1");
     const refused = expect(pausing).rejects.toThrow("sandbox sb-1 is being deleted");
     await begun;

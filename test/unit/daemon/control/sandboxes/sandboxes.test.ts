@@ -1,7 +1,7 @@
 /** Tests which generation of a replica sandboxes run on: a redo must not remove it. */
 import { rm } from "node:fs/promises";
 import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
-import type { DriverSnapshot, Strangers } from "../../../../../src/domain/index.ts";
+import type { DriverSnapshot, ForeignSandboxes } from "../../../../../src/domain/index.ts";
 import { startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
@@ -68,7 +68,7 @@ describe("the generation that a sandbox runs on", () => {
 
 it("a sandbox that starts while the driver lists the others does not count as ended", async () => {
   const { fake, node } = setup;
-  fake.looked = () => run("sb-2", 1);
+  fake.afterList = () => run("sb-2", 1);
   fake.sandboxes.delete("sb-1");
   await node.sandboxes.refresh();
   const states = node.sandboxes.list().map(({ sandbox_id, status }) => [sandbox_id, status]);
@@ -100,7 +100,7 @@ it("a sandbox that is removed while its end is noticed does not come back", asyn
 });
 
 describe("a sandbox that the daemon finds at its next start", () => {
-  const restart = (more: { strangers?: Strangers } = {}) =>
+  const restart = (more: { foreignSandboxes?: ForeignSandboxes } = {}) =>
     startNode(setup.catalog, setup.fake, setup.dir, more);
   const states = (node: { sandboxes: typeof setup.node.sandboxes }) =>
     node.sandboxes.list().map(({ sandbox_id, status, note }) => ({ sandbox_id, status, note }));
@@ -173,11 +173,11 @@ describe("a sandbox that the daemon finds at its next start", () => {
     const other = new Map(fake.sandboxes);
     fake.sandboxes.clear();
     const stopped: string[] = [];
-    const strangers: Strangers = {
+    const foreignSandboxes: ForeignSandboxes = {
       find: (id) => Promise.resolve(other.has(id) ? { driver: "qemu", isAlive: true } : undefined),
       stop: async (id) => void stopped.push(id),
     };
-    const again = await restart({ strangers });
+    const again = await restart({ foreignSandboxes });
     const note = "the qemu driver started it, which this node does not use now";
     await again.sandboxes.refresh();
     expect(states(again)).toEqual([is("sb-1", "RUNNING", note)]);
@@ -186,12 +186,12 @@ describe("a sandbox that the daemon finds at its next start", () => {
 
     for (const [id, sandbox] of other) fake.sandboxes.set(id, sandbox);
     other.clear();
-    const back = await restart({ strangers });
+    const back = await restart({ foreignSandboxes });
     expect(states(back)).toEqual([is("sb-1", "RUNNING")]);
 
     other.set("sb-1", fake.sandboxes.get("sb-1")!);
     fake.sandboxes.clear();
-    const last = await restart({ strangers });
+    const last = await restart({ foreignSandboxes });
     await last.sandboxes.remove("sb-1");
     expect(stopped).toEqual(["sb-1"]);
     expect(states(last)).toEqual([]);
@@ -199,11 +199,11 @@ describe("a sandbox that the daemon finds at its next start", () => {
 
   it("is kept while its driver cannot be determined", async () => {
     setup.fake.sandboxes.clear();
-    const strangers: Strangers = {
+    const foreignSandboxes: ForeignSandboxes = {
       find: () => Promise.reject(new Error("EIO: i/o error")),
       stop: () => Promise.reject(new Error("EIO: i/o error")),
     };
-    const again = await restart({ strangers });
+    const again = await restart({ foreignSandboxes });
     expect(states(again)).toEqual([
       is("sb-1", "RUNNING", "its folder cannot be read: EIO: i/o error"),
     ]);

@@ -19,7 +19,7 @@ let node: Setup["node"];
 let snapshotId: string;
 let versions = 0;
 
-const factOf = (node_id: string): NodeFact =>
+const createFact = (node_id: string): NodeFact =>
   ({
     node_id,
     node_ip: "",
@@ -34,8 +34,8 @@ const factOf = (node_id: string): NodeFact =>
 beforeEach(async () => {
   setup = await startWithSandbox();
   node = setup.node;
-  Object.assign(node.node, factOf(NODE));
-  node.others.push(factOf("b"));
+  Object.assign(node.node, createFact(NODE));
+  node.others.push(createFact("b"));
   const made = await node.snapshots.create("sb-1", { request_id: "made" }, CONTEXT);
   snapshotId = made.snapshot_id;
 });
@@ -51,10 +51,10 @@ const deliver = (request_id = "d1", nodes = ["b"]) =>
   deliverSnapshot(deps(), snapshotId, { nodes, request_id }, CONTEXT);
 const record = () => node.records.get("template", snapshotId);
 const fileId = () => `${snapshotId}.memory`;
-const jobOf = (request_id: string) =>
+const findJob = (request_id: string) =>
   [...node.records.list("job")].find((job) => job.request_id === request_id);
 /** Publishes the other node's fact about its copy. */
-async function tell(change: Partial<ReplicaStatus>): Promise<void> {
+async function publish(change: Partial<ReplicaStatus>): Promise<void> {
   const value: ReplicaStatus = {
     node_id: "b",
     node_ip: "",
@@ -76,19 +76,19 @@ async function crash(): Promise<void> {
   setup.fake.die();
   void node.worker.stop();
   void node.replicas.stop();
-  node = await startNode(setup.catalog, setup.fake, setup.dir, { others: [factOf("b")] });
-  Object.assign(node.node, factOf(NODE));
+  node = await startNode(setup.catalog, setup.fake, setup.dir, { others: [createFact("b")] });
+  Object.assign(node.node, createFact(NODE));
 }
 
 describe("a delivery", () => {
   it("publishes the files, lists the nodes, and ends when all have the files", async () => {
-    const asked = deliver();
+    const requested = deliver();
     await waitFor(isWanted);
     expect(record()).toMatchObject({
       status: "READY",
       desired_nodes: [NODE, "b"],
       distribution_scope: [NODE, "b"],
-      job_id: jobOf("d1")?.job_id,
+      job_id: findJob("d1")?.job_id,
       frozen: {
         generation: 1,
         template_id: "tpl-1",
@@ -101,10 +101,10 @@ describe("a delivery", () => {
     expect(node.store.find(fileId())).toBeDefined();
     expect(node.facts.get("holding", fileId())).toMatchObject({ complete: true });
     await expect(deliver("d2")).rejects.toMatchObject({ code: "snapshot_operation_in_progress" });
-    await tell(READY);
-    const done = await asked;
+    await publish(READY);
+    const done = await requested;
     expect(done).toMatchObject({ operation: "DELIVER", status: "READY", nodes: ["b"] });
-    expect(jobOf("d1")).toMatchObject({ ready_node_count: 1, failed_node_count: 0 });
+    expect(findJob("d1")).toMatchObject({ ready_node_count: 1, failed_node_count: 0 });
     expect(await deliver()).toEqual(done);
     // Files that are already published are not read again.
     setup.fake.exporting = () => Promise.reject(new Error("it was read twice"));
@@ -112,27 +112,27 @@ describe("a delivery", () => {
   });
 
   it("fails with the name and error of a node, which keeps trying", async () => {
-    const asked = deliver();
+    const requested = deliver();
     await waitFor(isWanted);
-    await tell({ phase: "FAILED", error_message: "no space" });
-    await expect(asked).rejects.toMatchObject({
+    await publish({ phase: "FAILED", error_message: "no space" });
+    await expect(requested).rejects.toMatchObject({
       code: "snapshot_not_delivered",
       message: expect.stringContaining("b: no space") as string,
     });
     expect(record()?.status).toBe("READY");
     expect(isWanted()).toBe(true);
     const again = deliver("d2");
-    await waitFor(() => jobOf("d2")?.phase === "DISTRIBUTING");
-    await tell(READY);
+    await waitFor(() => findJob("d2")?.phase === "DISTRIBUTING");
+    await publish(READY);
     expect((await again).status).toBe("READY");
   });
 
   it("removes nodes that have no copy yet from the record when it is cancelled", async () => {
-    const asked = deliver();
-    await waitFor(() => jobOf("d1")?.phase === "DISTRIBUTING");
-    const id = jobOf("d1")?.job_id ?? "";
+    const requested = deliver();
+    await waitFor(() => findJob("d1")?.phase === "DISTRIBUTING");
+    const id = findJob("d1")?.job_id ?? "";
     await node.records.update("job", id, (job) => ({ ...job!, cancel_requested: true }));
-    await expect(asked).rejects.toMatchObject({ code: "job_cancelled" });
+    await expect(requested).rejects.toMatchObject({ code: "job_cancelled" });
     expect(record()).toMatchObject({ desired_nodes: [NODE], distribution_scope: [NODE] });
   });
 
@@ -154,7 +154,7 @@ describe("a delivery", () => {
   it("is refused for a snapshot that is being deleted", async () => {
     await node.records.update("template", snapshotId, (now) => ({ ...now!, status: "DELETING" }));
     await expect(deliver()).rejects.toMatchObject({ code: "snapshot_deleting" });
-    expect(jobOf("d1")).toBeUndefined();
+    expect(findJob("d1")).toBeUndefined();
   });
 });
 
@@ -169,11 +169,11 @@ describe("after a crash", () => {
         return isReading && reads === 1 ? new Promise(() => undefined) : Promise.resolve();
       };
       void deliver().catch(() => undefined);
-      await waitFor(() => (isReading ? reads === 1 : jobOf("d1")?.phase === "DISTRIBUTING"));
+      await waitFor(() => (isReading ? reads === 1 : findJob("d1")?.phase === "DISTRIBUTING"));
       await crash();
       await waitFor(isWanted);
-      await tell(READY);
-      await waitFor(() => jobOf("d1")?.status === "READY");
+      await publish(READY);
+      await waitFor(() => findJob("d1")?.status === "READY");
       expect(reads).toBe(isReading ? 2 : 1);
     },
   );

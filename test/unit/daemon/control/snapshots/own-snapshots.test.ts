@@ -49,7 +49,7 @@ beforeEach(async () => {
     await mkdir(dir, { recursive: true });
   };
   await made;
-  await node.own.look();
+  await node.own.check();
   onTestFinished(async () => {
     await stop();
     await rm(setup.dir, { recursive: true, force: true });
@@ -65,7 +65,7 @@ describe("a sandbox's snapshot", () => {
     setup.fake.files.add(dir);
     node.replicas.reconcile();
     await waitFor(() => node.replicas.snapshot(id) !== undefined);
-    await node.own.look();
+    await node.own.check();
     expect(replica()).toMatchObject({ status: "READY" });
     expect(replica()?.kept).toBeUndefined();
     expect(setup.fake.files.has(dir)).toBe(true);
@@ -105,7 +105,7 @@ describe("a sandbox's snapshot", () => {
       desired_nodes: ["b"],
       distribution_scope: ["b"],
     }));
-    await node.own.look();
+    await node.own.check();
     expect(record()).toMatchObject({ desired_nodes: ["a", "b"], distribution_scope: ["a", "b"] });
     expect(setup.fake.files.has(dir)).toBe(true);
   });
@@ -134,11 +134,11 @@ describe("a sandbox's snapshot", () => {
   });
 
   it("keeps its sidecar up to date, and replaces a damaged one", async () => {
-    const card = join(dir, ".record.json");
+    const sidecar = join(dir, ".record.json");
     const status = async () =>
-      (JSON.parse(await readFile(card, "utf8")) as { record: { status: string } }).record.status;
+      (JSON.parse(await readFile(sidecar, "utf8")) as { record: { status: string } }).record.status;
     expect(await status()).toBe("READY");
-    await restart(() => writeFile(card, '{"format":1,'));
+    await restart(() => writeFile(sidecar, '{"format":1,'));
     expect(replica()).toMatchObject({ status: "READY" });
     expect(await status()).toBe("READY");
   });

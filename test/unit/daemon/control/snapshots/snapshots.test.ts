@@ -131,10 +131,10 @@ describe("a snapshot of a running sandbox", () => {
     setup.fake.before = () => new Promise((resolve) => (go = resolve));
     const caller = new AbortController();
     const context = { ...CONTEXT, signal: caller.signal };
-    const asked = node.snapshots.create("sb-1", { request_id: "r1" }, context);
+    const requested = node.snapshots.create("sb-1", { request_id: "r1" }, context);
     await waitFor(() => setup.fake.calls === 1);
     caller.abort(new Error("gone"));
-    await expect(asked).rejects.toThrow("gone");
+    await expect(requested).rejects.toThrow("gone");
     go();
     await waitFor(() => record(theOne())?.status === "READY");
   });
@@ -158,8 +158,8 @@ describe("a snapshot of a running sandbox", () => {
   });
 
   it("is refused for an unknown sandbox", async () => {
-    const asked = node.snapshots.create("sb-none", {}, CONTEXT);
-    await expect(asked).rejects.toMatchObject({ code: "sandbox_not_found" });
+    const requested = node.snapshots.create("sb-none", {}, CONTEXT);
+    await expect(requested).rejects.toMatchObject({ code: "sandbox_not_found" });
   });
 });
 
@@ -203,9 +203,9 @@ describe("rolling back to a snapshot", () => {
     setup.fake.before = never;
     const going = rollback(snapshot_id);
     void going.catch(() => undefined);
-    const isOf = (job: { operation: string }) => job.operation === "SNAPSHOT_ROLLBACK";
-    await waitFor(() => [...node.records.list("job")].some(isOf));
-    for (const { job_id } of [...node.records.list("job")].filter(isOf)) {
+    const isRollback = (job: { operation: string }) => job.operation === "SNAPSHOT_ROLLBACK";
+    await waitFor(() => [...node.records.list("job")].some(isRollback));
+    for (const { job_id } of [...node.records.list("job")].filter(isRollback)) {
       await node.records.update("job", job_id, () => null);
     }
     await expect(going).rejects.toMatchObject({ code: "snapshot_not_found" });
@@ -232,7 +232,7 @@ it("a rollback keeps row, ref and generation if its job cannot be written afterw
       if (silent && phase === "ROLLBACK_RECOVERING") throw new AppError("no_quorum", "silence");
       return next;
     });
-  const asked = rollback(id);
+  const requested = rollback(id);
   await waitFor(() => node.sandboxes.running("sb-1").info.snapshot_id === id);
   // The rollback's own ref to its target is released a moment later.
   await waitFor(() => node.refs.active().length === 1);
@@ -240,7 +240,7 @@ it("a rollback keeps row, ref and generation if its job cannot be written afterw
   expect(node.refs.active()).toMatchObject([{ sandbox_id: "sb-1", sandbox_gen: 1 }]);
   expect(node.refs.nextGeneration("sb-1")).toBe(2);
   silent = false;
-  expect((await asked).status).toBe("READY");
+  expect((await requested).status).toBe("READY");
 });
 
 it("removes a sandbox that failed to start as soon as the catalog accepts writes", async () => {

@@ -22,12 +22,12 @@ import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/inde
 import { memoryRecords } from "../../../../support/records.ts";
 import {
   imageBytes,
-  manifestOf,
+  createManifest,
   manualClock,
   memoryDatabase,
   realClock,
   recordedLog,
-  sidecarOf,
+  createSidecar,
   templateValue,
 } from "../../../../support/storage.ts";
 
@@ -182,7 +182,7 @@ it("releases a template's artifacts in the order of their ids", async () => {
   await put({ artifact_id: "rfs-b" });
   await putJob({ status: "FAILED", artifact_id: "rfs-a" });
   for (const artifact_id of ["rfs-a", "rfs-b"]) {
-    const { artifact } = sidecarOf(artifact_id, manifestOf(new Uint8Array(1)));
+    const { artifact } = createSidecar(artifact_id, createManifest(new Uint8Array(1)));
     await records.update("artifact", artifact_id, () => artifact);
   }
   await remove();
@@ -204,7 +204,7 @@ it("refuses a forced deletion while a sandbox runs, and changes nothing", async 
 it("a forced deletion cancels jobs that still build the template, then deletes all", async () => {
   await put({ job_id: "j1", artifact_id: "rfs-1" });
   await putJob();
-  const { artifact } = sidecarOf("rfs-1", manifestOf(imageBytes(1, 1)));
+  const { artifact } = createSidecar("rfs-1", createManifest(imageBytes(1, 1)));
   await records.update("artifact", "rfs-1", () => artifact);
   await remove(true);
   expect(cancelled).toEqual(["j1"]);
@@ -261,8 +261,8 @@ it("waits for every node that is up, and uses the last report of one that is dow
   await expect(remove(false, { clusterRefs })).rejects.toMatchObject({ code: "peer_unreachable" });
   expect(template()?.status).toBe("READY");
   up.delete("b");
-  const told = { template_id: ID, count: 1, sandboxes: ["sb-far"] };
-  await catalog.merge([{ owner: "b", kind: "refs", id: ID, version: 1, value: told }]);
+  const reported = { template_id: ID, count: 1, sandboxes: ["sb-far"] };
+  await catalog.merge([{ owner: "b", kind: "refs", id: ID, version: 1, value: reported }]);
   await expect(remove(false, { clusterRefs })).rejects.toMatchObject({
     code: "template_in_use",
     meta: { sandboxes: ["sb-far@b"] },

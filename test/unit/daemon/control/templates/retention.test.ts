@@ -126,7 +126,7 @@ const rounds = async (one: ReturnType<typeof retention>, ms: number, step = MINU
     await one.pass();
   }
 };
-const noticeOf = (id: string) => records.get("template", id)?.retention_notice;
+const findNotice = (id: string) => records.get("template", id)?.retention_notice;
 
 describe("the automatic retention", () => {
   it("announces each deletion, and deletes after the grace period", async () => {
@@ -170,7 +170,7 @@ describe("the automatic retention", () => {
     const { retention_rule: _none, ...older } = node(first, configured);
     nodes = [older, node(second, configured)];
     await retention(second).pass();
-    expect(noticeOf("tpl-1")).toBeDefined();
+    expect(findNotice("tpl-1")).toBeDefined();
   });
 
   it.each<[string, (one: ReturnType<typeof retention>) => Promise<void> | void]>([
@@ -221,7 +221,7 @@ describe("the automatic retention", () => {
     await rounds(one, 10 * MINUTE_MS);
     nodes = [node("a", { keep_last: 3, unused_ttl_ms: 0 })];
     await rounds(one, 2 * MINUTE_MS);
-    expect(noticeOf("tpl-1")).toBeUndefined();
+    expect(findNotice("tpl-1")).toBeUndefined();
     await rounds(one, 48 * HOUR_MS, 5 * MINUTE_MS);
     expect(left()).toHaveLength(3);
   });

@@ -55,7 +55,7 @@ interface Other {
 }
 const serve = async ({
   driver = { name: "qemu", capabilities: toCapabilities(["volumes"]) },
-  ask,
+  ask: fetchVolumes,
 }: Other = {}) =>
   createVolumeService({
     nodeId: "a",
@@ -63,8 +63,8 @@ const serve = async ({
     sandboxes: { list: () => [] },
     driver,
     space: { assertWritable: () => Promise.resolve() },
-    others: () => (ask === undefined ? [] : ["b"]),
-    ask: ask ?? (() => Promise.resolve([])),
+    others: () => (fetchVolumes === undefined ? [] : ["b"]),
+    fetchVolumes: fetchVolumes ?? (() => Promise.resolve([])),
   });
 
 describe("the volumes of a node", () => {
@@ -108,11 +108,14 @@ test("a sandbox that has ended by itself has its volume no more, a paused one ke
 describe("a request about a volume", () => {
   test("is refused by a driver that has none", async () => {
     const service = await serve({ driver: { name: "exec", capabilities: toCapabilities([]) } });
-    const refusal = { code: "driver_unsupported", message: expect.stringContaining("driver exec") };
+    const rejection = {
+      code: "driver_unsupported",
+      message: expect.stringContaining("driver exec"),
+    };
     const creating = service.create({ name: "data" }, context);
-    await expect(creating).rejects.toMatchObject(refusal);
+    await expect(creating).rejects.toMatchObject(rejection);
     const starting = service.assertHere([{ name: "data", path: "/data" }]);
-    await expect(starting).rejects.toMatchObject(refusal);
+    await expect(starting).rejects.toMatchObject(rejection);
     await service.assertHere([]);
   });
 

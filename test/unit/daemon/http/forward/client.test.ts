@@ -9,7 +9,7 @@ import {
   requestMember,
   type MemberRequest,
 } from "../../../../../src/daemon/http/forward/client.ts";
-import { readPassedCaller } from "../../../../../src/daemon/http/forward/forwarded-caller.ts";
+import { parseForwardedCaller } from "../../../../../src/daemon/http/forward/forwarded-caller.ts";
 import { CALLER_HEADER } from "../../../../../src/daemon/http/kit/ports.ts";
 import { AppError } from "../../../../../src/domain/index.ts";
 import { realClock } from "../../../../support/http-app.ts";
@@ -38,7 +38,7 @@ async function startMember(listener: RequestListener) {
 
 test("a request names its caller, despite its headers, and closes its connection", async () => {
   const { send, closed } = await startMember((request, response) => {
-    const caller = readPassedCaller(String(request.headers[CALLER_HEADER]));
+    const caller = parseForwardedCaller(String(request.headers[CALLER_HEADER]));
     const { url, headers } = request;
     void text(request).then((body) =>
       response.end(JSON.stringify({ url, host: headers.host, caller, body })),

@@ -13,36 +13,36 @@ function rules() {
   let now = 0;
   const tokens = async () => ({ envd: "e", traffic: "right" });
   const check = createPortRules({ tokens }, createGuessLimit({ monotonic: () => now }));
-  const ask = (...input: Parameters<typeof check>) =>
+  const send = (...input: Parameters<typeof check>) =>
     check(...input).then(
       () => "allowed",
       (error: unknown) => (error as { code: string }).code,
     );
-  return { ask, pass: (ms: number) => (now += ms) };
+  return { ask: send, pass: (ms: number) => (now += ms) };
 }
 
 test("ports are for those who may work in the sandbox, and for holders of its token", async () => {
-  const { ask } = rules();
+  const { ask: send } = rules();
   const owner = by({ actor: "token:a", role: "use", token_id: "t1" });
   const other = by({ actor: "token:b", role: "use", token_id: "t2" });
-  expect(await ask(sandbox, nobody, undefined)).toBe("unauthorized");
-  expect(await ask(open, nobody, undefined)).toBe("allowed");
-  expect(await ask(sandbox, owner, undefined)).toBe("allowed");
-  expect(await ask(sandbox, other, undefined)).toBe("forbidden");
-  expect(await ask(sandbox, other, "right")).toBe("allowed");
+  expect(await send(sandbox, nobody, undefined)).toBe("unauthorized");
+  expect(await send(open, nobody, undefined)).toBe("allowed");
+  expect(await send(sandbox, owner, undefined)).toBe("allowed");
+  expect(await send(sandbox, other, undefined)).toBe("forbidden");
+  expect(await send(sandbox, other, "right")).toBe("allowed");
   // Without any token in use, callers have every role.
-  expect(await ask(sandbox, by({ actor: "anonymous", role: "admin" }), "wrong")).toBe("allowed");
+  expect(await send(sandbox, by({ actor: "anonymous", role: "admin" }), "wrong")).toBe("allowed");
 });
 
 test("an address that guesses has to wait, and no other", async () => {
-  const { ask, pass } = rules();
-  expect(await ask(sandbox, nobody, "right")).toBe("allowed");
+  const { ask: send, pass } = rules();
+  expect(await send(sandbox, nobody, "right")).toBe("allowed");
   for (let n = 0; n < LIMITS.wrongTokensPerMinute; n++) {
-    expect(await ask(sandbox, nobody, `wrong ${n}`)).toBe("unauthorized");
+    expect(await send(sandbox, nobody, `wrong ${n}`)).toBe("unauthorized");
   }
-  expect(await ask(sandbox, nobody, "another")).toBe("too_many_requests");
-  expect(await ask(sandbox, nobody, "right")).toBe("allowed");
-  expect(await ask(sandbox, by(nobody.caller, "10.0.0.2"), "another")).toBe("unauthorized");
+  expect(await send(sandbox, nobody, "another")).toBe("too_many_requests");
+  expect(await send(sandbox, nobody, "right")).toBe("allowed");
+  expect(await send(sandbox, by(nobody.caller, "10.0.0.2"), "another")).toBe("unauthorized");
   pass(60_001);
-  expect(await ask(sandbox, nobody, "another")).toBe("unauthorized");
+  expect(await send(sandbox, nobody, "another")).toBe("unauthorized");
 });

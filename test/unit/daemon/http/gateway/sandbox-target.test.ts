@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { targetOf } from "../../../../../src/daemon/http/gateway/target.ts";
+import { parseTarget } from "../../../../../src/daemon/http/gateway/target.ts";
 
 const own = new Set(["1-host.example.com"]);
 
@@ -21,7 +21,7 @@ test.each([
     { sandboxId: "named", port: 3000 },
   ],
 ])("%j leads to a sandbox", (headers, target) => {
-  expect(targetOf({ headers }, own)).toEqual(target);
+  expect(parseTarget({ headers }, own)).toEqual(target);
 });
 
 test.each([
@@ -35,5 +35,5 @@ test.each([
   [{ "x-sandbox-id": "a" }],
   [{ "x-sandbox-id": "a", "x-sandbox-port": "http" }],
 ])("%j is for the daemon", (headers) => {
-  expect(targetOf({ headers }, own)).toBeUndefined();
+  expect(parseTarget({ headers }, own)).toBeUndefined();
 });

@@ -41,7 +41,7 @@ const FORM = Buffer.from(
 
 const LONG_FIELDS = part('name="a"', "x".repeat(40_000)).repeat(2);
 
-const textOf = async (stream: AsyncIterable<Uint8Array> | undefined): Promise<string> => {
+const readText = async (stream: AsyncIterable<Uint8Array> | undefined): Promise<string> => {
   const parts: Uint8Array[] = [];
   for await (const bytes of stream ?? []) parts.push(bytes);
   return Buffer.concat(parts).toString("latin1");
@@ -52,7 +52,7 @@ describe("a form with a file", () => {
     const { stream, seen } = source(FORM, length);
     const form = await openUpload(stream, TYPE);
     expect(form.fields).toEqual({ csrf_token: "t", display_name: "na me\r\n2" });
-    expect(await textOf(form.file)).toBe(FILE);
+    expect(await readText(form.file)).toBe(FILE);
     await form.close();
     expect(seen.closed).toBe(true);
   });
@@ -99,7 +99,7 @@ describe("a form with a file", () => {
 
   test("that is truncated inside the file fails while the file is read", async () => {
     const { file } = await openUpload(source(FORM.subarray(0, -30), 50).stream, TYPE);
-    await expect(textOf(file)).rejects.toThrow("the file is truncated");
+    await expect(readText(file)).rejects.toThrow("the file is truncated");
   });
 });
 
@@ -135,7 +135,7 @@ test("small files are not read ahead of a slow consumer", async () => {
   for await (const { content } of (await openUpload(stream, TYPE)).files()) {
     await setImmediate();
     expect(seen.taken).toBeLessThan((++count + 3) * file.length);
-    expect(await textOf(content)).toHaveLength(1_000);
+    expect(await readText(content)).toHaveLength(1_000);
   }
   expect(count).toBe(100);
 });
@@ -147,7 +147,7 @@ test("the unread rest of a file is skipped", async () => {
   const form = await openUpload(source(bytes, 10_000).stream, TYPE);
   for await (const { name, content } of form.files()) {
     if (name === "b") await content.next();
-    found.push(name === "c" ? await textOf(content) : name);
+    found.push(name === "c" ? await readText(content) : name);
   }
   expect(found).toEqual(["a", "b", "c".repeat(300_000)]);
 });
@@ -171,7 +171,7 @@ describe("a form for envd", () => {
     const read = async () => {
       for await (const { content } of readFormFiles(body, TYPE)) {
         body.destroy(new Error("aborted"));
-        await textOf(content);
+        await readText(content);
       }
     };
     await expect(read()).rejects.toThrow("the form is not valid: aborted");

@@ -32,7 +32,7 @@ const handle = () => new Response();
 
 test("a route without role, target or ownership does not compile, in any dialect", () => {
   const at = { method: "post", path: "/sandboxes/{id}/x", handle } as const;
-  const v1 = { ...at, summary: "", tag: "", answers: {} };
+  const v1 = { ...at, summary: "", tag: "", responses: {} };
   const e2b = (definition: E2bRoute) => definition;
   const cube = (definition: CubeRoute) => definition;
   const complete = { role: "use", target: "sandbox", ownership: "sandbox" } as const;
@@ -129,9 +129,9 @@ function withUseToken() {
   const issued = { isRequired: () => true, find: () => token, used: () => undefined };
   const forwardedTo: string[] = [];
   const relay: AppDeps["relay"] = {
-    nodeOf: async (id) => `node of ${id}`,
-    nodeOfVolume: async (name) => `node of ${name}`,
-    signerOf: async () => undefined,
+    findNode: async (id) => `node of ${id}`,
+    findVolumeNode: async (name) => `node of ${name}`,
+    findSigner: async () => undefined,
     connect(nodeId) {
       forwardedTo.push(nodeId);
       return Promise.reject(new AppError("peer_unreachable"));

@@ -1,5 +1,9 @@
 import { expect, it } from "vitest";
-import { pageInTurns, pagesOf, wholeList } from "../../../../../src/daemon/http/kit/whole-list.ts";
+import {
+  readPageInChunks,
+  readPages,
+  wholeList,
+} from "../../../../../src/daemon/http/kit/whole-list.ts";
 
 it.each([
   { pages: [[]] },
@@ -7,20 +11,20 @@ it.each([
   { pages: [["a", "]"], ["ü"], []] },
   { pages: [[], [], ["a"], ["b"]] },
 ])("sends the pages $pages as one list", async ({ pages }) => {
-  const read = pagesOf<string>(({ next_token = "0" }) => {
+  const read = readPages<string>(({ next_token = "0" }) => {
     const at = Number(next_token);
     return {
       items: pages[at] ?? [],
       ...(at + 1 < pages.length ? { next_token: String(at + 1) } : {}),
     };
   });
-  const answer = wholeList(
+  const response = wholeList(
     read,
     (name) => [name],
     (list) => ({ id: "[]", data: { list } }),
   );
-  expect(answer.headers.get("content-type")).toContain("application/json");
-  expect(await answer.json()).toEqual({
+  expect(response.headers.get("content-type")).toContain("application/json");
+  expect(await response.json()).toEqual({
     id: "[]",
     data: { list: pages.flat().map((name) => [name]) },
   });
@@ -33,7 +37,7 @@ it.each([
   { asked: { limit: 1_000, next_token: "7" }, first: 7, count: 443, next_token: undefined },
 ])("reads the page $asked of 450 items in short ones", async ({ asked, ...expected }) => {
   const all = Array.from({ length: 450 }, (_, at) => at);
-  const page = await pageInTurns(({ limit = 100, next_token = "0" }) => {
+  const page = await readPageInChunks(({ limit = 100, next_token = "0" }) => {
     expect(limit).toBeLessThanOrEqual(100);
     const end = Number(next_token) + limit;
     const items = all.slice(Number(next_token), end);

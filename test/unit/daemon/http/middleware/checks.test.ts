@@ -2,14 +2,14 @@ import { describe, expect, it } from "vitest";
 import { z } from "zod";
 import {
   invalidFields,
-  pointerOf,
+  toPointer,
   problem,
   toAppError,
 } from "../../../../../src/daemon/http/kit/response.ts";
 import { equalSecrets } from "../../../../../src/daemon/http/middleware/auth.ts";
 import { createHostCheck, hostName } from "../../../../../src/daemon/http/middleware/host.ts";
 import { waitSeconds } from "../../../../../src/daemon/http/middleware/prefer-wait.ts";
-import { requestIdOf } from "../../../../../src/daemon/http/middleware/request-id.ts";
+import { chooseRequestId } from "../../../../../src/daemon/http/middleware/request-id.ts";
 import { isResolve } from "../../../../../src/daemon/http/v1/resolve.ts";
 import { encodeFrame } from "../../../../../src/daemon/http/kit/streams.ts";
 import { AppError } from "../../../../../src/domain/index.ts";
@@ -53,13 +53,13 @@ describe("a request id", () => {
     ["-x", "made"],
     ["a".repeat(129), "made"],
     [undefined, "made"],
-  ])("given as %s becomes %s", (given, id) => expect(requestIdOf(given, random)).toBe(id));
+  ])("given as %s becomes %s", (given, id) => expect(chooseRequestId(given, random)).toBe(id));
 });
 
 describe("problems", () => {
   it("refer to fields by JSON pointers", () => {
-    expect(pointerOf(["a/b", "m~n", 0])).toBe("/a~1b/m~0n/0");
-    expect(pointerOf([])).toBe("");
+    expect(toPointer(["a/b", "m~n", 0])).toBe("/a~1b/m~0n/0");
+    expect(toPointer([])).toBe("");
   });
 
   it("list each unknown field separately, and missing ones as required", () => {
@@ -73,8 +73,8 @@ describe("problems", () => {
   });
 
   it("do not expose unexpected errors", async () => {
-    const answer = problem(new AppError("internal", "line 17 of /secret"), "r1");
-    expect(await answer.json()).toMatchObject({ code: "internal", detail: "internal error" });
+    const response = problem(new AppError("internal", "line 17 of /secret"), "r1");
+    expect(await response.json()).toMatchObject({ code: "internal", detail: "internal error" });
     expect(toAppError("text").code).toBe("internal");
   });
 

@@ -48,7 +48,7 @@ function countedCluster(): ClusterMeters {
   const warning = { code: "clock_skew", node_id: "b", detail: "", advice: "", since: "" };
   return {
     members: { config: () => undefined },
-    liveness: { stateOf: () => "alive" },
+    liveness: { getState: () => "alive" },
     warnings: { list: () => [warning, { ...warning, node_id: "c" }] },
     hasQuorum: () => true,
     transport: {
@@ -98,8 +98,8 @@ const values = (text: string) =>
 describe("the metrics", () => {
   test("read gauges from the state on request", async () => {
     const { registry } = everyMetric();
-    const ask = async () => values(await registry.metrics());
-    const first = await ask();
+    const send = async () => values(await registry.metrics());
+    const first = await send();
     for (const line of [
       'templatecenter_build_info{version="1.2.3",node="v20.0.0"} 1',
       'templatecenter_templates{status="READY",kind="template"} 2',
@@ -118,7 +118,7 @@ describe("the metrics", () => {
     }
     const template = rows["template"] ?? [];
     const last = template.pop() ?? {};
-    expect((await ask()).filter((line) => line.includes('kind="snapshot"'))).toEqual([]);
+    expect((await send()).filter((line) => line.includes('kind="snapshot"'))).toEqual([]);
     template.push(last);
   });
 

@@ -3,8 +3,8 @@ import { beforeAll, describe, expect, it } from "vitest";
 import type { HttpApp } from "../../../../../src/daemon/http/server/app.ts";
 import { createServicesFor } from "../../../../../src/daemon/http/middleware/redaction.ts";
 import {
-  HIDDEN,
-  hideValues,
+  REDACTED,
+  redactValues,
   mergeRequest,
   type Entry,
   type Services,
@@ -124,12 +124,12 @@ async function read(from: HttpApp, path: string, token?: string, body?: unknown)
   const method = body === undefined ? "GET" : "POST";
   const sent = body === undefined ? {} : { body: JSON.stringify(body) };
   const url = `http://localhost${path}`;
-  const answer = await from.fetch(
+  const response = await from.fetch(
     new Request(url, { method, headers, signal: stop.signal, ...sent }),
   );
-  expect(answer.status).toBe(200);
-  if (path !== "/v1/events") return answer.text();
-  const reader = answer.body!.getReader();
+  expect(response.status).toBe(200);
+  if (path !== "/v1/events") return response.text();
+  const reader = response.body!.getReader();
   let text = "";
   const published = publish();
   while (!text.includes("event: template")) {
@@ -165,7 +165,7 @@ describe.each<[string, unknown?]>([
       await read(open, path, undefined, body),
     ];
     expect(found(hidden)).toEqual([]);
-    expect(hidden).toContain(HIDDEN);
+    expect(hidden).toContain(REDACTED);
     expect(found(whole)).not.toEqual([]);
     for (const name of ["DB_PASSWORD", "example.com/note", "TOKEN="]) {
       expect(hidden.includes(name)).toBe(whole.includes(name));
@@ -189,8 +189,8 @@ it.each<[string, () => Promise<string>]>([
     "the rendered request",
     async () => JSON.stringify(shown().templates.renderRequest("tpl-1", own)),
   ],
-])("%s has the values that its caller has sent", async (_what, ask) => {
-  const text = await ask();
+])("%s has the values that its caller has sent", async (_what, send) => {
+  const text = await send();
   expect(text).toContain("my-annotation");
   expect(text).toContain("my-value");
   expect(text).not.toContain("hunter2");
@@ -198,15 +198,17 @@ it.each<[string, () => Promise<string>]>([
 
 it("the guest in a rendered request has no values of the template", () => {
   const { host_request } = shown().templates.renderRequest("tpl-1", asked);
-  expect(host_request.env).toEqual([`DB_PASSWORD=${HIDDEN}`, `EMPTY=${HIDDEN}`]);
+  expect(host_request.env).toEqual([`DB_PASSWORD=${REDACTED}`, `EMPTY=${REDACTED}`]);
 });
 
 it("errors and logs do not quote values, and names that look like one stay", () => {
   const values = () => ["nginx:1.27.3", "80"];
   const about = { template_id: "tpl-1", image_info: "nginx:1.27.3" };
-  expect(hideValues({ ...about, last_error: "nginx:1.27.3 at port 80" }, values)).toEqual({
+  expect(redactValues({ ...about, last_error: "nginx:1.27.3 at port 80" }, values)).toEqual({
     ...about,
-    last_error: `${HIDDEN} at port 80`,
+    last_error: `${REDACTED} at port 80`,
   });
-  expect(hideValues([{ message: "nginx:1.27.3" }], values, "tpl-1")).toEqual([{ message: HIDDEN }]);
+  expect(redactValues([{ message: "nginx:1.27.3" }], values, "tpl-1")).toEqual([
+    { message: REDACTED },
+  ]);
 });

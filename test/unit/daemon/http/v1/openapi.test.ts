@@ -61,8 +61,8 @@ describe("openapi.json", () => {
       const given = (operation.parameters ?? []).filter((one) => one.in === "path");
       expect(given.map((one) => [one.name, one.required])).toEqual(named.map((n) => [n, true]));
       expect(Object.keys(operation.responses)).toContain("default");
-      for (const answer of Object.values(operation.responses)) {
-        expect(answer.description).not.toBe("");
+      for (const response of Object.values(operation.responses)) {
+        expect(response.description).not.toBe("");
       }
     }
     const ids = operations.map(({ operation }) => operation.operationId);
@@ -85,14 +85,14 @@ describe("openapi.json", () => {
     const { app } = httpFixture();
     for (const { path, method } of operations) {
       const url = `http://localhost${path.replace("{id}", "none")}`;
-      const answer = await app.fetch(new Request(url, { method: method.toUpperCase() }));
-      const body = answer.headers.get("content-type")?.includes("json")
-        ? ((await answer.json()) as { code?: string })
+      const response = await app.fetch(new Request(url, { method: method.toUpperCase() }));
+      const body = response.headers.get("content-type")?.includes("json")
+        ? ((await response.json()) as { code?: string })
         : {};
-      await answer.body?.cancel().catch(() => undefined);
+      await response.body?.cancel().catch(() => undefined);
       expect([path, body.code]).not.toEqual([path, "not_found"]);
       expect([path, body.code]).not.toEqual([path, "method_not_allowed"]);
-      expect([path, answer.status >= 500]).toEqual([path, false]);
+      expect([path, response.status >= 500]).toEqual([path, false]);
     }
   });
 });

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { crc32c } from "../../../../../src/domain/base/crc32c.ts";
 import { halfMd4 } from "../../../../../src/daemon/images/ext4/half-md4.ts";
 import {
-  geometryOf,
+  computeGeometry,
   hasSuperblock,
   imageBytes,
 } from "../../../../../src/daemon/images/ext4/layout.ts";
@@ -49,7 +49,7 @@ test("an image with many empty files has enough groups for their inodes", () => 
     usedBytes: 0,
     inodes: 300_011,
   });
-  const geometry = geometryOf(bytes, 300_011);
+  const geometry = computeGeometry(bytes, 300_011);
   expect(geometry.inodesPerGroup).toBeLessThanOrEqual(32_768);
   expect(geometry.inodesPerGroup * geometry.groups).toBeGreaterThan(300_011 * 1.2);
   expect(geometry.inodeTableBlocks * 16).toBe(geometry.inodesPerGroup);

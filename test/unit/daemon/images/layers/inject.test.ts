@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { applyLayers } from "../../../../support/layers.ts";
-import { bake } from "../../../../../src/daemon/images/layers/inject.ts";
+import { injectFiles } from "../../../../../src/daemon/images/layers/inject.ts";
 import { caFingerprint, parseCa } from "../../../../../src/daemon/images/layers/ca.ts";
 import { isAppError } from "../../../../../src/domain/index.ts";
 import { LAYER_LIMITS } from "../../../../../src/daemon/images/tar/limits.ts";
@@ -16,9 +16,9 @@ const caPem = Buffer.from(ours);
 const bundlePath = "etc/ssl/certs/ca-certificates.crt";
 const text = async (tree: MemoryTree, path: string) =>
   Buffer.from(await tree.readFile(nodeAt(tree, path)!)).toString();
-const bakeInto = async (layer: TarBuilder, inputs: { caPem?: Buffer; envd?: Buffer }) => {
+const injectInto = async (layer: TarBuilder, inputs: { caPem?: Buffer; envd?: Buffer }) => {
   const tree = await applyLayers([layer.build()]);
-  return { tree, result: await bake(tree, inputs, LAYER_LIMITS) };
+  return { tree, result: await injectFiles(tree, inputs, LAYER_LIMITS) };
 };
 
 describe("the CubeEgress CA in a root filesystem", () => {
@@ -26,7 +26,7 @@ describe("the CubeEgress CA in a root filesystem", () => {
     const layer = tar()
       .file(bundlePath, other, { mode: 0o640, mtime: 77 })
       .directory("usr/local/share/ca-certificates");
-    const { tree, result } = await bakeInto(layer, { caPem });
+    const { tree, result } = await injectInto(layer, { caPem });
     expect(result).toEqual({
       ca_baked: true,
       ca_seeded: false,
@@ -39,29 +39,29 @@ describe("the CubeEgress CA in a root filesystem", () => {
     expect(await text(tree, anchor)).toBe(ours);
     expect(nodeAt(tree, anchor)?.metadata).toMatchObject({ mode: 0o644, uid: 0, mtimeSeconds: 0 });
 
-    const again = await bake(tree, { caPem }, LAYER_LIMITS);
+    const again = await injectFiles(tree, { caPem }, LAYER_LIMITS);
     expect(again).toMatchObject({ ca_baked: true, ca_seeded: false, ca_targets_written: 0 });
     expect(await text(tree, bundlePath)).toBe(other + ours);
   });
 
   it("is written as a new bundle when the image has no certificates", async () => {
-    const { tree, result } = await bakeInto(tar().file("app", "x"), { caPem });
+    const { tree, result } = await injectInto(tar().file("app", "x"), { caPem });
     expect(result).toMatchObject({ ca_baked: true, ca_seeded: true, ca_targets_written: 1 });
     expect(await text(tree, bundlePath)).toBe(ours);
     expect(nodeAt(tree, "etc/ssl")?.metadata.mode).toBe(0o755);
-    const again = await bake(tree, { caPem }, LAYER_LIMITS);
+    const again = await injectFiles(tree, { caPem }, LAYER_LIMITS);
     expect(again).toMatchObject({ ca_baked: true, ca_seeded: false, ca_targets_written: 0 });
   });
 
   it("starts on a new line when the bundle does not end in one", async () => {
-    const { tree } = await bakeInto(tar().file(bundlePath, other.trimEnd()), { caPem });
+    const { tree } = await injectInto(tar().file(bundlePath, other.trimEnd()), { caPem });
     expect(await text(tree, bundlePath)).toBe(other + ours);
   });
 
   it("counts as injected when the image already has it, however its lines are wrapped", async () => {
     const body = ours.replace(/-----[A-Z ]+-----|\s/g, "");
     const oneLine = `-----BEGIN CERTIFICATE-----\r\n${body}\r\n-----END CERTIFICATE-----\r\n`;
-    const { result } = await bakeInto(tar().file(bundlePath, other + oneLine), { caPem });
+    const { result } = await injectInto(tar().file(bundlePath, other + oneLine), { caPem });
     expect(result).toMatchObject({ ca_baked: true, ca_targets_written: 0, ca_seeded: false });
   });
 
@@ -73,7 +73,7 @@ describe("the CubeEgress CA in a root filesystem", () => {
       .symlink("etc/ssl/certs", "../pki/tls/certs")
       .symlink("etc/pki/tls/certs/ca-certificates.crt", `/${real}`)
       .symlink("etc/pki/tls/certs/ca-bundle.crt", "../../ca-trust/extracted/pem/tls-ca-bundle.pem");
-    const { tree, result } = await bakeInto(layer, { caPem });
+    const { tree, result } = await injectInto(layer, { caPem });
     expect(result.ca_targets_written).toBe(1);
     expect(await text(tree, real)).toBe(other + ours);
     expect(nodeAt(tree, "etc/pki/tls/certs/ca-certificates.crt")?.kind).toBe("symlink");
@@ -81,7 +81,7 @@ describe("the CubeEgress CA in a root filesystem", () => {
 
   it("stays inside the root when a bundle is a link that climbs out of it", async () => {
     const layer = tar().symlink(bundlePath, "../../../../../../bundle").file("bundle", other);
-    const { tree } = await bakeInto(layer, { caPem });
+    const { tree } = await injectInto(layer, { caPem });
     expect(await text(tree, "bundle")).toBe(other + ours);
   });
 
@@ -99,7 +99,7 @@ describe("the CubeEgress CA in a root filesystem", () => {
   ])("is refused with %s, and nothing is written", async (_, pem) => {
     const tree = await applyLayers([tar().file("a", "1").build()]);
     const inputs = { caPem: Buffer.from(pem), envd: Buffer.from("agent") };
-    const error = await bake(tree, inputs, LAYER_LIMITS).catch((caught: unknown) => caught);
+    const error = await injectFiles(tree, inputs, LAYER_LIMITS).catch((caught: unknown) => caught);
     expect(isAppError(error, "ca_invalid")).toBe(true);
     expect(nodeAt(tree, "usr")).toBeUndefined();
   });
@@ -115,19 +115,19 @@ describe("the CubeEgress CA in a root filesystem", () => {
 describe("the in-guest agent", () => {
   it("is installed with mode 0755, and not written again when it is already there", async () => {
     const envd = Buffer.from("agent");
-    const { tree, result } = await bakeInto(tar().symlink("usr/local", "/opt").directory("opt"), {
+    const { tree, result } = await injectInto(tar().symlink("usr/local", "/opt").directory("opt"), {
       envd,
     });
     expect(result).toMatchObject({ envd_installed: true, ca_baked: false });
     expect(await text(tree, "opt/bin/envd")).toBe("agent");
     const node = nodeAt(tree, "opt/bin/envd");
     expect(node?.metadata).toMatchObject({ mode: 0o755, uid: 0, gid: 0 });
-    await bake(tree, { envd }, LAYER_LIMITS);
+    await injectFiles(tree, { envd }, LAYER_LIMITS);
     expect(nodeAt(tree, "opt/bin/envd")).toBe(node);
   });
 
   it("leaves the tree untouched when it is not wanted", async () => {
-    const { tree, result } = await bakeInto(tar().file("a", "1"), {});
+    const { tree, result } = await injectInto(tar().file("a", "1"), {});
     expect(result.envd_installed).toBe(false);
     expect(nodeAt(tree, "usr")).toBeUndefined();
   });

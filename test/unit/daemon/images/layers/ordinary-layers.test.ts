@@ -1,6 +1,6 @@
 /** Habits of the tools that make layers. Docker, skopeo and umoci read all of these. */
 import { describe, expect, it } from "vitest";
-import { applyLayers, notesOf, refusalOf } from "../../../../support/layers.ts";
+import { applyLayers, collectNotes, captureError } from "../../../../support/layers.ts";
 import { listTree, nodeAt } from "../../../../support/memory-tree.ts";
 import { tarHeader, TarBuilder } from "../../../../support/tar-builder.ts";
 
@@ -61,7 +61,7 @@ describe("entries without a folder of their own", () => {
       "app/main=2",
       "l -> app",
     ]);
-    expect(await refusalOf([lower.build(), tar().file("l/main", "2").build()])).toBe(
+    expect(await captureError([lower.build(), tar().file("l/main", "2").build()])).toBe(
       "parent_not_directory",
     );
   });
@@ -85,7 +85,7 @@ describe("attributes that ext4 does not have", () => {
     expect([...(nodeAt(made, "btrfs.compression")?.metadata.xattrs.keys() ?? [])]).toEqual([
       "user.kept",
     ]);
-    expect(await notesOf(layer.build())).toEqual([
+    expect(await collectNotes(layer.build())).toEqual([
       "left out: extended attributes of other systems (7, such as com.apple.provenance of app)",
     ]);
   });
@@ -102,7 +102,7 @@ describe("attributes that ext4 does not have", () => {
     const layer = tar().pax(records).file("ping").build();
     const kept = nodeAt(await applyLayers([layer]), "ping")?.metadata.xattrs;
     expect([...(kept?.keys() ?? [])]).toEqual(["user.big", "security.capability"]);
-    expect(await notesOf(layer)).toEqual([
+    expect(await collectNotes(layer)).toEqual([
       "left out: extended attributes that ext4 cannot hold " +
         "(3, such as system.posix_acl_access of ping)",
     ]);
@@ -141,7 +141,7 @@ describe("headers that other readers accept", () => {
       .pax({ path: "all", size: "7", uid: "5" }, "g")
       .file("d", "4");
     expect(await tree(layer)).toEqual(["a=1", "b=2", "c=3", "d=4"]);
-    expect(await notesOf(layer.build())).toEqual([
+    expect(await collectNotes(layer.build())).toEqual([
       "left out: names and sizes that a header gives to all entries (2, such as path=all)",
     ]);
   });
@@ -153,7 +153,9 @@ describe("headers that other readers accept", () => {
       .file("x", "13 path=long\n", { type: "X" })
       .file("short", "1");
     expect(await tree(layer)).toEqual(["d/", "long=1"]);
-    expect(await notesOf(layer.build())).toEqual(["left out: volume labels (1, such as backup)"]);
+    expect(await collectNotes(layer.build())).toEqual([
+      "left out: volume labels (1, such as backup)",
+    ]);
   });
 
   it("may have a prefix in GNU's format, as Go 1.7 wrote it", async () => {
@@ -178,7 +180,7 @@ describe("headers that other readers accept", () => {
       gid: 0,
       mtimeSeconds: 7,
     });
-    expect(await notesOf(layer.build())).toEqual([
+    expect(await collectNotes(layer.build())).toEqual([
       "left out: malformed times (1, such as noon of pax)",
       "left out: owners without a number, which root replaces (1, such as pax)",
     ]);
@@ -217,10 +219,10 @@ describe("whiteouts and files of aufs", () => {
     expect(listTree(made)).toEqual(["bin/", "bin/a=x", "bin/b=x", "c=\0\0abc\0"]);
     expect(nodeAt(made, "bin/a")).toBe(nodeAt(made, "bin/b"));
     expect(nodeAt(made, "bin/a")?.metadata.mode).toBe(0o755);
-    expect(await notesOf(layer.build())).toEqual([
+    expect(await collectNotes(layer.build())).toEqual([
       "left out: internal files of aufs (4, such as .wh..wh.plnk)",
     ]);
-    expect(await refusalOf([layer.build()], { aufsBytes: 5 })).toBe("hardlink_missing_target");
+    expect(await captureError([layer.build()], { aufsBytes: 5 })).toBe("hardlink_missing_target");
   });
 
   it("keeps files below a folder with a whiteout's name, and lets a later layer hide it", async () => {
@@ -240,7 +242,7 @@ describe("whiteouts and files of aufs", () => {
   it("leaves out whiteouts that name nothing", async () => {
     const layer = tar().file("a/x", "1").file("a/.wh.").file("a/.wh..").file("a/.wh...");
     expect(await tree(layer)).toEqual(["a/", "a/x=1"]);
-    expect(await notesOf(layer.build())).toEqual([
+    expect(await collectNotes(layer.build())).toEqual([
       "left out: whiteouts that name no entry (3, such as a/.wh.)",
     ]);
   });

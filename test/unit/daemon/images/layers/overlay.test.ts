@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { applyLayers, refusalOf } from "../../../../support/layers.ts";
+import { applyLayers, captureError } from "../../../../support/layers.ts";
 import { listTree, nodeAt } from "../../../../support/memory-tree.ts";
 import { TarBuilder } from "../../../../support/tar-builder.ts";
 
@@ -129,7 +129,7 @@ describe("applying layers on top of one another", () => {
     ["name_too_long", tar().longName("x".repeat(256)).file("x")],
     ["name_too_long", tar().longName("y/".repeat(2100)).file("x")],
   ])("refuses with %s", async (reason, layer) => {
-    expect(await refusalOf([layer.build()])).toBe(reason);
+    expect(await captureError([layer.build()])).toBe(reason);
   });
 
   it("names the layer and the entry in the error", async () => {
@@ -150,7 +150,7 @@ describe("applying layers on top of one another", () => {
 
   it("counts entries over all layers against the limit", async () => {
     const layer = tar().file("a").file("b").build();
-    expect(await refusalOf([layer, layer], { entries: 4 })).toBe("accepted");
-    expect(await refusalOf([layer, layer], { entries: 3 })).toBe("too_many_entries");
+    expect(await captureError([layer, layer], { entries: 4 })).toBe("accepted");
+    expect(await captureError([layer, layer], { entries: 3 })).toBe("too_many_entries");
   });
 });

@@ -3,11 +3,11 @@ import { randomBytes } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { describe, expect, it, vi } from "vitest";
 import type { TestLayer } from "../../../../support/layers.ts";
-import { applyLayers, refusalOf, sha256 } from "../../../../support/layers.ts";
+import { applyLayers, captureError, sha256 } from "../../../../support/layers.ts";
 import { decompress } from "../../../../../src/daemon/images/source/decompress.ts";
 import { decodeZstd } from "../../../../../src/daemon/images/source/zstd-wasm.ts";
 import { listTree } from "../../../../support/memory-tree.ts";
-import { piecesOf } from "../../../../support/layers.ts";
+import { splitPieces } from "../../../../support/layers.ts";
 import { TarBuilder } from "../../../../support/tar-builder.ts";
 import { isAppError } from "../../../../../src/domain/index.ts";
 
@@ -56,12 +56,12 @@ describe("decompressing gzip layers", () => {
     ["bad_gzip", { blob: flipped }],
     ["not_a_tar", { blob: gzipSync(Buffer.from("no tar at all".repeat(100))) }],
   ])("refuses with %s", async (reason, input) => {
-    expect(await refusalOf([input])).toBe(reason);
+    expect(await captureError([input])).toBe(reason);
   });
 
   it("refuses a damaged layer, whichever check notices it first", async () => {
-    const refusal = await refusalOf([{ blob: damaged }]);
-    expect(["bad_gzip", "bad_checksum"]).toContain(refusal);
+    const rejection = await captureError([{ blob: damaged }]);
+    expect(["bad_gzip", "bad_checksum"]).toContain(rejection);
   });
 
   it.each([
@@ -71,7 +71,7 @@ describe("decompressing gzip layers", () => {
   ])("refuses a layer followed by %s", async (_, tail) => {
     for (const pieceBytes of [packed.length, packed.length + 50, 1024]) {
       const blob = Buffer.concat([packed, tail]);
-      const reason = await refusalOf([{ blob, pieceBytes }]);
+      const reason = await captureError([{ blob, pieceBytes }]);
       expect(["bad_gzip", "compressed_trailing_data"]).toContain(reason);
     }
   });
@@ -103,7 +103,7 @@ describe("decompressing zstd layers", () => {
     ["bad_zstd", { blob: damaged }],
     ["bad_zstd", { blob: Buffer.concat([packed, Buffer.from("garbage after it")]) }],
   ])("refuses with %s", async (reason, input) => {
-    expect(await refusalOf([input])).toBe(reason);
+    expect(await captureError([input])).toBe(reason);
   });
 
   it("never hangs when any single byte is wrong", async () => {
@@ -112,7 +112,7 @@ describe("decompressing zstd layers", () => {
       const wrong = Buffer.from(small);
       wrong[at]! ^= 0x41;
       try {
-        for await (const bytes of decodeZstd(piecesOf(wrong, 500))) expect(bytes).toBeDefined();
+        for await (const bytes of decodeZstd(splitPieces(wrong, 500))) expect(bytes).toBeDefined();
       } catch (error) {
         expect(isAppError(error, "image_refused")).toBe(true);
       }
@@ -140,9 +140,9 @@ describe.each([
     const damaged = Buffer.from(packed).fill(0x55, 5000, 5100);
     // bzip2 writes a block before it has checked it.
     const reasons = [`bad_${program}`, "bad_checksum", "not_a_tar"];
-    expect(reasons).toContain(await refusalOf([{ blob: damaged }]));
+    expect(reasons).toContain(await captureError([{ blob: damaged }]));
     const cut = { blob: packed.subarray(0, packed.length - 50) };
-    expect(await refusalOf([cut])).toBe(`truncated_${program}`);
+    expect(await captureError([cut])).toBe(`truncated_${program}`);
   });
 
   it("passes an error of the source on unchanged, and ends when nobody reads on", async () => {
@@ -154,7 +154,7 @@ describe.each([
       for await (const bytes of decompress(broken())) expect(bytes).toBeDefined();
     };
     await expect(drain()).rejects.toThrow("the line is dead");
-    for await (const bytes of decompress(piecesOf(packed))) {
+    for await (const bytes of decompress(splitPieces(packed))) {
       expect(bytes.length).toBeGreaterThan(0);
       break;
     }
@@ -176,34 +176,34 @@ describe.each([
 describe("limits and digests", () => {
   it("refuses a layer that expands past the limit", async () => {
     const input = { blob: gzipSync(layer) };
-    expect(await refusalOf([input], { expandedBytes: layer.length })).toBe("accepted");
-    expect(await refusalOf([input], { expandedBytes: layer.length - 1 })).toBe(
+    expect(await captureError([input], { expandedBytes: layer.length })).toBe("accepted");
+    expect(await captureError([input], { expandedBytes: layer.length - 1 })).toBe(
       "decompression_bomb",
     );
   });
 
   it("counts the expanded bytes of all layers together", async () => {
     const limits = { expandedBytes: layer.length * 2 - 1 };
-    expect(await refusalOf([layer, layer], limits)).toBe("decompression_bomb");
+    expect(await captureError([layer, layer], limits)).toBe("decompression_bomb");
   });
 
   it("accepts zeros of any compression ratio, which take no space", async () => {
     const blob = zstd(new TarBuilder().file("z", Buffer.alloc(8_000_000)).build());
-    expect(await refusalOf([{ blob }], { ratioFloorBytes: 1_000_000 })).toBe("accepted");
+    expect(await captureError([{ blob }], { ratioFloorBytes: 1_000_000 })).toBe("accepted");
   });
 
   it("refuses to fill the disk from a few bytes, in one layer or in several", async () => {
     const blob = zstd(new TarBuilder().file("z", Buffer.alloc(4_000_000, "1")).build());
-    expect(await refusalOf([{ blob }, { blob }])).toBe("accepted");
+    expect(await captureError([{ blob }, { blob }])).toBe("accepted");
     const limits = { ratioFloorBytes: 5_000_000 };
-    expect(await refusalOf([{ blob }], limits)).toBe("accepted");
-    expect(await refusalOf([{ blob }, { blob }], limits)).toBe("decompression_bomb");
+    expect(await captureError([{ blob }], limits)).toBe("accepted");
+    expect(await captureError([{ blob }, { blob }], limits)).toBe("decompression_bomb");
   });
 
   it("raises image_digest_mismatch when the content does not match the diff id", async () => {
     const diffId = `sha256:${"0".repeat(64)}`;
     const input = { blob: gzipSync(layer), diffId };
-    expect(await refusalOf([input])).toBe("image_digest_mismatch");
+    expect(await captureError([input])).toBe("image_digest_mismatch");
   });
 
   it("passes an error of the source on unchanged", async () => {

@@ -3,7 +3,7 @@ import type { AppError, Platform } from "../../../../../src/domain/index.ts";
 import { Authorizer } from "../../../../../src/daemon/images/source/auth.ts";
 import { parseChallenges } from "../../../../../src/daemon/images/source/challenge.ts";
 import { sniffCompression } from "../../../../../src/daemon/images/source/compression.ts";
-import type { HttpAnswer, HttpRequest } from "../../../../../src/daemon/images/source/http.ts";
+import type { HttpResponse, HttpRequest } from "../../../../../src/daemon/images/source/http.ts";
 import {
   joinLayers,
   parseConfig,
@@ -22,7 +22,7 @@ import { fakeClock, steadyRandom } from "../../../../support/source-ports.ts";
 const digest = `sha256:${"0".repeat(64)}`;
 const linux = (architecture: string, variant?: string): Platform =>
   variant === undefined ? { os: "linux", architecture } : { os: "linux", architecture, variant };
-const refusal = (work: () => unknown): unknown => {
+const rejection = (work: () => unknown): unknown => {
   try {
     work();
   } catch (error) {
@@ -107,18 +107,18 @@ describe("manifests", () => {
   const parse = (value: unknown, type = "") =>
     parseManifest(Buffer.from(JSON.stringify(value)), type);
   it("names the reason when it refuses a manifest that is not a schema 2 image", () => {
-    expect(refusal(() => parse({ schemaVersion: 1, fsLayers: [] }))).toBe("schema1");
-    expect(refusal(() => parse({ schemaVersion: 2, manifests: [], layers: [] }))).toBe(
+    expect(rejection(() => parse({ schemaVersion: 1, fsLayers: [] }))).toBe("schema1");
+    expect(rejection(() => parse({ schemaVersion: 2, manifests: [], layers: [] }))).toBe(
       "ambiguous_manifest",
     );
     const index = "application/vnd.oci.image.index.v1+json";
-    expect(refusal(() => parse({ config, layers: [] }, index))).toBe("ambiguous_manifest");
+    expect(rejection(() => parse({ config, layers: [] }, index))).toBe("ambiguous_manifest");
     const chart = descriptor("application/vnd.cncf.helm.config.v1+json");
-    expect(refusal(() => parse({ config: chart, layers: [] }))).toBe("not_an_image");
+    expect(rejection(() => parse({ config: chart, layers: [] }))).toBe("not_an_image");
     const escaping = { ...config, digest: "sha256:../../../etc/passwd" };
-    expect(refusal(() => parse({ config: escaping, layers: [] }))).toBe("invalid_digest");
-    expect(refusal(() => parseManifest(Buffer.from("{"), ""))).toBe("invalid_json");
-    expect(refusal(() => parse({ config, layers: [{ ...config, size: -1 }] }))).toBe(
+    expect(rejection(() => parse({ config: escaping, layers: [] }))).toBe("invalid_digest");
+    expect(rejection(() => parseManifest(Buffer.from("{"), ""))).toBe("invalid_json");
+    expect(rejection(() => parse({ config, layers: [{ ...config, size: -1 }] }))).toBe(
       "invalid_manifest",
     );
   });
@@ -136,16 +136,16 @@ describe("manifests", () => {
       "none",
       "none",
     ]);
-    const reason = (type: string) => refusal(() => of(type));
+    const reason = (type: string) => rejection(() => of(type));
     expect(reason("application/vnd.in-toto+json")).toBe("unsupported_layer_type");
     expect(reason("application/vnd.oci.image.layer.v1.tar+gzip+encrypted")).toBe("encrypted_layer");
     expect(reason("text/plain")).toBe("unsupported_layer_type");
-    expect(refusal(() => joinLayers([], [digest]))).toBe("diff_ids_mismatch");
+    expect(rejection(() => joinLayers([], [digest]))).toBe("diff_ids_mismatch");
   });
   it.each(["application/octet-stream", "application/json", ""])(
     "accepts a config of the type %j, as docker does",
     (type) => {
-      expect(refusal(() => parse({ config: descriptor(type), layers: null }))).toBe("accepted");
+      expect(rejection(() => parse({ config: descriptor(type), layers: null }))).toBe("accepted");
     },
   );
   it("reads a config with nulls in its tables, a command in one text, and other names", () => {
@@ -172,7 +172,7 @@ describe("manifests", () => {
       config: { entrypoint: [], cmd: ["/a"], env: [], exposed_ports: ["80/tcp"], labels: {} },
       diffIds: [digest],
     });
-    expect(refusal(() => parseConfig(bytes, linux("arm64")))).toBe("image_platform_missing");
+    expect(rejection(() => parseConfig(bytes, linux("arm64")))).toBe("image_platform_missing");
   });
   it("detects the compression from the first bytes", () => {
     expect(sniffCompression(Buffer.from([0x1f, 0x8b, 8, 0]))).toBe("gzip");
@@ -219,7 +219,12 @@ describe("other rules for registries and archives", () => {
 });
 
 describe("the token cache", () => {
-  const answerOf = (url: string, status: number, body: string, challenge?: string): HttpAnswer => ({
+  const createResponse = (
+    url: string,
+    status: number,
+    body: string,
+    challenge?: string,
+  ): HttpResponse => ({
     status,
     url: new URL(url),
     body: (async function* () {
@@ -235,7 +240,11 @@ describe("the token cache", () => {
     const client = {
       get: async (request: HttpRequest) => {
         requests.push(request);
-        return answerOf(request.url.href, 200, `{"token":"t${requests.length}","expires_in":60}`);
+        return createResponse(
+          request.url.href,
+          200,
+          `{"token":"t${requests.length}","expires_in":60}`,
+        );
       },
     };
     const authorizer = new Authorizer({
@@ -248,7 +257,7 @@ describe("the token cache", () => {
       repository: "a/b",
       signal: new AbortController().signal,
     });
-    const challenge = answerOf(
+    const challenge = createResponse(
       "https://r.example/v2/",
       401,
       "",

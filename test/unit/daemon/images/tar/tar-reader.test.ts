@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { applyLayers, refusalOf } from "../../../../support/layers.ts";
+import { applyLayers, captureError } from "../../../../support/layers.ts";
 import { listTree, nodeAt, type MemoryTree } from "../../../../support/memory-tree.ts";
 import { paxRecord, tarHeader, TarBuilder } from "../../../../support/tar-builder.ts";
 
@@ -193,7 +193,7 @@ describe("sparse files", () => {
     ["a size beyond ext4", { map: "0,5", size: String(2 ** 45) }],
   ])("refuses a map with %s", async (_, { map, size }) => {
     const layer = tar().pax({ "GNU.sparse.map": map, "GNU.sparse.size": size }).file("s", "abcde");
-    expect(await refusalOf([layer.build()])).toBe("bad_sparse_map");
+    expect(await captureError([layer.build()])).toBe("bad_sparse_map");
   });
 });
 
@@ -233,12 +233,12 @@ describe("hostile and broken archives", () => {
     ["unsupported_entry_type", tar().header({ name: "a", type: "\xff" })],
   ])("refuses with %s", async (reason, layer) => {
     const blob = Buffer.isBuffer(layer) ? layer : layer.build();
-    expect(await refusalOf([blob])).toBe(reason);
-    expect(await refusalOf([{ blob, pieceBytes: 100 }])).toBe(reason);
+    expect(await captureError([blob])).toBe(reason);
+    expect(await captureError([{ blob, pieceBytes: 100 }])).toBe(reason);
   });
 
   it("uses the PAX size when the header field cannot hold it", async () => {
     const big = tar().pax({ size: huge }).header({ name: "a", size: 0 });
-    expect(await refusalOf([big.build({ end: false })])).toBe("truncated_tar");
+    expect(await captureError([big.build({ end: false })])).toBe("truncated_tar");
   });
 });

@@ -1,7 +1,7 @@
 /** Tests the decisions about overload with requests whose work is a step of the clock. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
-import { createPatience } from "../../../../../../src/daemon/cli/kit/retry.ts";
+import { createOverloadRetry } from "../../../../../../src/daemon/cli/kit/retry.ts";
 import { createPaced } from "../../../../../../src/daemon/http/server/overload/paced.ts";
 import {
   QUEUE_LIMITS,
@@ -65,10 +65,10 @@ describe("a node", () => {
 
   it("serves a burst whole, up to the limit for its memory", async () => {
     const { seen, send, drain } = host(0.1);
-    send(QUEUE_LIMITS.waitingMost);
+    send(QUEUE_LIMITS.maxWaiting);
     await drain();
     expect(seen.refused).toBe(0);
-    send(QUEUE_LIMITS.waitingMost + 1);
+    send(QUEUE_LIMITS.maxWaiting + 1);
     expect(seen.refused).toBe(1);
     await drain();
   });
@@ -85,11 +85,11 @@ describe("a node", () => {
   it("spreads rejections over turns, unless they would take too much memory", async () => {
     const paced = createPaced();
     let sent = 0;
-    for (let left = QUEUE_LIMITS.waitingMost + 1; left > 0; left--) paced(() => sent++);
+    for (let left = QUEUE_LIMITS.maxWaiting + 1; left > 0; left--) paced(() => sent++);
     expect(sent).toBe(1);
     await nextTurn();
     expect(sent).toBe(33);
-    await expect.poll(() => sent).toBe(QUEUE_LIMITS.waitingMost + 1);
+    await expect.poll(() => sent).toBe(QUEUE_LIMITS.maxWaiting + 1);
   });
 
   it("is not held up by open streams, and by hanging requests only for a while", async () => {
@@ -125,22 +125,22 @@ describe("a node", () => {
 
 describe("a command", () => {
   const error = new AppError("too_many_requests", "busy", { meta: { reason: OVERLOADED } });
-  const refusal = { error, retryAfter: "3", waitedMs: 0 };
+  const rejection = { error, retryAfter: "3", waitedMs: 0 };
 
   it("waits as long as Retry-After says, warns once, and gives up after 30 s", async () => {
     const clock = fakeClock();
     const lines: string[] = [];
-    const wait = createPatience({ clock, err: (line) => lines.push(line) });
-    await wait(refusal, undefined);
-    await wait({ ...refusal, retryAfter: "soon" }, undefined);
-    await expect(wait({ ...refusal, waitedMs: 28_000 }, undefined)).rejects.toBe(error);
+    const wait = createOverloadRetry({ clock, err: (line) => lines.push(line) });
+    await wait(rejection, undefined);
+    await wait({ ...rejection, retryAfter: "soon" }, undefined);
+    await expect(wait({ ...rejection, waitedMs: 28_000 }, undefined)).rejects.toBe(error);
     expect(clock.sleeps.map((ms) => Math.floor(ms / 1_000))).toEqual([3, 1]);
     expect(lines).toHaveLength(1);
   });
 
   it("does not retry a request that may have had an effect", async () => {
-    const wait = createPatience({ clock: fakeClock(), err: () => undefined });
+    const wait = createOverloadRetry({ clock: fakeClock(), err: () => undefined });
     const other = new AppError("no_quorum");
-    await expect(wait({ ...refusal, error: other }, undefined)).rejects.toBe(other);
+    await expect(wait({ ...rejection, error: other }, undefined)).rejects.toBe(other);
   });
 });
