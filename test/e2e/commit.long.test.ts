@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { TestDaemon, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { cubeClient } from "../support/cube-calls.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";

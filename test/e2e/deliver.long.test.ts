@@ -1,6 +1,6 @@
 /** A guest resumes from its frozen memory on a node that has never booted its template. */
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
 

@@ -3,7 +3,7 @@ import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { makeBaseImage } from "../support/base-images.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { inSandbox, runInSandbox, writeFiles } from "../support/dockerfiles.ts";

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { makeBaseImage } from "../support/base-images.ts";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor, type Job, type TestDaemon } from "../support/daemon.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { TestDaemon, processesBelow, waitFor, type Row } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 

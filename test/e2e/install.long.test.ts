@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 

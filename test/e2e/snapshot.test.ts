@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 import { guestDaemon, startWebDaemon } from "../support/guest-daemon.ts";
 import { longTest } from "../support/long.ts";

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { TestGuestDir, type GuestVersions } from "../support/guest-versions.ts";

@@ -18,7 +18,7 @@ import {
   snapshot,
   expectValue,
   type Act,
-} from "./model-asks.ts";
+} from "./model-requests.ts";
 
 export const grown = (state: State, ...ids: readonly string[]): State => ({
   ...state,

@@ -18,7 +18,7 @@ import {
   type Act,
   type Choice,
   type Input,
-} from "./model-asks.ts";
+} from "./model-requests.ts";
 import { grown, withSnapshot } from "./model-commands.ts";
 import { withoutSandboxes } from "./model-records.ts";
 

@@ -1,6 +1,6 @@
 /** Commands that create no templates: tags, labels, protection, retention, compat. */
 import { isUsed, removed, without, type Cluster, type State, type TemplateState } from "./model.ts";
-import { expectCode, has, pick, expectValue, type Act } from "./model-asks.ts";
+import { expectCode, has, pick, expectValue, type Act } from "./model-requests.ts";
 
 const TAGS = ["stable", "latest"];
 

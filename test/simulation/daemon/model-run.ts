@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { NAMES } from "../simulation.ts";
 import { Cluster, emptyState, type State } from "./model.ts";
-import { has, listIds, pick, type Act, type Choice } from "./model-asks.ts";
+import { has, listIds, pick, type Act, type Choice } from "./model-requests.ts";
 import * as commands from "./model-commands.ts";
 import * as races from "./model-races.ts";
 import * as records from "./model-records.ts";

@@ -1,7 +1,7 @@
 /** The lifecycle of a real sandbox, by the command line and over restarts of its daemon. */
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { buildExecutable } from "../support/build.ts";
 import {
   frames,

@@ -1,7 +1,7 @@
 /** VM processes that a daemon starts ahead for a template in demand. */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { fetchSandbox } from "../support/ask-sandbox.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 
