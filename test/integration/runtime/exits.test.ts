@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { toExitStatus } from "../../../src/daemon/runtime/vm/exits.ts";
 import type { DriverExit } from "../../../src/domain/index.ts";
 import { longTest } from "../../support/long.ts";
@@ -54,8 +54,8 @@ const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial
 
 test.each(CASES)("a sandbox ends by %s", async (_what, act, end) => {
   await on.restore("one");
+  onTestFinished(() => on.driver.stop("one"));
   expect(await endBy("one", act("one"))).toMatchObject(end);
-  await on.driver.stop("one");
 });
 
 longTest("a sandbox can be stopped while somebody connects to it", async () => {

@@ -65,6 +65,7 @@ export interface FoundVm {
 export interface Hypervisor {
   /** Its name in messages. */
   readonly label: string;
+  /** Includes snapshots, rollbacks, pauses, forks and transfers, which `VmDriver` always has. */
   readonly capabilities: DriverCapabilities;
   readonly format: VmFormat;
   probe(): Promise<DriverProbe>;
