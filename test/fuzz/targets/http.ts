@@ -14,7 +14,7 @@ import { readFormFiles } from "../../../src/daemon/http/envd/files.ts";
 import { basicUser } from "../../../src/daemon/http/envd/user.ts";
 import { parseSignedFile } from "../../../src/daemon/http/gateway/signed-request.ts";
 import { parseTarget } from "../../../src/daemon/http/gateway/target.ts";
-import { parseForwardedCaller } from "../../../src/daemon/http/forward/forwarded-caller.ts";
+import { parseForwardedCaller } from "../../../src/daemon/http/kit/forwarded-caller.ts";
 import { waitSeconds } from "../../../src/daemon/http/middleware/prefer-wait.ts";
 import { parseRange } from "../../../src/daemon/http/kit/range.ts";
 import { parseChallenges } from "../../../src/daemon/images/source/challenge.ts";

@@ -12,7 +12,7 @@ import {
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { connectionLost, requestMember } from "../forward/client.ts";
-import { forwardingContext } from "../forward/forwarded-caller.ts";
+import { forwardingContext } from "../forward/context.ts";
 import { listenerKind, type AppContext, type RouteDeps } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
 import { notOffered } from "./body.ts";

@@ -9,7 +9,7 @@ import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Clock, type ErrorCode } from "../../../domain/index.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
-import { callerHeader, type ForwardedCaller } from "./forwarded-caller.ts";
+import { callerHeader, type ForwardedCaller } from "../kit/forwarded-caller.ts";
 
 export interface OutgoingRequest {
   readonly method: string | undefined;

@@ -16,7 +16,7 @@ import {
 } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { routePolicy, targetParam } from "../kit/route-table.ts";
-import { forwardingContext } from "./forwarded-caller.ts";
+import { forwardingContext } from "./context.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't serve. */
 async function findArtifactHolder(

@@ -5,7 +5,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Caller, Clock } from "../../../domain/index.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
-import { callerHeader, parseForwardedCaller } from "../forward/forwarded-caller.ts";
+import { callerHeader, parseForwardedCaller } from "../kit/forwarded-caller.ts";
 import { CALLER_HEADER, type AuthConfig, type ListenerKind } from "../kit/ports.ts";
 import { single } from "./target.ts";
 

@@ -10,7 +10,7 @@ import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { listenerKind, callerAddress } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AppMiddleware, AuthConfig, ListenerKind } from "../kit/ports.ts";
-import { forwardedCaller } from "../forward/forwarded-caller.ts";
+import { forwardedCaller } from "../kit/forwarded-caller.ts";
 
 export type Identify = (
   listener: ListenerKind,

@@ -9,7 +9,7 @@ import {
   requestMember,
   type MemberRequest,
 } from "../../../../../src/daemon/http/forward/client.ts";
-import { parseForwardedCaller } from "../../../../../src/daemon/http/forward/forwarded-caller.ts";
+import { parseForwardedCaller } from "../../../../../src/daemon/http/kit/forwarded-caller.ts";
 import { CALLER_HEADER } from "../../../../../src/daemon/http/kit/ports.ts";
 import { AppError } from "../../../../../src/domain/index.ts";
 import { realClock } from "../../../../support/http-app.ts";

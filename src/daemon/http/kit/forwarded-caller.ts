@@ -1,8 +1,7 @@
 /** Describes a caller to the member to which a request is forwarded. */
 import { z } from "zod";
 import { AppError, ROLES, type Caller } from "../../../domain/index.ts";
-import { CALLER_HEADER, CLIENT_HOST_HEADER, type AppContext } from "../kit/ports.ts";
-import { traceHeader } from "../middleware/tracing.ts";
+import { CALLER_HEADER, type AppContext } from "./ports.ts";
 
 const schema = z.looseObject({
   actor: z.string(),
@@ -27,12 +26,6 @@ export const callerHeader = ({ caller, from, via }: ForwardedCaller): string => 
   const said = { actor, role, token_id, templates, from, via };
   return Buffer.from(JSON.stringify(said)).toString("base64url");
 };
-
-/** Returns what another member needs to continue the request: its caller, host name and trace. */
-export const forwardingContext = (c: AppContext, via: string) => ({
-  onBehalfOf: { caller: c.get("caller"), from: c.get("from"), via },
-  headers: { [CLIENT_HOST_HEADER]: c.req.header("host") ?? "", ...traceHeader(c) },
-});
 
 /** @throws AppError wire_invalid */
 export const forwardedCaller = (c: AppContext): ForwardedCaller =>
