@@ -9,7 +9,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} does not respond"
           description: >-
             Read `journalctl -u templatecenter` on the host, and start the service. Sandboxes keep
             running without the daemon.
@@ -152,7 +152,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} answers more than 1 % of requests with 500"
+          summary: "{{ $labels.instance }} responds to more than 1 % of requests with 500"
           description: >-
             Search the log for "request failed", and run `templatecenter doctor`.
 

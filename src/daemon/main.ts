@@ -31,7 +31,7 @@ const EXIT_OUTPUT = 1;
 /** As the shell has it for whoever is ended by SIGPIPE. */
 const EXIT_NO_READER = 141;
 // The service lives on without its output, also what threads and libraries write; a command whose
-// answer nobody gets has failed.
+// output nobody gets has failed.
 process.stderr.on("error", () => undefined);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (argv[0] === "daemon") return;

@@ -95,7 +95,7 @@ export class Campaign {
     const began = performance.now();
     this.#assert([]);
     await Promise.race([work, sleep(SETTLE_MS)]);
-    this.#assert([...this.users.waiting].map(({ what }) => `stuck: no answer from ${what}`));
+    this.#assert([...this.users.waiting].map(({ what }) => `stuck: no response from ${what}`));
     const use = await this.#settle();
     const settledMs = Math.round(performance.now() - began);
     this.#learn();

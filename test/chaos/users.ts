@@ -99,7 +99,7 @@ export class Users {
     for (const id of sandboxes
       .ids()
       .filter((one) => sandboxes.is(one, "RUNNING") && isSound(one))) {
-      if (!(await this.#hear(id))) wrong.push(`lost: the guest of ${id} does not answer`);
+      if (!(await this.#hear(id))) wrong.push(`lost: the guest of ${id} does not respond`);
     }
     for (const id of templates.ids().filter((one) => templates.is(one, PRESENT) && isSound(one))) {
       if (this.#ledger.isDamaged(this.#home(id).name, id)) continue;

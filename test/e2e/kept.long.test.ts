@@ -95,7 +95,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     const pid = Number(sandbox["pid"]);
     process.kill(pid, "SIGSTOP");
     await restart();
-    const note = "its QEMU does not answer";
+    const note = "its QEMU does not respond";
     expect(await found()).toMatchObject({ ...isAsBefore(), note });
     expect((await daemon.cli(["sandbox", "list"])).stdout).toContain(note);
     expect((await daemon.cli(["sandbox", "info", "sb-one"])).stdout).toContain(`note: ${note}\n`);

@@ -360,7 +360,7 @@ export class Network {
     const request: Transport["request"] = (to, protocol, body, { timeoutMs }) =>
       new Promise((resolve, reject) => {
         const timer = host.later(timeoutMs / host.rate, () => {
-          reject(new AppError("peer_unreachable", `${to} does not answer`));
+          reject(new AppError("peer_unreachable", `${to} does not respond`));
         });
         const { incarnation } = host;
         const finish = (settleIt: () => void) => {

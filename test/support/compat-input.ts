@@ -100,7 +100,7 @@ const stopped = (template_id: string): ResnapshotView => ({
     job_id: "job-9",
     started_at: AT,
     failed_at: AT,
-    error: "guest did not answer GET /health in 30 s",
+    error: "guest did not respond to GET /health in 30 s",
   },
   pending: 1,
   done: 2,

@@ -297,7 +297,7 @@ const aResnapshot = (): ResnapshotView => ({
     job_id: "job-9",
     started_at: AT,
     failed_at: AT,
-    error: "the guest does not answer",
+    error: "the guest does not respond",
   },
   pending: 4,
   done: 2,

@@ -161,7 +161,7 @@ export class SwarmNet {
     signal: AbortSignal,
   ): Promise<Uint8Array> {
     const unreachable = (cause?: unknown) =>
-      new AppError("peer_unreachable", `${to} does not answer`, { cause });
+      new AppError("peer_unreachable", `${to} does not respond`, { cause });
     return new Promise((resolve, reject) => {
       signal.addEventListener("abort", () => reject(unreachable(signal.reason)), { once: true });
       setImmediate(() => {

@@ -274,7 +274,7 @@ function fill(service: FakeService): void {
           status: "FAILED",
           phase: "FAILED",
           last_error_phase: "SNAPSHOTTING",
-          error_message: "guest did not answer GET /health on port 8080 within 30 s",
+          error_message: "guest did not respond to GET /health on port 8080 within 30 s",
           compat_status: "STALE",
         }),
       ],

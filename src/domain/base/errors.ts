@@ -123,7 +123,7 @@ export const ERRORS = {
   driver_unsupported: row(501, 1, "the runtime driver does not support this operation"),
   guest_assets_missing: row(503, 75, "the guest kernel and initramfs are not installed", "warn"),
   guest_boot_failed: row(502, 1, "the guest did not start", "warn"),
-  guest_probe_failed: row(504, 7, "the guest did not answer its readiness probe", "warn"),
+  guest_probe_failed: row(504, 7, "the guest did not respond to its readiness probe", "warn"),
   snapshot_failed: row(500, 1, "the guest snapshot failed", "warn"),
   restore_failed: row(500, 1, "the sandbox could not be restored", "warn"),
   config_invalid: row(400, 78, "the configuration is not valid"),

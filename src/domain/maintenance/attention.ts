@@ -89,7 +89,7 @@ export function clusterAttention(view: ClusterView): readonly Attention[] {
     subject: member.node_id,
     kind: "cluster",
     since: member.liveness_since,
-    why: "the member does not answer",
+    why: "the member does not respond",
     next: deadAdvice(member, view),
   }));
   const differing = view.divergence.map((one): Attention => ({
@@ -151,7 +151,7 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
   const { node_id: subject, started_at, driver, driver_error, driver_detail } = node;
   const about = { subject, kind: "node" } as const;
   if (driver_error !== undefined) {
-    const why = `the ${driver} driver does not answer: ${driver_error}`;
+    const why = `the ${driver} driver does not respond: ${driver_error}`;
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }
   if (nodeCapabilities(node).runsGuests || rootfsOnly) return [];

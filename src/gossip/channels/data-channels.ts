@@ -51,7 +51,7 @@ export interface DataChannel {
   readonly isOpen: boolean;
   /**
    * Requests chunks, which are verified and written to the sink as they arrive.
-   * @param options.asked indexes that the peer may send; absent: the peer chooses
+   * @param options.requested indexes that the peer may send; absent: the peer chooses
    * @throws AppError peer_unreachable, what the peer's handler threw; DiskFault; the signal's
    * reason
    */
@@ -237,7 +237,7 @@ class ThreadDataChannels implements DataChannels {
     const timer = this.#deps.clock.after(timeoutMs, () => {
       // Closes the data channel, because anything that still arrives on it is too late.
       this.#post({ kind: "hang_up", channel });
-      settle(unreachable(peer, `did not answer within ${timeoutMs} ms`));
+      settle(unreachable(peer, `did not respond within ${timeoutMs} ms`));
     });
     const message = { kind: "fetch", channel, sink: sink.number, body, requested } as const;
     try {

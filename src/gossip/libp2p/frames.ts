@@ -243,7 +243,7 @@ export class Caller {
         settle();
       };
       const timer = this.#clock.after(timeoutMs, () =>
-        finish(() => reject(unreachable(this.#peer, `did not answer within ${timeoutMs} ms`))),
+        finish(() => reject(unreachable(this.#peer, `did not respond within ${timeoutMs} ms`))),
       );
       if (signal?.aborted === true) return onAbort();
       if (signal !== undefined) {

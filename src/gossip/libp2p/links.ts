@@ -196,7 +196,7 @@ export class Links {
         foreign ||= isForeign;
         const text = errorText(error);
         const reason = isForeign
-          ? "a node of another cluster answered"
+          ? "a node of another cluster responded"
           : text.replace(/^.*dial self.*$/, "this is the node itself");
         causes.push(`${withoutPeer(target)}: ${reason}`);
       }
@@ -204,7 +204,7 @@ export class Links {
     throw foreign
       ? new AppError(
           "cluster_mismatch",
-          `another cluster answers at its addresses: ${causes.join("; ")}`,
+          `another cluster responds at its addresses: ${causes.join("; ")}`,
         )
       : new AppError(
           "peer_unreachable",

@@ -21,7 +21,7 @@ export const unreachable = (peer: PeerId, why: string, cause?: unknown): AppErro
 export function encodeFailure(error: unknown): Uint8Array {
   const known = isAppError(error)
     ? error
-    : new AppError(toErrorCode(error), "the peer failed to answer");
+    : new AppError(toErrorCode(error), "the peer failed to respond");
   const { code, message, meta } = known;
   try {
     const text = encoder.encode(JSON.stringify({ code, message, meta }));
@@ -38,7 +38,7 @@ export function decodeFailure(peer: PeerId, body: Uint8Array): AppError {
     if (Object.hasOwn(ERRORS, code)) {
       return new AppError(code as ErrorCode, message, { meta: meta ?? {} });
     }
-    return unreachable(peer, "failed to answer", new Error(message));
+    return unreachable(peer, "failed to respond", new Error(message));
   } catch (error) {
     return unreachable(peer, "sent an unreadable response", error);
   }

@@ -253,7 +253,7 @@ export class Proposer {
       const silent = new Set(voters.nodes);
       let failed = 0;
       const timer = clock.after(Math.max(1, untilMs - clock.monotonic()), () =>
-        reject(new Refused(`no answer from ${[...silent].join(", ")}`)),
+        reject(new Refused(`no response from ${[...silent].join(", ")}`)),
       );
       const fail = () => {
         failed++;
@@ -323,7 +323,7 @@ const decision = ({ version, value }: Accepted, changed: boolean): Decision => (
  */
 function noQuorum({ key, voters, responded }: Round, cause: Error): AppError {
   const silent = voters.nodes.filter((voter) => responded.get(voter) !== true);
-  const missing = silent.length === 0 ? "" : `; no answer from ${silent.join(", ")}`;
+  const missing = silent.length === 0 ? "" : `; no response from ${silent.join(", ")}`;
   return new AppError(
     "no_quorum",
     `no majority of the ${voters.nodes.length} voters (${voters.nodes.join(", ")}) ` +

@@ -21,7 +21,10 @@ export interface Requester {
   ): Promise<Uint8Array>;
 }
 
-/** @throws AppError wire_invalid, artifact_corrupt when the manifest is wrong; what `ask` throws */
+/**
+ * @throws AppError wire_invalid, artifact_corrupt when the manifest is wrong; what the request
+ *   throws
+ */
 export async function fetchManifest(
   requester: Requester,
   peer: { readonly peerId: string },

@@ -238,7 +238,7 @@ describe("compat", () => {
   it("shows the progress of resnapshots, and resumes them", async () => {
     const { out } = await run("compat resnapshot");
     expect(out).toContain("state: stopped\ntemplate_id: tpl-1\nnode_id: node-a\njob_id: job-9\n");
-    expect(out).toContain("error: the guest does not answer\npending: 4\n");
+    expect(out).toContain("error: the guest does not respond\npending: 4\n");
     expect((await run("compat resnapshot --resume")).out).toMatch(/^state: idle\n/);
     expect(fixture.service.calls.at(-1)?.name).toBe("resumeResnapshot");
   });

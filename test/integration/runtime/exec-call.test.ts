@@ -64,7 +64,7 @@ describe("an executable that answers", () => {
   });
 
   test.each([
-    ["no JSON", "done", "its answer is not valid for usage"],
+    ["no JSON", "done", "its response is not valid for usage"],
     ["another version", '{"schema_version":2,"processes":2,"memory_bytes":3}', "schema_version"],
     ["no number", '{"schema_version":1,"processes":"x","memory_bytes":3}', "processes"],
   ])("with %s has failed", async (_what, json, said) => {
@@ -85,7 +85,7 @@ describe("an executable that fails", () => {
   test("is quoted with its last log line if it gives no error", async () => {
     const script = executable("echo first >&2; echo out of luck >&2; exit 7");
     await expect(script.call("usage", {})).rejects.toMatchObject({
-      ...failure("exit code 7, without an error answer; it said: out of luck"),
+      ...failure("exit code 7, without an error response; it said: out of luck"),
       meta: { said: ["first", "out of luck"] },
     });
     await expect(executable("kill -9 $$").call("usage", {})).rejects.toMatchObject(

@@ -62,6 +62,6 @@ export async function expectNoticed(work: string, fault: string, check: string):
   expect(found).toMatchObject({ id: check, result: "failed" });
   // The rule itself must fail, not the start of the executable.
   expect(found?.detail).not.toMatch(
-    /^$|without an error answer|Error:|is not defined|is not a function/,
+    /^$|without an error response|Error:|is not defined|is not a function/,
   );
 }

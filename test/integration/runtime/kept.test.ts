@@ -28,11 +28,11 @@ async function expectRefusals(driver: RuntimeDriver, sandboxId: string): Promise
 }
 
 describe("a sandbox", () => {
-  longTest("is listed with a note while its QEMU does not answer", async () => {
+  longTest("is listed with a note while its QEMU does not respond", async () => {
     const sandbox = await restore("hung");
     const { driver: next } = await openDriver(dataDir);
     process.kill(sandbox.pid!, "SIGSTOP");
-    expect(await next.list()).toEqual([{ ...sandbox, note: "its QEMU does not answer" }]);
+    expect(await next.list()).toEqual([{ ...sandbox, note: "its QEMU does not respond" }]);
     await expectRefusals(next, "hung");
     expect(await next.reap()).toEqual([]);
     process.kill(sandbox.pid!, "SIGCONT");

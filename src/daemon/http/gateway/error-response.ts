@@ -30,7 +30,7 @@ function toGatewayError(error: unknown): GatewayError {
     return { status: 502, message: "The sandbox is running but port is not open" };
   }
   if (!isAppError(error)) {
-    return { status: 502, message: "The port closed the connection without an answer" };
+    return { status: 502, message: "The port closed the connection without a response" };
   }
   return { status: 503, message: `The sandbox cannot be reached: ${errorText(error)}` };
 }

@@ -302,7 +302,7 @@ function checkLength(response: HttpResponse, expected: ExpectedContent, offset: 
   }
   if (start === undefined || Number(start) !== offset) {
     throw new TransientFailure(
-      unavailable(response.url.host, "answered another range", { status: 206 }),
+      unavailable(response.url.host, "returned another range", { status: 206 }),
     );
   }
 }

@@ -22,7 +22,7 @@ export function statusFailure(response: HttpResponse, clock: Clock): AppError | 
     return new AppError("image_not_found", message, { meta });
   }
   const advice = status === 429 ? ": too many requests; a login may raise its limit" : "";
-  const failure = unavailable(url.host, `answered ${status}${advice}`, { status });
+  const failure = unavailable(url.host, `responded with ${status}${advice}`, { status });
   const isTransient = status === 429 || status === 408 || status >= 500;
   if (!isTransient) return failure;
   return new TransientFailure(

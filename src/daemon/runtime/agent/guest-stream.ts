@@ -45,7 +45,7 @@ export class GuestStream {
   /** Resolves with its end; undefined when the connection failed before. */
   readonly over: Promise<StreamEnd | undefined>;
   #onOver!: (end: StreamEnd | undefined) => void;
-  /** Requests within the stream, which are answered in their order. */
+  /** Requests within the stream, whose responses come in their order. */
   #requests: { resolve: (response: Buffer) => void; reject: (error: Error) => void }[] = [];
   #onStarted!: (payload: Buffer) => void;
   #onRefused!: (error: Error) => void;

@@ -39,7 +39,7 @@ export const probeHttp =
         resolve({ isReady: status >= 200 && status < 400, said: `status ${status}` });
         response.destroy();
       });
-      requested.on("error", () => resolve({ isReady: false, said: "no HTTP answer" }));
+      requested.on("error", () => resolve({ isReady: false, said: "no HTTP response" }));
       requested.end();
     });
 
@@ -103,11 +103,11 @@ function probeFailed(
   const advice =
     path === undefined
       ? "--probe sets the port"
-      : "--probe-path sets the path; without it any answer is enough";
+      : "--probe-path sets the path; without it any response is enough";
   return new AppError(
     "guest_probe_failed",
-    `the guest did not answer ${describeProbe(probe)} successfully ${limit}; ` +
-      `the last answer was: ${output} (${advice})`,
+    `the guest did not respond to ${describeProbe(probe)} successfully ${limit}; ` +
+      `the last response was: ${output} (${advice})`,
     { meta: { port, ...(path === undefined ? {} : { path }), bad_answers: bad, said: output } },
   );
 }

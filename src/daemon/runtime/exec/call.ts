@@ -108,7 +108,7 @@ export class Executable {
     if (parsed.success) return parsed.data as VerbResponse<V>;
     const [issue] = parsed.error.issues;
     const where = issue?.path.join(".") ?? "";
-    const what = `its answer is not valid for ${verb}: ${where === "" ? "" : `${where}: `}`;
+    const what = `its response is not valid for ${verb}: ${where === "" ? "" : `${where}: `}`;
     throw this.failure(outcome, `${what}${issue?.message ?? "not JSON"}`);
   }
 
@@ -116,7 +116,7 @@ export class Executable {
     const { exitCode, signal } = outcome;
     const how = signal === undefined ? `exit code ${exitCode ?? "?"}` : `ended by ${signal}`;
     const parsed = errorResponseSchema.safeParse(readJson(outcome.output));
-    if (!parsed.success) return this.failure(outcome, `${how}, without an error answer`);
+    if (!parsed.success) return this.failure(outcome, `${how}, without an error response`);
     const { code, message } = parsed.data.error;
     return this.failure(outcome, `${message} (${code}, ${how})`, code);
   }
@@ -153,7 +153,7 @@ export class Executable {
     child.stdin.on("error", () => undefined);
     const end = new Ending(pid, this.#clock);
     const detail = readLines(child.stderr, onLine);
-    const output = readAll(child.stdout, () => end.now("its answer is longer than 1 MiB"));
+    const output = readAll(child.stdout, () => end.now("its response is longer than 1 MiB"));
     const limitMs = options.limitMs ?? VERBS[verb as Verb]?.limitMs ?? TERMINATE_GRACE_MS;
     const timer = this.#clock.after(limitMs, () => end.now(`it took longer than ${limitMs} ms`));
     const abort = () => end.now("the call was cancelled");

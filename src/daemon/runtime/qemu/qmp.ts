@@ -77,7 +77,7 @@ export class Qmp {
     options: { timeoutMs?: number; signal?: AbortSignal } = {},
   ): Promise<unknown> {
     const id = this.#next++;
-    const response = this.#bounded(`QEMU did not answer ${command}`, options, (settle) => {
+    const response = this.#bounded(`QEMU did not respond to ${command}`, options, (settle) => {
       this.#pending.set(id, {
         resolve: settle.resolve,
         reject: (cause) => settle.reject(failed(`QEMU refused ${command}`, cause)),

@@ -107,7 +107,7 @@ export class RunningSandboxes {
     this.#clock = clock;
     this.#log = log;
     this.#onAdopted = onAdopted;
-    this.#noResponse = `its ${hypervisor.label} does not answer`;
+    this.#noResponse = `its ${hypervisor.label} does not respond`;
   }
 
   folder = (sandboxId: string): string => join(this.#dir, sandboxId);
@@ -220,7 +220,7 @@ export class RunningSandboxes {
     const check = this.#checks.get(sandboxId);
     if (check !== undefined) return check.note;
     if (!this.#checking.has(sandboxId)) return undefined;
-    return `its ${this.#hypervisor.label} has not answered yet`;
+    return `its ${this.#hypervisor.label} has not responded yet`;
   }
 
   #recordCheck(sandboxId: string, health: Health): void {
@@ -259,7 +259,7 @@ export class RunningSandboxes {
       if (!(await isAlive(record.process).catch(() => true))) return;
       health = { note: this.#noResponse };
       if (before !== this.#noResponse) {
-        const what = `a sandbox's ${this.#hypervisor.label} does not answer`;
+        const what = `a sandbox's ${this.#hypervisor.label} does not respond`;
         this.#log.warn(what, { sandbox_id: sandboxId, err: error });
       }
     }

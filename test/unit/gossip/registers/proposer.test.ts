@@ -69,7 +69,7 @@ test.each([
     code: "no_quorum",
     meta: { voters: voters.nodes, silent: ["n1", "n2"] },
   });
-  expect((error as Error).message).toContain("no answer from n1, n2");
+  expect((error as Error).message).toContain("no response from n1, n2");
 });
 
 test("a voter that responds but refuses is not listed as silent", async () => {
@@ -77,7 +77,7 @@ test("a voter that responds but refuses is not listed as silent", async () => {
   expect(error).toMatchObject({ code: "no_quorum", meta: { silent: ["n2"] } });
   const all = await update({ n0: agrees, n1: outbid, n2: busy });
   expect(all).toMatchObject({ code: "no_quorum", meta: { silent: [] } });
-  expect((all as Error).message).not.toContain("no answer");
+  expect((all as Error).message).not.toContain("no response");
 });
 
 test("a voter that stops responding during an update is named", async () => {

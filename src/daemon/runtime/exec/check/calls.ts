@@ -16,7 +16,7 @@ function assertUnknown({ exitCode, output, ended }: Outcome): void {
   if (ended !== undefined) throw new Violation(ended);
   if (exitCode !== EXIT.unknown) throw new Violation(`exit code ${exitCode ?? "?"}, not 2`);
   if (!errorResponseSchema.safeParse(parse(output)).success) {
-    throw new Violation("standard output has no error answer");
+    throw new Violation("standard output has no error response");
   }
 }
 
@@ -30,7 +30,7 @@ export function assertRefused(outcome: Outcome, code?: string): void {
     throw new Violation(`exit code ${outcome.exitCode ?? "?"}, not 1`);
   }
   const response = errorResponseSchema.safeParse(parse(outcome.output));
-  if (!response.success) throw new Violation("standard output has no error answer");
+  if (!response.success) throw new Violation("standard output has no error response");
   const output = response.data.error.code;
   if (code !== undefined && output !== code)
     throw new Violation(`the error is ${output}, not ${code}`);
@@ -53,19 +53,19 @@ export const CALL_CHECKS: readonly Check[] = [
   },
   {
     id: "unknown-verb",
-    rule: "refuses an unknown verb with exit code 2 and an error answer",
+    rule: "refuses an unknown verb with exit code 2 and an error response",
     run: async (on) =>
       assertUnknown(await on.executable.run("no-such-verb", { schema_version: 1 })),
   },
   {
     id: "unknown-schema",
-    rule: "refuses an unknown schema version with exit code 2 and an error answer",
+    rule: "refuses an unknown schema version with exit code 2 and an error response",
     run: async (on) =>
       assertUnknown(await on.executable.run("list", { schema_version: 999, instances: [] })),
   },
   {
     id: "bad-input",
-    rule: "refuses input that is not JSON with exit code 2 and an error answer",
+    rule: "refuses input that is not JSON with exit code 2 and an error response",
     run: async (on) => assertUnknown(await on.executable.run("list", "this is not JSON")),
   },
   {

@@ -107,7 +107,7 @@ export class CheckContext {
   }
 
   capabilities = (): Promise<readonly string[]> =>
-    this.#once("answer to capabilities", async () => {
+    this.#once("response to capabilities", async () => {
       const response = await this.executable.call("capabilities", {});
       return response.capabilities;
     });
@@ -148,7 +148,7 @@ export class CheckContext {
     if (missing !== undefined) throw new Violation(`ports has no entry for port ${missing}`);
   }
 
-  /** Waits until the guest answers. */
+  /** Waits until the guest responds. */
   async ready({ ports }: Pick<Running, "ports">): Promise<void> {
     const { probe } = this.guest;
     const target = ports[probe.port];
@@ -301,7 +301,7 @@ function getText(at: { host: string; port: number; path: string }): Promise<stri
     // A guest's server may end its lines with LF only.
     const options = { ...at, agent: false, insecureHTTPParser: true, timeout: HTTP_MS };
     const requested = get(options, (response) => void text(response).then(resolve, reject));
-    requested.once("timeout", () => requested.destroy(new Error("the guest does not answer")));
+    requested.once("timeout", () => requested.destroy(new Error("the guest does not respond")));
     requested.once("error", (cause) =>
       reject(new AppError("guest_probe_failed", "the guest does not return its note", { cause })),
     );

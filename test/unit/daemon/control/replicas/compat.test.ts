@@ -84,7 +84,7 @@ function openHost(id: string, handlers: Map<string, Handler>): Host {
     transport: {
       handle: (_protocol: string, handler: Handler) => handlers.set(id, handler),
       request: (to: string, _protocol: string, body: Uint8Array) => {
-        if (down.has(to)) throw new AppError("peer_unreachable", `${to} does not answer`);
+        if (down.has(to)) throw new AppError("peer_unreachable", `${to} does not respond`);
         return handlers.get(to)?.(id, body);
       },
     } as never,

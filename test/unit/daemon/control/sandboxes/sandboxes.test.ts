@@ -109,9 +109,9 @@ describe("a sandbox that the daemon finds at its next start", () => {
   it("continues to run with a note, until the reason is gone", async () => {
     const { fake } = setup;
     const found = fake.sandboxes.get("sb-1")!;
-    fake.sandboxes.set("sb-1", { ...found, note: "it does not answer" });
+    fake.sandboxes.set("sb-1", { ...found, note: "it does not respond" });
     const again = await restart();
-    expect(states(again)).toEqual([is("sb-1", "RUNNING", "it does not answer")]);
+    expect(states(again)).toEqual([is("sb-1", "RUNNING", "it does not respond")]);
     fake.sandboxes.set("sb-1", found);
     await again.sandboxes.refresh();
     expect(states(again)).toEqual([is("sb-1", "RUNNING")]);

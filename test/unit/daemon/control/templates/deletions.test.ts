@@ -254,7 +254,7 @@ it("waits for every node that is up, and uses the last report of one that is dow
     ...deps().clusterRefs,
     fence: async (_id: string, nodes: readonly string[]) => {
       fenced.push([...nodes]);
-      if (nodes.includes("b")) throw new AppError("peer_unreachable", "no answer from b");
+      if (nodes.includes("b")) throw new AppError("peer_unreachable", "no response from b");
       return [];
     },
   };

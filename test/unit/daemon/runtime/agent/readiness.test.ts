@@ -45,8 +45,8 @@ describe("a guest's readiness", () => {
     await expect(done).rejects.toMatchObject({
       code: "guest_probe_failed",
       message:
-        "the guest did not answer GET :80/ready successfully 3 times in a row; the last answer " +
-        "was: status 404 (--probe-path sets the path; without it any answer is enough)",
+        "the guest did not respond to GET :80/ready successfully 3 times in a row; the last response " +
+        "was: status 404 (--probe-path sets the path; without it any response is enough)",
       meta: { bad_answers: 3 },
     });
     expect(asked()).toBe(3);

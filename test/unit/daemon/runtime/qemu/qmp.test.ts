@@ -86,7 +86,7 @@ describe("the QMP client", () => {
     const { qmp } = fakeQemu();
     const keepAlive = setInterval(() => undefined, 1_000);
     await expect(qmp.execute("a", {}, { timeoutMs: 10 })).rejects.toMatchObject({
-      message: "QEMU did not answer a within 10 ms",
+      message: "QEMU did not respond to a within 10 ms",
     });
     clearInterval(keepAlive);
   });
