@@ -52,7 +52,7 @@ describe("image build", () => {
     expect((await stat(join(dir, "plain.ext4"))).size).toBe(plain.size_bytes);
   });
 
-  it("produces a larger file for extra free space", async () => {
+  longTest("produces a larger file for extra free space", async () => {
     const large = await files.build("large.ext4", ["--free-space", "2Gi"]);
     expect(large.size_bytes - large.data_bytes).toBeGreaterThanOrEqual(2 * 1024 ** 3);
     expect(large.size_bytes).toBeGreaterThan(plain.size_bytes);

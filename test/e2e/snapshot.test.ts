@@ -105,7 +105,7 @@ describe("a running sandbox", () => {
     },
   );
 
-  it("is frozen and rolled back from the command line", async () => {
+  longTest("is frozen and rolled back from the command line", async () => {
     const sandbox = await start(templateId, "sb-four");
     await note(sandbox, "one");
     const made = await daemon.cli(["snapshot", "create", "sb-four", "--name", "cli", "--json"]);

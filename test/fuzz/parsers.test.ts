@@ -5,6 +5,7 @@ import { REGRESSIONS } from "./regressions.ts";
 import { Supervisor } from "./supervisor.ts";
 import { toBytes } from "./target.ts";
 import { TARGETS } from "./targets/all.ts";
+import { longCases } from "../support/long.ts";
 
 /** Ten times the limit of `npm run fuzz`, so that a slow machine finds the same as a fast one. */
 const HANG_MS = 10_000;
@@ -27,15 +28,22 @@ const FEWER: Readonly<Record<string, number>> = {
 const supervisor = new Supervisor(await compileProgram("test/fuzz/thread.ts"), HANG_MS);
 afterAll(() => supervisor.close());
 
-it.each(Object.keys(TARGETS))("accepts or refuses each changed input of %s", async (target) => {
-  const count = FEWER[target] ?? BATCH_INPUTS;
-  const { findings, accepted, refused } = await supervisor.run({ target, seed: "1 0", count });
-  const problems = findings.map(({ parser, problem }) => `${parser}: ${problem.slice(0, 1_000)}`);
-  expect(problems, `to save the inputs: npm run fuzz -- --seed 1 ${target}`).toEqual([]);
-  // Inputs that all fail at the first check, or all pass, would show nothing.
-  expect(accepted).toBeGreaterThan(count / 20);
-  expect(refused).toBeGreaterThan(count / 20);
-});
+const BATCHES = [25, ...longCases([100])].flatMap((percent) =>
+  Object.keys(TARGETS).map((target) => [target, percent] as const),
+);
+
+it.each(BATCHES)(
+  "accepts or refuses the inputs of %s, %i percent of a batch",
+  async (target, share) => {
+    const count = ((FEWER[target] ?? BATCH_INPUTS) * share) / 100;
+    const { findings, accepted, refused } = await supervisor.run({ target, seed: "1 0", count });
+    const problems = findings.map(({ parser, problem }) => `${parser}: ${problem.slice(0, 1_000)}`);
+    expect(problems, `to save the inputs: npm run fuzz -- --seed 1 ${target}`).toEqual([]);
+    // Inputs that all fail at the first check, or all pass, would show nothing.
+    expect(accepted).toBeGreaterThan(count / 20);
+    expect(refused).toBeGreaterThan(count / 20);
+  },
+);
 
 it.each(REGRESSIONS)("%s, %s: %s %s", async (target, parser, verb, _what, sample) => {
   const input = toBytes(sample).toString("base64");

@@ -20,22 +20,28 @@ describe("the simulation", () => {
     expect(totals["crashes"]).toBeGreaterThan(0);
   });
 
-  it("loses no snapshot while folders move, are mounted late and cannot be read", async () => {
-    let missing = ["moved folders", "late folders", "unreadable folders", "snapshots taken"];
-    // The accidents of a seed change with every message that the protocols gain or lose.
-    for (let from = 6; from < 46 && missing.length > 0; from += 4) {
-      const { found, totals } = await runSeeds("disasters", from, 4);
-      expect(found, JSON.stringify(found)).toBeUndefined();
-      missing = missing.filter((name) => (totals[name] ?? 0) === 0);
-    }
-    expect(missing).toEqual([]);
-  });
+  longTest(
+    "loses no snapshot while folders move, are mounted late and cannot be read",
+    async () => {
+      let missing = ["moved folders", "late folders", "unreadable folders", "snapshots taken"];
+      // The accidents of a seed change with every message that the protocols gain or lose.
+      for (let from = 6; from < 46 && missing.length > 0; from += 4) {
+        const { found, totals } = await runSeeds("disasters", from, 4);
+        expect(found, JSON.stringify(found)).toBeUndefined();
+        missing = missing.filter((name) => (totals[name] ?? 0) === 0);
+      }
+      expect(missing).toEqual([]);
+    },
+  );
 
-  it("three daemons reach the state of a simple model after any sequence of operations", async () => {
-    // Other seeds at each run, out of the first 10,000.
-    const from = 1 + (Math.floor(Date.now() / 1_000) % 9_985);
-    const { found, totals } = await runSeeds("model", from, 15);
-    expect(found, `npm run sim -- --model 1 --seed ${found?.seed}`).toBeUndefined();
-    expect(totals["sequences"]).toBe(15);
-  });
+  longTest(
+    "three daemons reach the state of a simple model after any sequence of operations",
+    async () => {
+      // Other seeds at each run, out of the first 10,000.
+      const from = 1 + (Math.floor(Date.now() / 1_000) % 9_985);
+      const { found, totals } = await runSeeds("model", from, 15);
+      expect(found, `npm run sim -- --model 1 --seed ${found?.seed}`).toBeUndefined();
+      expect(totals["sequences"]).toBe(15);
+    },
+  );
 });

@@ -3,19 +3,13 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import openapiTS, { astToString } from "openapi-typescript";
 import ts from "typescript";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import { apiCalls, type ApiCall } from "../../support/api-calls.ts";
 import { document } from "../../support/api-document.ts";
+import { longTest } from "../../support/long.ts";
 
 const cache = join(import.meta.dirname, "../../../node_modules/.cache");
 let dir = "";
-beforeAll(async () => {
-  await mkdir(cache, { recursive: true });
-  dir = await mkdtemp(join(cache, "client-"));
-  const types = await openapiTS(JSON.stringify(document));
-  await writeFile(join(dir, "schema.d.ts"), astToString(types));
-});
-afterAll(() => rm(dir, { recursive: true, force: true }));
 
 /** Returns the call as a programmer would write it. */
 function generateCall({ method, url, path, query, headers, body }: ApiCall): string {
@@ -48,13 +42,22 @@ const client = createClient<paths>({ baseUrl: "http://127.0.0.1:7330" });
 const shown = (found: { status: unknown } | string | undefined): void => console.log(found);
 `;
 
-it("uses every operation, with numbers and truth values as such", async () => {
-  const calls = apiCalls("registry.example/web:1");
+const calls = apiCalls("registry.example/web:1");
+
+it("has a call of every operation", () => {
   const used = new Set(calls.map(({ method, url }) => `${method} ${url}`));
   const known = Object.entries(document.paths).flatMap(([url, methods]) =>
     Object.keys(methods).map((method) => `${method.toUpperCase()} ${url}`),
   );
   expect([...used].sort()).toEqual(known.sort());
+});
+
+longTest("compiles every call, with numbers and booleans as such", async () => {
+  await mkdir(cache, { recursive: true });
+  dir = await mkdtemp(join(cache, "client-"));
+  onTestFinished(() => rm(dir, { recursive: true, force: true }));
+  const types = await openapiTS(JSON.stringify(document));
+  await writeFile(join(dir, "schema.d.ts"), astToString(types));
   const fields = `  const page = (await client.GET("/v1/templates", { params: {} })).data;
   shown(page?.items[0]?.replicas[0]?.node_id ?? page?.next_token);
   const health = await client.GET("/healthz", { params: { query: { verbose: true } } });
