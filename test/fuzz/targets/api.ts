@@ -80,13 +80,22 @@ const HEADER_SAMPLES = {
 /** Without guests, the routes of E2B are not served. */
 const GUESTS = { guests: { tokens: () => ({}) } as never };
 
+/** Its node has the QEMU driver, because other drivers refuse network rules. */
+function createFixture() {
+  const fixture = httpFixture(GUESTS);
+  const { nodes } = fixture.deps.services;
+  const get = nodes.get.bind(nodes);
+  Object.assign(nodes, { get: (id: string) => ({ ...get(id), driver: "qemu" }) });
+  return fixture;
+}
+
 /** Calls the real application in this thread. The service behind it only records calls. */
 function createRequester() {
-  let fixture = httpFixture(GUESTS);
+  let fixture = createFixture();
   let requested = 0;
   return async (method: string, path: string, body?: Buffer, headers = {}) => {
     // The fixture records every call.
-    if (++requested % 1_000 === 0) fixture = httpFixture(GUESTS);
+    if (++requested % 1_000 === 0) fixture = createFixture();
     const options = { method, body, headers: { ...HEADERS, ...headers } };
     const response = await fixture.app.fetch(
       new Request(`http://localhost/${path.slice(1)}`, options),
