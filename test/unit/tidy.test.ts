@@ -21,7 +21,7 @@ describe("every source file", () => {
     expect(name).not.toMatch(/^(utils?|helpers?|common|manager|misc)\.ts$/);
     expect(text(path)).not.toMatch(/^export default/m);
     expect(text(path)).not.toMatch(/\b(FIXME|TODO|XXX)\b/);
-    expect(text(path)).not.toMatch(/^\s*(export )?(const )?(enum|namespace) /m);
+    expect(text(path)).not.toMatch(/^\s*(export )?(const )?(enum|namespace) \w/m);
   });
 });
 

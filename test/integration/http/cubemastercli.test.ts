@@ -488,7 +488,7 @@ describe("the address", () => {
   test("stands before the command: later arguments belong to the command", () => {
     expect(takeAddress(["--data-dir", "/d", "-p", "1", "runtime", "--port", "2"])).toEqual({
       addressed: { port: "1" },
-      words: ["--data-dir", "/d", "runtime", "--port", "2"],
+      args: ["--data-dir", "/d", "runtime", "--port", "2"],
     });
     const line = ["sandbox", "exec", "sb-1", "tpl", "-json", "--wait=false"];
     expect(translateLegacyArgs(line)).toEqual(line);

@@ -11,7 +11,10 @@ interface Operation {
   responses: Record<string, { description: string }>;
 }
 
-const document = JSON.parse(JSON.stringify(openApiDocument("0.1.0"))) as {
+const { version } = JSON.parse(
+  readFileSync(new URL("../../../../../package.json", import.meta.url), "utf8"),
+) as { version: string };
+const document = JSON.parse(JSON.stringify(openApiDocument(version))) as {
   openapi: string;
   info: { title: string; version: string };
   paths: Record<string, Record<string, Operation>>;
