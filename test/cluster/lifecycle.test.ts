@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster, type ClusterState } from "../support/cluster.ts";
 import { waitFor } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
+import { longTest } from "../support/long.ts";
 
 const FIVE = [0, 1, 2, 3, 4];
 let five: TemplateCluster;
@@ -54,7 +55,7 @@ describe("a cluster of five", () => {
     }
   });
 
-  it("builds only once what is requested at two nodes at the same time", async () => {
+  longTest("builds only once what is requested at two nodes at the same time", async () => {
     await five.makeImage("twice", 4_000_000);
     const [one, two] = await Promise.all([
       cluster.node(1).submit(five.request("twice")),

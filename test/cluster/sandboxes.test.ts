@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
 import { waitFor, type ApiResponse, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
+import { longTest } from "../support/long.ts";
 
 let own: TemplateCluster;
 let cluster: TestCluster;
@@ -177,7 +178,7 @@ describe("a delivery of a snapshot", () => {
     });
   });
 
-  it("is refused with the reason, and reaches all nodes from the command line", async () => {
+  longTest("is refused with the reason, and reaches all nodes from the command line", async () => {
     const id = await own.freeze("sb-2");
     const refused = async (of: string, nodes: unknown) =>
       (await own.deliver(2, of, { nodes, request_id: "refused" })).body;

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
 import { waitFor, type Job, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
+import { longSuite, longTest } from "../support/long.ts";
 
 const ALL = [0, 1, 2];
 let own: TemplateCluster;
@@ -16,7 +17,7 @@ afterAll(() => own.remove());
 
 const folders = (index: number) => cluster.node(index).names("templates");
 
-describe("garbage collection", () => {
+longSuite("garbage collection", () => {
   beforeAll(() => own.makeImage("shared"));
 
   const build = async (): Promise<Job> => {
@@ -82,7 +83,7 @@ describe("redo", () => {
     expect(await folders(1)).toEqual([`${template}.g1`]);
   });
 
-  it("with ALL, keeps the old snapshot for running sandboxes until they end", async () => {
+  longTest("with ALL, keeps the old snapshot for running sandboxes until they end", async () => {
     expect((await own.start(0, template, "sb-old")).body).toMatchObject({ generation: 1 });
     expect(await own.redone(0, template, { memory_only: true })).toMatchObject({
       status: "READY",
@@ -104,6 +105,7 @@ describe("redo", () => {
   });
 
   it("refuses invalid or pointless requests before it changes anything", async () => {
+    const before = await own.generations(template);
     expect((await own.redo(0, template, { failed_only: true })).body).toMatchObject({
       code: "no_failed_template_replicas",
     });
@@ -115,7 +117,7 @@ describe("redo", () => {
     expect((await own.redo(0, template, { redo_mode: "NODES" })).status).toBe(400);
     const none = await cluster.node(0).request("POST", "/v1/templates/tpl-none/redo", {});
     expect(none.body).toMatchObject({ code: "template_not_found" });
-    expect(await own.generations(template)).toEqual([3, 3, 3]);
+    expect(await own.generations(template)).toEqual(before);
     const { code, stdout } = await cluster
       .node(0)
       .cli(["tpl", "redo", template, "--node", "node-1", "--wait", "--json"]);

@@ -134,7 +134,7 @@ it("refuses what can't be done before anything runs", async () => {
   expect(refused.stderr).toMatch(/^error: Dockerfile:3: ONBUILD is not possible/);
 });
 
-it("cancels the build on Ctrl-C", async () => {
+longTest("cancels the build on Ctrl-C", async () => {
   write({ Dockerfile: `FROM ${base}\nRUN echo waiting; sleep 600\n` });
   const flags = [...SMALL, "--data-dir", daemon.dataDir];
   const args = [await buildExecutable(), "tpl", "build", join(dir, "context"), ...flags];

@@ -8,6 +8,7 @@ import { TestDaemon, waitFor } from "../support/daemon.ts";
 import { startLayoutRegistry, type LayoutRegistry } from "../support/layout-registry.ts";
 import { leftovers } from "../support/leftovers.ts";
 import { startDockerRegistry, type DockerRegistry } from "../support/registry.ts";
+import { longTest } from "../support/long.ts";
 
 let dir: string;
 let slow: LayoutRegistry;
@@ -112,7 +113,7 @@ describe("a job that must fail", () => {
     await nothingIsLeft();
   });
 
-  it("succeeds by a redo once the saved login is right, without a restart", async () => {
+  longTest("succeeds by a redo once the saved login is right, without a restart", async () => {
     const saved = join(dir, "logins.json");
     const env = { REGISTRY_AUTH_FILE: saved };
     const own = await TestDaemon.make("rootfs", [], { env });

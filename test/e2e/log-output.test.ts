@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { afterEach, expect, it } from "vitest";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor } from "../support/daemon.ts";
+import { longTest } from "../support/long.ts";
 
 let dir = "";
 let child: ChildProcess | undefined;
@@ -56,7 +57,7 @@ it("on a full disk, the daemon continues and counts the lost lines", async () =>
   await endsWell();
 });
 
-it("a reader that stops, disconnects and returns does not delay the daemon", async () => {
+longTest("a reader that stops, disconnects and returns does not delay the daemon", async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-log-"));
   const pipe = join(dir, "pipe");
   execFileSync("mkfifo", [pipe]);

@@ -195,24 +195,27 @@ longTest("without a token, no node shows the inside of a sandbox", async () => {
   }
 });
 
-it("a command continues when its client and its daemon end, and can be found again", async () => {
-  const child = spawn(process.execPath, [
-    ...[main, "--data-dir", a.dataDir, "sandbox", "exec", "one", "sleep", "987"],
-  ]);
-  const processes = async () => a.items("/v1/sandboxes/one/processes");
-  const isThere = async () => (await processes()).length === 1;
-  await waitFor("the process", isThere);
-  child.kill("SIGKILL");
-  await a.kill();
-  await a.start();
-  const [found] = await waitFor("the process again", async () =>
-    (await isThere()) ? processes() : undefined,
-  );
-  expect(found).toMatchObject({ command: ["sleep", "987"] });
-  const path = `/v1/sandboxes/one/processes/${String(found!["pid"])}`;
-  expect((await a.request("PUT", path, { signal: 9 })).status).toBe(204);
-  await waitFor("its end", async () => (await processes()).length === 0);
-});
+longTest(
+  "a command continues when its client and its daemon end, and can be found again",
+  async () => {
+    const child = spawn(process.execPath, [
+      ...[main, "--data-dir", a.dataDir, "sandbox", "exec", "one", "sleep", "987"],
+    ]);
+    const processes = async () => a.items("/v1/sandboxes/one/processes");
+    const isThere = async () => (await processes()).length === 1;
+    await waitFor("the process", isThere);
+    child.kill("SIGKILL");
+    await a.kill();
+    await a.start();
+    const [found] = await waitFor("the process again", async () =>
+      (await isThere()) ? processes() : undefined,
+    );
+    expect(found).toMatchObject({ command: ["sleep", "987"] });
+    const path = `/v1/sandboxes/one/processes/${String(found!["pid"])}`;
+    expect((await a.request("PUT", path, { signal: 9 })).status).toBe(204);
+    await waitFor("its end", async () => (await processes()).length === 0);
+  },
+);
 
 // The last one, because from its first token on, requests over TCP need one.
 it("a token for running sandboxes works at any node, but only in its own sandboxes", async () => {

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { MIB, StorageNode } from "./storage-node.ts";
+import { longTest } from "../support/long.ts";
 
 let node: StorageNode;
 let daemon: TestDaemon;
@@ -69,7 +70,7 @@ it("unreferenced artifacts make space for a build; a build without space is refu
   await rm(node.filler);
 });
 
-it("a disk without free bytes is reported, and recovers without a restart", async () => {
+longTest("a disk without free bytes is reported, and recovers without a restart", async () => {
   const file = await open(node.filler, "w");
   const fill = async (bytes: number) => {
     for (;;) await file.write(Buffer.alloc(bytes, 1));

@@ -15,6 +15,7 @@ import {
   type CubeArtifact,
   type CubeService,
 } from "../support/cube-service.ts";
+import { longTest } from "../support/long.ts";
 
 const MIB = 1024 ** 2;
 const { signal } = new AbortController();
@@ -85,7 +86,7 @@ test("a file of another size is refused, and removed", async () => {
   await expect(sizeBytes()).rejects.toThrow("ENOENT");
 });
 
-test("a connection that breaks again and again leaves what has come", async () => {
+longTest("a connection that breaks again and again leaves what has come", async () => {
   service.breaks.push(MIB, MIB, MIB, MIB, MIB, MIB);
   await expect(download()).rejects.toThrow(/broke off at byte 1048576 of 16777216/);
   service.breaks.length = 0;

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { createLiveness } from "../../../../src/gossip/members/liveness.ts";
 import { hostDeps, Net } from "../../../support/fake-net-membership.ts";
+import { longTest } from "../../../support/long.ts";
 
 async function cluster(size: number) {
   const net = new Net();
@@ -35,14 +36,17 @@ async function idleCost(size: number): Promise<number> {
   return (net.messages - before) / size / 20;
 }
 
-test("an idle node sends one probe and one ack a second, among 10 nodes as among 100", async () => {
-  const few = await idleCost(10);
-  expect(few).toBeGreaterThan(1.8);
-  expect(few).toBeLessThan(2.2);
-  expect((await idleCost(100)) / few).toBeCloseTo(1, 1);
-});
+longTest(
+  "an idle node sends one probe and one ack a second, among 10 nodes as among 100",
+  async () => {
+    const few = await idleCost(10);
+    expect(few).toBeGreaterThan(1.8);
+    expect(few).toBeLessThan(2.2);
+    expect((await idleCost(100)) / few).toBeCloseTo(1, 1);
+  },
+);
 
-test("a dead member adds little traffic, among 10 nodes as among 100", async () => {
+longTest("a dead member adds little traffic, among 10 nodes as among 100", async () => {
   for (const size of [10, 100]) {
     const { net, hosts } = await cluster(size);
     net.down.add("pn1");

@@ -31,7 +31,10 @@ const fetchFrom = (requester: Requester) => fetchManifest(requester, { peerId: "
 
 it("a manifest of several MiB is hashed part by part as it arrives", async () => {
   const lengths = await hashedHere(async () => {
-    expect(await fetchFrom(createRequester(() => ({})))).toEqual(manifest);
+    const { hashes, ...sizes } = await fetchFrom(createRequester(() => ({})));
+    expect(sizes).toEqual({ sizeBytes: manifest.sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES });
+    // `toEqual` takes seconds for this many bytes.
+    expect(Buffer.compare(hashes, manifest.hashes)).toBe(0);
   });
   expect(lengths.length).toBe(Math.ceil(encoded.length / MANIFEST_PART_BYTES));
   expect(Math.max(...lengths)).toBe(MANIFEST_PART_BYTES);

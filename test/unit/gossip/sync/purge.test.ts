@@ -7,6 +7,7 @@ import {
   tombstone,
   type Replica,
 } from "../../../support/replicas.ts";
+import { longTest } from "../../../support/long.ts";
 
 /** The hour of this test: tombstones are kept for one. */
 const HOUR = 600_000;
@@ -47,7 +48,7 @@ describe("a tombstone", () => {
     }
   });
 
-  test("is kept for a member that is away, so that it brings nothing back", async () => {
+  longTest("is kept for a member that is away, so that it brings nothing back", async () => {
     const { net, a, b, c } = await deleted("c");
     await net.line.run(3 * HOUR);
     for (const node of [a, b]) expect(await tombstones(node)).toHaveLength(2);

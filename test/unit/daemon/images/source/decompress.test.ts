@@ -10,6 +10,7 @@ import { listTree } from "../../../../support/memory-tree.ts";
 import { splitPieces } from "../../../../support/layers.ts";
 import { TarBuilder } from "../../../../support/tar-builder.ts";
 import { isAppError } from "../../../../../src/domain/index.ts";
+import { longCases } from "../../../../support/long.ts";
 
 const zstd = (bytes: Buffer, ...options: string[]): Buffer =>
   execFileSync("zstd", ["-q", "-c", ...options], { input: bytes, maxBuffer: 1e9 });
@@ -82,7 +83,7 @@ describe("decompressing zstd layers", () => {
     const skippable = Buffer.from("502a4d1803000000abcdef", "hex");
     const halves = [layer.subarray(0, 70_000), layer.subarray(70_000)].map((half) => zstd(half));
     const blob = Buffer.concat([skippable, ...halves]);
-    for (const pieceBytes of [1, 1000, blob.length]) {
+    for (const pieceBytes of [...longCases([1]), 1000, blob.length]) {
       const input = { blob, diffId: sha256(layer), pieceBytes };
       expect(await names(input)).toEqual(all);
     }
