@@ -8,9 +8,15 @@ import type { DriverExit } from "../../../src/domain/index.ts";
 import { longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
-/** Fills most of the memory with a file, and the rest with a program. */
+/**
+ * Fills most of the memory with a file, and the rest with a program, then exits as a shell does
+ * whose program was killed. Waits before that, because the agent may switch the guest off before it
+ * has read all of the kernel's messages.
+ */
 const HUNGRY = `head -c 50000000 /dev/zero > /dev/shm/full
-exec /bin/busybox dd if=/dev/zero of=/dev/null bs=60M`;
+/bin/busybox dd if=/dev/zero of=/dev/null bs=60M
+until [ -e /srv/exit ]; do sleep 0.1; done
+exit 137`;
 const on = shareGuests("scripted");
 
 /** Ends a sandbox, and waits until its driver tells why. */
@@ -25,17 +31,28 @@ async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) 
   return driver.exitStatus?.(sandboxId);
 }
 
-const tell = (sandboxId: string, script: string) => async () => {
-  const guest = await on.driver.guest(sandboxId);
-  const content = (async function* () {
-    yield Buffer.from(script);
-  })();
-  // The guest may be gone before it has answered.
-  await guest.write("/srv/end", content, { user: "" }).catch(() => undefined);
-};
+const sendScript =
+  (sandboxId: string, script: string, path = "/srv/end") =>
+  async () => {
+    const guest = await on.driver.guest(sandboxId);
+    const content = (async function* () {
+      yield Buffer.from(script);
+    })();
+    // The guest may be gone before it has responded.
+    await guest.write(path, content, { user: "" }).catch(() => undefined);
+  };
 const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial<DriverExit>][] = [
-  ["its command's exit code", (id) => tell(id, "exit 7"), { reason: "exited", exitCode: 7 }],
-  ["a lack of memory", (id) => tell(id, HUNGRY), { reason: "out_of_memory", signal: 9 }],
+  ["its command's exit code", (id) => sendScript(id, "exit 7"), { reason: "exited", exitCode: 7 }],
+  [
+    "a lack of memory",
+    (id) => async () => {
+      await sendScript(id, HUNGRY)();
+      const readLog = async () => Buffer.from((await on.driver.commandLog(id)).bytes).toString();
+      await expect.poll(readLog).toContain("Out of memory: Killed process");
+      await sendScript(id, "", "/srv/exit")();
+    },
+    { reason: "out_of_memory", exitCode: 137 },
+  ],
   [
     "being switched off from inside",
     (id) => async () => {
@@ -79,7 +96,10 @@ test("the next driver finds out as well, and what ended without one is unknown",
   await on.restore("two");
   await on.driver.close({ keepSandboxes: true });
   await on.openAgain();
-  expect(await endBy("two", tell("two", "exit 3"))).toEqual({ reason: "exited", exitCode: 3 });
+  expect(await endBy("two", sendScript("two", "exit 3"))).toEqual({
+    reason: "exited",
+    exitCode: 3,
+  });
   await on.driver.stop("two");
   const { pid } = await on.restore("three");
   await on.driver.close({ keepSandboxes: true });
