@@ -13,7 +13,8 @@ const root = realpathSync(join(import.meta.dirname, ".."));
  * clone. So the link becomes a folder again.
  *
  * The inner run also deletes what the outer one has already unpacked in the folder. Because
- * package.json has `bundleDependencies`, the outer run unpacks this package before its dependencies.
+ * package.json has `bundleDependencies`, the outer run unpacks this package before its
+ * dependencies.
  */
 function removeLinkToTemporaryClone() {
   const { _PACOTE_NO_PREPARE_: gitDependencies, npm_config_global_prefix: prefix } = process.env;

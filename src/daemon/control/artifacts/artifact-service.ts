@@ -36,7 +36,7 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
     throw new AppError("artifact_not_found", `artifact ${JSON.stringify(id)} not found`);
   };
   const artifactInfo = ({ download_token, ...artifact }: ArtifactRecord): ArtifactInfo => {
-    const { digest = "" } = artifact;
+    const { digest } = artifact;
     const disk_bytes = digest === "" ? undefined : store.diskBytes(digest);
     const holdings = [...catalog.list("holding", { id: artifact.artifact_id })];
     const holders = holdings.map(({ owner }) => owner);

@@ -38,23 +38,23 @@ test("a route without role, target or ownership does not compile, in any dialect
   const complete = { role: "use", target: "sandbox", ownership: "sandbox" } as const;
   const { role, target, ownership } = complete;
 
-  // @ts-expect-error no role
+  // @ts-expect-error the role is missing
   route({ ...v1, target, ownership }, handle);
-  // @ts-expect-error no target
+  // @ts-expect-error the target is missing
   route({ ...v1, role, ownership }, handle);
-  // @ts-expect-error no ownership
+  // @ts-expect-error the ownership is missing
   route({ ...v1, role, target }, handle);
-  // @ts-expect-error no role
+  // @ts-expect-error the role is missing
   e2b({ ...at, target, ownership });
-  // @ts-expect-error no target
+  // @ts-expect-error the target is missing
   e2b({ ...at, role, ownership });
-  // @ts-expect-error no ownership
+  // @ts-expect-error the ownership is missing
   e2b({ ...at, role, target });
-  // @ts-expect-error no role
+  // @ts-expect-error the role is missing
   cube({ ...at, target, ownership });
-  // @ts-expect-error no target
+  // @ts-expect-error the target is missing
   cube({ ...at, role, ownership });
-  // @ts-expect-error no ownership
+  // @ts-expect-error the ownership is missing
   cube({ ...at, role, target });
   // @ts-expect-error the role use would reach the sandboxes of other tokens
   route({ ...v1, role, target, ownership: "none" }, handle);
