@@ -52,7 +52,7 @@ it("continue when the sandbox's node or the leader is killed", async () => {
   );
 });
 
-it("are FAILED, like snapshots, when the sandbox's node is removed during the freeze", async () => {
+it("are refused for an exec node, whose snapshot is FAILED when the node is removed", async () => {
   const driver = ["--driver", "exec", "--exec-driver", await endlessDriver(own.dir)];
   const index = await cluster.addStandalone(driver);
   await cluster.join(index);
@@ -61,27 +61,29 @@ it("are FAILED, like snapshots, when the sandbox's node is removed during the fr
     const { replicas } = await cluster.node(0).get(`/v1/templates/${parent}`);
     return (replicas as Row[]).some((one) => one["node_id"] === gone && one["status"] === "READY");
   });
-  for (const id of ["sb-4", "sb-5"]) expect((await own.start(index, parent, id)).status).toBe(201);
-  const { job_id } = await own.commit(index, { sandbox_id: "sb-4", request_id: "four" });
+  expect((await own.start(index, parent, "sb-5")).status).toBe(201);
+  const commit = { sandbox_id: "sb-5", request_id: "four" };
+  const refused = await cluster.node(0).request("POST", "/v1/templates/commit", commit);
+  expect(refused).toMatchObject({ status: 501, body: { code: "driver_unsupported" } });
   const path = "/v1/sandboxes/sb-5/snapshots";
   const snapshot = cluster.node(0).request("POST", path, { request_id: "five" });
   const early = snapshot.then(({ status, body }) => {
     throw new Error(`the snapshot is not under way: ${status} ${JSON.stringify(body)}`);
   });
   const jobs = () => cluster.node(0).items("/v1/jobs");
-  const areFrozen = async () => {
+  const findRunningJob = async () => {
     const running = (await jobs()).filter((job) => job["status"] === "RUNNING");
     // The snapshot's record appears shortly after the start of its job.
     const [snapshot] = await cluster.node(0).items("/v1/snapshots");
-    return running.length === 2 && snapshot !== undefined ? running : undefined;
+    return snapshot === undefined ? undefined : running[0];
   };
-  const frozen = await Promise.race([waitFor("both to be frozen", areFrozen), early]);
-  expect(frozen.map((job) => job["phase"])).toEqual(["SNAPSHOTTING", "SNAPSHOTTING"]);
+  const job = await Promise.race([waitFor("the snapshot to begin", findRunningJob), early]);
+  expect(job["phase"]).toBe("SNAPSHOTTING");
   await cluster.node(index).kill();
   const removed = await cluster.node(0).request("DELETE", `/v1/nodes/${gone}`);
   expect(removed.status, JSON.stringify(removed.body)).toBeLessThan(300);
   const reason = `${gone}, which had to carry it out, was removed from the cluster`;
-  expect(await cluster.node(1).ended(job_id)).toMatchObject({
+  expect(await cluster.node(1).ended(String(job["job_id"]))).toMatchObject({
     status: "FAILED",
     error_code: "job_interrupted",
     error_message: reason,
