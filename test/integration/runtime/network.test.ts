@@ -103,6 +103,19 @@ describe("a guest", () => {
 });
 
 describe("the rules of a running guest", () => {
+  longTest("leave its network working if it sends while its filter is added", async () => {
+    // A packet has to meet one of the short steps of the change.
+    for (const id of ["busy-1", "busy-2", "busy-3", "busy-4", "busy-5", "busy-6"]) {
+      await start(id, {});
+      const ping = "busybox setsid busybox ping -q -i 0.002 198.51.100.7";
+      await lab.run(id, `${ping} </dev/null >/dev/null 2>&1 &`);
+      expect(await reached(id, SERVERS)).toEqual(SERVERS);
+      await lab.change(id, { deny_out: ["203.0.113.9"] });
+      expect(await reached(id, SERVERS)).toEqual([SERVERS[0], SERVERS[1]]);
+      await lab.stop(id);
+    }
+  });
+
   test("change at once, with and without a filter, and end denied connections", async () => {
     await start("live", {});
     const stream = "busybox nc 198.51.100.8 81 | head -c 1000000000 > /dev/null; echo ended";

@@ -24,6 +24,8 @@ export const RULES_SOCKET = SOCKETS.rules;
 const CARD = "card";
 /** Joins the hub of the card with the user-mode network. */
 const WIRE = "wire";
+/** A port of the card's hub that leads nowhere, and so discards packets. */
+const DISCARD = "discard";
 /** Rules for a filter that starts with its VM, which removes the file. */
 const RULES_FILE = "net-rules";
 
@@ -122,6 +124,10 @@ async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
 }
 
 async function connectFilter(qmp: Qmp): Promise<void> {
+  // QEMU queues a packet that no port of the hub can take, and the card sends nothing more until
+  // that queue is flushed, which a new port does not do. A failed attempt may have left this port.
+  const discard = { type: "hubport", id: DISCARD, hubid: 0 };
+  await qmp.execute("netdev_add", discard).catch(() => undefined);
   // Cuts the guest off first. Only some of these exist.
   for (const id of [WIRE, ...ENDS.flatMap((end) => [hubPort(end.id), end.id])]) {
     await qmp.execute("netdev_del", { id }).catch(() => undefined);
@@ -135,13 +141,15 @@ async function connectFilter(qmp: Qmp): Promise<void> {
   for (const one of connected) one.catch(() => undefined);
   const addPort = (id: string, hubid: number, netdev: string) =>
     qmp.execute("netdev_add", { type: "hubport", id, hubid, netdev });
+  // Before the filter's ends, because the queue of this hub would stop the filter likewise.
+  await addPort(WIRE, 1, "net");
   for (const [hub, { id, socket }] of ENDS.entries()) {
     const addr = { type: "unix", path: socket };
     await qmp.execute("netdev_add", { type: "stream", id, server: false, addr });
     await addPort(hubPort(id), hub, id);
   }
-  await addPort(WIRE, 1, "net");
   await Promise.all(connected);
+  await qmp.execute("netdev_del", { id: DISCARD });
 }
 
 /** Returns "done" or "refused"; blank when there is no filter. */
