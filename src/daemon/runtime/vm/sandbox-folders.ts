@@ -1,20 +1,16 @@
 /** The folders of sandboxes, as all drivers create and recognize them. */
 import { mkdir, readFile, readdir, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { AppError, type DriverSandbox, type RuntimeDriver } from "../../../domain/index.ts";
-
-/**
- * Only a missing folder counts as empty. An unreadable one must not, because the caller would then
- * remove its sandboxes.
- */
-function noneIfMissing(error: unknown): [] {
-  if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
-  throw error;
-}
+import {
+  AppError,
+  noneIfMissing,
+  type DriverSandbox,
+  type RuntimeDriver,
+} from "../../../domain/index.ts";
 
 /**
  * Returns the sorted names in a folder, or none when it does not exist.
- * @throws Error when it cannot be read
+ * @throws Error when it cannot be read: the caller would remove the sandboxes of an empty folder
  */
 export const namesIn = async (dir: string): Promise<string[]> =>
   (await readdir(dir).catch(noneIfMissing)).sort();
