@@ -273,6 +273,11 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       return true;
     });
 
+  /** The holding is withdrawn last, so this is also true while the files are being removed. */
+  const awaitsRemoval = (artifactId: string): boolean =>
+    records.get("artifact", artifactId)?.status === "CLEANUP_PENDING" &&
+    (store.find(artifactId) !== undefined || facts.get("holding", artifactId) !== undefined);
+
   return {
     references,
     survey: () => surveyReferences(deps),
@@ -286,9 +291,11 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     async release(artifactId, options = {}) {
       // Goes through grace, removal of this copy and removal of the record until a step has to
       // wait.
-      for (let taken: GcStep | undefined; taken !== "none" && taken !== "forget";) {
-        taken = await advance(artifactId, options);
-        if (taken === "release") await clean(artifactId);
+      for (;;) {
+        const taken = await advance(artifactId, options);
+        // A background pass or another node may have taken the step `release` first.
+        const isRemoved = awaitsRemoval(artifactId) && (await clean(artifactId));
+        if (taken === "forget" || (taken === "none" && !isRemoved)) return;
       }
     },
     async undelete(artifactId) {

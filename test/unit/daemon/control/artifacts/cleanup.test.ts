@@ -228,6 +228,15 @@ describe("releasing artifacts", () => {
     expect(getArtifact("rfs-1")).toBeUndefined();
   });
 
+  it("removes the copy and the record when a background pass has released it first", async () => {
+    await artifact("rfs-1", { unreferenced_at: AT });
+    await publishHolding("a", "rfs-1");
+    expect(await sides.a.cleanup.advance("rfs-1")).toBe("release");
+    await sides.a.cleanup.release("rfs-1");
+    expect(sides.a.files.has("rfs-1")).toBe(false);
+    expect(getArtifact("rfs-1")).toBeUndefined();
+  });
+
   it("keeps the file of a CLEANUP_PENDING artifact while a replica here uses it", async () => {
     await artifact("rfs-1", { unreferenced_at: AT });
     await publishHolding("a", "rfs-1");
