@@ -66,7 +66,7 @@ export default defineConfig({
     // Tests of daemons wait for leases and disks much of their time, so two workers leave two cores
     // partly idle. With more than three, guests only boot more slowly.
     maxWorkers: 3,
-    globalSetup: "test/harness/setup-run.ts",
+    globalSetup: ["test/harness/setup-run.ts", "test/harness/setup-processes.ts"],
     reporters: ["default", new TimeReporter(budget)],
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
     sequence: { sequencer: LongestFirst },

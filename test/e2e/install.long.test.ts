@@ -9,10 +9,11 @@ import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
+import { npmEnvironment } from "../support/npm.ts";
 
 /** The settings of this project's .npmrc, which npm passes on, are not those of a user. */
 const env = Object.fromEntries(
-  Object.entries(process.env).filter(
+  Object.entries(npmEnvironment()).filter(
     ([name]) => !/^npm_config_(engine_strict|omit_|audit|fund)/.test(name),
   ),
 );

@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { installSdk } from "./e2b-sdk.ts";
+import { npmEnvironment } from "./npm.ts";
 
 const run = promisify(execFile);
 const VERSION = process.env["E2B_CLI_VERSION"] ?? "2.19.0";
@@ -17,7 +18,7 @@ export async function installCli(): Promise<string> {
   mkdirSync(own, { recursive: true });
   const quiet = ["--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"];
   const args = ["install", ...quiet, "--prefix", own, `@e2b/cli@${VERSION}`];
-  await run("npm", args, { cwd: own, timeout: 300_000 });
+  await run("npm", args, { cwd: own, env: npmEnvironment(), timeout: 300_000 });
   // Another test file may have installed it meanwhile.
   if (existsSync(dir)) rmSync(own, { recursive: true });
   else renameSync(own, dir);

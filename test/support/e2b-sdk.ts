@@ -8,6 +8,7 @@ import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:f
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { npmEnvironment } from "./npm.ts";
 
 const run = promisify(execFile);
 
@@ -37,7 +38,7 @@ async function install(): Promise<string> {
   // This Node.js only installs it.
   flags.push("--no-engine-strict");
   try {
-    await run("npm", ["install", ...flags], { cwd: own, timeout: 300_000 });
+    await run("npm", ["install", ...flags], { cwd: own, env: npmEnvironment(), timeout: 300_000 });
     renameSync(own, dir);
   } catch (error) {
     rmSync(own, { recursive: true });
