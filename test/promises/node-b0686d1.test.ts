@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
 import { TestGuestDir, type GuestVersions } from "../support/guest-versions.ts";
 import { filesBelow, projectOnto, releasedLists, unpackReleased } from "../support/released.ts";
 
@@ -27,6 +27,7 @@ beforeAll(async () => {
   const dataDir = join(dir, "alone");
   files = await filesBelow(dataDir);
   daemon = await guestDaemon(flags, { dataDir });
+  await skipTrial(dataDir, guest.dir);
   await daemon.start();
 });
 

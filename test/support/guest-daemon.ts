@@ -3,9 +3,10 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { TestDaemon, waitFor, type Surroundings } from "./daemon.ts";
-import { guestAssets, openDriver } from "./guest.ts";
+import { readGuestVersions } from "./guest-versions.ts";
+import { guestAssets, guestDir, openDriver } from "./guest.ts";
 import { sharedFolder } from "./shared.ts";
-import { giveTrial } from "./trial.ts";
+import { replaceTrial } from "./trial.ts";
 
 const LOOPBACK = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
 
@@ -16,10 +17,15 @@ async function runTrial(dataDir: string): Promise<void> {
   await driver.close({ keepSandboxes: false });
 }
 
-/** Saves a node from booting trial guests, which takes half a minute on a busy machine. */
-export async function skipTrial(dataDir: string): Promise<void> {
+/**
+ * Saves a node from booting trial guests, which takes half a minute on a busy machine.
+ * @param assetsDir the node's `--guest-dir`
+ */
+export async function skipTrial(dataDir: string, assetsDir = guestDir): Promise<void> {
   await sharedFolder("trial", runTrial);
-  await giveTrial(dataDir);
+  const real = readGuestVersions(guestDir).guest_image_version;
+  const claimed = readGuestVersions(assetsDir).guest_image_version;
+  await replaceTrial(dataDir, { real, claimed });
 }
 
 /** Creates a daemon with the QEMU driver and no templates, without starting it. */

@@ -11,6 +11,9 @@ export interface GuestVersions {
   kernel_version: string;
 }
 
+export const readGuestVersions = (dir: string): GuestVersions =>
+  JSON.parse(readFileSync(join(dir, RECORD), "utf8")) as GuestVersions;
+
 /** A folder for `--guest-dir`: the host's own assets with a separate version record. */
 export class TestGuestDir {
   readonly dir: string;
@@ -25,7 +28,7 @@ export class TestGuestDir {
   }
 
   get versions(): GuestVersions {
-    return JSON.parse(readFileSync(join(this.dir, RECORD), "utf8")) as GuestVersions;
+    return readGuestVersions(this.dir);
   }
 
   /** Sets the versions used from the next boot on, as `guest install --refresh` does. */

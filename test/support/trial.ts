@@ -27,6 +27,20 @@ export async function giveTrial(dataDir: string): Promise<void> {
 }
 
 /**
+ * Like `giveTrial`, but also replaces the result in a data folder from another host.
+ * @param image the version of this host's guest image, and the version that the node's assets claim
+ */
+export async function replaceTrial(
+  dataDir: string,
+  image: { real: string; claimed: string },
+): Promise<void> {
+  const text = await readText(kept);
+  if (text === "") return;
+  await mkdir(dataDir, { recursive: true });
+  await writeFile(join(dataDir, NAME), text.replace(image.real, image.claimed));
+}
+
+/**
  * Keeps a node's result for later test nodes, and makes it final: where `/dev/kvm` opens but hangs
  * guests, each start of a node would otherwise wait for another trial.
  */
