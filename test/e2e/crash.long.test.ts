@@ -1,14 +1,15 @@
 import { afterAll, beforeAll, describe, it } from "vitest";
 import { BuildCrashes, GuestCrashes, PHASES } from "./crash-moments.ts";
 
-const KILLS = 10;
+/** Kills for each phase. CI has time for fewer. */
+const KILLS = Number(process.env["CRASH_KILLS"] ?? 10);
 
 describe("kill -9 of a daemon that is building", () => {
   let crashes: BuildCrashes;
   beforeAll(async () => void (crashes = await BuildCrashes.start()));
   afterAll(() => crashes.remove());
 
-  it.for(PHASES)("leaves nothing and ends the job at ten moments in $phase", (phase) =>
+  it.for(PHASES)("leaves nothing and ends the job at several moments in $phase", (phase) =>
     crashes.killIn(phase, KILLS),
   );
 });
@@ -19,11 +20,11 @@ describe("kill -9 of a daemon with guests", () => {
   afterAll(() => crashes.remove());
 
   // Runs first, because the host is tried only once.
-  it("leaves no guest of a trial boot, at ten moments", () => crashes.killInTrial(KILLS));
+  it("leaves no guest of a trial boot, at several moments", () => crashes.killInTrial(KILLS));
 
-  it("leaves no guest and ends the job, at ten moments of SNAPSHOTTING", () =>
+  it("leaves no guest and ends the job, at several moments of SNAPSHOTTING", () =>
     crashes.killInSnapshotting(KILLS));
 
-  it("leaves no unknown guest or folder, at ten moments of a sandbox's restore", () =>
+  it("leaves no unknown guest or folder, at several moments of a sandbox's restore", () =>
     crashes.killInRestore(KILLS));
 });
