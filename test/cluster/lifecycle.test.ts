@@ -1,42 +1,52 @@
-/** Five real daemons in their own network namespaces, as their operator sees them. */
+/**
+ * Real daemons in their own network namespaces, as their operator sees them: three in `npm test`,
+ * own in the full run.
+ */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster, type ClusterState } from "../support/cluster.ts";
 import { waitFor } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
-import { longTest } from "../support/long.ts";
+import { longCases, longTest } from "../support/long.ts";
 
-const FIVE = [0, 1, 2, 3, 4];
-let five: TemplateCluster;
+const ALL = [0, 1, 2, ...longCases([3, 4])];
+const MAJORITY = ALL.slice(0, Math.ceil(ALL.length / 2));
+const MINORITY = ALL.slice(MAJORITY.length);
+const LAST = ALL.length - 1;
+let own: TemplateCluster;
 let cluster: TestCluster;
 
 beforeAll(async () => {
-  five = await TemplateCluster.make([], FIVE.length);
-  ({ cluster } = five);
-  await five.makeImage("small", 300_000);
+  own = await TemplateCluster.make([], ALL.length);
+  ({ cluster } = own);
+  await own.makeImage("small", 300_000);
 });
-afterAll(() => five.remove());
+afterAll(() => own.remove());
 
-describe("a cluster of five", () => {
-  it("has five voters, and all nodes show the same state", async () => {
-    await cluster.until(0, "five voters", (state) => state.quorum.voters.length === 5);
+describe("a cluster", () => {
+  it("has all its nodes as voters, and all nodes show the same state", async () => {
+    await cluster.until(0, "all voters", (state) => state.quorum.voters.length === ALL.length);
     await cluster.inSync();
-    const states = await Promise.all(FIVE.map((index) => cluster.state(index)));
+    const states = await Promise.all(ALL.map((index) => cluster.state(index)));
     for (const state of states) {
       expect(state.members.map((member) => member.node_id)).toEqual(
-        FIVE.map((index) => TestCluster.nodeId(index)),
+        ALL.map((index) => TestCluster.nodeId(index)),
       );
       expect(state.quorum).toMatchObject({ available: true, note: "" });
     }
   });
 
   it("builds a template on request to any node, and makes it READY on all", async () => {
-    const job = await cluster.node(3).submit(five.request("small", { display_name: "first" }));
-    const ended = await cluster.node(3).ended(job.job_id);
-    expect(ended).toMatchObject({ status: "READY", expected_node_count: 5, ready_node_count: 5 });
-    for (const index of FIVE) await five.heldBy(index, job.template_id, FIVE);
+    const job = await cluster.node(LAST).submit(own.request("small", { display_name: "first" }));
+    const ended = await cluster.node(LAST).ended(job.job_id);
+    expect(ended).toMatchObject({
+      status: "READY",
+      expected_node_count: ALL.length,
+      ready_node_count: ALL.length,
+    });
+    for (const index of ALL) await own.heldBy(index, job.template_id, ALL);
     const log = await cluster.node(0).log(job.job_id);
     expect(log.join("\n")).toContain("READY");
-    const infos = await Promise.all(FIVE.map((i) => cluster.node(i).get("/v1/templates/first")));
+    const infos = await Promise.all(ALL.map((i) => cluster.node(i).get("/v1/templates/first")));
     expect(new Set(infos.map((info) => info["artifact_digest"])).size).toBe(1);
   });
 
@@ -44,7 +54,7 @@ describe("a cluster of five", () => {
     const page = await cluster.node(0).fetch(cluster.node(0).url, "/metrics");
     const metrics = await page.text();
     const { stdout } = await cluster.node(0).cli(["cluster", "status"]);
-    for (const index of FIVE.slice(1)) {
+    for (const index of ALL.slice(1)) {
       const name = TestCluster.nodeId(index);
       const seconds = new RegExp(`sync_lag_seconds\\{peer="${name}"\\} (\\S+)`).exec(metrics)?.[1];
       const view = new RegExp(`^${name} .* (\\d+) ms `, "m").exec(stdout)?.[1];
@@ -56,10 +66,10 @@ describe("a cluster of five", () => {
   });
 
   longTest("builds only once what is requested at two nodes at the same time", async () => {
-    await five.makeImage("twice", 4_000_000);
+    await own.makeImage("twice", 4_000_000);
     const [one, two] = await Promise.all([
-      cluster.node(1).submit(five.request("twice")),
-      cluster.node(4).submit(five.request("twice")),
+      cluster.node(1).submit(own.request("twice")),
+      cluster.node(LAST).submit(own.request("twice")),
     ]);
     const ended = await Promise.all([
       cluster.node(0).ended(one.job_id),
@@ -72,40 +82,43 @@ describe("a cluster of five", () => {
     expect(built).toHaveLength(1);
   });
 
-  it("continues with three of five nodes; the other two resolve templates but refuse changes", async () => {
+  it("continues with a majority; the others resolve templates but refuse changes", async () => {
     const { template_id } = await cluster.node(0).get("/v1/templates/first");
-    cluster.cut([0, 1, 2], [3, 4]);
-    await cluster.until(4, "the minority to know", (state) => !state.quorum.available);
+    cluster.cut(MAJORITY, MINORITY);
+    await cluster.until(LAST, "the minority to know", (state) => !state.quorum.available);
     // TCP alone would notice the cut only after a quarter of an hour.
-    const isHungUp = ({ messages }: ClusterState) => (messages["connection:hung_up"] ?? 0) >= 2;
+    const isHungUp = ({ messages }: ClusterState) =>
+      (messages["connection:hung_up"] ?? 0) >= MINORITY.length;
     await cluster.until(0, "connections to the dead to be given up", isHungUp);
     const templates = async () =>
-      (await cluster.node(4).items("/v1/templates")).map((one) => one["template_id"]);
+      (await cluster.node(LAST).items("/v1/templates")).map((one) => one["template_id"]);
     const before = await templates();
     const refused = await cluster
-      .node(4)
-      .request("POST", "/v1/templates/from-image", five.request("small"));
+      .node(LAST)
+      .request("POST", "/v1/templates/from-image", own.request("small"));
     expect(refused).toMatchObject({ status: 503, body: { code: "no_quorum" } });
-    const resolved = await cluster.node(4).request("POST", "/v1/resolve", { template_id });
-    expect(resolved).toMatchObject({ status: 200, body: { node_id: "node-4" } });
-    const sandbox = await cluster.node(4).request("POST", "/v1/sandboxes", { template_id });
+    const resolved = await cluster.node(LAST).request("POST", "/v1/resolve", { template_id });
+    expect(resolved).toMatchObject({ status: 200, body: { node_id: TestCluster.nodeId(LAST) } });
+    const sandbox = await cluster.node(LAST).request("POST", "/v1/sandboxes", { template_id });
     expect(sandbox.status).toBe(201);
 
-    await five.makeImage("majority", 1_000_000);
-    const job = await cluster.node(0).submit(five.request("majority"));
+    await own.makeImage("majority", 1_000_000);
+    const job = await cluster.node(0).submit(own.request("majority"));
     const ended = await cluster.node(1).ended(job.job_id);
     expect(["READY"]).toContain(ended.status);
-    expect(await five.holders(0, job.template_id)).toEqual(["node-0", "node-1", "node-2"]);
-    const { quorum } = await cluster.state(4);
+    expect(await own.holders(0, job.template_id)).toEqual(
+      MAJORITY.map((index) => TestCluster.nodeId(index)),
+    );
+    const { quorum } = await cluster.state(LAST);
     expect(quorum.note).toContain("no_quorum");
 
-    cluster.heal([0, 1, 2], [3, 4]);
+    cluster.heal(MAJORITY, MINORITY);
     await cluster.inSync();
-    await five.heldBy(4, job.template_id, FIVE);
+    await own.heldBy(LAST, job.template_id, ALL);
     // A refused change is not made later.
     expect((await templates()).sort()).toEqual([...before, job.template_id].sort());
     const id = String(sandbox.body["sandbox_id"]);
-    expect((await cluster.node(4).request("DELETE", `/v1/sandboxes/${id}`)).status).toBe(204);
+    expect((await cluster.node(LAST).request("DELETE", `/v1/sandboxes/${id}`)).status).toBe(204);
   });
 
   it("deletes a template on all nodes, but not while a sandbox uses it on another node", async () => {
@@ -122,7 +135,7 @@ describe("a cluster of five", () => {
       const response = await cluster.node(0).request("DELETE", `/v1/templates/${String(id)}`);
       return response.status === 200;
     });
-    for (const index of FIVE) {
+    for (const index of ALL) {
       await waitFor(`node ${index} to have dropped the file`, async () => {
         const response = await cluster
           .node(index)
@@ -131,7 +144,7 @@ describe("a cluster of five", () => {
       });
     }
     await waitFor("all replicas to be gone", async () => {
-      const names = await Promise.all(FIVE.map((i) => cluster.node(i).names(`templates`)));
+      const names = await Promise.all(ALL.map((i) => cluster.node(i).names(`templates`)));
       return names.flat().every((name) => name !== id);
     });
   });

@@ -104,7 +104,7 @@ describe("redo", () => {
     expect(await folders(0)).toEqual([`${template}.g3`]);
   });
 
-  it("refuses invalid or pointless requests before it changes anything", async () => {
+  longTest("refuses invalid or pointless requests before it changes anything", async () => {
     const before = await own.generations(template);
     expect((await own.redo(0, template, { failed_only: true })).body).toMatchObject({
       code: "no_failed_template_replicas",

@@ -26,7 +26,8 @@ beforeAll(async () => {
     GuestPair.make((index) => (index === 1 ? secure : {})),
     installCli(),
   ]);
-  template = await pair.template("web");
+  // The short run only needs sandboxes on the node that the address does not lead to.
+  template = await pair.template("web", [...longCases([0]), 1]);
 });
 afterAll(async () => {
   await pair.remove();

@@ -157,7 +157,7 @@ describe("a job that must fail", () => {
     await nothingIsLeft();
   });
 
-  it("ends with job_deadline_exceeded when it takes too long", async () => {
+  longTest("ends with job_deadline_exceeded when it takes too long", async () => {
     const hasty = await TestDaemon.make("rootfs", ["--job-deadline", "1s"]);
     try {
       await hasty.start();

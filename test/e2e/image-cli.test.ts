@@ -151,31 +151,36 @@ describe("image build from a registry", () => {
   });
   afterAll(() => registry.stop());
 
-  it("uses the daemon's configuration, from its file or the environment, and flags first", async () => {
-    const logins = join(dir, "logins.json");
-    await writeFile(logins, JSON.stringify({ auths: { [registry.host]: { auth } } }));
-    const config = join(dir, "config.toml");
-    const insecure = `insecure_registries = ["${registry.host}"]`;
-    await writeFile(config, `${insecure}\nregistry_auth_file = "${logins}"\n`);
-    const build = (name: string, ...more: string[]) =>
-      runCli(main, ["image", "build", from, "-o", join(dir, name), ...more]);
+  longTest(
+    "uses the daemon's configuration, from its file or the environment, and flags first",
+    async () => {
+      const logins = join(dir, "logins.json");
+      await writeFile(logins, JSON.stringify({ auths: { [registry.host]: { auth } } }));
+      const config = join(dir, "config.toml");
+      const insecure = `insecure_registries = ["${registry.host}"]`;
+      await writeFile(config, `${insecure}\nregistry_auth_file = "${logins}"\n`);
+      const build = (name: string, ...more: string[]) =>
+        runCli(main, ["image", "build", from, "-o", join(dir, name), ...more]);
 
-    expect(await build("r1.ext4", "--config", config)).toMatchObject({ code: 0, stderr: "" });
-    vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
-    vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", logins);
-    expect(await build("r2.ext4")).toMatchObject({ code: 0, stderr: "" });
-    const password = join(dir, "password");
-    await writeFile(password, "\uFEFFwrong\r\n");
-    const login = ["--registry-username", "you", "--registry-password-file", password];
-    const refused = await build("r3.ext4", ...login);
-    expect(refused.code).toBe(8);
-    expect(refused.stderr).toContain("refused the login of you given for this pull\nhint: log in");
-    await writeFile(password, `\uFEFF${secret}\r\n`);
-    vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", "");
-    login[1] = "me";
-    expect(await build("r4.ext4", ...login)).toMatchObject({ code: 0, stderr: "" });
-    vi.unstubAllEnvs();
-  });
+      expect(await build("r1.ext4", "--config", config)).toMatchObject({ code: 0, stderr: "" });
+      vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
+      vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", logins);
+      expect(await build("r2.ext4")).toMatchObject({ code: 0, stderr: "" });
+      const password = join(dir, "password");
+      await writeFile(password, "\uFEFFwrong\r\n");
+      const login = ["--registry-username", "you", "--registry-password-file", password];
+      const refused = await build("r3.ext4", ...login);
+      expect(refused.code).toBe(8);
+      expect(refused.stderr).toContain(
+        "refused the login of you given for this pull\nhint: log in",
+      );
+      await writeFile(password, `\uFEFF${secret}\r\n`);
+      vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", "");
+      login[1] = "me";
+      expect(await build("r4.ext4", ...login)).toMatchObject({ code: 0, stderr: "" });
+      vi.unstubAllEnvs();
+    },
+  );
 
   longTest("is possible beside a configuration that is not valid", async () => {
     vi.stubEnv("TEMPLATECENTER_JOB_DEADLINE", "soon");
@@ -203,27 +208,30 @@ describe("image verify", () => {
     expect(JSON.parse(compared.stdout)).toMatchObject({ digest, matches_manifest: "yes" });
   });
 
-  it("fails on one flipped byte with the manifest, and prints another digest without it", async () => {
-    const flip = async () => {
-      const file = await open(join(dir, "plain.ext4"), "r+");
-      const byte = Buffer.alloc(1);
-      await file.read(byte, 0, 1, 1_024 + 58);
-      byte.writeUInt8(byte.readUInt8() ^ 1);
-      await file.write(byte, 0, 1, 1_024 + 58);
-      await file.close();
-    };
-    await flip();
-    try {
-      const compared = await verify("--manifest", manifest());
-      expect(compared.code).toBe(1);
-      expect(compared.stderr).toContain("differs in chunks 0");
-      const single = await verify("--json");
-      expect(single.code).toBe(0);
-      expect(JSON.parse(single.stdout)).not.toMatchObject({ digest: plain.digest });
-    } finally {
+  longTest(
+    "fails on one flipped byte with the manifest, and prints another digest without it",
+    async () => {
+      const flip = async () => {
+        const file = await open(join(dir, "plain.ext4"), "r+");
+        const byte = Buffer.alloc(1);
+        await file.read(byte, 0, 1, 1_024 + 58);
+        byte.writeUInt8(byte.readUInt8() ^ 1);
+        await file.write(byte, 0, 1, 1_024 + 58);
+        await file.close();
+      };
       await flip();
-    }
-  });
+      try {
+        const compared = await verify("--manifest", manifest());
+        expect(compared.code).toBe(1);
+        expect(compared.stderr).toContain("differs in chunks 0");
+        const single = await verify("--json");
+        expect(single.code).toBe(0);
+        expect(JSON.parse(single.stdout)).not.toMatchObject({ digest: plain.digest });
+      } finally {
+        await flip();
+      }
+    },
+  );
 
   it("fails for an invalid or missing manifest", async () => {
     const missing = await verify("--manifest", join(dir, "no"));

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
+import { longTest } from "../support/long.ts";
 
 let daemon: TestDaemon;
 let template_id: string;
@@ -45,7 +46,7 @@ it("a sandbox from the warm pool is like any other, also after a crash", async (
   await daemon.request("DELETE", "/v1/sandboxes/quick");
 });
 
-it("warm VMs don't keep their template from being deleted", async () => {
+longTest("warm VMs don't keep their template from being deleted", async () => {
   await inDemand("last");
   await daemon.request("DELETE", "/v1/sandboxes/last");
   expect(await daemon.cli(["tpl", "delete", template_id])).toMatchObject({ code: 0 });

@@ -80,7 +80,7 @@ longTest("a live update keeps the focus, typed text and opened details", async (
   expect(await page.locator("#request").getAttribute("open")).not.toBeNull();
 });
 
-test("a stream that is cut resumes where it stopped, without repeated lines", async () => {
+longTest("a stream that is cut resumes where it stopped, without repeated lines", async () => {
   const page = await open(`/ui/jobs/${BUILDING_JOB}`);
   await live(page);
   site.service.addLog(BUILDING_JOB, "before the cut");
@@ -246,7 +246,7 @@ test("a visitor can make changes after signing in, and the browser stores no tok
   expect(names()).toEqual(["deleteTemplate"]);
 });
 
-test("an invalid form comes back with its text and its problems, but no password", async () => {
+longTest("an invalid form comes back with its text and its problems, but no password", async () => {
   const page = await open("/ui/templates/new");
   await page.getByLabel("Image").fill("busybox:1");
   await page.getByLabel("Name").fill("Not Good");
@@ -261,7 +261,7 @@ test("an invalid form comes back with its text and its problems, but no password
   expect(names()).toEqual([]);
 });
 
-test("keyboard shortcuts lead through the pages, and can be turned off", async () => {
+longTest("keyboard shortcuts lead through the pages, and can be turned off", async () => {
   const page = await open("/ui/");
   await live(page);
   await page.keyboard.press("g");
@@ -320,7 +320,7 @@ longTest("without script, a visitor can create and revoke join tokens", async ()
   expect(names()).toEqual(["createJoinToken", "revokeJoinToken"]);
 });
 
-test("removing a node opens a dialog first", async () => {
+longTest("removing a node opens a dialog first", async () => {
   const page = await open("/ui/cluster");
   await page.locator("#member-node-2").getByRole("link", { name: "Remove" }).click();
   const dialog = page.getByRole("dialog");
@@ -333,7 +333,7 @@ test("removing a node opens a dialog first", async () => {
   );
 });
 
-test("download progress updates live, and disappears when all nodes are done", async () => {
+longTest("download progress updates live, and disappears when all nodes are done", async () => {
   const page = await open(`/ui/templates/${tplId("d")}`);
   await live(page);
   await page.getByText("1 of 4 nodes have all of 128 MiB.").waitFor();

@@ -123,7 +123,7 @@ describe("the choice of a driver", () => {
     await driver.close({ keepSandboxes: true });
   });
 
-  test("tries the accelerator once per boot of the host", async () => {
+  longTest("tries the accelerator once per boot of the host", async () => {
     const dir = join(work, "trial");
     // A host whose KVM opens but boots no guest would try again at each start.
     const options = { requested: "auto", ownTrial: true, kvmDevice: join(work, "no-kvm") } as const;

@@ -65,7 +65,7 @@ describe("a tombstone", () => {
     }
   });
 
-  test("is not kept for a member that was removed", async () => {
+  longTest("is not kept for a member that was removed", async () => {
     const { net, a, b } = await deleted("c");
     await net.line.run(2 * HOUR);
     expect(await tombstones(a)).toHaveLength(2);
@@ -74,7 +74,7 @@ describe("a tombstone", () => {
     for (const node of [a, b]) expect(await tombstones(node)).toEqual([]);
   });
 
-  test("is kept when a new member joins while the others are being queried", async () => {
+  longTest("is kept when a new member joins while the others are being queried", async () => {
     const { net, a, b } = await deleted();
     const handlers = net.hosts.get("pb")!.handlers;
     const response = handlers.get("feed")!;
@@ -89,7 +89,7 @@ describe("a tombstone", () => {
     expect(listIds(b, "template")).toEqual([]);
   });
 
-  test("does not get younger by a restart", async () => {
+  longTest("does not get younger by a restart", async () => {
     const { net, a } = await deleted();
     await net.line.run(0.7 * HOUR);
     await a.stop();
@@ -110,7 +110,7 @@ describe("a tombstone", () => {
   });
 });
 
-test("a new entry with the same name as a tombstone is kept", async () => {
+longTest("a new entry with the same name as a tombstone is kept", async () => {
   const { net, a, b, c } = await deleted();
   await net.line.run(HOUR / 2);
   await a.write({ ...RECORD, version: 3 });

@@ -10,7 +10,6 @@ import {
   templateEntry,
   type Replica,
 } from "../../../support/replicas.ts";
-import { longTest } from "../../../support/long.ts";
 
 const SECOND = 1_000;
 const PER_SECOND = 20;
@@ -71,7 +70,7 @@ class BusyCluster {
 }
 
 describe("members under constant change", () => {
-  longTest("compare rarely, transfer almost nothing, and report no divergence", async () => {
+  test("compare rarely, transfer almost nothing, and report no divergence", async () => {
     const busy = await BusyCluster.make();
     for (let turn = 0; turn < 12; turn++) {
       await busy.write(5);
@@ -93,7 +92,7 @@ describe("members under constant change", () => {
     expect(new Set(states).size).toBe(1);
   });
 
-  longTest("report an entry that only one of them accepts, and nothing else", async () => {
+  test("report an entry that only one of them accepts, and nothing else", async () => {
     const busy = await BusyCluster.make();
     const [odd] = busy.nodes as [Replica];
     await odd.write(replicaEntry("t", "ghost", 1));
