@@ -60,6 +60,8 @@ export class AgentConnection implements Sender {
   #next = 1;
   #untakenLog = 0;
   #isOpen = true;
+  /** Responses that the handshake still expects. Undefined once anything else has been sent. */
+  #handshakeResponses: number | undefined;
   /** Resolves with the running processes when the agent has responded. Rejects when it is gone. */
   readonly ready: Promise<readonly Found[]>;
   /** Resolves when the connection is closed by either side. */
@@ -97,6 +99,7 @@ export class AgentConnection implements Sender {
     else channel.write(MARK);
     this.send(REQUEST.hello, 0, encode(this.#session, BigInt(logFrom)));
     if (identity !== undefined) this.renew(identity);
+    this.#handshakeResponses = identity === undefined ? 1 : 2;
   }
 
   get isOpen(): boolean {
@@ -111,6 +114,7 @@ export class AgentConnection implements Sender {
     if (type !== REQUEST.input && Buffer.from(payload).includes(MARK)) {
       throw new AppError("invalid_request", "a name or argument has forbidden bytes");
     }
+    this.#handshakeResponses = undefined;
     this.#channel.cork();
     this.#channel.write(encode(payload.length, type, stream));
     this.#channel.write(payload);
@@ -218,9 +222,13 @@ export class AgentConnection implements Sender {
   #handle(frame: Frame): void {
     const { type, stream: id, payload } = frame;
     if (type === RESPONSE.process) this.#find(frame);
-    else if (type === RESPONSE.listed) this.#onReady(this.#found);
-    else if (type === RESPONSE.done && id === 0) this.#onRenewed();
-    else if (type === RESPONSE.log && payload.length > 8) {
+    else if (type === RESPONSE.listed) {
+      this.#advanceHandshake();
+      this.#onReady(this.#found);
+    } else if (type === RESPONSE.done && id === 0) {
+      this.#advanceHandshake();
+      this.#onRenewed();
+    } else if (type === RESPONSE.log && payload.length > 8) {
       this.#log(Number(payload.readBigUInt64LE(0)), Buffer.from(payload.subarray(8)));
     } else {
       const stream = this.#streams.get(id);
@@ -231,6 +239,17 @@ export class AgentConnection implements Sender {
       if (isTime) stream.fail(unfit());
       if (isLast || isTime) this.#streams.delete(id);
     }
+  }
+
+  /**
+   * Repeats the mark after the handshake. The first mark can overtake the guest kernel's notice
+   * that the port is open. The agent then reads an end of file, takes the host for absent until the
+   * next mark, and sends neither its log nor its command's exit. The agent drops unread frames
+   * before a mark, so the mark is only safe while no request is under way.
+   */
+  #advanceHandshake(): void {
+    if (this.#handshakeResponses === undefined) return;
+    if (--this.#handshakeResponses === 0) this.#channel.write(MARK);
   }
 
   /** @throws Error when the agent sends much more than this side has taken */

@@ -55,3 +55,28 @@ test("frames of unknown types and streams are ignored", async () => {
   expect(await first).toEqual({ done: true, value: { code: 3, signal: 0, error: 0 } });
   expect(link.isOpen).toBe(true);
 });
+
+const IDENTITY = { epochMs: 0, entropy: SESSION, hostName: "one", files: {} };
+const RENEWED = frame(RESPONSE.done, 0, encode(0));
+
+test.each([
+  { when: "after the handshake", identity: undefined, responses: WELCOME, marks: 2 },
+  { when: "after a renewal", identity: IDENTITY, responses: [...WELCOME, RENEWED], marks: 2 },
+  { when: "not while a renewal is under way", identity: IDENTITY, responses: WELCOME, marks: 1 },
+  { when: "not after another request", isBusy: true, responses: WELCOME, marks: 1 },
+])("the mark is repeated $when", async ({ identity, isBusy = false, responses, marks }) => {
+  const written: Buffer[] = [];
+  const guest = new Duplex({
+    read: () => undefined,
+    write(bytes: Buffer, _encoding, done) {
+      written.push(bytes);
+      done();
+    },
+  });
+  const deps = { clock: realClock, random, onLog: () => undefined };
+  const connection = new AgentConnection(guest, deps, 0, identity);
+  if (isBusy) connection.open(REQUEST.clock);
+  guest.push(Buffer.concat(responses));
+  await connection.ready;
+  expect(written.filter((bytes) => bytes.equals(MARK))).toHaveLength(marks);
+});
