@@ -16,16 +16,17 @@ const LONG = "test/**/*.long.test.ts";
  */
 const ISOLATED = [
   "test/compliance/driver/*.test.ts",
-  "test/integration/{gossip,runtime}/**/*.test.ts",
+  "test/integration/gossip/**/*.test.ts",
+  "test/integration/runtime/{guest-cpu,select}.test.ts",
   "test/integration/storage/{descriptors,failing-disk}.test.ts",
   "test/integration/bulk.test.ts",
 ];
 
 /**
  * The order of files. The longest come first, because a file that starts last is waited for alone.
- * `e2e/api` also makes the trial boot for all guests, while clusters use the other workers.
+ * `e2e/main-job` also makes the trial boot for all guests, while clusters use the other workers.
  */
-const ORDER = ["/e2e/api.", ".long.", "/cluster/", "/ui/", "/e2e/", "/driver/", "/runtime/"];
+const ORDER = ["/e2e/main-job.", ".long.", "/cluster/", "/ui/", "/e2e/", "/driver/", "/runtime/"];
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

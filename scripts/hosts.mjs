@@ -13,7 +13,14 @@ const source = dirname(dirname(fileURLToPath(import.meta.url)));
 const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "templatecenter/hosts");
 
 /** Tests that use every operation of the QEMU driver. */
-const DRIVER_TESTS = ["select", "qemu", "qemu.long", "snapshot", "snapshot.long", "kept"]
+const DRIVER_TESTS = [
+  "select",
+  "qemu-guests.long",
+  "qemu.long",
+  "live-snapshot.long",
+  "snapshot.long",
+  "kept-faults.long",
+]
   .map((name) => `test/integration/runtime/${name}.test.ts`)
   .concat("test/compliance/driver/qemu.test.ts")
   .join(" ");

@@ -148,4 +148,10 @@ describe("a cluster", () => {
       return names.flat().every((name) => name !== id);
     });
   });
+
+  it("lets a member leave, which continues alone", async () => {
+    expect(await cluster.node(LAST).cli(["cluster", "leave"])).toMatchObject({ code: 0 });
+    await cluster.until(LAST, "the node to be alone", ({ clustered }) => !clustered);
+    await cluster.until(0, "the others to drop the node", ({ members }) => members.length === LAST);
+  });
 });

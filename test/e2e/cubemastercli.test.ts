@@ -11,6 +11,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
+import { longTest } from "../support/long.ts";
 
 const run = promisify(execFile);
 let dir = "";
@@ -71,7 +72,7 @@ it("a failed build ends a script with 1, and says why", async () => {
   expect(await script("tail -1 $DIR/err")).toMatch(/^cubemastercli run fail: .*none/);
 });
 
-it("a client creates a template from an image, and polls it until it is ready", async () => {
+longTest("a client creates a template from an image, and polls it until it is ready", async () => {
   const request = async (method: string, path: string, body?: Row) => {
     const response = await daemon.fetch(daemon.url, `/e2b${path}`, {
       method,

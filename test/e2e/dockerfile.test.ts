@@ -118,7 +118,7 @@ it("snapshots a started server when it is ready, and gives the template its tags
   await daemon.request("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
 });
 
-it("names the line of a step that fails, and shows its output once", async () => {
+longTest("names the line of a step that fails, and shows its output once", async () => {
   write({ Dockerfile: `FROM ${base}\nENV A=1\nRUN echo begun; \\\n  echo broken >&2; exit 3\n` });
   const failed = await build();
   expect(failed.code).toBe(1);

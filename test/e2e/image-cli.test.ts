@@ -6,7 +6,7 @@ import { makePair } from "../support/certificates.ts";
 import { runCli } from "../support/daemon.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
 import { ImageFiles, type Built } from "./image-files.ts";
-import { longCases, longTest } from "../support/long.ts";
+import { longCases, longSuite, longTest } from "../support/long.ts";
 
 let files: ImageFiles;
 let dir: string;
@@ -134,7 +134,7 @@ describe("image build", () => {
   });
 });
 
-describe("image build from a registry", () => {
+longSuite("image build from a registry", () => {
   const secret = "s3cret-Pa55";
   const auth = Buffer.from(`me:${secret}`).toString("base64");
   let registry: FakeRegistry;
@@ -151,38 +151,33 @@ describe("image build from a registry", () => {
   });
   afterAll(() => registry.stop());
 
-  longTest(
-    "uses the daemon's configuration, from its file or the environment, and flags first",
-    async () => {
-      const logins = join(dir, "logins.json");
-      await writeFile(logins, JSON.stringify({ auths: { [registry.host]: { auth } } }));
-      const config = join(dir, "config.toml");
-      const insecure = `insecure_registries = ["${registry.host}"]`;
-      await writeFile(config, `${insecure}\nregistry_auth_file = "${logins}"\n`);
-      const build = (name: string, ...more: string[]) =>
-        runCli(main, ["image", "build", from, "-o", join(dir, name), ...more]);
+  it("uses the daemon's configuration, from its file or the environment, and flags first", async () => {
+    const logins = join(dir, "logins.json");
+    await writeFile(logins, JSON.stringify({ auths: { [registry.host]: { auth } } }));
+    const config = join(dir, "config.toml");
+    const insecure = `insecure_registries = ["${registry.host}"]`;
+    await writeFile(config, `${insecure}\nregistry_auth_file = "${logins}"\n`);
+    const build = (name: string, ...more: string[]) =>
+      runCli(main, ["image", "build", from, "-o", join(dir, name), ...more]);
 
-      expect(await build("r1.ext4", "--config", config)).toMatchObject({ code: 0, stderr: "" });
-      vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
-      vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", logins);
-      expect(await build("r2.ext4")).toMatchObject({ code: 0, stderr: "" });
-      const password = join(dir, "password");
-      await writeFile(password, "\uFEFFwrong\r\n");
-      const login = ["--registry-username", "you", "--registry-password-file", password];
-      const refused = await build("r3.ext4", ...login);
-      expect(refused.code).toBe(8);
-      expect(refused.stderr).toContain(
-        "refused the login of you given for this pull\nhint: log in",
-      );
-      await writeFile(password, `\uFEFF${secret}\r\n`);
-      vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", "");
-      login[1] = "me";
-      expect(await build("r4.ext4", ...login)).toMatchObject({ code: 0, stderr: "" });
-      vi.unstubAllEnvs();
-    },
-  );
+    expect(await build("r1.ext4", "--config", config)).toMatchObject({ code: 0, stderr: "" });
+    vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
+    vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", logins);
+    expect(await build("r2.ext4")).toMatchObject({ code: 0, stderr: "" });
+    const password = join(dir, "password");
+    await writeFile(password, "\uFEFFwrong\r\n");
+    const login = ["--registry-username", "you", "--registry-password-file", password];
+    const refused = await build("r3.ext4", ...login);
+    expect(refused.code).toBe(8);
+    expect(refused.stderr).toContain("refused the login of you given for this pull\nhint: log in");
+    await writeFile(password, `\uFEFF${secret}\r\n`);
+    vi.stubEnv("TEMPLATECENTER_REGISTRY_AUTH_FILE", "");
+    login[1] = "me";
+    expect(await build("r4.ext4", ...login)).toMatchObject({ code: 0, stderr: "" });
+    vi.unstubAllEnvs();
+  });
 
-  longTest("is possible beside a configuration that is not valid", async () => {
+  it("is possible beside a configuration that is not valid", async () => {
     vi.stubEnv("TEMPLATECENTER_JOB_DEADLINE", "soon");
     vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
     const args = ["image", "build", from, "-o", join(dir, "r5.ext4"), "--registry-auth-file"];

@@ -28,22 +28,20 @@ const FEWER: Readonly<Record<string, number>> = {
 const supervisor = new Supervisor(await compileProgram("test/fuzz/thread.ts"), HANG_MS);
 afterAll(() => supervisor.close());
 
-const BATCHES = [25, ...longCases([100])].flatMap((percent) =>
-  Object.keys(TARGETS).map((target) => [target, percent] as const),
+/** The short run fuzzes only the wire format, and repeats all known inputs. */
+const FUZZED = Object.keys(TARGETS).flatMap((target) =>
+  target === "wire" ? [target] : longCases([target]),
 );
 
-it.each(BATCHES)(
-  "accepts or refuses the inputs of %s, %i percent of a batch",
-  async (target, share) => {
-    const count = ((FEWER[target] ?? BATCH_INPUTS) * share) / 100;
-    const { findings, accepted, refused } = await supervisor.run({ target, seed: "1 0", count });
-    const problems = findings.map(({ parser, problem }) => `${parser}: ${problem.slice(0, 1_000)}`);
-    expect(problems, `to save the inputs: npm run fuzz -- --seed 1 ${target}`).toEqual([]);
-    // Inputs that all fail at the first check, or all pass, would show nothing.
-    expect(accepted).toBeGreaterThan(count / 20);
-    expect(refused).toBeGreaterThan(count / 20);
-  },
-);
+it.each(FUZZED)("accepts or refuses a batch of inputs of %s", async (target) => {
+  const count = FEWER[target] ?? BATCH_INPUTS;
+  const { findings, accepted, refused } = await supervisor.run({ target, seed: "1 0", count });
+  const problems = findings.map(({ parser, problem }) => `${parser}: ${problem.slice(0, 1_000)}`);
+  expect(problems, `to save the inputs: npm run fuzz -- --seed 1 ${target}`).toEqual([]);
+  // Inputs that all fail at the first check, or all pass, would show nothing.
+  expect(accepted).toBeGreaterThan(count / 20);
+  expect(refused).toBeGreaterThan(count / 20);
+});
 
 it.each(REGRESSIONS)("%s, %s: %s %s", async (target, parser, verb, _what, sample) => {
   const input = toBytes(sample).toString("base64");

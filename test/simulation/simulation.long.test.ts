@@ -1,7 +1,7 @@
-/** The protocols in simulation: equal seeds give equal runs, and every mistake is noticed. */
+/** The protocols in simulation: equal seeds give equal runs, and new seeds hold. */
 import { cpus } from "node:os";
 import { describe, expect, it } from "vitest";
-import { SCENARIOS, runFresh, runMutants, runSeeds } from "../../scripts/sim.mjs";
+import { SCENARIOS, runFresh, runSeeds } from "../../scripts/sim.mjs";
 
 const MINUTES = 60_000;
 
@@ -36,9 +36,5 @@ describe("the simulation", { timeout: 20 * MINUTES }, () => {
     const { failed, totals } = await runFresh(["disasters"], { from, seeds: 60 }, cpus().length);
     expect(failed, JSON.stringify(failed)).toBeUndefined();
     expect(totals["removed snapshots"]).toBeGreaterThan(10);
-  });
-
-  it("notices every deliberate mistake", async () => {
-    expect(await runMutants(cpus().length)).toEqual([]);
   });
 });

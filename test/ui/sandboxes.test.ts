@@ -104,33 +104,36 @@ describe.each(NODES)("a sandbox's page on %s", (which) => {
     expect(problems).toEqual([]);
   });
 
-  test("takes several files, shows them, gives them back unchanged, and removes them", async () => {
-    const large = randomBytes(9_000_000);
-    await writeFile(join(dir, "large ä.bin"), large);
-    await writeFile(join(dir, 'a "note".txt'), "a <b>note</b>\n");
-    await page.getByRole("link", { name: "Open its files" }).click();
-    await page.getByLabel("Folder", { exact: true }).fill("/tmp");
-    await page.getByRole("button", { name: "Go" }).click();
-    const files = ["large ä.bin", 'a "note".txt'].map((name) => join(dir, name));
-    await page.getByLabel("Upload files to this folder").setInputFiles(files);
-    await page.getByRole("button", { name: "Upload", exact: true }).click();
-    await page.getByText("The upload is complete.").waitFor();
-    const row = page.getByRole("row", { name: "large ä.bin" });
-    const [download] = await Promise.all([
-      page.waitForEvent("download"),
-      row.getByRole("link", { name: "Download" }).click(),
-    ]);
-    expect(download.suggestedFilename()).toBe("large ä.bin");
-    await download.saveAs(join(dir, "back"));
-    expect((await readFile(join(dir, "back"))).equals(large)).toBe(true);
-    await row.getByRole("link", { name: "Remove" }).click();
-    await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
-    await page.getByText("It was removed.").waitFor();
-    expect(await row.count()).toBe(0);
-    await page.getByRole("link", { name: 'a "note".txt', exact: true }).click();
-    await page.getByText("a <b>note</b>").waitFor();
-    expect(problems).toEqual([]);
-  });
+  longTest(
+    "takes several files, shows them, gives them back unchanged, and removes them",
+    async () => {
+      const large = randomBytes(9_000_000);
+      await writeFile(join(dir, "large ä.bin"), large);
+      await writeFile(join(dir, 'a "note".txt'), "a <b>note</b>\n");
+      await page.getByRole("link", { name: "Open its files" }).click();
+      await page.getByLabel("Folder", { exact: true }).fill("/tmp");
+      await page.getByRole("button", { name: "Go" }).click();
+      const files = ["large ä.bin", 'a "note".txt'].map((name) => join(dir, name));
+      await page.getByLabel("Upload files to this folder").setInputFiles(files);
+      await page.getByRole("button", { name: "Upload", exact: true }).click();
+      await page.getByText("The upload is complete.").waitFor();
+      const row = page.getByRole("row", { name: "large ä.bin" });
+      const [download] = await Promise.all([
+        page.waitForEvent("download"),
+        row.getByRole("link", { name: "Download" }).click(),
+      ]);
+      expect(download.suggestedFilename()).toBe("large ä.bin");
+      await download.saveAs(join(dir, "back"));
+      expect((await readFile(join(dir, "back"))).equals(large)).toBe(true);
+      await row.getByRole("link", { name: "Remove" }).click();
+      await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
+      await page.getByText("It was removed.").waitFor();
+      expect(await row.count()).toBe(0);
+      await page.getByRole("link", { name: 'a "note".txt', exact: true }).click();
+      await page.getByText("a <b>note</b>").waitFor();
+      expect(problems).toEqual([]);
+    },
+  );
 
   longTest("fits a phone, whose terminal has the keys that its keyboard lacks", async () => {
     await page.setViewportSize(PHONE);

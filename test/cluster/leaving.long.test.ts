@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
-import { longTest } from "../support/long.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 const WAIT_MS = 90_000;
@@ -61,22 +60,19 @@ describe("a data folder", () => {
 });
 
 describe("members that join and leave", () => {
-  longTest(
-    "stay outside after leaving, even with a join token in their configuration",
-    async () => {
-      const index = await cluster.addStandalone(["--join", await cluster.token(0, { uses: 5 })]);
-      await cluster.until(index, "it to be a member", ({ clustered }) => clustered, WAIT_MS);
-      expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
-      await untilStandalone(index);
-      await node(index).stop();
-      await node(index).start();
-      expect((await cluster.state(index)).clustered).toBe(false);
-      await node(index).says("it stays standalone");
-      await cluster.join(index);
-      expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
-      await untilStandalone(index);
-    },
-  );
+  it("stay outside after leaving, even with a join token in their configuration", async () => {
+    const index = await cluster.addStandalone(["--join", await cluster.token(0, { uses: 5 })]);
+    await cluster.until(index, "it to be a member", ({ clustered }) => clustered, WAIT_MS);
+    expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
+    await untilStandalone(index);
+    await node(index).stop();
+    await node(index).start();
+    expect((await cluster.state(index)).clustered).toBe(false);
+    await node(index).says("it stays standalone");
+    await cluster.join(index);
+    expect((await node(index).cli(["cluster", "leave"])).code).toBe(0);
+    await untilStandalone(index);
+  });
 
   it("continue standalone with all data when the others are lost for good", async () => {
     const template = await makeTemplate(0);
@@ -99,10 +95,10 @@ describe("members that join and leave", () => {
     expect((await resolve(0, template)).body).toMatchObject({ node_id: "node-0" });
     // It leads the templates of the others, and can become the first node of a new cluster.
     await makeTemplate(0);
-    const added = await cluster.add();
-    await cluster.inSync([0, added], WAIT_MS);
+    await cluster.join(3);
+    await cluster.inSync([0, 3], WAIT_MS);
     await waitFor("the new member to hold it", async () => {
-      return (await resolve(added, template)).body["node_id"] === TestCluster.nodeId(added);
+      return (await resolve(3, template)).body["node_id"] === "node-3";
     });
   });
 });

@@ -13,7 +13,6 @@ import { document, untruths, type Received } from "../support/api-document.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
-import { longTest } from "../support/long.ts";
 
 let dir = "";
 let a: TestDaemon;
@@ -124,7 +123,7 @@ it("reads names in paths as the client writes them", async () => {
   }
 });
 
-longTest("responds to every operation as the document says", async () => {
+it("responds to every operation as the document says", async () => {
   for (const call of apiCalls(`oci:${join(dir, "image")}:demo`)) {
     if (call.url === "/v1/cluster/connect") await joined();
     const requested = filled(call);

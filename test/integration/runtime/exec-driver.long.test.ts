@@ -25,7 +25,6 @@ import { processesBelow } from "../../support/daemon.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";
 import { webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
-import { longTest } from "../../support/long.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-execdriver-"));
 const rootfsPath = join(work, "rootfs.ext4");
@@ -133,32 +132,29 @@ describe("running sandboxes are kept", () => {
     await reference.removeSnapshot(template);
   });
 
-  longTest(
-    "when a record cannot be read; the folder also stays after the sandbox has died",
-    async () => {
-      const reference = await open(await referenceDriver(work));
-      const template = await make(reference, "damaged-record");
-      const one = await restore(reference, "sb-a", template);
-      const record = join(sandboxesDir, "sb-a/sandbox.json");
-      const text = readFileSync(record);
-      writeFileSync(record, "{");
-      const { ports, pid } = one;
-      expect(await reference.list()).toMatchObject([
-        { sandboxId: "sb-a", ports, pid, hasLostRecord: true },
-      ]);
-      expect(await reference.reap(new Set(["sb-a"]))).toEqual([]);
-      writeFileSync(record, text);
-      expect(await reference.list()).toEqual([one]);
+  test("when a record cannot be read; the folder also stays after the sandbox has died", async () => {
+    const reference = await open(await referenceDriver(work));
+    const template = await make(reference, "damaged-record");
+    const one = await restore(reference, "sb-a", template);
+    const record = join(sandboxesDir, "sb-a/sandbox.json");
+    const text = readFileSync(record);
+    writeFileSync(record, "{");
+    const { ports, pid } = one;
+    expect(await reference.list()).toMatchObject([
+      { sandboxId: "sb-a", ports, pid, hasLostRecord: true },
+    ]);
+    expect(await reference.reap(new Set(["sb-a"]))).toEqual([]);
+    writeFileSync(record, text);
+    expect(await reference.list()).toEqual([one]);
 
-      process.kill(pid!, "SIGKILL");
-      await expect.poll(() => reference.list()).toEqual([]);
-      expect(await reference.ended()).toEqual([one]);
-      expect(await reference.reap()).toEqual([]);
-      expect(readdirSync(sandboxesDir)).toEqual(["sb-a"]);
-      await reference.stop("sb-a");
-      await reference.removeSnapshot(template);
-    },
-  );
+    process.kill(pid!, "SIGKILL");
+    await expect.poll(() => reference.list()).toEqual([]);
+    expect(await reference.ended()).toEqual([one]);
+    expect(await reference.reap()).toEqual([]);
+    expect(readdirSync(sandboxesDir)).toEqual(["sb-a"]);
+    await reference.stop("sb-a");
+    await reference.removeSnapshot(template);
+  });
 });
 
 test("a socket in the instance's folder leads to the agent in its guest", async () => {
@@ -226,7 +222,7 @@ describe("with an executable that fails", () => {
     await reference.removeSnapshot(template);
   });
 
-  longTest("at list, the driver does not report that nothing runs", async () => {
+  test("at list, the driver does not report that nothing runs", async () => {
     const reference = await open(await referenceDriver(work));
     const template = await make(reference, "listed");
     await restore(reference, "sb-a", template);

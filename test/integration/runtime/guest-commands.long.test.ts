@@ -2,7 +2,6 @@
 import { createHash, randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import type { GuestAccess, GuestCommand, GuestProcess } from "../../../src/domain/index.ts";
-import { longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
 const on = shareGuests("scripted");
@@ -46,7 +45,7 @@ describe("a command in a sandbox", () => {
     });
   });
 
-  longTest("streams beside fifty others, and continues when the daemon is restarted", async () => {
+  test("streams beside fifty others, and continues when the daemon is restarted", async () => {
     await on.restore("busy");
     const guest = await on.driver.guest("busy");
     const all = Array.from({ length: 50 }, (_, n) =>
@@ -65,7 +64,7 @@ describe("a command in a sandbox", () => {
     expect(await read(found!)).toMatchObject({ signal: 15 });
   });
 
-  longTest("goes on while a snapshot is taken, also in a copy", async () => {
+  test("goes on while a snapshot is taken, also in a copy", async () => {
     await on.restore("counting");
     const guest = await on.driver.guest("counting");
     const script = "i=0; while [ $i -lt 3000 ]; do i=$((i+1)); echo $i; done";

@@ -14,7 +14,6 @@ import { describe, expect, test } from "vitest";
 import { emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
 import type { DriverSnapshot } from "../../../src/domain/index.ts";
 import { fetchGuest, fetchState } from "../../support/guest.ts";
-import { longSuite } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
 const on = shareGuests();
@@ -40,7 +39,7 @@ describe("a snapshot of a running sandbox", () => {
   });
 });
 
-longSuite("a snapshot that is made self-contained", () => {
+describe("a snapshot that is made self-contained", () => {
   test("has its whole disk in one valid filesystem, and starts from that alone", async () => {
     const sandbox = await restore("alone");
     await fetchState(sandbox, "whole");

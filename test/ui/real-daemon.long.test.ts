@@ -11,7 +11,6 @@ import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
 import { TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
-import { longTest } from "../support/long.ts";
 
 let browser: Browser;
 let page: Page;
@@ -91,7 +90,7 @@ test("the page shows the template's compat, scans it again, and previews an upgr
   await page.getByText("1 could start nowhere until they are made again.").waitFor();
 });
 
-longTest("the page redoes only the template's memory, after saying on which nodes", async () => {
+test("the page redoes only the template's memory, after saying on which nodes", async () => {
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
   await page.getByRole("link", { name: "Redo", exact: true }).click();
   await page.getByLabel(/Memory only/).check();
@@ -134,7 +133,7 @@ test("the page sets labels, tags and protection, and finds the template by its l
   await page.getByText("The protection is off.", { exact: true }).waitFor();
 });
 
-longTest("a template can be exported and imported again, but not as a damaged bundle", async () => {
+test("a template can be exported and imported again, but not as a damaged bundle", async () => {
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
   await page.getByRole("link", { name: "Export" }).click();
   const [download] = await Promise.all([
@@ -216,22 +215,19 @@ test("the node's page shows a running sandbox, which protects its template", asy
   await daemon.request("DELETE", `/v1/sandboxes/${id}`);
 });
 
-longTest(
-  "a node that is configured to run no sandboxes does not report that as a problem",
-  async () => {
-    const builder = await TestDaemon.make("rootfs");
-    try {
-      await builder.start();
-      await page.goto(`${builder.url}/ui/`);
-      await page.getByRole("link", { name: "driver rootfs" }).waitFor();
-      expect(await page.locator("main").innerText()).not.toContain("Needs you");
-    } finally {
-      // The open page would report a problem when the daemon goes away.
-      await page.goto("about:blank");
-      await builder.remove();
-    }
-  },
-);
+test("a node that is configured to run no sandboxes does not report that as a problem", async () => {
+  const builder = await TestDaemon.make("rootfs");
+  try {
+    await builder.start();
+    await page.goto(`${builder.url}/ui/`);
+    await page.getByRole("link", { name: "driver rootfs" }).waitFor();
+    expect(await page.locator("main").innerText()).not.toContain("Needs you");
+  } finally {
+    // The open page would report a problem when the daemon goes away.
+    await page.goto("about:blank");
+    await builder.remove();
+  }
+});
 
 test("the browser has reported no problems", () => {
   expect(problems).toEqual([]);

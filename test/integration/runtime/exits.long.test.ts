@@ -5,7 +5,6 @@ import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { toExitStatus } from "../../../src/daemon/runtime/vm/exits.ts";
 import type { DriverExit } from "../../../src/domain/index.ts";
-import { longCases, longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
 /**
@@ -41,21 +40,18 @@ const sendScript =
     // The guest may be gone before it has responded.
     await guest.write(path, content, { user: "" }).catch(() => undefined);
   };
-type Case = [string, (id: string) => (pid: number) => Promise<unknown>, Partial<DriverExit>];
-const CASES: Case[] = [
+const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial<DriverExit>][] = [
   ["its command's exit code", (id) => sendScript(id, "exit 7"), { reason: "exited", exitCode: 7 }],
-  ...longCases<Case>([
-    [
-      "a lack of memory",
-      (id) => async () => {
-        await sendScript(id, HUNGRY)();
-        const readLog = async () => Buffer.from((await on.driver.commandLog(id)).bytes).toString();
-        await expect.poll(readLog).toContain("Out of memory: Killed process");
-        await sendScript(id, "", "/srv/exit")();
-      },
-      { reason: "out_of_memory", exitCode: 137 },
-    ],
-  ]),
+  [
+    "a lack of memory",
+    (id) => async () => {
+      await sendScript(id, HUNGRY)();
+      const readLog = async () => Buffer.from((await on.driver.commandLog(id)).bytes).toString();
+      await expect.poll(readLog).toContain("Out of memory: Killed process");
+      await sendScript(id, "", "/srv/exit")();
+    },
+    { reason: "out_of_memory", exitCode: 137 },
+  ],
   [
     "being switched off from inside",
     (id) => async () => {
@@ -78,7 +74,7 @@ test.each(CASES)("a sandbox ends by %s", async (_what, act, end) => {
   expect(await endBy("one", act("one"))).toMatchObject(end);
 });
 
-longTest("a sandbox can be stopped while somebody connects to it", async () => {
+test("a sandbox can be stopped while somebody connects to it", async () => {
   for (let round = 0; round < 20; round++) {
     const id = `hasty-${round}`;
     await on.restore(id);

@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { waitFor } from "../../support/daemon.ts";
 import { openNetworkLab, type NetworkLab } from "../../support/network-lab.ts";
-import { longTest } from "../../support/long.ts";
 
 let lab: NetworkLab;
 const started = new Set<string>();
@@ -44,7 +43,7 @@ const filtersOf = (id: string): number[] =>
   });
 
 describe("a guest", () => {
-  longTest("without rules reaches everything, and has no filter", async () => {
+  test("without rules reaches everything, and has no filter", async () => {
     await start("open", {});
     expect(await reached("open", [...SERVERS, "10.0.2.2"])).toEqual([...SERVERS, "127.0.0.1"]);
     expect(filtersOf("open")).toEqual([]);
@@ -62,7 +61,7 @@ describe("a guest", () => {
     expect(await lab.ask("some")).toBe("as built\n");
   });
 
-  longTest("with everything denied reaches only what is allowed", async () => {
+  test("with everything denied reaches only what is allowed", async () => {
     await start("few", { deny_out: ["0.0.0.0/0"], allow_out: ["198.51.100.0/29"] });
     expect(await reached("few", [...SERVERS, "10.0.2.2", "10.0.2.9"])).toEqual([SERVERS[0]]);
     await start("none", { allow_internet_access: false });
@@ -72,7 +71,7 @@ describe("a guest", () => {
     for (const id of ["few", "none", "host"]) expect(await lab.ask(id)).toBe("as built\n");
   });
 
-  longTest("follows the rules with IPv6 as well", async () => {
+  test("follows the rules with IPv6 as well", async () => {
     const hosts = ["[2001:db8::7]", "[2001:db8:1::8]", "[fec0::2]"];
     await start("six", { deny_out: ["2001:db8:1::/48", "127.0.0.1"] });
     await waitFor("the guest's IPv6 address", async () =>
@@ -103,7 +102,7 @@ describe("a guest", () => {
 });
 
 describe("the rules of a running guest", () => {
-  longTest("leave its network working if it sends while its filter is added", async () => {
+  test("leave its network working if it sends while its filter is added", async () => {
     // A packet has to meet one of the short steps of the change.
     for (const id of ["busy-1", "busy-2", "busy-3", "busy-4", "busy-5", "busy-6"]) {
       await start(id, {});
@@ -135,7 +134,7 @@ describe("the rules of a running guest", () => {
     expect(await lab.ask("live")).toBe("as built\n");
   });
 
-  longTest("stay after a daemon's restart, a snapshot and a rollback", async () => {
+  test("stay after a daemon's restart, a snapshot and a rollback", async () => {
     const rules = { deny_out: ["198.51.100.0/24"] };
     await start("kept", rules);
     await lab.reopen();
@@ -153,7 +152,7 @@ describe("the rules of a running guest", () => {
     );
   });
 
-  longTest("are those of each sandbox, also when its process was waiting", async () => {
+  test("are those of each sandbox, also when its process was waiting", async () => {
     await lab.warm("tpl", { deny_out: ["203.0.113.9"] });
     await start("warm", { deny_out: ["203.0.113.9"] });
     expect(await reached("warm", SERVERS)).toEqual(SERVERS.slice(0, 2));
@@ -161,7 +160,7 @@ describe("the rules of a running guest", () => {
     expect(await reached("other", SERVERS)).toEqual(SERVERS.slice(1));
   });
 
-  longTest("hold while its template boots", async () => {
+  test("hold while its template boots", async () => {
     await lab.boot("early", { deny_out: ["203.0.113.0/24"] });
     expect(readdirSync(join(lab.dir, "templates/early")).sort()).toEqual([
       ...["disk.qcow2", "memory", "qemu.log", "snapshot.json", "state"],
@@ -172,7 +171,7 @@ describe("the rules of a running guest", () => {
   });
 });
 
-longTest("a guest is cut off when its filter ends, until it gets rules again", async () => {
+test("a guest is cut off when its filter ends, until it gets rules again", async () => {
   await start("dead", { deny_out: ["203.0.113.9"] });
   const [filter, ...others] = filtersOf("dead");
   expect(others).toEqual([]);
@@ -182,7 +181,7 @@ longTest("a guest is cut off when its filter ends, until it gets rules again", a
   expect(await reached("dead", SERVERS)).toEqual(SERVERS.slice(0, 2));
 });
 
-longTest("a filter ends with its guest", async () => {
+test("a filter ends with its guest", async () => {
   await start("brief", { deny_out: ["203.0.113.9"] });
   const [filter] = filtersOf("brief");
   await lab.stop("brief");

@@ -7,7 +7,6 @@ import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../../src/domain/index.ts";
 import { fetchState, openDriver } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
-import { longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
 const on = shareGuests();
@@ -28,7 +27,7 @@ async function expectRefusals(driver: RuntimeDriver, sandboxId: string): Promise
 }
 
 describe("a sandbox", () => {
-  longTest("is listed with a note while its QEMU does not respond", async () => {
+  test("is listed with a note while its QEMU does not respond", async () => {
     const sandbox = await restore("hung");
     const { driver: next } = await openDriver(dataDir);
     process.kill(sandbox.pid!, "SIGSTOP");

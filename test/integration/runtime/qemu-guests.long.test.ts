@@ -7,7 +7,6 @@ import { existsSync, readFileSync, readdirSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { fetchGuest, fetchState, webGuest } from "../../support/guest.ts";
-import { longTest } from "../../support/long.ts";
 import { bootGuests } from "./guests.ts";
 
 const words = ["-", "", "two words", 'it\'s "$HOME" `x` \\ *', "a=b", "ünï©ode\nline", "end"];
@@ -55,7 +54,7 @@ describe("a template's boot", () => {
     expect((await on.driver.probe()).accelerator).toBe(on.template.versions.extra["accelerator"]);
   });
 
-  longTest("fails as soon as the guest's command ends, with its exit code", async () => {
+  test("fails as soon as the guest's command ends, with its exit code", async () => {
     const brief = webGuest({ command: ["/bin/sh", "-c"], args: ["exit 7"] });
     const boot = on.driver.makeSnapshot(on.bootOf("brief", brief));
     const tail = expect.arrayContaining(["templatecenter: command ended with code 7"]);
@@ -158,7 +157,7 @@ describe("the pool", () => {
     expect(left.sort()).toEqual([sandbox.pid, other.pid].sort());
   });
 
-  longTest("protects processes that are starting from the search for leftovers", async () => {
+  test("protects processes that are starting from the search for leftovers", async () => {
     let isWarm = false;
     const warming = on.driver.warm(on.template, guest, 2).finally(() => (isWarm = true));
     const reaped: number[] = [];
@@ -169,7 +168,7 @@ describe("the pool", () => {
     await on.driver.warm(on.template, guest, 0);
   });
 
-  longTest("ends the processes of a snapshot that is replaced", async () => {
+  test("ends the processes of a snapshot that is replaced", async () => {
     const { template: snapshot } = on;
     const to = { snapshot, templateId: "tpl-copy", dir: `${snapshot.dir}-copy` };
     const copy = await on.driver.copySnapshot(to);
@@ -181,7 +180,7 @@ describe("the pool", () => {
     await on.driver.warm(copy, guest, 0);
   });
 
-  longTest("replaces a process that has died while it waited", async () => {
+  test("replaces a process that has died while it waited", async () => {
     await on.driver.warm(on.template, guest, 1);
     const [waiting] = await processes();
     process.kill(waiting!, "SIGKILL");

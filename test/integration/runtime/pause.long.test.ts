@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import type { DriverSandbox, GuestCommand, ProcessOutput } from "../../../src/domain/index.ts";
 import { fetchState } from "../../support/guest.ts";
-import { longSuite, longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
 const on = shareGuests();
@@ -69,7 +68,7 @@ describe("a paused sandbox", () => {
     expect(readdirSync(join(on.dataDir, "sandboxes"))).toEqual(["one"]);
   });
 
-  longTest("gets another port if somebody has taken its own, and can be paused again", async () => {
+  test("gets another port if somebody has taken its own, and can be paused again", async () => {
     const before = await restore("two");
     await on.driver.pause({ sandboxId: "two" });
     const taken = createServer().listen(portOf(before), "127.0.0.1");
@@ -81,35 +80,32 @@ describe("a paused sandbox", () => {
     expect((await fetchState(await resume("two"))).note).toBe("second");
   });
 
-  longTest(
-    "stays paused when it cannot be resumed, and runs on when it cannot be paused",
-    async () => {
-      const sandbox = await restore("three");
-      await fetchState(sandbox, "kept");
-      // A file in the place of the folder for its state.
-      writeFileSync(join(sandboxDir("three"), "paused"), "");
-      const failing = on.driver.pause({ sandboxId: "three" });
-      await expect(failing).rejects.toMatchObject({ code: "snapshot_failed" });
-      renameSync(join(sandboxDir("three"), "paused"), join(on.short, "removed"));
-      expect((await fetchState(sandbox)).note).toBe("kept");
-      const abort = new AbortController();
-      const aborted = on.driver.pause({ sandboxId: "three" }, { signal: abort.signal });
-      abort.abort(new Error("not now"));
-      await expect(aborted).rejects.toThrow("not now");
-      expect((await fetchState(sandbox)).note).toBe("kept");
+  test("stays paused when it cannot be resumed, and runs on when it cannot be paused", async () => {
+    const sandbox = await restore("three");
+    await fetchState(sandbox, "kept");
+    // A file in the place of the folder for its state.
+    writeFileSync(join(sandboxDir("three"), "paused"), "");
+    const failing = on.driver.pause({ sandboxId: "three" });
+    await expect(failing).rejects.toMatchObject({ code: "snapshot_failed" });
+    renameSync(join(sandboxDir("three"), "paused"), join(on.short, "removed"));
+    expect((await fetchState(sandbox)).note).toBe("kept");
+    const abort = new AbortController();
+    const aborted = on.driver.pause({ sandboxId: "three" }, { signal: abort.signal });
+    abort.abort(new Error("not now"));
+    await expect(aborted).rejects.toThrow("not now");
+    expect((await fetchState(sandbox)).note).toBe("kept");
 
-      await on.driver.pause({ sandboxId: "three" });
-      const state = join(sandboxDir("three"), "paused/state");
-      renameSync(state, `${state}.away`);
-      await expect(resume("three")).rejects.toMatchObject({ code: "restore_failed" });
-      expect(await processes()).toEqual([]);
-      renameSync(`${state}.away`, state);
-      expect((await fetchState(await resume("three"))).note).toBe("kept");
-    },
-  );
+    await on.driver.pause({ sandboxId: "three" });
+    const state = join(sandboxDir("three"), "paused/state");
+    renameSync(state, `${state}.away`);
+    await expect(resume("three")).rejects.toMatchObject({ code: "restore_failed" });
+    expect(await processes()).toEqual([]);
+    renameSync(`${state}.away`, state);
+    expect((await fetchState(await resume("three"))).note).toBe("kept");
+  });
 });
 
-longSuite("copies of a running sandbox", () => {
+describe("copies of a running sandbox", () => {
   test("are 25 with the same memory, each with its own names, randomness and clock", async () => {
     const sandbox = await restore("origin");
     await fetchState(sandbox, "shared");

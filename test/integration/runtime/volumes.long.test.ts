@@ -7,7 +7,6 @@ import { createVolumeImages } from "../../../src/daemon/images/volume-image.ts";
 import { isClean } from "../../../src/daemon/runtime/qemu/replay.ts";
 import type { DriverVolume, ProcessOutput } from "../../../src/domain/index.ts";
 import { webGuest } from "../../support/guest.ts";
-import { longTest } from "../../support/long.ts";
 import { shareGuests } from "./guests.ts";
 
 const BYTES = 64 * 1_048_576;
@@ -63,33 +62,28 @@ describe("a volume", () => {
     expect(await sh("second", "cat /data/inner/deep/note")).toContain("No such file");
   });
 
-  longTest(
-    "can be read by many sandboxes, of which none can write, and not written then",
-    async () => {
-      const data = await volume("shared");
-      await start("writer", data);
-      await sh("writer", "echo for all > /data/note");
-      // QEMU's own lock, below that of the daemon.
-      await expect(start("other", data)).rejects.toMatchObject({ code: "restore_failed" });
-      await on.driver.stop("writer");
+  test("can be read by many sandboxes, of which none can write, and not written then", async () => {
+    const data = await volume("shared");
+    await start("writer", data);
+    await sh("writer", "echo for all > /data/note");
+    // QEMU's own lock, below that of the daemon.
+    await expect(start("other", data)).rejects.toMatchObject({ code: "restore_failed" });
+    await on.driver.stop("writer");
 
-      const reading = { ...data, readOnly: true };
-      await Promise.all([start("reader-1", reading), start("reader-2", reading)]);
-      for (const id of ["reader-1", "reader-2"]) {
-        expect(await sh(id, "cat /data/note; echo x > /data/note")).toMatch(
-          /^for all\n.*Read-only/,
-        );
-        const forced = "busybox mount -o remount,rw /data; echo x > /data/note; cat /data/note";
-        expect(await sh(id, forced)).toMatch(/\nfor all\n$/);
-      }
-      await expect(start("writer", data)).rejects.toMatchObject({ code: "restore_failed" });
-      expect((await on.driver.list()).map(({ sandboxId }) => sandboxId).sort()).toEqual([
-        ...["reader-1", "reader-2"],
-      ]);
-    },
-  );
+    const reading = { ...data, readOnly: true };
+    await Promise.all([start("reader-1", reading), start("reader-2", reading)]);
+    for (const id of ["reader-1", "reader-2"]) {
+      expect(await sh(id, "cat /data/note; echo x > /data/note")).toMatch(/^for all\n.*Read-only/);
+      const forced = "busybox mount -o remount,rw /data; echo x > /data/note; cat /data/note";
+      expect(await sh(id, forced)).toMatch(/\nfor all\n$/);
+    }
+    await expect(start("writer", data)).rejects.toMatchObject({ code: "restore_failed" });
+    expect((await on.driver.list()).map(({ sandboxId }) => sandboxId).sort()).toEqual([
+      ...["reader-1", "reader-2"],
+    ]);
+  });
 
-  longTest("keeps what was synced when its sandbox is killed, also for readers", async () => {
+  test("keeps what was synced when its sandbox is killed, also for readers", async () => {
     const data = await volume("killed");
     const { pid } = await start("victim", data);
     await sh("victim", "echo synced > /data/note; busybox sync");
@@ -104,7 +98,7 @@ describe("a volume", () => {
     }
   });
 
-  longTest("stays with a paused sandbox, also when another daemon resumes it", async () => {
+  test("stays with a paused sandbox, also when another daemon resumes it", async () => {
     const data = await volume("paused");
     await start("sleeper", data);
     await sh("sleeper", "echo one > /data/note; (exec 3>>/data/open; sleep 2; echo two >&3) &");
@@ -132,7 +126,7 @@ describe("a volume", () => {
     expect(await sh("after", "cat /data/note")).toBe("last\n");
   });
 
-  longTest("prevents copies of its sandbox's memory, which runs on", async () => {
+  test("prevents copies of its sandbox's memory, which runs on", async () => {
     await start("one", await volume("alone"));
     const refusal = { code: "sandbox_has_volumes", message: expect.stringContaining("(alone)") };
     await expect(on.take("one", "snap-1")).rejects.toMatchObject(refusal);
@@ -144,38 +138,35 @@ describe("a volume", () => {
     expect(await sh("one", "echo on > /data/note; cat /data/note")).toBe("on\n");
   });
 
-  longTest(
-    "is available to sandboxes from a sandbox's snapshot, also at another node",
-    async () => {
-      await on.restore("plain");
-      expect(await sh("plain", "ls /dev/vd*; busybox ls /sys/block")).not.toMatch(/vdb/);
-      const snapshot = await on.take("plain", "snap-2");
-      const { description, files } = await on.driver.exportSnapshot(snapshot);
-      const moved = await on.driver.importSnapshot({
-        templateId: "tpl",
-        snapshotId: "snap-3",
-        versions: snapshot.versions,
-        description,
-        files,
-        rootfsPath: on.rootfsPath,
-        dir: on.templateDir("snap-3"),
-      });
-      const volumes = [await volume("moved")];
-      for (const [sandboxId, of] of [
-        ["from-own", snapshot],
-        ["from-moved", on.keep(moved)],
-      ] as const) {
-        const dir = on.sandboxDir(sandboxId);
-        await on.driver.restore({ sandboxId, snapshot: of, guest, dir, volumes });
-        await sh(sandboxId, `echo ${sandboxId} >> /data/note`);
-        await on.driver.stop(sandboxId);
-      }
-      await start("last", ...volumes);
-      expect(await sh("last", "cat /data/note")).toBe("from-own\nfrom-moved\n");
-    },
-  );
+  test("is available to sandboxes from a sandbox's snapshot, also at another node", async () => {
+    await on.restore("plain");
+    expect(await sh("plain", "ls /dev/vd*; busybox ls /sys/block")).not.toMatch(/vdb/);
+    const snapshot = await on.take("plain", "snap-2");
+    const { description, files } = await on.driver.exportSnapshot(snapshot);
+    const moved = await on.driver.importSnapshot({
+      templateId: "tpl",
+      snapshotId: "snap-3",
+      versions: snapshot.versions,
+      description,
+      files,
+      rootfsPath: on.rootfsPath,
+      dir: on.templateDir("snap-3"),
+    });
+    const volumes = [await volume("moved")];
+    for (const [sandboxId, of] of [
+      ["from-own", snapshot],
+      ["from-moved", on.keep(moved)],
+    ] as const) {
+      const dir = on.sandboxDir(sandboxId);
+      await on.driver.restore({ sandboxId, snapshot: of, guest, dir, volumes });
+      await sh(sandboxId, `echo ${sandboxId} >> /data/note`);
+      await on.driver.stop(sandboxId);
+    }
+    await start("last", ...volumes);
+    expect(await sh("last", "cat /data/note")).toBe("from-own\nfrom-moved\n");
+  });
 
-  longTest("is one of at most three of a sandbox", async () => {
+  test("is one of at most three of a sandbox", async () => {
     const all = await Promise.all(
       ["a", "b", "c", "d"].map((name) => volume(name, { mountPath: `/${name}` })),
     );

@@ -1,0 +1,5 @@
+export const MUTANTS: readonly {
+  readonly name: string;
+  readonly file: string;
+  readonly find: string;
+}[];
