@@ -1,6 +1,6 @@
 /**
  * Real daemons in their own network namespaces, as their operator sees them: three in `npm test`,
- * own in the full run.
+ * five in the full run.
  */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster, type ClusterState } from "../support/cluster.ts";
