@@ -22,7 +22,7 @@ const DRIVER_TESTS = [
   "kept-faults.long",
 ]
   .map((name) => `test/integration/runtime/${name}.test.ts`)
-  .concat("test/compliance/driver/qemu.test.ts")
+  .concat("test/compliance/driver/qemu.long.test.ts")
   .join(" ");
 
 const debian = (suite, options) => () => {

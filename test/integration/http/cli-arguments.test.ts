@@ -7,6 +7,7 @@ import type { CliIo } from "../../../src/daemon/cli/kit/io.ts";
 import { loadConfig } from "../../../src/daemon/host/config.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { realClock, realRandom } from "../../support/http-app.ts";
+import { longTest } from "../../support/long.ts";
 
 /** No number, name or choice, and no path that can be read or created. */
 const INVALID = "/dev/null/invalid";
@@ -82,7 +83,7 @@ function invalidLines({ command, path, isLocal }: Leaf): string[][] {
 }
 
 describe("invalid arguments", () => {
-  test("never make a command fail without a message", { timeout: 180_000 }, async () => {
+  longTest("never make a command fail without a message", async () => {
     const silent: string[] = [];
     let failures = 0;
     for (const leaf of leaves) {

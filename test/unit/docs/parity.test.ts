@@ -10,6 +10,7 @@ import { runCli } from "../../../src/daemon/cli/run.ts";
 import { ROUTES } from "../../../src/daemon/http/v1/all.ts";
 import { ERRORS } from "../../../src/domain/base/errors.ts";
 import { fakeClock, steadyRandom } from "../../support/source-ports.ts";
+import { longTest } from "../../support/long.ts";
 
 const root = join(import.meta.dirname, "../../..");
 const read = (path: string) => readFileSync(join(root, path), "utf8");
@@ -122,7 +123,7 @@ test("a symbol without a counterpart is in the last table, with the reason", () 
   for (const { line } of listed) expect(line).toMatch(/\| .+ .+ .+ \|$/);
 });
 
-test("each counterpart is declared where the list says", () => {
+longTest("each counterpart is declared where the list says", () => {
   const missing = built.flatMap(({ source }) =>
     source.filter((place) => {
       const [path = "", name = ""] = place.split("#");
@@ -178,7 +179,7 @@ test("each request and command of the page exists", async () => {
   expect(callable).toContain("`tpl create`");
 });
 
-test("each symbol is shown by a test, found by the words of its title", () => {
+longTest("each symbol is shown by a test, found by the words of its title", () => {
   const missing = built.filter(({ test: shownBy }) => {
     const [, path = "", words = ""] = /^(\S+\.test\.ts): (.+)$/.exec(shownBy) ?? [];
     if (path === "" || !existsSync(join(root, path))) return true;
