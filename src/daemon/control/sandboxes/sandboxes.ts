@@ -535,11 +535,15 @@ export class Sandboxes {
   /** An error with one sandbox, its driver or a full disk does not affect the others. */
   async #giveUp(info: SandboxInfo): Promise<void> {
     const { sandbox_id } = info;
+    if (info.status === "STARTING") {
+      // The VM may be running, and the driver would wait for its exit before it gives a reason.
+      this.#rows.known.set(sandbox_id, info);
+      return this.#undo(sandbox_id);
+    }
     const end = info.end ?? (await this.#readExit(sandbox_id));
     this.#rows.known.set(sandbox_id, info);
     try {
-      if (info.status === "STARTING") await this.#undo(sandbox_id);
-      else await this.#delete(sandbox_id, end);
+      await this.#delete(sandbox_id, end);
     } catch (error) {
       this.#deps.log.error("the sandbox could not be ended", {
         sandbox_id,

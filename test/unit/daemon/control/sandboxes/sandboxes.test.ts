@@ -1,6 +1,6 @@
 /** Tests which generation of a replica sandboxes run on: a redo must not remove it. */
 import { rm } from "node:fs/promises";
-import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
+import { beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import type { DriverSnapshot, ForeignSandboxes } from "../../../../../src/domain/index.ts";
 import { startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { templateValue } from "../../../../support/storage.ts";
@@ -139,6 +139,23 @@ describe("a sandbox that the daemon finds at its next start", () => {
     await last.sandboxes.remove("sb-1");
     expect(fake.ended.size).toBe(0);
     expect(states(await restart())).toEqual([]);
+  });
+
+  it("is ended when its start was interrupted after its VM had begun to run", async () => {
+    const { fake } = setup;
+    const driver = fake.asDriver();
+    const never = () => new Promise<never>(() => undefined);
+    vi.spyOn(fake, "asDriver").mockReturnValue({
+      ...driver,
+      restore: (input) => driver.restore(input).then(never),
+      // A real driver gives the reason only when the VM has exited.
+      exitStatus: never,
+    });
+    setup = { ...setup, node: await restart() };
+    void run("sb-2", 1);
+    await expect.poll(() => fake.sandboxes.has("sb-2")).toBe(true);
+    expect(states(await restart())).toEqual([is("sb-1", "RUNNING")]);
+    expect(fake.sandboxes.has("sb-2")).toBe(false);
   });
 
   it("is forgotten when it has left nothing behind", async () => {
