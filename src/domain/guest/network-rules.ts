@@ -5,6 +5,7 @@
  */
 import { z } from "zod";
 import { AppError, type FieldProblem } from "../base/errors.ts";
+import { isV4Network, parseNetwork, V4_BITS } from "../base/networks.ts";
 import type { GuestSpec, RuntimeDriver } from "./runtime-driver.ts";
 
 const rulesSchema = z.array(z.string().max(256)).max(1_000);
@@ -24,60 +25,6 @@ export type NetworkConfig = z.infer<typeof networkConfigSchema>;
 export const ALL_TRAFFIC = "0.0.0.0/0";
 const WITHOUT_EFFECT =
   "a domain has no effect without allow_internet_access=false or 0.0.0.0/0 in deny_out";
-
-/** Addresses with equal first bits. IPv4 is written as `::ffff:a.b.c.d`, with 96 more bits. */
-export interface Network {
-  /** 16 bytes. */
-  readonly address: readonly number[];
-  readonly bits: number;
-}
-
-const MAPPED = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
-const V4_BITS = 8 * MAPPED.length;
-const isV4Text = (text: string): boolean => z.ipv4().safeParse(text).success;
-
-function bytesOfV6(text: string): number[] {
-  // The last two groups may be written as an IPv4 address.
-  const plain = text.replace(/(\d+)\.(\d+)\.(\d+)\.(\d+)$/, (_, ...numbers) => {
-    const [a, b, c, d] = numbers.slice(0, 4).map(Number) as [number, number, number, number];
-    return `${(a * 256 + b).toString(16)}:${(c * 256 + d).toString(16)}`;
-  });
-  const [head = [], tail = []] = plain
-    .split("::")
-    .map((part) => part.split(":").filter((group) => group !== ""));
-  const zeros = Array<string>(8 - head.length - tail.length).fill("0");
-  return [...head, ...zeros, ...tail].flatMap((group) => {
-    const number = Number.parseInt(group, 16);
-    return [number >> 8, number & 0xff];
-  });
-}
-
-/** Reads an address such as `203.0.113.7`, or a network such as `10.0.0.0/8`. */
-export function parseNetwork(text: string): Network | undefined {
-  const [address = "", length, more] = text.trim().split("/");
-  const isV4 = isV4Text(address);
-  if (more !== undefined || !(isV4 || z.ipv6().safeParse(address).success)) return undefined;
-  const max = isV4 ? 32 : 128;
-  if (length !== undefined && !(/^\d{1,3}$/.test(length) && Number(length) <= max)) {
-    return undefined;
-  }
-  const bits = length === undefined ? max : Number(length);
-  return isV4
-    ? { address: [...MAPPED, ...address.split(".").map(Number)], bits: V4_BITS + bits }
-    : { address: bytesOfV6(address), bits };
-}
-
-const isV4Network = ({ address, bits }: Network): boolean =>
-  bits >= V4_BITS && MAPPED.every((byte, at) => address[at] === byte);
-
-/** Whether all addresses of one network are in the other. Nothing of IPv6 contains IPv4. */
-export function isWithin(inner: Network, outer: Network): boolean {
-  if (inner.bits < outer.bits || isV4Network(inner) !== isV4Network(outer)) return false;
-  return outer.address.every((byte, at) => {
-    const shared = Math.min(8, Math.max(0, outer.bits - 8 * at));
-    return (byte ^ (inner.address[at] ?? 0)) >> (8 - shared) === 0;
-  });
-}
 
 /**
  * Reports whether a network rule names a domain: not an address or CIDR, labels of 1 to 63
