@@ -25,6 +25,7 @@ export * from "./guest/capabilities.ts";
 export * from "./guest/prompt.ts";
 export * from "./records/provenance-text.ts";
 export * from "./template/replica.ts";
+export * from "./access/ownership.ts";
 export * from "./access/roles.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./node/storage-state.ts";

@@ -1,6 +1,8 @@
 export * from "./access/access-token.ts";
 export * from "./access/audit.ts";
 export type * from "./access/call-context.ts";
+export * from "./access/ownership.ts";
+export * from "./access/project.ts";
 export * from "./access/roles.ts";
 export type * from "./access/sign-ins.ts";
 export * from "./base/address-classes.ts";
@@ -107,6 +109,7 @@ export type * from "./service/compat-service.ts";
 export type * from "./service/event-service.ts";
 export type * from "./service/job-service.ts";
 export type * from "./service/node-service.ts";
+export type * from "./service/project-service.ts";
 export type * from "./service/ref-service.ts";
 export type * from "./service/retention-service.ts";
 export type * from "./service/sandbox-service.ts";

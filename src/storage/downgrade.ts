@@ -3,7 +3,7 @@
  * only the row `schema`, and prints its value when it refuses. So the row lists the obstacles while
  * there are any. It changes in the same batch as they do, which makes it right after a crash too.
  */
-import type { JobRecord, SandboxInfo, TemplateRecord } from "../domain/index.ts";
+import type { ClusterConfig, JobRecord, SandboxInfo, TemplateRecord } from "../domain/index.ts";
 import { jsonCodec } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
 import { SPACES, TABLE_SPACES, spaceKey, spaceRange } from "./spaces.ts";
@@ -31,6 +31,13 @@ const OBSTACLES: readonly Obstacle[] = [
     prefix: spaceKey(TABLE_SPACES.setting, "access-tokens-required"),
     sign: /true/,
     isIn: (row: unknown) => row === true,
+  },
+  {
+    // Lets every token without a project run their templates and snapshots, and mixes their names.
+    name: "projects",
+    prefix: spaceKey(SPACES.entry, "cluster\0project-"),
+    sign: /"project":\{/,
+    isIn: (row: { value?: ClusterConfig }) => row.value?.["project"] !== undefined,
   },
   {
     // Quarantines them as damaged, and never agrees with its peers again.

@@ -258,6 +258,10 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
 
   get("/v1/audit", 200, { query: { limit: 5 } }),
   get("/v1/audit/verification", 200),
+  post("/v1/projects", 201, { body: { name: "acme" } }),
+  put("/v1/projects/{name}", 200, { path: { name: "acme" }, body: { image_paths: ["/srv"] } }),
+  get("/v1/projects/{name}", 200, { path: { name: "acme" } }),
+  get("/v1/projects", 200),
   post("/v1/tokens", 201, { body: { role: "admin", name: "first" }, keep: { access: "token" } }),
   // Since the first token, every request needs one.
   get("/v1/tokens", 200, { headers: KEY }),

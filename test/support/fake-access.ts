@@ -6,6 +6,8 @@ import {
   type AuditEntry,
   type AuditService,
   type CallContext,
+  type Project,
+  type ProjectService,
 } from "../../src/domain/index.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -78,5 +80,22 @@ export const fakeAccessTokens = (
   },
   async reset(context) {
     enter("resetAccessTokens", undefined, context);
+  },
+});
+
+const aProject = (name: string): Project => ({ name, created_at: AT, created_by: "socket" });
+
+export const fakeProjects = (
+  enter: (name: string, argument: unknown, context?: CallContext) => void,
+): ProjectService => ({
+  list: () => [aProject("acme")],
+  get: aProject,
+  async create(request, context) {
+    enter("createProject", request, context);
+    return { ...aProject(request.name), ...request };
+  },
+  async change(name, request, context) {
+    enter("changeProject", { name, ...request }, context);
+    return { ...aProject(name), ...request };
   },
 });

@@ -28,6 +28,7 @@ import { plain } from "./kit/table.ts";
 import { registerStorage } from "./cluster/storage.ts";
 import { registerTag } from "./templates/tag.ts";
 import { registerTemplate } from "./templates/template.ts";
+import { registerProject } from "./access/project.ts";
 import { registerToken } from "./access/token.ts";
 import { registerWebhook } from "./cluster/webhook.ts";
 import { registerVolume } from "./sandboxes/volume.ts";
@@ -124,6 +125,7 @@ function createProgram(io: CliIo, options: CliOptions): Command {
   registerNode(program, context);
   registerCluster(program, context);
   registerToken(program, context);
+  registerProject(program, context);
   registerWebhook(program, context);
   registerAudit(program, context);
   registerStorage(program, context);
@@ -219,6 +221,7 @@ const HINTS: Partial<Record<string, string>> = {
   not_clustered: "create a cluster first: templatecenter cluster token",
   already_clustered: "leave it first: templatecenter cluster leave",
   node_has_templates: "join with --discard to delete them",
+  project_not_found: "list them: templatecenter project list",
   access_token_not_found: "list them: templatecenter token list",
   access_token_name_taken: "choose another --name, or revoke that token: token revoke NAME",
   webhook_not_found: "list them: templatecenter webhook list",

@@ -255,6 +255,7 @@ export function createControl(
     nodes: nodeService,
     cluster: createCluster(deps, state, { connect, restart, view }),
     accessTokens,
+    projects: state.projects,
     audit: auditTrail,
     events: hub,
     status: {

@@ -20,6 +20,7 @@ import {
 } from "../../gossip/index.ts";
 import { createAudit, openArtifactStore } from "../../storage/index.ts";
 import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
+import { createProjects, type Projects } from "../control/access/projects.ts";
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
 import { createJobRpc, type JobRpc } from "../control/jobs/job-rpc.ts";
 import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
@@ -128,6 +129,7 @@ export interface ClusterState {
   /** The disks of all members. */
   readonly storage: StorageService;
   readonly accessTokens: AccessTokens;
+  readonly projects: Projects;
   /** Audit trails of all members. */
   readonly auditTrail: AuditTrail;
 }
@@ -302,7 +304,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   });
   const storage = createStorageView({ nodes, diskRpc, clock });
   const provenanceServices = createProvenanceServices(deps, { ...host, cluster, diskRpc });
-  const accessTokens = createAccessTokens({ catalog, records, clock, random, log });
+  const projects = createProjects({ catalog, records, nodes, clock });
+  const accessTokens = createAccessTokens({ catalog, records, projects, clock, random, log });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
   );
@@ -337,6 +340,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     storage,
     ...provenanceServices,
     accessTokens,
+    projects,
     auditTrail,
     coverage: createCoverage({ catalog, nodes, clock }),
   };

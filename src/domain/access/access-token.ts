@@ -7,6 +7,7 @@
 import { z } from "zod";
 import { timestampSchema, shortTextSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { projectNameSchema } from "./project.ts";
 import { ROLES } from "./roles.ts";
 
 const PATTERN = /^[A-Za-z0-9*][A-Za-z0-9*._:/@-]{0,127}$/;
@@ -19,6 +20,7 @@ export const accessTokenSchema = z.looseObject({
   token_id: shortTextSchema,
   name: shortTextSchema,
   role: z.enum(ROLES),
+  project: shortTextSchema.optional().describe("the token sees only what this project owns"),
   /** Patterns of templates, for the role `use`. */
   templates: z.array(shortTextSchema).max(64).optional(),
   secret_sha256: shortTextSchema,
@@ -35,6 +37,7 @@ export const createAccessTokenSchema = z
   .strictObject({
     name: tokenNameSchema.optional().describe("name in lists and in the audit trail"),
     role: z.enum(ROLES).describe("read < use < write < admin"),
+    project: projectNameSchema.optional().describe("limits the token to what this project owns"),
     templates: z
       .array(z.string().regex(PATTERN, "must be a template's id, name or tag; * stands for any"))
       .min(1)
@@ -53,6 +56,10 @@ export const createAccessTokenSchema = z
   .refine(({ role, templates }) => templates === undefined || role === "use", {
     path: ["templates"],
     message: "only limit the role use",
+  })
+  .refine(({ role, project }) => project === undefined || role !== "admin", {
+    path: ["role"],
+    message: "must be read, use or write for the token of a project",
   });
 export type CreateAccessTokenRequest = z.infer<typeof createAccessTokenSchema>;
 
@@ -80,13 +87,19 @@ const PREFIX = "token-";
 export const accessTokenKey = (tokenId: string): string => PREFIX + tokenId;
 export const isAccessTokenKey = (id: string): boolean => id.startsWith(PREFIX);
 
-/** Wraps the token in the record's form. */
+/**
+ * Wraps the token in the record's form. A project's token is in a field that earlier releases don't
+ * read: they would ignore its project, and give it its role for everything.
+ */
 export const accessTokenRecord = (token: AccessToken): ClusterConfig =>
-  carrierRecord({ created_at: token.created_at, access_token: token });
+  carrierRecord({
+    created_at: token.created_at,
+    [token.project === undefined ? "access_token" : "project_token"]: token,
+  });
 
 /** Undefined if a newer release has written something else. */
 export const parseAccessToken = (record: ClusterConfig | undefined): AccessToken | undefined =>
-  accessTokenSchema.safeParse(record?.["access_token"]).data;
+  accessTokenSchema.safeParse(record?.["access_token"] ?? record?.["project_token"]).data;
 
 export function accessTokenState(
   token: Pick<AccessToken, "expires_at" | "revoked_at">,

@@ -1,5 +1,6 @@
 /** Roles of callers, and the rules that need no schema. */
 import { AppError } from "../base/errors.ts";
+import { maySee, type Owned } from "./ownership.ts";
 
 /** Each role includes those before it. */
 export const ROLES = ["read", "use", "write", "admin"] as const;
@@ -24,6 +25,8 @@ export interface Caller {
   /** Absent if the caller may only do what needs no role. */
   readonly role?: Role;
   readonly token_id?: string;
+  /** The caller sees only what this project owns. Absent for the operator's callers. */
+  readonly project?: string;
   /** Patterns of the templates that a caller with the role `use` may run. */
   readonly templates?: readonly string[];
 }
@@ -56,16 +59,28 @@ export function assertMayRun(caller: Caller | undefined, listNames: () => readon
   throw new AppError("forbidden", `${caller.actor} may run ${mine}, not ${names[0] ?? "this one"}`);
 }
 
-/** Reports whether the caller may work in the sandbox. */
-export const mayWorkIn = (caller: Caller, sandbox: { readonly token_id?: string }): boolean =>
-  caller.role !== "use" || (caller.token_id !== undefined && caller.token_id === sandbox.token_id);
+type Started = Owned & { readonly token_id?: string };
 
-/** @throws AppError forbidden */
+/**
+ * Reports whether the caller may work in the sandbox. The tokens of a project share its sandboxes,
+ * so that replacing a token loses nothing.
+ */
+export function mayWorkIn(caller: Caller, sandbox: Started): boolean {
+  if (caller.project !== undefined) return maySee(caller, sandbox);
+  if (caller.role !== "use") return true;
+  return caller.token_id !== undefined && caller.token_id === sandbox.token_id;
+}
+
+/** @throws AppError forbidden; sandbox_not_found for a sandbox outside of the caller's project */
 export function assertMayWorkIn(
   caller: Caller,
-  sandbox: { readonly sandbox_id: string; readonly token_id?: string },
+  sandbox: Started & { readonly sandbox_id: string },
 ): void {
   if (mayWorkIn(caller, sandbox)) return;
+  if (!maySee(caller, sandbox)) {
+    const text = `sandbox ${JSON.stringify(sandbox.sandbox_id)} not found`;
+    throw new AppError("sandbox_not_found", text);
+  }
   throw new AppError(
     "forbidden",
     `${caller.actor} did not start ${sandbox.sandbox_id}: other sandboxes need the role write`,

@@ -43,6 +43,7 @@ export const LIMITS = {
   /** How long revoked and expired access tokens are listed, and how many tokens there may be. */
   deadAccessTokenKeptMs: 30 * 24 * 60 * 60_000,
   accessTokens: 10_000,
+  projects: 10_000,
   /** Rows of the audit trail that a node keeps: a few hundred MiB. */
   auditRows: 500_000,
   /** Greatest page of the audit trail: a response between nodes must fit into a frame. */

@@ -15,6 +15,8 @@ export interface SandboxFilter {
   /** Id of the template or snapshot that they run on. */
   readonly template?: string;
   readonly name?: string;
+  /** Only those that this project owns. */
+  readonly project?: string;
   /** RFC 3339. */
   readonly started_after?: string;
   readonly oldest_first?: boolean;
@@ -61,7 +63,7 @@ export function selectSandboxes(
   sandboxes: Iterable<SandboxInfo>,
   filter: SandboxFilter,
 ): SandboxPage {
-  const { statuses, labels = [], template, name, started_after: after } = filter;
+  const { statuses, labels = [], template, name, project, started_after: after } = filter;
   const hasLabels = labels.map(labelFilter);
   const since = after === undefined ? -Infinity : Date.parse(after);
   const direction = filter.oldest_first === true ? 1 : -1;
@@ -72,6 +74,7 @@ export function selectSandboxes(
         (statuses === undefined || statuses.includes(one.status)) &&
         (template === undefined || [one.template_id, one.snapshot_id].includes(template)) &&
         (name === undefined || one.name === name) &&
+        (project === undefined || one.project === project) &&
         hasLabels.every((has) => has(one.labels)) &&
         (after === undefined || Date.parse(one.created_at) > since) &&
         (last === undefined || direction * compare(toPosition(one), last) > 0),

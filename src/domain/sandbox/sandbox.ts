@@ -1,5 +1,6 @@
 /** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
+import { ownerSchema } from "../access/project.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
@@ -51,6 +52,7 @@ export const publicPorts = z
 export const sandboxSchema = z.looseObject({
   sandbox_id: shortTextSchema,
   name: shortTextSchema.optional(),
+  project: ownerSchema,
   template_id: shortTextSchema,
   /** Generation of the template's replica that it was started from. */
   generation: z.number().int().nonnegative().optional(),

@@ -11,6 +11,7 @@ import type { CompatService } from "./compat-service.ts";
 import type { EventService } from "./event-service.ts";
 import type { JobService } from "./job-service.ts";
 import type { NodeService } from "./node-service.ts";
+import type { ProjectService } from "./project-service.ts";
 import type { RefService } from "./ref-service.ts";
 import type { RetentionService } from "./retention-service.ts";
 import type { SandboxService } from "./sandbox-service.ts";
@@ -38,6 +39,7 @@ export interface Services {
   readonly nodes: NodeService;
   readonly cluster: ClusterService;
   readonly accessTokens: AccessTokenService;
+  readonly projects: ProjectService;
   readonly audit: AuditService;
   readonly events: EventService;
   readonly status: StatusService;

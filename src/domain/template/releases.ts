@@ -8,9 +8,9 @@ import type { CreateFromImageRequest } from "../records/request-schema.ts";
 
 /**
  * Level of the records that this release understands. Level 2 adds builds from steps and probes
- * without a path. Nodes that publish no level have 1.
+ * without a path, level 3 projects. Nodes that publish no level have 1.
  */
-export const RECORD_LEVEL = 2;
+export const RECORD_LEVEL = 3;
 
 type Node = Pick<NodeFact, "node_id" | "record_level">;
 
@@ -19,13 +19,24 @@ const nodesBelow = (nodes: readonly Node[], level: number): string[] =>
   nodes.filter(({ record_level = 1 }) => record_level < level).map(({ node_id }) => node_id);
 
 /** @throws AppError upgrade_incomplete */
-export function assertAllReadBuilds(nodes: readonly Node[]): void {
-  const behind = nodesBelow(nodes, 2).sort();
+function assertAllAt(nodes: readonly Node[], level: number, feature: string): void {
+  const behind = nodesBelow(nodes, level).sort();
   if (behind.length === 0) return;
-  const text = `builds from steps need this release on every node; not upgraded: ${behind.join(", ")}`;
+  const text = `${feature} need this release on every node; not upgraded: ${behind.join(", ")}`;
   const hint = "finish the upgrade, or remove nodes that will not return";
   throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind, hint } });
 }
+
+/** @throws AppError upgrade_incomplete */
+export const assertAllReadBuilds = (nodes: readonly Node[]): void =>
+  assertAllAt(nodes, 2, "builds from steps");
+
+/**
+ * A node of an earlier release would make a project's template without its owner, and so share it.
+ * @throws AppError upgrade_incomplete
+ */
+export const assertAllKnowProjects = (nodes: readonly Node[]): void =>
+  assertAllAt(nodes, 3, "projects");
 
 /**
  * Gives a probe without a path the default path that nodes of level 1 insert when they read it, as

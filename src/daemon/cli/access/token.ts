@@ -21,6 +21,7 @@ interface CreateFlags {
   readonly json?: boolean;
   readonly role: string;
   readonly name?: string;
+  readonly project?: string;
   readonly template?: string[];
   readonly expires?: number | "never";
   readonly e2b?: boolean;
@@ -39,6 +40,7 @@ export function registerToken(program: Command, context: CliContext): void {
     .description("create an access token; it is shown only once")
     .addOption(new Option("--role <role>", roles).choices(ROLES).makeOptionMandatory())
     .option("--name <name>", "name in lists and in the audit trail")
+    .option("--project <name>", "limit it to what this project owns")
     .option(
       "--template <name>",
       "with --role use: a template that it may run, by id, name or tag, * for any text; repeat for " +
@@ -49,16 +51,17 @@ export function registerToken(program: Command, context: CliContext): void {
     .option("--e2b", "make it in the form that E2B's SDKs accept")
     .action(async (flags: CreateFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const { role, name, template: templates, expires, e2b } = flags;
+        const { role, name, project, template: templates, expires, e2b } = flags;
         const ttl_seconds = expires === "never" ? undefined : expires;
-        const body = { role, name, templates, ttl_seconds, e2b };
+        const body = { role, name, project, templates, ttl_seconds, e2b };
         const made = (await client.json("/v1/tokens", {
           method: "POST",
           body,
         })) as CreatedAccessToken;
         if (flags.json === true) return io.out(json(made));
         // Only the token goes to standard output, so that it can be piped.
-        io.err(`${made.name} has the role ${made.role}; expires: ${formatExpiry(made)}\n`);
+        const where = made.project === undefined ? "" : ` in the project ${made.project}`;
+        io.err(`${made.name} has the role ${made.role}${where}; expires: ${formatExpiry(made)}\n`);
         if (made.note !== undefined) io.err(`note: ${made.note}\n`);
         io.out(`${made.token}\n`);
       }),
@@ -72,9 +75,10 @@ export function registerToken(program: Command, context: CliContext): void {
         const rows = list.items.map((one) => [
           ...[one.token_id, one.name, one.role, (one.templates ?? []).join(",")],
           ...[one.state.toUpperCase(), formatExpiry(one), one.last_used_at ?? "", one.created_by],
+          one.project ?? "",
         ]);
         const head = ["TOKEN_ID", "NAME", "ROLE", "TEMPLATES", "STATE", "ENDS_AT"];
-        io.out(table([...head, "LAST_USED_AT", "CREATED_BY"], rows));
+        io.out(table([...head, "LAST_USED_AT", "CREATED_BY", "PROJECT"], rows));
         const needed = "requests over TCP need a token, also those that only read";
         if (list.required) io.err(`${needed}\n`);
       }),

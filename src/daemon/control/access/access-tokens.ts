@@ -15,6 +15,7 @@ import {
   errorText,
   isAccessTokenKey,
   timestampNow,
+  projectField,
   type AccessToken,
   type AccessTokenService,
   type Catalog,
@@ -23,6 +24,7 @@ import {
   type Random,
 } from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
+import type { Projects } from "./projects.ts";
 
 /** Row that is there while requests over TCP need a token. It outlives the cluster's records. */
 const REQUIRED = "access-tokens-required";
@@ -50,6 +52,7 @@ export interface AccessTokens extends AccessTokenService {
 export interface AccessTokenDeps {
   readonly catalog: Catalog;
   readonly records: Records;
+  readonly projects: Pick<Projects, "read">;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -146,6 +149,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     async create(request, context) {
       const token_id = hex(random.bytes(6));
       const { role, ttl_seconds: ttl, name = `token-${token_id}` } = request;
+      if (request.project !== undefined) await deps.projects.read(request.project);
       assertFree(name);
       const isFirst = !isRequired;
       const secret = `${request.e2b === true ? "e2b" : "tct"}_${hex(random.bytes(20))}`;
@@ -153,6 +157,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
         token_id,
         name,
         role,
+        ...projectField(request),
         ...(role === "use" ? { templates: request.templates ?? ["*"] } : {}),
         secret_sha256: sha256Hex(secret),
         created_at: now(),

@@ -18,7 +18,7 @@ export interface RunInput {
   readonly snapshot: DriverSnapshot;
   /** Generation of the template's replica on this node. */
   readonly generation?: number;
-  readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id">;
+  readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id" | "project">;
   readonly signal?: AbortSignal;
 }
 

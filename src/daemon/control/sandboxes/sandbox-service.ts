@@ -9,6 +9,7 @@ import {
   labelProblems,
   selectSandboxes,
   withEnvironment,
+  projectField,
   type SandboxInfo,
   type SandboxService,
   type TemplateService,
@@ -99,7 +100,11 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
           ...withEnvironment(chosen.request, request.env),
           ...(network === undefined ? {} : { cube_network_config: network }),
         },
-        startedBy: { started_by: context.actor, token_id: context.caller?.token_id },
+        startedBy: {
+          started_by: context.actor,
+          token_id: context.caller?.token_id,
+          ...projectField(context.caller),
+        },
         ...made,
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       });

@@ -8,6 +8,7 @@ import {
   LIMITS,
   accessTokenState,
   reaches,
+  projectField,
   type AccessToken,
   type Caller,
   type Clock,
@@ -42,10 +43,11 @@ export function anonymousCaller(auth: AuthConfig): Caller {
 export const isTrusted = ({ actor, role }: Caller): boolean =>
   actor !== "anonymous" && reaches(role, "use");
 
-const tokenCaller = ({ name, token_id, role, templates }: AccessToken): Caller => ({
+const tokenCaller = ({ name, token_id, role, project, templates }: AccessToken): Caller => ({
   actor: `token:${name}`,
   role,
   token_id,
+  ...projectField({ project }),
   ...(templates === undefined ? {} : { templates }),
 });
 

@@ -3,10 +3,14 @@ import { z } from "zod";
 import { AppError, ROLES, type Caller } from "../../../domain/index.ts";
 import { CALLER_HEADER, type AppContext } from "./ports.ts";
 
+/** A role that only later releases know counts as no role. */
+const roleSchema = z.enum(ROLES).optional().catch(undefined);
+
 const schema = z.looseObject({
   actor: z.string(),
-  /** A role that only later releases know counts as no role. */
-  role: z.enum(ROLES).optional().catch(undefined),
+  role: roleSchema,
+  /** Has the role of a project's caller, who then has none at a member that ignores projects. */
+  project: z.object({ name: z.string(), role: roleSchema }).optional(),
   token_id: z.string().optional(),
   templates: z.array(z.string()).optional(),
   from: z.string(),
@@ -22,8 +26,9 @@ export interface ForwardedCaller {
 }
 
 export const callerHeader = ({ caller, from, via }: ForwardedCaller): string => {
-  const { actor, role, token_id, templates } = caller;
-  const said = { actor, role, token_id, templates, from, via };
+  const { actor, role, project, token_id, templates } = caller;
+  const rights = project === undefined ? { role } : { project: { name: project, role } };
+  const said = { actor, ...rights, token_id, templates, from, via };
   return Buffer.from(JSON.stringify(said)).toString("base64url");
 };
 
@@ -35,9 +40,10 @@ export const forwardedCaller = (c: AppContext): ForwardedCaller =>
 export function parseForwardedCaller(header: string): ForwardedCaller {
   try {
     const text = Buffer.from(header, "base64url").toString();
-    const { from, via, actor, role, token_id, templates } = schema.parse(JSON.parse(text));
+    const { from, via, actor, role, project, token_id, templates } = schema.parse(JSON.parse(text));
     const limits = templates === undefined ? {} : { templates };
-    return { caller: { actor, role, token_id, ...limits }, from, via };
+    const rights = project === undefined ? { role } : { role: project.role, project: project.name };
+    return { caller: { actor, ...rights, token_id, ...limits }, from, via };
   } catch (cause) {
     throw new AppError("wire_invalid", "a member has passed on a request without its caller", {
       cause,

@@ -15,6 +15,7 @@ import { healthRoutes } from "./health.ts";
 import { jobRoutes } from "./jobs.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { processRoutes } from "./processes.ts";
+import { projectRoutes } from "./projects.ts";
 import { resolveRoute } from "./resolve.ts";
 import { runtimeRefRoutes } from "./runtime-refs.ts";
 import { retentionRoutes } from "./retention.ts";
@@ -48,6 +49,7 @@ export const ROUTES: readonly Route[] = [
   ...storageRoutes,
   ...clusterRoutes,
   ...accessRoutes,
+  ...projectRoutes,
   ...auditRoutes,
   ...eventRoutes,
   ...webhookRoutes,

@@ -70,6 +70,10 @@ import {
   tagRecordSchema,
   templateInfoSchema,
   templateWhySchema,
+  projectSchema,
+  projectListSchema,
+  createProjectSchema,
+  changeProjectSchema,
 } from "../../../domain/index.ts";
 import { count } from "../kit/route.ts";
 
@@ -152,6 +156,10 @@ export const CreatedJoinToken = named("CreatedJoinToken", createdTokenSchema);
 export const CreateAccessToken = named("CreateAccessTokenRequest", createAccessTokenSchema);
 export const CreatedAccessToken = named("CreatedAccessToken", createdAccessTokenSchema);
 export const AccessTokens = named("AccessTokenList", accessTokenListSchema);
+export const Project = named("Project", projectSchema);
+export const Projects = named("ProjectList", projectListSchema);
+export const CreateProject = named("CreateProjectRequest", createProjectSchema);
+export const ChangeProject = named("ChangeProjectRequest", changeProjectSchema);
 export const AuditTrailPage = named("AuditPage", auditPageSchema);
 export const AuditTrailReport = named("AuditReport", auditReportSchema);
 export const Join = named("JoinRequest", joinSchema);

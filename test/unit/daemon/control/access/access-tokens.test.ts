@@ -21,7 +21,14 @@ let records: Records;
 let tokens: AccessTokens;
 
 const open = async () => {
-  const made = createAccessTokens({ catalog, records, clock, random: realRandom, log });
+  const made = createAccessTokens({
+    projects: { read: (name) => Promise.reject(new Error(name)) },
+    catalog,
+    records,
+    clock,
+    random: realRandom,
+    log,
+  });
   await made.load();
   return made;
 };

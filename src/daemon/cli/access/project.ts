@@ -1,0 +1,84 @@
+/** `project`: the customers of a cluster, and what the operator allows each. */
+import type { Command } from "commander";
+import type { Project, ProjectList } from "../../../domain/index.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { json, table } from "../kit/table.ts";
+
+interface Flags {
+  readonly json?: boolean;
+  readonly allowImagePath?: string[];
+  readonly allowAddress?: string[];
+}
+
+const NAME = ["<name>", "its name, as `project list` shows it"] as const;
+const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent(name)}`;
+
+const withSettings = (command: Command): Command =>
+  withJson(command)
+    .option(
+      "--allow-image-path <folder>",
+      "folder of the hosts below which its tokens may name images; repeat for more, or none",
+      collect,
+    )
+    .option(
+      "--allow-address <address>",
+      "loopback or private HOST, HOST:PORT or CIDR that its registries and webhooks may have; " +
+        "repeat for more, or none",
+      collect,
+    );
+
+const parseList = (values: readonly string[] | undefined) =>
+  values?.filter((value) => value !== "none");
+
+const toSettings = (flags: Flags) => ({
+  image_paths: parseList(flags.allowImagePath),
+  private_addresses: parseList(flags.allowAddress),
+});
+
+const formatProjects = (projects: readonly Project[]): string =>
+  table(
+    ["NAME", "IMAGE_PATHS", "PRIVATE_ADDRESSES", "CREATED_AT"],
+    projects.map(({ name, image_paths = [], private_addresses = [], created_at }) => [
+      name,
+      image_paths.join(","),
+      private_addresses.join(","),
+      created_at,
+    ]),
+  );
+
+export function registerProject(program: Command, context: CliContext): void {
+  const { io } = context;
+  const group = program
+    .command("project")
+    .description("projects, which keep the customers of a cluster apart");
+  withSettings(group.command("create"))
+    .description("create a project")
+    .argument("<name>", "lower-case letters, digits and dashes")
+    .action(async (name: string, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const body = { name, ...toSettings(flags) };
+        const project = await client.json("/v1/projects", { method: "POST", body });
+        if (flags.json === true) return io.out(json(project));
+        io.out(`project ${name} is created\n`);
+        io.err(`next: templatecenter token create --project ${name} --role write\n`);
+      }),
+    );
+  withJson(group.command("list").alias("ls"))
+    .description("list projects")
+    .action(async (flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const list = (await client.json("/v1/projects")) as ProjectList;
+        io.out(flags.json === true ? json(list) : formatProjects(list.items));
+      }),
+    );
+  withSettings(group.command("update"))
+    .description("change a project's settings; those that are not given stay")
+    .argument(...NAME)
+    .action(async (name: string, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const request = { method: "PUT", body: toSettings(flags) } as const;
+        const project = (await client.json(projectPath(name), request)) as Project;
+        io.out(flags.json === true ? json(project) : formatProjects([project]));
+      }),
+    );
+}

@@ -1,0 +1,92 @@
+/** Projects: creates and changes them by quorum, and finds them in this node's catalog. */
+import {
+  AppError,
+  CLUSTER,
+  LIMITS,
+  assertAllKnowProjects,
+  isProjectKey,
+  parseProject,
+  projectKey,
+  projectNameSchema,
+  projectRecord,
+  timestampNow,
+  type Catalog,
+  type Clock,
+  type Project,
+  type ProjectService,
+} from "../../../domain/index.ts";
+import type { Nodes } from "../records/nodes.ts";
+import type { Records } from "../records/records.ts";
+
+export interface Projects extends ProjectService {
+  /** From memory, and cheap enough for every request. */
+  find(name: string): Project | undefined;
+  /**
+   * Also finds a project that another node has created a moment ago.
+   * @throws AppError project_not_found, no_quorum
+   */
+  read(name: string): Promise<Project>;
+}
+
+export interface ProjectDeps {
+  readonly catalog: Catalog;
+  readonly records: Records;
+  readonly nodes: Pick<Nodes, "all">;
+  readonly clock: Clock;
+}
+
+function notFound(name: string): never {
+  throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
+}
+
+export function createProjects({ catalog, records, nodes, clock }: ProjectDeps): Projects {
+  let byName: ReadonlyMap<string, Project> | undefined;
+  catalog.subscribe(({ kind, id }) => {
+    if (kind === "cluster" && isProjectKey(id)) byName = undefined;
+  });
+  const all = (): ReadonlyMap<string, Project> =>
+    (byName ??= new Map(
+      [...catalog.list("cluster", { owner: CLUSTER })]
+        .flatMap(({ id, value }) => (isProjectKey(id) ? (parseProject(value) ?? []) : []))
+        .map((project) => [project.name, project]),
+    ));
+  const read = async (name: string): Promise<Project> => {
+    if (!projectNameSchema.safeParse(name).success) notFound(name);
+    const known = all().get(name);
+    return known ?? parseProject(await records.read("cluster", projectKey(name))) ?? notFound(name);
+  };
+
+  return {
+    list: () => [...all().values()],
+    find: (name) => all().get(name),
+    get: (name) => all().get(name) ?? notFound(name),
+    read,
+    async create(request, { actor }) {
+      assertAllKnowProjects(nodes.all());
+      if (all().size >= LIMITS.projects) {
+        throw new AppError("invalid_request", `there are ${all().size} projects: delete some`);
+      }
+      const { name } = request;
+      const project = {
+        ...request,
+        created_at: timestampNow(clock),
+        created_by: actor.slice(0, 256),
+      };
+      await records.update("cluster", projectKey(name), (record) => {
+        if (record === undefined) return projectRecord(project);
+        // A retried proposal finds its own earlier write.
+        if (parseProject(record)?.created_at === project.created_at) return undefined;
+        throw new AppError("project_name_taken", `there is a project ${name} already`);
+      });
+      return project;
+    },
+    async change(name, request) {
+      await read(name);
+      const written = await records.update("cluster", projectKey(name), (record) => {
+        const before = parseProject(record);
+        return before && projectRecord({ ...before, ...request });
+      });
+      return parseProject(written) ?? notFound(name);
+    },
+  };
+}

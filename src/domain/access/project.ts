@@ -1,0 +1,57 @@
+/** Projects: the customers of a cluster. Each is a record that every node has. */
+import { z } from "zod";
+import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
+import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+
+export const projectNameSchema = z
+  .string()
+  .regex(/^[a-z0-9][a-z0-9-]{0,39}$/, "must be up to 40 lower-case letters, digits and dashes");
+
+/** The field `project` of everything that a project can own. */
+export const ownerSchema = shortTextSchema.optional().describe("the project that owns it");
+
+/** What the operator sets for a project. A change replaces the fields that it has. */
+const settingsSchema = z.strictObject({
+  image_paths: z
+    .array(textSchema.regex(/^\//, "must be an absolute path"))
+    .max(64)
+    .optional()
+    .describe("folders of the hosts below which its tokens may name images; default: none"),
+  private_addresses: z
+    .array(shortTextSchema)
+    .max(64)
+    .optional()
+    .describe(
+      "loopback and private addresses that its registries and webhooks may have: " +
+        "HOST, HOST:PORT or CIDR; default: none",
+    ),
+});
+
+export const projectSchema = z.looseObject({
+  name: shortTextSchema,
+  ...settingsSchema.shape,
+  created_at: timestampSchema,
+  created_by: shortTextSchema,
+});
+export type Project = z.infer<typeof projectSchema>;
+
+export const changeProjectSchema = settingsSchema;
+export type ChangeProjectRequest = z.infer<typeof changeProjectSchema>;
+
+export const createProjectSchema = settingsSchema.extend({ name: projectNameSchema });
+export type CreateProjectRequest = z.infer<typeof createProjectSchema>;
+
+export const projectListSchema = z.object({ items: z.array(projectSchema) });
+export type ProjectList = z.infer<typeof projectListSchema>;
+
+const PREFIX = "project-";
+
+export const projectKey = (name: string): string => PREFIX + name;
+export const isProjectKey = (id: string): boolean => id.startsWith(PREFIX);
+
+/** Wraps the project in the record's form. */
+export const projectRecord = (project: Project): ClusterConfig => carrierRecord({ project });
+
+/** Undefined for a deleted project, and if a newer release has written something else. */
+export const parseProject = (record: ClusterConfig | undefined): Project | undefined =>
+  projectSchema.safeParse(record?.["project"]).data;

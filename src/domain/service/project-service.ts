@@ -1,0 +1,14 @@
+/** Projects, which own sandboxes, templates and the like, and keep them from each other. */
+import type { CallContext } from "../access/call-context.ts";
+import type { ChangeProjectRequest, CreateProjectRequest, Project } from "../access/project.ts";
+
+export interface ProjectService {
+  /** Ordered by name. */
+  list(): readonly Project[];
+  /** From memory. @throws AppError project_not_found */
+  get(name: string): Project;
+  /** @throws AppError project_name_taken, upgrade_incomplete, invalid_request, no_quorum */
+  create(request: CreateProjectRequest, context: CallContext): Promise<Project>;
+  /** @throws AppError project_not_found, invalid_request, no_quorum */
+  change(name: string, request: ChangeProjectRequest, context: CallContext): Promise<Project>;
+}
