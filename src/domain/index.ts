@@ -95,6 +95,7 @@ export * from "./records/template-schema.ts";
 export * from "./records/template.ts";
 export * from "./sandbox/commit.ts";
 export * from "./sandbox/delivery.ts";
+export * from "./sandbox/inventory.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./sandbox/sandbox-list.ts";
 export * from "./sandbox/sandbox-requests.ts";

@@ -85,6 +85,10 @@ export function createCore(
       await cluster.start();
       await recoverArtifacts(work.artifacts, log);
       await runtime.sandboxes.recover();
+      await state.inventory.start({
+        sandboxes: () => runtime.sandboxes.list(),
+        volumes: () => state.volumes.list(),
+      });
       await publishNode();
     },
     async work(opened) {
@@ -102,6 +106,7 @@ export function createCore(
         every(deps, DELETIONS_MS, () => control.deletions.resume()),
         every(deps, RETENTION_MS, () => control.retention.pass()),
         every(deps, 30_000, reconcile),
+        every(deps, 30_000, () => state.inventory.reconcile()),
         every(deps, 60_000, () => trimJobs(records)),
         every(deps, 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
         every(deps, 60_000, () => jobLog.dropForgotten()),

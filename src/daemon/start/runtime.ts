@@ -216,7 +216,7 @@ export async function createRuntime(
 /** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */
 function createRpcServices(
   { config }: DaemonDeps,
-  { cluster, nodes, space, volumes }: State,
+  { cluster, nodes, space, volumes, inventory }: State,
   {
     driver,
     sandboxes,
@@ -238,6 +238,7 @@ function createRpcServices(
   const volumeService = createVolumeService({
     nodeId: config.node_id,
     volumes,
+    inventory,
     sandboxes,
     driver,
     space,

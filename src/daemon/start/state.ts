@@ -37,6 +37,7 @@ import { realFolders } from "../host/effects/folders.ts";
 import { createEventHub, publishEntries, type EventHub } from "../control/records/events.ts";
 import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
+import { Inventory } from "../control/inventory/inventory.ts";
 import { createLeases, type Leases } from "../control/records/leases.ts";
 import { openMembership, type Membership } from "../control/cluster/membership.ts";
 import { createPackageLists, type PackageLists } from "../control/artifacts/package-lists.ts";
@@ -119,6 +120,8 @@ export interface ClusterState {
   readonly packageLists: PackageLists;
   readonly membership: Membership;
   readonly nodes: Nodes;
+  /** The sandboxes and volumes of all members, also of those that are down. */
+  readonly inventory: Inventory;
   /** By node id: how many of its replicas are ready. */
   readonly coverage: ReturnType<typeof createCoverage>;
   readonly leases: Leases;
@@ -285,6 +288,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   opened.push(() => cluster.stop());
   const { members, liveness, leadership, transport } = cluster;
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
+  const inventory = new Inventory({ catalog, facts, members, hub, clock, log });
+  opened.push(async () => inventory.stop());
   const records = withJobTraces(createRecords(catalog, cluster.registers), deps.tracer);
   const leases = createLeases(leadership, clock, log);
   const jobRpc = createJobRpc({ transport, members });
@@ -334,6 +339,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     cluster,
     membership,
     nodes,
+    inventory,
     leases,
     jobRpc,
     diskRpc,

@@ -28,6 +28,7 @@ export const eventSchema = z.object({
     "tag",
   ]),
   subject: z.string(),
+  node_id: z.string().optional().describe("for a sandbox of another node: that node"),
   data: z.record(z.string(), z.unknown()),
 });
 export type ChangeEvent = z.infer<typeof eventSchema>;

@@ -32,21 +32,25 @@ export interface SandboxPage {
   readonly unanswered?: readonly { readonly node_id: string; readonly reason: string }[];
 }
 
-interface Position {
+/** A place in the order of lists. It stays valid when its sandbox is deleted. */
+export interface ListPosition {
   readonly at: number;
   readonly id: string;
 }
 
-const toPosition = ({ created_at, sandbox_id }: SandboxInfo): Position => ({
+export const toPosition = ({
+  created_at,
+  sandbox_id,
+}: Pick<SandboxInfo, "created_at" | "sandbox_id">): ListPosition => ({
   at: Date.parse(created_at),
   id: sandbox_id,
 });
 
-const compare = (a: Position, b: Position): number =>
+export const comparePositions = (a: ListPosition, b: ListPosition): number =>
   a.at === b.at ? (a.id < b.id ? -1 : a.id > b.id ? 1 : 0) : a.at - b.at;
 
 /** @throws AppError invalid_request */
-function readToken(token: string): Position {
+function readToken(token: string): ListPosition {
   const [, at, id] = /^(\d{1,16})\.(.+)$/s.exec(token) ?? [];
   if (at !== undefined && id !== undefined) return { at: Number(at), id };
   const detail = "must come from an earlier page of the list";
@@ -77,9 +81,9 @@ export function selectSandboxes(
         (project === undefined || one.project === project) &&
         hasLabels.every((has) => has(one.labels)) &&
         (after === undefined || Date.parse(one.created_at) > since) &&
-        (last === undefined || direction * compare(toPosition(one), last) > 0),
+        (last === undefined || direction * comparePositions(toPosition(one), last) > 0),
     )
-    .sort((a, b) => direction * compare(toPosition(a), toPosition(b)));
+    .sort((a, b) => direction * comparePositions(toPosition(a), toPosition(b)));
   if (filter.limit === undefined && last === undefined) return { items: found };
   const items = found.slice(0, Math.min(filter.limit ?? LIMITS.pageDefault, LIMITS.pageMax));
   const end = items.length < found.length ? items.at(-1) : undefined;

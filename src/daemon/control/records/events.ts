@@ -14,7 +14,13 @@ import type {
 } from "../../../domain/index.ts";
 
 export interface EventHub extends EventService {
-  publish(type: ChangeEvent["type"], subject: string, data: Record<string, unknown>): void;
+  /** @param nodeId the node of a sandbox that is not on this one */
+  publish(
+    type: ChangeEvent["type"],
+    subject: string,
+    data: Record<string, unknown>,
+    nodeId?: string,
+  ): void;
 }
 
 export function createEventHub(clock: Clock, random: Random): EventHub {
@@ -23,9 +29,10 @@ export function createEventHub(clock: Clock, random: Random): EventHub {
   const listeners = new Set<(event: ChangeEvent) => void>();
   let sequence = 0;
   return {
-    publish(type, subject, data) {
+    publish(type, subject, data, nodeId) {
       const at = timestampNow(clock);
-      const event = { id: `${boot}.${++sequence}`, at, type, subject, data };
+      const event: ChangeEvent = { id: `${boot}.${++sequence}`, at, type, subject, data };
+      if (nodeId !== undefined) event.node_id = nodeId;
       ring.push(event);
       if (ring.length > LIMITS.eventRing) ring.shift();
       for (const listener of listeners) listener(event);

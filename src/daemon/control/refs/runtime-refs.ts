@@ -10,6 +10,7 @@ import {
   RELEASE_REASONS,
   acquireRows,
   errorText,
+  isInventoryId,
   groupBy,
   nextGeneration,
   refreshRows,
@@ -148,7 +149,9 @@ class NodeRefs implements RuntimeRefs {
       if (value === undefined && facts.get("refs", id) !== undefined) void this.#publish(id);
     });
     // After a crash, the published facts may differ from the disk.
-    const published = [...catalog.list("refs", { owner: facts.nodeId })].map(({ id }) => id);
+    const published = [...catalog.list("refs", { owner: facts.nodeId })]
+      .map(({ id }) => id)
+      .filter((id) => !isInventoryId(id));
     void this.#correct(new Set([...published, ...this.#active.snapshots()]));
   }
 

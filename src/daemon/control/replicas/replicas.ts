@@ -7,6 +7,7 @@
 import { join } from "node:path";
 import PQueue from "p-queue";
 import {
+  isInventoryId,
   AppError,
   CLUSTER,
   toErrorCode,
@@ -113,7 +114,8 @@ export class ReplicasWorker {
     await this.#made.load();
     this.#unsubscribe = catalog.subscribe((entry) => {
       // The last sandbox on a replaced or unwanted replica may have ended.
-      const isOwnRefs = entry.kind === "refs" && entry.owner === facts.nodeId;
+      const isOwnRefs =
+        entry.kind === "refs" && entry.owner === facts.nodeId && !isInventoryId(entry.id);
       if (isOwnRefs) void this.#made.dropRetired();
       if (isOwnRefs || entry.kind === "template") this.#consider(entry.id);
       if (entry.kind === "artifact" && entry.value?.status === "READY")

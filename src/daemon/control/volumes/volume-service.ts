@@ -12,12 +12,14 @@ import {
   type VolumeService,
 } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
+import type { Inventory } from "../inventory/inventory.ts";
 import type { Volumes } from "./volume-store.ts";
 import { volumeUsers } from "./volume-use.ts";
 
 export interface VolumeServiceDeps {
   readonly nodeId: string;
   readonly volumes: Volumes;
+  readonly inventory: Pick<Inventory, "updateVolume">;
   readonly sandboxes: { list(): readonly SandboxInfo[] };
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly space: Pick<Space, "assertWritable">;
@@ -96,7 +98,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_already_exists", `node ${other} has a volume ${name}`);
       }
       await deps.space.assertWritable();
-      await volumes.create(name, size_bytes, actor);
+      await deps.inventory.updateVolume(await volumes.create(name, size_bytes, actor), true);
       return find(name);
     },
     async delete(name) {
@@ -105,7 +107,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const what = `sandbox ${user.sandbox_id} has the volume ${name}: delete that first`;
         throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
       }
-      await volumes.remove(name);
+      await deps.inventory.updateVolume(await volumes.remove(name), false);
     },
   };
 }

@@ -116,7 +116,7 @@ export class Volumes {
   }
 
   /** From the moment of the call no sandbox gets the volume. @throws AppError volume_not_found */
-  async remove(name: string): Promise<void> {
+  async remove(name: string): Promise<StoredVolume> {
     const gone = this.#known.get(name);
     if (gone === undefined) throw new AppError("volume_not_found", `volume ${name} not found`);
     this.#known.delete(name);
@@ -127,6 +127,7 @@ export class Volumes {
       throw error;
     }
     await this.#deps.folders.remove(this.#file(name, RECORD));
+    return gone;
   }
 
   #file = (name: string, end: string): string => join(this.#deps.dir, `${name}${end}`);

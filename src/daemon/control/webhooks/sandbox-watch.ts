@@ -26,8 +26,9 @@ export class SandboxWatch {
     this.#channel = channel;
   }
 
-  hear({ type, subject, data }: ChangeEvent): void {
-    if (!this.#isWatching || type !== "sandbox") return;
+  hear({ type, subject, data, node_id }: ChangeEvent): void {
+    // Each node reports its own sandboxes.
+    if (!this.#isWatching || type !== "sandbox" || node_id !== undefined) return;
     const info = data["deleted"] === true ? { ...data, status: "DELETED" as const } : data;
     this.#channel.recorder.observe(subject, observeSandbox(info));
   }

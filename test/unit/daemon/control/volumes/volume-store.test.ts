@@ -60,6 +60,7 @@ const serve = async ({
   createVolumeService({
     nodeId: "a",
     volumes: await open(),
+    inventory: { updateVolume: () => Promise.resolve() },
     sandboxes: { list: () => [] },
     driver,
     space: { assertWritable: () => Promise.resolve() },

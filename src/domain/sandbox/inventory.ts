@@ -1,0 +1,97 @@
+/**
+ * The inventory: what every member knows about the sandboxes and volumes of each node, also while
+ * that node is down. Each sandbox and volume is one small fact of its node.
+ *
+ * The facts have the kind `refs`, with a count of 0 and an id that no template has. Earlier releases
+ * refuse a catalog with a kind that they do not know. These facts they store and pass on without
+ * reading them, and after a downgrade they withdraw their own, which nothing would update.
+ */
+import { z } from "zod";
+import { stringMapSchema } from "../base/schema-fields.ts";
+import type { RefsFact } from "../cluster/cluster.ts";
+import { sandboxEndSchema } from "../guest/end-reason.ts";
+import type { VolumeInfo } from "../guest/volume.ts";
+import { SANDBOX_STATUSES, type SandboxInfo } from "./sandbox.ts";
+
+/** Start of the ids of these facts. A number follows, which the node reuses for later objects. */
+export const INVENTORY_PREFIX = "inventory/";
+export const isInventoryId = (factId: string): boolean => factId.startsWith(INVENTORY_PREFIX);
+
+/** Longer labels stay on the sandbox's node, so that the facts stay small. */
+const MAX_LABEL_CHARACTERS = 256;
+
+const sandboxFields = z.object({
+  sandbox_id: z.string(),
+  name: z.string().optional(),
+  project: z.string().optional(),
+  template_id: z.string(),
+  snapshot_id: z.string().optional(),
+  // A sandbox with a status of a later release still has its id and name.
+  status: z.enum(SANDBOX_STATUSES).catch("RUNNING"),
+  created_at: z.string(),
+  started_by: z.string().optional(),
+  token_id: z.string().optional(),
+  cpu_count: z.number().int().optional(),
+  memory_mib: z.number().int().optional(),
+  labels: stringMapSchema.optional(),
+  end: sandboxEndSchema.optional().catch(undefined),
+});
+
+const volumeFields = z.object({
+  name: z.string(),
+  project: z.string().optional(),
+  size_bytes: z.number().nonnegative(),
+  created_at: z.string(),
+  created_by: z.string().optional(),
+});
+
+export type SandboxSummary = Readonly<z.infer<typeof sandboxFields> & { node_id: string }>;
+export type VolumeSummary = Readonly<z.infer<typeof volumeFields> & { node_id: string }>;
+export type InventoryItem = SandboxSummary | VolumeSummary;
+
+export const isSandboxSummary = (item: InventoryItem): item is SandboxSummary =>
+  "sandbox_id" in item;
+
+export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
+  const characters = Object.entries(info.labels).flat().join("").length;
+  const hasLabels = characters > 0 && characters <= MAX_LABEL_CHARACTERS;
+  const { labels, ...others } = info;
+  return Object.assign(sandboxFields.parse(hasLabels ? info : others), { node_id: info.node_id });
+}
+
+export const summarizeVolume = (
+  volume: z.input<typeof volumeFields>,
+  nodeId: string,
+): VolumeSummary => Object.assign(volumeFields.parse(volume), { node_id: nodeId });
+
+export function toInventoryFact(item: InventoryItem): RefsFact {
+  // The fact's owner is the node.
+  const { node_id: _owner, ...fields } = item;
+  const kind = isSandboxSummary(item) ? "sandbox" : "volume";
+  return { template_id: "", count: 0, sandboxes: [], [kind]: fields };
+}
+
+/** Returns undefined for a fact about an object that only a later release knows. */
+export function readInventoryFact(fact: RefsFact, nodeId: string): InventoryItem | undefined {
+  const { data } =
+    "sandbox" in fact
+      ? sandboxFields.safeParse(fact["sandbox"])
+      : volumeFields.safeParse(fact["volume"]);
+  return data && Object.assign(data, { node_id: nodeId });
+}
+
+/** Describes a sandbox as far as other nodes know it: without ports, timings and long labels. */
+export const toSandboxInfo = (summary: SandboxSummary): SandboxInfo => ({
+  ...summary,
+  ports: {},
+  labels: summary.labels ?? {},
+  timings: {},
+});
+
+/** Describes a volume of a node that does not respond. Its use is not known. */
+export const toUnreachableVolume = (summary: VolumeSummary): VolumeInfo => ({
+  ...summary,
+  used_bytes: 0,
+  used_by: [],
+  unreachable: true,
+});
