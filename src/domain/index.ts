@@ -99,6 +99,7 @@ export * from "./sandbox/inventory.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./sandbox/sandbox-list.ts";
 export * from "./sandbox/sandbox-requests.ts";
+export * from "./sandbox/sandbox-sizes.ts";
 export * from "./sandbox/sandbox.ts";
 export * from "./sandbox/snapshot.ts";
 export type * from "./service/access-token-service.ts";

@@ -10,7 +10,7 @@ export type IdempotencyState =
 
 export interface IdempotencyStore {
   /**
-   * @param key any text; it combines the caller's scope and the header.
+   * @param key `CALLER HEADER`; the header has no blanks.
    * @param bodyHash covers the request's method, path and body.
    * @throws AppError idempotency_mismatch, idempotency_in_progress, idempotency_answer_dropped
    */
@@ -42,7 +42,18 @@ const isStoredResponse = (row: unknown): row is StoredResponse =>
   typeof row.at === "number";
 
 /** Clients choose their keys, which may contain anything. */
-const rowKey = (key: string): string => hash("sha256", key, "hex");
+const sha256 = (text: string): string => hash("sha256", text, "hex");
+
+/** A row's key begins with this many characters that are equal for all rows of one caller. */
+const CALLER_CHARACTERS = 16;
+
+function rowKey(key: string): string {
+  const caller = key.slice(0, key.lastIndexOf(" ") + 1);
+  return sha256(caller).slice(0, CALLER_CHARACTERS) + sha256(key);
+}
+
+/** Earlier releases stored a response under the header alone. */
+const earlierRowKey = (key: string): string => sha256(key.slice(key.lastIndexOf(" ") + 1));
 
 function assertSame(a: string, b: string): void {
   if (a !== b) throw new AppError("idempotency_mismatch");
@@ -53,6 +64,12 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
   const running = new Map<string, string>();
   const large = new LargeResponses(table);
   const isFresh = (row: StoredResponse): boolean => clock.now() - row.at < LIMITS.idempotencyTtlMs;
+
+  /** The hash covers the caller, so another caller's row of an earlier release never fits. */
+  const readEarlier = async (key: string, bodyHash: string): Promise<unknown> => {
+    const row = await table.get(earlierRowKey(key));
+    return isStoredResponse(row) && row.body_hash === bodyHash ? row : undefined;
+  };
 
   return {
     async begin(key, bodyHash) {
@@ -66,7 +83,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       running.set(id, bodyHash);
       let isNew = false;
       try {
-        const row = await table.get(id);
+        const row = (await table.get(id)) ?? (await readEarlier(key, bodyHash));
         isNew = !isStoredResponse(row) || !isFresh(row);
         if (!isStoredResponse(row) || isNew) return { state: "new" };
         assertSame(row.body_hash, bodyHash);
@@ -110,6 +127,19 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
   };
 }
 
+/** Finds the oldest row of the caller whose rows take the most space, other than `kept`. */
+function findSurplus(sizes: ReadonlyMap<string, number>, kept: string): string | undefined {
+  const callers = new Map<string, { readonly oldest: string; total: number }>();
+  for (const [id, size] of sizes) {
+    if (id === kept) continue;
+    const caller = id.slice(0, CALLER_CHARACTERS);
+    const known = callers.get(caller) ?? { oldest: id, total: 0 };
+    known.total += size;
+    callers.set(caller, known);
+  }
+  return [...callers.values()].sort((a, b) => b.total - a.total)[0]?.oldest;
+}
+
 /** Bounds the space of large responses: a client may send many large requests with a key each. */
 class LargeResponses {
   readonly #table: LocalTable;
@@ -131,10 +161,11 @@ class LargeResponses {
     sizes.delete(id);
     sizes.set(id, size);
     let total = [...sizes.values()].reduce((sum, one) => sum + one, 0);
-    for (const [old, bytes] of sizes) {
-      if (total <= LIMITS.idempotencyBytes || old === id) return;
+    while (total > LIMITS.idempotencyBytes) {
+      const old = findSurplus(sizes, id);
+      if (old === undefined) return;
+      total -= sizes.get(old) ?? 0;
       sizes.delete(old);
-      total -= bytes;
       const row = await this.#table.get(old);
       if (isStoredResponse(row))
         await this.#table.put(old, { ...row, answer: null, dropped: true });

@@ -22,6 +22,7 @@ import { createCore, every } from "./core.ts";
 import { createDebugReport } from "./debug.ts";
 import { createDisk } from "./disk.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
+import { readTokens } from "./secrets.ts";
 import { openWebhooks } from "./webhooks.ts";
 
 export interface Daemon {
@@ -36,6 +37,12 @@ export interface Daemon {
   readonly restartWanted: Promise<string>;
   /** Resolves with the error when this daemon must stop for good. */
   readonly failed: Promise<AppError>;
+  /**
+   * Reads the API token from that configuration's file, and ends the previous token.
+   * @returns false if the token is unchanged
+   * @throws AppError config_invalid; the previous token then stays
+   */
+  reloadApiToken(config: Config): Promise<boolean>;
   /** Parks jobs between two steps, and closes listeners and catalog. Sandboxes keep running. */
   stop(): Promise<void>;
 }
@@ -92,7 +99,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const guests = createGuests(runtime);
   const relayDeps = { ...runtime, nodes: state.nodes, ...cluster };
   const { accessTokens, auditTrail, store } = state;
-  const access = { accessTokens, audit: auditTrail.log, store };
+  let apiTokens = await readTokens(config);
+  const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
   const { service: sandboxes, awaitResponse } = traceSandboxes(
     deps.tracer,
@@ -147,6 +155,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     restartWanted,
     failed: cluster.copied,
     alive: core.alive,
+    async reloadApiToken(next) {
+      const [before] = apiTokens;
+      apiTokens = await readTokens(next);
+      return apiTokens[0]?.sha256 !== before?.sha256;
+    },
     async stop() {
       draining = true;
       health.drain();

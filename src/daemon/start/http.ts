@@ -33,7 +33,6 @@ import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
 import { every } from "./core.ts";
 import { createServicesFor } from "../http/middleware/redaction.ts";
-import { readTokens } from "./secrets.ts";
 import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
@@ -61,6 +60,8 @@ type ListenerDeps = RelayDeps & {
   debugReport: AppDeps["debugReport"];
   driver: RuntimeDriver;
   accessTokens: IssuedTokens;
+  /** The token of `api_token_file`, which a reload may replace. */
+  apiTokens: () => AppDeps["auth"]["tokens"];
   audit: AuditPort;
   webhooks: WebhookService;
   uploads?: Uploads;
@@ -75,7 +76,12 @@ export async function openListeners(
   const { config, log, clock, random, health, metrics, version } = deps;
   const { catalog, services, guests, awaitResponse } = core;
   const closing = new AbortController();
-  const auth = { tokens: await readTokens(config), issued: core.accessTokens };
+  const auth = {
+    get tokens() {
+      return core.apiTokens();
+    },
+    issued: core.accessTokens,
+  };
   const relay = createRelay(core);
   shareUploads({ ...core, clock }, relay);
   const sandboxApi = createSandboxApi({

@@ -41,7 +41,7 @@ export async function serve(
   { clock, random, version }: ProcessPorts,
 ): Promise<void> {
   const loaded = await readAgain();
-  const { config } = loaded;
+  let { config } = loaded;
   const joinToken = config.join;
   const output = createLogOutput({
     sink: standardSink(2),
@@ -65,11 +65,12 @@ export async function serve(
   let serving: Daemon | undefined;
   const { stopped } = watchProcess(process, log, async () => {
     if (serving === undefined) return log.warn("a reload has to wait until the daemon is ready");
+    const reloaded = serving;
     await notifier.reloading();
     try {
-      applyChanges(config, (await readAgain()).config, log);
+      config = await applyChanges(reloaded, config, (await readAgain()).config, log);
     } finally {
-      await notifier.ready(serving.status());
+      await notifier.ready(reloaded.status());
     }
   });
   let metrics = createMetrics(version, process.version);
@@ -180,8 +181,21 @@ async function joinAtFirstStart(daemon: Daemon, token: string, log: Log): Promis
   if (!isUsed) await settings.put(JOINED_WITH, mark);
 }
 
-/** Applies the settings that can change at run time, and logs those that need a restart. */
-function applyChanges(running: Config, next: Config, log: LevelledLog): void {
+/**
+ * Applies the settings that can change at run time, and logs those that need a restart.
+ * @returns the configuration that is in effect now
+ * @throws AppError config_invalid, before anything has changed
+ */
+async function applyChanges(
+  daemon: Daemon,
+  before: Config,
+  next: Config,
+  log: LevelledLog,
+): Promise<Config> {
+  // Whether there is a token file at all also decides about the listener and the guests' network.
+  const hasFile = before.api_token_file !== "" && next.api_token_file !== "";
+  const running = hasFile ? { ...before, api_token_file: next.api_token_file } : before;
+  const isReplaced = hasFile && (await daemon.reloadApiToken(running));
   const isSame = (key: keyof Config) => JSON.stringify(running[key]) === JSON.stringify(next[key]);
   const fixed = (Object.keys(next) as (keyof Config)[]).filter(
     (key) => key !== "log_level" && !key.endsWith("_ms"),
@@ -191,7 +205,9 @@ function applyChanges(running: Config, next: Config, log: LevelledLog): void {
   log.info("configuration read again", {
     log_level: next.log_level,
     needs_restart: restart.join(",") || "nothing",
+    applied: isReplaced ? "log_level,api_token_file" : "log_level",
   });
+  return running;
 }
 
 function keepManagerInformed(

@@ -31,6 +31,13 @@ export interface Caller {
   readonly templates?: readonly string[];
 }
 
+/**
+ * Names the caller for limits and keys that each caller has for itself. Callers without a token
+ * cannot be told apart, and share theirs.
+ */
+export const callerKey = (caller: Caller | undefined): string =>
+  caller?.token_id ?? caller?.actor ?? "anonymous";
+
 /** Compares with `*` for any characters, in linear time whatever the pattern. */
 export function matchesPattern(pattern: string, text: string): boolean {
   const [first = "", ...rest] = pattern.split("*");

@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { AppError, type FieldProblem } from "./errors.ts";
 import { LIMITS } from "./limits.ts";
+import { countBytes } from "./request-rules.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
@@ -17,6 +18,14 @@ export function labelProblems(labels: Labels = {}, pointer = "/labels"): FieldPr
   if (countCharacters(labels) <= LIMITS.labelCharacters) return [];
   const detail = `must have at most ${LIMITS.labelCharacters} characters in all labels together`;
   return [{ pointer, detail }];
+}
+
+/** Reports what is wrong with the labels of a new sandbox, which has a smaller limit of bytes. */
+export function sandboxLabelProblems(labels: Labels = {}): FieldProblem[] {
+  const bytes = countBytes(Object.entries(labels).flat());
+  if (bytes <= LIMITS.sandboxLabelBytes) return labelProblems(labels);
+  const detail = `must have at most ${LIMITS.sandboxLabelBytes} bytes in all labels together, not ${bytes}`;
+  return [{ pointer: "/labels", detail }];
 }
 
 export const labelTemplateSchema = z.strictObject({

@@ -23,18 +23,22 @@ export const LIMITS = {
   /** How long the response to a change is kept for its Idempotency-Key. */
   idempotencyTtlMs: 24 * 60 * 60_000,
   /**
-   * Total size of the stored responses. Beyond it the oldest large responses are dropped; their
-   * keys stay known.
+   * Total size of the stored responses. Beyond it the oldest large responses of the caller with
+   * the most are dropped; their keys stay known.
    */
   idempotencyBytes: 8 * 1024 * 1024,
   /** Labels of one template or sandbox, and the characters of their keys and values. */
   labels: 1_000,
   labelCharacters: 1024 * 1024,
+  /** Bytes of one sandbox's labels. Every list and event of the sandbox carries them. */
+  sandboxLabelBytes: 64 * 1024,
+  /** Bytes of a sandbox's environment. With a command's arguments it must fit into 64 KiB. */
+  environmentBytes: 56 * 1024,
   /** Largest request body. */
   requestBodyBytes: 1024 * 1024,
   /** Longest time that a sign-in on the page lasts. */
   pageSessionMs: 12 * 60 * 60_000,
-  /** Sign-ins kept, and addresses whose wrong tokens are counted; the oldest are dropped first. */
+  /** Sign-ins kept for each token, and addresses whose wrong tokens are counted; the oldest are dropped first. */
   pageSessions: 1_000,
   /** Wrong tokens accepted per address on the page: this slows down guessing. */
   wrongTokensPerMinute: 10,
@@ -57,7 +61,7 @@ export const LIMITS = {
   pageMax: 1_000,
   /** Events kept for readers that resume their stream. */
   eventRing: 1_024,
-  /** Event streams open in parallel: each holds a socket. */
+  /** Event streams that one caller has open in parallel: each holds a socket. */
   eventStreams: 64,
   /** After SIGTERM, work must be parked and the catalog closed within this time. */
   shutdownGraceMs: 20_000,
@@ -78,6 +82,8 @@ export const LIMITS = {
   /** How long the record and the log of a deleted sandbox can be read, and how many of them. */
   endedSandboxMs: 24 * 60 * 60_000,
   endedSandboxesKept: 1_000,
+  /** Bytes of these records together: a list of all must fit into a frame between nodes. */
+  endedRecordsBytes: 4 * 1024 ** 2,
   /** Bytes kept of each of these logs, and of all together. */
   endedLogBytes: 256 * 1024,
   endedLogsBytes: 64 * 1024 ** 2,

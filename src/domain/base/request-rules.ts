@@ -3,15 +3,43 @@
  * more.
  */
 import { AppError, type FieldProblem } from "./errors.ts";
+import { LIMITS } from "./limits.ts";
 
 type Variable = Readonly<{ key: string; value: string }>;
 
-/** Lists variables that no process could get: a process has them as `NAME=VALUE` up to a NUL. */
-export const environmentProblems = (
-  envs: readonly Variable[] | undefined,
+/** Counts the bytes of texts in UTF-8. */
+export const countBytes = (texts: readonly string[]): number =>
+  new TextEncoder().encode(texts.join("")).length;
+
+/**
+ * Reports an environment that would leave no space for a command's arguments.
+ * @param variables each is `NAME=VALUE`
+ */
+export function environmentSizeProblems(
+  variables: readonly string[],
   pointer: string,
-): FieldProblem[] =>
-  (envs ?? []).flatMap(({ key, value }, index) => {
+): FieldProblem[] {
+  const bytes = countBytes(variables) + variables.length;
+  if (bytes <= LIMITS.environmentBytes) return [];
+  const detail = `makes an environment of ${bytes} bytes, and the limit is ${LIMITS.environmentBytes}: put large values into files`;
+  return [{ pointer, detail }];
+}
+
+/** Reports what is wrong with the variables of a new template. */
+export const environmentProblems = (
+  envs: readonly Variable[] = [],
+  pointer: string,
+): FieldProblem[] => [
+  ...variableProblems(envs, pointer),
+  ...environmentSizeProblems(
+    envs.map(({ key, value }) => `${key}=${value}`),
+    pointer,
+  ),
+];
+
+/** Lists variables that no process could get: a process has them as `NAME=VALUE` up to a NUL. */
+const variableProblems = (envs: readonly Variable[], pointer: string): FieldProblem[] =>
+  envs.flatMap(({ key, value }, index) => {
     if (!/^[^=\0]+$/.test(key)) {
       const detail = "must be a name, without = and NUL characters";
       return [{ pointer: `${pointer}/${index}/key`, detail }];

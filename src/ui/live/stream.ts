@@ -26,6 +26,7 @@ interface Reader {
   readonly name: string;
   readonly topic: Topic;
   readonly session: string;
+  readonly caller: string | undefined;
   readonly dirty: Map<string, Region>;
   readonly events: Set<string>;
   /** Last line that was read, by node. */
@@ -43,6 +44,8 @@ interface Reader {
 interface StreamRequest {
   readonly topic: string;
   readonly session: string;
+  /** Each caller has its own limit of streams. */
+  readonly caller?: string;
   /** `Last-Event-ID`, or the state that the page was rendered with: `event~position in the log`. */
   readonly since: string;
   /** True if the client has reconnected, so that the page may be outdated. */
@@ -127,7 +130,8 @@ export function createStreamHub(deps: { services: Services; clock: Clock; log: L
     open(request) {
       const topic = findTopic(services, request.topic);
       if (topic === undefined) return "unknown";
-      if (readers.size >= LIMITS.eventStreams) return "full";
+      const ofCaller = [...readers].filter((reader) => reader.caller === request.caller);
+      if (ofCaller.length >= LIMITS.eventStreams) return "full";
       const mine = [...readers].filter((reader) => reader.session === request.session);
       for (const oldest of mine.slice(0, Math.max(0, mine.length - PER_SESSION + 1))) {
         oldest.send(message(services.events.lastId(), "", "stream-full"));
@@ -170,6 +174,7 @@ function openReader(
           name: request.topic,
           topic,
           session: request.session,
+          caller: request.caller,
           dirty: new Map(),
           events: new Set(),
           logReadTo: parsePosition(request.since).log,

@@ -6,7 +6,7 @@ import { Hono } from "hono";
 import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
-import { AppError, errorText, isAppError, isActiveJob } from "../../domain/index.ts";
+import { AppError, callerKey, errorText, isAppError, isActiveJob } from "../../domain/index.ts";
 import type { JobLogPage, Services } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
 import { registerActions } from "./actions.ts";
@@ -417,6 +417,7 @@ function registerStream(app: Hono<UiEnv>, ui: Ui): void {
     const body = ui.visitors.hubFor(c.get("access")).open({
       topic: c.req.query("topic") ?? "",
       session: c.get("session").id,
+      caller: callerKey(c.get("access").caller),
       since: c.req.header("last-event-id") ?? c.req.query("since") ?? "",
       signal: c.req.raw.signal,
     });

@@ -155,12 +155,15 @@ describe("a request over TCP", () => {
     expect((await send("/v1/audit", "tct_admin")).status).toBe(200);
   });
 
-  it("waits after too many wrong tokens, but known tokens of that address go on", async () => {
+  it("waits after too many wrong tokens, but access tokens from that address go on", async () => {
     expect((await send("/v1/templates", "tct_read")).status).toBe(200);
     for (let time = 0; time < LIMITS.wrongTokensPerMinute; time++) {
       expect((await send("/v1/templates", `guess-${time}`)).status).toBe(401);
     }
-    expect((await send("/v1/templates", "tct_write")).status).toBe(429);
+    expect((await send("/v1/templates", "guess-more")).status).toBe(429);
+    // The configured token may be one that can be guessed.
+    expect((await send("/v1/templates", FILE_TOKEN)).status).toBe(429);
+    expect((await send("/v1/templates", "tct_write")).status).toBe(200);
     expect((await send("/v1/templates", "tct_read")).status).toBe(200);
     // Equal denials share one row.
     expect(rows()).toEqual([
@@ -168,6 +171,36 @@ describe("a request over TCP", () => {
       ["anonymous", "GET /v1/templates", "too_many_requests"],
     ]);
     expect(JSON.stringify([fixture.audit, fixture.logs])).not.toMatch(/guess-|tct_/);
+  });
+
+  it("has its own event streams, whatever another token has open", async () => {
+    const ended = new AbortController();
+    const open = async (token: string) => {
+      const headers = { authorization: `Bearer ${token}` };
+      return fetch(`${server.url}/v1/events`, { headers, signal: ended.signal });
+    };
+    const streams = await Promise.all(
+      Array.from({ length: LIMITS.eventStreams }, () => open("tct_read")),
+    );
+    expect((await open("tct_read")).status).toBe(429);
+    expect((await open("tct_write")).status).toBe(200);
+    expect(streams.filter(({ ok }) => ok)).toHaveLength(LIMITS.eventStreams);
+    ended.abort();
+  });
+
+  it("has its own idempotency keys", async () => {
+    const remove = async (token: string, id: string) => {
+      const headers = { authorization: `Bearer ${token}`, "idempotency-key": "1" };
+      const response = await fetch(`${server.url}/v1/sandboxes/${id}`, {
+        method: "DELETE",
+        headers,
+      });
+      return [response.status, response.headers.get("idempotency-replayed")];
+    };
+    service.sandboxes.push({ ...service.sandboxes[0]!, sandbox_id: "sb-other" });
+    expect(await remove("tct_write", "sb-1")).toEqual([204, null]);
+    expect(await remove("tct_admin", "sb-other")).toEqual([204, null]);
+    expect(await remove("tct_write", "sb-1")).toEqual([204, "true"]);
   });
 
   it("through the unix socket needs no token", async () => {

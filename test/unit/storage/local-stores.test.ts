@@ -1,3 +1,4 @@
+import { hash } from "node:crypto";
 import { describe, expect, it, vi } from "vitest";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createAudit, createIdempotencyStore, openCatalog } from "../../../src/storage/index.ts";
@@ -62,6 +63,27 @@ describe("idempotency store", () => {
     await store.begin("second", "h");
     await store.finish("second", large);
     expect(await store.begin("second", "h")).toEqual({ state: "replay", answer: large });
+  });
+
+  it("replays what an earlier release has stored, to the same request only", async () => {
+    const { catalog, clock } = await setUp();
+    const row = { body_hash: "h", at: clock.now(), answer: 1 };
+    await catalog.table("idempotency").put(hash("sha256", "k"), row);
+    const store = createIdempotencyStore(catalog, clock);
+    expect(await store.begin("alice k", "h")).toEqual({ state: "replay", answer: 1 });
+    expect(await store.begin("bob k", "other")).toEqual({ state: "new" });
+  });
+
+  it("drops the large responses of the caller who has the most", async () => {
+    const { catalog, clock } = await setUp();
+    const store = createIdempotencyStore(catalog, clock);
+    const answer = "x".repeat(LIMITS.idempotencyBytes / 4);
+    for (const key of ["alice 1", "bob 1", "bob 2", "bob 3", "bob 4"]) {
+      await store.begin(key, "h");
+      await store.finish(key, answer);
+    }
+    expect((await store.begin("alice 1", "h")).state).toBe("replay");
+    await expect(store.begin("bob 1", "h")).rejects.toThrow("too large to be kept");
   });
 
   it("forgets responses when they expire", async () => {

@@ -1,6 +1,7 @@
 /**
  * Keeps the records and logs of deleted sandboxes for a while, so that somebody can still find out
- * why one ended. Both are bounded: the oldest are removed first.
+ * why one ended. Both are bounded: the oldest are removed first, and the largest records when
+ * their labels take too much memory.
  */
 import { join } from "node:path";
 import {
@@ -36,6 +37,27 @@ interface Ended {
 
 const endedAt = ({ info }: Ended): string => info.end?.at ?? info.created_at;
 
+const sizes = new WeakMap<Ended, number>();
+
+function recordBytes(one: Ended): number {
+  const bytes = sizes.get(one) ?? Buffer.byteLength(JSON.stringify(one.info));
+  sizes.set(one, bytes);
+  return bytes;
+}
+
+/** Picks the largest records until the rest fits, so that large ones displace no ordinary one. */
+function findOversized(all: readonly (readonly [string, Ended])[]): string[] {
+  let excess = all.reduce((sum, [, one]) => sum + recordBytes(one), -LIMITS.endedRecordsBytes);
+  if (excess <= 0) return [];
+  const found: string[] = [];
+  for (const [id, one] of [...all].sort(([, a], [, b]) => recordBytes(b) - recordBytes(a))) {
+    if (excess <= 0) break;
+    excess -= recordBytes(one);
+    found.push(id);
+  }
+  return found;
+}
+
 export class EndedSandboxes {
   readonly #deps: EndedDeps;
   readonly #kept = new Map<string, Ended>();
@@ -50,6 +72,8 @@ export class EndedSandboxes {
     const { catalog } = this.#deps;
     for await (const [key, row] of catalog.table("setting").range({ prefix: PREFIX })) {
       this.#kept.set(key.slice(PREFIX.length), row as Ended);
+      // Earlier releases kept records of any size, which may not fit into the heap together.
+      if (recordBytes(row as Ended) > LIMITS.sandboxLabelBytes) await this.trim();
     }
     await this.trim();
     const { folders, dir } = this.#deps;
@@ -107,11 +131,12 @@ export class EndedSandboxes {
   async trim(): Promise<void> {
     const all = [...this.#kept].sort(([, a], [, b]) => (endedAt(a) < endedAt(b) ? 1 : -1));
     let bytes = 0;
-    const gone = all.flatMap(([id, one], index) => {
+    const oldest = all.flatMap(([id, one], index) => {
       bytes += one.logBytes;
       const isOver = index >= LIMITS.endedSandboxesKept || bytes > LIMITS.endedLogsBytes;
       return isOver || this.#isOld(one) ? [id] : [];
     });
+    const gone = [...new Set([...oldest, ...findOversized(all)])];
     if (gone.length === 0) return;
     for (const id of gone) this.#kept.delete(id);
     const local = gone.map((id): LocalWrite => ({ table: "setting", key: `${PREFIX}${id}` }));

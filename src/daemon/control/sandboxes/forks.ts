@@ -2,6 +2,8 @@
 import { join } from "node:path";
 import {
   assertCapability,
+  assertNoProblems,
+  sandboxLabelProblems,
   toErrorCode,
   errorText,
   toGuestSpec,
@@ -70,6 +72,9 @@ export async function forkSandbox(
 ): Promise<ForkedSandbox[]> {
   const { driver, rows, starts, isolateGuests, undo } = deps;
   const { sandbox_id: sandboxId } = info;
+  if (request.labels !== undefined) {
+    assertNoProblems(sandboxLabelProblems({ ...info.labels, ...request.labels }));
+  }
   assertCapability(driver, "fork");
   const reservation = await deps.memory.reserve(baseSnapshotId(info), request.count);
   const wanted = Array.from({ length: request.count ?? 1 }, () =>

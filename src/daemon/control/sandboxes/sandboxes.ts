@@ -7,6 +7,7 @@
 import { join } from "node:path";
 import {
   AppError,
+  assertSandboxSizes,
   errorText,
   toGuestSpec,
   inSpan,
@@ -174,6 +175,7 @@ export class Sandboxes {
   async run(input: RunInput): Promise<SandboxInfo> {
     const { driver, clock, random, isolateGuests, dir, onStarted, nodeId, tracer } = this.#deps;
     const { request, effective, snapshot, signal } = input;
+    assertSandboxSizes(request, effective);
     if (request.on_timeout === "pause" && !driver.capabilities.pause) {
       const what = `the driver ${driver.name} cannot pause sandboxes, so on_timeout must be stop`;
       throw new AppError("driver_unsupported", what);

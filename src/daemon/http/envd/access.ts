@@ -5,7 +5,7 @@ import type { IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { isSignedWith } from "../../control/sandboxes/signed-files.ts";
-import { sha256, type GuessLimit } from "../kit/callers.ts";
+import type { GuessLimit } from "../kit/callers.ts";
 import { parseSignedFile } from "../gateway/signed-request.ts";
 import { single } from "../gateway/target.ts";
 import { equalSecrets } from "../middleware/auth.ts";
@@ -30,8 +30,6 @@ export async function assertAccess(
   if (secret === undefined) {
     throw new AppError("unauthorized", "processes and files need a token in X-Access-Token");
   }
-  const hash = sha256(secret);
-  guesses.assertMayTry(from, hash);
   const { envd } = await guests.tokens(sandboxId);
   const isRight =
     token === undefined ? signed && isSignedWith(envd, signed) : equalSecrets(token, envd);
@@ -40,7 +38,6 @@ export async function assertAccess(
     const what = token === undefined ? "the signature" : "the token in X-Access-Token";
     throw new AppError("unauthorized", `${what} is not of this sandbox`);
   }
-  guesses.right(from, hash);
   if (signed?.expires !== undefined && !(Number(signed.expires) * 1_000 > clock.now())) {
     throw new AppError("unauthorized", "the signature has expired");
   }

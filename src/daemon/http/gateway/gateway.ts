@@ -7,7 +7,7 @@ import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../../domain/index.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
-import { sha256, type GuessLimit } from "../kit/callers.ts";
+import type { GuessLimit } from "../kit/callers.ts";
 import { hostName } from "../middleware/host.ts";
 import { startRequest } from "../forward/client.ts";
 import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts";
@@ -141,15 +141,12 @@ async function findSigner(
 ): Promise<Target> {
   const signed = parseSignedFile(request);
   const from = request.socket.remoteAddress ?? "unix";
-  const hash = sha256(signed?.signature ?? "");
-  guesses.assertMayTry(from, hash);
   const own = signed && guests?.findSigner(signed);
   const sandboxId = own ?? (signed && (await relay?.findSigner(signed))?.sandboxId);
   if (sandboxId === undefined) {
     guesses.wrong(from);
     throw new AppError("unauthorized", "the signature belongs to no running sandbox");
   }
-  guesses.right(from, hash);
   return { sandboxId, port: ENVD_PORT };
 }
 

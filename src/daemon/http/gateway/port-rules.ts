@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import { sha256, type GuessLimit } from "../kit/callers.ts";
+import type { GuessLimit } from "../kit/callers.ts";
 import { equalSecrets } from "../middleware/auth.ts";
 import type { Admitted } from "./admission.ts";
 
@@ -38,10 +38,8 @@ export function createPortRules(
     if (sandbox.public_ports === true) return;
     if (reaches(caller.role, "use") && mayWorkIn(caller, sandbox)) return;
     if (trafficToken !== undefined && guests !== undefined) {
-      const hash = sha256(trafficToken);
-      guesses.assertMayTry(from, hash);
       const { traffic } = await guests.tokens(sandbox.sandbox_id);
-      if (equalSecrets(trafficToken, traffic)) return guesses.right(from, hash);
+      if (equalSecrets(trafficToken, traffic)) return;
       guesses.wrong(from);
       throw new AppError("unauthorized", "the token in E2B-Traffic-Access-Token is wrong");
     }

@@ -1,6 +1,7 @@
 /**
- * Identifies callers by their token. Wrong tokens are counted by address, and an address that
- * guesses has to wait.
+ * Identifies callers by their token. Wrong tokens are counted by address. Several callers may share
+ * an address, so the count never blocks a right token that the daemon has made: those are random,
+ * and too long to be guessed. It protects the token of `api_token_file`, which a person may choose.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
 import {
@@ -59,6 +60,7 @@ export interface GuessLimit {
    */
   assertMayTry(from: string, secret: Buffer): void;
   right(from: string, secret: Buffer): void;
+  /** @throws AppError too_many_requests, without counting, while the address has to wait */
   wrong(from: string): void;
 }
 
@@ -69,24 +71,27 @@ export function createGuessLimit(clock: Pick<Clock, "monotonic">): GuessLimit {
   const recent = (from: string): number[] =>
     (wrong.get(from) ?? []).filter((at) => clock.monotonic() - at < WINDOW_MS);
   const guessKey = (from: string, secret: Buffer) => `${from} ${secret.toString("hex")}`;
+  const assertNotGuessing = (from: string): void => {
+    const before = recent(from);
+    const [oldest] = before;
+    if (before.length < LIMITS.wrongTokensPerMinute || oldest === undefined) return;
+    const seconds = Math.ceil((oldest + WINDOW_MS - clock.monotonic()) / 1_000);
+    throw new AppError(
+      "too_many_requests",
+      `too many wrong tokens from this address; try again in ${seconds} s`,
+      { meta: { retry_after_s: seconds } },
+    );
+  };
   return {
     assertMayTry(from, secret) {
-      const before = recent(from);
-      const [oldest] = before;
-      const isGuessing = before.length >= LIMITS.wrongTokensPerMinute;
-      if (!isGuessing || oldest === undefined || seen.has(guessKey(from, secret))) return;
-      const seconds = Math.ceil((oldest + WINDOW_MS - clock.monotonic()) / 1_000);
-      throw new AppError(
-        "too_many_requests",
-        `too many wrong tokens from this address; try again in ${seconds} s`,
-        { meta: { retry_after_s: seconds } },
-      );
+      if (!seen.has(guessKey(from, secret))) assertNotGuessing(from);
     },
     right(from, secret) {
       seen.set(guessKey(from, secret), true);
       bound(seen, LIMITS.pageSessions);
     },
     wrong(from) {
+      assertNotGuessing(from);
       const before = recent(from);
       wrong.delete(from);
       wrong.set(from, [...before, clock.monotonic()]);
@@ -99,8 +104,8 @@ export interface TokenCheck {
   /** @throws AppError unauthorized, too_many_requests while the address has to wait */
   identify(token: string, from: string): Caller;
   /**
-   * Checks again a caller that was identified before. Undefined once its token has expired or was
-   * revoked.
+   * Checks again a caller that was identified before. Undefined once its token has expired, or was
+   * revoked or replaced.
    */
   renewed(caller: Caller, sha256: string): Caller | undefined;
 }
@@ -118,18 +123,19 @@ export function createTokenCheck(
   auth: AuthConfig,
   clock: Pick<Clock, "monotonic" | "now">,
 ): TokenCheck {
-  const known = auth.tokens.map(({ name, sha256: hash }) => ({
-    name,
-    hash: Buffer.from(hash, "hex"),
-  }));
   const guesses = createGuessLimit(clock);
 
-  const find = (hash: Buffer): Caller | undefined => {
+  /** Reads the list at each request, because a reload replaces it. */
+  const findConfigured = (hash: Buffer): Caller | undefined => {
     let name: string | undefined;
-    for (const one of known) {
-      if (one.hash.length === hash.length && timingSafeEqual(one.hash, hash)) name ??= one.name;
+    for (const one of auth.tokens) {
+      const known = Buffer.from(one.sha256, "hex");
+      if (known.length === hash.length && timingSafeEqual(known, hash)) name ??= one.name;
     }
-    if (name !== undefined) return { actor: `token:${name}`, role: "admin" };
+    return name === undefined ? undefined : { actor: `token:${name}`, role: "admin" };
+  };
+
+  const findIssued = (hash: Buffer): Caller | undefined => {
     const token = auth.issued?.find(hash.toString("hex"));
     if (token === undefined) return undefined;
     assertValid(token, clock.now());
@@ -140,8 +146,10 @@ export function createTokenCheck(
   return {
     identify(token, from) {
       const hash = sha256(token);
+      const issued = findIssued(hash);
+      if (issued !== undefined) return issued;
       guesses.assertMayTry(from, hash);
-      const caller = find(hash);
+      const caller = findConfigured(hash);
       if (caller === undefined) {
         guesses.wrong(from);
         throw new AppError("unauthorized", "the token is unknown");
@@ -150,7 +158,7 @@ export function createTokenCheck(
       return caller;
     },
     renewed(caller, hash) {
-      if (caller.token_id === undefined) return caller;
+      if (caller.token_id === undefined) return findConfigured(Buffer.from(hash, "hex"));
       const token = auth.issued?.find(hash);
       const isValid = token !== undefined && accessTokenState(token, clock.now()) === "active";
       return isValid ? tokenCaller(token) : undefined;

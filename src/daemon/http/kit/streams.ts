@@ -1,10 +1,10 @@
 /**
- * Manages server-sent events: limits the number of streams, sends a comment every 15 s so that
+ * Manages server-sent events: limits each caller's streams, sends a comment every 15 s so that
  * proxies keep the connection and dead sockets are noticed, and ends all streams when the server
  * stops. A reader that is too slow is disconnected. It returns with Last-Event-ID and misses
  * nothing that the event ring still has.
  */
-import { AppError, LIMITS, type Clock } from "../../../domain/index.ts";
+import { AppError, LIMITS, callerKey, type Clock } from "../../../domain/index.ts";
 import type { EventFrame, EventSink, EventStreams } from "./ports.ts";
 
 const PING_MS = 15_000;
@@ -25,15 +25,19 @@ const STREAM_HEADERS: Readonly<Record<string, string>> = {
 
 export function createEventStreams(options: { clock: Clock; limit?: number }): EventStreams {
   const limit = options.limit ?? LIMITS.eventStreams;
-  const closers = new Set<() => void>();
+  /** The function that ends each open stream, with the stream's caller. */
+  const closers = new Map<() => void, string>();
   const stop = new AbortController();
 
-  const body = (start: (sink: EventSink) => () => void): ReadableStream<Uint8Array> => {
+  const body = (
+    caller: string,
+    start: (sink: EventSink) => () => void,
+  ): ReadableStream<Uint8Array> => {
     let finish: () => void = () => undefined;
     return new ReadableStream<Uint8Array>(
       {
         start(controller) {
-          finish = run(controller, start);
+          finish = run(controller, caller, start);
         },
         cancel: () => finish(),
       },
@@ -43,6 +47,7 @@ export function createEventStreams(options: { clock: Clock; limit?: number }): E
 
   const run = (
     controller: ReadableStreamDefaultController<Uint8Array>,
+    caller: string,
     start: (sink: EventSink) => () => void,
   ): (() => void) => {
     const encoder = new TextEncoder();
@@ -70,7 +75,7 @@ export function createEventStreams(options: { clock: Clock; limit?: number }): E
       write(": ping\n\n");
       if (open) ping = options.clock.after(PING_MS, beat);
     };
-    closers.add(end);
+    closers.set(end, caller);
     ping = options.clock.after(PING_MS, beat);
     write("retry: 1000\n\n");
     leave = start({ send: (frame) => write(encodeFrame(frame)), end });
@@ -83,18 +88,18 @@ export function createEventStreams(options: { clock: Clock; limit?: number }): E
     size: () => closers.size,
     open(c, start) {
       if (stop.signal.aborted) throw new AppError("daemon_draining");
-      if (closers.size >= limit) {
-        throw new AppError("too_many_requests", `${limit} event streams are open already`, {
-          meta: { limit },
-        });
+      const caller = callerKey(c.get("caller"));
+      if ([...closers.values()].filter((one) => one === caller).length >= limit) {
+        const message = `${c.get("actor")} has ${limit} event streams open already`;
+        throw new AppError("too_many_requests", message, { meta: { limit } });
       }
       // A HEAD request only checks that the stream exists, so it must not count as one.
       if (c.req.method === "HEAD") return new Response(null, { headers: STREAM_HEADERS });
-      return new Response(body(start), { headers: { ...STREAM_HEADERS } });
+      return new Response(body(caller, start), { headers: { ...STREAM_HEADERS } });
     },
     closeAll() {
       stop.abort(new AppError("daemon_draining"));
-      for (const close of [...closers]) close();
+      for (const close of [...closers.keys()]) close();
     },
   };
 }

@@ -1,10 +1,10 @@
 /**
  * Implements `Idempotency-Key` for changes. The same key with the same request returns the first
  * response. With another request, or while the first one is still running, the key is rejected. A
- * failed request has changed nothing, so its key may be used again.
+ * failed request has changed nothing, so its key may be used again. Each caller has its own keys.
  */
 import { createHash } from "node:crypto";
-import { AppError, sortKeys } from "../../../domain/index.ts";
+import { AppError, callerKey, sortKeys } from "../../../domain/index.ts";
 import { readBodyText } from "../kit/body.ts";
 import type { AppContext, AppMiddleware, IdempotencyPort, StoredResponse } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
@@ -62,14 +62,15 @@ async function toStoredResponse(response: Response): Promise<StoredResponse> {
 export const idempotency =
   (port: IdempotencyPort): AppMiddleware =>
   async (c, next) => {
-    const key = c.req.header("idempotency-key");
-    if (key === undefined || !isChange(c.req.method)) return next();
+    const header = c.req.header("idempotency-key");
+    if (header === undefined || !isChange(c.req.method)) return next();
     const { replayable, upload } = routePolicy(c);
     // An upload can't be hashed without reading it, and importing a bundle twice has no effect.
     if (replayable === false || upload !== undefined) return next();
-    if (!KEY.test(key)) {
+    if (!KEY.test(header)) {
       throw new AppError("invalid_request", "Idempotency-Key must be 1 to 255 visible characters");
     }
+    const key = `${callerKey(c.get("caller"))} ${header}`;
     const begun = await port.begin(key, await requestHash(c));
     if (begun.state === "replay") {
       c.res = replay(begun.answer);

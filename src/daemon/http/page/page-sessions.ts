@@ -11,7 +11,7 @@ import {
   type Random,
   type SignIns,
 } from "../../../domain/index.ts";
-import { bound, createTokenCheck, isOpen } from "../kit/callers.ts";
+import { createTokenCheck, isOpen } from "../kit/callers.ts";
 import type { AuthConfig } from "../kit/ports.ts";
 
 interface PageSession {
@@ -38,6 +38,14 @@ export function createPageSessions(deps: {
     if (session === undefined || session.endsAt <= clock.monotonic()) return undefined;
     return check.renewed(session.caller, session.token);
   };
+  /** Drops ended sessions, and the token's oldest above the limit: never those of other tokens. */
+  const trim = (token: string): void => {
+    let kept = 0;
+    for (const [key, session] of [...sessions].reverse()) {
+      const isSurplus = session.token === token && ++kept > LIMITS.pageSessions;
+      if (isSurplus || session.endsAt <= clock.monotonic()) sessions.delete(key);
+    }
+  };
   return {
     get required() {
       return !isOpen(auth);
@@ -51,7 +59,7 @@ export function createPageSessions(deps: {
       const secret = Buffer.from(random.bytes(32)).toString("hex");
       const endsAt = clock.monotonic() + LIMITS.pageSessionMs;
       sessions.set(sha256(secret), { caller, token: sha256(token), endsAt });
-      bound(sessions, LIMITS.pageSessions);
+      trim(sha256(token));
       return { secret, name: tokenName(caller) };
     },
     whoIs(secret) {

@@ -1,7 +1,13 @@
 /** Tests which generation of a replica sandboxes run on: a redo must not remove it. */
 import { rm } from "node:fs/promises";
 import { beforeEach, describe, expect, it, onTestFinished, vi } from "vitest";
-import type { DriverSnapshot, ForeignSandboxes } from "../../../../../src/domain/index.ts";
+import {
+  LIMITS,
+  withEnvironment,
+  type DriverSnapshot,
+  type ForeignSandboxes,
+  type RunSandboxRequest,
+} from "../../../../../src/domain/index.ts";
 import { startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
@@ -224,5 +230,44 @@ describe("a sandbox that the daemon finds at its next start", () => {
     expect(states(again)).toEqual([
       is("sb-1", "RUNNING", "its folder cannot be read: EIO: i/o error"),
     ]);
+  });
+});
+
+describe("labels and environment", () => {
+  const pairs = (count: number, value: string, prefix = "k") =>
+    Object.fromEntries(Array.from({ length: count }, (_, at) => [`${prefix}${at}`, value]));
+  const start = (sandbox_id: string, more: Partial<RunSandboxRequest>) => {
+    const request = { template_id: "tpl-1", sandbox_id, ...more };
+    const snapshot = { templateId: "tpl-1", dir: "template" } as DriverSnapshot;
+    const effective = withEnvironment({}, request.env);
+    return setup.node.sandboxes.run({ request, templateId: "tpl-1", effective, snapshot });
+  };
+
+  it.each([
+    ["labels", { labels: pairs(20, "v".repeat(4_000)) }, "at most 65536 bytes"],
+    ["labels of wide characters", { labels: pairs(8, "語".repeat(4_000)) }, "at most 65536 bytes"],
+    ["an environment", { env: pairs(100, "v".repeat(1_000)) }, "the limit is 57344"],
+  ])("refuses %s above the limit", async (_what, more, text) => {
+    await expect(start("sb-2", more)).rejects.toThrow(text);
+    expect(setup.node.sandboxes.list()).toHaveLength(1);
+  });
+
+  it("counts a copy's labels together with those of its original", async () => {
+    await start("sb-2", { labels: pairs(600, "v") });
+    const forked = setup.node.sandboxes.fork("sb-2", { labels: pairs(600, "v", "other") });
+    await expect(forked).rejects.toThrow("at most 1000 labels, not 1200");
+  });
+
+  it("keeps a bounded size of deleted sandboxes, and drops the largest first", async () => {
+    const { sandboxes } = setup.node;
+    await sandboxes.remove("sb-1");
+    for (let at = 0; at < 72; at++) {
+      await start(`big-${at}`, { labels: pairs(16, "v".repeat(4_000)) });
+      await sandboxes.remove(`big-${at}`);
+    }
+    const kept = sandboxes.ended();
+    expect(JSON.stringify(kept).length).toBeLessThan(LIMITS.endedRecordsBytes + 100);
+    expect(kept.length).toBeGreaterThan(60);
+    expect(kept.map(({ sandbox_id }) => sandbox_id)).toContain("sb-1");
   });
 });

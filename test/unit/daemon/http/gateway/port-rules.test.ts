@@ -34,9 +34,8 @@ test("ports are for those who may work in the sandbox, and for holders of its to
   expect(await send(sandbox, by({ actor: "anonymous", role: "admin" }), "wrong")).toBe("allowed");
 });
 
-test("an address that guesses has to wait, and no other", async () => {
+test("an address that guesses has to wait, but neither the right token nor another address", async () => {
   const { ask: send, pass } = rules();
-  expect(await send(sandbox, nobody, "right")).toBe("allowed");
   for (let n = 0; n < LIMITS.wrongTokensPerMinute; n++) {
     expect(await send(sandbox, nobody, `wrong ${n}`)).toBe("unauthorized");
   }

@@ -76,3 +76,19 @@ test("without configured tokens no sign-in is required, and none is possible", (
   expect(made.required).toBe(false);
   expect(code(() => made.signIn("", "a"))).toBe("unauthorized");
 });
+
+test("one token's many sessions end no session of another token", () => {
+  const tokens = ["one", "two"].map((name) => ({ name, sha256: tokenHash(name) }));
+  const { made } = sessions({ tokens });
+  const { secret } = made.signIn("one", "a");
+  for (let at = 0; at <= LIMITS.pageSessions; at += 1) made.signIn("two", "a");
+  expect(made.whoIs(secret)).toBe("one");
+});
+
+test("a session ends when the configured token is replaced", () => {
+  const tokens = [{ name: "api", sha256: tokenHash("first") }];
+  const { made } = sessions({ tokens });
+  const { secret } = made.signIn("first", "a");
+  tokens[0] = { name: "api", sha256: tokenHash("second") };
+  expect(made.whoIs(secret)).toBeUndefined();
+});
