@@ -102,16 +102,16 @@ describe("a sandbox of another node", () => {
   });
 });
 
-it("a node without memory for a sandbox names one that has some", async () => {
+it("a node without memory for a sandbox passes the start to one that has some", async () => {
   const full = await cluster.addStandalone(["--memory-reserve", "100000000"]);
   await cluster.join(full);
   await cluster.inSync();
   await waitFor("the template", async () => (await own.holders(full, template_id)).length === 4);
-  const { status, body } = await cluster
-    .node(full)
-    .request("POST", "/v1/sandboxes", { template_id });
+  const start = (more: Row) =>
+    cluster.node(full).request("POST", "/v1/sandboxes", { template_id, ...more });
+  const { status, body } = await start({ node: "self" });
   expect([status, body["code"]]).toEqual([503, "no_capacity"]);
-  expect(body["detail"]).toMatch(/and 0 MiB are free; node node-[012] has capacity$/);
+  expect(body["detail"]).toMatch(/and 0 MiB are free$/);
+  expect((await start({})).body["node_id"]).toMatch(/^node-[012]$/);
   expect(await cluster.node(full).items("/v1/sandboxes")).toEqual([]);
-  await run(Number(String(body["node_id"]).slice(-1)));
 });

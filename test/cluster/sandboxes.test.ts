@@ -65,8 +65,11 @@ describe("a snapshot", () => {
       expect(nodes).toEqual(["node-1"]);
     }
     const elsewhere = { template_id: toId(made), sandbox_id: "sb-far" };
-    const refused = await cluster.node(2).request("POST", "/v1/sandboxes", elsewhere);
-    expect(refused.body).toMatchObject({ code: "template_has_no_ready_replica" });
+    const start = (more: Row) =>
+      cluster.node(2).request("POST", "/v1/sandboxes", { ...elsewhere, ...more });
+    expect((await start({ node: "self" })).body["code"]).toBe("template_has_no_ready_replica");
+    expect((await start({})).body).toMatchObject({ node_id: "node-1", snapshot_id: toId(made) });
+    await own.stop(2, "sb-far");
   });
 
   it("prevents the removal of the only member that has it", async () => {

@@ -147,7 +147,7 @@ describe("a sandbox's trace", () => {
     expect(await fetchPort(body["sandboxID"], 8080)).toBe(200);
     await expectSpans(traceId, [
       "POST /e2b/sandboxes @a",
-      "POST /e2b/sandboxes > POST /e2b/sandboxes > sandbox start > first answer @b",
+      "POST /e2b/sandboxes > scheduled start > sandbox start > first answer @b",
     ]);
 
     const route = "DELETE /e2b/sandboxes/{id}";

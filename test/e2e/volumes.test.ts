@@ -79,9 +79,12 @@ describe("a volume", () => {
     const list = await tryCli(b, "volume", "list");
     expect(list.stdout).toMatch(/^data +a +64/m);
     const request = { template_id: "web", volumes: [{ name: "data", path: "/data" }] };
-    const elsewhere = await b.request("POST", "/v1/sandboxes", request);
+    const elsewhere = await b.request("POST", "/v1/sandboxes", { ...request, node: "self" });
     expect(elsewhere).toMatchObject({ status: 409, body: { code: "volume_elsewhere" } });
-    expect(elsewhere.body["detail"]).toContain("on node a: start the sandbox there");
+    expect(elsewhere.body["detail"]).toContain("is on node a, but the request names node b");
+    const { body: placed } = await b.request("POST", "/v1/sandboxes", request);
+    expect(placed).toMatchObject({ node_id: "a", status: "RUNNING" });
+    await cli("sandbox", "delete", String(placed["sandbox_id"]));
     const twice = await b.request("POST", "/v1/volumes", { name: "data" });
     expect(twice.body).toMatchObject({ code: "volume_already_exists", detail: /node a/ });
     expect((await b.request("DELETE", "/v1/volumes/data")).status).toBe(204);

@@ -56,8 +56,13 @@ export class TemplateCluster {
     return job;
   }
 
+  /** Starts a sandbox on that node, and on no other. */
   start(index: number, template_id: string, sandbox_id: string): Promise<ApiResponse> {
-    return this.node(index).request("POST", "/v1/sandboxes", { template_id, sandbox_id });
+    return this.node(index).request("POST", "/v1/sandboxes", {
+      template_id,
+      sandbox_id,
+      node: "self",
+    });
   }
 
   stop(index: number, sandboxId: string): Promise<ApiResponse> {

@@ -14,7 +14,7 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
   ...["envd_path", "insecure_registries", "registry_ca_file", "registry_auth_file"],
   ...["image_registries", "image_digests", "image_keys", "build_cache_size", "memory_reserve"],
   ...["job_deadline", "artifact_grace", "orphan_grace", "storage_thresholds"],
-  ...["retention_unused_ttl", "retention_grace", "resnapshot_interval"],
+  ...["retention_unused_ttl", "retention_grace", "resnapshot_interval", "node_labels"],
 ]);
 
 const secretSettings = ({ config, sources }: LoadedConfig) =>

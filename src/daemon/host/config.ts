@@ -9,6 +9,7 @@ import { z } from "zod";
 import {
   AppError,
   LIMITS,
+  MAX_NODE_LABELS,
   NO_DEADLINE_MS,
   errorText,
   isSafeId,
@@ -16,6 +17,7 @@ import {
   parseDurationMs,
   parseImagePattern,
   parseKeyRule,
+  parseNodeLabel,
   parseSizeBytes,
   type StorageThresholds,
 } from "../../domain/index.ts";
@@ -260,6 +262,10 @@ export const configSchema = z.strictObject({
     .union([z.literal("auto"), count(0, 64)], "must be auto or a whole number from 0 to 64")
     .default(LIMITS.sandboxPoolSize)
     .describe("VM processes kept ready for each template in use; auto: up to 4, by demand"),
+  node_labels: listSchema(parseNodeLabel)
+    .refine((items) => items.length <= MAX_NODE_LABELS, `must be at most ${MAX_NODE_LABELS} labels`)
+    .default([])
+    .describe("KEY=VALUE labels of this node, by which requests choose where sandboxes start"),
   memory_reserve: z
     .union([z.literal("auto"), count(0, 100_000_000)], "must be auto or a number of MiB")
     .default("auto")

@@ -2,10 +2,11 @@
  * Joins services, reconcilers and their triggers over any host: without a file, a listener or a
  * driver of its own. The simulation runs exactly this.
  */
-import { untilTick } from "../../domain/index.ts";
+import { parseNodeLabel, untilTick } from "../../domain/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
 import { isInSync } from "../control/records/agreement.ts";
+import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import type { Work } from "./builds.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
@@ -20,14 +21,12 @@ const RETENTION_MS = 60_000;
 const ROUND_MS = 15_000;
 
 /** Functions and values of the host and the process that the core needs. */
-export interface HostDeps {
+export interface HostDeps extends HostLoad {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   /** URL of the API; blank until it listens. */
   readonly address: () => string;
   readonly certificateEnd: () => number | undefined;
-  readonly cpuCount: number;
-  readonly memoryBytes: number;
 }
 
 export interface Core extends Control {
@@ -63,6 +62,7 @@ export function createCore(
     nodeIp: runtime.nodeIp,
     address: host.address,
     certificateEnd: host.certificateEnd,
+    labels: Object.fromEntries(config.node_labels.map(parseNodeLabel)),
     cpuCount: host.cpuCount,
     memoryBytes: host.memoryBytes,
     resnapshotIntervalMs: config.resnapshot_interval_ms,

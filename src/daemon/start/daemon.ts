@@ -2,7 +2,7 @@
  * The composition root: opens the daemon's parts in order, joins adapters to ports, and closes
  * everything in reverse. It makes no decisions of its own.
  */
-import { cpus, totalmem } from "node:os";
+import { cpus, loadavg, totalmem } from "node:os";
 import { join } from "node:path";
 import type { AppError, Catalog, Services } from "../../domain/index.ts";
 import { replaceFile } from "../../storage/durable.ts";
@@ -10,7 +10,6 @@ import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
-import { traceSandboxes } from "../control/sandboxes/sandbox-traces.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -82,6 +81,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     certificateEnd: () => http.listening?.certificateEnd(),
     cpuCount: Math.max(1, cpus().length),
     memoryBytes: totalmem(),
+    busyCpus: () => loadavg()[0] ?? 0,
   });
   const { services } = core;
   if (membership.file !== undefined) {
@@ -102,16 +102,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   let apiTokens = await readTokens(config);
   const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
-  const { service: sandboxes, awaitResponse } = traceSandboxes(
-    deps.tracer,
-    services.sandboxes,
-    runtime.sandboxes,
-  );
   const backups = openBackups(deps, state, { ...runtime, ...work, services }, opened);
   const served = {
     catalog,
-    services: { ...services, sandboxes },
-    awaitResponse,
+    services,
+    awaitResponse: core.awaitResponse,
     guests,
     webhooks,
     backups,

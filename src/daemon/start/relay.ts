@@ -12,7 +12,7 @@ export type RelayDeps = Parameters<typeof locateSandbox>[0] & {
 };
 
 export function createRelay(deps: RelayDeps): SandboxRelay {
-  const { nodes, members, transport } = deps;
+  const { nodes } = deps;
   return {
     async findNode(sandboxId) {
       try {
@@ -25,12 +25,18 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
     },
     findSigner: async (signed) => deps.sandboxRpc?.findSigner(signed),
     findVolumeNode: (name) => deps.volumeService.findNode(name),
-    async connect(nodeId) {
-      const peer = members.findPeer(nodeId);
-      if (peer === undefined || transport.pipes === undefined) {
-        throw new AppError("peer_unreachable", `node ${nodeId} is not a member of this cluster`);
-      }
-      return transport.pipes.connect(peer);
-    },
+    connect: (nodeId) => connectToMember(deps, nodeId),
   };
+}
+
+/** Opens a connection to a member's API. @throws AppError peer_unreachable */
+export async function connectToMember(
+  { members, transport }: Pick<RelayDeps, "members" | "transport">,
+  nodeId: string,
+): ReturnType<SandboxRelay["connect"]> {
+  const peer = members.findPeer(nodeId);
+  if (peer === undefined || transport.pipes === undefined) {
+    throw new AppError("peer_unreachable", `node ${nodeId} is not a member of this cluster`);
+  }
+  return transport.pipes.connect(peer);
 }

@@ -25,6 +25,7 @@ import { onlyCopies } from "../control/replicas/only-copies.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
+import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
@@ -37,6 +38,7 @@ import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
+import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { isolatesGuests } from "./secrets.ts";
 import type { State } from "./state.ts";
 import type { Transport } from "../../gossip/index.ts";
@@ -49,10 +51,11 @@ export interface Control {
   readonly deletions: Deletions;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
+  readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
 /** Actions on the daemon as a whole that services may trigger. */
-interface Lifecycle {
+interface Lifecycle extends HostLoad {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   readonly publishNode: () => Promise<unknown>;
@@ -103,7 +106,7 @@ export function createControl(
   state: State,
   runtime: Runtime,
   { artifacts, builds, cleanup, files }: Work,
-  { isDraining, restart, publishNode }: Lifecycle,
+  { isDraining, restart, publishNode, ...host }: Lifecycle,
 ): Control {
   const { config, log, clock, random, metrics } = deps;
   const { catalog, records, hub, jobLog, store, mounts, storage } = state;
@@ -209,6 +212,22 @@ export function createControl(
     checkReference: (reference) => checkReference(reference, policy),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });
+  const local = createSandboxService({
+    nodeId,
+    sandboxes,
+    sandboxRpc,
+    replicas,
+    volumeService,
+    templates: templateService,
+    templateNames: (id) => templateNames(catalog, id),
+    refuseWhenDraining,
+  });
+  const scheduling = createScheduling(deps, state, runtime, {
+    local,
+    templates: templateService,
+    host,
+    refuseWhenDraining,
+  });
   const services: Services = {
     nodeId,
     templates: templateService,
@@ -231,16 +250,7 @@ export function createControl(
       { templates, refuseWhenDraining },
     ),
     snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, clusterRefs, filterId }),
-    sandboxes: createSandboxService({
-      nodeId,
-      sandboxes,
-      sandboxRpc,
-      replicas,
-      volumeService,
-      templates: templateService,
-      templateNames: (id) => templateNames(catalog, id),
-      refuseWhenDraining,
-    }),
+    sandboxes: scheduling.sandboxes,
     volumes: {
       ...volumeService,
       async create(request, context) {
@@ -270,7 +280,8 @@ export function createControl(
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };
-  return { services, connect, deletions, resnapshot, retention };
+  const { awaitResponse } = scheduling;
+  return { services, connect, deletions, resnapshot, retention, awaitResponse };
 }
 
 /**

@@ -35,6 +35,9 @@ export type DriverCapabilities = Readonly<Record<DriverCapability, boolean>>;
 
 export const DRIVER_CAPABILITIES = Object.keys(ACTIONS) as readonly DriverCapability[];
 
+/** Completes "the driver cannot …". */
+export const capabilityAction = (capability: DriverCapability): string => ACTIONS[capability];
+
 /** Enables the given capabilities, and no others. */
 export const toCapabilities = (enabled: readonly DriverCapability[]): DriverCapabilities =>
   Object.fromEntries(

@@ -15,6 +15,10 @@ export const nodeFactSchema = z.looseObject({
   drained: z.boolean(),
   /** It has received its replicas since it joined. Until then it does not lower their status. */
   warm: z.boolean().optional(),
+  labels: z
+    .record(shortTextSchema, shortTextSchema)
+    .optional()
+    .describe("its setting node_labels, by which requests choose nodes"),
   driver: shortTextSchema.describe("qemu, rootfs or exec"),
   driver_capabilities: z
     .array(z.string().max(64))

@@ -4,6 +4,7 @@ import { sandboxSchema, sandboxTimeoutS, publicPorts, sandboxLifecycleFields } f
 import { environmentSchema } from "../guest/process-requests.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { volumeMountsSchema } from "../guest/volume.ts";
+import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
 
 export const resumeSandboxSchema = z.strictObject({
@@ -39,6 +40,9 @@ export const forkedSchema = z.object({
 });
 export type ForkedSandbox = z.infer<typeof forkedSchema>;
 
+/** Lets the scheduler choose where a request takes a node's id. */
+export const ANY_NODE = "any";
+
 export const runSandboxSchema = z.strictObject({
   template_id: z.string().trim().min(1, "must not be blank").max(256),
   sandbox_id: z
@@ -54,6 +58,16 @@ export const runSandboxSchema = z.strictObject({
     .describe("what it may reach, instead of the template's rules"),
   public_ports: publicPorts.optional(),
   volumes: volumeMountsSchema.optional(),
+  node: z
+    .string()
+    .min(1)
+    .max(256)
+    .optional()
+    .describe(
+      "id of the only node that may start it, or self; any: the scheduler chooses. Default: the " +
+        "node that gets the request, or another one if that node cannot start it",
+    ),
+  node_labels: nodeLabelsSchema.optional().describe("labels that its node must have"),
   ...sandboxLifecycleFields,
 });
 export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;

@@ -1,5 +1,6 @@
 /** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
 import type { CallContext } from "../access/call-context.ts";
+import type { DriverCapability } from "../guest/capabilities.ts";
 import type { NetworkConfig } from "../guest/network-rules.ts";
 import type { SandboxStats } from "../guest/sandbox-stats.ts";
 import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
@@ -11,6 +12,16 @@ import type {
   RunSandboxRequest,
 } from "../sandbox/sandbox-requests.ts";
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
+
+/** What a dialect needs from a start, besides what its client has requested. */
+export interface StartOptions {
+  /** What the node's driver must be able to do. */
+  readonly capabilities?: readonly DriverCapability[];
+  /** The result has the sandbox's tokens, which only its node knows. */
+  readonly withTokens?: boolean;
+  /** The sandbox's node calls its listeners of `onMonitoredStart`. */
+  readonly isMonitored?: boolean;
+}
 
 export interface SandboxService {
   /** This node's sandboxes, without deleted ones. */
@@ -26,10 +37,17 @@ export interface SandboxService {
   /** Measures what the sandbox uses now. @throws AppError sandbox_not_found */
   stats(idOrName: string): Promise<SandboxStats>;
   /**
+   * Starts a sandbox on the node that the scheduler chooses.
    * @throws AppError template_not_found, template_has_no_ready_replica, sandbox_already_exists,
-   *   no_capacity, restore_failed
+   *   no_capacity, node_not_found, restore_failed; wire_invalid if it may have been started
    */
-  run(request: RunSandboxRequest, context: CallContext): Promise<SandboxInfo>;
+  run(
+    request: RunSandboxRequest,
+    context: CallContext,
+    options?: StartOptions,
+  ): Promise<SandboxInfo>;
+  /** Reports sandboxes that were started on this node with `isMonitored`, whichever node was asked. */
+  onMonitoredStart(listener: (sandbox: SandboxInfo) => void): void;
   /** @throws AppError sandbox_not_found */
   delete(id: string, context: CallContext): Promise<void>;
   /**

@@ -50,9 +50,9 @@ export function readyNodes(input: ResolveInput): string[] {
 /**
  * Chooses the replica to start from. With a preferred node only that node's replica will do.
  * Otherwise this node's comes first, then the one on the node with the lowest storage use, then by
- * id.
+ * id; drained nodes are left out.
  * @throws AppError template_stale_needs_redo {nodes}, template_has_no_ready_replica,
- *   snapshot_deleting
+ *   snapshot_deleting, no_capacity
  */
 export function chooseReplica(input: ResolveInput): ReplicaStatus {
   const { template, nodes, preferredNodeId } = input;
@@ -61,11 +61,12 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
   }
   const { usable, stale } = schedulable(input);
   const load = (replica: ReplicaStatus) => nodes.get(replica.node_id)?.storage.usage_pct ?? 100;
+  const open = usable.filter((replica) => nodes.get(replica.node_id)?.drained !== true);
   const chosen =
     preferredNodeId !== undefined && preferredNodeId !== ""
       ? usable.find((replica) => replica.node_id === preferredNodeId)
-      : (usable.find((replica) => replica.node_id === input.selfId) ??
-        usable.sort((a, b) => load(a) - load(b) || (a.node_id < b.node_id ? -1 : 1))[0]);
+      : (open.find((replica) => replica.node_id === input.selfId) ??
+        open.sort((a, b) => load(a) - load(b) || (a.node_id < b.node_id ? -1 : 1))[0]);
   if (chosen !== undefined) return chosen;
   if (usable.length === 0 && stale.length > 0) {
     stale.sort();
@@ -74,6 +75,11 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
       `template ${template.template_id} is stale on nodes [${stale.join(", ")}] and needs redo`,
       { meta: { template_id: template.template_id, nodes: stale } },
     );
+  }
+  if (!preferredNodeId && usable.length > 0) {
+    const drained = usable.map(({ node_id }) => node_id).sort();
+    const text = `template ${template.template_id} is ready only on drained nodes: ${drained.join(", ")}`;
+    throw new AppError("no_capacity", text, { meta: { template_id: template.template_id } });
   }
   const where = preferredNodeId ? ` on node ${preferredNodeId}` : "";
   throw new AppError(

@@ -12,6 +12,8 @@ export const PROTOCOLS: readonly Protocol[] = [
   "ask",
   "refs",
   "sandboxes",
+  "scheduler",
+  "start",
   "compat",
   "storage",
   "bundle",

@@ -51,6 +51,10 @@ export type Protocol =
   | "refs"
   /** Sandboxes, which only their node knows. */
   | "sandboxes"
+  /** Quick requests of a scheduler, such as for a node's load. */
+  | "scheduler"
+  /** Starts of sandboxes that another node has scheduled. */
+  | "start"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

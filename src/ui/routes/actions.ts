@@ -206,7 +206,10 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
     const path = `/ui/templates/${template.template_id}`;
     return showConfirmation(ui, c, "templates", {
       title: `Run a sandbox from ${templateName(template)}?`,
-      effects: ["The sandbox starts on this node and runs until you stop it."],
+      effects: [
+        "The sandbox starts on this node, or on another if this one is full or drained.",
+        "It runs until you stop it.",
+      ],
       action: `${path}/run`,
       verb: "Run sandbox",
       kind: "primary",

@@ -168,8 +168,8 @@ function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string
         title: drained ? `Drain ${node.node_id}?` : `End the drain of ${node.node_id}?`,
         effects: drained
           ? [
-              "Other nodes take over its jobs, and it gets no new templates.",
-              "Its templates stay. Sandboxes continue and can still be started there.",
+              "Other nodes take over its jobs, and it gets no new templates, sandboxes or volumes.",
+              "Its templates and volumes stay, and its sandboxes continue.",
             ]
           : ["It takes jobs again, and gets the templates that it lacks."],
         action: `/ui/nodes/${node.node_id}/${verb}`,

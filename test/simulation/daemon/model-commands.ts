@@ -110,7 +110,7 @@ export const run: Act = async ({ state, cluster, node, choice: { first } }) => {
   const isHere = isHeldBy(cluster, node, on);
   const call = cluster
     .servicesAt(node)
-    .sandboxes.run({ template_id: on }, cluster.context("model"));
+    .sandboxes.run({ template_id: on, node: "self" }, cluster.context("model"));
   const outcome = await cluster.awaitResponse(call);
   expectCode(`running ${on}`, outcome, isHere ? "ok" : "template_has_no_ready_replica");
   if (!("value" in outcome)) return [state];

@@ -149,7 +149,7 @@ export const upgrade: Act = async ({ state, cluster, node, choice: { first } }) 
     if (guest === before) break;
     const call = cluster
       .servicesAt(node)
-      .sandboxes.run({ template_id: on }, cluster.context("model"));
+      .sandboxes.run({ template_id: on, node: "self" }, cluster.context("model"));
     const refused = ["template_stale_needs_redo", "template_has_no_ready_replica"] as const;
     expectCode(`running ${on}, which is stale`, await cluster.awaitResponse(call), ...refused);
   }

@@ -30,6 +30,12 @@ export function registerNode(program: Command, context: CliContext): void {
 const nodeState = (node: NodeFact): string =>
   node.drained ? "DRAINED" : node.healthy ? "HEALTHY" : "UNHEALTHY";
 
+const labelsText = ({ labels }: NodeFact): string | undefined =>
+  labels &&
+  Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .join(", ");
+
 const nodeTable = (items: readonly NodeFact[]): string =>
   table(
     ["NODE_ID", "NODE_IP", "STATE", "DRIVER", "STORAGE", "VERSION"],
@@ -49,6 +55,7 @@ const nodeText = (node: NodeFact): string =>
     ["node_ip", node.node_ip],
     ["address", node.address],
     ["state", nodeState(node)],
+    ["labels", labelsText(node)],
     ["version", node.version],
     ["started_at", node.started_at],
     ["driver", node.driver],

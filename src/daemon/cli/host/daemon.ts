@@ -58,6 +58,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
     "disk use at which warn, reject, delete_only begin (default 70,85,95)",
   ],
   ["--concurrent-builds <count>", "builds that run at the same time"],
+  ["--node-labels <labels>", "KEY=VALUE,… by which requests choose this node for sandboxes"],
   ["--memory-reserve <MiB>", "memory that new sandboxes leave free (default 5 %, at most 256)"],
   ["--sandbox-pool-size <count>", "VM processes kept ready for each template in use, or auto"],
 ];

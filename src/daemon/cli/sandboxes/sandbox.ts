@@ -38,7 +38,7 @@ Examples:
 export function registerSandbox(program: Command, context: CliContext): void {
   const group = program
     .command("sandbox")
-    .description("run sandboxes on this node")
+    .description("start sandboxes, and work with them")
     .addHelpText("beforeAll", EXAMPLES);
   registerRun(group, context);
   registerExec(group, context);
@@ -108,6 +108,8 @@ interface RunFlags extends NetworkFlags, LifecycleFlags {
   envFile?: string[];
   publicPorts?: boolean;
   volume?: VolumeMount[];
+  node?: string;
+  nodeLabel?: string[];
   json?: boolean;
 }
 
@@ -119,10 +121,15 @@ function registerRun(group: Command, context: CliContext): void {
     .option("--id <id>", "id of the sandbox (default: a new one)")
     .option("--label <key=value>", "label (repeat)", pair)
     .option("-e, --env <key=value>", "variable for commands in it (repeat)", pair)
+    .option(
+      "--node <name>",
+      "the only node that may start it; any: a node with a low load (default: this node if it can)",
+    )
+    .option("--node-label <key=value>", "label that its node must have (repeat)", pair)
     .option("--public-ports", "its ports need no token")
     .option(
       "--volume <name:/folder[:ro]>",
-      "volume of this node, :ro to read (repeat)",
+      "volume, :ro to read; it starts on the volume's node (repeat)",
       volumeMount,
     )
     .action(async (template: string | undefined, flags: RunFlags, command: Command) =>
@@ -138,6 +145,8 @@ function registerRun(group: Command, context: CliContext): void {
           labels: await readLabels(flags),
           public_ports: flags.publicPorts,
           volumes: flags.volume,
+          node: flags.node,
+          node_labels: await readLabels({ label: flags.nodeLabel }),
           ...lifecycleFields(flags),
         };
         const made = (await client.json("/v1/sandboxes", { method: "POST", body })) as SandboxInfo;

@@ -33,6 +33,7 @@ export interface NodeFactDeps {
   readonly address: () => string;
   /** When the certificate of the API expires, if it has one. */
   readonly certificateEnd?: () => number | undefined;
+  readonly labels?: Readonly<Record<string, string>>;
   readonly cpuCount: number;
   readonly memoryBytes: number;
   /** Pause between stale replicas that are made again; 0 disables it. */
@@ -73,7 +74,7 @@ const hasMoved = (fact: NodeFact, last: NodeFact): boolean =>
  */
 export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
   const startedAt = timestampNow(deps.clock);
-  const { facts } = deps;
+  const { facts, labels = {} } = deps;
   return async () => {
     const { extra, ...versions } = await deps.driver.versions();
     const last = facts.get("node", facts.nodeId);
@@ -90,6 +91,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       started_at: startedAt,
       healthy: true,
       drained: false,
+      ...(Object.keys(labels).length === 0 ? {} : { labels }),
       driver: deps.driver.name,
       driver_capabilities: formatCapabilities(deps.driver.capabilities),
       driver_detail: deps.driverDetail(),

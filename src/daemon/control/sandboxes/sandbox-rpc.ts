@@ -35,6 +35,7 @@ export const sandboxProtocol = defineProtocol({
         found: z.object({ sandbox_id: z.string(), is_ended: z.boolean() }).optional(),
       }),
     },
+    /** Only members of earlier releases send it. */
     room: {
       request: z.object({ template_id: word }),
       response: z.looseObject({ free_bytes: z.number().nonnegative() }),
@@ -92,8 +93,6 @@ export interface SandboxRpc {
   findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
   /** Lists the volumes of another node. @throws AppError peer_unreachable, wire_invalid */
   volumes(nodeId: string): Promise<readonly VolumeInfo[]>;
-  /** Finds the other node with the most memory for a sandbox of the template, if one has enough. */
-  findCapacity(templateId: string, bytes: number): Promise<string | undefined>;
 }
 
 export interface SandboxRpcDeps {
@@ -198,17 +197,6 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     },
     async volumes(nodeId) {
       return (await call(nodeId, "volumes", {})).volumes;
-    },
-    async findCapacity(templateId, bytes) {
-      const request = { template_id: templateId };
-      const found = await Promise.all(
-        members.others().map(async (nodeId) => {
-          const response = await call(nodeId, "room", request).catch(() => undefined);
-          return { nodeId, free: response?.free_bytes ?? 0 };
-        }),
-      );
-      const [best] = found.sort((a, b) => b.free - a.free);
-      return best !== undefined && best.free >= bytes ? best.nodeId : undefined;
     },
     async list({ cluster: _cluster, ...filter }) {
       const unanswered: { node_id: string; reason: string }[] = [];

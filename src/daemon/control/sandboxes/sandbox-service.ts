@@ -5,7 +5,6 @@ import {
   assertMayWorkIn,
   assertNetwork,
   assertNoProblems,
-  isAppError,
   labelProblems,
   selectSandboxes,
   withEnvironment,
@@ -25,17 +24,20 @@ export interface SandboxServiceDeps {
   readonly templateNames: (templateId: string) => readonly string[];
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
-  readonly sandboxRpc: Pick<SandboxRpc, "find" | "findCapacity" | "list">;
+  readonly sandboxRpc: Pick<SandboxRpc, "find" | "list">;
   readonly templates: Pick<TemplateService, "resolve">;
   readonly volumeService: Pick<NodeVolumes, "assertHere">;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
 
+/** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
+export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart">;
+
 const findIn = (all: readonly SandboxInfo[], id: string): SandboxInfo | undefined =>
   all.find(({ sandbox_id }) => sandbox_id === id) ?? all.find(({ name }) => name === id);
 
-export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
+export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
   const { replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
     const found = findIn(sandboxes.list(), id) ?? (all ? findIn(sandboxes.ended(), id) : undefined);
@@ -51,18 +53,6 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
     if (location === undefined || location.isEnded) return;
     const what = `the name ${name} belongs to sandbox ${location.sandboxId} on node ${location.nodeId}`;
     throw new AppError("sandbox_already_exists", what);
-  };
-  /** Adds a node that has capacity to a no_capacity error. */
-  const nameOther = async (templateId: string, error: unknown): Promise<never> => {
-    if (!isAppError(error, "no_capacity")) throw error;
-    const node = await sandboxRpc.findCapacity(templateId, Number(error.meta["needed"]));
-    if (node === undefined) throw error;
-    const meta = {
-      ...error.meta,
-      node_id: node,
-      hint: `start it on node ${node}, which has capacity`,
-    };
-    throw new AppError("no_capacity", `${error.message}; node ${node} has capacity`, { meta });
   };
   return {
     ...sandboxes.lifecycle,
@@ -93,7 +83,7 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
         );
       }
       if (request.name !== undefined) await assertFree(request.name);
-      const started = sandboxes.run({
+      return sandboxes.run({
         request,
         templateId: chosen.template_id,
         effective: {
@@ -108,7 +98,6 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
         ...made,
         ...(context.signal === undefined ? {} : { signal: context.signal }),
       });
-      return started.catch((error: unknown) => nameOther(chosen.template_id, error));
     },
     async delete(id, { actor, caller }) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));

@@ -1,10 +1,6 @@
 /** Traces each sandbox of this node from the command that starts it to its first response. */
-import {
-  inSpan,
-  type SandboxInfo,
-  type SandboxService,
-  type Tracer,
-} from "../../../domain/index.ts";
+import { inSpan, type SandboxInfo, type Tracer } from "../../../domain/index.ts";
+import type { LocalSandboxService } from "./sandbox-service.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
 /**
@@ -18,9 +14,9 @@ const MAX_AWAITED = 10_000;
 
 export function traceSandboxes(
   tracer: Tracer | undefined,
-  service: SandboxService,
+  service: LocalSandboxService,
   sandboxes: Pick<Sandboxes, "resolveId">,
-): { readonly service: SandboxService; readonly awaitResponse?: AwaitResponse } {
+): { readonly service: LocalSandboxService; readonly awaitResponse?: AwaitResponse } {
   if (tracer === undefined) return { service };
   const awaited = new Map<string, { parent: string | undefined; startMs: number }>();
   const remember = ({ sandbox_id }: SandboxInfo, startMs: number): void => {
@@ -28,13 +24,13 @@ export function traceSandboxes(
     if (awaited.size >= MAX_AWAITED) awaited.delete(oldest);
     awaited.set(sandbox_id, { parent: tracer.current(), startMs });
   };
-  const run: SandboxService["run"] = async (...input) => {
+  const run: LocalSandboxService["run"] = async (...input) => {
     const startMs = tracer.now();
     const sandbox = await service.run(...input);
     remember(sandbox, startMs);
     return sandbox;
   };
-  const fork: SandboxService["fork"] = async (...input) => {
+  const fork: LocalSandboxService["fork"] = async (...input) => {
     const startMs = tracer.now();
     const copies = await service.fork(...input);
     for (const { sandbox } of copies) if (sandbox !== undefined) remember(sandbox, startMs);

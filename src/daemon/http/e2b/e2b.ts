@@ -73,6 +73,10 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
     closing: streams.closing,
   });
   const logLines = new LogLines({ guests, clock });
+  services.sandboxes.onMonitoredStart((sandbox) => {
+    metricsHistory.follow(sandbox.sandbox_id);
+    void logLines.follow(sandbox).catch(() => undefined);
+  });
   const builds = { buildLogs: new BuildLogs(), permits: new UploadPermits(clock, deps.random) };
   const own = { ...deps, guests, metricsHistory, logLines, ...builds };
   for (const route of E2B_ROUTES) register(app, route, own);

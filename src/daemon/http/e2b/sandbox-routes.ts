@@ -62,9 +62,8 @@ const create: E2bRoute = {
       ...toRunRequest({ ...body, timeout }, template.template_id),
       ...(name === undefined ? {} : { name }),
     };
-    const path = `/e2b/sandboxes${name === undefined ? "" : `?name=${name}`}`;
     try {
-      return await startSandbox(deps, c, { wanted, path, body: { ...body, timeout } });
+      return await startSandbox(deps, c, wanted);
     } catch (error) {
       const isRepeated = name !== undefined && isAppError(error, "sandbox_already_exists");
       if (!isRepeated || listenerKind(c) === "member") throw error;

@@ -24,12 +24,16 @@ const aliasField = (template: TemplateInfo | undefined) =>
   template === undefined || template.display_name === "" ? {} : { alias: template.display_name };
 
 /**
- * The response with which a client can use the sandbox. Only the sandbox's node knows its tokens.
+ * The response with which a client can use the sandbox. A sandbox of another node must come with
+ * its tokens.
  * @throws AppError sandbox_not_found, catalog_degraded
  */
 export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2bDeps) {
   const { sandbox_id, template_id, node_id, public_ports } = sandbox;
-  const { envd, traffic } = await deps.guests.tokens(sandbox_id);
+  const { envd, traffic } =
+    sandbox.envd_token === undefined
+      ? await deps.guests.tokens(sandbox_id)
+      : { envd: sandbox.envd_token, traffic: sandbox.traffic_token };
   return {
     sandboxID: sandbox_id,
     templateID: template_id,

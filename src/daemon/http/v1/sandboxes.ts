@@ -39,7 +39,8 @@ const run = route(
     role: "use",
     target: "local",
     ownership: "none",
-    summary: "Start a sandbox on this node from a template's snapshot",
+    summary:
+      "Start a sandbox from a template's snapshot: on this node if it can, unless `node` says otherwise",
     tag,
     body: RunSandbox,
     responses: { 201: isRunning("the sandbox is running") },

@@ -193,15 +193,12 @@ describe("requests and responses keep the released form", () => {
   test("about sandboxes", async () => {
     const { a, wire } = sandboxes();
     await a.find("s");
-    await a.findCapacity("t", 1);
     await a.volumes("b");
     await a.findSigner({ path: "/p", user: "u", operation: "read", signature: "x" });
     await a.list({ name: "n", limit: 2 });
     expect(wire).toEqual([
       'sandboxes {"v":1,"what":"find","sandbox":"s"}',
       '{"v":1,"found":{"sandbox_id":"s","is_ended":true}}',
-      'sandboxes {"v":1,"what":"room","template_id":"t"}',
-      '{"v":1,"free_bytes":9007199254740991}',
       'sandboxes {"v":1,"what":"volumes"}',
       '{"v":1,"volumes":[]}',
       'sandboxes {"v":1,"what":"signed","path":"/p","user":"u","operation":"read","signature":"x"}',
@@ -209,6 +206,12 @@ describe("requests and responses keep the released form", () => {
       'sandboxes {"v":1,"what":"list","filter":{"name":"n","limit":2}}',
       '{"v":1,"items":[]}',
     ]);
+  });
+
+  test("about free memory, which only earlier releases request", async () => {
+    const request = Buffer.from('{"v":1,"what":"room","template_id":"t"}');
+    const response = await sandboxes().send("sandboxes", request);
+    expect(text(response)).toBe('{"v":1,"free_bytes":9007199254740991}');
   });
 
   test("about compat", async () => {

@@ -1,0 +1,90 @@
+/** Describes members for the placement of a sandbox, from the facts that this node has. */
+import {
+  effectiveCompat,
+  isWritable,
+  nodeCapabilities,
+  showGuestVersions,
+  type Candidate,
+  type Catalog,
+  type Clock,
+  type DriverCapabilities,
+  type NodeFact,
+} from "../../../domain/index.ts";
+import type { Liveness, Members } from "../../../gossip/index.ts";
+
+export interface CandidateDeps {
+  readonly catalog: Pick<Catalog, "get">;
+  readonly members: Pick<Members, "self" | "nodes" | "has" | "isDrained">;
+  readonly liveness: Pick<Liveness, "isUp">;
+  readonly clock: Pick<Clock, "monotonic">;
+}
+
+/**
+ * A node that fails every start has no sandboxes, and would win every comparison. So a node that has
+ * failed comes last for this long.
+ */
+const AVOID_MS = 5_000;
+const NO_LABELS = {};
+
+/** Reads the catalog directly: `Nodes` copies each fact, which is too slow for hundreds of nodes. */
+export class Candidates {
+  readonly #deps: CandidateDeps;
+  readonly #capabilities = new WeakMap<NodeFact, DriverCapabilities>();
+  /** Monotonic time until which a node comes last. */
+  readonly #avoided = new Map<string, number>();
+
+  constructor(deps: CandidateDeps) {
+    this.#deps = deps;
+  }
+
+  nodeIds(): readonly string[] {
+    return this.#deps.members.nodes();
+  }
+
+  /** Undefined unless the node is a member that has published its fact. */
+  describe(nodeId: string, templateId: string): Candidate | undefined {
+    const { catalog, members, liveness } = this.#deps;
+    if (nodeId !== members.self && !members.has(nodeId)) return undefined;
+    const fact = catalog.get(nodeId, "node", nodeId)?.value;
+    if (fact === undefined) return undefined;
+    const replica = catalog.get(nodeId, "replica", templateId)?.value;
+    const isReady = replica?.status === "READY";
+    const isStale = isReady && effectiveCompat(replica, showGuestVersions(fact)) === "STALE";
+    return {
+      nodeId,
+      isHealthy: fact.healthy && liveness.isUp(nodeId),
+      isDrained: fact.drained || members.isDrained(nodeId),
+      labels: fact.labels ?? NO_LABELS,
+      capabilities: this.#capabilitiesOf(fact),
+      replica: isStale ? "stale" : isReady ? "ready" : "none",
+      isLegacy: fact.driver_capabilities === undefined,
+      isTroubled:
+        fact.driver_error !== undefined ||
+        !isWritable(fact.storage.mode) ||
+        this.#isAvoided(nodeId),
+    };
+  }
+
+  all(templateId: string): Candidate[] {
+    return this.nodeIds().flatMap((nodeId) => this.describe(nodeId, templateId) ?? []);
+  }
+
+  /** Call this when a node has failed or refused a start. */
+  avoid(nodeId: string): void {
+    this.#avoided.set(nodeId, this.#deps.clock.monotonic() + AVOID_MS);
+  }
+
+  #isAvoided(nodeId: string): boolean {
+    const until = this.#avoided.get(nodeId);
+    if (until === undefined) return false;
+    if (this.#deps.clock.monotonic() < until) return true;
+    this.#avoided.delete(nodeId);
+    return false;
+  }
+
+  #capabilitiesOf(fact: NodeFact): DriverCapabilities {
+    const known = this.#capabilities.get(fact) ?? nodeCapabilities(fact);
+    this.#capabilities.set(fact, known);
+    return known;
+  }
+}

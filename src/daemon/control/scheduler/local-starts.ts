@@ -1,0 +1,95 @@
+/** Starts sandboxes on this node for any scheduler of the cluster, and reports this node's load. */
+import {
+  AppError,
+  type CallContext,
+  type NodeLoad,
+  type RunSandboxRequest,
+  type SandboxInfo,
+  type StartOptions,
+} from "../../../domain/index.ts";
+import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
+import type { LocalSandboxService } from "../sandboxes/sandbox-service.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+
+export interface HostLoad {
+  readonly cpuCount: number;
+  readonly memoryBytes: number;
+  /** The load average of the last minute. Absent if the host has none. */
+  readonly busyCpus?: () => number;
+}
+
+export interface LocalStartDeps {
+  readonly nodeId: string;
+  readonly local: Pick<LocalSandboxService, "run" | "fork" | "listLocal">;
+  readonly sandboxes: Pick<Sandboxes, "tokens">;
+  readonly memory: Pick<MemoryAdmission, "free" | "expectedBytes">;
+  readonly host: HostLoad;
+  readonly isDrained: () => boolean;
+}
+
+export class LocalStarts {
+  readonly #deps: LocalStartDeps;
+  readonly #listeners = new Set<(sandbox: SandboxInfo) => void>();
+  #pending = 0;
+
+  constructor(deps: LocalStartDeps) {
+    this.#deps = deps;
+  }
+
+  /** Admitted work that has not ended. Its sandboxes or volumes may be in no list yet. */
+  get pending(): number {
+    return this.#pending;
+  }
+
+  /**
+   * Runs work that adds sandboxes or volumes to this node. The scheduling node may not have heard of
+   * a drain yet, so this node has the last word.
+   * @throws AppError no_capacity, after which members of earlier releases try another node, too
+   */
+  async admit<T>(what: "sandboxes" | "volumes", work: () => Promise<T>): Promise<T> {
+    const { nodeId, isDrained } = this.#deps;
+    if (isDrained()) {
+      throw new AppError("no_capacity", `node ${nodeId} is drained, and takes no new ${what}`);
+    }
+    this.#pending++;
+    try {
+      return await work();
+    } finally {
+      this.#pending--;
+    }
+  }
+
+  /** @throws AppError as `admit` and `LocalSandboxService.run` */
+  async start(
+    request: RunSandboxRequest,
+    context: CallContext,
+    { withTokens, isMonitored }: StartOptions,
+  ): Promise<SandboxInfo> {
+    const { local, sandboxes } = this.#deps;
+    const sandbox = await this.admit("sandboxes", () => local.run(request, context));
+    if (isMonitored === true) for (const listener of this.#listeners) listener(sandbox);
+    if (withTokens !== true) return sandbox;
+    const { envd, traffic } = await sandboxes.tokens(sandbox.sandbox_id);
+    return { ...sandbox, envd_token: envd, traffic_token: traffic };
+  }
+
+  onMonitoredStart(listener: (sandbox: SandboxInfo) => void): void {
+    this.#listeners.add(listener);
+  }
+
+  async load(templateId: string): Promise<NodeLoad> {
+    const { local, memory, host } = this.#deps;
+    // Counted before anything is awaited: the scheduler adds the starts that it sends from now on.
+    const starting = this.#pending;
+    const running = local.listLocal().filter(({ status }) => status === "RUNNING");
+    return {
+      cpu_count: host.cpuCount,
+      busy_cpus: host.busyCpus?.() ?? 0,
+      vcpus: running.reduce((sum, { cpu_count = 1 }) => sum + cpu_count, 0),
+      starting,
+      memory_bytes: host.memoryBytes,
+      free_bytes: Math.min(await memory.free(), Number.MAX_SAFE_INTEGER),
+      needed_bytes: memory.expectedBytes(templateId),
+    };
+  }
+}

@@ -1,0 +1,214 @@
+/** Requests between the node that schedules a sandbox and the nodes that may start it. */
+import { z } from "zod";
+import {
+  AppError,
+  ROLES,
+  isAppError,
+  isErrorCode,
+  nodeLoadSchema,
+  runSandboxSchema,
+  sandboxSchema,
+  type CallContext,
+  type NodeLoad,
+  type Random,
+  type RunSandboxRequest,
+  type SandboxInfo,
+  type StartOptions,
+  type Tracer,
+} from "../../../domain/index.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import type { LocalStarts } from "./local-starts.ts";
+
+const word = z.string().max(1_024);
+
+/** The receiving node trusts the sender, which has identified the caller. */
+const contextSchema = z.object({
+  request_id: word,
+  actor: word,
+  caller: z
+    .looseObject({
+      actor: word,
+      /** A role that only later releases know counts as no role. */
+      role: z.enum(ROLES).optional().catch(undefined),
+      token_id: word.optional(),
+      templates: z.array(word).optional(),
+      project: word.optional(),
+    })
+    .optional(),
+  traceparent: word.optional(),
+});
+
+/** The node's own errors travel in the response, so that they differ from a lost response. */
+const errorSchema = z.object({
+  code: z.string(),
+  message: z.string(),
+  meta: z.record(z.string(), z.unknown()),
+});
+
+/** Longer than any driver takes for a start, also with a queue of starts before it. */
+const START_TIMEOUT_MS = 10 * 60_000;
+
+export const schedulerProtocol = defineProtocol({
+  id: "scheduler",
+  subject: "a request of a scheduler",
+  methods: {
+    load: { request: z.object({ template_id: word }), response: nodeLoadSchema },
+    cancel: { request: z.object({ start_id: word }), response: z.looseObject({}) },
+  },
+});
+
+/** A protocol of its own: a stream serves only so many requests at once, and starts take long. */
+export const startProtocol = defineProtocol({
+  id: "start",
+  subject: "a request to start a sandbox",
+  methods: {
+    sandbox: {
+      request: z.object({
+        start_id: word,
+        request: runSandboxSchema,
+        context: contextSchema,
+        with_tokens: z.boolean().optional(),
+        monitored: z.boolean().optional(),
+      }),
+      response: z.looseObject({ sandbox: sandboxSchema.optional(), error: errorSchema.optional() }),
+      timeoutMs: START_TIMEOUT_MS,
+    },
+  },
+});
+
+export type StartOnNode = (
+  nodeId: string,
+  request: RunSandboxRequest,
+  context: CallContext,
+  options: StartOptions,
+) => Promise<SandboxInfo>;
+
+export interface SchedulerRpc {
+  /** @throws AppError peer_unreachable, wire_invalid */
+  readonly load: (nodeId: string, templateId: string) => Promise<NodeLoad>;
+  /** @throws AppError as `LocalStarts.start`; wire_invalid if the sandbox may have been started */
+  readonly start: StartOnNode;
+}
+
+export interface SchedulerRpcDeps extends RpcDeps {
+  readonly starts: LocalStarts;
+  /** Calls back when the node is found dead or is removed. Returns a function that ends the watch. */
+  readonly onNodeLost: (nodeId: string, listener: () => void) => () => void;
+  readonly random: Random;
+  readonly tracer?: Tracer | undefined;
+}
+
+const toContext = ({ request_id, actor, caller }: z.output<typeof contextSchema>): CallContext => ({
+  requestId: request_id,
+  actor,
+  ...(caller === undefined ? {} : { caller }),
+});
+
+function encodeError(error: unknown): z.input<typeof errorSchema> {
+  if (!isAppError(error)) throw error;
+  return { code: error.code, message: error.message, meta: error.meta };
+}
+
+function decodeError(nodeId: string, error: z.output<typeof errorSchema> | undefined): AppError {
+  if (error === undefined) return new AppError("wire_invalid", `node ${nodeId} sent no result`);
+  const { code, message, meta } = error;
+  return new AppError(isErrorCode(code) ? code : "internal", message, { meta });
+}
+
+/** Continues the sender's trace. */
+function inTrace<T>(
+  tracer: Tracer | undefined,
+  parent: string | undefined,
+  work: () => Promise<T>,
+): Promise<T> {
+  if (tracer === undefined) return work();
+  const context = tracer.begin(parent);
+  const span = { name: "scheduled start", startMs: tracer.now() };
+  return tracer.within(context, work).finally(() => tracer.record(context, span));
+}
+
+function serve({ transport, starts, tracer }: SchedulerRpcDeps): void {
+  const running = new Map<string, AbortController>();
+  serveRpc(transport, schedulerProtocol, {
+    load: ({ template_id }) => starts.load(template_id),
+    cancel({ start_id }) {
+      running.get(start_id)?.abort(new AppError("job_cancelled", "the start was cancelled"));
+      return {};
+    },
+  });
+  serveRpc(transport, startProtocol, {
+    async sandbox({ start_id, request, context, with_tokens = false, monitored = false }) {
+      const abort = new AbortController();
+      running.set(start_id, abort);
+      const own = { ...toContext(context), signal: abort.signal };
+      const options = { withTokens: with_tokens, isMonitored: monitored };
+      try {
+        const start = () => starts.start(request, own, options);
+        return { sandbox: await inTrace(tracer, context.traceparent, start) };
+      } catch (error) {
+        return { error: encodeError(error) };
+      } finally {
+        running.delete(start_id);
+      }
+    },
+  });
+}
+
+export function createSchedulerRpc(deps: SchedulerRpcDeps): SchedulerRpc {
+  const { members, starts, random, tracer } = deps;
+  serve(deps);
+  const client = createRpcClient(deps, schedulerProtocol);
+  const startClient = createRpcClient(deps, startProtocol);
+
+  const encodeContext = ({ requestId, actor, caller }: CallContext) => ({
+    request_id: requestId,
+    actor,
+    caller,
+    traceparent: tracer?.current(),
+  });
+
+  /** Does not wait for the time limit when the node dies. */
+  const whileUp = async <T>(nodeId: string, what: string, call: (s: AbortSignal) => Promise<T>) => {
+    const lost = new AbortController();
+    const stopWatch = deps.onNodeLost(nodeId, () => lost.abort(new AppError("peer_unreachable")));
+    try {
+      return await call(lost.signal);
+    } catch (cause) {
+      if (!isAppError(cause, "peer_unreachable")) throw cause;
+      // Not peer_unreachable, after which another node would be tried.
+      throw new AppError("wire_invalid", `node ${nodeId} did not respond, but may have ${what}`, {
+        cause,
+      });
+    } finally {
+      stopWatch();
+    }
+  };
+
+  const startThere: StartOnNode = async (nodeId, request, context, options) => {
+    const start_id = random.uuid();
+    const cancel = () => void client.call(nodeId, "cancel", { start_id }).catch(() => undefined);
+    context.signal?.addEventListener("abort", cancel, { once: true });
+    const body = {
+      start_id,
+      request,
+      context: encodeContext(context),
+      with_tokens: options.withTokens,
+      monitored: options.isMonitored,
+    };
+    const { sandbox, error } = await whileUp(nodeId, "started the sandbox", (signal) =>
+      startClient.call(nodeId, "sandbox", body, { signal }),
+    ).finally(() => context.signal?.removeEventListener("abort", cancel));
+    if (sandbox === undefined) throw decodeError(nodeId, error);
+    return sandbox;
+  };
+
+  return {
+    load: (nodeId, template_id) =>
+      nodeId === members.self
+        ? starts.load(template_id)
+        : client.call(nodeId, "load", { template_id }),
+    start: (nodeId, ...input) =>
+      nodeId === members.self ? starts.start(...input) : startThere(nodeId, ...input),
+  };
+}

@@ -1,0 +1,233 @@
+/**
+ * Starts a sandbox on a node that can take it. Every start comes here, whatever its dialect. It
+ * reads only this node's catalog and asks single members, so it needs no quorum.
+ */
+import {
+  ANY_NODE,
+  AppError,
+  assertNetwork,
+  assertNoProblems,
+  fitsNode,
+  hasMemory,
+  isAppError,
+  labelProblems,
+  leastLoaded,
+  placementError,
+  sampleNodes,
+  type CallContext,
+  type Candidate,
+  type DriverCapability,
+  type ErrorCode,
+  type Log,
+  type PlacementNeeds,
+  type Random,
+  type RunSandboxRequest,
+  type SandboxInfo,
+  type StartOptions,
+} from "../../../domain/index.ts";
+import type { Candidates } from "./candidates.ts";
+import { noMemoryError, type Loads } from "./loads.ts";
+import type { StartOnNode } from "./scheduler-rpc.ts";
+
+export interface SchedulerDeps {
+  readonly nodeId: string;
+  readonly candidates: Candidates;
+  readonly loads: Loads;
+  readonly startOn: StartOnNode;
+  /** Starts a sandbox on a member of an earlier release. */
+  readonly startOnLegacy: StartOnNode;
+  /**
+   * Returns the id of a template or snapshot that the caller may run.
+   * @throws AppError template_not_found, forbidden
+   */
+  readonly findTemplate: (idOrName: string, context: CallContext) => string;
+  /** @throws AppError template_has_no_ready_replica, template_stale_needs_redo, snapshot_deleting */
+  readonly assertUsable: (templateId: string) => void;
+  /** Returns this node for a volume that no node has. */
+  readonly findVolumeNode: (name: string, context: CallContext) => Promise<string>;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+/** A checked request, with the id of its template and without the fields that choose the node. */
+export interface StartPlan {
+  readonly request: RunSandboxRequest;
+  readonly needs: PlacementNeeds;
+  readonly prefersThisNode: boolean;
+}
+
+/** Errors of a node that has started nothing, after which another node may succeed. */
+const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  "no_capacity",
+  "template_has_no_ready_replica",
+  "template_stale_needs_redo",
+  "driver_unavailable",
+  "driver_unsupported",
+  "guest_assets_missing",
+  "disk_space_low",
+  "storage_not_writable",
+  "catalog_degraded",
+  "catalog_unavailable",
+  "daemon_draining",
+  "too_many_requests",
+  "peer_unreachable",
+]);
+/** Errors of a start that was undone. The cause may be the node or the template. */
+const FAILURES: ReadonlySet<ErrorCode> = new Set<ErrorCode>(["restore_failed", "driver_failed"]);
+/** A broken template must not be tried on every node. */
+const MAX_FAILURES = 3;
+
+/** Nodes that are compared. */
+const CHOICES = 2;
+/** When none of them has memory, the cluster is nearly full, and the next sample is larger. */
+const SAMPLE_GROWTH = 4;
+
+const hasCode = (error: unknown, codes: ReadonlySet<ErrorCode>): error is AppError =>
+  isAppError(error) && codes.has(error.code);
+
+function neededCapabilities(request: RunSandboxRequest, options: StartOptions): DriverCapability[] {
+  return [
+    ...(options.capabilities ?? []),
+    ...(request.on_timeout === "pause" ? (["pause"] as const) : []),
+    ...((request.volumes?.length ?? 0) > 0 ? (["volumes"] as const) : []),
+  ];
+}
+
+export class Scheduler {
+  readonly #deps: SchedulerDeps;
+
+  constructor(deps: SchedulerDeps) {
+    this.#deps = deps;
+  }
+
+  /** @throws AppError invalid_request, volume_elsewhere, and as `findTemplate` */
+  async plan(
+    { node, node_labels = {}, ...request }: RunSandboxRequest,
+    context: CallContext,
+    options: StartOptions,
+  ): Promise<StartPlan> {
+    const { nodeId: self, findTemplate, refuseWhenDraining } = this.#deps;
+    refuseWhenDraining();
+    assertNoProblems(labelProblems(request.labels));
+    if (request.network !== undefined) assertNetwork(request.network, "/network");
+    const template_id = findTemplate(request.template_id, context);
+    const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
+    const nodeId = await this.#nodeWithVolumes(request, named, context);
+    return {
+      request: { ...request, template_id },
+      needs: {
+        capabilities: neededCapabilities(request, options),
+        labels: node_labels,
+        nodeId,
+        needsThisRelease: context.caller?.project !== undefined,
+      },
+      prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
+    };
+  }
+
+  /** @throws AppError as `SandboxService.run` */
+  async start(plan: StartPlan, context: CallContext, options: StartOptions): Promise<SandboxInfo> {
+    const { candidates, nodeId: self, log } = this.#deps;
+    const { request, needs } = plan;
+    const refusals = new Map<string, AppError>();
+    if (plan.prefersThisNode && this.#mayTryHere(plan, options)) {
+      try {
+        return await this.#send({ nodeId: self, isLegacy: false }, request, context, options);
+      } catch (error) {
+        const isOnlyChoice = needs.nodeId !== undefined || candidates.nodeIds().length === 1;
+        if (isOnlyChoice || !hasCode(error, REFUSALS)) throw error;
+        refusals.set(self, error);
+      }
+    }
+    for (let failures = 0; ;) {
+      const started = await this.#sendToBest(plan, refusals, (node) =>
+        this.#send(node, request, context, options).catch((error: unknown) => {
+          const isFailure = hasCode(error, FAILURES) && ++failures < MAX_FAILURES;
+          if (!isAppError(error) || !(isFailure || REFUSALS.has(error.code))) throw error;
+          log.info("a node did not start a sandbox", { node_id: node.nodeId, code: error.code });
+          refusals.set(node.nodeId, error);
+          candidates.avoid(node.nodeId);
+          return undefined;
+        }),
+      );
+      if (started !== undefined) return started;
+    }
+  }
+
+  /** The node's own checks are more recent than its facts, and their errors say more. */
+  #mayTryHere({ request, needs }: StartPlan, { capabilities = [] }: StartOptions): boolean {
+    const { candidates, nodeId } = this.#deps;
+    if (capabilities.length === 0 && Object.keys(needs.labels).length === 0) return true;
+    const self = candidates.describe(nodeId, request.template_id);
+    return self !== undefined && fitsNode(self, needs);
+  }
+
+  /**
+   * Chooses among the nodes that have not refused, and adds those that are full or silent.
+   * @throws AppError when no node is left
+   */
+  async #sendToBest<T>(
+    { request: { template_id }, needs }: StartPlan,
+    refusals: Map<string, AppError>,
+    send: (node: Candidate) => Promise<T>,
+  ): Promise<T> {
+    const { candidates, loads, random, nodeId: self } = this.#deps;
+    const describe = (nodeId: string) =>
+      refusals.has(nodeId) ? undefined : candidates.describe(nodeId, template_id);
+    for (let count = CHOICES; ; count *= SAMPLE_GROWTH) {
+      const sample = sampleNodes({ nodeIds: candidates.nodeIds(), describe, needs, count, random });
+      const [first] = sample;
+      if (first === undefined) {
+        if (needs.nodeId === undefined) this.#deps.assertUsable(template_id);
+        throw placementError(template_id, candidates.all(template_id), needs, refusals);
+      }
+      // Members of earlier releases report no load.
+      if (first.isLegacy || (sample.length === 1 && first.nodeId === self)) return send(first);
+      const nodeIds = sample.map(({ nodeId }) => nodeId);
+      const reports = await loads.collect(nodeIds, template_id);
+      const current = reports.current();
+      for (const [nodeId, error] of reports.errors) refusals.set(nodeId, error);
+      for (const [nodeId, load] of current) {
+        if (!hasMemory(load)) refusals.set(nodeId, noMemoryError(nodeId, load));
+      }
+      const best = leastLoaded(current);
+      const chosen = sample.find(({ nodeId }) => nodeId === best);
+      if (chosen !== undefined) return send(chosen);
+    }
+  }
+
+  async #send(
+    { nodeId, isLegacy }: Pick<Candidate, "nodeId" | "isLegacy">,
+    request: RunSandboxRequest,
+    context: CallContext,
+    options: StartOptions,
+  ): Promise<SandboxInfo> {
+    const { loads, startOn, startOnLegacy } = this.#deps;
+    context.signal?.throwIfAborted();
+    loads.noteStart(nodeId);
+    return (isLegacy ? startOnLegacy : startOn)(nodeId, request, context, options);
+  }
+
+  /**
+   * Returns the node of the request's volumes, or else the named node.
+   * @throws AppError volume_elsewhere
+   */
+  async #nodeWithVolumes(
+    { volumes = [] }: RunSandboxRequest,
+    named: string | undefined,
+    context: CallContext,
+  ): Promise<string | undefined> {
+    let wanted = named;
+    for (const { name } of volumes) {
+      const node_id = await this.#deps.findVolumeNode(name, context);
+      wanted ??= node_id;
+      if (node_id === wanted) continue;
+      const why = named === undefined ? `${volumes[0]?.name} is on` : "the request names";
+      const text = `the volume ${name} is on node ${node_id}, but ${why} node ${wanted}`;
+      throw new AppError("volume_elsewhere", text, { meta: { node_id } });
+    }
+    return wanted;
+  }
+}

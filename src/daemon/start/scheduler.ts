@@ -1,0 +1,97 @@
+/** The part of the composition root that puts the scheduler in front of this node's sandboxes. */
+import {
+  assertMayRun,
+  isAppError,
+  type SandboxService,
+  type TemplateService,
+} from "../../domain/index.ts";
+import type { LocalSandboxService } from "../control/sandboxes/sandbox-service.ts";
+import { traceSandboxes, type AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
+import { Candidates } from "../control/scheduler/candidates.ts";
+import { Loads } from "../control/scheduler/loads.ts";
+import { LocalStarts, type HostLoad } from "../control/scheduler/local-starts.ts";
+import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
+import { Scheduler } from "../control/scheduler/start.ts";
+import { templateNames } from "../control/templates/template-names.ts";
+import { createLegacyStart } from "../http/forward/legacy-start.ts";
+import type { DaemonDeps } from "./deps.ts";
+import { connectToMember } from "./relay.ts";
+import type { Runtime } from "./runtime.ts";
+import type { State } from "./state.ts";
+
+interface SchedulingDeps {
+  readonly local: LocalSandboxService;
+  readonly templates: Pick<TemplateService, "get" | "resolve">;
+  readonly host: HostLoad;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
+}
+
+export interface Scheduling {
+  readonly sandboxes: SandboxService;
+  readonly awaitResponse: AwaitResponse | undefined;
+}
+
+export function createScheduling(
+  { clock, random, log, tracer }: DaemonDeps,
+  { catalog, cluster, nodes }: State,
+  runtime: Runtime,
+  { local: untraced, templates, host, refuseWhenDraining }: SchedulingDeps,
+): Scheduling {
+  const { members, transport, liveness } = cluster;
+  const nodeId = nodes.self;
+  const { service: local, awaitResponse } = traceSandboxes(tracer, untraced, runtime.sandboxes);
+  const starts = new LocalStarts({
+    nodeId,
+    local,
+    sandboxes: runtime.sandboxes,
+    memory: runtime.memory,
+    host,
+    isDrained: () => members.isDrained(nodeId),
+  });
+  const rpc = createSchedulerRpc({
+    transport,
+    members,
+    starts,
+    random,
+    tracer,
+    onNodeLost: (wanted, listener) =>
+      nodes.onChange((changed) => {
+        if (!members.has(wanted) || (changed === wanted && !liveness.isUp(wanted))) listener();
+      }),
+  });
+  const candidates = new Candidates({ catalog, members, liveness, clock });
+  const connect = (to: string) => connectToMember(cluster, to);
+  const scheduler = new Scheduler({
+    nodeId,
+    candidates,
+    loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
+    startOn: rpc.start,
+    startOnLegacy: createLegacyStart({ connect }, nodeId, tracer),
+    findTemplate(idOrName, { caller }) {
+      const { template_id } = templates.get(idOrName);
+      assertMayRun(caller, () => templateNames(catalog, template_id));
+      return template_id;
+    },
+    assertUsable(template_id) {
+      try {
+        templates.resolve({ template_id });
+      } catch (error) {
+        // The scheduler's own error names the drained nodes.
+        if (!isAppError(error, "no_capacity")) throw error;
+      }
+    },
+    findVolumeNode: async (name) => (await runtime.volumeService.findNode(name)) ?? nodeId,
+    refuseWhenDraining,
+    random,
+    log: log.child({ module: "scheduler" }),
+  });
+  const sandboxes: SandboxService = {
+    ...local,
+    run: async (request, context, options = {}) =>
+      scheduler.start(await scheduler.plan(request, context, options), context, options),
+    fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
+    onMonitoredStart: (listener) => starts.onMonitoredStart(listener),
+  };
+  return { sandboxes, awaitResponse };
+}

@@ -1,0 +1,229 @@
+/**
+ * Chooses the node for a new sandbox, in two steps: `sampleNodes` draws a few random nodes that fit,
+ * and `leastLoaded` picks one of them. Every node schedules by itself. If all of them took the best
+ * node of the cluster, they would overrun it before any of them noticed.
+ */
+import { z } from "zod";
+import type { Random } from "../base/effects.ts";
+import { AppError, type ErrorCode } from "../base/errors.ts";
+import {
+  capabilityAction,
+  type DriverCapabilities,
+  type DriverCapability,
+} from "../guest/capabilities.ts";
+
+type Labels = Readonly<Record<string, string>>;
+
+/** What the scheduling node knows about a member without asking it. */
+export interface Candidate {
+  readonly nodeId: string;
+  readonly isHealthy: boolean;
+  readonly isDrained: boolean;
+  readonly labels: Labels;
+  readonly capabilities: DriverCapabilities;
+  /** Its replica of the sandbox's template or snapshot. */
+  readonly replica: "ready" | "stale" | "none";
+  /** It runs a release that has no scheduler and knows no projects. */
+  readonly isLegacy: boolean;
+  /** It may be able to start the sandbox, but has refused one lately or is short of disk space. */
+  readonly isTroubled: boolean;
+}
+
+export interface PlacementNeeds {
+  readonly capabilities: readonly DriverCapability[];
+  /** Labels that the node must have, with these values. */
+  readonly labels: Labels;
+  /** The node that the request names, or that has its volumes. */
+  readonly nodeId?: string | undefined;
+  /** Members of an earlier release would drop a part of the request. */
+  readonly needsThisRelease: boolean;
+}
+
+interface Filter {
+  readonly passes: (node: Candidate, needs: PlacementNeeds) => boolean;
+  readonly code: ErrorCode;
+  /** Follows the node's id. */
+  readonly reason: (node: Candidate, needs: PlacementNeeds) => string;
+}
+
+const missingLabels = ({ labels }: Candidate, needs: PlacementNeeds): string[] =>
+  Object.entries(needs.labels)
+    .filter(([key, value]) => !Object.hasOwn(labels, key) || labels[key] !== value)
+    .map(([key, value]) => `${key}=${value}`);
+
+const missingCapability = (node: Candidate, needs: PlacementNeeds) =>
+  needs.capabilities.find((name) => !node.capabilities[name]);
+
+/** Lasting obstacles come first, so the node that fails last says whether a retry can help. */
+const FILTERS: readonly Filter[] = [
+  {
+    passes: (node, needs) => missingLabels(node, needs).length === 0,
+    code: "node_not_found",
+    reason: (node, needs) => `lacks the label ${missingLabels(node, needs).join(" and ")}`,
+  },
+  {
+    passes: (node, needs) => missingCapability(node, needs) === undefined,
+    code: "driver_unsupported",
+    reason: (node, needs) =>
+      `has a driver that cannot ${capabilityAction(missingCapability(node, needs) ?? "runsGuests")}`,
+  },
+  {
+    passes: ({ replica }) => replica !== "none",
+    code: "template_has_no_ready_replica",
+    reason: () => "has no ready replica",
+  },
+  {
+    passes: ({ replica }) => replica !== "stale",
+    code: "template_stale_needs_redo",
+    reason: () => "has a stale replica that needs a redo",
+  },
+  {
+    passes: (node, needs) => !node.isLegacy || !needs.needsThisRelease,
+    code: "upgrade_incomplete",
+    reason: () => "runs an earlier release",
+  },
+  { passes: ({ isHealthy }) => isHealthy, code: "peer_unreachable", reason: () => "is down" },
+  { passes: ({ isDrained }) => !isDrained, code: "no_capacity", reason: () => "is drained" },
+];
+
+const isWanted = (node: Candidate, { nodeId }: PlacementNeeds): boolean =>
+  nodeId === undefined || nodeId === node.nodeId;
+
+export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
+  isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
+
+/** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
+const tier = ({ isLegacy, isTroubled }: Candidate): number => (isLegacy ? 2 : isTroubled ? 1 : 0);
+
+/** Bytes of randomness that are fetched at once: a call for each draw would dominate the time. */
+const RANDOM_BYTES = 256;
+
+/** Returns a function that draws a whole number below its argument. */
+function createDraw(random: Pick<Random, "bytes">): (limit: number) => number {
+  let bytes: Uint8Array = new Uint8Array(0);
+  let at = 0;
+  return (limit) => {
+    if (at >= bytes.length) [bytes, at] = [random.bytes(RANDOM_BYTES), 0];
+    let value = 0;
+    for (const end = at + 4; at < end; at++) value = value * 256 + (bytes[at] ?? 0);
+    return value % limit;
+  };
+}
+
+export interface SampleInput {
+  readonly nodeIds: readonly string[];
+  /** Undefined for a node that is out of the question. Called only for the nodes that are drawn. */
+  readonly describe: (nodeId: string) => Candidate | undefined;
+  readonly needs: PlacementNeeds;
+  readonly count: number;
+  readonly random: Pick<Random, "bytes">;
+}
+
+/** Draws up to `count` different nodes that fit, all of the lowest tier that has any. */
+export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleInput): Candidate[] {
+  const left = needs.nodeId === undefined ? [...nodeIds] : [needs.nodeId];
+  const draw = createDraw(random);
+  let sample: Candidate[] = [];
+  let bestTier = Infinity;
+  while (left.length > 0 && (bestTier > 0 || sample.length < count)) {
+    const at = left.length === 1 ? 0 : draw(left.length);
+    const node = describe(left[at] ?? "");
+    left[at] = left.at(-1) ?? "";
+    left.pop();
+    if (node === undefined || !fitsNode(node, needs) || tier(node) > bestTier) continue;
+    if (tier(node) < bestTier) [sample, bestTier] = [[], tier(node)];
+    if (sample.length < count) sample.push(node);
+  }
+  return sample;
+}
+
+const amount = z.number().nonnegative();
+
+/** What a node reports just before it may be chosen. */
+export const nodeLoadSchema = z.object({
+  cpu_count: z.number().positive(),
+  /** The host's load average of the last minute. */
+  busy_cpus: amount,
+  /** Virtual processors of its running sandboxes. */
+  vcpus: amount,
+  /** Starts under way. */
+  starting: amount,
+  memory_bytes: amount,
+  /** Memory that sandboxes can still get. */
+  free_bytes: amount,
+  /** Memory that a sandbox of the template is expected to take. */
+  needed_bytes: amount,
+});
+export type NodeLoad = z.infer<typeof nodeLoadSchema>;
+
+/** Adds starts that were sent to the node after it had reported. */
+export const withStarts = (load: NodeLoad, count: number): NodeLoad => ({
+  ...load,
+  starting: load.starting + count,
+  free_bytes: Math.max(0, load.free_bytes - count * load.needed_bytes),
+});
+
+export const hasMemory = (load: NodeLoad): boolean => load.free_bytes >= load.needed_bytes;
+
+/** A start keeps a processor busy, which most running sandboxes don't. */
+const START_WEIGHT = 2;
+
+/**
+ * Work for each processor, divided by the share of memory that is free. Of two equal hosts, the one
+ * with half the free memory gets half the work.
+ */
+function cost(load: NodeLoad): number {
+  const work = load.vcpus + load.busy_cpus + (load.starting + 1) * START_WEIGHT;
+  return work / load.cpu_count / Math.min(1, load.free_bytes / load.memory_bytes);
+}
+
+/** Picks the node with the lowest cost among those that have the memory. The first wins a tie. */
+export function leastLoaded(loads: ReadonlyMap<string, NodeLoad>): string | undefined {
+  let best: { nodeId: string; cost: number } | undefined;
+  for (const [nodeId, load] of loads) {
+    if (!hasMemory(load)) continue;
+    if (best === undefined || cost(load) < best.cost) best = { nodeId, cost: cost(load) };
+  }
+  return best?.nodeId;
+}
+
+/** Nodes that an error names. */
+const MAX_NAMED = 5;
+
+/**
+ * Explains why no node has started the sandbox. The code is that of the node that came closest.
+ * @param refusals the errors of nodes that were tried
+ */
+export function placementError(
+  templateId: string,
+  nodes: readonly Candidate[],
+  needs: PlacementNeeds,
+  refusals: ReadonlyMap<string, AppError>,
+): AppError {
+  const obstacles = nodes
+    .filter((node) => isWanted(node, needs))
+    .map((node) => {
+      const at = FILTERS.findIndex(({ passes }) => !passes(node, needs));
+      const filter = FILTERS[at];
+      const refusal = refusals.get(node.nodeId);
+      if (filter !== undefined) {
+        const text = `node ${node.nodeId} ${filter.reason(node, needs)}`;
+        return { rank: at, error: new AppError(filter.code, text), text };
+      }
+      const error = refusal ?? new AppError("no_capacity", `node ${node.nodeId} was not ready`);
+      const isNamed = error.message.includes(node.nodeId);
+      const text = isNamed ? error.message : `node ${node.nodeId}: ${error.message}`;
+      // A full node makes room by itself, so clients should retry whatever is wrong with the others.
+      return { rank: FILTERS.length + (error.code === "no_capacity" ? 1 : 0), error, text };
+    })
+    .sort((a, b) => b.rank - a.rank);
+  const [closest] = obstacles;
+  if (closest === undefined) {
+    return new AppError("node_not_found", `node ${JSON.stringify(needs.nodeId ?? "")} not found`);
+  }
+  if (obstacles.length === 1 && closest.rank >= FILTERS.length) return closest.error;
+  const texts = obstacles.slice(0, MAX_NAMED).map(({ text }) => text);
+  const more = obstacles.length > MAX_NAMED ? `; and ${obstacles.length - MAX_NAMED} more` : "";
+  const message = `cannot start a sandbox of ${templateId}: ${texts.join("; ")}${more}`;
+  return new AppError(closest.error.code, message, { meta: closest.error.meta });
+}
