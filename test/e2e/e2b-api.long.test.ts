@@ -199,7 +199,7 @@ describe("a sandbox", () => {
   });
 
   it("becomes a snapshot, which is found, started at any node, and deleted by its name", async () => {
-    const { sandboxID } = await create(0);
+    const { sandboxID, clientID } = await create(0);
     const id = String(sandboxID);
     const made = await send(1, `POST /sandboxes/${id}/snapshots`, { name: "team/saved:v1" });
     expect(made).toMatchObject({
@@ -215,9 +215,9 @@ describe("a sandbox", () => {
     const token = encodeURIComponent(page.headers.get("x-next-token") ?? "");
     const rest = await send(1, `GET /snapshots?sandboxID=${id}&limit=1&nextToken=${token}`);
     expect([rest.body, rest.headers.get("x-next-token")]).toEqual([[made.body], null]);
-    // Only node 0 has the snapshot.
-    const started = await create(1, { templateID: "saved:v1" });
-    expect(started["clientID"]).toBe("pair-0");
+    // Only the sandbox's node has the snapshot.
+    const started = await create(clientID === "pair-0" ? 1 : 0, { templateID: "saved:v1" });
+    expect(started["clientID"]).toBe(clientID);
     await kill(started["sandboxID"]);
     await kill(id);
     const remove = (text: string) => send(1, `DELETE /templates/${encodeURIComponent(text)}`);
@@ -354,10 +354,16 @@ describe("a sandbox starts", () => {
 });
 
 it("a sandbox whose node is away is not called gone", async () => {
+  const elsewhere: unknown[] = [];
   const { sandboxID } = await waitFor("the pair", async () => {
     const { status, body } = await send(1, "POST /v2/sandboxes", { templateID: "web" });
-    return status === 201 && (body as Row)["clientID"] === "pair-1" ? (body as Row) : undefined;
+    if (status !== 201) return undefined;
+    if ((body as Row)["clientID"] === "pair-1") return body as Row;
+    // It stays for now, so that the other node has the higher load.
+    elsewhere.push((body as Row)["sandboxID"]);
+    return undefined;
   });
+  for (const other of elsewhere) await kill(other);
   const id = String(sandboxID);
   await pair.node(1).kill();
   const away = await send(0, `GET /sandboxes/${id}`);

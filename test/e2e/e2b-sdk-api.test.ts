@@ -48,8 +48,21 @@ function sdkEnvironment(mode: Mode): Record<string, string> {
 const sdk = (mode: Mode, body: string): Promise<unknown> =>
   evaluateSdk(`const { Sandbox } = sdk; ${body}`, { env: sdkEnvironment(mode) });
 
-const create = async (mode: Mode): Promise<string> =>
-  String(await sdk(mode, `return (await Sandbox.create("web", { timeoutMs: 600_000 })).sandboxId`));
+/** Starts sandboxes until the scheduler puts one on the mode's node. */
+async function create(mode: Mode): Promise<string> {
+  const code = `return (await Sandbox.create("web", { timeoutMs: 600_000 })).sandboxId`;
+  const node = pair.node(MODES[mode]);
+  const elsewhere: string[] = [];
+  for (;;) {
+    const id = String(await sdk(mode, code));
+    if ((await node.get(`/v1/sandboxes/${id}`))["node_id"] === `pair-${MODES[mode]}`) {
+      for (const other of elsewhere) await node.request("DELETE", `/v1/sandboxes/${other}`);
+      return id;
+    }
+    // It stays for now, so that its node has the higher load.
+    elsewhere.push(id);
+  }
+}
 
 describe.each<Mode>(["address", ...longCases(["domain"])])("by %s", (mode) => {
   const other = mode === "address" ? "domain" : "address";
