@@ -1,4 +1,5 @@
 /** The lifecycle of a real sandbox, by the command line and over restarts of its daemon. */
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
@@ -29,6 +30,7 @@ const cli = async (...args: string[]) => {
   return done.stdout;
 };
 const get = (id: string, query = "") => daemon.get(`/v1/sandboxes/${id}${query}`);
+const isNotPool = (name: string) => name !== ".waiting";
 const until = (id: string, status: string) =>
   waitFor(`${id} to be ${status}`, async () => (await get(id))["status"] === status);
 
@@ -68,6 +70,38 @@ describe("a sandbox that pauses when its time is over", () => {
     expect(use!["cpu_used_pct"]).toBeGreaterThanOrEqual(0);
     expect(await cli("stats")).toMatch(/^one +[\d.]+ % +/m);
     await cli("delete", "nap");
+  });
+});
+
+describe("a sandbox whose VM ended while no daemon ran", () => {
+  it("gives its files to cp, and start boots it from its disk", async () => {
+    await cli("run", template_id, "--id", "kept", "--name", "work", "--timeout", "1h");
+    const write = "mkdir /work && echo result > /work/file && busybox sync";
+    await cli("exec", "work", "--", "sh", "-c", `${write} && echo before > /proc/1/fd/1`);
+    await waitFor("its log", async () => (await cli("logs", "work")).includes("before"));
+    const before = await get("kept");
+    await daemon.kill();
+    process.kill(Number(before["pid"]), "SIGKILL");
+    await daemon.start();
+    await until("kept", "STOPPED");
+
+    const local = join(daemon.dataDir, "copied");
+    await cli("cp", "work:/work", local);
+    expect(readFileSync(join(local, "file"), "utf8")).toBe("result\n");
+    const removal = await daemon.request("DELETE", "/v1/sandboxes/work/files?path=/work");
+    expect(removal).toMatchObject({ status: 409, body: { code: "wrong_status" } });
+
+    expect(await cli("start", "work")).toBe("sandbox started: work\n");
+    const after = await get("kept");
+    expect(after).toMatchObject({ status: "RUNNING", name: "work", timeout_s: 3_600 });
+    expect(after).not.toHaveProperty("end");
+    await fetchSandbox(after, "/health");
+    const shown = "cat /work/file /proc/sys/kernel/hostname; echo after > /proc/1/fd/1";
+    expect(await cli("exec", "work", "--", "sh", "-c", shown)).toBe("result\nkept\n");
+    await waitFor("both logs", async () => /before\n[^]*after\n/.test(await cli("logs", "work")));
+    expect((await daemon.request("POST", "/v1/sandboxes/work/start")).status).toBe(409);
+    await cli("delete", "work");
+    expect(readdirSync(join(daemon.dataDir, "sandboxes")).filter(isNotPool)).toEqual([]);
   });
 });
 

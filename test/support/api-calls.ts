@@ -168,6 +168,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes/{id}/fork", 201, { path: box, body: { count: 1 } }),
   post("/v1/sandboxes/{id}/pause", 200, { path: box }),
   post("/v1/sandboxes/{id}/resume", 201, { path: box }),
+  post("/v1/sandboxes/{id}/start", 409, { path: box }),
 
   post("/v1/sandboxes/{id}/snapshots", 201, {
     path: box,

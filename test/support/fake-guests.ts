@@ -79,6 +79,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     tokens: async () => ({ envd: "an envd token", traffic: "a traffic token" }),
     findSigner: () => undefined,
     access: async () => access as GuestAccess,
+    readAccess: async () => access as GuestAccess,
     start: unsupported,
     process: unsupported,
     log: async () => ({ position: 0, bytes: Buffer.from(log) }),

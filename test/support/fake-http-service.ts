@@ -645,6 +645,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("resumeSandbox", { id, ...request }, context);
         return { sandbox: services.sandboxes.get(id), resumed: true };
       },
+      async start(id, request, context) {
+        enter("startSandbox", { id, ...request }, context);
+        return services.sandboxes.get(id);
+      },
       async fork(id, request, context) {
         enter("forkSandbox", { id, ...request }, context);
         return [{ sandbox: { ...services.sandboxes.get(id), sandbox_id: "sb-copy" } }];

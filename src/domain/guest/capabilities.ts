@@ -12,6 +12,8 @@ const ACTIONS = {
   rollback: "roll sandboxes back",
   /** `pause` and `resume` */
   pause: "pause sandboxes",
+  /** `restart` and `stoppedFiles` */
+  restart: "start or read stopped sandboxes",
   fork: "fork sandboxes",
   /** `snapshotSandbox`, `flattenSnapshot` and `exportSnapshot` */
   commit: "commit sandboxes",

@@ -221,6 +221,11 @@ export interface GuestAccess {
   write(path: string, content: AsyncIterable<Uint8Array>, options: { user: string }): Promise<void>;
 }
 
+/** The part of `GuestAccess` that only reads files, which a stopped sandbox allows as well. */
+export interface GuestFiles extends Pick<GuestAccess, "stat" | "read" | "pack"> {
+  readonly folders: Pick<GuestFolders, "list">;
+}
+
 /** A part of a sandbox's log. `position` counts the bytes since its command began. */
 export interface LogPart {
   readonly position: number;

@@ -5,7 +5,7 @@
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
-import type { GuestAccess, LogPart } from "./guest-access.ts";
+import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
 import type { DriverUse } from "./sandbox-stats.ts";
 
@@ -239,6 +239,27 @@ export interface RuntimeDriver {
     input: { sandboxId: string; guest: GuestSpec },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSandbox>;
+  /**
+   * Boots a sandbox that has ended from its disk, with its host ports if they are free. Resolves
+   * when its command is ready and it has its volumes. Only drivers with `restart` have this.
+   * @param input.isIdle leaves out the sandbox's command
+   * @throws AppError sandbox_not_found when it has not ended; sandbox_unavailable when its disk
+   *   cannot be used; restore_failed, and it stays stopped with its disk
+   */
+  restart?(
+    input: {
+      sandboxId: string;
+      guest: GuestSpec;
+      volumes?: readonly DriverVolume[];
+      isIdle?: boolean;
+    },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSandbox>;
+  /**
+   * Reads the disk of a sandbox that has ended, without changing it or mounting it on the host. The
+   * methods also throw as `restart` does. Only drivers with `restart` have this.
+   */
+  stoppedFiles?(sandboxId: string): GuestFiles;
   /**
    * Starts copies of a running sandbox, which is suspended for a moment. Each begins with its
    * memory and disk, and gets its own names, randomness and time, like a restored one.

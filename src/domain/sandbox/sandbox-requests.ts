@@ -14,6 +14,15 @@ export const resumeSandboxSchema = z.strictObject({
 });
 export type ResumeSandboxRequest = z.infer<typeof resumeSandboxSchema>;
 
+export const startSandboxSchema = z.strictObject({
+  timeout_s: sandboxTimeoutS
+    .min(1)
+    .optional()
+    .describe("seconds from now; default: the timeout that it was first started with"),
+  idle: z.boolean().optional().describe("leaves out the sandbox's own command and its probe"),
+});
+export type StartSandboxRequest = z.infer<typeof startSandboxSchema>;
+
 export interface ResumedSandbox {
   readonly sandbox: z.infer<typeof sandboxSchema>;
   /** False when it was running already. */

@@ -15,7 +15,7 @@ export const sandboxMachine = defineMachine("sandbox", {
   STARTING: { run: "RUNNING", delete: "DELETED" },
   RUNNING: { pause: "PAUSED", end: "STOPPED", delete: "DELETED" },
   PAUSED: { resume: "RUNNING", delete: "DELETED" },
-  STOPPED: { delete: "DELETED" },
+  STOPPED: { start: "RUNNING", delete: "DELETED" },
   DELETED: {},
 });
 

@@ -10,6 +10,7 @@ import type {
   ResumedSandbox,
   ResumeSandboxRequest,
   RunSandboxRequest,
+  StartSandboxRequest,
 } from "../sandbox/sandbox-requests.ts";
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
@@ -62,6 +63,12 @@ export interface SandboxService {
    *   driver_unsupported
    */
   resume(id: string, request: ResumeSandboxRequest, context: CallContext): Promise<ResumedSandbox>;
+  /**
+   * Boots a stopped sandbox from its disk. After a failure it stays stopped, with its disk.
+   * @throws AppError sandbox_not_found, wrong_status, no_capacity, disk_space_low, volume_in_use,
+   *   volume_not_found, restore_failed, driver_unsupported
+   */
+  start(id: string, request: StartSandboxRequest, context: CallContext): Promise<SandboxInfo>;
   /**
    * Starts copies of a running sandbox on its node. Each copy can fail independently.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, snapshot_failed,

@@ -103,6 +103,7 @@ function sandboxEvents(before: EventData | undefined, now: EventData): WebhookEv
   if (before === undefined) {
     return type === "sandbox.resumed" ? ["sandbox.started"] : ["sandbox.started", type];
   }
+  if (before["status"] === "STOPPED" && type === "sandbox.resumed") return ["sandbox.started"];
   if (differ(before, now, "status")) return [type];
   return differ(before, now, "rolled_back_at") ? ["sandbox.rolled_back"] : [];
 }

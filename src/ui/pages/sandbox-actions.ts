@@ -1,5 +1,5 @@
 /**
- * The actions on a sandbox: stop, pause, resume, change its end, and copy it. Each is described
+ * The actions on a sandbox: stop, pause, resume, start, change its end, and copy it. Each is described
  * only here; its link, form, routes, role and notice follow from the entry.
  */
 import { AppError, MAX_FORKS } from "../../domain/index.ts";
@@ -114,6 +114,39 @@ const resume = defineAction({
   },
 });
 
+const idleField = html`<div class="field">
+  <label for="box-command">Its own command</label
+  ><select id="box-command" name="command">
+    <option value="run">Run it</option>
+    <option value="skip">Leave it out</option>
+  </select>
+</div>`;
+
+const start = defineAction({
+  name: "start",
+  role: "use",
+  link: linkWhile("STOPPED", "Start", "primary"),
+  notices: {
+    "sandbox-restarted": "The sandbox was booted from its disk, and runs again.",
+  },
+  text: (box) => ({
+    title: `Start ${sandboxName(box)} from its disk?`,
+    effects: [
+      "It boots with the files on its disk. What was only in its memory is gone.",
+      "Its timeout starts again.",
+    ],
+    verb: "Start",
+    command: commandLines.sandboxAction("start", box.sandbox_id),
+    fields: idleField,
+    ...needs(box, "STOPPED", "stopped"),
+  }),
+  run: async (call, form, id) => {
+    const body = JSON.stringify({ idle: form["command"] === "skip" });
+    await call({ method: "POST", path: "/start", body });
+    return { path: sandboxPath(id), notice: "sandbox-restarted" };
+  },
+});
+
 const countField = html`<div class="field">
   <label for="fork-count">Copies</label
   ><input
@@ -195,7 +228,14 @@ const timeout = defineAction({
 });
 
 /** In the order of their links. */
-export const SANDBOX_ACTIONS: readonly SandboxAction[] = [stop, pause, resume, timeout, fork];
+export const SANDBOX_ACTIONS: readonly SandboxAction[] = [
+  stop,
+  pause,
+  resume,
+  start,
+  timeout,
+  fork,
+];
 
 const NOTICES = new Map(SANDBOX_ACTIONS.flatMap(({ notices }) => Object.entries(notices)));
 

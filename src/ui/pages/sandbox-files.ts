@@ -50,7 +50,13 @@ const head = (id: string, path: string, title: string): Html =>
     </div>
   </div>`;
 
-const row = (id: string, folder: string, file: SandboxFile, now: number): Html => {
+const row = (
+  id: string,
+  folder: string,
+  file: SandboxFile,
+  now: number,
+  isStopped: boolean,
+): Html => {
   const path = within(folder, file.name);
   const isFolder = file.type === "folder";
   const href = isFolder ? filesPath(id, path) : filesPath(id, path, "/view");
@@ -74,7 +80,7 @@ const row = (id: string, folder: string, file: SandboxFile, now: number): Html =
               >Download<span class="vh"> ${file.name}</span></a
             >`
       }
-      ${confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
+      ${isStopped ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
     </td>
   </tr>`;
 };
@@ -108,11 +114,13 @@ export interface FolderModel {
   readonly id: string;
   readonly path: string;
   readonly files: readonly SandboxFile[];
+  /** The disk of a stopped sandbox can only be read. */
+  readonly isStopped: boolean;
 }
 
-export function folderPage({ page, id, path, files }: FolderModel): Html {
+export function folderPage({ page, id, path, files, isStopped }: FolderModel): Html {
   const up = parentPath(path);
-  const rows = files.slice(0, MAX_LISTED).map((file) => row(id, path, file, page.now));
+  const rows = files.slice(0, MAX_LISTED).map((file) => row(id, path, file, page.now, isStopped));
   return html`${head(id, path, "Files")}
     <form class="filter" method="get" action="${sandboxPath(id, "/files")}">
       <label for="filter" class="vh">Folder</label
@@ -130,7 +138,7 @@ export function folderPage({ page, id, path, files }: FolderModel): Html {
     </form>
     ${
       rows.length === 0
-        ? emptyState("This folder is empty", "Upload files to it below.")
+        ? emptyState("This folder is empty", isStopped ? "" : "Upload files to it below.")
         : html`<div class="files">${table("Files", HEADS, rows)}</div>`
     }
     ${
@@ -138,9 +146,13 @@ export function folderPage({ page, id, path, files }: FolderModel): Html {
         ? html`<p class="pager">The first ${MAX_LISTED} of ${files.length} are shown.</p>`
         : nothing
     }
-    <section>${uploadForm(page, id, path)}</section>
+    ${
+      isStopped
+        ? html`<p class="sub">The sandbox is stopped. Start it to change its files.</p>`
+        : html`<section>${uploadForm(page, id, path)}</section>`
+    }
     ${commandBox(commandLines.copyFrom(id, path), "Download")}
-    ${commandBox(commandLines.copyTo(id, path), "Upload")}`;
+    ${isStopped ? nothing : commandBox(commandLines.copyTo(id, path), "Upload")}`;
 }
 
 export interface FileModel {

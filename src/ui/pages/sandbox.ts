@@ -157,7 +157,7 @@ const log = ({ box, denial }: SandboxModel): Html => {
 };
 
 const files = ({ box, denial }: SandboxModel): Html =>
-  hasEnded(box)
+  box.status === "DELETED"
     ? nothing
     : html`<section>
         <h2>Files</h2>

@@ -6,7 +6,7 @@ import { cleanPath, parentPath, decodeText, within } from "../models/sandboxes.t
 import { filePage, filesPath, folderPage, type SandboxFile } from "../pages/sandbox-files.ts";
 import { act, showConfirmation, assertToken } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { callApi } from "./sandbox-calls.ts";
+import { callApi, fetchSandbox } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
 
 /** Size of the part of a file that a page shows. */
@@ -78,13 +78,14 @@ async function showFolder(ui: Ui, c: UiContext): Promise<Response> {
   const [id, path] = [sandboxIdParam(c), pathIn(c)];
   const response = await callApi(ui, c, id, { path: `/files/list${query(path)}` });
   const { items } = (await response.json()) as { items: readonly SandboxFile[] };
+  const isStopped = (await fetchSandbox(ui, c)).status === "STOPPED";
   return ui.show(c, {
     title: `Files of ${id}`,
     tone: "idle",
     section: "sandboxes",
     path: filesPath(id, path),
     extras: ["sandboxScript"],
-    body: folderPage({ page: ui.pageContext(c), id, path, files: items }),
+    body: folderPage({ page: ui.pageContext(c), id, path, files: items, isStopped }),
   });
 }
 

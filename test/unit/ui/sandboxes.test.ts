@@ -152,13 +152,15 @@ describe("the actions on a sandbox", () => {
     ["RUNNING", ["stop", "pause", "timeout", "fork", "snapshot"]],
     ["PAUSED", ["stop", "resume"]],
     ["STARTING", ["stop"]],
-    ["STOPPED", ["stop"]],
+    ["STOPPED", ["stop", "start"]],
     ["DELETED", []],
   ] as const)("are offered by its state: %s", async (status, names) => {
     const { app, service } = createUiApp();
     Object.assign(service.sandboxes[0]!, { status });
     const text = await (await app.request("/ui/sandboxes/sb-4c1f")).text();
-    const links = text.matchAll(/href="[^"]*sb-4c1f\/(stop|pause|resume|timeout|fork|snapshot)"/g);
+    const links = text.matchAll(
+      /href="[^"]*sb-4c1f\/(stop|pause|resume|start|timeout|fork|snapshot)"/g,
+    );
     expect([...links].map(([, name]) => name)).toEqual(names);
   });
 

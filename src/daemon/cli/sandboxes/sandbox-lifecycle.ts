@@ -1,4 +1,4 @@
-/** Commands and flags for a sandbox's lifecycle: timeout, pause, resume and fork. */
+/** Commands and flags for a sandbox's lifecycle: timeout, pause, resume, start and fork. */
 import type { Command } from "commander";
 import { AppError, isErrorCode } from "../../../domain/core.ts";
 import type { ForkedSandbox, SandboxInfo } from "../../../domain/index.ts";
@@ -80,6 +80,20 @@ export function registerLifecycle(group: Command, context: CliContext): void {
         for (const id of ids) {
           await change(client, id, "resume", { timeout_s: timeout });
           io.out(`sandbox resumed: ${id}\n`);
+        }
+      }),
+    );
+  group
+    .command("start")
+    .description("boot stopped sandboxes from their disks")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("--timeout <time>", "time from now until they end: 90s, 15m, 1h30m, 1d", wholeSeconds)
+    .option("--idle", "leave out their own command, for example because it fails")
+    .action(async (ids: string[], flags: { timeout?: number; idle?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const id of ids) {
+          await change(client, id, "start", { timeout_s: flags.timeout, idle: flags.idle });
+          io.out(`sandbox started: ${id}\n`);
         }
       }),
     );

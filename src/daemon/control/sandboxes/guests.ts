@@ -3,7 +3,9 @@ import {
   AppError,
   assertCapability,
   toGuestSpec,
+  unsupportedError,
   type GuestAccess,
+  type GuestFiles,
   type GuestProcess,
   type LogPart,
   type RuntimeDriver,
@@ -26,6 +28,8 @@ export interface CommandDefaults {
 export interface SandboxGuests {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported */
   access(sandboxId: string): Promise<GuestAccess>;
+  /** Like `access`, for reading files, which a stopped sandbox allows as well. */
+  readAccess(sandboxId: string): Promise<GuestFiles>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
   start(sandboxId: string, request: StartProcessRequest): Promise<GuestProcess>;
   /** @throws AppError as `access`; not_found when no such process was started here */
@@ -63,6 +67,12 @@ export function createGuests({
   };
   return {
     access,
+    async readAccess(idOrName) {
+      const sandboxId = sandboxes.resolveId(idOrName);
+      if (!sandboxes.isStopped(sandboxId)) return access(sandboxId);
+      if (driver.stoppedFiles === undefined) throw unsupportedError(driver.name, "restart");
+      return driver.stoppedFiles(sandboxId);
+    },
     defaults,
     tokens: (idOrName) => sandboxes.tokens(idOrName),
     findSigner: (signed) => sandboxes.findSigner(signed),

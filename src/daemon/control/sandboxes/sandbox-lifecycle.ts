@@ -17,14 +17,16 @@ import {
   type SandboxInfo,
   type SandboxRequest,
   type SandboxTimeoutRequest,
+  type StartSandboxRequest,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { Deadlines } from "./deadlines.ts";
 import type { MemoryAdmission } from "./memory-admission.ts";
+import { restartSandbox, type RestartDeps } from "./restart.ts";
 import { baseSnapshotId, type SandboxRows } from "./sandbox-rows.ts";
 import { paused, running } from "./observed-state.ts";
 
-export interface LifecycleDeps {
+export interface LifecycleDeps extends Pick<RestartDeps, "volumes"> {
   readonly rows: SandboxRows;
   /** Runs the operations on each sandbox one at a time. */
   readonly queue: KeyedLock;
@@ -48,6 +50,8 @@ export class SandboxLifecycle {
   readonly #deadlines: Deadlines;
   /** Sandboxes that are being paused. */
   readonly #pausing = new Map<string, AbortController>();
+  /** Stopped sandboxes that are being started. */
+  readonly #restarting = new Map<string, AbortController>();
   readonly #closing = new AbortController();
   readonly #working = new Set<Promise<unknown>>();
 
@@ -79,6 +83,9 @@ export class SandboxLifecycle {
         const now = isLonger ? this.#withTimeout(info, { timeout_s, extend_only: true }) : info;
         return { sandbox: await this.#store(info, now), resumed: false };
       }),
+
+    start: (idOrName: string, request: StartSandboxRequest = {}): Promise<SandboxInfo> =>
+      this.#withLock(idOrName, (info) => this.during(() => this.#restart(info, request))),
   };
 
   constructor(deps: LifecycleDeps) {
@@ -105,10 +112,11 @@ export class SandboxLifecycle {
     if (isPaused && info.auto_resume === true) await this.operations.resume(sandboxId);
   }
 
-  /** Aborts a pause that is in progress. The sandbox keeps running. */
+  /** Aborts a pause or a start from the disk that is in progress. The sandbox stays as it was. */
   interrupt(sandboxId: string): void {
     const what = `sandbox ${sandboxId} is being deleted`;
-    this.#pausing.get(sandboxId)?.abort(new AppError("sandbox_not_found", what));
+    const operation = this.#pausing.get(sandboxId) ?? this.#restarting.get(sandboxId);
+    operation?.abort(new AppError("sandbox_not_found", what));
   }
 
   async close(): Promise<void> {
@@ -183,6 +191,11 @@ export class SandboxLifecycle {
   async #resume(info: SandboxInfo, timeoutS = info.timeout_s): Promise<SandboxInfo> {
     const { driver, rows, memory, isolateGuests } = this.#deps;
     const { sandbox_id: sandboxId } = info;
+    if (info.status === "STOPPED") {
+      const what = `sandbox ${sandboxId} is STOPPED, and its memory is gone: start it from its disk`;
+      const hint = `templatecenter sandbox start ${sandboxId}`;
+      throw new AppError("wrong_status", what, { meta: { hint } });
+    }
     sandboxMachine.next(`sandbox ${sandboxId}`, info.status, "resume");
     assertCapability(driver, "pause");
     const spec = rows.specs.get(sandboxId);
@@ -203,6 +216,25 @@ export class SandboxLifecycle {
     await rows.see(timeoutS === 0 ? { ...now, timeout_s: info.timeout_s } : now);
     this.follow(sandboxId);
     return rows.find(sandboxId);
+  }
+
+  async #restart(info: SandboxInfo, request: StartSandboxRequest): Promise<SandboxInfo> {
+    const { rows } = this.#deps;
+    const { sandbox_id: sandboxId } = info;
+    const { idle: isIdle = false, timeout_s = info.timeout_s } = request;
+    const abort = new AbortController();
+    this.#restarting.set(sandboxId, abort);
+    const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
+    const time = timeout_s === undefined ? {} : { timeout_s };
+    try {
+      await restartSandbox(this.#deps, info, { isIdle, signal }, (started) =>
+        rows.see(this.begun({ ...started, ...time })),
+      );
+      this.follow(sandboxId);
+      return rows.find(sandboxId);
+    } finally {
+      this.#restarting.delete(sandboxId);
+    }
   }
 
   async #onDue(sandboxId: string): Promise<void> {

@@ -52,9 +52,31 @@ export class SandboxRows {
   readonly #tokens = new Map<string, SandboxTokens>();
   /** Snapshots of running rollbacks, by sandbox id. */
   readonly targets = new Map<string, string>();
+  /** Stopped sandboxes that are booting from their disks. */
+  readonly #restarting = new Set<string>();
 
   constructor(deps: RowDeps) {
     this.#deps = deps;
+  }
+
+  /** The sandboxes as users see them. */
+  current(): SandboxInfo[] {
+    return [...this.known.values()].map((info) => this.#toCurrent(info));
+  }
+
+  /**
+   * Shows a stopped sandbox as STARTING until the returned function is called. Its row stays
+   * STOPPED, because a daemon that finds a STARTING row deletes the sandbox.
+   */
+  beginRestart(sandboxId: string): () => void {
+    this.#restarting.add(sandboxId);
+    return () => this.#restarting.delete(sandboxId);
+  }
+
+  #toCurrent(info: SandboxInfo): SandboxInfo {
+    if (info.status !== "STOPPED" || !this.#restarting.has(info.sandbox_id)) return info;
+    const { end: _end, pid: _pid, ...rest } = info;
+    return { ...rest, status: "STARTING" };
   }
 
   /** Returns the id of the sandbox with that id or name, or the text itself if there is none. */

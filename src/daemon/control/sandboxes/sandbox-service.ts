@@ -107,6 +107,10 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       refuseWhenDraining();
       return sandboxes.lifecycle.resume(id, request);
     },
+    async start(id, request) {
+      refuseWhenDraining();
+      return sandboxes.lifecycle.start(id, request);
+    },
     async fork(id, request) {
       refuseWhenDraining();
       return sandboxes.fork(sandboxes.resolveId(id), request);

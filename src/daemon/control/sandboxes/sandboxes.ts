@@ -125,6 +125,7 @@ export class Sandboxes {
       space,
       memory,
       isolateGuests,
+      volumes: deps.volumes,
       remove: (sandboxId, end) => this.#delete(sandboxId, end),
       running: (sandboxId) => this.running(sandboxId),
     });
@@ -134,7 +135,8 @@ export class Sandboxes {
 
   list(): readonly SandboxInfo[] {
     const { driver } = this.#deps;
-    return [...this.#rows.known.values()]
+    return this.#rows
+      .current()
       .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
       .map((info) => withClock(info, driver.clockOffset?.(info.sandbox_id)));
   }
@@ -153,6 +155,8 @@ export class Sandboxes {
     this.#rows.getTokens(this.resolveId(idOrName));
   /** Returns the id of the sandbox with whose token the request was signed. */
   findSigner = (signed: SignedFile) => findSigner(this.#rows.tokens(), signed);
+
+  isStopped = (sandboxId: string): boolean => this.#rows.known.get(sandboxId)?.status === "STOPPED";
 
   uses(templateId: string): boolean {
     return this.#deps.refs.count(templateId) > 0;
@@ -197,7 +201,7 @@ export class Sandboxes {
         ...traceIdField(tracer?.current()),
       };
       reservation = await this.#deps.memory.reserve(baseSnapshotId(initial));
-      const others = this.#rows.known.values();
+      const others = request.volumes === undefined ? [] : this.#rows.current();
       const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others);
       const begun = await this.#rows.begin(initial, effective);
       try {
@@ -294,7 +298,9 @@ export class Sandboxes {
       throw new AppError("wrong_status", what);
     }
     if (info.status !== "RUNNING") {
-      throw new AppError("wrong_status", `sandbox ${sandboxId} is ${info.status}, not RUNNING`);
+      const advice = info.status === "STOPPED" ? ": start it first" : "";
+      const what = `sandbox ${sandboxId} is ${info.status}, not RUNNING${advice}`;
+      throw new AppError("wrong_status", what);
     }
     if (spec !== undefined && !this.#foreign.has(sandboxId)) return { info, spec };
     const why = info.note ?? "the request that started it is lost";

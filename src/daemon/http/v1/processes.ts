@@ -238,7 +238,7 @@ const read = route(
     },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).access(param(c));
+    const guest = await requireGuests(deps, c).readAccess(param(c));
     if (query.archive === true) {
       const headers = { ...API_HEADERS, "content-type": TAR };
       return new Response(stream(c, await guest.pack(query.path)), { headers });
@@ -269,7 +269,7 @@ const info = route(
     responses: { 200: { description: "its type, size and owner", schema: File } },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).access(param(c));
+    const guest = await requireGuests(deps, c).readAccess(param(c));
     return json(fileView(await guest.stat(query.path)));
   },
 );
@@ -288,7 +288,7 @@ const listFolder = route(
     responses: { 200: { description: "in the order of their names", schema: listSchema(File) } },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).access(param(c));
+    const guest = await requireGuests(deps, c).readAccess(param(c));
     return json({ items: (await guest.folders.list(query.path)).map(fileView) });
   },
 );

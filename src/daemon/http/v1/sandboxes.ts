@@ -17,6 +17,7 @@ import {
   RunSandbox,
   Sandbox,
   SandboxTimeout,
+  StartSandbox,
   Stats,
   listSchema,
   named,
@@ -182,6 +183,23 @@ const resume = route(
   },
 );
 
+const start = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/start",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    summary: "Boot a stopped sandbox from its disk",
+    tag,
+    body: StartSandbox,
+    mayOmitBody: true,
+    responses: { 200: { description: "the sandbox runs again", schema: Sandbox } },
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.start(param(c), body, callContext(c))),
+);
+
 const fork = route(
   {
     method: "post",
@@ -250,5 +268,5 @@ const network = route(
 );
 
 export const sandboxRoutes: readonly Route[] = [
-  ...[run, list, info, stats, setTimeout, pause, resume, fork, remove, network],
+  ...[run, list, info, stats, setTimeout, pause, resume, start, fork, remove, network],
 ];

@@ -55,6 +55,7 @@ import {
   forkSandboxSchema,
   forkedSchema,
   resumeSandboxSchema,
+  startSandboxSchema,
   runSandboxSchema,
   runtimeRefSchema,
   sandboxRequestSchema,
@@ -133,6 +134,7 @@ export const Packages = z
   .openapi("Packages");
 export const Resolved = named("ResolveResult", resolveResultSchema);
 export const Sandbox = named("Sandbox", sandboxSchema);
+export const StartSandbox = named("StartSandboxRequest", startSandboxSchema);
 export const ResumeSandbox = named("ResumeSandboxRequest", resumeSandboxSchema);
 export const ForkSandbox = named("ForkSandboxRequest", forkSandboxSchema);
 export const Forked = named("ForkedSandbox", forkedSchema);

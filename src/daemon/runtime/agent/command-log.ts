@@ -2,13 +2,15 @@
  * The log of a sandbox's command in the sandbox's folder. It has a bounded size: of two files the
  * older one is dropped when the newer one is full. Their names contain their first position.
  */
-import { open, readFile, readdir, rm, type FileHandle } from "node:fs/promises";
+import { open, readFile, readdir, rm, writeFile, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import type { LogPart } from "../../../domain/index.ts";
 
 const PART_BYTES = 1_048_576;
 const NAME = /^command-(\d+)\.log$/;
 const partName = (position: number): string => `command-${position}.log`;
+/** Has the position at which the log of a guest that was booted again begins. */
+const OFFSET_FILE = "command-offset";
 
 async function partsIn(dir: string): Promise<number[]> {
   const names = await readdir(dir).catch((): string[] => []);
@@ -25,6 +27,15 @@ export async function readCommandLog(dir: string): Promise<LogPart> {
   return { position: starts[0] ?? 0, bytes: Buffer.concat(parts) };
 }
 
+/** Appends the log of a guest that counts from 0 again to the log in the folder. */
+export async function continueCommandLog(dir: string): Promise<void> {
+  const log = await CommandLog.open(dir);
+  await log.close();
+  // The file may be a link to that of the sandbox's earlier folder.
+  await rm(join(dir, OFFSET_FILE), { force: true });
+  await writeFile(join(dir, OFFSET_FILE), String(log.end), { mode: 0o640 });
+}
+
 export class CommandLog {
   /** The folder's descriptor, because a rollback renames the folder. */
   readonly #folder: FileHandle;
@@ -32,6 +43,7 @@ export class CommandLog {
   #file: FileHandle | undefined;
   #start = 0;
   #end = 0;
+  #offset = 0;
   #writing: Promise<void> = Promise.resolve();
   #isClosed = false;
 
@@ -44,6 +56,7 @@ export class CommandLog {
     const start = (await partsIn(dir)).at(-1);
     if (start === undefined) return log;
     try {
+      log.#offset = Number(await readFile(join(dir, OFFSET_FILE), "utf8").catch(() => 0)) || 0;
       log.#file = await open(join(dir, partName(start)), "a", 0o640);
       log.#start = start;
       log.#end = start + (await log.#file.stat()).size;
@@ -59,8 +72,14 @@ export class CommandLog {
     return this.#end;
   }
 
+  /** `end`, as the guest counts. */
+  get guestEnd(): number {
+    return Math.max(0, this.#end - this.#offset);
+  }
+
   /** Resolves when the part is written. A full disk loses it, but not the sandbox. */
-  append(position: number, bytes: Buffer): Promise<void> {
+  append(guestPosition: number, bytes: Buffer): Promise<void> {
+    const position = guestPosition + this.#offset;
     // The guest keeps only the last part of its log, and a new connection may repeat some of it.
     const known = Math.max(0, this.#end - position);
     const part = { position: Math.max(position, this.#end), bytes: bytes.subarray(known) };

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { assertOverlay } from "../disk/qcow2-merge.ts";
 import { EMPTY_OVERLAY_BYTES } from "../disk/qcow2.ts";
 import { LEGACY_CPU, type VmFormat } from "../vm/hypervisor.ts";
-import { VM_FILES } from "./command.ts";
+import { BACKING_FILES, VM_FILES } from "./command.ts";
 
 /** An overlay's header must name a backing file. The real path is in the snapshot's record. */
 export const ROOTFS_BACKING = { path: "rootfs", format: "raw" } as const;
@@ -13,6 +13,12 @@ export const QEMU_FORMAT: VmFormat = {
   driver: "qemu",
   snapshotFiles: [VM_FILES.memory, VM_FILES.disk, VM_FILES.state],
   diskFile: VM_FILES.disk,
+  diskLayers: [
+    // Left by a VM that ended during a snapshot.
+    { name: VM_FILES.layer, isOptional: true },
+    { name: VM_FILES.disk, isOptional: false },
+    { name: BACKING_FILES.disk, isOptional: false },
+  ],
   logFile: VM_FILES.log,
 
   async hasWritten(dir) {

@@ -18,6 +18,7 @@ import type {
   Vm,
   VmLauncher,
 } from "../vm/hypervisor.ts";
+import { createBootDisk } from "./boot-disk.ts";
 import { VM_FILES, toMachineConfig, type VmOptions } from "./command.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
@@ -82,8 +83,7 @@ export class QemuHypervisor implements Hypervisor {
   async #boot({ program, chosen }: Program, config: BootConfig, dir: string, signal: AbortSignal) {
     const { guest, assets } = config;
     const { clock, cpu } = this.#deps;
-    const backing = { path: config.rootfsPath, format: "raw" } as const;
-    await writeOverlay(join(dir, VM_FILES.disk), config.diskBytes, backing);
+    const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
     const options: VmOptions = {
       name: `boot-${config.templateId}`,
       accelerator: chosen.accelerator,
@@ -91,7 +91,7 @@ export class QemuHypervisor implements Hypervisor {
       ...toVmNetwork(guest),
       memory: { path: VM_FILES.memory, share: true },
       diskPath: VM_FILES.disk,
-      below: [backing],
+      below,
       guestPorts: config.guestPorts,
       start: { boot: { kernel: assets.kernel, initrd: assets.initramfs, tscKhz: chosen.tscKhz } },
     };

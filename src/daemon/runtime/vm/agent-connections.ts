@@ -146,7 +146,7 @@ export class AgentConnections {
     });
     const onLog = (position: number, bytes: Buffer) => log.append(position, bytes);
     const { clock, random } = this.#deps;
-    const connection = new AgentConnection(channel, { clock, random, onLog }, log.end);
+    const connection = new AgentConnection(channel, { clock, random, onLog }, log.guestEnd);
     void connection.closed.then(() => log.close());
     const agent = { connection, log: Promise.resolve(log) };
     this.#deps.onConnected?.(sandboxId, agent);

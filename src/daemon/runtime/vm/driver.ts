@@ -20,6 +20,7 @@ import {
 import { readCommandLog } from "../agent/command-log.ts";
 import { mountVolumes } from "../agent/guest-volumes.ts";
 import { AgentConnections } from "./agent-connections.ts";
+import { DiskReaders } from "./disk-readers.ts";
 import { SandboxExits } from "./exits.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
@@ -29,12 +30,14 @@ import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
 import { pauseGuest, resumeGuest } from "./pause.ts";
 import { endProcess } from "./process-id.ts";
+import { restartGuest } from "./restart.ts";
 import { startSandbox, startWarmVm, type RestoreDeps, type RestoreInput } from "./restore.ts";
 import { rollBack } from "./rollback.ts";
 import { RunningSandboxes, type Control } from "./running.ts";
 import { alreadyExists, beingStopped, findSandboxFolder } from "./sandbox-folders.ts";
 import { roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
 import { readSnapshot, verifySnapshot } from "./snapshot.ts";
+import { findStoppedDisk } from "./stopped-disk.ts";
 import { bootTemplate } from "./template-boot.ts";
 import { describeCopy, exportFiles, importFiles } from "./transfer.ts";
 import { measureMemory, measureUsage } from "./usage.ts";
@@ -72,6 +75,7 @@ export class VmDriver implements RuntimeDriver {
   readonly #agents: AgentConnections;
   readonly #exits: SandboxExits;
   readonly #clocks: GuestClocks;
+  readonly #readers: DiskReaders;
   /** Folders of work in progress, which `reap` leaves alone. */
   readonly #ownDirs = new Set<string>();
 
@@ -106,6 +110,7 @@ export class VmDriver implements RuntimeDriver {
       connect: (id) => this.#connect(id),
     });
     this.#pool = new WarmPool(join(sandboxesDir, POOL_FOLDER), log);
+    this.#readers = new DiskReaders({ ...deps, hypervisor });
   }
 
   probe: RuntimeDriver["probe"] = () => this.#hypervisor.probe();
@@ -357,6 +362,50 @@ export class VmDriver implements RuntimeDriver {
     });
   };
 
+  restart: NonNullable<RuntimeDriver["restart"]> = (input, options = {}) => {
+    const { sandboxId, guest, volumes = [], isIdle = false } = input;
+    const running = this.#sandboxes;
+    const dirs = running.swapFolders(sandboxId);
+    const bootDir = join(this.#deps.sandboxesDir, `.boot-${sandboxId}`);
+    const restart = async (signal: AbortSignal) => {
+      const disk = await findStoppedDisk(this.#hypervisor, sandboxId, dirs.own);
+      const deps = await this.#restoreDeps();
+      await repairVolumes(volumes, this.#hypervisor, signal);
+      // Until the earlier connection is closed, it may still append to the log.
+      await this.#agents.close(sandboxId);
+      const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
+      const wanted = { deps, disk, guest, volumes, isIdle, dirs, bootDir, signal, onSwitch };
+      const started = await restartGuest(wanted);
+      running.get(sandboxId)?.own?.close();
+      this.#register(sandboxId, started);
+      try {
+        await this.#readers.close(sandboxId);
+        await rm(dirs.gone, { recursive: true, force: true });
+      } catch (error) {
+        const fields = { sandbox_id: sandboxId, err: error };
+        deps.log.warn("the earlier disk of a started sandbox could not be removed", fields);
+      }
+      try {
+        if (volumes.length > 0) {
+          const user = isIdle ? "" : (guest.user ?? "");
+          await mountVolumes(await this.#connect(sandboxId), volumes, started.drives, user);
+        }
+      } catch (error) {
+        // Unlike `stop`, this keeps the disk.
+        await started.vm.kill();
+        throw error;
+      }
+      return started.sandbox;
+    };
+    return running.withFolderLock(sandboxId, this.#until(options.signal), (signal) =>
+      this.#withFolders([dirs.next, dirs.gone, bootDir, workFolder(bootDir)], () =>
+        restart(signal),
+      ),
+    );
+  };
+
+  stoppedFiles = (sandboxId: string) => this.#readers.files(sandboxId);
+
   fork: RuntimeDriver["fork"] = (input, { signal } = {}) => {
     const deps = { ...this.#deps, ownDirs: this.#ownDirs };
     return forkGuest(this, deps, input, { signal: this.#until(signal) });
@@ -397,6 +446,7 @@ export class VmDriver implements RuntimeDriver {
     const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
     await this.#sandboxes.interrupt(sandboxId, beingStopped(sandboxId));
+    await this.#readers.close(sandboxId);
     const running = this.#sandboxes.get(sandboxId);
     await detachVolumes(dir, () => this.#connect(sandboxId), this.#deps);
     this.#sandboxes.delete(sandboxId);
@@ -418,7 +468,8 @@ export class VmDriver implements RuntimeDriver {
       hypervisor: this.#hypervisor,
       scratchDir: join(this.#deps.stateDir, "work"),
       sandboxes: new Set([...known, ...(await this.#sandboxes.ids())]),
-      isOwnFolder: (dir) => this.#ownDirs.has(dir) || this.#pool.owns(dir),
+      isOwnFolder: (dir) =>
+        this.#ownDirs.has(dir) || this.#pool.owns(dir) || this.#readers.owns(dir),
     });
   }
 
@@ -447,6 +498,7 @@ export class VmDriver implements RuntimeDriver {
     this.#closing.abort(reason);
     await this.#hypervisor.close(reason);
     await this.#pool.close();
+    await this.#readers.closeAll();
     this.#clocks.close();
     await this.#agents.closeAll();
     for (const sandboxId of this.#sandboxes.known()) {

@@ -7,7 +7,7 @@ import type {
   Random,
   RuntimeDriver,
 } from "../../../domain/index.ts";
-import { readVmRecord } from "./vm-folder.ts";
+import { markOwnOrigin, readVmRecord } from "./vm-folder.ts";
 
 type Fork = RuntimeDriver["fork"];
 
@@ -39,12 +39,16 @@ export async function forkGuest(
     const snapshot: DriverSnapshot = base === undefined ? rest : { ...rest, snapshotId: base };
     const queue = new PQueue({ concurrency: STARTS });
     const start = (copy: (typeof copies)[number]) =>
-      queue.add(() =>
-        driver.restore({ ...copy, snapshot, guest }, options).catch((error: unknown) => {
+      queue.add(async () => {
+        try {
+          const started = await driver.restore({ ...copy, snapshot, guest }, options);
+          await markOwnOrigin(copy.dir);
+          return started;
+        } catch (error) {
           options.signal.throwIfAborted();
           return error instanceof Error ? error : new Error(String(error));
-        }),
-      );
+        }
+      });
     return await Promise.all(copies.map(start));
   } finally {
     if (taken !== undefined) await driver.removeSnapshot(taken);

@@ -46,6 +46,8 @@ export interface VmFormat {
   readonly snapshotFiles: readonly string[];
   /** The writable disk. Has this name in both kinds of folder. */
   readonly diskFile: string;
+  /** The files of a sandbox's disk above its root filesystem, topmost first. */
+  readonly diskLayers: readonly { readonly name: string; readonly isOptional: boolean }[];
   /** The hypervisor's own output. */
   readonly logFile: string;
   /** False only if it is certain that no guest has written to the disk of the VM in `dir`. */
@@ -118,6 +120,11 @@ export interface BootConfig {
   readonly guest: GuestSpec;
   readonly assets: GuestAssets;
   readonly rootfsPath: string;
+  /**
+   * The files of a stopped sandbox's `diskLayers`, which are never changed. With `copy` the VM's
+   * disk gets their content, so that it can be saved; with `read` the VM depends on them.
+   */
+  readonly overlays?: { readonly paths: readonly string[]; readonly mode: "copy" | "read" };
   readonly diskBytes: number;
   readonly guestPorts: readonly number[];
 }

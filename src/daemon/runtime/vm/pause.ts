@@ -16,6 +16,7 @@ import { flush, roundTiming, snapshotIds, workFolder } from "./snapshot-folders.
 import { completeSnapshot } from "./snapshot.ts";
 import {
   isCommandLog,
+  markOwnOrigin,
   PAUSED,
   swapFolders,
   toSnapshotRecord,
@@ -76,7 +77,23 @@ export interface Resume {
  * Leaves the paused state in `dirs.gone`, for the caller to remove.
  * @throws AppError restore_failed, or the signal's reason; the sandbox is still paused then
  */
-export async function resumeGuest(resume: Resume): Promise<Replacement> {
+export const resumeGuest = (resume: Resume): Promise<Replacement> =>
+  resumeFrom(resume, {
+    dir: join(resume.dirs.own, PAUSED),
+    failure: "could not be resumed, and is still paused",
+  });
+
+interface SavedState {
+  /** Folder of a snapshot that the record's `origin` describes. */
+  readonly dir: string;
+  /** Completes "sandbox ID …" in the message of a failure. */
+  readonly failure: string;
+  /** Called with the new VM's folder, when that has the sandbox's log. */
+  readonly prepareFolder?: (dir: string) => Promise<void>;
+}
+
+/** Gives a sandbox without a process a new VM with the state. Otherwise like `resumeGuest`. */
+export async function resumeFrom(resume: Resume, state: SavedState): Promise<Replacement> {
   const { deps, record, guest, dirs, signal } = resume;
   const { sandboxId } = record.sandbox;
   const began = deps.clock.monotonic();
@@ -84,7 +101,7 @@ export async function resumeGuest(resume: Resume): Promise<Replacement> {
     snapshot: {
       ...snapshotIds(record.sandbox),
       driver: deps.hypervisor.format.driver,
-      dir: join(dirs.own, PAUSED),
+      dir: state.dir,
       versions: record.origin.versions,
       bytes: 0,
       timings: {},
@@ -99,6 +116,8 @@ export async function resumeGuest(resume: Resume): Promise<Replacement> {
   try {
     await mkdir(dirs.next, { mode: 0o750 });
     await linkCommandLog(dirs);
+    await markOwnOrigin(dirs.next);
+    await state.prepareFolder?.(dirs.next);
     signal.throwIfAborted();
     vm = await deps.launcher.prepare(config, dirs.next);
     const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
@@ -115,7 +134,7 @@ export async function resumeGuest(resume: Resume): Promise<Replacement> {
     return { vm, sandbox: { ...sandbox, timings: { running_ms } }, ...initialization };
   } catch (cause) {
     await vm?.kill();
-    const what = `sandbox ${sandboxId} could not be resumed, and is still paused`;
+    const what = `sandbox ${sandboxId} ${state.failure}`;
     const error = await deps.hypervisor.explain("restore_failed", dirs.next, what, cause);
     await rm(dirs.next, { recursive: true, force: true });
     if (signal.aborted) throw signal.reason;

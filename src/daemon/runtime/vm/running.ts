@@ -19,6 +19,7 @@ import type { FoundVm, Hypervisor, OwnVm, Vm } from "./hypervisor.ts";
 import { endProcess, isAlive } from "./process-id.ts";
 import { foldersIn, withoutRecord } from "./sandbox-folders.ts";
 import {
+  hasOwnOrigin,
   isPaused,
   readVmRecord,
   tidyPaused,
@@ -155,7 +156,10 @@ export class RunningSandboxes {
   /** Sandboxes without a process whose disk contains data written by a guest. */
   ended(): Promise<readonly DriverSandbox[]> {
     const { format } = this.#hypervisor;
-    return this.#withoutProcess(async (dir) => !(await isPaused(dir)) && format.hasWritten(dir));
+    return this.#withoutProcess(
+      async (dir) =>
+        !(await isPaused(dir)) && ((await format.hasWritten(dir)) || hasOwnOrigin(dir)),
+    );
   }
 
   paused(): Promise<readonly DriverSandbox[]> {
@@ -349,6 +353,19 @@ export class RunningSandboxes {
         throw unavailable(sandboxId, `its record ${VM_RECORD} cannot be read`);
       }
       return work({ ...record, origin: record.origin }, either);
+    };
+    return this.#lock.run(sandboxId, locked, { signal });
+  }
+
+  /** Like `withLock`, for work that checks the sandbox's state itself. */
+  withFolderLock<T>(
+    sandboxId: string,
+    signal: AbortSignal,
+    work: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
+    const locked = async (either: AbortSignal) => {
+      await (this.#settled ??= this.#settle());
+      return work(either);
     };
     return this.#lock.run(sandboxId, locked, { signal });
   }

@@ -21,7 +21,7 @@ import { idles, startGuest } from "../agent/guest-start.ts";
 import { parkDrives } from "../agent/guest-volumes.ts";
 import { probeHttp, awaitReady, describeProbe } from "../agent/readiness.ts";
 import { readConsole } from "./console.ts";
-import type { BootedVm, Hypervisor, PortMap, VmLauncher } from "./hypervisor.ts";
+import type { BootConfig, BootedVm, Hypervisor, PortMap, VmLauncher } from "./hypervisor.ts";
 import { awaitIdle } from "./idle.ts";
 import { resetFolder, workFolder } from "./snapshot-folders.ts";
 import { publishSnapshot } from "./snapshot.ts";
@@ -29,7 +29,7 @@ import { publishSnapshot } from "./snapshot.ts";
 /** From the VM's start to the guest's command. Even under emulation this takes only seconds. */
 const COMMAND_START_MS = 120_000;
 
-export interface TemplateBoot {
+export interface TemplateBoot extends Pick<BootConfig, "overlays"> {
   readonly templateId: string;
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
@@ -73,7 +73,8 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
     boot.onStep(`booting with ${boot.launcher.accelerator}`);
     const guestPorts = probePorts(guest);
     const config = { templateId, guest, assets, rootfsPath, diskBytes, guestPorts };
-    vm = await boot.launcher.boot(config, dir, boot.signal);
+    const overlays = boot.overlays === undefined ? {} : { overlays: boot.overlays };
+    vm = await boot.launcher.boot({ ...config, ...overlays }, dir, boot.signal);
     const following = follow(boot, vm, (tail) => (console_tail = tail));
     const ports = await vm.forwardedPorts(guestPorts);
     await following.commandStarted;

@@ -2,7 +2,7 @@
  * The folder of a sandbox's VM: the record with which another daemon can adopt the VM, links to the
  * backing snapshot's files, and the state of a paused sandbox.
  */
-import { link, readFile, readdir, rename, rm, stat } from "node:fs/promises";
+import { link, readFile, readdir, rename, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import type { Clock, ComponentVersions, DriverSandbox } from "../../../domain/index.ts";
@@ -16,7 +16,7 @@ import {
   type VmFormat,
 } from "./hypervisor.ts";
 import { bootMark, endProcess, isAlive, type ProcessId } from "./process-id.ts";
-import { DRIVER_FILE } from "./sandbox-folders.ts";
+import { DRIVER_FILE, namesIn } from "./sandbox-folders.ts";
 import { versionsSchema } from "./snapshot-folders.ts";
 
 export const VM_RECORD = "vm.json";
@@ -28,7 +28,17 @@ export const PAUSED = "paused";
 
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
-export const isCommandLog = (name: string): boolean => /^command-\d+\.log$/.test(name);
+export const isCommandLog = (name: string): boolean => /^command-(\d+\.log|offset)$/.test(name);
+
+/** Exists when the backing snapshot's disk has work that no template or snapshot has. */
+const OWN_ORIGIN = "own-origin";
+
+/** Keeps a sandbox's disk after its end, even if its guest has written nothing since it resumed. */
+export const markOwnOrigin = (vmDir: string): Promise<void> =>
+  writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o640 });
+
+export const hasOwnOrigin = async (vmDir: string): Promise<boolean> =>
+  (await namesIn(vmDir)).includes(OWN_ORIGIN);
 
 const recordSchema = z.object({
   format: z.literal(1),
