@@ -8,13 +8,11 @@ import type { DriverExit } from "../../../src/domain/index.ts";
 import { shareGuests } from "./guests.ts";
 
 /**
- * Fills most of the memory with a file, and the rest with a program, then exits as a shell does
- * whose program was killed. Waits before that, because the agent may switch the guest off before it
- * has read all of the kernel's messages.
+ * Fills half of the free memory with a file, and the rest with a program, then exits as a shell does
+ * whose program was killed.
  */
-const HUNGRY = `head -c 50000000 /dev/zero > /dev/shm/full
+const HUNGRY = `head -c 30000000 /dev/zero > /dev/shm/full
 /bin/busybox dd if=/dev/zero of=/dev/null bs=60M
-until [ -e /srv/exit ]; do sleep 0.1; done
 exit 137`;
 const on = shareGuests("scripted");
 
@@ -30,28 +28,17 @@ async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) 
   return driver.exitStatus?.(sandboxId);
 }
 
-const sendScript =
-  (sandboxId: string, script: string, path = "/srv/end") =>
-  async () => {
-    const guest = await on.driver.guest(sandboxId);
-    const content = (async function* () {
-      yield Buffer.from(script);
-    })();
-    // The guest may be gone before it has responded.
-    await guest.write(path, content, { user: "" }).catch(() => undefined);
-  };
+const sendScript = (sandboxId: string, script: string) => async () => {
+  const guest = await on.driver.guest(sandboxId);
+  const content = (async function* () {
+    yield Buffer.from(script);
+  })();
+  // The guest may be gone before it has responded.
+  await guest.write("/srv/end", content, { user: "" }).catch(() => undefined);
+};
 const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial<DriverExit>][] = [
   ["its command's exit code", (id) => sendScript(id, "exit 7"), { reason: "exited", exitCode: 7 }],
-  [
-    "a lack of memory",
-    (id) => async () => {
-      await sendScript(id, HUNGRY)();
-      const readLog = async () => Buffer.from((await on.driver.commandLog(id)).bytes).toString();
-      await expect.poll(readLog).toContain("Out of memory: Killed process");
-      await sendScript(id, "", "/srv/exit")();
-    },
-    { reason: "out_of_memory", exitCode: 137 },
-  ],
+  ["a lack of memory", (id) => sendScript(id, HUNGRY), { reason: "out_of_memory", exitCode: 137 }],
   [
     "being switched off from inside",
     (id) => async () => {

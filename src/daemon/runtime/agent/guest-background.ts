@@ -38,7 +38,7 @@ export async function startBeside(
   const run = async (text: string) => {
     const argv = ["/bin/sh", "-c", text];
     const command = { argv, env: ["HOSTNAME=sandbox", ...env], user, workingDir };
-    return (await startCommand(connection, command)).stream;
+    return (await startCommand(connection, command, { service: true })).stream;
   };
   let ended = "";
   let leave: () => void = () => undefined;

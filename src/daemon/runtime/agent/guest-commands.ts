@@ -7,7 +7,7 @@ import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { findUser, type User } from "./guest-users.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-const FLAG = { input: 1, terminal: 2, main: 4, tool: 8 } as const;
+const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16 } as const;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 
@@ -73,12 +73,13 @@ export interface Started {
  * @param options.main it is the sandbox's command: the sandbox ends with it, and its output is the
  *   log
  * @param options.tool the first word names a part of busybox, which need not be in the image
+ * @param options.service the template starts it, so it outlasts commands when memory runs out
  * @throws AppError command_not_found, command_not_executable, invalid_request
  */
 export async function startCommand(
   connection: AgentConnection,
   command: GuestCommand,
-  options: { main?: boolean; tool?: boolean; note?: string } = {},
+  options: { main?: boolean; tool?: boolean; service?: boolean; note?: string } = {},
 ): Promise<Started> {
   const user = await resolveUser(connection, command.user);
   const { argv, workingDir, terminal } = command;
@@ -86,7 +87,8 @@ export async function startCommand(
     (command.hasInput === true ? FLAG.input : 0) |
     (terminal === undefined ? 0 : FLAG.terminal) |
     (options.main === true ? FLAG.main : 0) |
-    (options.tool === true ? FLAG.tool : 0);
+    (options.tool === true ? FLAG.tool : 0) |
+    (options.service === true ? FLAG.service : 0);
   const stream = connection.open(
     REQUEST.start,
     ...[flags, user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],

@@ -52,7 +52,7 @@ export async function startGuest(
   const { stream } = await startCommand(connection, command, { main: true, tool: isIdle });
   if (await isProgram(connection, ENVD)) {
     const envd = { argv: [ENVD], env: [], user: "", workingDir: "/" };
-    (await startCommand(connection, envd)).stream.forget();
+    (await startCommand(connection, envd, { service: true })).stream.forget();
   }
   const ended = stream.collect().then(({ end }) => {
     return end.signal === 0 ? `with code ${end.code}` : `by signal ${end.signal}`;

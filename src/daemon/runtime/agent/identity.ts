@@ -6,7 +6,7 @@ import type { GuestIdentity } from "./agent-connection.ts";
 
 /** Name of every guest in addition to its own, also while its template boots. */
 const COMMON_NAME = "sandbox";
-const OWN_ADDRESS = "10.0.2.15";
+export const OWN_ADDRESS = "10.0.2.15";
 const NAME_SERVER = "10.0.2.3";
 /** Longest part of a host name. */
 const NAME_LENGTH = 63;

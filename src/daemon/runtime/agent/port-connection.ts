@@ -3,9 +3,20 @@ import { AppError, type GuestConnection } from "../../../domain/index.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
+import { OWN_ADDRESS } from "./identity.ts";
 
-/** Versions of the internet protocol, in the order of the attempts. */
-const FAMILIES = [4, 6] as const;
+const toNumber = (address: string): number =>
+  address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
+
+/**
+ * Where a server may listen, in the order of the attempts: both loopback addresses, and the guest's
+ * own. Each is the protocol's version and an address, which earlier agents ignore.
+ */
+export const LOCAL_ADDRESSES = [
+  [4, 0],
+  [6, 0],
+  [4, toNumber(OWN_ADDRESS)],
+] as const;
 
 async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
   const output = stream.output();
@@ -21,8 +32,8 @@ export async function connectPort(
   connection: AgentConnection,
   port: number,
 ): Promise<GuestConnection> {
-  for (const family of FAMILIES) {
-    const stream = connection.open(REQUEST.dial, port, family);
+  for (const address of LOCAL_ADDRESSES) {
+    const stream = connection.open(REQUEST.dial, port, ...address);
     try {
       await stream.started;
     } catch (error) {

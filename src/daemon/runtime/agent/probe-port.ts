@@ -2,17 +2,16 @@
 import { OPEN_PORT_MS, type ProbeResult, type Probe } from "./readiness.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
+import { LOCAL_ADDRESSES } from "./port-connection.ts";
 
 const HTTP_REQUEST = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-/** Versions of the internet protocol, in the order of the attempts. */
-const FAMILIES = [4, 6] as const;
 
 async function probeOnce(
   connection: AgentConnection,
   port: number,
-  family: number,
+  address: readonly number[],
 ): Promise<ProbeResult | undefined> {
-  const stream = connection.open(REQUEST.dial, port, family);
+  const stream = connection.open(REQUEST.dial, port, ...address);
   try {
     await stream.started;
   } catch {
@@ -39,8 +38,8 @@ export const probeGuestPort =
       limit.addEventListener("abort", onAbort, { once: true });
     });
     try {
-      for (const family of FAMILIES) {
-        const found = await Promise.race([probeOnce(connection, port, family), late]);
+      for (const address of LOCAL_ADDRESSES) {
+        const found = await Promise.race([probeOnce(connection, port, address), late]);
         if (found !== undefined) return found;
       }
       return { isReady: false, said: "nothing listens there" };

@@ -15,6 +15,7 @@ import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
 import { kernelPackages, unpackPackages, type Packages } from "./distribution.ts";
 import { GUEST_MODULES, INIT_SCRIPT } from "./guest-init.ts";
+import { MODULES_RECIPE, packOptionalModules } from "./guest-modules.ts";
 import { findKernel, readKernel, type Kernel, type KernelFiles } from "./guest-kernel.ts";
 
 const KERNEL = "vmlinuz";
@@ -62,7 +63,12 @@ export interface InstallOptions {
 const sha256 = (bytes: Uint8Array): string => createHash("sha256").update(bytes).digest("hex");
 
 const recipe = (): string =>
-  sha256(Buffer.concat([Buffer.from(INIT_SCRIPT + GUEST_MODULES.join()), agentProgram()]));
+  sha256(
+    Buffer.concat([
+      Buffer.from(INIT_SCRIPT + GUEST_MODULES.join() + MODULES_RECIPE),
+      agentProgram(),
+    ]),
+  );
 
 async function hashFile(path: string): Promise<string> {
   const hash = createHash("sha256");
@@ -248,7 +254,7 @@ export function isStatic(elf: Buffer): boolean {
   return true;
 }
 
-function makeInitramfs(kernel: Kernel, busybox: Buffer): Buffer {
+async function makeInitramfs(kernel: Kernel, busybox: Buffer): Promise<Buffer> {
   const folders = ["bin", "dev", "guest", "image", "modules", "proc", "sys"];
   const file = (path: string, mode: number, content: Uint8Array) => ({
     path,
@@ -263,12 +269,13 @@ function makeInitramfs(kernel: Kernel, busybox: Buffer): Buffer {
     file("agent", 0o755, agentProgram()),
     file("init", 0o755, Buffer.from(INIT_SCRIPT)),
     ...kernel.modules.map(({ name, content }) => file(`modules/${name}.ko`, 0o644, content)),
+    ...(await packOptionalModules(kernel.optionalModules)),
   ]);
 }
 
 async function writeAssets(dir: string, parts: { kernel: Kernel; busybox: Buffer }): Promise<void> {
   // Not compressed: the guest needs longer to inflate it than the host to read it.
-  const initramfs = makeInitramfs(parts.kernel, parts.busybox);
+  const initramfs = await makeInitramfs(parts.kernel, parts.busybox);
   const entry = (bytes: Buffer) => ({ sha256: sha256(bytes), size_bytes: bytes.length });
   const record: GuestRecord = {
     format: 1,

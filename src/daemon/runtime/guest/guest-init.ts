@@ -5,17 +5,15 @@
  * points are created.
  */
 import { AGENT_PORT } from "./guest-agent.ts";
+import { MODULE_LOADER } from "./guest-modules.ts";
 
 /** Process 1 writes this when a trial boot has reached it. */
 export const TRIAL_MARK = "templatecenter: trial guest runs";
 
-/** In load order: each module needs the ones before it. */
+/** The modules of every boot, in load order: each needs the ones before it. */
 export const GUEST_MODULES = [
   "virtio_ring",
   "virtio",
-  "virtio_pci_modern_dev",
-  "virtio_pci_legacy_dev",
-  "virtio_pci",
   "virtio_mmio",
   "virtio_blk",
   "failover",
@@ -40,29 +38,44 @@ esac
 for module in ${GUEST_MODULES.join(" ")}; do
   [ ! -f /modules/$module.ko ] || insmod /modules/$module.ko
 done
+# The initial root takes the guest's memory.
+rm -f /modules/*.ko
+echo /${MODULE_LOADER} > /proc/sys/kernel/modprobe
+# Programs look for this one in /proc/filesystems, which loads nothing.
+/${MODULE_LOADER} binfmt_misc
 hostname sandbox
 ip link set lo up
 # Container engines allow both to every user.
 echo 0 > /proc/sys/net/ipv4/ip_unprivileged_port_start
 echo "0 2147483647" > /proc/sys/net/ipv4/ping_group_range
+# The defaults follow the size of the memory, and are too low for file watchers and servers.
+echo 1048576 > /proc/sys/fs/inotify/max_user_watches
+echo 8192 > /proc/sys/fs/inotify/max_user_instances
+echo 65536 > /proc/sys/fs/inotify/max_queued_events
+echo 1048576 > /proc/sys/fs/file-max
 # Regular work that would wake an idle guest, and its host, several times a second.
 echo 0 > /proc/sys/vm/compaction_proactiveness
 echo 3600 > /proc/sys/vm/stat_interval
 n=0
 until [ -e /dev/vda ] || [ $n -ge 500 ]; do n=$((n + 1)); usleep 10000; done
-mount -t ext4 -o rw,noatime /dev/vda /image || {
+mount -t ext4 -o rw,noatime,discard /dev/vda /image || {
   echo "templatecenter: the root filesystem does not mount"
   poweroff -f
 }
 for dir in proc sys dev etc; do [ -d /image/$dir ] || mkdir -p /image/$dir; done
 [ -e /image/tmp ] || mkdir -m 1777 /image/tmp
 mount -t sysfs sys /image/sys
+mount -t cgroup2 -o nosuid,nodev,noexec cgroup2 /image/sys/fs/cgroup
 mount -o bind /dev /image/dev
-mkdir -p /dev/pts /dev/shm
-mount -t devpts -o gid=5,mode=620,ptmxmode=666 devpts /dev/pts
-mount -t tmpfs -o mode=1777 shm /dev/shm
-mount -o bind /dev/pts /image/dev/pts
-mount -o bind /dev/shm /image/dev/shm
+mkdir -p /dev/pts /dev/shm /dev/mqueue /dev/net
+mount -t devpts -o gid=5,mode=620,ptmxmode=666 devpts /image/dev/pts
+mount -t tmpfs -o mode=1777 shm /image/dev/shm
+mount -t mqueue -o nosuid,nodev,noexec mqueue /image/dev/mqueue
+# Opening one of these loads its module. A driver that is built in has made its own node.
+for node in fuse:229 net/tun:200 loop-control:237 autofs:235; do
+  [ -e /dev/\${node%:*} ] || mknod -m 600 /dev/\${node%:*} c 10 \${node#*:}
+done
+chmod 666 /dev/fuse /dev/net/tun
 for link in fd:/proc/self/fd stdin:fd/0 stdout:fd/1 stderr:fd/2; do
   ln -sf \${link#*:} /dev/\${link%%:*}
 done

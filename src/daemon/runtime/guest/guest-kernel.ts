@@ -9,12 +9,16 @@ import { gunzipSync } from "node:zlib";
 import { execa } from "execa";
 import { errorText } from "../../../domain/index.ts";
 import { GUEST_MODULES } from "./guest-init.ts";
+import { collectOptionalModules, type KernelModule } from "./guest-modules.ts";
 import { loadZstd } from "../../host/zstd-library.ts";
 
 export interface Kernel {
   readonly release: string;
   readonly image: Buffer;
-  readonly modules: readonly { readonly name: string; readonly content: Buffer }[];
+  /** The modules of every boot, in load order. */
+  readonly modules: readonly KernelModule[];
+  /** The modules that guests load on demand, as far as this kernel has them. */
+  readonly optionalModules: readonly KernelModule[];
 }
 
 /** Places of a kernel's files. */
@@ -75,7 +79,7 @@ export async function readKernel(files: KernelFiles, busybox: string): Promise<K
   for (const path of await readdir(files.modules, { recursive: true })) {
     if (MODULE_FILE.test(path)) found.set(moduleName(path), join(files.modules, path));
   }
-  const modules: { name: string; content: Buffer }[] = [];
+  const modules: KernelModule[] = [];
   for (const module of GUEST_MODULES) {
     const path = found.get(module.replaceAll("-", "_"));
     if (path !== undefined)
@@ -84,7 +88,11 @@ export async function readKernel(files: KernelFiles, busybox: string): Promise<K
       throw new Error(`kernel ${release} has no module ${module} in ${files.modules}`);
     }
   }
-  return { release, image, modules };
+  const optionalModules = await collectOptionalModules(async (name) => {
+    const path = found.get(name);
+    return path === undefined ? undefined : readModule(path, busybox);
+  });
+  return { release, image, modules, optionalModules };
 }
 
 /** Reads the release from the header of an x86 image. Undefined if it is not one. */

@@ -76,12 +76,19 @@ export interface VmOptions extends VmNetwork {
 }
 
 /**
+ * Most memory that an emulated guest's translated code takes on the host. QEMU empties a full cache
+ * and translates again. Its default is 1 GiB for each VM.
+ */
+const CODE_CACHE_MIB = 256;
+
+/**
  * `microvm` has few devices and firmware that starts in milliseconds. The kernel's clock needs PIT
  * and PIC.
  */
 export const machineArguments = (accelerator: Accelerator, cpu: string, more = ""): string[] => [
   ...["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"],
-  ...["-M", `${MACHINE},pit=on,pic=on,rtc=on,accel=${accelerator}${more}`, "-cpu", cpu],
+  ...["-M", `${MACHINE},pit=on,pic=on,rtc=on${more}`, "-cpu", cpu],
+  ...["-accel", accelerator === "tcg" ? `tcg,tb-size=${CODE_CACHE_MIB}` : accelerator],
   // Limits what a guest that escapes QEMU can do.
   ...["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
 ];
@@ -102,6 +109,11 @@ export const kernelCommandLine = (
     // time. Their counter is steady, but on a busy host the kernel would doubt it, and use a clock
     // that loses time and needs a constant tick.
     .concat(accelerator === "tcg" ? ["mitigations=off", "tsc=reliable"] : [])
+    // QEMU translates code anew for each address at which it runs. With random addresses, every
+    // process would add its own translation of the C library, until the guest all but stands still.
+    .concat(accelerator === "tcg" ? ["norandmaps"] : [])
+    // Nobody logs in at the console. Without udev, systemd would wait 90 s for its device.
+    .concat("systemd.mask=serial-getty@ttyS0.service")
     .concat(tscKhz === undefined ? [] : [`tsc_early_khz=${tscKhz}`], more)
     .join(" ");
 

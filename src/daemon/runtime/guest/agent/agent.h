@@ -23,8 +23,8 @@ enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG
 };
 
-/* Flags of START. */
-enum { HAS_INPUT = 1, HAS_TERMINAL = 2, IS_MAIN = 4, IS_TOOL = 8 };
+/* Flags of START. A service is a program that the template starts beside its command. */
+enum { HAS_INPUT = 1, HAS_TERMINAL = 2, IS_MAIN = 4, IS_TOOL = 8, IS_SERVICE = 16 };
 /* Flags that only this program sets: the output is thrown away, the process is an operation on
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
@@ -40,6 +40,7 @@ struct stream {
   int flags;
   int pid;                      /* as this process sees it */
   uint32_t seen_pid;            /* as the guest's programs see it */
+  int reaper;                   /* pid of its parent, or 0 if that is this process */
   int exited, status;
   int input_ends;               /* after what waits */
   uint64_t credit;              /* bytes that the host will still take */
@@ -80,10 +81,19 @@ extern struct stream *main_process;
 void start_process(uint32_t id, struct reader);
 void list_processes(void);
 void leave_host(void);
+void note_exit(int pid, int status);
 void reap(void);
 void tell_ends(void);
 void add_work(uint32_t id, int pid, int output);
 void power_off(void);
+
+/* reaper.c */
+void prepare_reapers(int count, char **words);
+int needs_reaper(int flags);
+int fork_below_reaper(void);
+int read_outer_pid(void);
+void note_reaper_exit(int pid);
+void read_reaper_reports(void);
 
 /* files.c */
 void open_file(uint32_t id, struct reader);
@@ -91,7 +101,7 @@ void dial(uint32_t id, struct reader);
 void file_work(uint32_t id, struct reader);
 void watch(uint32_t id, struct reader);
 
-/* renewal.c */
+/* reseed.c */
 void renew(struct reader);
 void tell_time(uint32_t id);
 void adjust_clock(struct reader);
@@ -111,6 +121,8 @@ void log_taken(uint64_t to);
 /* Whether it has a port of its own, and is process 1 there. */
 extern int is_in_guest, is_init;
 extern int host_is_there, tools_fd, identity_fd;
+/* The /proc of the agent's own process namespace, or -1 outside of a guest. */
+extern int proc_fd;
 void host_arrived(void);
 void host_left(void);
 void handle_frame(uint32_t type, uint32_t stream, uint8_t *payload, uint32_t bytes);

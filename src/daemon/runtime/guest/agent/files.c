@@ -58,7 +58,9 @@ void open_file(uint32_t id, struct reader from) {
 void dial(uint32_t id, struct reader from) {
   uint16_t port = htons(read_u32(&from));
   int is_v6 = read_u32(&from) == 6;
-  struct sockaddr_in v4 = {AF_INET, port, {htonl(INADDR_LOOPBACK)}, {0}};
+  /* An address of version 4 may follow; the default is the loopback's. */
+  uint32_t address = read_u32(&from);
+  struct sockaddr_in v4 = {AF_INET, port, {htonl(address ? address : INADDR_LOOPBACK)}, {0}};
   struct sockaddr_in6 v6 = {AF_INET6, port, 0, IN6ADDR_LOOPBACK_INIT, 0};
   int fd = socket(is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
   struct sockaddr *to = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;

@@ -68,7 +68,6 @@ static void handle_input(void) {
   uint8_t *mark;
   while ((mark = memmem(in + from, in_bytes - from, MARK, MARK_BYTES))) {
     from = mark - in + MARK_BYTES;
-    host_arrived();
   }
   while (in_bytes - from >= HEAD_BYTES) {
     uint32_t head[3];
@@ -83,14 +82,15 @@ static void handle_input(void) {
   in_bytes -= from;
 }
 
+/* A host's first bytes can overtake the kernel's notice that the port is open, so an end of file may
+ * follow them. Whatever else the port says shows that a host is there: bytes, or that none wait. */
 void link_read(void) {
   for (int turns = 0; turns < 8; turns++) {
     ssize_t got = read(link_fd, in + in_bytes, sizeof in - in_bytes);
     if (got < 0 && errno == EINTR) continue;
-    if (got <= 0) {
-      if (got == 0) host_left();
-      return;
-    }
+    if (got == 0) host_left();
+    else if (got > 0 || errno == EAGAIN) host_arrived();
+    if (got <= 0) return;
     in_bytes += got;
     handle_input();
   }

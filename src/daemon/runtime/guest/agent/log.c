@@ -11,6 +11,7 @@
 
 /* A host that is there gets everything, so the command waits for it; without one it never waits. */
 enum { KEPT_BYTES = 262144, UNTAKEN_BYTES = 131072, PART_BYTES = 16384, LEAST_PRIORITY = 4 };
+enum { MAX_KERNEL_MESSAGES = 8192 };
 
 int log_fd = -1, kernel_fd = -1;
 static uint8_t kept[KEPT_BYTES];
@@ -54,23 +55,31 @@ void log_read(void) {
   }
 }
 
-/* A message of the kernel is "priority,number,time,flags;text", then lines with details. */
-void log_read_kernel(void) {
+/* A message of the kernel is "priority,number,time,flags;text", then lines with details.
+ * Returns 0 when no more wait. */
+static int read_kernel_message(void) {
   char record[8192], line[8200];
   ssize_t count = read(kernel_fd, record, sizeof record - 1);
   if (count <= 0) {
     /* Older messages were overwritten; the next read continues. */
-    if (count < 0 && (errno == EAGAIN || errno == EINTR || errno == EPIPE)) return;
+    if (count < 0 && (errno == EINTR || errno == EPIPE)) return 1;
+    if (count < 0 && errno == EAGAIN) return 0;
     close(kernel_fd);
     kernel_fd = -1;
-    return;
+    return 0;
   }
   record[count] = 0;
   char *text = strchr(record, ';');
-  if (!text || (atoi(record) & 7) > LEAST_PRIORITY) return;
+  if (!text || (atoi(record) & 7) > LEAST_PRIORITY) return 1;
   text[1 + strcspn(text + 1, "\n")] = 0;
   int length = snprintf(line, sizeof line, "kernel: %s\n", text + 1);
   keep((uint8_t *)line, length);
+  return 1;
+}
+
+/* Reads all that wait. The limit is more than the kernel keeps, and ends the turn during a flood. */
+void log_read_kernel(void) {
+  for (int left = MAX_KERNEL_MESSAGES; left > 0 && kernel_fd >= 0 && read_kernel_message(); left--) {}
 }
 
 void log_send(void) {

@@ -7,12 +7,14 @@
 #include "agent.h"
 #include <fcntl.h>
 #include <poll.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/io.h>
 #include <sys/ioctl.h>
+#include <sys/mount.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -23,7 +25,7 @@
 /* Increases when the host can ask for more. */
 enum { PROTOCOL = 1, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 
-int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1;
+int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1, proc_fd = -1;
 static struct pollfd polled[4 + 3 * MAX_STREAMS];
 
 uint32_t read_u32(struct reader *from) {
@@ -47,6 +49,7 @@ char *read_text(struct reader *from) {
 }
 
 void host_arrived(void) {
+  if (host_is_there) return;
   host_is_there = 1;
   fcntl(link_fd, F_SETFL, O_NONBLOCK);
 }
@@ -168,6 +171,8 @@ static void end_with_main(void) {
   if (!main_process || !main_process->exited) return;
   if (!since) since = now_ms();
   if (log_fd >= 0) log_read();
+  /* The host finds out from the kernel's messages that memory ran out. */
+  log_read_kernel();
   if (!is_told && (log_fd < 0 || !host_is_there || now_ms() - since > 100)) {
     uint32_t end[2] = {WEXITSTATUS(main_process->status), 0};
     if (WIFSIGNALED(main_process->status)) end[0] = 0, end[1] = WTERMSIG(main_process->status);
@@ -186,6 +191,7 @@ static int open_signals(void) {
   sigemptyset(&wanted);
   sigaddset(&wanted, SIGCHLD);
   sigaddset(&wanted, SIGIO);
+  sigaddset(&wanted, SIGALRM);
   sigprocmask(SIG_BLOCK, &wanted, 0);
   signal(SIGPIPE, SIG_IGN);
   return signalfd(-1, &wanted, SFD_NONBLOCK | SFD_CLOEXEC);
@@ -206,13 +212,22 @@ static void stop_unused_timer(void) {
   ioperm(0x40, 4, 0);
 }
 
-/* Keeps descriptors of what lies outside of the image's root, then enters that. */
+/*
+ * Keeps descriptors of what lies outside of the image's root, then makes that the root of a new
+ * mount namespace. After a mere chroot, the kernel would refuse user namespaces, and entering the
+ * mount namespace would lead to the initial root. The kernel's own helpers stay in the initial
+ * root, where the modules are.
+ */
 static void enter_root(const char *root) {
+  if (unshare(CLONE_NEWNS)) perror("unshare"), _exit(1);
+  proc_fd = open("/proc", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   tools_fd = open("/bin/busybox", O_RDONLY | O_CLOEXEC);
   identity_fd = open("/identity", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   kernel_fd = open("/dev/kmsg", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
   if (kernel_fd >= 0) lseek(kernel_fd, 0, SEEK_END);
-  if (chroot(root) || chdir("/")) _exit(1);
+  if (chdir(root) || mount(".", "/", 0, MS_MOVE, 0) || chroot(".")) perror(root), _exit(1);
+  /* As on a host with systemd. Container engines need it to pass mounts on. */
+  mount(0, "/", 0, MS_REC | MS_SHARED, 0);
 }
 
 int main(int count, char **words) {
@@ -225,7 +240,7 @@ int main(int count, char **words) {
   int signal_fd = open_signals();
   fcntl(link_fd, F_SETOWN, getpid());
   if (is_init) stop_unused_timer();
-  if (count > 2) enter_root(words[2]);
+  if (count > 2) enter_root(words[2]), prepare_reapers(count, words);
   umask(022);
   if (is_in_guest) host_left(), link_read();
   for (;;) {

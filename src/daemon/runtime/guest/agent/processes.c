@@ -41,7 +41,7 @@ static char **read_texts(struct reader *from) {
 }
 
 static int read_wanted(struct wanted *to, struct reader from) {
-  to->flags = read_u32(&from) & (HAS_INPUT | HAS_TERMINAL | IS_MAIN | IS_TOOL);
+  to->flags = read_u32(&from) & (HAS_INPUT | HAS_TERMINAL | IS_MAIN | IS_TOOL | IS_SERVICE);
   to->uid = read_u32(&from);
   to->gid = read_u32(&from);
   to->columns = read_u32(&from);
@@ -113,6 +113,12 @@ static int open_ends(struct ends *ends, const struct wanted *wanted) {
 /* The step that failed, for the host's message. */
 enum step { PREPARING, ENTERING_FOLDER, RUNNING };
 
+/* When memory runs out, the kernel is to end commands before the template's own programs. */
+static int open_oom_score(const struct wanted *wanted) {
+  if (proc_fd < 0 || wanted->flags & (IS_MAIN | IS_TOOL | IS_SERVICE)) return -1;
+  return openat(proc_fd, "self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+}
+
 /* Runs in the new process, and returns only when it fails. */
 static enum step become(const struct wanted *wanted, const struct ends *ends) {
   setsid();
@@ -124,8 +130,12 @@ static enum step become(const struct wanted *wanted, const struct ends *ends) {
   signal(SIGPIPE, SIG_DFL);
   /* The command sees only its own processes, as number 1 of them. */
   if (wanted->flags & IS_MAIN && is_init) mount("proc", "/proc", "proc", 0, 0);
+  int oom_score = open_oom_score(wanted);
   if (getuid() == 0 && (setgroups(wanted->groups, wanted->group) || setgid(wanted->gid) ||
                         setuid(wanted->uid))) return PREPARING;
+  /* Written by root, the score would also be the user's minimum. Browsers and container engines set
+   * lower ones for their children. */
+  if (oom_score >= 0) (void)!write(oom_score, "1000", 4);
   if (chdir(wanted->folder)) return ENTERING_FOLDER;
   if (!wanted->words[0]) for (;;) if (wait(0) < 0) sleep(1);
   if (wanted->flags & IS_TOOL) fexecve(tools_fd, wanted->words, wanted->environment);
@@ -137,13 +147,27 @@ static enum step become(const struct wanted *wanted, const struct ends *ends) {
   return RUNNING;
 }
 
-static void add_process(uint32_t id, const struct wanted *wanted, struct ends *ends, int pid,
-                        uint32_t seen_pid) {
+/* What a new process reports first: its numbers for the guest's programs and for the agent. */
+struct pids { uint32_t seen, outer; };
+
+static void run_child(const struct wanted *wanted, const struct ends *ends, int has_reaper) {
+  uint32_t why[2] = {0, PREPARING};
+  if (has_reaper && fork_below_reaper()) why[0] = errno;
+  struct pids pids = {getpid(), has_reaper ? read_outer_pid() : 0};
+  (void)!write(ends->report[1], &pids, sizeof pids);
+  if (!why[0]) why[1] = become(wanted, ends), why[0] = errno;
+  (void)!write(ends->report[1], why, sizeof why);
+  _exit(127);
+}
+
+static void add_process(uint32_t id, const struct wanted *wanted, struct ends *ends, int child,
+                        struct pids pids) {
   struct stream *one = add_stream(id, PROCESS_STREAM);
   if (!one) return;
   one->flags = wanted->flags;
-  one->pid = pid;
-  one->seen_pid = seen_pid;
+  one->pid = pids.outer ? (int)pids.outer : child;
+  one->reaper = pids.outer ? child : 0;
+  one->seen_pid = pids.seen;
   one->note = malloc(wanted->note_bytes + 1);
   if (one->note) memcpy(one->note, wanted->note, one->note_bytes = wanted->note_bytes);
   for (int i = 0; i < 3; i++) if (ends->own[i] >= 0) unblock(ends->own[i]);
@@ -156,7 +180,7 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
     one->output = -1;
   }
   memset(ends->own, -1, sizeof ends->own);
-  uint32_t started[2] = {seen_pid, 0};
+  uint32_t started[2] = {pids.seen, 0};
   send_frame(STARTED, id, started, sizeof started);
 }
 
@@ -173,22 +197,16 @@ void start_process(uint32_t id, struct reader from) {
   else if (is_main && is_init && unshare(CLONE_NEWPID)) failed[0] = errno;
   else {
     int pid = fork();
-    if (pid == 0) {
-      uint32_t seen_pid = getpid();
-      (void)!write(ends.report[1], &seen_pid, 4);
-      uint32_t step = become(&wanted, &ends), why[2] = {errno, step};
-      (void)!write(ends.report[1], why, sizeof why);
-      _exit(127);
-    }
+    if (pid == 0) run_child(&wanted, &ends, needs_reaper(wanted.flags));
     if (pid < 0) failed[0] = errno;
     else {
-      uint32_t seen_pid = 0;
+      struct pids pids = {0, 0};
       close(ends.report[1]);
       ends.report[1] = -1;
-      (void)!read(ends.report[0], &seen_pid, 4);
+      (void)!read(ends.report[0], &pids, sizeof pids);
       /* Closed without a word when the program runs. */
       if (read(ends.report[0], failed, sizeof failed) != sizeof failed) {
-        add_process(id, &wanted, &ends, pid, seen_pid);
+        add_process(id, &wanted, &ends, pid, pids);
         failed[0] = 0;
       } else waitpid(pid, 0, 0);
     }
@@ -243,16 +261,22 @@ static int tell_end(struct stream *one) {
   return 0;
 }
 
+void note_exit(int pid, int status) {
+  for (struct stream *one = streams; one; one = one->next) {
+    if (one->pid != pid || one->exited) continue;
+    one->exited = 1;
+    one->status = status;
+  }
+}
+
 /* Collects all children, also the orphans that process 1 inherits. */
 void reap(void) {
   int status, pid;
   while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
-    for (struct stream *one = streams; one; one = one->next) {
-      if (one->pid != pid || one->exited) continue;
-      one->exited = 1;
-      one->status = status;
-    }
+    note_exit(pid, status);
+    note_reaper_exit(pid);
   }
+  read_reaper_reports();
 }
 
 void tell_ends(void) {
