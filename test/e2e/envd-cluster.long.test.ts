@@ -220,13 +220,13 @@ it("ports need a token unless they are public, and envd only its own", async () 
   const traffic = { "e2b-traffic-access-token": one.trafficToken };
   await waitFor(
     "the other node to know the token",
-    async () => (await fetchPort(b, "one")) === 401,
+    async () => (await fetchPort(b, "one")) === 403,
   );
   for (const node of [a.daemon, b]) {
     expect(await fetchPort(node, "open")).toBe(200);
-    expect(await fetchPort(node, "one")).toBe(401);
+    expect(await fetchPort(node, "one")).toBe(403);
     expect(await fetchPort(node, "one", traffic)).toBe(200);
-    expect(await fetchPort(node, "one", { "e2b-traffic-access-token": "wrong" })).toBe(401);
+    expect(await fetchPort(node, "one", { "e2b-traffic-access-token": "wrong" })).toBe(403);
     // It did not start the sandbox.
     expect(await fetchPort(node, "one", { "x-sandbox-token": String(made.body["token"]) })).toBe(
       403,

@@ -230,9 +230,64 @@ describe("files", () => {
       const late = await sandbox.downloadUrl("/tmp/by-url", { useSignatureExpiration: -5 });
       return [
         sent.status, got.headers.get("content-length"), await got.text(),
-        part.status, await part.text(), wrong.status, (await fetch(late)).status,
+        part.status, await part.text(), wrong.status, await (await fetch(late)).json(),
       ];`);
-    expect(found).toEqual([200, "6", "by url", 206, "url", 401, 401]);
+    const expired = { code: 401, message: "signature is already expired" };
+    expect(found).toEqual([200, "6", "by url", 206, "url", 401, expired]);
+  });
+
+  it("writes or refuses every part of a form", async () => {
+    const found = await request(`
+      const send = async (parts, headers) => {
+        const body = new FormData();
+        for (const part of parts) body.append(...part);
+        const url = await sandbox.uploadUrl("/tmp/form");
+        const response = await fetch(url, { method: "POST", body, headers });
+        return (await response.json()).message ?? sandbox.files.read("/tmp/form");
+      };
+      return [
+        await send([["file", "no file name"]]),
+        await send([["other", "text"]]),
+        await send([["file", "one"], ["file", "two"]]),
+        await send([["file", "one"]], { "content-encoding": "br" }),
+      ];`);
+    expect(found).toEqual([
+      "no file name",
+      'the form\'s part "other" is no file: name it file',
+      "the form has several files for /tmp/form; only the first was written",
+      "Content-Encoding br is not supported: use gzip",
+    ]);
+  });
+
+  longTest("gives the absolute path at which a link ends", async () => {
+    const found = await request(`
+      await sandbox.commands.run(
+        "mkdir -p /tmp/l/a/b; cd /tmp/l; : > a/real; for p in 'a/b dir' '../real a/b/up' " +
+        "'dir/up chain' 'none broken' 'loop loop'; do busybox ln -s $p; done");
+      const listed = (await sandbox.files.list("/tmp/l")).filter((one) => one.symlinkTarget);
+      const { symlinkTarget } = await sandbox.files.getInfo("/tmp/l/dir/up");
+      return { symlinkTarget, ...Object.fromEntries(listed.map((one) => [one.name, one.symlinkTarget])) };`);
+    expect(found).toMatchObject({
+      symlinkTarget: "/tmp/l/a/real",
+      chain: "/tmp/l/a/real",
+      dir: "/tmp/l/a/b",
+    });
+  });
+
+  longTest("composes a file from parts, which stay if one is missing", async () => {
+    const found = await request(`
+      await sandbox.files.write([{ path: "/tmp/p/1", data: "one " }, { path: "/tmp/p/2", data: "two" }]);
+      const compose = async (source_paths) => {
+        const body = { source_paths, destination: "/tmp/p/whole" };
+        const { response } = await sandbox.envdApi.api.POST("/files/compose", { body });
+        return [response.status, (await sandbox.files.list("/tmp/p")).map(({ name }) => name)];
+      };
+      return [
+        await compose(["/tmp/p/1", "/tmp/p/3"]),
+        await compose(["/tmp/p/1", "/tmp/p/2"]),
+        await sandbox.files.read("/tmp/p/whole"),
+      ];`);
+    expect(found).toEqual([[404, ["1", "2"]], [200, ["whole"]], "one two"]);
   });
 
   longTest("tells when the disk is full", async () => {

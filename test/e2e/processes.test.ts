@@ -186,7 +186,7 @@ longTest("without a token, no node shows the inside of a sandbox", async () => {
     const read = await fetch(`${c.url}/v1/sandboxes/one/files?path=/etc/passwd`, { headers });
     expect(await read.text()).toContain("root:x:0:0");
     const port = { host: "8080-one.localhost" };
-    expect(await fetchPort(c, port)).toMatchObject({ status: 401 });
+    expect(await fetchPort(c, port)).toMatchObject({ status: 403 });
     const withToken = { ...port, "x-sandbox-token": "secret-of-the-test" };
     expect(await fetchPort(c, withToken)).toMatchObject({ status: 200 });
   } finally {

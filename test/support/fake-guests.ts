@@ -77,6 +77,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     files,
     defaults: () => ({ env: [], user: "", workingDir: "/" }),
     tokens: async () => ({ envd: "an envd token", traffic: "a traffic token" }),
+    heldTokens: () => [],
     findSigner: () => undefined,
     access: async () => access as GuestAccess,
     readAccess: async () => access as GuestAccess,

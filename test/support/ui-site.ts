@@ -35,6 +35,7 @@ import {
   type FakeService,
   withMethods,
 } from "./fake-http-service.ts";
+import { createRevocations } from "../../src/daemon/http/kit/revocations.ts";
 import { createSandboxApi } from "../../src/daemon/http/page/sandbox-api.ts";
 import {
   createSandboxSockets,
@@ -50,7 +51,9 @@ export function sandboxDeps({ services }: Pick<FakeService, "services">) {
   const { app } = httpFixture({ services, guests: fakeGuests() });
   const sandboxApi = createSandboxApi({ services, fetch: (...call) => app.fetch(...call) });
   const timed = { clock: realClock, random: realRandom, log: silentLog };
-  return { sandboxApi, sandboxSockets: createSandboxSockets({ api: sandboxApi, ...timed }) };
+  const revocations = createRevocations({ tokens: [] }, realClock);
+  const sandboxSockets = createSandboxSockets({ api: sandboxApi, revocations, ...timed });
+  return { sandboxApi, sandboxSockets };
 }
 
 /** Sessions that need no sign-in. */

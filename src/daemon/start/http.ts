@@ -18,6 +18,8 @@ import type { AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { readCertificate, watchCertificate } from "../host/tls-certificate.ts";
 import { createApp } from "../http/server/app.ts";
 import { createGuessLimit } from "../http/kit/callers.ts";
+import { createRevocations } from "../http/kit/revocations.ts";
+import { createAuditWriter } from "../http/middleware/audit-writer.ts";
 import { createEnvd } from "../http/envd/envd.ts";
 import { createAdmit } from "../http/gateway/admission.ts";
 import { createGateway } from "../http/gateway/gateway.ts";
@@ -89,7 +91,9 @@ export async function openListeners(
     relay,
     fetch: (request, bindings) => app.fetch(request, bindings),
   });
+  const revocations = createRevocations(auth, clock);
   const sockets = createSandboxSockets({
+    revocations,
     api: sandboxApi,
     clock,
     random,
@@ -143,10 +147,13 @@ export async function openListeners(
       clock,
       random,
       guesses,
+      revocations,
+      writeAudit: createAuditWriter(core.audit, log, clock),
       log: log.child({ module: "envd" }),
       closing: closing.signal,
     }),
     guesses,
+    revocations,
     admit: createAdmit(auth, clock, services.nodeId),
     services,
     guests,

@@ -47,6 +47,7 @@ beforeEach(async () => {
   const tokens: IssuedTokens = {
     isRequired: () => isRequired,
     find: (hash) => issued.get(hash),
+    isActive: () => true,
     used: ({ name }) => void used.push(name),
   };
   const auth = { tokens: [{ name: "api", sha256: tokenHash(FILE_TOKEN) }], issued: tokens };

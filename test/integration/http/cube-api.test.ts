@@ -419,6 +419,7 @@ it("a token with the role read sees all of it and changes nothing", async () => 
   const issued = {
     isRequired: () => true,
     find: () => token,
+    isActive: () => true,
     used: () => undefined,
   };
   fixture = httpFixture({ guests, auth: { tokens: [], issued } });

@@ -72,6 +72,13 @@ describe("with a certificate", () => {
     expect(await overHttp1({ connection: "Upgrade", upgrade: "h2c" })).toEqual(response);
   });
 
+  it("HTTP/2 announces a limit of streams, without which Python's httpcore opens only one", async () => {
+    const session = connectHttp2(`https://localhost:${server.port}`, { ca: ca() });
+    const settings = await new Promise((resolve) => session.once("remoteSettings", resolve));
+    session.close();
+    expect(settings).toMatchObject({ maxConcurrentStreams: 1_000 });
+  });
+
   it("a renewed one is taken up without a restart, and an unfitting one is not", async () => {
     const view = () =>
       new Promise<DetailedPeerCertificate>((resolve, reject) => {

@@ -44,6 +44,8 @@ export interface AccessTokens extends AccessTokenService {
   isRequired(): boolean;
   /** @param sha256 of the secret, in hex; also finds tokens that are no longer valid */
   find(sha256: string): AccessToken | undefined;
+  /** False for a token that was revoked, has expired or is unknown, unless none is required. */
+  isActive(tokenId: string): boolean;
   /** Records the time of last use, throttled and in the background. */
   used(token: AccessToken): void;
   stop(): void;
@@ -140,6 +142,10 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     },
     isRequired: () => isRequired,
     find,
+    isActive(tokenId) {
+      const token = parseAccessToken(records.get("cluster", accessTokenKey(tokenId)));
+      return token === undefined ? !isRequired : accessTokenState(token, clock.now()) === "active";
+    },
     list: () => ({
       items: all()
         .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))

@@ -14,6 +14,7 @@ import {
   type StartProcessRequest,
 } from "../../../domain/index.ts";
 import type { Sandboxes } from "./sandboxes.ts";
+import type { HeldTokens, TokenHolder } from "./sandbox-tokens.ts";
 import type { SignedFile } from "./signed-files.ts";
 
 /** The template's and the sandbox's own values for commands that give none. */
@@ -36,8 +37,10 @@ export interface SandboxGuests {
   process(sandboxId: string, pid: number): Promise<GuestProcess>;
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
   defaults(sandboxId: string): CommandDefaults;
-  /** @throws AppError sandbox_not_found, catalog_degraded */
-  tokens(idOrName: string): Promise<SandboxTokens>;
+  /** Gives the caller its tokens. @throws AppError sandbox_not_found, catalog_degraded */
+  tokens(idOrName: string, holder: TokenHolder): Promise<SandboxTokens>;
+  /** All tokens that were given out. @throws AppError sandbox_not_found */
+  heldTokens(sandboxId: string): readonly HeldTokens[];
   /** Returns the id of the sandbox with whose token the request was signed. */
   findSigner(signed: SignedFile): string | undefined;
   /** See the driver. */
@@ -74,7 +77,8 @@ export function createGuests({
       return driver.stoppedFiles(sandboxId);
     },
     defaults,
-    tokens: (idOrName) => sandboxes.tokens(idOrName),
+    tokens: (idOrName, holder) => sandboxes.tokens(idOrName, holder),
+    heldTokens: (sandboxId) => sandboxes.heldTokens(sandboxId),
     findSigner: (signed) => sandboxes.findSigner(signed),
     async start(idOrName, request) {
       const sandboxId = sandboxes.resolveId(idOrName);

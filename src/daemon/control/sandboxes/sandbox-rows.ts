@@ -17,6 +17,14 @@ import {
 import type { EventHub } from "../records/events.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { EndedSandboxes } from "./ended.ts";
+import {
+  allTokens,
+  tokensOf,
+  withHolder,
+  type HeldTokens,
+  type StoredTokens,
+  type TokenHolder,
+} from "./sandbox-tokens.ts";
 
 export interface RowDeps {
   readonly catalog: Catalog;
@@ -31,7 +39,7 @@ const TOKEN_BYTES = 32;
 /** Tokens have their own rows: the previous release shows a sandbox's whole row to any reader. */
 const TOKEN_ROWS = "sandbox-tokens/";
 
-const tokenRow = (sandboxId: string, value?: SandboxTokens): LocalWrite => ({
+const tokenRow = (sandboxId: string, value?: StoredTokens): LocalWrite => ({
   table: "setting",
   key: TOKEN_ROWS + sandboxId,
   value,
@@ -49,7 +57,7 @@ export class SandboxRows {
   /** Requests that started the sandboxes. A snapshot of a sandbox starts with the same request. */
   readonly specs = new Map<string, SandboxRequest>();
   /** Separate from `known`, because that is returned to clients, published and copied. */
-  readonly #tokens = new Map<string, SandboxTokens>();
+  readonly #tokens = new Map<string, StoredTokens>();
   /** Snapshots of running rollbacks, by sandbox id. */
   readonly targets = new Map<string, string>();
   /** Stopped sandboxes that are booting from their disks. */
@@ -96,9 +104,9 @@ export class SandboxRows {
   /** Reads the rows of the last run, without adding them to the known ones. */
   async *stored(): AsyncGenerator<SandboxInfo> {
     const { catalog } = this.#deps;
-    const unclaimed = new Map<string, SandboxTokens>();
+    const unclaimed = new Map<string, StoredTokens>();
     for await (const [key, row] of catalog.table("setting").range({ prefix: TOKEN_ROWS })) {
-      unclaimed.set(key.slice(TOKEN_ROWS.length), row as SandboxTokens);
+      unclaimed.set(key.slice(TOKEN_ROWS.length), row as StoredTokens);
     }
     for await (const [id, row] of catalog.table("sandbox").range()) {
       const {
@@ -126,23 +134,32 @@ export class SandboxRows {
   }
 
   /**
-   * Returns the sandbox's tokens. Creates them for a sandbox from an earlier release.
+   * Returns the caller's tokens for the sandbox. Creates them for a sandbox of an earlier release.
    * @throws AppError sandbox_not_found, catalog_degraded
    */
-  async getTokens(sandboxId: string): Promise<SandboxTokens> {
+  async issueTokens(sandboxId: string, holder: TokenHolder): Promise<SandboxTokens> {
     const info = this.find(sandboxId);
     const known = this.#tokens.get(sandboxId);
-    if (known !== undefined) return known;
-    const made = this.#newTokens(sandboxId);
-    await this.#write(info);
-    return made;
+    const stored = withHolder(info, known ?? this.#newTokens(sandboxId), holder);
+    if (stored !== known) {
+      this.#tokens.set(sandboxId, stored);
+      await this.#write(info);
+    }
+    return tokensOf(info, stored, holder);
+  }
+
+  /** @throws AppError sandbox_not_found */
+  heldTokens(sandboxId: string): HeldTokens[] {
+    const info = this.find(sandboxId);
+    const stored = this.#tokens.get(sandboxId);
+    return stored === undefined ? [] : allTokens(info, stored);
   }
 
   /** Yields the tokens of the sandboxes that can be used. */
   *tokens(): Generator<readonly [sandboxId: string, SandboxTokens]> {
-    for (const [id, tokens] of this.#tokens) {
-      const status = this.known.get(id)?.status;
-      if (status === "RUNNING" || status === "PAUSED") yield [id, tokens];
+    for (const [id, { status }] of this.known) {
+      if (status !== "RUNNING" && status !== "PAUSED") continue;
+      for (const tokens of this.heldTokens(id)) yield [id, tokens];
     }
   }
 

@@ -40,6 +40,7 @@ import { SandboxMeter } from "./sandbox-stats.ts";
 import { ROLLBACK_TARGET, SandboxRows, baseSnapshotId, type RowDeps } from "./sandbox-rows.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
+import type { TokenHolder } from "./sandbox-tokens.ts";
 import { findSigner, type SignedFile } from "./signed-files.ts";
 import { assertNoVolumes, takeVolumes } from "../volumes/volume-use.ts";
 import {
@@ -151,8 +152,10 @@ export class Sandboxes {
   /** Returns the id of this node's sandbox with that id or name, or else the text itself. */
   resolveId = (idOrName: string): string => this.#rows.resolveId(idOrName);
   /** @throws AppError sandbox_not_found, catalog_degraded */
-  tokens = (idOrName: string): Promise<SandboxTokens> =>
-    this.#rows.getTokens(this.resolveId(idOrName));
+  tokens = (idOrName: string, holder: TokenHolder): Promise<SandboxTokens> =>
+    this.#rows.issueTokens(this.resolveId(idOrName), holder);
+
+  heldTokens = (sandboxId: string) => this.#rows.heldTokens(sandboxId);
   /** Returns the id of the sandbox with whose token the request was signed. */
   findSigner = (signed: SignedFile) => findSigner(this.#rows.tokens(), signed);
 

@@ -8,13 +8,18 @@ import { invalidField } from "../kit/response.ts";
 import { parseBody, readBodyText } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 
-const isEmptyValue = (value: unknown): boolean => {
-  if (value === undefined || value === null || value === false || value === "") return true;
-  return typeof value === "object" && Object.values(value).every(isEmptyValue);
-};
-
 /** These fields count as set even when the list is empty. */
 const SET_WHEN_EMPTY: ReadonlySet<string> = new Set(["dnsServers"]);
+/** The keys of these objects are a request by themselves, as in `mcp: { time: {} }`. */
+const SET_BY_KEYS: ReadonlySet<string> = new Set(["mcp", "tokens"]);
+
+function isSet(name: string, value: unknown): boolean {
+  if (value === undefined || value === null || value === false || value === "") return false;
+  if (typeof value !== "object" || SET_WHEN_EMPTY.has(name)) return true;
+  const entries = Object.entries(value);
+  if (Array.isArray(value) || SET_BY_KEYS.has(name)) return entries.length > 0;
+  return entries.some(([key, inner]) => isSet(key, inner));
+}
 
 /** @throws AppError invalid_request naming the field */
 export const notOffered = (name: string, why = "is not supported here"): AppError =>
@@ -28,8 +33,7 @@ export function rejectUnknownFields(
 ): void {
   for (const [name, value] of Object.entries(given)) {
     if (known.includes(name)) continue;
-    const isSet = SET_WHEN_EMPTY.has(name) ? Array.isArray(value) : !isEmptyValue(value);
-    if (isSet) throw notOffered(`${parent}${name}`);
+    if (isSet(name, value)) throw notOffered(`${parent}${name}`);
   }
 }
 

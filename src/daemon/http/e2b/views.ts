@@ -32,7 +32,7 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
   const { sandbox_id, template_id, node_id, public_ports } = sandbox;
   const { envd, traffic } =
     sandbox.envd_token === undefined
-      ? await deps.guests.tokens(sandbox_id)
+      ? await deps.guests.tokens(sandbox_id, c.get("caller"))
       : { envd: sandbox.envd_token, traffic: sandbox.traffic_token };
   return {
     sandboxID: sandbox_id,

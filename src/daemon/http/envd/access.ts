@@ -4,8 +4,10 @@
 import type { IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { TokenHolder } from "../../control/sandboxes/sandbox-tokens.ts";
 import { isSignedWith } from "../../control/sandboxes/signed-files.ts";
 import type { GuessLimit } from "../kit/callers.ts";
+import type { Revocations } from "../kit/revocations.ts";
 import { parseSignedFile } from "../gateway/signed-request.ts";
 import { single } from "../gateway/target.ts";
 import { equalSecrets } from "../middleware/auth.ts";
@@ -13,32 +15,39 @@ import { equalSecrets } from "../middleware/auth.ts";
 const TOKEN_HEADER = "x-access-token";
 
 export interface AccessDeps {
-  readonly guests: Pick<SandboxGuests, "tokens">;
+  readonly guests: Pick<SandboxGuests, "heldTokens">;
   readonly clock: Clock;
   readonly guesses: GuessLimit;
+  readonly revocations: Revocations;
 }
 
-/** @throws AppError unauthorized, too_many_requests, sandbox_not_found */
-export async function assertAccess(
-  { guests, clock, guesses }: AccessDeps,
+/**
+ * Returns the caller that obtained the request's token.
+ * @throws AppError unauthorized, too_many_requests, sandbox_not_found
+ */
+export function identifyHolder(
+  { guests, clock, guesses, revocations }: AccessDeps,
   request: IncomingMessage,
   { sandboxId, from }: { readonly sandboxId: string; readonly from: string },
-): Promise<void> {
+): TokenHolder {
   const token = single(request.headers[TOKEN_HEADER]);
   const signed = token === undefined ? parseSignedFile(request) : undefined;
   const secret = token ?? signed?.signature;
   if (secret === undefined) {
     throw new AppError("unauthorized", "processes and files need a token in X-Access-Token");
   }
-  const { envd } = await guests.tokens(sandboxId);
-  const isRight =
-    token === undefined ? signed && isSignedWith(envd, signed) : equalSecrets(token, envd);
-  if (isRight !== true) {
+  const held = guests
+    .heldTokens(sandboxId)
+    .find(({ envd }) => (signed ? isSignedWith(envd, signed) : equalSecrets(secret, envd)));
+  if (held === undefined) {
     guesses.wrong(from);
     const what = token === undefined ? "the signature" : "the token in X-Access-Token";
     throw new AppError("unauthorized", `${what} is not of this sandbox`);
   }
+  revocations.assertActive(held.holder);
   if (signed?.expires !== undefined && !(Number(signed.expires) * 1_000 > clock.now())) {
-    throw new AppError("unauthorized", "the signature has expired");
+    // Clients compare these words.
+    throw new AppError("unauthorized", "signature is already expired");
   }
+  return held.holder;
 }

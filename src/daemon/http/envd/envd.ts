@@ -13,7 +13,9 @@ import {
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { sendPreflight } from "../gateway/signed-request.ts";
-import { assertAccess } from "./access.ts";
+import type { Revocations } from "../kit/revocations.ts";
+import { identifyHolder } from "./access.ts";
+import { CallAudit, type CallAuditDeps } from "./call-audit.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { callKind, MessageStream, readFirst, readMessage, readTimeout } from "./connect.ts";
 import type { EnvdCall } from "./envd-call.ts";
@@ -24,12 +26,13 @@ import { folderCalls, folderStreams } from "./filesystem.ts";
 import { GuestStates, type GuestCall, type StreamCall } from "./guest-call.ts";
 import { processCalls, processStreams } from "./processes.ts";
 
-export interface EnvdDeps {
+export interface EnvdDeps extends CallAuditDeps {
   readonly guests: SandboxGuests;
   readonly services: Pick<Services, "sandboxes">;
   readonly clock: Clock;
   readonly random: Random;
   readonly guesses: GuessLimit;
+  readonly revocations: Revocations;
   readonly log: Log;
   /** Ends the open streams. */
   readonly closing: AbortSignal;
@@ -81,8 +84,9 @@ const SERVICES: Readonly<Record<string, Service>> = {
 const own = <T>(all: Readonly<Record<string, T>>, name: string): T | undefined =>
   Object.hasOwn(all, name) ? all[name] : undefined;
 
-/** Logs a failure, at debug level if the client caused it. */
-function logFailure(log: Log, { sandbox, url }: EnvdCall, error: unknown): void {
+/** Audits and logs a failure, at debug level if the client caused it. */
+function logFailure(log: Log, { sandbox, url, audit }: EnvdCall, error: unknown): void {
+  audit.record(error);
   const fields = { sandbox_id: sandbox.sandbox_id, call: url.pathname, err: error };
   const isOurs = toRpcError(error).code === "internal";
   log[isOurs ? "warn" : "debug"]("a request to envd's protocol failed", fields);
@@ -95,7 +99,11 @@ async function serveStream(
 ): Promise<void> {
   const { clock, closing } = deps;
   const keepAlive = name === "WatchDir" ? { keepalive: {} } : { event: { keepalive: {} } };
-  const { request, response, onResponse: onMessage } = call;
+  const { request, response, audit } = call;
+  const onMessage = (): void => {
+    audit.record();
+    call.onResponse?.();
+  };
   const stream = new MessageStream(request, response, { clock, keepAlive, onMessage });
   const close = () => stream.cut(new RpcError("unavailable", "the daemon is stopping"));
   closing.addEventListener("abort", close, { once: true });
@@ -104,7 +112,9 @@ async function serveStream(
   const late = () => stream.cut(new RpcError("deadline_exceeded", "the time of the call is over"));
   const timer = timeoutMs === undefined ? undefined : clock.after(timeoutMs, late);
   try {
-    await work({ ...call, stream }, name === "StreamInput" ? {} : await readFirst(call.request));
+    const message = name === "StreamInput" ? {} : await readFirst(call.request);
+    audit.noteMessage(message);
+    await work({ ...call, stream }, message);
     stream.end();
   } catch (cause) {
     const error = await orGone(deps, call.sandbox, cause);
@@ -131,22 +141,24 @@ async function serveCall(deps: EnvdDeps, call: GuestCall): Promise<void> {
     return void response.end();
   }
   if (streamed !== undefined) return serveStream(deps, call, { name, work: streamed });
-  sendJson(response, 200, await unary?.(call, await readMessage(request)));
+  const message = await readMessage(request);
+  call.audit.noteMessage(message);
+  sendJson(response, 200, await unary?.(call, message));
 }
 
 async function route(deps: EnvdDeps, states: GuestStates, call: EnvdCall): Promise<void> {
-  const { guests, clock } = deps;
+  const { guests, clock, random } = deps;
   const { request, response, url, sandbox } = call;
   const access = await guests.access(sandbox.sandbox_id);
   const what = `${request.method ?? ""} ${url.pathname}`;
   if (what === "GET /metrics") return serveMetrics(deps, call);
   if (what === "GET /envs") return serveEnvironment(deps, call);
   const isCall = url.pathname.includes(".");
-  if (!isCall && url.pathname !== "/files") {
+  if (!isCall && url.pathname !== "/files" && what !== "POST /files/compose") {
     return sendJson(response, 404, { code: 404, message: `${what} does not exist` });
   }
   const defaults = guests.defaults(sandbox.sandbox_id);
-  const guest = { ...call, access, defaults, clock, state: await states.of(access) };
+  const guest = { ...call, access, defaults, clock, random, state: await states.of(access) };
   await (isCall ? serveCall(deps, guest) : serveFiles(guest));
   if (response.statusCode < 400) call.onResponse?.();
 }
@@ -169,14 +181,18 @@ export function createEnvd(deps: EnvdDeps) {
     ): Promise<void> {
       if (request.method === "OPTIONS") return sendPreflight(request, response);
       const url = new URL(request.url ?? "/", "http://envd");
-      const call = { request, response, sandbox, url, onResponse };
-      const { sandbox_id: sandboxId } = sandbox;
+      const about = { sandboxId: sandbox.sandbox_id, from };
+      const audit = new CallAudit(deps, { method: request.method, url }, about);
+      const call = { request, response, sandbox, url, audit, onResponse };
       try {
         if (url.pathname === "/health") return await serveHealth(deps, call);
-        await assertAccess(deps, request, { sandboxId, from });
+        audit.holder = identifyHolder(deps, request, about);
+        deps.revocations.watch(audit.holder, response);
         await route(deps, states, call);
+        audit.record();
       } catch (cause) {
         const error = await orGone(deps, sandbox, cause);
+        audit.record(error);
         if (isAppError(error) && SANDBOX_ERRORS.has(error.code) && !response.headersSent)
           throw error;
         logFailure(deps.log, call, error);

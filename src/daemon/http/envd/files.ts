@@ -6,6 +6,7 @@ import { createGunzip } from "node:zlib";
 import { attachment, isAppError, type GuestContent } from "../../../domain/index.ts";
 import { parseRange, type RangeChoice } from "../kit/range.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
+import { composeFiles } from "./compose.ts";
 import { readChunks } from "./connect.ts";
 import { METADATA_PREFIX } from "./entries.ts";
 import { guestErrno, isFullDisk, toRpcError, RpcError, toHttpStatus } from "./errors.ts";
@@ -13,6 +14,7 @@ import type { GuestCall } from "./guest-call.ts";
 import { readForm, type FormFile, type FormProblem } from "../kit/multipart.ts";
 import { pathFor, findUser, type CallUser } from "./user.ts";
 
+const FILE_FIELD = "file";
 const METADATA_HEADER = "x-metadata-";
 /** Limits of the file systems: of a name with our prefix, and of everything together. */
 const KEY_BYTES = 246;
@@ -141,8 +143,14 @@ export async function* readFormFiles(
 ): AsyncGenerator<FormFile> {
   const source = readChunks(body)[Symbol.asyncIterator]();
   try {
-    for await (const part of readForm(source, { contentType, invalid: invalidForm })) {
+    const options = { contentType, invalid: invalidForm, fileField: FILE_FIELD };
+    for await (const part of readForm(source, options)) {
       if ("fileName" in part) yield part;
+      else
+        throw new RpcError(
+          "invalid_argument",
+          `the form's part ${JSON.stringify(part.name)} is no file: name it ${FILE_FIELD}`,
+        );
     }
   } finally {
     // The rest has to arrive before the connection can be used again. Not awaited, because the
@@ -158,16 +166,31 @@ async function upload(call: GuestCall): Promise<void> {
   const metadata = metadataIn(call);
   const requested = url.searchParams.get("path") ?? "";
   const type = request.headers["content-type"] ?? "";
+  const encoding = request.headers["content-encoding"] ?? "identity";
+  if (encoding !== "identity" && encoding !== "gzip") {
+    throw new RpcError(
+      "invalid_argument",
+      `Content-Encoding ${encoding} is not supported: use gzip`,
+    );
+  }
   const written: object[] = [];
+  const paths = new Set<string>();
   const put = async (name: string, content: AsyncIterable<Uint8Array>): Promise<void> => {
     if (name === "") throw new RpcError("invalid_argument", "the file has no path");
     const path = pathFor(name, user);
+    if (paths.has(path)) {
+      throw new RpcError(
+        "invalid_argument",
+        `the form has several files for ${path}; only the first was written`,
+      );
+    }
+    paths.add(path);
     await access.write(path, content, { user: user.wanted });
     await keepMetadata(call, path, metadata);
     const more = Object.keys(metadata).length === 0 ? {} : { metadata };
     written.push({ name: posix.basename(path), type: "file", path, ...more });
   };
-  const isZipped = request.headers["content-encoding"] === "gzip";
+  const isZipped = encoding === "gzip";
   const body = isZipped ? createGunzip() : request;
   if (isZipped) pipeline(request, body as ReturnType<typeof createGunzip>).catch(() => undefined);
   try {
@@ -178,6 +201,7 @@ async function upload(call: GuestCall): Promise<void> {
   } finally {
     body.resume();
   }
+  if (written.length === 0) throw new RpcError("invalid_argument", "the form has no file");
   sendJson(response, 200, written);
 }
 
@@ -190,10 +214,12 @@ function statusFor(error: unknown): number {
 export async function serveFiles(call: GuestCall): Promise<void> {
   const { request, response } = call;
   try {
-    if (request.method === "POST") await upload(call);
+    if (call.url.pathname === "/files/compose") await composeFiles(call);
+    else if (request.method === "POST") await upload(call);
     else if (request.method === "GET" || request.method === "HEAD") await download(call);
     else sendJson(response, 405, { code: 405, message: "/files takes GET and POST" });
   } catch (error) {
+    call.audit.record(error);
     const code = statusFor(error);
     sendJson(response, code, { code, message: toRpcError(error).message });
   }

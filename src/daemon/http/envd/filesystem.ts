@@ -8,6 +8,7 @@ import {
 } from "../../../domain/index.ts";
 import { parse } from "./connect.ts";
 import { toEntry } from "./entries.ts";
+import { resolveLinks } from "./links.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";
 import {
@@ -28,6 +29,12 @@ async function assertFolder({ access }: GuestCall, path: string): Promise<GuestF
   const found = await access.stat(path);
   if (found.type === "folder") return found;
   throw new RpcError("invalid_argument", `path is not a directory: ${path}`);
+}
+
+async function readEntry({ access }: GuestCall, path: string, user: CallUser): Promise<object> {
+  const found = await access.stat(path);
+  const [file = found] = await resolveLinks(access, [found]);
+  return toEntry(file, user.accounts, path);
 }
 
 type Unary = (call: GuestCall, message: unknown) => Promise<object> | object;
@@ -54,9 +61,11 @@ async function* watchEvents(
     const event = { name: change.path, type: EVENT_TYPES[change.type] };
     const isThere = change.type !== "removed" && change.type !== "moved_away";
     const full = posix.join(path, change.path);
-    const found =
-      includeEntry && isThere ? await call.access.stat(full).catch(() => undefined) : undefined;
-    yield found === undefined ? event : { ...event, entry: toEntry(found, user.accounts) };
+    const entry =
+      includeEntry && isThere
+        ? await readEntry(call, full, user).catch(() => undefined)
+        : undefined;
+    yield entry === undefined ? event : { ...event, entry };
   }
 }
 
@@ -92,7 +101,7 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
   Stat: async (call, message) => {
     const user = await callUser(call);
     const path = pathFor(parse(pathSchema, message).path, user);
-    return { entry: toEntry(await call.access.stat(path), user.accounts, path) };
+    return { entry: await readEntry(call, path, user) };
   },
   MakeDir: async (call, message) => {
     const user = await callUser(call);
@@ -104,7 +113,7 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
       throw new RpcError("invalid_argument", `not a directory: ${path}`);
     });
     if (!isNew) throw new RpcError("already_exists", `directory already exists: ${path}`);
-    return { entry: toEntry(await access.stat(path), user.accounts, path) };
+    return { entry: await readEntry(call, path, user) };
   },
   Move: async (call, message) => {
     const user = await callUser(call);
@@ -114,7 +123,7 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
     await access.stat(from);
     await access.folders.make(posix.dirname(to), { user: user.wanted });
     await access.folders.move(from, to);
-    return { entry: toEntry(await access.stat(to), user.accounts, to) };
+    return { entry: await readEntry(call, to, user) };
   },
   ListDir: async (call, message) => {
     const user = await callUser(call);
@@ -122,7 +131,8 @@ export const folderCalls: Readonly<Record<string, Unary>> = {
     const path = pathFor(requested, user);
     await assertFolder(call, path);
     const found = await call.access.folders.list(path, { depth: depth || 1 });
-    return { entries: found.map((file) => toEntry(file, user.accounts)) };
+    const resolved = await resolveLinks(call.access, found);
+    return { entries: resolved.map((file) => toEntry(file, user.accounts)) };
   },
   Remove: async (call, message) => {
     const user = await callUser(call);

@@ -29,7 +29,7 @@ export async function orGone(
   for (let attempt = 1; attempt <= MAX_CHECKS; attempt++) {
     const found = services.sandboxes.listLocal().find(({ sandbox_id }) => sandbox_id === id);
     // Clients search for these words.
-    const what = `the sandbox ${id} was not found: it is not running`;
+    const what = `the sandbox ${id} was not found: the sandbox was killed or reached its end of life, or is paused`;
     if (found?.status !== "RUNNING") return new AppError("sandbox_not_found", what);
     await clock.sleep(CHECK_INTERVAL_MS);
   }

@@ -17,6 +17,7 @@ export interface GuestCall extends EnvdCall {
   readonly defaults: CommandDefaults;
   readonly state: GuestState;
   readonly clock: Clock;
+  readonly random: Random;
 }
 
 export interface StreamCall extends GuestCall {

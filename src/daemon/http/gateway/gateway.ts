@@ -8,12 +8,13 @@ import { pipeline } from "node:stream/promises";
 import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../../domain/index.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import type { GuessLimit } from "../kit/callers.ts";
+import type { Revocations } from "../kit/revocations.ts";
 import { hostName } from "../middleware/host.ts";
 import { startRequest } from "../forward/client.ts";
 import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts";
 import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
-import { TRAFFIC_HEADER, assertMayUsePorts, createPortRules } from "./port-rules.ts";
+import { TRAFFIC_HEADER, admitToPorts, assertMayUsePorts } from "./port-rules.ts";
 import { SandboxPorts, type ReachDeps } from "./reach.ts";
 import { sendError } from "./error-response.ts";
 import { sendPreflight, parseSignedFile } from "./signed-request.ts";
@@ -45,6 +46,7 @@ export interface GatewayDeps extends ReachDeps {
   readonly admit: Admit;
   readonly envd: Envd;
   readonly guesses: GuessLimit;
+  readonly revocations: Revocations;
   readonly awaitResponse?: AwaitResponse;
   readonly log: Log;
   /** Names of the daemon itself. */
@@ -103,7 +105,6 @@ type Reached =
 /** @throws AppError as `SandboxPorts`; unauthorized, forbidden, too_many_requests */
 function createReach(deps: GatewayDeps) {
   const ports = new SandboxPorts(deps);
-  const assertMayUse = createPortRules(deps.guests, deps.guesses);
   return async (
     incoming: IncomingMessage,
     { target, door: listener }: Destination,
@@ -125,8 +126,10 @@ function createReach(deps: GatewayDeps) {
     if (port === ENVD_PORT && (await ports.hasAgent(sandbox))) {
       return { sandbox, from: admitted.from };
     }
-    await assertMayUse(sandbox, admitted, single(incoming.headers[TRAFFIC_HEADER]));
+    const trafficToken = single(incoming.headers[TRAFFIC_HEADER]);
+    const holder = admitToPorts(deps, sandbox, { ...admitted, trafficToken });
     const connection = await ports.connect(sandbox, port);
+    if (holder !== undefined) deps.revocations.watch(holder, connection);
     return {
       connection,
       headers: headersFor(incoming, target, { isNode: false, door: listener, admitted }),

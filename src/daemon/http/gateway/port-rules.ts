@@ -8,6 +8,8 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { TokenHolder } from "../../control/sandboxes/sandbox-tokens.ts";
+import type { Revocations } from "../kit/revocations.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { equalSecrets } from "../middleware/auth.ts";
 import type { Admitted } from "./admission.ts";
@@ -23,27 +25,39 @@ export function assertMayUsePorts(caller: Caller): void {
     : new AppError("forbidden", `ports need the role use, and ${caller.actor} has less`);
 }
 
-export type AssertMayUse = (
-  sandbox: SandboxInfo,
-  admitted: Admitted,
-  trafficToken: string | undefined,
-) => Promise<void>;
+export interface PortRuleDeps {
+  readonly guests?: Pick<SandboxGuests, "heldTokens"> | undefined;
+  readonly guesses: GuessLimit;
+  readonly revocations: Revocations;
+}
 
-/** @returns a check that throws AppError unauthorized, forbidden, too_many_requests */
-export function createPortRules(
-  guests: Pick<SandboxGuests, "tokens"> | undefined,
-  guesses: GuessLimit,
-): AssertMayUse {
-  return async (sandbox, { caller, from }, trafficToken) => {
-    if (sandbox.public_ports === true) return;
-    if (reaches(caller.role, "use") && mayWorkIn(caller, sandbox)) return;
-    if (trafficToken !== undefined && guests !== undefined) {
-      const { traffic } = await guests.tokens(sandbox.sandbox_id);
-      if (equalSecrets(trafficToken, traffic)) return;
+/**
+ * Returns the caller on whose access token the use of a private port depends.
+ * @throws AppError unauthorized, forbidden, too_many_requests
+ */
+export function admitToPorts(
+  { guests, guesses, revocations }: PortRuleDeps,
+  sandbox: SandboxInfo,
+  { caller, from, trafficToken }: Admitted & { readonly trafficToken: string | undefined },
+): TokenHolder | undefined {
+  if (sandbox.public_ports === true) return undefined;
+  if (reaches(caller.role, "use") && mayWorkIn(caller, sandbox)) return caller;
+  if (trafficToken !== undefined && guests !== undefined) {
+    const held = guests
+      .heldTokens(sandbox.sandbox_id)
+      .find(({ traffic }) => equalSecrets(trafficToken, traffic));
+    if (held === undefined) {
       guesses.wrong(from);
-      throw new AppError("unauthorized", "the token in E2B-Traffic-Access-Token is wrong");
+      throw new AppError("forbidden", "the token in E2B-Traffic-Access-Token is wrong");
     }
-    assertMayUsePorts(caller);
-    assertMayWorkIn(caller, sandbox);
-  };
+    revocations.assertActive(held.holder);
+    return held.holder;
+  }
+  if (caller.actor === "anonymous") {
+    const headers = "E2B-Traffic-Access-Token or X-Sandbox-Token";
+    throw new AppError("forbidden", `the ports of this sandbox need a token in ${headers}`);
+  }
+  assertMayUsePorts(caller);
+  assertMayWorkIn(caller, sandbox);
+  return caller;
 }

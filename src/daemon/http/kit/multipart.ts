@@ -30,18 +30,22 @@ export interface FormOptions {
   readonly invalid: (problem: FormProblem, detail: string) => Error;
   /** Limit for everything before the content of the first file. */
   readonly maxBytesBeforeFile?: number;
+  /** A part with this name is a file even without a file name, as `curl -F 'file=<FILE'` sends it. */
+  readonly fileField?: string;
 }
 
 export const MAX_FIELD_BYTES = 64 * 1024;
 const LIMITS = { parts: 100_000, fieldSize: MAX_FIELD_BYTES, headerPairs: 100 } as const;
 
-function createParser({ contentType, invalid }: FormOptions) {
+function createParser({ contentType, invalid, fileField }: FormOptions) {
   const fail = () => invalid("content type", "its content type is not multipart with a boundary");
   // Busboy would also read URL-encoded forms.
   if (!/^multipart\/form-data\b/i.test(contentType)) throw fail();
   try {
     const headers = { "content-type": contentType };
-    return new Busboy({ headers, preservePath: true, limits: LIMITS });
+    const isPartAFile = (name?: string, type?: string, fileName?: string): boolean =>
+      fileName !== undefined || type === "application/octet-stream" || (name ?? "") === fileField;
+    return new Busboy({ headers, preservePath: true, limits: LIMITS, isPartAFile });
   } catch {
     throw fail();
   }

@@ -104,6 +104,8 @@ export interface IssuedTokens {
   isRequired(): boolean;
   /** Also finds expired and revoked tokens. */
   find(sha256: string): AccessToken | undefined;
+  /** False for a token that was revoked, has expired or is unknown, unless none is required. */
+  isActive(tokenId: string): boolean;
   used(token: AccessToken): void;
 }
 

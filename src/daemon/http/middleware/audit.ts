@@ -1,10 +1,9 @@
 /**
  * Writes an audit row for every requested change, for every access to the inside of a sandbox, and
- * for every rejected caller. Rejections that repeat within a minute share a row, so that nobody can
- * fill the disk.
+ * for every rejected caller.
  */
 import { reaches, type Clock, type Log } from "../../../domain/index.ts";
-import { failureText, toAppError } from "../kit/response.ts";
+import { toAppError } from "../kit/response.ts";
 import {
   callerAddress,
   type AppContext,
@@ -13,11 +12,8 @@ import {
   type AuditRow,
 } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
+import { createAuditWriter } from "./audit-writer.ts";
 import { routePattern } from "./metrics.ts";
-
-const REPEATS_MS = 60_000;
-/** Kinds of rejections that have a row of their own each minute. All others share one. */
-const COMPARED = 1_000;
 
 /** Id or name in the path. A rejected request has no parameters, because no handler has seen it. */
 function namedIn(c: AppContext): string | undefined {
@@ -68,32 +64,7 @@ const toAuditRow = (c: AppContext, result: string): AuditRow => {
 };
 
 export function audit(port: AuditPort, log: Log, clock: Clock): AppMiddleware {
-  const write = async (row: AuditRow): Promise<void> => {
-    try {
-      await port.append(row);
-    } catch (error) {
-      // The change has been made. An error response would be worse than a missing row.
-      log.error("an audit row could not be written", { ...row, error: failureText(error) });
-    }
-  };
-  /** Rejections of the last minute, with the number of their repetitions. */
-  const refused = new Map<string, number>();
-  const isRepeated = (row: AuditRow): boolean => {
-    const kind = JSON.stringify([row.actor, row.action, row.result, row.details.from]);
-    const key = refused.size < COMPARED || refused.has(kind) ? kind : "";
-    const times = refused.get(key);
-    if (times !== undefined) {
-      refused.set(key, times + 1);
-      return true;
-    }
-    refused.set(key, 0);
-    clock.after(REPEATS_MS, () => {
-      const repeated = refused.get(key) ?? 0;
-      refused.delete(key);
-      if (repeated > 0) void write({ ...row, details: { ...row.details, repeated } });
-    });
-    return false;
-  };
+  const write = createAuditWriter(port, log, clock);
   return async (c, next) => {
     await next();
     const failure = c.get("failure");
@@ -101,7 +72,6 @@ export function audit(port: AuditPort, log: Log, clock: Clock): AppMiddleware {
     const result = failure === undefined ? undefined : toAppError(failure);
     const isRefused = result !== undefined && [401, 403, 429].includes(result.row.status);
     if (!isWritten(c, isRefused)) return;
-    const row = toAuditRow(c, result?.code ?? "ok");
-    if (!isRefused || !isRepeated(row)) await write(row);
+    await write(toAuditRow(c, result?.code ?? "ok"), isRefused);
   };
 }

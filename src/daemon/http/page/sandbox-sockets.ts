@@ -9,6 +9,7 @@ import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { WebSocketServer, type WebSocket } from "ws";
 import { errorText, type Clock, type Log, type Random } from "../../../domain/index.ts";
+import type { Revocations } from "../kit/revocations.ts";
 import { serveLog } from "./log-socket.ts";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
 import { TerminalSocket, type TerminalPlan } from "./terminal-socket.ts";
@@ -54,8 +55,9 @@ export function createSandboxSockets(deps: {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly revocations: Revocations;
 }): SandboxSockets {
-  const { api, clock, random, log } = deps;
+  const { api, clock, random, log, revocations } = deps;
   const plans = new Map<string, SocketPlan>();
   const server = new WebSocketServer({
     noServer: true,
@@ -89,6 +91,7 @@ export function createSandboxSockets(deps: {
         connection.end("HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n");
         return true;
       }
+      revocations.watch(plan.caller, connection);
       server.handleUpgrade(request, connection, head, (socket) => {
         serve(socket, plan).catch((error: unknown) => {
           const fields = { sandbox_id: plan.sandboxId, error: errorText(error) };

@@ -21,6 +21,8 @@ import { sameOrigin } from "../middleware/origin.ts";
 import { preferWait } from "../middleware/prefer-wait.ts";
 import { relayToNode } from "../forward/relay.ts";
 import { requestId } from "../middleware/request-id.ts";
+import { endWithToken } from "../middleware/revocation.ts";
+import { createRevocations } from "../kit/revocations.ts";
 import { secureHeaders } from "../middleware/secure-headers.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
 import { openApiDocument } from "../v1/openapi.ts";
@@ -88,6 +90,7 @@ export function createApp(given: AppDeps): HttpApp {
     hostMiddleware(checkHost),
     sameOrigin,
     authenticate(identify, deps.services),
+    endWithToken(createRevocations(deps.auth, clock)),
     relayToNode(deps),
     bodyLimit,
   );

@@ -12,6 +12,13 @@ import { createServer, type Server } from "node:https";
 import type { TLSSocket } from "node:tls";
 import type { Certificate } from "../../host/tls-certificate.ts";
 
+const HTTP2_OPTIONS = {
+  // Python's httpcore opens only one stream on a connection whose server announces no limit.
+  settings: { maxConcurrentStreams: 1_000 },
+  // In MB. With the default of 10, slow readers of a few downloads make all new streams fail.
+  maxSessionMemory: 128,
+} as const;
+
 export interface TlsListener {
   readonly server: Server;
   /** New connections use it. */
@@ -37,8 +44,10 @@ export function createTlsListener(
   onRequest: RequestListener,
 ): TlsListener {
   const sessions = new Set<ServerHttp2Session>();
-  const http2 = createHttp2Server((request: Http2ServerRequest, response: Http2ServerResponse) =>
-    onRequest(withHost(request), response as unknown as ServerResponse),
+  const http2 = createHttp2Server(
+    HTTP2_OPTIONS,
+    (request: Http2ServerRequest, response: Http2ServerResponse) =>
+      onRequest(withHost(request), response as unknown as ServerResponse),
   );
   http2.on("session", (session) => {
     sessions.add(session);

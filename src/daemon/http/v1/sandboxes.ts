@@ -111,7 +111,7 @@ async function tokensFor({ guests, auth }: RouteDeps, c: AppContext, sandbox: Sa
   const isAllowed =
     mayChange({ trusted: c.get("trusted") }, auth) && mayWorkIn(c.get("caller"), sandbox);
   if (!isAllowed || guests === undefined || sandbox.status === "DELETED") return {};
-  const { envd, traffic } = await guests.tokens(sandbox.sandbox_id);
+  const { envd, traffic } = await guests.tokens(sandbox.sandbox_id, c.get("caller"));
   return { envd_token: envd, traffic_token: traffic };
 }
 

@@ -126,7 +126,12 @@ test("the policy is that of the first matching route, and admin if it declares n
 /** An application whose only token has the role use, and whose other nodes are unreachable. */
 function withUseToken() {
   const token = { token_id: "mine", name: "mine", role: "use" } as AccessToken;
-  const issued = { isRequired: () => true, find: () => token, used: () => undefined };
+  const issued = {
+    isRequired: () => true,
+    find: () => token,
+    isActive: () => true,
+    used: () => undefined,
+  };
   const forwardedTo: string[] = [];
   const relay: AppDeps["relay"] = {
     findNode: async (id) => `node of ${id}`,

@@ -1,0 +1,56 @@
+/**
+ * Gives each caller its own tokens for a sandbox, so that they end with the caller's access token
+ * and the audit trail can name the caller.
+ */
+import { createHmac } from "node:crypto";
+import type { SandboxInfo, SandboxTokens } from "../../../domain/index.ts";
+
+/** A caller that has obtained tokens of a sandbox. */
+export interface TokenHolder {
+  readonly actor: string;
+  readonly token_id?: string | undefined;
+}
+
+export interface HeldTokens extends SandboxTokens {
+  readonly holder: TokenHolder;
+}
+
+/** The two secrets are the tokens of the caller that started the sandbox, as in 0.1.0. */
+export interface StoredTokens extends SandboxTokens {
+  /** All other holders, oldest first. */
+  readonly holders?: readonly TokenHolder[];
+}
+
+/** A signed URL is tried with the token of each holder. One more holder replaces the oldest. */
+const MAX_HOLDERS = 32;
+
+const holderKey = ({ token_id, actor }: TokenHolder): string => token_id ?? actor;
+
+const starter = ({ started_by = "anonymous", token_id }: SandboxInfo): TokenHolder => ({
+  actor: started_by,
+  token_id,
+});
+
+export function tokensOf(info: SandboxInfo, stored: StoredTokens, holder: TokenHolder): HeldTokens {
+  const key = holderKey(holder);
+  const derive = (secret: string): string =>
+    key === holderKey(starter(info))
+      ? secret
+      : createHmac("sha256", secret).update(key).digest("base64url");
+  return { envd: derive(stored.envd), traffic: derive(stored.traffic), holder };
+}
+
+export const allTokens = (info: SandboxInfo, stored: StoredTokens): HeldTokens[] =>
+  [starter(info), ...(stored.holders ?? [])].map((holder) => tokensOf(info, stored, holder));
+
+/** Returns `stored` itself if the caller is a holder already. */
+export function withHolder(
+  info: SandboxInfo,
+  stored: StoredTokens,
+  { actor, token_id }: TokenHolder,
+): StoredTokens {
+  const { holders = [] } = stored;
+  const added = token_id === undefined ? { actor } : { actor, token_id };
+  if ([starter(info), ...holders].some((one) => holderKey(one) === holderKey(added))) return stored;
+  return { ...stored, holders: [...holders, added].slice(-MAX_HOLDERS) };
+}
