@@ -89,7 +89,7 @@ it("every kind of step, a start command, tags, and a second build from the cache
   expect(found.said).toMatch(/worker\nmade\ndark blue \$\(no\)\nb\n$/);
   expect(found.second).not.toHaveProperty("error");
   expect((found.second["log"] as string[]).join("\n")).toMatch(/known from an earlier build/);
-  expect(found.tags.map(({ tag }) => tag).sort()).toEqual(["default", "v1-0"]);
+  expect(found.tags.map(({ tag }) => tag).sort()).toEqual(["default", "v1.0"]);
   expect(found.exists).toBe(true);
 });
 
@@ -117,3 +117,53 @@ longTest(
     expect(found).toMatchObject({ same: true, differs: true, said: "more\n" });
   },
 );
+
+longTest("names that look alike stay apart, and those that 0.1.0 stored are found", async () => {
+  // That release stored `shop:old` as this tag.
+  await daemon.request("PUT", "/v1/tags/shop-old", { template_id: "built" });
+  const found = (await sdk(`
+    const mark = (text, from) => begin().fromTemplate(from).setEnvs({ MARK: "$MARK" + text });
+    const made = [
+      await build(mark("a", "built:v1.0"), "shop:api"),
+      await build(mark("b", "shop:api"), "My_Tool"),
+      await build(mark("c", "my_tool"), "shop-api"),
+    ];
+    const errors = made.flatMap(({ error }) => error ?? []);
+    if (errors.length > 0) return { errors };
+    await Template.assignTags("my_tool", "my_tool:next");
+    const names = ["shop:api", "my_tool", "team/my_tool:next", "shop-api", "shop:old"];
+    const marks = await Promise.all(names.map((name) => run(name, "echo -n $MARK")));
+    const tags = (await Template.getTags("shop")).map(({ tag }) => tag).sort();
+    await Template.removeTags("shop", ["api", "old"]);
+    const exists = await Promise.all(["shop:api", "shop:old", "shop-api", "my-tool"].map((name) => Template.exists(name)));
+    return { errors, marks, tags, exists };`)) as Row;
+  expect(found).toEqual({
+    errors: [],
+    marks: ["a", "ab", "ab", "abc", ""],
+    tags: ["api", "default", "old"],
+    exists: [false, false, true, false],
+  });
+});
+
+it("invalid tags are refused as a whole, and the tag routes page through the others", async () => {
+  const refused = await sdk(`
+    const assign = (tags) => Template.assignTags("built", tags).then(() => "", (error) => error.message.slice(0, 3));
+    return [await assign(["fine", ":x"]), await assign("built:"), await assign("other:x"), await assign("stable")];`);
+  expect(refused).toEqual(["400", "400", "400", ""]);
+  const get = (path: string) => daemon.get(`/e2b/templates/built/tags/${path}`);
+  expect(await get("count")).toEqual({ total: 3 });
+  expect(await get("exists?tag=Stable")).toEqual({ exists: true, normalizedTag: "stable" });
+  expect(await get("default/assignments")).toMatchObject({ data: [{}, {}], nextCursor: null });
+  const first = await get("groups?sort=name_asc&tagsLimit=2&assignmentLimit=1");
+  expect(first["tags"]).toMatchObject([{ tag: "default", hasMore: true }, { tag: "stable" }]);
+  const rest = await get(`groups?sort=name_asc&tagsCursor=${String(first["nextCursor"])}`);
+  expect(rest).toMatchObject({ tags: [{ tag: "v1.0" }], nextCursor: null });
+});
+
+longTest("a step of an unknown user fails with E2B's words", async () => {
+  const found = await sdk(`
+    return (await build(begin().fromTemplate("built").runCmd("whoami", { user: "none" }), "bad")).error;`);
+  expect(found).toBe(
+    "BuildError: failed to run command 'whoami': command failed: unauthenticated: invalid username: 'none'",
+  );
+});

@@ -9,7 +9,7 @@ import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, assertNoProblems } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import type { CreateFromImageRequest } from "../records/request-schema.ts";
-import { nameSchema } from "../records/tag.ts";
+import { tagNameSchema } from "../records/tag.ts";
 
 /** The image without any files. */
 export const SCRATCH = "scratch";
@@ -98,7 +98,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
     problems.push({ pointer: "/memory", detail: MEMORY_DETAIL });
   }
   for (const [index, tag] of tags.entries()) {
-    const { error } = nameSchema.safeParse(tag);
+    const { error } = tagNameSchema.safeParse(tag);
     if (error === undefined) continue;
     const detail = error.issues[0]?.message ?? "is not a valid name";
     problems.push({ pointer: `/tags/${index}`, detail });

@@ -7,14 +7,26 @@ import { z } from "zod";
 import { AppError } from "../base/errors.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 
-/**
- * Tags and display names. They are accepted wherever a template's id is, so they must not look
- * alike.
- */
+/** Names are accepted wherever a template's id is, so they must not look alike. */
+const UNLIKE_ID = [
+  (name: string) => !/^(tpl|snap)-/.test(name),
+  "must not start with tpl- or snap-",
+] as const;
+
+/** Display names. */
 export const nameSchema = z
   .string()
   .regex(/^[a-z0-9][a-z0-9-]{0,63}$/, "must be lower-case letters, digits and dashes")
-  .refine((name) => !/^(tpl|snap)-/.test(name), "must not start with tpl- or snap-");
+  .refine(...UNLIKE_ID);
+
+/** Tags: every display name, and names such as `my_tool` and `web:v1.0`. */
+export const tagNameSchema = z
+  .string()
+  .regex(
+    /^[a-z0-9_][a-z0-9._-]{0,63}(:[a-z0-9_][a-z0-9._-]{0,95})?$/,
+    "must be lower-case letters, digits, dashes, dots and underscores, as in web or web:v1.0",
+  )
+  .refine(...UNLIKE_ID);
 
 export const tagRecordSchema = z.looseObject({
   name: shortTextSchema,

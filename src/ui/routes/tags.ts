@@ -1,6 +1,6 @@
 /** Pages and forms about tags. */
 import type { Hono } from "hono";
-import { nameSchema } from "../../domain/index.ts";
+import { tagNameSchema } from "../../domain/index.ts";
 import type { TagRecord } from "../../domain/index.ts";
 import { actOrAgain, act, showConfirmation, withNotice, type FormBody } from "./actions.ts";
 import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
@@ -95,7 +95,7 @@ function registerPromote(
     );
   /** Returns the error in the choice; blank if there is none. */
   const describeProblem = ({ tag, template }: PromoteForm): string => {
-    const { error } = nameSchema.safeParse(tag);
+    const { error } = tagNameSchema.safeParse(tag);
     if (error !== undefined) return `A tag's name ${error.issues[0]?.message ?? "is refused"}.`;
     return find(template) === undefined ? `There is no template ${template}.` : "";
   };

@@ -10,6 +10,7 @@ import {
   promoteTag,
   relabel,
   rollbackTag,
+  tagNameSchema,
   timestampNow,
   type CallContext,
   type Catalog,
@@ -84,7 +85,7 @@ export function createTagService(deps: TagDeps): TagService {
       return { items };
     },
     async promote(name, request, context) {
-      assertName(name, "/name");
+      assertName(name, "/name", tagNameSchema);
       const id = await assertServes(deps, request.template_id);
       const change = newChange(deps, name, context, request.expected_template_id);
       return write(name, (current) => promoteTag(current, id, change));
@@ -259,8 +260,8 @@ export async function dropForgottenTags(records: Records): Promise<void> {
 }
 
 /** @throws AppError invalid_request */
-function assertName(name: string, pointer: string): void {
-  const { error } = nameSchema.safeParse(name);
+function assertName(name: string, pointer: string, schema = nameSchema): void {
+  const { error } = schema.safeParse(name);
   if (error === undefined) return;
   const detail = error.issues[0]?.message ?? "is not a valid name";
   throw new AppError("invalid_request", `${JSON.stringify(name)} ${detail}`, {

@@ -73,6 +73,10 @@ const toArgv = (command: string, runAs: RunAs): string[] => [
   ...["/bin/sh", "-c", scriptIn(runAs), command],
 ];
 
+/** Shows a step's line of the log with the command as the client gave it. */
+export const withoutLoginShell = (line: string): string =>
+  line.replace(`/bin/sh -c cd; ${LOGIN} `, "").replace(`/bin/sh -c ${LOGIN} `, "");
+
 const toShellText = (command: string, runAs: RunAs): string =>
   `exec /bin/sh -c ${quoted(scriptIn(runAs))} ${quoted(command)}`;
 

@@ -1,6 +1,8 @@
 /** Routes with which E2B's clients build templates. */
 import { z } from "zod";
 import {
+  LIMITS,
+  nameSchema,
   toGuestSpec,
   type JobInfo,
   type JobLogLine,
@@ -13,12 +15,26 @@ import { callContext } from "../v1/templates.ts";
 import { requireUploads } from "../v1/uploads.ts";
 import { streamBody } from "../kit/upload.ts";
 import { readE2bBody } from "./body.ts";
-import { toBuildRequest, startBuildSchema, toUploadName } from "./build-request.ts";
+import {
+  toBuildRequest,
+  startBuildSchema,
+  toUploadName,
+  withoutLoginShell,
+} from "./build-request.ts";
 import { createFromCube, isCubeCreate } from "./cube-create.ts";
 import { cubeBuild, cubeBuildStatus, redoOfBuild } from "./cube-routes.ts";
 import { readCount } from "./query.ts";
 import type { E2bRoute } from "./route.ts";
-import { DEFAULT_TAG, findTemplate, toOwnName, parseName } from "./templates.ts";
+import {
+  DEFAULT_TAG,
+  NAME_LABEL,
+  findExisting,
+  parseName,
+  toTagName,
+  toValidTagName,
+} from "./names.ts";
+import { parseTag } from "./tag-routes.ts";
+import { findTemplate } from "./templates.ts";
 
 const MEBIBYTES = "Mi";
 /** Entries of a build's log in one response. */
@@ -35,14 +51,30 @@ const reserveSchema = z.object({
   teamID: z.string().optional(),
 });
 
-const isKnown = (services: Services, name: string): boolean => {
-  try {
-    services.templates.get(name);
-    return true;
-  } catch {
-    return false;
-  }
-};
+/** Returns the names that a build gets, for its job and for its client. */
+function readNames(services: Services, body: z.infer<typeof reserveSchema>) {
+  const given = body.name ?? body.alias ?? "";
+  const { name, tag } = parseName(given);
+  if (given === "" && !body.tags?.length) return { stored: {}, names: [], tags: [DEFAULT_TAG] };
+  toValidTagName({ name, tag }, "name");
+  const wanted = [...(given.includes(":") ? [tag] : []), ...(body.tags ?? [])];
+  const tags = [...new Set(wanted.map((text) => parseTag(name, text)))];
+  if (tags.length === 0) tags.push(DEFAULT_TAG);
+  const bare = name.toLowerCase();
+  // Something has to be found by the bare name.
+  const isDefault = tags.includes(DEFAULT_TAG) || findExisting(services, bare) === undefined;
+  const isDisplayed = isDefault && nameSchema.safeParse(bare).success;
+  const others = tags
+    .filter((one) => one !== DEFAULT_TAG)
+    .map((one) => toTagName({ name, tag: one }));
+  if (isDefault && !isDisplayed) others.push(bare);
+  const stored = {
+    labels: { [NAME_LABEL]: bare },
+    ...(isDisplayed ? { display_name: bare } : {}),
+    ...(others.length === 0 ? {} : { tags: others }),
+  };
+  return { stored, names: [name], tags };
+}
 
 const reserve: E2bRoute = {
   method: "post",
@@ -54,19 +86,10 @@ const reserve: E2bRoute = {
     if (await isCubeCreate(c)) return createFromCube(deps, c);
     const { services } = deps;
     const body = await readE2bBody(c, reserveSchema);
-    const given = body.name ?? body.alias ?? "";
-    const { name, tag } = parseName(given);
-    const isTagged = given.split("/").at(-1)?.includes(":") === true;
-    const tags = [...new Set([...(isTagged ? [tag] : []), ...(body.tags ?? [])])];
-    const all = tags.length === 0 ? [DEFAULT_TAG] : tags;
-    const own = toOwnName(name, DEFAULT_TAG);
-    // Something has to be found by the bare name.
-    const isNamed = own !== "" && (all.includes(DEFAULT_TAG) || !isKnown(services, own));
-    const others = all.filter((one) => one !== DEFAULT_TAG).map((one) => toOwnName(name, one));
+    const { stored, names, tags } = readNames(services, body);
     const { cpuCount, memoryMB, minFreeDiskMb } = body;
     const job = await services.templates.reserveBuild(callContext(c), {
-      ...(isNamed ? { display_name: own } : {}),
-      ...(others.length === 0 ? {} : { tags: others }),
+      ...stored,
       ...(cpuCount === undefined ? {} : { cpu: String(cpuCount) }),
       ...(memoryMB === undefined ? {} : { memory: `${memoryMB}${MEBIBYTES}` }),
       ...(minFreeDiskMb === undefined
@@ -74,8 +97,7 @@ const reserve: E2bRoute = {
         : { writable_layer_size: `${minFreeDiskMb}${MEBIBYTES}` }),
     });
     const ids = { templateID: job.template_id, buildID: job.job_id, public: false };
-    const names = name === "" ? [] : [name];
-    return json({ ...ids, names, tags: all, aliases: names }, 202);
+    return json({ ...ids, names, tags, aliases: names }, 202);
   },
 };
 
@@ -129,16 +151,19 @@ const start: E2bRoute = {
     if (again !== undefined) return again;
     const { services } = deps;
     const body = await readE2bBody(c, startBuildSchema);
-    const request = toBuildRequest(body, inheritedRunAs(services, body.fromTemplate));
+    const parent = body.fromTemplate && findTemplate(services, body.fromTemplate).template_id;
+    const request = toBuildRequest(
+      { ...body, fromTemplate: parent },
+      inheritedRunAs(services, parent),
+    );
     await services.templates.build(request, callContext(c), param(c, "build"));
     return json({}, 202);
   },
 };
 
-function inheritedRunAs(services: Services, template: string | undefined) {
-  if (template === undefined) return undefined;
-  const { template_id } = findTemplate(services, template);
-  const { user = "root", workingDir } = toGuestSpec(services.templates.storedRequest(template_id));
+function inheritedRunAs(services: Services, templateId: string | undefined) {
+  if (templateId === undefined) return undefined;
+  const { user = "root", workingDir } = toGuestSpec(services.templates.storedRequest(templateId));
   return { user, folder: workingDir === "/" ? undefined : workingDir };
 }
 
@@ -152,13 +177,30 @@ const STATUS: Readonly<Record<string, string>> = {
 const BASE_PHASES = new Set(["PULLING", "UNPACKING"]);
 
 /** Clients show the line of the user's program that belongs to the step. */
-function failureReason({ error_message: message, phase }: JobInfo) {
+async function failureReason(
+  services: Services,
+  { job_id, error_message: message, phase }: JobInfo,
+) {
   const [prefix = "", step] = /^(?:base|step (\d+)): /.exec(message) ?? [];
   const failedStep = step ?? (prefix !== "" || BASE_PHASES.has(phase) ? "base" : "finalize");
-  return { step: failedStep, message: message.slice(prefix.length), logEntries: [] };
+  const reason = { step: failedStep, message: message.slice(prefix.length), logEntries: [] };
+  const user = /^the image has no user (\S+) in /.exec(reason.message)?.[1];
+  if (user === undefined) return reason;
+  const { items } = await services.jobs.log(job_id, { limit: LIMITS.jobLogLines });
+  const run = `${prefix}RUN `;
+  const line = items.findLast((one) => one.message.startsWith(run))?.message;
+  if (line === undefined) return reason;
+  const command = withoutLoginShell(line).slice(run.length);
+  // Programs compare E2B's words.
+  const text = `failed to run command '${command}': command failed: unauthenticated: invalid username: '${user}'`;
+  return { ...reason, message: text };
 }
 
-const toLogEntry = ({ at, level, message }: JobLogLine) => ({ timestamp: at, level, message });
+const toLogEntry = ({ at, level, message }: JobLogLine) => ({
+  timestamp: at,
+  level,
+  message: withoutLoginShell(message),
+});
 
 const status: E2bRoute = {
   method: "get",
@@ -182,80 +224,9 @@ const status: E2bRoute = {
       ...cubeBuild(job),
       logs: logEntries.map(({ message }) => message),
       logEntries,
-      ...(job.status === "FAILED" ? { reason: failureReason(job) } : {}),
+      ...(job.status === "FAILED" ? { reason: await failureReason(services, job) } : {}),
     });
   },
 };
 
-const tagsSchema = z.array(z.string().min(1).max(128)).min(1).max(32);
-
-const assign: E2bRoute = {
-  method: "post",
-  path: "/templates/tags",
-  role: "write",
-  target: "local",
-  ownership: "none",
-  async handle({ services }, c) {
-    const { target, tags } = await readE2bBody(
-      c,
-      z.object({ target: z.string(), tags: tagsSchema }),
-    );
-    const template = findTemplate(services, target);
-    const { name } = parseName(target);
-    const base = name === template.template_id ? template.display_name || name : name;
-    for (const tag of tags) {
-      const request = { template_id: template.template_id };
-      await services.tags.promote(toOwnName(base, tag), request, callContext(c));
-    }
-    return json({ buildID: template.job_id, tags }, 201);
-  },
-};
-
-const unassign: E2bRoute = {
-  method: "delete",
-  path: "/templates/tags",
-  role: "write",
-  target: "local",
-  ownership: "none",
-  async handle({ services }, c) {
-    const { name, tags } = await readE2bBody(c, z.object({ name: z.string(), tags: tagsSchema }));
-    for (const tag of tags) {
-      await services.tags.delete(toOwnName(parseName(name).name, tag), callContext(c));
-    }
-    return new Response(null, { status: 204 });
-  },
-};
-
-const listTags: E2bRoute = {
-  method: "get",
-  path: "/templates/{id}/tags",
-  role: "read",
-  target: "local",
-  ownership: "none",
-  handle({ services }, c) {
-    const template = findTemplate(services, param(c));
-    const { name } = parseName(param(c));
-    const base = toOwnName(
-      name === template.template_id ? template.display_name : name,
-      DEFAULT_TAG,
-    );
-    const found = [];
-    let next: string | undefined;
-    do {
-      const page = services.tags.list(next === undefined ? {} : { next_token: next });
-      for (const tag of page.items) {
-        const isOwn = tag.name === base || tag.name.startsWith(`${base}-`);
-        if (!isOwn || base === "" || !isKnown(services, tag.template_id)) continue;
-        const { job_id: buildID } = services.templates.get(tag.template_id);
-        const view = tag.name === base ? DEFAULT_TAG : tag.name.slice(base.length + 1);
-        found.push({ tag: view, buildID, createdAt: tag.updated_at });
-      }
-      next = page.next_token;
-    } while (next !== undefined);
-    return json(found);
-  },
-};
-
-export const buildRoutes: readonly E2bRoute[] = [
-  ...[reserve, files, upload, start, status, assign, unassign, listTags],
-];
+export const buildRoutes: readonly E2bRoute[] = [reserve, files, upload, start, status];

@@ -16,7 +16,7 @@ import { callContext } from "../v1/templates.ts";
 import { readE2bBody, notOffered } from "./body.ts";
 import { cubeJob } from "./cube-views.ts";
 import type { E2bDeps } from "./route.ts";
-import { DEFAULT_TAG, toOwnName, parseName } from "./templates.ts";
+import { DEFAULT_TAG, toDashedName, parseName } from "./names.ts";
 
 const text = z.string();
 const texts = z.array(text);
@@ -112,7 +112,7 @@ function toImageRequest(body: CreateBody): Record<string, unknown> {
   const { name } = parseName(body.name ?? body.alias ?? "");
   return {
     source_image_ref: body.image,
-    display_name: name === "" ? undefined : toOwnName(name, DEFAULT_TAG),
+    display_name: name === "" ? undefined : toDashedName({ name, tag: DEFAULT_TAG }),
     writable_layer_size: body.writableLayerSize ?? DEFAULT_WRITABLE,
     instance_type: body.instanceType,
     network_type: body.networkType,

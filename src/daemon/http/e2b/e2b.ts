@@ -12,12 +12,14 @@ import { MetricsHistory } from "./metrics-history.ts";
 import { e2bErrorResponse } from "./error-response.ts";
 import { isE2bClient, register, type E2bRoute } from "./route.ts";
 import { sandboxRoutes } from "./sandbox-routes.ts";
+import { tagRoutes } from "./tag-routes.ts";
 import { templateRoutes } from "./template-routes.ts";
 import { UploadPermits } from "./upload-permits.ts";
 import { watchRoutes } from "./watch-routes.ts";
 
 export const E2B_ROUTES: readonly E2bRoute[] = [
   ...cubeCompatRoutes,
+  ...tagRoutes,
   ...buildRoutes,
   ...templateRoutes,
   ...sandboxRoutes,

@@ -1,39 +1,26 @@
-/** Names of templates and snapshots as E2B's clients write them: `name:tag` or `team/name:tag`. */
+/** Finds templates and snapshots for E2B's clients, and shows them in their form. */
 import {
   AppError,
   toGuestSpec,
-  isAppError,
   type Services,
   type SnapshotInfo,
   type TemplateInfo,
 } from "../../../domain/index.ts";
 import { cubeSnapshot, cubeTemplate } from "./cube-views.ts";
+import {
+  DEFAULT_TAG,
+  currentName,
+  findByDashedName,
+  findExisting,
+  formatName,
+  parseName,
+  toTagName,
+} from "./names.ts";
 
-/** Tag of what was named without one. */
-export const DEFAULT_TAG = "default";
 const MEBIBYTE = 1_048_576;
 
-interface Name {
-  readonly name: string;
-  readonly tag: string;
-}
-
-export function parseName(text: string): Name {
-  const [name = "", tag = DEFAULT_TAG] = (text.trim().split("/").at(-1) ?? "").split(":");
-  return { name, tag };
-}
-
-/** The name of a template here. Names of this cluster have few kinds of characters. */
-export function toOwnName(name: string, tag: string): string {
-  const whole = tag === DEFAULT_TAG ? name : `${name}-${tag}`;
-  return whole.toLowerCase().replaceAll(/[^a-z0-9-]+/g, "-");
-}
-
 /** The display name under which a snapshot is stored. */
-export function toDisplayName(text: string): string {
-  const { name, tag } = parseName(text);
-  return tag === DEFAULT_TAG ? name : `${name}:${tag}`;
-}
+export const toDisplayName = (text: string): string => formatName(parseName(text));
 
 const qualified = (displayName: string): string =>
   displayName.includes(":") ? displayName : `${displayName}:${DEFAULT_TAG}`;
@@ -63,26 +50,22 @@ export function snapshotView(one: SnapshotInfo, isForE2b: boolean) {
     : { snapshotID: snapshot_id, names: [display_name || snapshot_id], ...cubeSnapshot(one) };
 }
 
-/**
- * Finds a template or snapshot by its id or name. `name:tag` also finds this cluster's tag
- * `name-tag`, because its own tags have no colon.
- * @throws AppError template_not_found
- */
-export function findTemplate(services: Services, text: string): TemplateInfo {
-  const { name, tag } = parseName(text);
-  const names = [text, ...(tag === DEFAULT_TAG ? [name] : []), toOwnName(name, tag)];
-  if (tag === "latest") names.push(name);
-  for (const one of names) {
-    if (one === "") continue;
-    try {
-      return services.templates.get(one);
-    } catch (error) {
-      if (!isAppError(error, "template_not_found")) throw error;
-    }
-  }
+function findSnapshot(services: Services, text: string): TemplateInfo | undefined {
   const named = snapshotsNamed(services, text);
   const snapshot = named.find(({ status }) => status === "READY") ?? named[0];
-  if (snapshot !== undefined) return services.templates.get(snapshot.snapshot_id);
+  return snapshot && services.templates.get(snapshot.snapshot_id);
+}
+
+/** Finds a template or snapshot by its id or name. @throws AppError template_not_found */
+export function findTemplate(services: Services, text: string): TemplateInfo {
+  const name = parseName(text);
+  const found =
+    findExisting(services, text) ??
+    findExisting(services, toTagName(name)) ??
+    findSnapshot(services, text) ??
+    findByDashedName(services, name) ??
+    (name.tag === "latest" ? findExisting(services, name.name) : undefined);
+  if (found !== undefined) return found;
   throw new AppError("template_not_found", `template ${JSON.stringify(text)} not found`);
 }
 
@@ -106,8 +89,9 @@ const BUILD_STATUS: Readonly<Record<string, string>> = {
 };
 
 export function templateView(services: Services, template: TemplateInfo, envdVersion: string) {
-  const { template_id, display_name, created_at, updated_at, status, job_id } = template;
-  const names = display_name === "" ? [] : [display_name];
+  const { template_id, created_at, updated_at, status, job_id } = template;
+  const name = currentName(services, template);
+  const names = name === "" ? [] : [name];
   return {
     templateID: template_id,
     buildID: job_id === "" ? template_id : job_id,

@@ -2,6 +2,7 @@
 import type { Services, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { sandboxDomain } from "./host.ts";
+import { currentName, findExisting } from "./names.ts";
 import type { E2bDeps } from "./route.ts";
 import { diskSizeMb } from "./templates.ts";
 
@@ -11,17 +12,11 @@ export const ENVD_VERSION = "0.6.4";
 /** Clients need an end time also for a sandbox without a timeout. */
 const NO_END = "2999-01-01T00:00:00.000Z";
 
-const findExistingTemplate = (services: Services, templateId: string): TemplateInfo | undefined => {
-  try {
-    return services.templates.get(templateId);
-  } catch {
-    // It may have been deleted with force.
-    return undefined;
-  }
-};
-
-const aliasField = (template: TemplateInfo | undefined) =>
-  template === undefined || template.display_name === "" ? {} : { alias: template.display_name };
+/** @param template undefined if it was deleted with force */
+function aliasField(services: Services, template: TemplateInfo | undefined) {
+  const alias = template === undefined ? "" : currentName(services, template);
+  return alias === "" ? {} : { alias };
+}
 
 /**
  * The response with which a client can use the sandbox. A sandbox of another node must come with
@@ -37,7 +32,7 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
   return {
     sandboxID: sandbox_id,
     templateID: template_id,
-    ...aliasField(findExistingTemplate(deps.services, template_id)),
+    ...aliasField(deps.services, findExisting(deps.services, template_id)),
     clientID: node_id,
     envdVersion: ENVD_VERSION,
     envdAccessToken: envd,
@@ -48,11 +43,11 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
 
 export function infoView(services: Services, sandbox: SandboxInfo) {
   const { sandbox_id, template_id, node_id, status, network = {} } = sandbox;
-  const template = findExistingTemplate(services, template_id);
+  const template = findExisting(services, template_id);
   return {
     sandboxID: sandbox_id,
     templateID: template_id,
-    ...aliasField(template),
+    ...aliasField(services, template),
     clientID: node_id,
     state: status === "PAUSED" ? "paused" : "running",
     startedAt: sandbox.created_at,
