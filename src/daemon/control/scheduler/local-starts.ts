@@ -69,7 +69,7 @@ export class LocalStarts {
     const sandbox = await this.admit("sandboxes", () => local.run(request, context));
     if (isMonitored === true) for (const listener of this.#listeners) listener(sandbox);
     if (withTokens !== true) return sandbox;
-    const { envd, traffic } = await sandboxes.tokens(sandbox.sandbox_id);
+    const { envd, traffic } = await sandboxes.tokens(sandbox.sandbox_id, context.caller ?? context);
     return { ...sandbox, envd_token: envd, traffic_token: traffic };
   }
 
