@@ -96,6 +96,7 @@ export * from "./records/template-schema.ts";
 export * from "./records/template.ts";
 export * from "./sandbox/commit.ts";
 export * from "./sandbox/delivery.ts";
+export * from "./sandbox/identity.ts";
 export * from "./sandbox/inventory.ts";
 export * from "./sandbox/placement.ts";
 export * from "./sandbox/sandbox-end.ts";

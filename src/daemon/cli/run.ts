@@ -209,7 +209,7 @@ function report(error: unknown, io: CliIo): number {
 const HINTS: Partial<Record<string, string>> = {
   template_not_found: "list them: templatecenter tpl list",
   job_not_found: "list them: templatecenter job list",
-  sandbox_not_found: "list them: templatecenter sandbox list",
+  sandbox_not_found: "list them: templatecenter sandbox list --cluster",
   sandbox_unavailable: "see the reason: templatecenter sandbox info SANDBOX",
   artifact_not_found: "list them: templatecenter artifact list",
   registry_unauthorized:
@@ -233,7 +233,7 @@ const HINTS: Partial<Record<string, string>> = {
   clock_skew: "synchronize both clocks with NTP, then try again",
   not_a_member: "see the members and their addresses: templatecenter cluster status",
   node_removed: "let it leave on its own side too: templatecenter cluster leave",
-  template_in_use: "delete its sandboxes first: templatecenter sandbox list",
+  template_in_use: "delete its sandboxes first: templatecenter sandbox list --cluster",
   template_protected: "remove the protection first: templatecenter tpl unprotect TEMPLATE",
   tag_not_found: "list them: templatecenter tag list",
   tag_moved: "see where it points: templatecenter tag info TAG",

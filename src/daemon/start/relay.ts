@@ -1,11 +1,13 @@
 /** Finds the nodes of sandboxes, and connects to the API of those nodes. */
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
-import { locateSandbox } from "../control/snapshots/snapshots.ts";
+import type { Nodes } from "../control/records/nodes.ts";
+import { locateSandbox, type LocateDeps } from "../control/sandboxes/locate.ts";
 import type { NodeVolumes } from "../control/volumes/volume-service.ts";
 import type { SandboxRelay } from "../http/kit/ports.ts";
 
-export type RelayDeps = Parameters<typeof locateSandbox>[0] & {
+export type RelayDeps = LocateDeps & {
+  readonly nodes: Pick<Nodes, "get">;
   readonly transport: Transport;
   readonly members: Members;
   readonly volumeService: Pick<NodeVolumes, "findNode">;
@@ -24,7 +26,12 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
       }
     },
     findSigner: async (signed) => deps.sandboxRpc?.findSigner(signed),
-    findVolumeNode: (name) => deps.volumeService.findNode(name),
+    async findVolumeNode(name) {
+      const nodeId = await deps.volumeService.findNode(name);
+      if (nodeId === undefined || nodes.get(nodeId)?.healthy !== false) return nodeId;
+      const what = `volume ${name} is on ${nodeId}, which does not respond`;
+      throw new AppError("peer_unreachable", what, { meta: { nodes: [nodeId] } });
+    },
     connect: (nodeId) => connectToMember(deps, nodeId),
   };
 }

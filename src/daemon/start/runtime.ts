@@ -215,7 +215,7 @@ export async function createRuntime(
 
 /** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */
 function createRpcServices(
-  { config }: DaemonDeps,
+  { config, clock }: DaemonDeps,
   { cluster, nodes, space, volumes, inventory }: State,
   {
     driver,
@@ -231,7 +231,9 @@ function createRpcServices(
     sandboxes,
     transport: cluster.transport,
     members: cluster.members,
-    ownVolumes: () => volumeService.own(),
+    inventory,
+    clock,
+    ownVolumes: (key) => volumeService.own(key),
     freeMemoryFor: async (templateId) =>
       replicas.made(templateId) === undefined ? 0 : memory.free(),
   });
@@ -243,7 +245,8 @@ function createRpcServices(
     driver,
     space,
     others: () => cluster.members.others(),
-    fetchVolumes: (nodeId) => sandboxRpc.volumes(nodeId),
+    fetchVolumes: (nodeId, key) => sandboxRpc.volumes(nodeId, key),
+    claimName: (key, create) => sandboxRpc.claimVolume(key, create),
   });
   return { sandboxRpc, volumeService };
 }

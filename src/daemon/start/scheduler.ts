@@ -2,6 +2,7 @@
 import {
   assertMayRun,
   isAppError,
+  qualifiedName,
   type SandboxService,
   type TemplateService,
 } from "../../domain/index.ts";
@@ -81,7 +82,8 @@ export function createScheduling(
         if (!isAppError(error, "no_capacity")) throw error;
       }
     },
-    findVolumeNode: async (name) => (await runtime.volumeService.findNode(name)) ?? nodeId,
+    findVolumeNode: async (name, { caller }, named) =>
+      (await runtime.volumeService.findNode(qualifiedName(caller?.project, name), named)) ?? nodeId,
     refuseWhenDraining,
     random,
     log: log.child({ module: "scheduler" }),

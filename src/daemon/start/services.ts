@@ -274,6 +274,9 @@ export function createControl(
           services,
           builds: templates.builds(),
           jobs: [...records.list("job")],
+          sandboxes: members
+            .nodes()
+            .reduce((sum, id) => sum + state.inventory.countSandboxes(id), 0),
           getJob: (id) => records.get("job", id),
           rootfsOnly: config.driver === "rootfs",
         }),

@@ -67,6 +67,7 @@ export const ERRORS = {
   sandbox_has_volumes: row(409, 4, "the sandbox has volumes"),
   volume_not_found: row(404, 3, "volume not found"),
   volume_already_exists: row(409, 4, "volume already exists"),
+  name_ambiguous: row(409, 4, "several nodes have a sandbox or volume of that name"),
   volume_in_use: row(409, 4, "a sandbox has the volume"),
   volume_elsewhere: row(409, 4, "the volume is on another node"),
   no_capacity: row(503, 75, "the node has no capacity for another sandbox", "info", true),

@@ -60,6 +60,7 @@ export type CreateVolumeRequest = z.infer<typeof createVolumeSchema>;
 
 export const volumeSchema = z.looseObject({
   name: z.string(),
+  project: z.string().optional().describe("the project that owns it"),
   node_id: z.string().describe("the only node that has it"),
   size_bytes: z.number().nonnegative(),
   used_bytes: z.number().nonnegative().describe("space that it takes on the node's disk"),

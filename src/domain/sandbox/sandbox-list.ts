@@ -2,6 +2,7 @@
 import { AppError } from "../base/errors.ts";
 import { labelFilter } from "../base/labels.ts";
 import { LIMITS } from "../base/limits.ts";
+import type { SandboxSummary } from "./inventory.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 export interface SandboxFilter {
@@ -15,6 +16,8 @@ export interface SandboxFilter {
   /** Id of the template or snapshot that they run on. */
   readonly template?: string;
   readonly name?: string;
+  /** Only those of this node, whichever node is asked. */
+  readonly node?: string;
   /** Only those that this project owns. */
   readonly project?: string;
   /** RFC 3339. */
@@ -23,12 +26,14 @@ export interface SandboxFilter {
   /** Without a limit the list has no pages. */
   readonly limit?: number;
   readonly next_token?: string;
+  /** Between nodes: the last position of the list, in the form of `next_token`. */
+  readonly until?: string;
 }
 
 export interface SandboxPage {
   readonly items: readonly SandboxInfo[];
   readonly next_token?: string;
-  /** Nodes that did not respond. They may have more sandboxes. */
+  /** Nodes that did not respond. Their sandboxes are listed as other nodes last heard of them. */
   readonly unanswered?: readonly { readonly node_id: string; readonly reason: string }[];
 }
 
@@ -49,14 +54,56 @@ export const toPosition = ({
 export const comparePositions = (a: ListPosition, b: ListPosition): number =>
   a.at === b.at ? (a.id < b.id ? -1 : a.id > b.id ? 1 : 0) : a.at - b.at;
 
+export const formatPosition = ({ at, id }: ListPosition): string => `${at}.${id}`;
+
 /** @throws AppError invalid_request */
-function readToken(token: string): ListPosition {
+export function parsePosition(token: string): ListPosition {
   const [, at, id] = /^(\d{1,16})\.(.+)$/s.exec(token) ?? [];
   if (at !== undefined && id !== undefined) return { at: Number(at), id };
   const detail = "must come from an earlier page of the list";
   throw new AppError("invalid_request", "invalid next_token", {
     meta: { errors: [{ pointer: "/next_token", detail }] },
   });
+}
+
+const toDirection = ({ oldest_first }: SandboxFilter): number => (oldest_first === true ? 1 : -1);
+
+/** Reports whether the first position is the second, or follows it in the filter's order. */
+export const isBehind = (token: string, other: string, filter: SandboxFilter): boolean =>
+  toDirection(filter) * comparePositions(parsePosition(token), parsePosition(other)) >= 0;
+
+/** Infinity for a list without pages. */
+export const pageSize = ({ limit, next_token }: SandboxFilter): number =>
+  limit === undefined && next_token === undefined
+    ? Infinity
+    : Math.min(limit ?? LIMITS.pageDefault, LIMITS.pageMax);
+
+/**
+ * Makes a test for the sandboxes that belong on the filter's page or on a later one.
+ * @throws AppError invalid_request
+ */
+export function sandboxMatcher(filter: SandboxFilter): (one: SandboxSummary) => boolean {
+  const { statuses, labels = [], template, name, project, started_after: after } = filter;
+  const hasLabels = labels.map(labelFilter);
+  const since = after === undefined ? -Infinity : Date.parse(after);
+  const direction = toDirection(filter);
+  const last = filter.next_token === undefined ? undefined : parsePosition(filter.next_token);
+  const until = filter.until === undefined ? undefined : parsePosition(filter.until);
+  return (one) => {
+    const fits =
+      (statuses === undefined || statuses.includes(one.status)) &&
+      (template === undefined || one.template_id === template || one.snapshot_id === template) &&
+      (name === undefined || one.name === name) &&
+      (project === undefined || one.project === project) &&
+      hasLabels.every((has) => has(one.labels));
+    if (!fits) return false;
+    const position = toPosition(one);
+    return (
+      (after === undefined || position.at > since) &&
+      (last === undefined || direction * comparePositions(position, last) > 0) &&
+      (until === undefined || direction * comparePositions(position, until) <= 0)
+    );
+  };
 }
 
 /**
@@ -67,27 +114,16 @@ export function selectSandboxes(
   sandboxes: Iterable<SandboxInfo>,
   filter: SandboxFilter,
 ): SandboxPage {
-  const { statuses, labels = [], template, name, project, started_after: after } = filter;
-  const hasLabels = labels.map(labelFilter);
-  const since = after === undefined ? -Infinity : Date.parse(after);
-  const direction = filter.oldest_first === true ? 1 : -1;
-  const last = filter.next_token === undefined ? undefined : readToken(filter.next_token);
+  const direction = toDirection(filter);
   const found = [...sandboxes]
-    .filter(
-      (one) =>
-        (statuses === undefined || statuses.includes(one.status)) &&
-        (template === undefined || [one.template_id, one.snapshot_id].includes(template)) &&
-        (name === undefined || one.name === name) &&
-        (project === undefined || one.project === project) &&
-        hasLabels.every((has) => has(one.labels)) &&
-        (after === undefined || Date.parse(one.created_at) > since) &&
-        (last === undefined || direction * comparePositions(toPosition(one), last) > 0),
-    )
+    .filter(sandboxMatcher(filter))
     .sort((a, b) => direction * comparePositions(toPosition(a), toPosition(b)));
-  if (filter.limit === undefined && last === undefined) return { items: found };
-  const items = found.slice(0, Math.min(filter.limit ?? LIMITS.pageDefault, LIMITS.pageMax));
-  const end = items.length < found.length ? items.at(-1) : undefined;
-  if (end === undefined) return { items };
-  const { at, id } = toPosition(end);
-  return { items, next_token: `${at}.${id}` };
+  return firstOfPage({ items: found }, pageSize(filter));
+}
+
+/** Shortens a page to at most `count` sandboxes. */
+export function firstOfPage(page: SandboxPage, count: number): SandboxPage {
+  const end = page.items.length > count ? page.items[count - 1] : undefined;
+  if (end === undefined) return page;
+  return { items: page.items.slice(0, count), next_token: formatPosition(toPosition(end)) };
 }

@@ -62,6 +62,10 @@ export const sandboxSchema = z.looseObject({
   node_id: shortTextSchema,
   status: z.enum(SANDBOX_STATUSES),
   note: textSchema.optional().describe("the problem, if the sandbox exists but cannot be used"),
+  unreachable: z
+    .boolean()
+    .optional()
+    .describe("in lists: its node does not respond, and the status is the last known one"),
   network: networkConfigSchema.optional().describe("what it may reach; absent without rules"),
   volumes: z.array(volumeMountSchema).optional().describe("those that it was started with"),
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),

@@ -29,7 +29,12 @@ export function tiles(overview: Overview): Html {
         countsText(overview.templates) || "none yet",
       ),
       tile("/ui/jobs", "Running jobs", String(running), endedText(overview.jobs)),
-      tile("/ui/sandboxes", "Sandboxes", String(overview.sandboxes), `driver ${node.driver}`),
+      tile(
+        "/ui/sandboxes",
+        "Sandboxes",
+        String(overview.sandboxes),
+        `on all nodes; driver ${node.driver} here`,
+      ),
       tile(
         `/ui/nodes/${node.node_id}`,
         "Node",

@@ -1,5 +1,5 @@
 /** The table of the cluster's sandboxes. */
-import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
+import type { SandboxInfo, SandboxPage, SandboxStats } from "../../domain/index.ts";
 import { endText } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
@@ -7,6 +7,7 @@ import {
   cpuText,
   endsIn,
   hasEnded,
+  listedStatus,
   memoryText,
   portLinks,
   sandboxName,
@@ -32,6 +33,16 @@ export const timeLeft = (box: SandboxInfo, now: number): Html =>
   box.end_at === undefined
     ? html`${endsIn(box, now)}`
     : html`<span data-until="${box.end_at}" title="${box.end_at}">${endsIn(box, now)}</span>`;
+
+export const silentNodes = ({ unanswered = [] }: SandboxPage): Html =>
+  join(
+    unanswered.map(
+      ({ node_id, reason }) =>
+        html`<p class="err">
+          No response from ${node_id}: ${reason}. Its sandboxes are shown as last heard of.
+        </p>`,
+    ),
+  );
 
 export interface SandboxRows {
   readonly boxes: readonly SandboxInfo[];
@@ -80,7 +91,7 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
   const used = use.get(id);
   const template = getName(box.template_id) || box.template_id;
   return html`<tr id="sandbox-${id}">
-    <td class="why">${statusMark(sandboxStatus(box.status))}${sandboxNote(box)}</td>
+    <td class="why">${statusMark(sandboxStatus(listedStatus(box)))}${sandboxNote(box)}</td>
     <th scope="row">
       <a class="row" href="${sandboxPath(id)}">${sandboxName(box)}</a>
       ${box.name === undefined ? nothing : html`<span class="sub">${id}</span>`}${sandboxLabels(box)}
@@ -100,7 +111,7 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
     <td class="num">${timeLeft(box, now)}</td>
     <td class="act">
       ${
-        box.status === "DELETED"
+        box.status === "DELETED" || box.unreachable === true
           ? nothing
           : confirmLink(sandboxPath(id, "/stop"), hasEnded(box) ? "Delete" : "Stop", "danger small")
       }

@@ -1,6 +1,7 @@
 import type { SandboxInfo } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
+import { listedStatus } from "../models/sandboxes.ts";
 import { timingsText } from "../models/templates.ts";
 import { commandBox, confirmLink, emptyState, statusMark, timeAgo } from "./bits.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -33,7 +34,7 @@ function ports(box: SandboxInfo): Html {
 const row = (box: SandboxInfo, name: string, now: number): Html =>
   html`<tr id="sandbox-${box.sandbox_id}">
     <td>
-      ${statusMark(sandboxStatus(box.status))}
+      ${statusMark(sandboxStatus(listedStatus(box)))}
       ${box.note === undefined ? nothing : html`<div class="sub">${box.note}</div>`}
       ${box.warning === undefined ? nothing : html`<div class="sub">Warning: ${box.warning}</div>`}
     </td>
@@ -46,7 +47,7 @@ const row = (box: SandboxInfo, name: string, now: number): Html =>
     <td class="num">${timeAgo(box.created_at, now)}</td>
     <td class="num">
       ${
-        box.status === "RUNNING"
+        listedStatus(box) === "RUNNING"
           ? confirmLink(`/ui/sandboxes/${box.sandbox_id}/snapshot`, "Snapshot", "small")
           : nothing
       }
@@ -55,7 +56,7 @@ const row = (box: SandboxInfo, name: string, now: number): Html =>
         href="/ui/snapshots?${new URLSearchParams({ sandbox_id: box.sandbox_id }).toString()}"
         >Its snapshots</a
       >
-      ${confirmLink(`/ui/sandboxes/${box.sandbox_id}/stop`, "Stop", "small")}
+      ${box.unreachable === true ? nothing : confirmLink(`/ui/sandboxes/${box.sandbox_id}/stop`, "Stop", "small")}
     </td>
   </tr>`;
 

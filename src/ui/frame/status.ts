@@ -32,6 +32,7 @@ const SHAPES: Readonly<Record<string, Shape>> = {
   SUSPECT: "stale",
   BEHIND: "stale",
   DEAD: "failed",
+  UNREACHABLE: "failed",
   NO_QUORUM: "failed",
   HEALTHY: "ready",
   ACTIVE: "ready",

@@ -15,7 +15,6 @@ import type { Html } from "../frame/html.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
 import { jobRow } from "../fragments/job-row.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
-import { sandboxTable } from "../fragments/sandbox-table.ts";
 import { templateRow } from "../fragments/template-row.ts";
 import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/overview-parts.ts";
 import { jobFacts, jobHead } from "../fragments/job-head.ts";
@@ -123,6 +122,7 @@ function overviewTopic(services: Services): Topic {
       if (event.type === "job-progress") return pick("active", "recent");
       if (event.type === "cluster") return pick("health", "attention");
       if (event.type === "resnapshot") return pick("attention");
+      if (event.type === "sandbox") return pick("tiles");
       if (["job-log", "artifact", "swarm"].includes(event.type)) return [];
       return pick("tiles", "attention", "active", "recent");
     },
@@ -288,24 +288,15 @@ function nodeTopic(services: Services, id: string): Topic {
     id: `node-facts-${id}`,
     render: (now) => nodeFacts(services.nodes.get(id), now),
   };
-  const boxes: Region = {
-    id: "sandboxes",
-    render: (now) => sandboxTable(ofNode(services, id), nameOfTemplate(services), now),
-  };
+  const changesSandboxes = ({ type, node_id = services.nodeId }: ChangeEvent): boolean =>
+    type === "sandbox" ? node_id === id : type === "cluster";
   return {
-    touched: (event) => {
-      if (event.type === "sandbox") return [boxes];
-      return event.type === "node" && event.subject === id ? [facts] : [];
-    },
-    refetch: () => undefined,
+    touched: (event) => (event.type === "node" && event.subject === id ? [facts] : []),
+    refetch: (event) => (changesSandboxes(event) ? "sandboxes-changed" : undefined),
     logJob: undefined,
     sentence: () => "",
   };
 }
-
-/** Sandboxes of one node. */
-export const ofNode = (services: Services, id: string) =>
-  services.sandboxes.listLocal().filter((box) => box.node_id === id);
 
 function nodesTopic(services: Services): Topic {
   return {

@@ -58,7 +58,7 @@ export const commandLines = {
   cancelJob: (id: string): string => line("job", "cancel", id),
   runSandbox: (templateId: string): string => line("sandbox", "run", templateId),
   deleteSandbox: (id: string): string => line("sandbox", "delete", id),
-  sandboxes: (): string => line("sandbox", "list"),
+  sandboxes: (node: string): string => line("sandbox", "list", "--node", node),
   allSandboxes: (all: boolean): string =>
     line("sandbox", "list", "--cluster", ...(all ? ["--all"] : [])),
   sandbox: (id: string): string => line("sandbox", "info", id),

@@ -8,12 +8,16 @@ export const sandboxName = ({ name, sandbox_id }: SandboxInfo): string => name ?
 export const sandboxPath = (idOrName: string, more = ""): string =>
   `/ui/sandboxes/${encodeURIComponent(idOrName)}${more}`;
 
+/** The status for a list, where the last known one of an unreachable sandbox would mislead. */
+export const listedStatus = ({ status, unreachable }: SandboxInfo): string =>
+  unreachable === true ? "UNREACHABLE" : status;
+
 export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
   status === "STOPPED" || status === "DELETED";
 
 /** `in 12 min`, `no end`, or blank for a sandbox that has ended. */
 export function endsIn(box: SandboxInfo, now: number): string {
-  if (hasEnded(box)) return "";
+  if (hasEnded(box) || box.unreachable === true) return "";
   const end = parseTime(box.end_at);
   if (end !== undefined) return `in ${formatDuration(Math.max(0, end - now))}`;
   return box.status === "PAUSED" ? "paused" : "no end";
@@ -89,6 +93,7 @@ export interface SandboxQuery {
   readonly status: string;
   readonly label: string;
   readonly template: string;
+  readonly node: string;
   readonly all: boolean;
   readonly filter: SandboxFilter;
   readonly isFiltered: boolean;
@@ -106,14 +111,16 @@ export function readSandboxQuery(
 ): SandboxQuery {
   const word = (name: string): string => (query(name) ?? "").trim().slice(0, 4_400);
   const [label, template, next] = [word("label"), word("template"), word("next_token")];
+  const node = word("node");
   const status = SANDBOX_STATUSES.find((one) => one === word("status").toUpperCase()) ?? "";
   const all = word("all") !== "" || status === "DELETED";
   return {
     status,
     label,
     template,
+    node,
     all,
-    isFiltered: status !== "" || label !== "" || template !== "" || all,
+    isFiltered: status !== "" || label !== "" || template !== "" || node !== "" || all,
     filter: {
       cluster: true,
       all,
@@ -121,6 +128,7 @@ export function readSandboxQuery(
       ...(status === "" ? {} : { statuses: [status] }),
       ...(label === "" ? {} : { labels: [label] }),
       ...(template === "" ? {} : { template: findTemplateId(template) }),
+      ...(node === "" ? {} : { node }),
       ...(next === "" ? {} : { next_token: next }),
     },
   };

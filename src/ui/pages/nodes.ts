@@ -1,7 +1,8 @@
-import type { NodeFact, SandboxInfo } from "../../domain/index.ts";
-import { html, join, type Html } from "../frame/html.ts";
+import type { NodeFact, SandboxPage } from "../../domain/index.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count } from "../frame/format.ts";
 import { nodeCard, nodeFacts } from "../fragments/node-facts.ts";
+import { silentNodes } from "../fragments/sandbox-list.ts";
 import { sandboxTable } from "../fragments/sandbox-table.ts";
 
 const HEADS = ["Status", "Node", "Driver", "Disk", "Guest image", "Daemon", "Started"];
@@ -31,14 +32,32 @@ export const nodesPage = (nodes: readonly NodeFact[], now: number): Html =>
       </table>
     </div>`;
 
+const moreLink = (nodeId: string, { next_token }: SandboxPage): Html =>
+  next_token === undefined
+    ? nothing
+    : html`<p>
+        <a href="/ui/sandboxes?${new URLSearchParams({ node: nodeId, next_token }).toString()}"
+          >Older sandboxes</a
+        >
+      </p>`;
+
 export const nodePage = (
   node: NodeFact,
-  boxes: readonly SandboxInfo[],
+  page: SandboxPage,
   getName: (templateId: string) => string,
   now: number,
 ): Html =>
   html`${nodeFacts(node, now)}
-    <section>
+    <section
+      id="node-sandboxes"
+      hx-get="/ui/nodes/${node.node_id}"
+      hx-trigger="sandboxes-changed from:body"
+      hx-select="#node-sandboxes"
+      hx-target="#node-sandboxes"
+      hx-swap="outerMorph"
+    >
       <h2>Sandboxes</h2>
-      ${sandboxTable(boxes, getName, now)}
+      ${silentNodes(page)}
+      ${page.items.length === 0 && page.unanswered !== undefined ? nothing : sandboxTable(page.items, getName, now)}
+      ${moreLink(node.node_id, page)}
     </section>`;

@@ -3,7 +3,7 @@ import { SANDBOX_STATUSES, type SandboxPage } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
-import { sandboxRows, type SandboxRows } from "../fragments/sandbox-list.ts";
+import { sandboxRows, silentNodes, type SandboxRows } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { SandboxQuery } from "../models/sandboxes.ts";
 import { filterForm, pager } from "./list.ts";
@@ -21,7 +21,7 @@ const textField = (name: string, label: string, value: string): Html =>
       spellcheck="false"
     />`;
 
-const filterFields = ({ status, label, template, all }: SandboxQuery): Html =>
+const filterFields = ({ status, label, template, node, all }: SandboxQuery): Html =>
   join([
     html`<label for="b-status" class="vh">Status</label
       ><select id="b-status" name="status">
@@ -37,6 +37,7 @@ const filterFields = ({ status, label, template, all }: SandboxQuery): Html =>
       </select>`,
     textField("label", "Label: key or key=value", label),
     textField("template", "Template", template),
+    textField("node", "Node", node),
     html`<span class="pick"
       ><input
         type="checkbox"
@@ -48,14 +49,6 @@ const filterFields = ({ status, label, template, all }: SandboxQuery): Html =>
     >`,
   ]);
 
-const silent = ({ unanswered = [] }: SandboxPage): Html =>
-  join(
-    unanswered.map(
-      ({ node_id, reason }) =>
-        html`<p class="err">No response from ${node_id}: ${reason}. Its sandboxes are missing.</p>`,
-    ),
-  );
-
 export interface SandboxListModel {
   readonly page: SandboxPage;
   readonly query: SandboxQuery;
@@ -64,7 +57,7 @@ export interface SandboxListModel {
   readonly path: string;
   /** Address of the list with measurements. Absent if it has them, or there are none. */
   readonly measured?: string;
-  /** Only a node itself reports changes of its sandboxes, so other nodes are polled. */
+  /** Other nodes report only changes of status, and earlier releases none, so the page also polls. */
   readonly hasOthers: boolean;
 }
 
@@ -101,7 +94,7 @@ export function sandboxesPage(model: SandboxListModel): Html {
       hx-target="#sandboxes"
       hx-swap="outerMorph"
     >
-      ${silent(page)}${content}
+      ${silentNodes(page)}${content}
       ${
         measured === undefined
           ? nothing

@@ -11,6 +11,7 @@ import {
   type FormProblems,
   type FormValues,
 } from "../frame/form.ts";
+import { shortList } from "../models/redo.ts";
 import { heldBackText } from "../models/retention.ts";
 import { confirmPage, type Confirmation } from "../pages/confirm.ts";
 import { collectionEffects } from "../pages/storage.ts";
@@ -176,10 +177,11 @@ export const protectionBlock = (id: string, guard: string) => ({
 
 function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   const { services } = ui;
-  app.get("/templates/:id/delete", (c) => {
+  app.get("/templates/:id/delete", async (c) => {
     const template = services.templates.get(c.req.param("id"));
-    const plan = deletePlan(template, services.sandboxes.listLocal());
-    const users = plan.users.map((box) => box.sandbox_id).join(", ");
+    const page = await services.sandboxes.list({ cluster: true, template: template.template_id });
+    const plan = deletePlan(template, page.items);
+    const users = shortList(plan.users.map((box) => box.sandbox_id));
     const guard = guardText(template);
     return showConfirmation(ui, c, "templates", {
       title: `Delete ${templateName(template)}?`,

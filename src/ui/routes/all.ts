@@ -16,6 +16,7 @@ import { registerBundles } from "./bundles.ts";
 import { registerClusterActions } from "./cluster.ts";
 import { findLeader } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
+import { ROWS } from "../models/sandboxes.ts";
 import { registerCompat } from "./compat.ts";
 import { registerEdits } from "./edits.ts";
 import { templateTitle } from "../fragments/template-head.ts";
@@ -32,14 +33,7 @@ import { overviewPage } from "../pages/overview.ts";
 import { problemPage } from "../pages/problem.ts";
 import { templatePage } from "../pages/template.ts";
 import { registerRedo } from "./redo.ts";
-import {
-  allTags,
-  findJob,
-  findTemplate,
-  nameOfJob,
-  nameOfTemplate,
-  ofNode,
-} from "../live/regions.ts";
+import { allTags, findJob, findTemplate, nameOfJob, nameOfTemplate } from "../live/regions.ts";
 import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
 import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in.ts";
@@ -386,6 +380,8 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/nodes/:id", async (c) => {
     const node = services.nodes.get(c.req.param("id"));
     const name = node.node_id === services.nodeId ? "self" : node.node_id;
+    const streamAddress = streamUrl(ui, `node:${node.node_id}`);
+    const listSandboxes = () => services.sandboxes.list({ node: node.node_id, limit: ROWS });
     return (
       redirectToJson(c, `/v1/nodes/${name}`) ??
       ui.show(c, {
@@ -394,9 +390,9 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         section: "nodes",
         path: `/ui/nodes/${node.node_id}`,
         jsonUrl: `/v1/nodes/${name}`,
-        command: commandLines.sandboxes(),
-        streamUrl: streamUrl(ui, `node:${node.node_id}`),
-        body: nodePage(node, ofNode(services, node.node_id), nameOfTemplate(services), clock.now()),
+        command: commandLines.sandboxes(node.node_id),
+        streamUrl: streamAddress,
+        body: nodePage(node, await listSandboxes(), nameOfTemplate(services), clock.now()),
       })
     );
   });

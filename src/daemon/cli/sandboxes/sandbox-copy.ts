@@ -50,7 +50,7 @@ interface SandboxPath {
 
 /** Undefined for a path on this machine. A local path with a colon can be written as `./a:b`. */
 function parseSandboxPath(text: string): SandboxPath | undefined {
-  const [, id, path] = /^([a-z0-9][a-z0-9-]*):(.*)$/s.exec(text) ?? [];
+  const [, id, path] = /^([a-z0-9][a-z0-9-]*(?:@[\w.-]+)?):(.*)$/s.exec(text) ?? [];
   if (id === undefined || path === undefined) return undefined;
   if (path.startsWith("/")) return { url: `/v1/sandboxes/${id}/files`, path };
   throw new AppError("invalid_request", `${text}: the path in the sandbox must begin with /`);

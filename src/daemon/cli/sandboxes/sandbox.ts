@@ -75,6 +75,7 @@ export function registerSandbox(program: Command, context: CliContext): void {
 interface ListFlags {
   all?: boolean;
   cluster?: boolean;
+  node?: string;
   label?: string[];
   status?: string;
   json?: boolean;
@@ -82,9 +83,10 @@ interface ListFlags {
 
 function registerList(group: Command, context: CliContext): void {
   withJson(group.command("list").alias("ls"))
-    .description("list this node's sandboxes")
+    .description("list the sandboxes of this node, another one, or the cluster")
     .option("-a, --all", "also those that were deleted within the last day, and why")
     .option("--cluster", "those of all nodes")
+    .option("--node <name>", "those of that node")
     .option("--label <key=value>", "only those with this label (repeat)", collect)
     .option("--status <status>", "only RUNNING, PAUSED or STOPPED ones, separated by commas")
     .action(async (flags: ListFlags, command: Command) =>
@@ -203,7 +205,7 @@ function sandboxTable(items: readonly SandboxInfo[]): string {
       one.sandbox_id,
       ...(hasNames ? [one.name ?? ""] : []),
       one.template_id,
-      one.status,
+      one.unreachable === true ? "UNREACHABLE" : one.status,
       one.node_id,
       portsText(one),
       one.created_at,

@@ -1,6 +1,6 @@
 /** `volume`: folders that outlive sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
-import { formatBytes, parseSizeBytes } from "../../../domain/core.ts";
+import { formatBytes, parseSizeBytes, qualifiedName } from "../../../domain/core.ts";
 import type { VolumeInfo, VolumeList, VolumeMount } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
@@ -37,15 +37,21 @@ export const mountsText = (volumes: readonly VolumeMount[] = []): string | undef
         .map(({ name, path, read_only }) => `${name}:${path}${read_only === true ? ":ro" : ""}`)
         .join(", ");
 
-const usersText = ({ used_by }: VolumeInfo): string =>
-  used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`).join(", ");
+const usersText = ({ used_by, unreachable }: VolumeInfo): string =>
+  unreachable === true
+    ? "UNREACHABLE"
+    : used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`).join(", ");
+
+const usedText = ({ used_bytes, unreachable }: VolumeInfo): string =>
+  unreachable === true ? "?" : formatBytes(used_bytes);
 
 const volumeText = (one: VolumeInfo): string =>
   lines([
     ["name", one.name],
+    ["project", one.project],
     ["node_id", one.node_id],
     ["size", formatBytes(one.size_bytes)],
-    ["used", formatBytes(one.used_bytes)],
+    ["used", usedText(one)],
     ["used_by", usersText(one)],
     ["created_at", one.created_at],
     ["created_by", one.created_by],
@@ -107,7 +113,12 @@ const volumeTable = ({ items }: VolumeList): string =>
   table(
     ["NAME", "NODE_ID", "SIZE", "USED", "USED_BY", "CREATED_AT"],
     items.map((one) => [
-      ...[one.name, one.node_id, formatBytes(one.size_bytes), formatBytes(one.used_bytes)],
+      ...[
+        qualifiedName(one.project, one.name),
+        one.node_id,
+        formatBytes(one.size_bytes),
+        usedText(one),
+      ],
       ...[usersText(one), one.created_at],
     ]),
   );

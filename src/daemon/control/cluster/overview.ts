@@ -23,6 +23,8 @@ export interface OverviewDeps {
   /** Templates and snapshots, in any order. */
   readonly builds: readonly Build[];
   readonly jobs: readonly JobRecord[];
+  /** Number of sandboxes on all members. */
+  readonly sandboxes: number;
   readonly getJob: (jobId: string) => JobRecord | undefined;
   /** True if the configuration makes this a node that runs no sandboxes. */
   readonly rootfsOnly: boolean;
@@ -43,7 +45,7 @@ export function createOverview(deps: OverviewDeps): Overview {
     node,
     templates: countBy(templates, ({ status }) => status),
     jobs: countBy(jobs, ({ status }) => status),
-    sandboxes: services.sandboxes.listLocal().length,
+    sandboxes: deps.sandboxes,
     active_jobs: activeJobs(services, jobs),
     attention: [
       ...clusterProblems(services, builds),

@@ -9,6 +9,7 @@ import {
   isSandboxSummary,
   sortKeys,
   toInventoryFact,
+  volumeKey,
   type Clock,
   type InventoryItem,
   type Log,
@@ -20,9 +21,7 @@ const DELETED_MS = 5_000;
 
 /** Identifies an object among those of its node. */
 export const itemKey = (item: InventoryItem): string =>
-  isSandboxSummary(item)
-    ? `sandbox/${item.sandbox_id}`
-    : `volume/${item.project ?? ""}/${item.name}`;
+  isSandboxSummary(item) ? `sandbox/${item.sandbox_id}` : `volume/${volumeKey(item)}`;
 
 export const isDeleted = (item: InventoryItem): boolean =>
   isSandboxSummary(item) && item.status === "DELETED";

@@ -3,6 +3,8 @@ import {
   comparePositions,
   isSandboxSummary,
   toPosition,
+  sandboxKeys,
+  volumeKey,
   type InventoryItem,
   type ListPosition,
   type SandboxSummary,
@@ -15,8 +17,7 @@ class ItemsByName<T> {
 
   get = (key: string): readonly T[] => this.#items.get(key) ?? [];
 
-  change(key: string | undefined, item: T, isAdded: boolean): void {
-    if (key === undefined) return;
+  change(key: string, item: T, isAdded: boolean): void {
     const items = isAdded ? [...this.get(key), item] : this.get(key).filter((one) => one !== item);
     if (items.length === 0) this.#items.delete(key);
     else this.#items.set(key, items);
@@ -40,7 +41,7 @@ class ItemsByGroup<T> {
 export class InventoryIndex {
   readonly sandboxesByNode = new ItemsByGroup<SandboxSummary>();
   readonly sandboxesByProject = new ItemsByGroup<SandboxSummary>();
-  /** By id, and by name. */
+  /** By each of their keys. */
   readonly sandboxesByName = new ItemsByName<SandboxSummary>();
   readonly volumesByNode = new ItemsByGroup<VolumeSummary>();
   readonly volumesByProject = new ItemsByGroup<VolumeSummary>();
@@ -89,14 +90,13 @@ export class InventoryIndex {
     if (!isSandboxSummary(item)) {
       this.volumesByNode.change(item.node_id, item, isAdded);
       this.volumesByProject.change(item.project, item, isAdded);
-      this.volumesByName.change(item.name, item, isAdded);
+      this.volumesByName.change(volumeKey(item), item, isAdded);
       return;
     }
     if (item.status === "DELETED") return;
     this.sandboxesByNode.change(item.node_id, item, isAdded);
     this.sandboxesByProject.change(item.project, item, isAdded);
-    this.sandboxesByName.change(item.sandbox_id, item, isAdded);
-    if (item.name !== item.sandbox_id) this.sandboxesByName.change(item.name, item, isAdded);
+    for (const key of sandboxKeys(item)) this.sandboxesByName.change(key, item, isAdded);
     const ordered = this.#ordered;
     if (ordered === undefined) return;
     const at = countBefore(ordered, toPosition(item), false);

@@ -77,10 +77,10 @@ export class Inventory {
     this.#index.sandboxesByProject.get(project);
   projectVolumes = (project: string): readonly VolumeSummary[] =>
     this.#index.volumesByProject.get(project);
-  /** The sandboxes of all nodes and projects that have this id or name. */
+  /** The sandboxes of all nodes that have this id or qualified name. */
   findSandboxes = (idOrName: string): readonly SandboxSummary[] =>
     this.#index.sandboxesByName.get(idOrName);
-  /** The volumes of all nodes and projects that have this name. */
+  /** The volumes of all nodes that have this qualified name. */
   findVolumes = (name: string): readonly VolumeSummary[] => this.#index.volumesByName.get(name);
   /** The sandboxes of all nodes in the order of a list. Do not wait during the iteration. */
   inOrder = (after: ListPosition | undefined, oldestFirst: boolean): Iterable<SandboxSummary> =>

@@ -4,12 +4,12 @@ import {
   assertCapability,
   toGuestSpec,
   unsupportedError,
+  findSandbox,
   type GuestAccess,
   type GuestFiles,
   type GuestProcess,
   type LogPart,
   type RuntimeDriver,
-  type SandboxInfo,
   type SandboxTokens,
   type StartProcessRequest,
 } from "../../../domain/index.ts";
@@ -103,9 +103,7 @@ export function createGuests({
     async log(idOrName, options) {
       const sandboxId = sandboxes.resolveId(idOrName);
       if (!sandboxes.list().some(({ sandbox_id }) => sandbox_id === sandboxId)) {
-        const matches = ({ sandbox_id, name }: SandboxInfo) =>
-          [sandbox_id, name].includes(idOrName);
-        const ended = sandboxes.ended().find(matches);
+        const ended = findSandbox(sandboxes.ended(), idOrName);
         if (ended !== undefined) return sandboxes.endedLog(ended.sandbox_id);
         throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);
       }

@@ -49,7 +49,7 @@ export async function restartSandbox(
     throw new AppError("sandbox_unavailable", what);
   }
   const guest = toGuestSpec(spec, isolateGuests);
-  const volumes = takeVolumes(info.volumes ?? [], deps.volumes, rows.current());
+  const volumes = takeVolumes(info.volumes ?? [], deps.volumes, rows.current(), info.project);
   const finish = rows.beginRestart(sandboxId);
   try {
     const { diskBytes = 0 } = (await driver.measure?.(sandboxId)) ?? {};

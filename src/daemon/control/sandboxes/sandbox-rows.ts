@@ -5,6 +5,7 @@
 import {
   AppError,
   RELEASE_REASONS,
+  findSandbox,
   type Catalog,
   type LocalWrite,
   type Log,
@@ -90,8 +91,7 @@ export class SandboxRows {
   /** Returns the id of the sandbox with that id or name, or the text itself if there is none. */
   resolveId(idOrName: string): string {
     if (this.known.has(idOrName)) return idOrName;
-    const named = [...this.known.values()].find(({ name }) => name === idOrName);
-    return named?.sandbox_id ?? idOrName;
+    return findSandbox([...this.known.values()], idOrName)?.sandbox_id ?? idOrName;
   }
 
   /** @throws AppError sandbox_not_found */

@@ -1,38 +1,50 @@
 /**
- * Requests to other nodes about their sandboxes. Sandboxes are not gossiped: an id names the node
- * that started the sandbox, and the other nodes are queried directly.
+ * Requests to other nodes about their sandboxes and volumes. A claim of a name travels in the
+ * request that looks for the name, so that members of earlier releases answer it, too.
  */
 import { z } from "zod";
 import {
   LIMITS,
   SANDBOX_STATUSES,
-  errorText,
-  nodesOfSandboxId,
   sandboxSchema,
   volumeSchema,
   selectSandboxes,
+  AppError,
+  findSandbox,
+  firstOfPage,
+  volumeKey,
   type SandboxFilter,
-  type SandboxInfo,
   type VolumeInfo,
   type SandboxPage,
+  type Clock,
 } from "../../../domain/index.ts";
 import type { Members, Transport } from "../../../gossip/index.ts";
 import { defineProtocol, type RpcRequest } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Nodes } from "../records/nodes.ts";
+import { Claims, holderSchema, type Holder } from "../inventory/claims.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+import { findInCluster, type FoundSandbox, type SandboxLocation } from "./cluster-find.ts";
+import { listCluster } from "./cluster-list.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { SignedFile } from "./signed-files.ts";
 
 const word = z.string().max(1_024);
+/** The response to a claim. Earlier releases send none. */
+const holders = z.array(holderSchema).optional();
+
+/** A page must fit into a frame, also with three bytes for each character. */
+const MAX_PAGE_CHARACTERS = 2 * 1024 * 1024;
 
 export const sandboxProtocol = defineProtocol({
   id: "sandboxes",
   subject: "a question about sandboxes",
   methods: {
     find: {
-      request: z.object({ sandbox: word }),
+      request: z.object({ sandbox: word, claim: z.array(word).max(8).optional() }),
       response: z.looseObject({
         found: z.object({ sandbox_id: z.string(), is_ended: z.boolean() }).optional(),
+        holders,
       }),
     },
     /** Only members of earlier releases send it. */
@@ -40,7 +52,10 @@ export const sandboxProtocol = defineProtocol({
       request: z.object({ template_id: word }),
       response: z.looseObject({ free_bytes: z.number().nonnegative() }),
     },
-    volumes: { request: z.object({}), response: z.looseObject({ volumes: z.array(volumeSchema) }) },
+    volumes: {
+      request: z.object({ name: word.optional(), claim: z.boolean().optional() }),
+      response: z.looseObject({ volumes: z.array(volumeSchema), holders }),
+    },
     signed: {
       request: z.object({
         path: z.string().max(16_384),
@@ -63,6 +78,8 @@ export const sandboxProtocol = defineProtocol({
           oldest_first: z.boolean().optional(),
           limit: z.number().int().positive().optional(),
           next_token: word.optional(),
+          until: word.optional(),
+          project: word.optional(),
         }),
       }),
       response: z.looseObject({ items: z.array(sandboxSchema), next_token: z.string().optional() }),
@@ -70,29 +87,22 @@ export const sandboxProtocol = defineProtocol({
   },
 });
 
-type Unanswered = NonNullable<SandboxPage["unanswered"]>;
-
-export interface SandboxLocation {
-  readonly sandboxId: string;
-  readonly nodeId: string;
-  /** It was deleted, and only its record and log are left. */
-  readonly isEnded: boolean;
-}
-
 export interface SandboxRpc {
+  /** Finds a sandbox of any node. @throws AppError name_ambiguous */
+  find(reference: string): Promise<FoundSandbox>;
   /**
-   * Finds a sandbox of another node by its id or name. One that was deleted within the last day is
-   * found only if there is no other.
+   * Runs a start if no sandbox of the cluster has any of the keys.
+   * @throws AppError sandbox_already_exists
    */
-  find(
-    idOrName: string,
-  ): Promise<{ readonly location?: SandboxLocation; readonly unanswered: Unanswered }>;
+  claimSandbox<T>(keys: readonly string[], start: () => Promise<T>): Promise<T>;
+  /** @throws AppError volume_already_exists */
+  claimVolume<T>(key: string, create: () => Promise<T>): Promise<T>;
   /** Lists the sandboxes of all nodes. @throws AppError invalid_request */
   list(filter: SandboxFilter): Promise<SandboxPage>;
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
   /** Lists the volumes of another node. @throws AppError peer_unreachable, wire_invalid */
-  volumes(nodeId: string): Promise<readonly VolumeInfo[]>;
+  volumes(nodeId: string, key?: string): Promise<readonly VolumeInfo[]>;
 }
 
 export interface SandboxRpcDeps {
@@ -100,36 +110,59 @@ export interface SandboxRpcDeps {
   readonly members: Members;
   readonly nodes: Pick<Nodes, "get">;
   readonly sandboxes: Pick<Sandboxes, "list" | "ended" | "findSigner">;
-  readonly ownVolumes: () => Promise<readonly VolumeInfo[]>;
+  readonly inventory: Inventory;
+  readonly clock: Pick<Clock, "monotonic">;
+  readonly ownVolumes: (key?: string) => Promise<readonly VolumeInfo[]>;
   /** Bytes that sandboxes of the template can still get here: 0 without its snapshot. */
   readonly freeMemoryFor: (templateId: string) => Promise<number>;
 }
 
-const matches =
-  (idOrName: string) =>
-  ({ sandbox_id, name }: SandboxInfo): boolean =>
-    sandbox_id === idOrName || name === idOrName;
+/** Shortens a page of sandboxes with large labels. The reader follows its token. */
+function fitIntoFrame(page: SandboxPage): SandboxPage {
+  let characters = 0;
+  const first = page.items.findIndex(
+    (one) => (characters += JSON.stringify(one).length) > MAX_PAGE_CHARACTERS,
+  );
+  return first < 0 ? page : firstOfPage(page, Math.max(1, first));
+}
 
 export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
-  const { transport, members, nodes, sandboxes } = deps;
+  const { transport, members, nodes, sandboxes, inventory } = deps;
+  const claims = new Claims(deps);
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {
     const ended = filter.all === true ? sandboxes.ended() : [];
     return selectSandboxes([...sandboxes.list(), ...ended], filter);
   };
+  const findHere = (key: string) => {
+    const live = findSandbox(sandboxes.list(), key);
+    const found = live ?? findSandbox(sandboxes.ended(), key);
+    return found && { sandbox_id: found.sandbox_id, is_ended: live === undefined };
+  };
+  /** A node that is starting does not know its sandboxes yet. The others use its inventory. */
+  const assertStarted = (): void => {
+    if (!inventory.isStarted) throw new AppError("peer_unreachable", `${members.self} is starting`);
+  };
+  const toNode = (peer: string): string => members.findNode(peer) ?? peer;
   serveRpc(transport, sandboxProtocol, {
-    find({ sandbox }) {
-      const live = sandboxes.list().find(matches(sandbox));
-      const found = live ?? sandboxes.ended().find(matches(sandbox));
-      if (found === undefined) return {};
-      return { found: { sandbox_id: found.sandbox_id, is_ended: live === undefined } };
+    find({ sandbox, claim }, peer) {
+      assertStarted();
+      if (claim === undefined) return { found: findHere(sandbox) };
+      return { holders: claims.respond("sandbox", claim, toNode(peer)) };
     },
     room: async ({ template_id }) => ({
       free_bytes: Math.min(await deps.freeMemoryFor(template_id), Number.MAX_SAFE_INTEGER),
     }),
-    volumes: async () => ({ volumes: await deps.ownVolumes() }),
+    async volumes({ name, claim }, peer) {
+      if (claim !== true || name === undefined) return { volumes: await deps.ownVolumes(name) };
+      assertStarted();
+      return { volumes: [], holders: claims.respond("volume", [name], toNode(peer)) };
+    },
     signed: (signed) => ({ sandbox_id: sandboxes.findSigner(signed) }),
-    list: ({ filter }) => ownPage({ limit: LIMITS.pageMax, ...(filter as SandboxFilter) }),
+    list({ filter }) {
+      assertStarted();
+      return fitIntoFrame(ownPage({ limit: LIMITS.pageMax, ...(filter as SandboxFilter) }));
+    },
   });
 
   const client = createRpcClient(deps, sandboxProtocol);
@@ -139,51 +172,40 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     return client.call(nodeId, name, request);
   };
 
-  const findOn = async (nodeIds: readonly string[], idOrName: string) => {
-    const unanswered: { node_id: string; reason: string }[] = [];
-    const locations: SandboxLocation[] = [];
-    await Promise.all(
-      nodeIds.map(async (nodeId) => {
-        try {
-          const { found } = await call(nodeId, "find", { sandbox: idOrName });
-          if (found === undefined) return;
-          locations.push({ nodeId, sandboxId: found.sandbox_id, isEnded: found.is_ended });
-        } catch (error) {
-          unanswered.push({ node_id: nodeId, reason: errorText(error) });
-        }
-      }),
-    );
-    const location = locations.find(({ isEnded }) => !isEnded) ?? locations[0];
-    return { ...(location === undefined ? {} : { location }), unanswered };
+  const findOn = async (nodeId: string, key: string): Promise<SandboxLocation | undefined> => {
+    const found =
+      nodeId === members.self
+        ? findHere(key)
+        : (await call(nodeId, "find", { sandbox: key })).found;
+    return found && { nodeId, sandboxId: found.sandbox_id, isEnded: found.is_ended };
   };
-
-  /** Reads all pages of a node, unless the caller wants only one. */
-  const listOn = async (nodeId: string, filter: SandboxFilter): Promise<SandboxInfo[]> => {
-    const items: SandboxInfo[] = [];
-    let next = filter.next_token;
-    do {
-      const one = { ...filter, ...(next === undefined ? {} : { next_token: next }) };
-      // The other node refuses unknown statuses.
-      const request = { filter: one } as RpcRequest<typeof sandboxProtocol.methods.list>;
-      const page = nodeId === members.self ? ownPage(one) : await call(nodeId, "list", request);
-      items.push(...page.items);
-      next = page.next_token;
-    } while (next !== undefined && filter.limit === undefined);
-    return items;
+  const pageOf = async (nodeId: string, filter: SandboxFilter): Promise<SandboxPage> => {
+    // The other node refuses unknown statuses.
+    const request = { filter } as RpcRequest<typeof sandboxProtocol.methods.list>;
+    if (nodeId === members.self) return ownPage(filter);
+    const { items, next_token } = await call(nodeId, "list", request);
+    return next_token === undefined ? { items } : { items, next_token };
+  };
+  const claimSandboxOn = async (node_id: string, keys: readonly string[]): Promise<Holder[]> => {
+    for (const key of keys) {
+      const { found, holders } = await call(node_id, "find", { sandbox: key, claim: keys });
+      if (holders !== undefined) return holders;
+      if (found?.is_ended === false) return [{ key, node_id, sandbox_id: found.sandbox_id }];
+    }
+    return [];
+  };
+  const claimVolumeOn = async (node_id: string, key: string): Promise<Holder[]> => {
+    const { volumes, holders } = await call(node_id, "volumes", { name: key, claim: true });
+    return holders ?? (volumes.some((one) => volumeKey(one) === key) ? [{ key, node_id }] : []);
   };
 
   return {
-    async find(idOrName) {
-      const others = members.others();
-      const named = nodesOfSandboxId(idOrName, others);
-      const first = named.length === 0 ? undefined : await findOn(named, idOrName);
-      if (first?.location !== undefined) return first;
-      const rest = await findOn(
-        others.filter((node) => !named.includes(node)),
-        idOrName,
-      );
-      return { ...rest, unanswered: [...(first?.unanswered ?? []), ...rest.unanswered] };
-    },
+    find: (reference) => findInCluster({ members, inventory, findOn }, reference),
+    list: (filter) => listCluster({ members, inventory, pageOf }, filter),
+    claimSandbox: (keys, start) =>
+      claims.hold({ kind: "sandbox", keys, send: (to) => claimSandboxOn(to, keys) }, start),
+    claimVolume: (key, create) =>
+      claims.hold({ kind: "volume", keys: [key], send: (to) => claimVolumeOn(to, key) }, create),
     async findSigner(signed) {
       const found = await Promise.all(
         members.others().map(async (nodeId) => {
@@ -195,22 +217,8 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       );
       return found.flat()[0];
     },
-    async volumes(nodeId) {
-      return (await call(nodeId, "volumes", {})).volumes;
-    },
-    async list({ cluster: _cluster, ...filter }) {
-      const unanswered: { node_id: string; reason: string }[] = [];
-      const found = await Promise.all(
-        members.nodes().map((nodeId) =>
-          listOn(nodeId, filter).catch((error: unknown) => {
-            if (nodeId === members.self) throw error;
-            unanswered.push({ node_id: nodeId, reason: errorText(error) });
-            return [];
-          }),
-        ),
-      );
-      const page = selectSandboxes(found.flat(), filter);
-      return unanswered.length === 0 ? page : { ...page, unanswered };
+    async volumes(nodeId, name) {
+      return (await call(nodeId, "volumes", { name })).volumes;
     },
   };
 }

@@ -9,7 +9,8 @@ import {
   selectSandboxes,
   withEnvironment,
   projectField,
-  type SandboxInfo,
+  findSandbox,
+  sandboxKeys,
   type SandboxService,
   type TemplateService,
 } from "../../../domain/index.ts";
@@ -24,7 +25,7 @@ export interface SandboxServiceDeps {
   readonly templateNames: (templateId: string) => readonly string[];
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
-  readonly sandboxRpc: Pick<SandboxRpc, "find" | "list">;
+  readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
   readonly templates: Pick<TemplateService, "resolve">;
   readonly volumeService: Pick<NodeVolumes, "assertHere">;
   /** @throws AppError daemon_draining */
@@ -34,32 +35,20 @@ export interface SandboxServiceDeps {
 /** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
 export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart">;
 
-const findIn = (all: readonly SandboxInfo[], id: string): SandboxInfo | undefined =>
-  all.find(({ sandbox_id }) => sandbox_id === id) ?? all.find(({ name }) => name === id);
-
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
   const { replicas, sandboxes, sandboxRpc, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
-    const found = findIn(sandboxes.list(), id) ?? (all ? findIn(sandboxes.ended(), id) : undefined);
+    const found =
+      findSandbox(sandboxes.list(), id) ?? (all ? findSandbox(sandboxes.ended(), id) : undefined);
     if (found !== undefined) return found;
     throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
-  };
-  /**
-   * Two nodes that get a request at the same moment may still give out a name twice, and so may
-   * nodes that do not reach each other.
-   */
-  const assertFree = async (name: string): Promise<void> => {
-    const { location } = await sandboxRpc.find(name);
-    if (location === undefined || location.isEnded) return;
-    const what = `the name ${name} belongs to sandbox ${location.sandboxId} on node ${location.nodeId}`;
-    throw new AppError("sandbox_already_exists", what);
   };
   return {
     ...sandboxes.lifecycle,
     get,
     listLocal: () => sandboxes.list(),
     async list(filter = {}) {
-      if (filter.cluster === true) return sandboxRpc.list(filter);
+      if (filter.cluster === true || filter.node !== undefined) return sandboxRpc.list(filter);
       const ended = filter.all === true ? sandboxes.ended() : [];
       return selectSandboxes([...sandboxes.list(), ...ended], filter);
     },
@@ -69,7 +58,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       assertNoProblems(labelProblems(request.labels));
       const { network } = request;
       if (network !== undefined) assertNetwork(network, "/network");
-      await deps.volumeService.assertHere(request.volumes ?? []);
+      await deps.volumeService.assertHere(request.volumes ?? [], context.caller?.project);
       const chosen = deps.templates.resolve({
         template_id: request.template_id,
         preferred_node_id: deps.nodeId,
@@ -82,8 +71,9 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
           `template ${chosen.template_id} has no snapshot on this node`,
         );
       }
-      if (request.name !== undefined) await assertFree(request.name);
-      return sandboxes.run({
+      // A generated id needs no claim.
+      const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
+      const input = {
         request,
         templateId: chosen.template_id,
         effective: {
@@ -97,7 +87,8 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         },
         ...made,
         ...(context.signal === undefined ? {} : { signal: context.signal }),
-      });
+      };
+      return sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
     },
     async delete(id, { actor, caller }) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));

@@ -16,6 +16,7 @@ import {
   newSandboxId,
   timestampNow,
   traceIdField,
+  sandboxKeys,
   type Clock,
   type DriverSnapshot,
   type ForkedSandbox,
@@ -188,7 +189,8 @@ export class Sandboxes {
       throw new AppError("driver_unsupported", what);
     }
     const sandboxId = request.sandbox_id ?? newSandboxId(random, nodeId);
-    const names = [sandboxId, ...(request.name === undefined ? [] : [request.name])];
+    const project = input.startedBy?.project;
+    const names = sandboxKeys({ sandbox_id: sandboxId, name: request.name, project });
     for (const name of names) {
       if (!this.#starts.has(name) && !this.#rows.known.has(this.#rows.resolveId(name))) continue;
       throw new AppError("sandbox_already_exists", `sandbox ${name} already exists`);
@@ -205,7 +207,7 @@ export class Sandboxes {
       };
       reservation = await this.#deps.memory.reserve(baseSnapshotId(initial));
       const others = request.volumes === undefined ? [] : this.#rows.current();
-      const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others);
+      const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others, project);
       const begun = await this.#rows.begin(initial, effective);
       try {
         const guest = toGuestSpec(effective, isolateGuests);

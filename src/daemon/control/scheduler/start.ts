@@ -43,8 +43,8 @@ export interface SchedulerDeps {
   readonly findTemplate: (idOrName: string, context: CallContext) => string;
   /** @throws AppError template_has_no_ready_replica, template_stale_needs_redo, snapshot_deleting */
   readonly assertUsable: (templateId: string) => void;
-  /** Returns this node for a volume that no node has. */
-  readonly findVolumeNode: (name: string, context: CallContext) => Promise<string>;
+  /** Returns this node for a volume that no node has. `named` decides between duplicates. */
+  readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
   readonly random: Random;
@@ -221,7 +221,7 @@ export class Scheduler {
   ): Promise<string | undefined> {
     let wanted = named;
     for (const { name } of volumes) {
-      const node_id = await this.#deps.findVolumeNode(name, context);
+      const node_id = await this.#deps.findVolumeNode(name, context, named);
       wanted ??= node_id;
       if (node_id === wanted) continue;
       const why = named === undefined ? `${volumes[0]?.name} is on` : "the request names";

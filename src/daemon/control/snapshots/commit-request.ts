@@ -18,7 +18,8 @@ import {
 } from "../../../domain/index.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
-import { nodeOfSandbox, type SnapshotDeps } from "./snapshots.ts";
+import { nodeOfSandbox } from "../sandboxes/locate.ts";
+import type { SnapshotDeps } from "./snapshots.ts";
 
 export type CommitDeps = Omit<SnapshotDeps, "catalog" | "deletions" | "nodes"> & {
   readonly nodes: Nodes;

@@ -4,7 +4,8 @@ import type { JobLog } from "../jobs/job-log.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
-import { createSnapshots, idOfSandbox } from "./snapshots.ts";
+import { idOfSandbox } from "../sandboxes/locate.ts";
+import { createSnapshots } from "./snapshots.ts";
 import type { Deletions } from "../templates/deletions.ts";
 
 export interface SnapshotServiceDeps extends CommitDeps {

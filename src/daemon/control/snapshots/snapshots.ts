@@ -17,9 +17,7 @@ import {
   errorText,
   isAppError,
   isErrorCode,
-  isSandboxId,
   newSnapshotId,
-  nodesOfSandboxId,
   snapshotDeadline,
   snapshotOperation,
   timestampNow,
@@ -30,7 +28,6 @@ import {
   type JobRecord,
   type Random,
   type RollbackRequest,
-  type SandboxInfo,
   type SnapshotJobOperation,
   type SnapshotOperation,
 } from "../../../domain/index.ts";
@@ -40,7 +37,8 @@ import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
-import type { SandboxRpc, SandboxLocation } from "../sandboxes/sandbox-rpc.ts";
+import { nodeOfSandbox } from "../sandboxes/locate.ts";
+import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-reads.ts";
 
@@ -91,62 +89,6 @@ export interface Snapshots {
     request: { readonly request_id?: string },
     context: CallContext,
   ): Promise<SnapshotOperation>;
-}
-
-type LocateDeps = Pick<SnapshotDeps, "sandboxes" | "nodes" | "clusterRefs" | "sandboxRpc">;
-
-/**
- * Returns the sandbox's id and node, after querying the other nodes if necessary.
- * @throws AppError sandbox_not_found, peer_unreachable
- */
-export async function locateSandbox(
-  { sandboxes, nodes, clusterRefs, sandboxRpc }: LocateDeps,
-  idOrName: string,
-): Promise<SandboxLocation> {
-  const isIt = (one: SandboxInfo) => one.sandbox_id === idOrName || one.name === idOrName;
-  const own = sandboxes.list().find(isIt);
-  if (own !== undefined) return { sandboxId: own.sandbox_id, nodeId: nodes.self, isEnded: false };
-  const found = await sandboxRpc?.find(idOrName);
-  if (found?.location !== undefined) return found.location;
-  if (found?.unanswered.length === 0) throw notFound(idOrName);
-  // Nodes of earlier releases know only this request.
-  const { refs, unanswered } = await clusterRefs.find({ sandboxId: idOrName });
-  const [ref] = refs;
-  if (ref !== undefined) return { sandboxId: idOrName, nodeId: ref.node_id, isEnded: false };
-  const silent = unanswered.map(({ node_id }) => node_id).sort();
-  if (silent.length === 0) throw notFound(idOrName);
-  const [home] = nodesOfSandboxId(idOrName, silent);
-  throw new AppError(
-    "peer_unreachable",
-    home === undefined
-      ? `sandbox ${idOrName} is on none of the nodes that responded; no response from ${silent.join(", ")}`
-      : `sandbox ${idOrName} is on ${home}, which does not respond`,
-    { meta: { nodes: home === undefined ? silent : [home] } },
-  );
-}
-
-const notFound = (idOrName: string): AppError =>
-  new AppError("sandbox_not_found", `sandbox ${JSON.stringify(idOrName)} not found`);
-
-/** @throws AppError as `locateSandbox` */
-export async function nodeOfSandbox(deps: LocateDeps, sandboxId: string): Promise<string> {
-  const { nodeId, isEnded } = await locateSandbox(deps, sandboxId);
-  if (isEnded) throw notFound(sandboxId);
-  return nodeId;
-}
-
-/**
- * Returns the id of a sandbox of the cluster, for a request that may give its name. Returns the
- * text itself when there is none: a repeated request may be about a sandbox that is gone.
- */
-export async function idOfSandbox(
-  { sandboxes, sandboxRpc }: Pick<LocateDeps, "sandboxes" | "sandboxRpc">,
-  idOrName: string,
-): Promise<string> {
-  const own = sandboxes.list().find((one) => one.name === idOrName);
-  const isId = sandboxes.list().some((one) => one.sandbox_id === idOrName);
-  if (isId || own !== undefined || isSandboxId(idOrName)) return own?.sandbox_id ?? idOrName;
-  return (await sandboxRpc?.find(idOrName))?.location?.sandboxId ?? idOrName;
 }
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");

@@ -1,9 +1,17 @@
-/** Requests about volumes: those of this node, and what other nodes say about theirs. */
+/**
+ * Requests about volumes: those of this node, and what other nodes say about theirs. Names are
+ * qualified by their project, and may end in `@NODE`.
+ */
 import {
   AppError,
   VOLUME_BYTES,
+  ambiguousError,
   assertCapability,
   errorText,
+  parseReference,
+  qualifiedName,
+  toUnreachableVolume,
+  volumeKey,
   type RuntimeDriver,
   type SandboxInfo,
   type VolumeInfo,
@@ -19,95 +27,129 @@ import { volumeUsers } from "./volume-use.ts";
 export interface VolumeServiceDeps {
   readonly nodeId: string;
   readonly volumes: Volumes;
-  readonly inventory: Pick<Inventory, "updateVolume">;
+  readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes">;
   readonly sandboxes: { list(): readonly SandboxInfo[] };
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
   readonly space: Pick<Space, "assertWritable">;
   /** Other members. */
   readonly others: () => readonly string[];
-  /** @throws AppError peer_unreachable, also if the node has an earlier release */
-  readonly fetchVolumes: (nodeId: string) => Promise<readonly VolumeInfo[]>;
+  /**
+   * Lists a node's volumes, or only the one of that name.
+   * @throws AppError peer_unreachable, also if the node has the first release
+   */
+  readonly fetchVolumes: (nodeId: string, key?: string) => Promise<readonly VolumeInfo[]>;
+  /** Runs the work if no volume of the cluster has the name. @throws AppError volume_already_exists */
+  readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
 
 export interface NodeVolumes extends VolumeService {
-  /** Those of this node. */
-  own(): Promise<readonly VolumeInfo[]>;
-  /** The other node that has the volume, if this one does not. */
-  findNode(name: string): Promise<string | undefined>;
+  /** Those of this node, or only the one of that name. */
+  own(key?: string): Promise<readonly VolumeInfo[]>;
+  /**
+   * The other node that has the volume, also if that is down. Undefined if this node or none has it.
+   * @param preferred decides between duplicates
+   * @throws AppError name_ambiguous
+   */
+  findNode(reference: string, preferred?: string): Promise<string | undefined>;
   /** @throws AppError volume_elsewhere, naming the node; volume_not_found, driver_unsupported */
-  assertHere(mounts: readonly VolumeMount[]): Promise<void>;
+  assertHere(mounts: readonly VolumeMount[], project?: string): Promise<void>;
 }
 
 export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
-  const { nodeId, volumes, sandboxes, driver } = deps;
-  const own = (): Promise<VolumeInfo[]> =>
-    Promise.all(
-      volumes.list().map(async (one) => ({
+  const { nodeId: self, volumes, inventory, sandboxes, driver } = deps;
+  const own = (key?: string): Promise<VolumeInfo[]> => {
+    const all = sandboxes.list();
+    const wanted = volumes.list().filter((one) => key === undefined || volumeKey(one) === key);
+    return Promise.all(
+      wanted.map(async (one) => ({
         ...one,
-        node_id: nodeId,
-        used_bytes: await volumes.usedBytes(one.name),
-        used_by: volumeUsers(sandboxes.list(), one.name),
+        node_id: self,
+        used_bytes: await volumes.usedBytes(volumeKey(one)),
+        used_by: volumeUsers(all, volumeKey(one)),
       })),
     );
-  const listAll = async (): Promise<VolumeList> => {
+  };
+  /** The inventory stands in for nodes that do not respond. */
+  const listOn = async (nodeIds: readonly string[], key?: string): Promise<VolumeList> => {
     const unanswered: { node_id: string; reason: string }[] = [];
-    const requested = deps.others().map(async (node_id) => {
+    const lists = nodeIds.map(async (node_id) => {
+      if (node_id === self) return own(key);
       try {
-        return await deps.fetchVolumes(node_id);
+        return await deps.fetchVolumes(node_id, key);
       } catch (error) {
         unanswered.push({ node_id, reason: errorText(error) });
-        return [];
+        return inventory.volumes(node_id).map(toUnreachableVolume);
       }
     });
-    const items = (await Promise.all([own(), ...requested])).flat();
-    const key = (one: VolumeInfo) => `${one.name} ${one.node_id === nodeId ? "" : one.node_id}`;
-    items.sort((a, b) => (key(a) < key(b) ? -1 : 1));
+    const all = (await Promise.all(lists)).flat();
+    const items = all.filter((one) => key === undefined || volumeKey(one) === key);
+    const order = (one: VolumeInfo) => `${volumeKey(one)} ${one.node_id}`;
+    items.sort((a, b) => (order(a) < order(b) ? -1 : 1));
     return unanswered.length === 0 ? { items } : { items, unanswered };
   };
-  const find = async (name: string): Promise<VolumeInfo> => {
-    const { items, unanswered = [] } = await listAll();
-    const found = items.find((one) => one.name === name);
-    if (found !== undefined) return found;
+  /** Asks the nodes that the inventory names, and the others only if those have no such volume. */
+  const search = async (reference: string): Promise<VolumeList> => {
+    const { key, nodeId: named } = parseReference(reference);
+    const nodeIds = [self, ...deps.others()].filter((one) => named === undefined || one === named);
+    const likely = new Set([self, ...inventory.findVolumes(key).map(({ node_id }) => node_id)]);
+    const first = await listOn(
+      nodeIds.filter((one) => likely.has(one)),
+      key,
+    );
+    if (first.items.length > 0) return first;
+    return listOn(
+      nodeIds.filter((one) => !likely.has(one)),
+      key,
+    );
+  };
+  const get = async (reference: string): Promise<VolumeInfo> => {
+    const { items, unanswered = [] } = await search(reference);
+    if (items.length > 1) throw ambiguousError("volume", reference, items);
+    if (items[0] !== undefined) return items[0];
     const silent = unanswered.map((one) => one.node_id).join(", ");
     const hint = silent === "" ? "" : `; it may be on ${silent}, which did not respond`;
-    throw new AppError("volume_not_found", `volume ${JSON.stringify(name)} not found${hint}`);
-  };
-  const findNode = async (name: string): Promise<string | undefined> => {
-    if (volumes.has(name)) return undefined;
-    return (await listAll()).items.find((one) => one.name === name)?.node_id;
+    throw new AppError("volume_not_found", `volume ${JSON.stringify(reference)} not found${hint}`);
   };
   return {
     own,
-    findNode,
-    list: listAll,
-    get: find,
-    async assertHere(mounts) {
+    get,
+    list: () => listOn([self, ...deps.others()]),
+    async findNode(reference, preferred) {
+      const { items } = await search(reference);
+      const chosen = items.find(({ node_id }) => node_id === preferred);
+      if (chosen === undefined && items.length > 1)
+        throw ambiguousError("volume", reference, items);
+      const nodeId = (chosen ?? items[0])?.node_id;
+      return nodeId === self ? undefined : nodeId;
+    },
+    async assertHere(mounts, project) {
       if (mounts.length > 0) assertCapability(driver, "volumes");
       for (const { name } of mounts) {
-        if (volumes.has(name)) continue;
-        const { node_id } = await find(name);
+        if (volumes.has(qualifiedName(project, name))) continue;
+        const { node_id } = await get(qualifiedName(project, name));
         const what = `the volume ${name} is on node ${node_id}: start the sandbox there`;
         throw new AppError("volume_elsewhere", what, { meta: { node_id } });
       }
     },
-    async create({ name, size_bytes = VOLUME_BYTES.usual }, { actor }) {
+    async create({ name, size_bytes = VOLUME_BYTES.usual }, { actor, caller }) {
       assertCapability(driver, "volumes");
-      // Nodes that do not reach each other may still give out a name twice.
-      const other = await findNode(name);
-      if (other !== undefined) {
-        throw new AppError("volume_already_exists", `node ${other} has a volume ${name}`);
-      }
-      await deps.space.assertWritable();
-      await deps.inventory.updateVolume(await volumes.create(name, size_bytes, actor), true);
-      return find(name);
+      const key = qualifiedName(caller?.project, name);
+      return deps.claimName(key, async () => {
+        await deps.space.assertWritable();
+        const made = await volumes.create(key, size_bytes, actor);
+        await inventory.updateVolume(made, true);
+        return { ...made, node_id: self, used_bytes: await volumes.usedBytes(key), used_by: [] };
+      });
     },
-    async delete(name) {
-      const [user] = volumeUsers(sandboxes.list(), name);
+    async delete(reference) {
+      const { key, nodeId = self } = parseReference(reference);
+      if (nodeId !== self) throw new AppError("volume_not_found", `volume ${reference} not found`);
+      const [user] = volumeUsers(sandboxes.list(), key);
       if (user !== undefined) {
-        const what = `sandbox ${user.sandbox_id} has the volume ${name}: delete that first`;
+        const what = `sandbox ${user.sandbox_id} has the volume ${key}: delete that first`;
         throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
       }
-      await deps.inventory.updateVolume(await volumes.remove(name), false);
+      await inventory.updateVolume(await volumes.remove(key), false);
     },
   };
 }

@@ -1,12 +1,15 @@
 /**
  * The volumes on this node's disk. Each is an image, and a record beside it with what the image
- * does not say. A volume exists as long as its image: without a record it is still there.
+ * does not say. A volume exists as long as its image: without a record it is still there. Names
+ * are qualified by their project, whose files are `PROJECT.NAME.ext4`.
  */
 import { join } from "node:path";
 import { z } from "zod";
 import {
   AppError,
   timestampNow,
+  splitName,
+  volumeKey,
   type Clock,
   type Folders,
   type Log,
@@ -38,6 +41,7 @@ const recordSchema = z.object({
 
 export interface StoredVolume extends Omit<z.infer<typeof recordSchema>, "format"> {
   readonly name: string;
+  readonly project?: string;
 }
 
 const IMAGE = ".ext4";
@@ -56,7 +60,7 @@ export class Volumes {
   async load(): Promise<void> {
     const { folders, dir } = this.#deps;
     for (const file of await folders.names(dir)) {
-      if (file.endsWith(IMAGE)) await this.#find(file.slice(0, -IMAGE.length));
+      if (file.endsWith(IMAGE)) await this.#find(file.slice(0, -IMAGE.length).replace(".", "/"));
       else if (!file.endsWith(RECORD)) await folders.remove(join(dir, file));
     }
   }
@@ -66,7 +70,7 @@ export class Volumes {
     try {
       const text = await folders.read(this.#file(name, RECORD));
       const { format: _format, ...record } = recordSchema.parse(JSON.parse(text ?? ""));
-      this.#known.set(name, { name, ...record });
+      this.#known.set(name, { ...splitName(name), ...record });
     } catch (error) {
       log.warn("a volume's record cannot be read; the volume is kept", {
         volume: name,
@@ -74,13 +78,13 @@ export class Volumes {
       });
       const size = await images?.measure(this.imagePath(name)).catch(() => undefined);
       const created_at = timestampNow(clock);
-      this.#known.set(name, { name, size_bytes: size?.sizeBytes ?? 0, created_at });
+      this.#known.set(name, { ...splitName(name), size_bytes: size?.sizeBytes ?? 0, created_at });
     }
   }
 
   /** Ordered by name. */
   list(): readonly StoredVolume[] {
-    return [...this.#known.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return [...this.#known.values()].sort((a, b) => (volumeKey(a) < volumeKey(b) ? -1 : 1));
   }
 
   has = (name: string): boolean => this.#known.has(name);
@@ -104,7 +108,7 @@ export class Volumes {
       const record = { size_bytes: sizeBytes, created_at, created_by: by };
       await folders.write(this.#file(name, RECORD), JSON.stringify({ format: 1, ...record }));
       await images.make(this.imagePath(name), sizeBytes);
-      const made = { name, ...record };
+      const made = { ...splitName(name), ...record };
       this.#known.set(name, made);
       return made;
     } catch (error) {
@@ -130,5 +134,6 @@ export class Volumes {
     return gone;
   }
 
-  #file = (name: string, end: string): string => join(this.#deps.dir, `${name}${end}`);
+  #file = (name: string, end: string): string =>
+    join(this.#deps.dir, `${name.replace("/", ".")}${end}`);
 }

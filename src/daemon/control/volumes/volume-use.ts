@@ -2,6 +2,7 @@
 import {
   AppError,
   assertVolumeFree,
+  qualifiedName,
   type DriverVolume,
   type SandboxInfo,
   type VolumeMount,
@@ -12,9 +13,12 @@ import type { Volumes } from "./volume-store.ts";
 /** A sandbox that has ended by itself keeps its disk, but not its volumes. */
 const HAVING: readonly string[] = ["STARTING", "RUNNING", "PAUSED"];
 
-export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, name: string): VolumeUser[] =>
-  [...sandboxes].flatMap(({ sandbox_id, status, volumes = [] }) => {
-    const mount = HAVING.includes(status) ? volumes.find((one) => one.name === name) : undefined;
+/** @param key the volume's qualified name */
+export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, key: string): VolumeUser[] =>
+  [...sandboxes].flatMap(({ sandbox_id, status, project, volumes = [] }) => {
+    const mount = HAVING.includes(status)
+      ? volumes.find((one) => qualifiedName(project, one.name) === key)
+      : undefined;
     return mount === undefined ? [] : [{ sandbox_id, read_only: mount.read_only === true }];
   });
 
@@ -26,13 +30,15 @@ export function takeVolumes(
   wanted: readonly VolumeMount[],
   volumes: Pick<Volumes, "has" | "imagePath">,
   sandboxes: Iterable<SandboxInfo>,
+  project?: string,
 ): DriverVolume[] {
   const others = [...sandboxes];
   return wanted.map((mount) => {
     const { name, path, read_only = false } = mount;
-    if (!volumes.has(name)) throw new AppError("volume_not_found", `volume ${name} not found`);
-    assertVolumeFree(mount, volumeUsers(others, name));
-    return { name, path: volumes.imagePath(name), mountPath: path, readOnly: read_only };
+    const key = qualifiedName(project, name);
+    if (!volumes.has(key)) throw new AppError("volume_not_found", `volume ${name} not found`);
+    assertVolumeFree(mount, volumeUsers(others, key));
+    return { name, path: volumes.imagePath(key), mountPath: path, readOnly: read_only };
   });
 }
 

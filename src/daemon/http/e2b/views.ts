@@ -50,6 +50,8 @@ export function infoView(services: Services, sandbox: SandboxInfo) {
     ...aliasField(services, template),
     clientID: node_id,
     state: status === "PAUSED" ? "paused" : "running",
+    // E2B has no such state. Its clients ignore the field.
+    ...(sandbox.unreachable === true ? { unreachable: true } : {}),
     startedAt: sandbox.created_at,
     endAt: sandbox.end_at ?? sandbox.paused_at ?? NO_END,
     cpuCount: sandbox.cpu_count ?? 1,

@@ -47,9 +47,11 @@ async function findTargetNode(
     case "local":
       return undefined;
     case "sandbox":
-      if (findLocalSandbox(services, targetParam(c)) !== undefined) return undefined;
       // The other node trusts this one, and would show everything.
-      if (inside !== undefined) assertMayAccessInside(c, auth);
+      if (inside !== undefined && findLocalSandbox(services, targetParam(c)) === undefined) {
+        assertMayAccessInside(c, auth);
+      }
+      // Also for a sandbox of this node, which may have a duplicate.
       return relay.findNode(targetParam(c));
     case "volume":
       return relay.findVolumeNode(targetParam(c));

@@ -45,7 +45,7 @@ export class SandboxPorts {
 
   /**
    * @param canRelay false for a request that another node has forwarded
-   * @throws AppError sandbox_not_found, peer_unreachable
+   * @throws AppError sandbox_not_found, name_ambiguous, peer_unreachable
    */
   async find(sandboxId: string, canRelay: boolean): Promise<SandboxLocation> {
     const here = this.#deps.services.sandboxes.listLocal();
@@ -53,7 +53,11 @@ export class SandboxPorts {
       ({ sandbox_id: id, name, status }) =>
         (id === sandboxId || name === sandboxId) && status !== "STOPPED",
     );
-    if (own !== undefined) return { sandbox: own };
+    if (own !== undefined) {
+      // Refuses the traffic if a partition has left a duplicate.
+      if (canRelay) await this.#deps.relay?.findNode(sandboxId);
+      return { sandbox: own };
+    }
     // No other node has it: an id stays with its sandbox.
     if (here.some(({ sandbox_id: id }) => id === sandboxId)) throw notFound(sandboxId);
     const nodeId = canRelay ? await this.#findNode(sandboxId) : undefined;

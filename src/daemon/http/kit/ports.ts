@@ -82,7 +82,10 @@ export interface HealthPort {
 }
 
 export interface SandboxRelay {
-  /** Undefined for a sandbox of this node, and for one that no node knows. */
+  /**
+   * Undefined for a sandbox of this node, and for one that no node knows.
+   * @throws AppError name_ambiguous, peer_unreachable
+   */
   findNode(sandboxId: string): Promise<string | undefined>;
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;

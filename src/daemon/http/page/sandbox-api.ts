@@ -6,7 +6,6 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import type { Caller, Services } from "../../../domain/index.ts";
 import { memberHeaders, requestMember } from "../forward/client.ts";
-import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import type { Bindings, SandboxRelay } from "../kit/ports.ts";
 
 /** The page's visitor, whom the page has identified. */
@@ -31,7 +30,7 @@ export interface SandboxApi {
 }
 
 export interface SandboxApiDeps {
-  readonly services: Pick<Services, "sandboxes" | "nodeId">;
+  readonly services: Pick<Services, "nodeId">;
   readonly relay?: SandboxRelay;
   /** This node's own API. */
   readonly fetch: (request: Request, bindings: Bindings) => Response | Promise<Response>;
@@ -47,8 +46,7 @@ export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): Sa
       const onBehalfOf = { caller, from, via: services.nodeId };
       const headers: Record<string, string> =
         body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
-      const isHere = findLocalSandbox(services, id) !== undefined;
-      const node = isHere ? undefined : await relay?.findNode(id);
+      const node = await relay?.findNode(id);
       if (node !== undefined && relay !== undefined) {
         const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };
         return toWebResponse(await requestMember(relay, node, remote));

@@ -62,7 +62,8 @@ const listQuery = z.strictObject({
   all: ended,
   cluster: flag
     .optional()
-    .describe("those of all nodes; `unanswered` names nodes that did not respond"),
+    .describe("those of all nodes; those of the nodes in `unanswered` are `unreachable`"),
+  node: word.optional().describe("those of this member, whichever node is asked"),
   status: z
     .string()
     .transform((text) => text.toUpperCase().split(","))
@@ -96,7 +97,8 @@ const list = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Sandboxes of this node, newest first; all of them unless a limit is given",
+    summary:
+      "Sandboxes of this node or the cluster, newest first; all of them unless a limit is given",
     tag,
     query: listQuery,
     responses: {

@@ -30,7 +30,7 @@ const list = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The volumes of all nodes, by name; `unanswered` names nodes that did not respond",
+    summary: "The volumes of all nodes, by name; those of nodes in `unanswered` are `unreachable`",
     tag,
     responses: { 200: { description: "the volumes", schema: VolumeListed } },
   },

@@ -92,6 +92,12 @@ const sandboxes = () =>
   pair(createSandboxRpc, (self) => ({
     nodes: nodes(self),
     sandboxes: { list: () => [], ended: () => [{ sandbox_id: "s" }], findSigner: () => "s" },
+    inventory: {
+      isStarted: true,
+      onRemoteChange: subscribe,
+      findSandboxes: () => [],
+      inOrder: () => [],
+    },
     ownVolumes: () => [],
     freeMemoryFor: () => Infinity,
   }));
@@ -203,7 +209,7 @@ describe("requests and responses keep the released form", () => {
       '{"v":1,"volumes":[]}',
       'sandboxes {"v":1,"what":"signed","path":"/p","user":"u","operation":"read","signature":"x"}',
       '{"v":1,"sandbox_id":"s"}',
-      'sandboxes {"v":1,"what":"list","filter":{"name":"n","limit":2}}',
+      'sandboxes {"v":1,"what":"list","filter":{"name":"n","limit":3}}',
       '{"v":1,"items":[]}',
     ]);
   });

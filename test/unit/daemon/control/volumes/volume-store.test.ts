@@ -60,7 +60,8 @@ const serve = async ({
   createVolumeService({
     nodeId: "a",
     volumes: await open(),
-    inventory: { updateVolume: () => Promise.resolve() },
+    inventory: { updateVolume: () => Promise.resolve(), volumes: () => [], findVolumes: () => [] },
+    claimName: (_key, create) => create(),
     sandboxes: { list: () => [] },
     driver,
     space: { assertWritable: () => Promise.resolve() },
@@ -82,6 +83,24 @@ describe("the volumes of a node", () => {
     await next.remove("b");
     await expect(next.remove("b")).rejects.toMatchObject({ code: "volume_not_found" });
     expect(await readdir(dir)).toEqual([]);
+  });
+
+  test("keep the names of projects apart, also after a restart", async () => {
+    const first = await open();
+    for (const key of ["data", "red/data", "blue/data"]) await first.create(key, 100, "socket");
+    const next = await open();
+    expect(next.list().map(({ project, name }) => [project, name])).toEqual([
+      ["blue", "data"],
+      [undefined, "data"],
+      ["red", "data"],
+    ]);
+    const mount = [{ name: "data", path: "/data" }];
+    const ofOperator = sandbox("one", "RUNNING");
+    const [taken] = takeVolumes(mount, next, [ofOperator], "red");
+    expect(taken?.path).toBe(join(dir, "red.data.ext4"));
+    const ofRed = { ...ofOperator, project: "red" };
+    expect(() => takeVolumes(mount, next, [ofRed], "red")).toThrow("sandbox one has the volume");
+    expect(() => takeVolumes(mount, next, [], "green")).toThrow("volume data not found");
   });
 
   test("are not there when the disk had no space for them", async () => {

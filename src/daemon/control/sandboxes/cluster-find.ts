@@ -1,0 +1,82 @@
+/** Finds the node of a sandbox. The inventory says which nodes to ask first. */
+import {
+  ambiguousError,
+  errorText,
+  nodesOfSandboxId,
+  parseReference,
+  type SandboxPage,
+} from "../../../domain/index.ts";
+import type { Members } from "../../../gossip/index.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+
+export interface SandboxLocation {
+  readonly sandboxId: string;
+  readonly nodeId: string;
+  /** It was deleted, and only its record and log are left. */
+  readonly isEnded: boolean;
+  /** Its node does not respond, and had it when it was last heard. */
+  readonly isUnreachable?: boolean;
+}
+
+export interface FoundSandbox {
+  readonly location?: SandboxLocation;
+  readonly unanswered: NonNullable<SandboxPage["unanswered"]>;
+}
+
+export interface ClusterFindDeps {
+  readonly members: Pick<Members, "self" | "nodes">;
+  readonly inventory: Pick<Inventory, "findSandboxes">;
+  /** Asks a node, this one included. */
+  readonly findOn: (nodeId: string, key: string) => Promise<SandboxLocation | undefined>;
+}
+
+/**
+ * A sandbox that was deleted within the last day is found only if there is no other.
+ * @throws AppError name_ambiguous
+ */
+export async function findInCluster(
+  { members, inventory, findOn }: ClusterFindDeps,
+  reference: string,
+): Promise<FoundSandbox> {
+  const { key, nodeId: named } = parseReference(reference);
+  const nodeIds = members.nodes().filter((nodeId) => named === undefined || nodeId === named);
+  const known = inventory.findSandboxes(key).filter(({ node_id }) => nodeIds.includes(node_id));
+  const [only, second] = known;
+  if (only?.node_id === members.self && second === undefined) {
+    const location = { sandboxId: only.sandbox_id, nodeId: members.self, isEnded: false };
+    return { location, unanswered: [] };
+  }
+  const locations: SandboxLocation[] = [];
+  const unanswered: { node_id: string; reason: string }[] = [];
+  const ask = async (nodeId: string): Promise<void> => {
+    try {
+      const found = await findOn(nodeId, key);
+      if (found !== undefined) locations.push(found);
+    } catch (error) {
+      unanswered.push({ node_id: nodeId, reason: errorText(error) });
+      const sandboxId = known.find(({ node_id }) => node_id === nodeId)?.sandbox_id;
+      if (sandboxId === undefined) return;
+      locations.push({ sandboxId, nodeId, isEnded: false, isUnreachable: true });
+    }
+  };
+  const likely = new Set([
+    ...known.map(({ node_id }) => node_id),
+    ...nodesOfSandboxId(key, nodeIds),
+  ]);
+  await Promise.all([...likely].map(ask));
+  // A name that has ended on one node may be in use on another, of which no gossip has come yet.
+  const isSettled = locations.some(({ isEnded }) => !isEnded || known.length === 0);
+  if (!isSettled) await Promise.all(nodeIds.filter((nodeId) => !likely.has(nodeId)).map(ask));
+  const live = locations.filter(({ isEnded }) => !isEnded);
+  if (live.length > 1) {
+    const duplicates = live.map(({ nodeId, sandboxId }) => ({
+      node_id: nodeId,
+      sandbox_id: sandboxId,
+      created_at: known.find(({ node_id }) => node_id === nodeId)?.created_at,
+    }));
+    throw ambiguousError("sandbox", key, duplicates);
+  }
+  const location =
+    live[0] ?? locations.find(({ nodeId }) => nodeId === members.self) ?? locations[0];
+  return { ...(location === undefined ? {} : { location }), unanswered };
+}

@@ -1,0 +1,78 @@
+/** Turns the id or name in a request into a sandbox and its node, or into the error that says why not. */
+import {
+  AppError,
+  findSandbox,
+  isSandboxId,
+  nodesOfSandboxId,
+  parseReference,
+} from "../../../domain/index.ts";
+import type { Nodes } from "../records/nodes.ts";
+import type { ClusterRefs } from "../refs/ref-rpc.ts";
+import type { FoundSandbox, SandboxLocation } from "./cluster-find.ts";
+import type { SandboxRpc } from "./sandbox-rpc.ts";
+import type { Sandboxes } from "./sandboxes.ts";
+
+export interface LocateDeps {
+  readonly nodes: Pick<Nodes, "self">;
+  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly clusterRefs: Pick<ClusterRefs, "find">;
+  /** Absent without other nodes. */
+  readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
+}
+
+const notFound = (reference: string): AppError =>
+  new AppError("sandbox_not_found", `sandbox ${JSON.stringify(reference)} not found`);
+
+const onSilentNode = (reference: string, nodeId: string): AppError =>
+  new AppError("peer_unreachable", `sandbox ${reference} is on ${nodeId}, which does not respond`, {
+    meta: { nodes: [nodeId] },
+  });
+
+async function find(deps: LocateDeps, reference: string): Promise<FoundSandbox> {
+  if (deps.sandboxRpc !== undefined) return deps.sandboxRpc.find(reference);
+  const sandboxId = findSandbox(deps.sandboxes.list(), reference)?.sandbox_id;
+  if (sandboxId === undefined) return { unanswered: [] };
+  return { location: { sandboxId, nodeId: deps.nodes.self, isEnded: false }, unanswered: [] };
+}
+
+/** @throws AppError sandbox_not_found, name_ambiguous, peer_unreachable */
+export async function locateSandbox(deps: LocateDeps, reference: string): Promise<SandboxLocation> {
+  const found = await find(deps, reference);
+  if (found.location?.isUnreachable === true) throw onSilentNode(reference, found.location.nodeId);
+  if (found.location !== undefined) return found.location;
+  if (found.unanswered.length === 0) throw notFound(reference);
+  const { key, nodeId: named } = parseReference(reference);
+  if (named !== undefined) throw onSilentNode(key, named);
+  // Nodes of the first release know only this request.
+  const { refs, unanswered } = await deps.clusterRefs.find({ sandboxId: key });
+  const [ref] = refs;
+  if (ref !== undefined) return { sandboxId: key, nodeId: ref.node_id, isEnded: false };
+  const silent = unanswered.map(({ node_id }) => node_id).sort();
+  if (silent.length === 0) throw notFound(key);
+  const [home] = nodesOfSandboxId(key, silent);
+  if (home !== undefined) throw onSilentNode(key, home);
+  throw new AppError(
+    "peer_unreachable",
+    `sandbox ${key} is on none of the nodes that responded; no response from ${silent.join(", ")}`,
+    { meta: { nodes: silent } },
+  );
+}
+
+/** @throws AppError as `locateSandbox` */
+export async function nodeOfSandbox(deps: LocateDeps, sandboxId: string): Promise<string> {
+  const { nodeId, isEnded } = await locateSandbox(deps, sandboxId);
+  if (isEnded) throw notFound(sandboxId);
+  return nodeId;
+}
+
+/**
+ * Returns the id of a sandbox of the cluster, for a request that may give its name. Returns the
+ * text itself when there is none: a repeated request may be about a sandbox that is gone.
+ * @throws AppError name_ambiguous
+ */
+export async function idOfSandbox(deps: LocateDeps, reference: string): Promise<string> {
+  if (isSandboxId(reference)) {
+    return findSandbox(deps.sandboxes.list(), reference)?.sandbox_id ?? reference;
+  }
+  return (await find(deps, reference)).location?.sandboxId ?? reference;
+}

@@ -1,0 +1,180 @@
+/**
+ * Members with the real inventory, claims and requests about sandboxes, over catalogs in memory.
+ * Gossip moves only when the test says so, and sandboxes are rows without a driver.
+ */
+import { Inventory } from "../../src/daemon/control/inventory/inventory.ts";
+import { createEventHub } from "../../src/daemon/control/records/events.ts";
+import { createFacts } from "../../src/daemon/control/records/records.ts";
+import { createSandboxRpc } from "../../src/daemon/control/sandboxes/sandbox-rpc.ts";
+import {
+  AppError,
+  sandboxKeys,
+  type ChangeEvent,
+  type SandboxInfo,
+} from "../../src/domain/index.ts";
+import type { Members, Transport } from "../../src/gossip/index.ts";
+import { openCatalog } from "../../src/storage/index.ts";
+import { realRandom } from "./http-app.ts";
+import { manualClock, memoryDatabase, realClock, recordedLog } from "./storage.ts";
+
+type Handler = Parameters<Transport["handle"]>[1];
+type Wanted = Partial<SandboxInfo> & Pick<SandboxInfo, "sandbox_id">;
+export type NetNode = Awaited<ReturnType<InventoryNet["open"]>>;
+
+const openMemoryCatalog = () =>
+  openCatalog({
+    dir: "unused",
+    log: recordedLog(),
+    clock: realClock,
+    openDatabase: async () => memoryDatabase(),
+  });
+
+export class InventoryNet {
+  readonly clock = { ...manualClock(), monotonic: (): number => this.clock.time, time: 1.8e12 };
+  /** Requests between members, and the bytes of their responses. */
+  readonly traffic = { requests: 0, bytes: 0 };
+  /** Changes a request on its way, as a member that ignores some fields reads it. */
+  rewrite = (_to: string, request: Record<string, unknown>) => request;
+  #names: readonly string[] = [];
+  readonly #nodes = new Map<string, NetNode>();
+  readonly #handlers = new Map<string, Handler>();
+  readonly #cuts = new Set<string>();
+  readonly #memberListeners = new Set<() => void>();
+
+  static async make(...names: string[]): Promise<InventoryNet> {
+    const net = new InventoryNet();
+    net.#names = names;
+    for (const name of names) await net.restart(name);
+    return net;
+  }
+
+  node(name: string): NetNode {
+    return this.#nodes.get(name) as NetNode;
+  }
+
+  /** Starts the node's daemon again, over its catalog and its sandboxes. */
+  async restart(name: string, { recovers = true } = {}): Promise<void> {
+    const before = this.#nodes.get(name);
+    before?.inventory.stop();
+    const node = await this.open(name, before?.catalog, before?.rows);
+    this.#nodes.set(name, node);
+    const own = { sandboxes: () => [...node.rows.values()], volumes: () => [] };
+    if (recovers) await node.inventory.start(own);
+  }
+
+  setMembers(...names: string[]): void {
+    this.#names = names;
+    for (const listener of this.#memberListeners) listener();
+  }
+
+  cut(name: string, ...others: string[]): void {
+    for (const other of others) this.#cuts.add(`${name} ${other}`).add(`${other} ${name}`);
+  }
+
+  heal(): void {
+    this.#cuts.clear();
+  }
+
+  /** Sends each node's own changes to the nodes that it reaches. @returns their bytes */
+  async gossip(receivers = this.#names): Promise<number> {
+    let bytes = 0;
+    for (const [name, { catalog, sent }] of this.#nodes) {
+      // Writes of facts that are under way come first.
+      for (let sequence = -1; sequence !== catalog.sequence();) {
+        sequence = catalog.sequence();
+        await new Promise(setImmediate);
+        await catalog.merge([]);
+      }
+      for (const to of receivers) {
+        if (to === name || this.#cuts.has(`${name} ${to}`)) continue;
+        const changes = await catalog.changes(sent.get(to) ?? 0, Infinity);
+        sent.set(to, catalog.sequence());
+        const entries = changes.flatMap(({ entry }) => (entry.owner === name ? [entry] : []));
+        if (entries.length > 0) bytes += JSON.stringify(entries).length;
+        await this.node(to).catalog.merge(entries);
+      }
+    }
+    return bytes;
+  }
+
+  async open(
+    self: string,
+    kept?: Awaited<ReturnType<typeof openMemoryCatalog>>,
+    rows = new Map<string, SandboxInfo>(),
+  ) {
+    const catalog = kept ?? (await openMemoryCatalog());
+    const clock = { ...this.clock, now: () => this.clock.time };
+    const members = this.#members(self);
+    const hub = createEventHub(clock, realRandom);
+    const events: ChangeEvent[] = [];
+    hub.subscribe((event) => events.push(event));
+    const facts = createFacts(catalog, clock, self);
+    const inventory = new Inventory({ catalog, facts, members, hub, clock, log: recordedLog() });
+    const rpc = createSandboxRpc({
+      transport: this.#transport(self),
+      members,
+      inventory,
+      clock,
+      nodes: { get: () => undefined },
+      sandboxes: { list: () => [...rows.values()], ended: () => [], findSigner: () => undefined },
+      ownVolumes: async () => [],
+      freeMemoryFor: async () => 0,
+    });
+    const put = (wanted: Wanted): SandboxInfo => {
+      const created_at = new Date(++this.clock.time).toISOString();
+      const usual = { template_id: "tpl-1", ports: {}, labels: {}, timings: {}, created_at };
+      const known = rows.get(wanted.sandbox_id);
+      const info: SandboxInfo = { ...usual, node_id: self, status: "RUNNING", ...known, ...wanted };
+      rows.set(info.sandbox_id, info);
+      hub.publish("sandbox", info.sandbox_id, info);
+      return info;
+    };
+    const remove = (sandbox_id: string): void => {
+      rows.delete(sandbox_id);
+      const end = { reason: "killed", at: new Date(clock.now()).toISOString() };
+      hub.publish("sandbox", sandbox_id, { sandbox_id, deleted: true, end });
+    };
+    const start = (wanted: Wanted) =>
+      rpc.claimSandbox(sandboxKeys(wanted), async () => put(wanted));
+    const sent = new Map<string, number>();
+    return { catalog, inventory, rpc, rows, events, sent, put, remove, start };
+  }
+
+  #members(self: string): Members {
+    const members: Partial<Members> = {
+      self,
+      nodes: () => this.#names,
+      others: () => this.#names.filter((name) => name !== self),
+      findPeer: (name) => name,
+      findNode: (peer) => peer,
+      onChange: (listener) => {
+        this.#memberListeners.add(listener);
+        return () => this.#memberListeners.delete(listener);
+      },
+    };
+    return members as Members;
+  }
+
+  #transport(self: string): Transport {
+    const transport: Partial<Transport> = {
+      handle: (_protocol, handler) => void this.#handlers.set(self, handler),
+      request: async (to, _protocol, body) => {
+        // Lets requests of several nodes cross.
+        await Promise.resolve();
+        const handler = this.#handlers.get(to);
+        if (handler === undefined || this.#cuts.has(`${self} ${to}`)) {
+          throw new AppError("peer_unreachable");
+        }
+        const request = JSON.parse(Buffer.from(body).toString()) as Record<string, unknown>;
+        const response = await handler(
+          self,
+          Buffer.from(JSON.stringify(this.rewrite(to, request))),
+        );
+        this.traffic.requests++;
+        this.traffic.bytes += response.length;
+        return response;
+      },
+    };
+    return transport as Transport;
+  }
+}

@@ -1,0 +1,131 @@
+/** Ids and names are unique in the cluster, and duplicates of a partition are refused. */
+import { describe, expect, it } from "vitest";
+import { InventoryNet } from "../../../../support/inventory-net.ts";
+
+const taken = { code: "sandbox_already_exists" };
+const outcomes = async (starts: readonly Promise<unknown>[]) =>
+  (await Promise.allSettled(starts)).map(({ status }) => status === "fulfilled");
+
+describe("an id or name", () => {
+  it("is refused on every node, as an id and as a name, until its sandbox is deleted", async () => {
+    const net = await InventoryNet.make("a", "b");
+    await net.node("a").start({ sandbox_id: "one", name: "web" });
+    for (const node of [net.node("a"), net.node("b")]) {
+      for (const key of ["one", "web"]) {
+        await expect(node.start({ sandbox_id: key })).rejects.toMatchObject(taken);
+        await expect(node.start({ sandbox_id: "new", name: key })).rejects.toMatchObject(taken);
+      }
+    }
+    await net.gossip();
+    // The node's own response counts, not the gossip that lacks the deletion.
+    net.node("a").remove("one");
+    await net.node("b").start({ sandbox_id: "one", name: "web" });
+    expect(await net.node("a").rpc.find("web")).toMatchObject({ location: { nodeId: "b" } });
+  });
+
+  it("goes to exactly one of several simultaneous requests", async () => {
+    const net = await InventoryNet.make("a", "b", "c");
+    const nodes = ["c", "b", "a", "a"].map((name) => net.node(name));
+    const byName = nodes.map((node, at) => node.start({ sandbox_id: `s${at}`, name: "web" }));
+    const byId = nodes.map((node) => node.start({ sandbox_id: "same" }));
+    const volumes = nodes.map((node) =>
+      node.rpc.claimVolume("web", () => new Promise(setImmediate)),
+    );
+    for (const results of await Promise.all([byName, byId, volumes].map(outcomes))) {
+      expect(results.filter(Boolean)).toHaveLength(1);
+    }
+  });
+
+  it("is not taken from a start that is under way, and is free when that fails", async () => {
+    const net = await InventoryNet.make("a", "b");
+    const failing = net.node("b").rpc.claimSandbox(["web"], async () => {
+      await expect(net.node("a").start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+      throw new Error("no memory");
+    });
+    await expect(failing).rejects.toThrow("no memory");
+    await net.node("a").start({ sandbox_id: "web" });
+  });
+
+  it("stays taken while its node is down or starting, until that node is removed", async () => {
+    const net = await InventoryNet.make("a", "b", "c");
+    net.node("a").put({ sandbox_id: "one", name: "web" });
+    // Only c has heard of it.
+    await net.gossip(["c"]);
+    const start = () => net.node("b").start({ sandbox_id: "two", name: "web" });
+    await net.restart("a", { recovers: false });
+    await expect(start()).rejects.toMatchObject(taken);
+    net.cut("a", "b", "c");
+    await expect(start()).rejects.toThrow("sandbox one on node a, which does not respond");
+    await net.node("b").start({ sandbox_id: "other" });
+    net.setMembers("b", "c");
+    await start();
+  });
+
+  it("goes to one of two nodes that reach only a third one", async () => {
+    const net = await InventoryNet.make("a", "b", "c");
+    net.cut("a", "b");
+    const starts = ["a", "b"].map((name) => net.node(name).start({ sandbox_id: "web" }));
+    expect(await outcomes(starts)).toEqual([true, false]);
+  });
+
+  it("is free when its node has deleted the sandbox before it went down", async () => {
+    const net = await InventoryNet.make("a", "b");
+    await net.node("a").start({ sandbox_id: "web" });
+    await net.gossip();
+    net.node("a").remove("web");
+    await net.gossip();
+    net.cut("a", "b");
+    expect(await net.node("b").start({ sandbox_id: "web" })).toMatchObject({ node_id: "b" });
+  });
+
+  it("is checked with members of earlier releases, which ignore claims", async () => {
+    const net = await InventoryNet.make("a", "b");
+    net.rewrite = (_to, { claim: _claim, ...request }) => request;
+    net.node("a").put({ sandbox_id: "one", name: "web" });
+    const b = net.node("b");
+    await expect(b.start({ sandbox_id: "two", name: "web" })).rejects.toMatchObject(taken);
+    await b.start({ sandbox_id: "two", name: "other" });
+  });
+});
+
+it("names are unique for each project, and ids for all", async () => {
+  const net = await InventoryNet.make("a", "b");
+  const [a, b] = [net.node("a"), net.node("b")];
+  await a.start({ sandbox_id: "one", name: "web", project: "red" });
+  await b.start({ sandbox_id: "two", name: "web", project: "blue" });
+  await b.start({ sandbox_id: "three", name: "web" });
+  for (const wanted of [
+    { sandbox_id: "new", name: "web", project: "red" },
+    { sandbox_id: "new", name: "one", project: "red" },
+    { sandbox_id: "one", project: "blue" },
+    // The operator's name would mean the project's sandbox.
+    { sandbox_id: "web", project: "green" },
+  ]) {
+    await expect(b.start(wanted)).rejects.toMatchObject(taken);
+  }
+  const found = await Promise.all(["red/web", "blue/web", "web"].map((key) => a.rpc.find(key)));
+  expect(found.map(({ location }) => location?.sandboxId)).toEqual(["one", "two", "three"]);
+});
+
+it("a duplicate of a partition is refused with both candidates, unless its node is named", async () => {
+  const net = await InventoryNet.make("a", "b", "c");
+  net.cut("a", "b", "c");
+  await net.node("a").start({ sandbox_id: "one", name: "web" });
+  await net.node("b").start({ sandbox_id: "two", name: "web" });
+  net.heal();
+  const ambiguous = {
+    code: "name_ambiguous",
+    message: expect.stringMatching(/one@a.*two@b/) as string,
+  };
+  // Without gossip, the responses show it.
+  await expect(net.node("c").rpc.find("web")).rejects.toMatchObject(ambiguous);
+  await net.gossip();
+  net.cut("b", "c");
+  for (const { rpc } of ["a", "b", "c"].map((name) => net.node(name))) {
+    await expect(rpc.find("web")).rejects.toMatchObject(ambiguous);
+    expect(await rpc.find("web@a")).toMatchObject({ location: { sandboxId: "one" } });
+    expect(await rpc.find("web@c")).not.toHaveProperty("location");
+  }
+  net.node("b").remove("two");
+  expect(await net.node("a").rpc.find("web")).toMatchObject({ location: { nodeId: "a" } });
+});
