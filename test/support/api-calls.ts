@@ -263,6 +263,8 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   put("/v1/projects/{name}", 200, { path: { name: "acme" }, body: { image_paths: ["/srv"] } }),
   get("/v1/projects/{name}", 200, { path: { name: "acme" } }),
   get("/v1/projects", 200),
+  get("/v1/projects/{name}/quota", 200, { path: { name: "acme" } }),
+  get("/v1/usage", 200, { query: { period: "day" } }),
   post("/v1/tokens", 201, { body: { role: "admin", name: "first" }, keep: { access: "token" } }),
   // Since the first token, every request needs one.
   get("/v1/tokens", 200, { headers: KEY }),

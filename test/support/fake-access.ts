@@ -8,6 +8,9 @@ import {
   type CallContext,
   type Project,
   type ProjectService,
+  type UsageService,
+  addCounters,
+  sumAmounts,
 } from "../../src/domain/index.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -99,3 +102,20 @@ export const fakeProjects = (
     return { ...aProject(name), ...request };
   },
 });
+
+export const fakeUsage: UsageService = {
+  quota: async (project) => ({
+    project,
+    limits: { max_sandboxes: 5 },
+    used: sumAmounts([{ sandboxes: 2 }]),
+    disk: { sandboxes: 0, snapshots: 0, volumes: 0, templates: 0 },
+    unanswered: [],
+  }),
+  report: async ({ project = "acme", period = "total" }) => ({
+    since: AT,
+    until: AT,
+    period,
+    items: [{ project, period_start: AT, ...addCounters({ sandbox_seconds: 90 }, {}) }],
+    unanswered: [],
+  }),
+};

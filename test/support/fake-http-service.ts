@@ -46,7 +46,7 @@ import {
   type TemplateWhy,
 } from "../../src/domain/index.ts";
 import { fakeSnapshotOperations, fakeSnapshotReads } from "./fake-snapshots.ts";
-import { fakeAccessTokens, fakeAudit, fakeProjects } from "./fake-access.ts";
+import { fakeAccessTokens, fakeAudit, fakeProjects, fakeUsage } from "./fake-access.ts";
 import { fakeTags } from "./fake-tags.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -762,6 +762,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
     },
     accessTokens: fakeAccessTokens(enter),
     projects: fakeProjects(enter),
+    usage: fakeUsage,
     audit: fakeAudit,
     events: {
       subscribe(listener) {

@@ -30,6 +30,7 @@ import { registerTag } from "./templates/tag.ts";
 import { registerTemplate } from "./templates/template.ts";
 import { registerProject } from "./access/project.ts";
 import { registerToken } from "./access/token.ts";
+import { registerUsage } from "./access/usage.ts";
 import { registerWebhook } from "./cluster/webhook.ts";
 import { registerVolume } from "./sandboxes/volume.ts";
 import { unexpectedText } from "./kit/unexpected.ts";
@@ -126,6 +127,7 @@ function createProgram(io: CliIo, options: CliOptions): Command {
   registerCluster(program, context);
   registerToken(program, context);
   registerProject(program, context);
+  registerUsage(program, context);
   registerWebhook(program, context);
   registerAudit(program, context);
   registerStorage(program, context);

@@ -5,6 +5,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from "prom-client";
 import {
+  DISK_HOLDERS,
+  SANDBOX_STATUSES,
   STORAGE_MODES,
   isActiveJob,
   type Catalog,
@@ -275,6 +277,13 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
   gauge("sandboxes", "Sandboxes on this host", [], (it) =>
     it.set(services.sandboxes.listLocal().length),
   );
+  gauge("sandboxes_by_status", "Sandboxes on this host by status", ["status"], (it) => {
+    const all = services.sandboxes.listLocal();
+    for (const status of SANDBOX_STATUSES) {
+      if (status !== "DELETED")
+        it.set({ status }, all.filter((one) => one.status === status).length);
+    }
+  });
   gauge("catalog_entries", "Replicated entries in memory", [], (it) =>
     it.set(catalog.health().entries),
   );
@@ -284,6 +293,15 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
   const storage = () => services.nodes.get("self").storage;
   gauge("state_free_bytes", "Free space of the data directory's filesystem", [], (it) =>
     it.set(storage().free_bytes),
+  );
+  gauge(
+    "storage_held_bytes",
+    "Disk space of this host's `paused_sandboxes`, `stopped_sandboxes` and `volumes`",
+    ["kind"],
+    (it) => DISK_HOLDERS.forEach((kind) => it.set({ kind }, storage().held_by?.[kind].bytes ?? 0)),
+  );
+  gauge("volumes", "Volumes on this host", [], (it) =>
+    it.set(storage().held_by?.volumes.count ?? 0),
   );
   gauge("storage_used_ratio", "Used share of the data directory's filesystem, 0 to 1", [], (it) =>
     it.set(storage().usage_pct / 100),

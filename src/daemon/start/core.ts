@@ -4,6 +4,8 @@
  */
 import { parseNodeLabel, untilTick } from "../../domain/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
+import { createHolderMeter } from "../control/disk/holders.ts";
+import { volumeHolding } from "../control/quotas/holdings.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
@@ -16,6 +18,8 @@ import { recoverArtifacts, startWorkers } from "./workers.ts";
 
 /** A deletion is resumed within this time when the node that ran it has died. */
 const DELETIONS_MS = 5_000;
+/** A project's new limits of time apply to its sandboxes within this time. */
+const LIMITS_MS = 5_000;
 const RETENTION_MS = 60_000;
 /** Period of the core's heartbeat, which writes the node's fact through the catalog. */
 const ROUND_MS = 15_000;
@@ -85,6 +89,7 @@ export function createCore(
       await cluster.start();
       await recoverArtifacts(work.artifacts, log);
       await runtime.sandboxes.recover();
+      startCounting(deps, state, runtime);
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),
         volumes: () => state.volumes.list(),
@@ -103,6 +108,7 @@ export function createCore(
       const timers = [
         every(deps, ROUND_MS, round),
         every(deps, 5_000, () => runtime.sandboxes.refresh()),
+        every(deps, LIMITS_MS, () => runtime.sandboxes.applyLimits()),
         every(deps, DELETIONS_MS, () => control.deletions.resume()),
         every(deps, RETENTION_MS, () => control.retention.pass()),
         every(deps, 30_000, reconcile),
@@ -115,6 +121,16 @@ export function createCore(
     },
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
+}
+
+/** Tells the disk meter and the quotas about this node's sandboxes and volumes. */
+function startCounting({ clock }: DaemonDeps, state: State, { sandboxes }: Runtime): void {
+  const { volumes, holders, quotas } = state;
+  holders.measure = createHolderMeter({ sandboxes, volumes, clock });
+  quotas.start((project) => [
+    ...sandboxes.holdings(project),
+    ...volumes.list().flatMap((one) => (one.project === project ? [volumeHolding(one)] : [])),
+  ]);
 }
 
 /**

@@ -50,6 +50,8 @@ export interface Daemon {
 const SWEEP_MS = 10 * 60_000;
 /** Longest time until the daemon notices a disk that was mounted after its start. */
 const MOUNTS_MS = 5_000;
+/** Period in which usage is written and copied. */
+const USAGE_MS = 30_000;
 
 /** Starts everything in order. When a step fails, closes what the earlier ones opened. */
 export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
@@ -88,6 +90,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
   await core.recover();
+  await core.usage.meter.start();
+  opened.push(() => core.usage.meter.stop());
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
   const disk = createDisk(deps, state, runtime, work);
   const webhooks = await openWebhooks(deps, state, runtime, opened);
@@ -126,6 +130,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     every(deps, 30_000, () => disk.evictions.relieve()),
     every(deps, SWEEP_MS, () => disk.orphans.sweep()),
     every(deps, SWEEP_MS, () => work.uploads?.sweep()),
+    every(deps, USAGE_MS, () => core.usage.round()),
     every(deps, MOUNTS_MS, () => state.mounts.changed()),
   ];
   if (work.uploads !== undefined) {

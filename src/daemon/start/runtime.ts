@@ -159,6 +159,7 @@ export async function createRuntime(
     space,
     volumes,
     memory,
+    quotas: state.quotas,
     clock,
     random,
     tracer,

@@ -41,6 +41,7 @@ import type { Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { isolatesGuests } from "./secrets.ts";
 import type { State } from "./state.ts";
+import { createUsage, type Usage } from "./usage.ts";
 import type { Transport } from "../../gossip/index.ts";
 
 /** The services, and the workers that they share with the timers. */
@@ -51,6 +52,7 @@ export interface Control {
   readonly deletions: Deletions;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
+  readonly usage: Usage;
   readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
@@ -228,6 +230,7 @@ export function createControl(
     host,
     refuseWhenDraining,
   });
+  const usage = createUsage(deps, state, runtime);
   const services: Services = {
     nodeId,
     templates: templateService,
@@ -266,6 +269,7 @@ export function createControl(
     cluster: createCluster(deps, state, { connect, restart, view }),
     accessTokens,
     projects: state.projects,
+    usage: usage.service,
     audit: auditTrail,
     events: hub,
     status: {
@@ -284,7 +288,7 @@ export function createControl(
     },
   };
   const { awaitResponse } = scheduling;
-  return { services, connect, deletions, resnapshot, retention, awaitResponse };
+  return { services, connect, deletions, resnapshot, retention, usage, awaitResponse };
 }
 
 /**

@@ -6,6 +6,7 @@ import {
   type ArtifactStore,
   type Catalog,
   type Clock,
+  type DiskHolders,
   type Folders,
   type ReclaimableSpace,
   type StorageService,
@@ -49,6 +50,9 @@ import {
   type Facts,
   type Records,
 } from "../control/records/records.ts";
+import { Quotas } from "../control/quotas/quotas.ts";
+import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
+import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
 import { assertKnownFormats } from "./formats.ts";
@@ -98,6 +102,12 @@ export interface DiskState {
   readonly mounts: Mounts;
   readonly reclaimable: ReclaimableSource;
   readonly buildCache: BuildCacheSize;
+  readonly holders: HolderSource;
+}
+
+/** Measures the sandboxes and volumes on the disk, once the node has found them. */
+export interface HolderSource {
+  measure?: () => Promise<DiskHolders>;
 }
 
 /** Reports the size of the cached results of build steps, once the cache exists. */
@@ -133,6 +143,9 @@ export interface ClusterState {
   readonly storage: StorageService;
   readonly accessTokens: AccessTokens;
   readonly projects: Projects;
+  readonly quotas: Quotas;
+  readonly templateSizes: TemplateSizes;
+  readonly templateQuota: TemplateQuota;
   /** Audit trails of all members. */
   readonly auditTrail: AuditTrail;
 }
@@ -180,6 +193,7 @@ export interface HostDeps {
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
   readonly buildCache?: BuildCacheSize;
+  readonly holders?: HolderSource;
   readonly compress?: ClusterOptions["compress"];
   readonly dataChannels?: ClusterOptions["dataChannels"];
 }
@@ -218,7 +232,9 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
   mounts.add("artifacts/sha256");
   const buildCache: BuildCacheSize = { bytes: () => 0 };
   const ready = followReady(catalog, config.node_id);
+  const holders: HolderSource = {};
   const meter = createDiskMeter({
+    holders: async () => holders.measure?.(),
     dir: dirs.work,
     clock,
     thresholds: config.storage_limits,
@@ -240,7 +256,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
     random,
     log: log.child({ module: "lanes" }),
   });
-  const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache };
+  const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, holders };
   const own = { dirs, catalog, membership, ...disk };
   const state = createState(deps, { ...own, compress: zlibCompressor, dataChannels }, opened);
   return { ...state, takeReadRefs: readAhead.take };
@@ -336,6 +352,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     mounts,
     reclaimable,
     buildCache,
+    holders: host.holders ?? {},
     cluster,
     membership,
     nodes,
@@ -347,9 +364,21 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     ...provenanceServices,
     accessTokens,
     projects,
+    ...createQuotas({ catalog, cluster, nodes, projects, inventory }, clock),
     auditTrail,
     coverage: createCoverage({ catalog, nodes, clock }),
   };
+}
+
+function createQuotas(
+  { cluster, ...state }: Pick<State, "catalog" | "cluster" | "nodes" | "projects" | "inventory">,
+  clock: Clock,
+): Pick<State, "quotas" | "templateSizes" | "templateQuota"> {
+  const { transport, members, liveness } = cluster;
+  const templateSizes = new TemplateSizes(state);
+  const isUp = (nodeId: string) => liveness.isUp(nodeId);
+  const quotas = new Quotas({ ...state, transport, members, templateSizes, isUp, clock });
+  return { quotas, templateSizes, templateQuota: createTemplateQuota(quotas, templateSizes) };
 }
 
 /** Creates the provenance and package-list services, and a swarm that uses them. */

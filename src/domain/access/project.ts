@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { quotaSchema } from "./quota.ts";
 
 export const projectNameSchema = z
   .string()
@@ -12,6 +13,7 @@ export const ownerSchema = shortTextSchema.optional().describe("the project that
 
 /** What the operator sets for a project. A change replaces the fields that it has. */
 const settingsSchema = z.strictObject({
+  ...quotaSchema.shape,
   image_paths: z
     .array(textSchema.regex(/^\//, "must be an absolute path"))
     .max(64)

@@ -35,3 +35,15 @@ export function parseDurationMs(
     : parts.reduce((sum, [, amount, unit]) => sum + Number(amount) * (UNITS[unit ?? ""] ?? 1), 0);
   return ms <= maxMs ? Math.round(ms) : undefined;
 }
+
+/** Writes whole seconds as `parseDurationMs` reads them, such as `1h30m`. */
+export function durationText(seconds: number): string {
+  let left = Math.round(seconds) * 1_000;
+  const parts = ["d", "h", "m", "s"].map((unit) => {
+    const size = UNITS[unit] ?? 1;
+    const count = Math.floor(left / size);
+    left -= count * size;
+    return count === 0 ? "" : `${count}${unit}`;
+  });
+  return parts.join("") || "0s";
+}

@@ -130,6 +130,7 @@ export const ERRORS = {
   config_invalid: row(400, 78, "the configuration is not valid"),
   daemon_unreachable: row(503, 5, "the daemon cannot be reached"),
   daemon_draining: row(503, 75, "the daemon is stopping", "info", true),
+  quota_exceeded: row(429, 8, "the project's quota does not allow it"),
   too_many_requests: row(429, 75, "too many requests", "info", true),
   no_quorum: row(503, 75, "no majority of the voters can be reached", "warn", true),
   voter_restored: row(503, 75, "a voter was restored from an older copy of its disk", "warn", true),

@@ -34,6 +34,10 @@ export const LIMITS = {
   sandboxLabelBytes: 64 * 1024,
   /** Bytes of a sandbox's environment. With a command's arguments it must fit into 64 KiB. */
   environmentBytes: 56 * 1024,
+  /** How long usage is kept: a year and the month in which it is billed. */
+  usageKeptMs: 400 * 24 * 60 * 60_000,
+  /** Rows that one node adds to a usage report: they must fit into a frame between nodes. */
+  usageRows: 15_000,
   /** Largest request body. */
   requestBodyBytes: 1024 * 1024,
   /** Longest time that a sign-in on the page lasts. */

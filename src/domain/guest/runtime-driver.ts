@@ -7,7 +7,7 @@ import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
 import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
-import type { DriverUse } from "./sandbox-stats.ts";
+import type { DriverUse, GuestTraffic } from "./sandbox-stats.ts";
 
 export interface DriverProbe {
   readonly available: boolean;
@@ -351,6 +351,11 @@ export interface RuntimeDriver {
   watchExits?(listener: (sandboxId: string, pid: number) => void): void;
   /** Measures what this host spends on a sandbox. */
   measure?(sandboxId: string): Promise<DriverUse>;
+  /**
+   * Reads a running sandbox's traffic. `api` is what has passed between the daemon and the guest
+   * since the last call. `network` counts since the start of the VM, or of its filter.
+   */
+  takeTraffic?(sandboxId: string): Promise<{ api?: GuestTraffic; network?: GuestTraffic }>;
   /** Explains why a sandbox exited. Call it only for a sandbox whose process is gone. */
   exitStatus?(sandboxId: string): Promise<DriverExit>;
   /**

@@ -23,6 +23,12 @@ export const sandboxStatsSchema = z.object({
 });
 export type SandboxStats = z.infer<typeof sandboxStatsSchema>;
 
+/** Bytes that have passed a guest's network card, as its host has counted them. */
+export interface GuestTraffic {
+  readonly sentBytes: number;
+  readonly receivedBytes: number;
+}
+
 /** Resources of the host that a sandbox takes. */
 export interface DriverUse {
   /**

@@ -5,6 +5,7 @@ import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { Attention } from "../records/responses.ts";
+import { describeHolders, holdersText } from "../node/disk-holders.ts";
 import { storageState } from "../node/storage-state.ts";
 
 type CompatSummary = TemplateCompatMatrix["summary"];
@@ -160,12 +161,31 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
   return [{ ...about, since: started_at, why, next }];
 }
 
+/** Sandboxes or volumes are worth deleting when they have this share of the used space. */
+const NOTABLE_SHARE = 0.1;
+
 /** A full disk needs less data on it; every other write error is for the host's operator. */
-export const storageAdvice = (writeError = "ENOSPC"): string =>
-  writeError === "ENOSPC" || writeError === "EDQUOT"
-    ? "free space below the data directory, or delete unused templates: " +
-      "`templatecenter gc --dry-run`, `templatecenter tpl delete`"
-    : "the host's kernel log says why (`dmesg`): repair the file system and mount it writable";
+export function storageAdvice(storage: NodeFact["storage"]): string {
+  const { write_error: writeError = "ENOSPC", held_by, total_bytes, free_bytes } = storage;
+  if (writeError !== "ENOSPC" && writeError !== "EDQUOT") {
+    return "the host's kernel log says why (`dmesg`): repair the file system and mount it writable";
+  }
+  const used = total_bytes - free_bytes;
+  const notable = describeHolders(held_by).filter(({ bytes }) => bytes > NOTABLE_SHARE * used);
+  const templates =
+    "delete unused templates: `templatecenter gc --dry-run`, `templatecenter tpl delete`";
+  if (notable.length === 0) return `free space below the data directory, or ${templates}`;
+  const lists = notable.map(({ plural, command }) => `${plural} (\`templatecenter ${command}\`)`);
+  const isMost = notable.reduce((sum, { bytes }) => sum + bytes, 0) > used / 2;
+  const limit = "`templatecenter project update --max-disk` limits a project's";
+  return `delete ${lists.join(" or ")}; ${limit}${isMost ? "" : `; or ${templates}`}`;
+}
+
+/** Describes a disk's problem or how full it is, with what users keep on it. */
+export function storageDetail(storage: NodeFact["storage"]): string {
+  const held = holdersText(storage.held_by);
+  return held === "" ? storageState(storage) : `${storageState(storage)}, with ${held}`;
+}
 
 const REFUSES = {
   warn: "is filling up",
@@ -176,7 +196,7 @@ const REFUSES = {
 
 /** Reports a disk that is nearly full, or cannot be written. */
 export function storageAttention({ node_id, storage }: NodeFact): readonly Attention[] {
-  const { mode, write_error, last_error } = storage;
+  const { mode, last_error } = storage;
   // Before the first check of the disk nothing is wrong yet.
   if (mode === "healthy" || (mode === "unknown" && last_error === "")) return [];
   return [
@@ -184,8 +204,8 @@ export function storageAttention({ node_id, storage }: NodeFact): readonly Atten
       subject: node_id,
       kind: "node",
       since: "",
-      why: `its disk ${REFUSES[mode]}: ${storageState(storage)}`,
-      next: storageAdvice(write_error),
+      why: `its disk ${REFUSES[mode]}: ${storageDetail(storage)}`,
+      next: storageAdvice(storage),
     },
   ];
 }

@@ -23,6 +23,11 @@ export interface StorageThresholds {
 
 export const STORAGE_THRESHOLDS: StorageThresholds = { warn: 70, reject: 85, deleteOnly: 95 };
 
+const holderSchema = z.object({
+  count: z.number().int().nonnegative(),
+  bytes: z.number().nonnegative(),
+});
+
 /** The disk's state in the node's fact. */
 export const storageSchema = z.object({
   /** Used share of the bytes, 0 to 100. */
@@ -43,6 +48,14 @@ export const storageSchema = z.object({
   snapshot_count: z.number().int().nonnegative().optional(),
   /** Space that the results of build steps take. They go first when space is short. */
   build_cache_bytes: z.number().nonnegative().optional(),
+  held_by: z
+    .object({
+      paused_sandboxes: holderSchema,
+      stopped_sandboxes: holderSchema,
+      volumes: holderSchema,
+    })
+    .optional()
+    .describe("space that only users can free; absent on nodes of earlier releases"),
 });
 export type NodeStorage = z.infer<typeof storageSchema>;
 

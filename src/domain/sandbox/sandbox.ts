@@ -84,6 +84,16 @@ export const sandboxSchema = z.looseObject({
   on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
   auto_resume: z.boolean().optional(),
   paused_at: z.string().optional(),
+  requested_end_at: z
+    .string()
+    .nullable()
+    .optional()
+    .describe(
+      "present if its project's max_lifetime_s has set end_at: the end by its timeout, or null",
+    ),
+  paused_until: z.string().optional().describe("when its project's max_paused_s deletes it"),
+  running_since: z.string().optional().describe("in a project: its last start or resume"),
+  ran_s: z.number().optional().describe("in a project: how long it has run before that"),
   rolled_back_at: z.string().optional().describe("time of its last rollback"),
   public_ports: publicPorts.optional(),
   traffic_token: shortTextSchema

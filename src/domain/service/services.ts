@@ -20,6 +20,7 @@ import type { StatusService } from "./status-service.ts";
 import type { StorageService } from "./storage-service.ts";
 import type { TagService } from "./tag-service.ts";
 import type { TemplateService } from "./template-service.ts";
+import type { UsageService } from "./usage-service.ts";
 import type { VolumeService } from "./volume-service.ts";
 
 export interface Services {
@@ -40,6 +41,7 @@ export interface Services {
   readonly cluster: ClusterService;
   readonly accessTokens: AccessTokenService;
   readonly projects: ProjectService;
+  readonly usage: UsageService;
   readonly audit: AuditService;
   readonly events: EventService;
   readonly status: StatusService;

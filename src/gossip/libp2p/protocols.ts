@@ -19,6 +19,8 @@ export const PROTOCOLS: readonly Protocol[] = [
   "bundle",
   "audit",
   "webhooks",
+  "quotas",
+  "usage",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

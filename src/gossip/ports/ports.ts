@@ -55,6 +55,10 @@ export type Protocol =
   | "scheduler"
   /** Starts of sandboxes that another node has scheduled. */
   | "start"
+  /** What a project has, and is about to get, on a node. */
+  | "quotas"
+  /** What projects have consumed on a node. */
+  | "usage"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

@@ -1,5 +1,5 @@
 /** Shows how full the disks are, and a dry run of garbage collection on all nodes. */
-import type { GcReport, StorageList, Unusable } from "../../domain/index.ts";
+import { holdersText, type GcReport, type StorageList, type Unusable } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
@@ -25,7 +25,7 @@ const storageTable = (caption: string, heads: readonly string[], rows: readonly 
 const disks = ({ items }: StorageList, now: number): Html =>
   storageTable(
     "Storage of the nodes",
-    ["Node", "Mode", "In use", "Free", "Checked"],
+    ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Checked"],
     items.map(
       (one) =>
         html`<tr>
@@ -42,6 +42,7 @@ const disks = ({ items }: StorageList, now: number): Html =>
             ${Math.round(one.usage_pct)} %
           </td>
           <td>${formatSize(one.free_bytes)} of ${formatSize(one.total_bytes)}</td>
+          <td>${holdersText(one.held_by) || (one.held_by === undefined ? "unknown" : "none")}</td>
           <td>${timeAgo(new Date(one.last_updated_at * 1_000).toISOString(), now)}</td>
         </tr>`,
     ),

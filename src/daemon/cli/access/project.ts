@@ -3,8 +3,9 @@ import type { Command } from "commander";
 import type { Project, ProjectList } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import { quotaText, registerQuota, toQuota, withQuotaOptions, type QuotaFlags } from "./quota.ts";
 
-interface Flags {
+interface Flags extends QuotaFlags {
   readonly json?: boolean;
   readonly allowImagePath?: string[];
   readonly allowAddress?: string[];
@@ -14,7 +15,7 @@ const NAME = ["<name>", "its name, as `project list` shows it"] as const;
 const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent(name)}`;
 
 const withSettings = (command: Command): Command =>
-  withJson(command)
+  withQuotaOptions(withJson(command))
     .option(
       "--allow-image-path <folder>",
       "folder of the hosts below which its tokens may name images; repeat for more, or none",
@@ -31,15 +32,17 @@ const parseList = (values: readonly string[] | undefined) =>
   values?.filter((value) => value !== "none");
 
 const toSettings = (flags: Flags) => ({
+  ...toQuota(flags),
   image_paths: parseList(flags.allowImagePath),
   private_addresses: parseList(flags.allowAddress),
 });
 
 const formatProjects = (projects: readonly Project[]): string =>
   table(
-    ["NAME", "IMAGE_PATHS", "PRIVATE_ADDRESSES", "CREATED_AT"],
-    projects.map(({ name, image_paths = [], private_addresses = [], created_at }) => [
+    ["NAME", "LIMITS", "IMAGE_PATHS", "PRIVATE_ADDRESSES", "CREATED_AT"],
+    projects.map(({ name, image_paths = [], private_addresses = [], created_at, ...quota }) => [
       name,
+      quotaText(quota),
       image_paths.join(","),
       private_addresses.join(","),
       created_at,
@@ -71,6 +74,7 @@ export function registerProject(program: Command, context: CliContext): void {
         io.out(flags.json === true ? json(list) : formatProjects(list.items));
       }),
     );
+  registerQuota(group, context);
   withSettings(group.command("update"))
     .description("change a project's settings; those that are not given stay")
     .argument(...NAME)

@@ -12,7 +12,7 @@ import {
   isAppError,
   nodeCapabilities,
   storageAdvice,
-  storageState,
+  storageDetail,
 } from "../../../domain/core.ts";
 import type {
   ClusterView,
@@ -103,7 +103,7 @@ async function hostFindings(client: Client): Promise<Finding[]> {
   // Requests a fresh reading of the disk.
   const { items } = (await client.json("/v1/storage")) as StorageList;
   const storage = items.find(({ node_id }) => node_id === node.node_id) ?? node.storage;
-  const { mode, write_error } = storage;
+  const { mode } = storage;
   const disk = mode === "healthy" ? "ok" : mode === "warn" || mode === "unknown" ? "warn" : "fail";
   return [
     { check: "daemon", result: "ok", detail: `${node.node_id}, version ${node.version}` },
@@ -111,8 +111,8 @@ async function hostFindings(client: Client): Promise<Finding[]> {
     {
       check: "disk",
       result: disk,
-      detail: `${mode}: ${storageState(storage)}`,
-      ...(disk === "ok" || mode === "unknown" ? {} : { fix: storageAdvice(write_error) }),
+      detail: `${mode}: ${storageDetail(storage)}`,
+      ...(disk === "ok" || mode === "unknown" ? {} : { fix: storageAdvice(storage) }),
     },
   ];
 }

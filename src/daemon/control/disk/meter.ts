@@ -11,6 +11,7 @@ import {
   unknownStorage,
   usagePercent,
   type Clock,
+  type DiskHolders,
   type NodeStorage,
   type StorageThresholds,
 } from "../../../domain/index.ts";
@@ -34,6 +35,8 @@ export interface MeterDeps {
     readonly snapshots: number;
     readonly buildCacheBytes?: number;
   };
+  /** Resolves with undefined until the node has found its sandboxes. */
+  readonly holders?: () => Promise<DiskHolders | undefined>;
 }
 
 /** One filesystem block, because some filesystems store smaller files inside the inode. */
@@ -54,7 +57,7 @@ async function tryWrite(path: string): Promise<{ code: string; text: string } | 
   }
 }
 
-export function createDiskMeter({ dir, clock, thresholds, counts }: MeterDeps): DiskMeter {
+export function createDiskMeter({ dir, clock, thresholds, counts, holders }: MeterDeps): DiskMeter {
   let last: NodeStorage | undefined;
   let trials = 0;
   return {
@@ -75,7 +78,8 @@ export function createDiskMeter({ dir, clock, thresholds, counts }: MeterDeps): 
           ...(buildCacheBytes === undefined ? {} : { build_cache_bytes: buildCacheBytes }),
           ...(files === 0 ? {} : { inode_usage_pct: usagePercent(files - ffree, files) }),
         };
-        const measured = storageFrom(metrics, now, thresholds);
+        const held_by = await holders?.();
+        const measured = { ...storageFrom(metrics, now, thresholds), ...(held_by && { held_by }) };
         const writeError = await tryWrite(join(dir, `.trial-${trials++}`));
         last =
           writeError === undefined

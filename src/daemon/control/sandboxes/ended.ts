@@ -6,7 +6,9 @@
 import { join } from "node:path";
 import {
   LIMITS,
+  endRun,
   errorText,
+  withoutTimeLimits,
   type Catalog,
   type Clock,
   type Folders,
@@ -111,7 +113,13 @@ export class EndedSandboxes {
 
   /** Gives the row for the same write that deletes the sandbox's own row. */
   row(info: SandboxInfo, end: SandboxEnd): LocalWrite {
-    const { pid: _pid, note: _note, end_at: _endAt, paused_at: _pausedAt, ...rest } = info;
+    const {
+      pid: _pid,
+      note: _note,
+      end_at: _endAt,
+      paused_at: _pausedAt,
+      ...rest
+    } = endRun(withoutTimeLimits(info), end.at);
     const logBytes = this.#logBytes.get(info.sandbox_id) ?? 0;
     const value: Ended = { info: { ...rest, status: "DELETED", ports: {}, end }, logBytes };
     return { table: "setting", key: `${PREFIX}${info.sandbox_id}`, value };

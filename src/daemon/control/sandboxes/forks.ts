@@ -3,6 +3,7 @@ import { join } from "node:path";
 import {
   assertCapability,
   assertNoProblems,
+  assertTimeoutAllowed,
   sandboxLabelProblems,
   toErrorCode,
   errorText,
@@ -14,8 +15,8 @@ import {
   type SandboxInfo,
   type SandboxRequest,
 } from "../../../domain/index.ts";
-import type { MemoryAdmission } from "./memory-admission.ts";
-import { baseSnapshotId, type SandboxRows } from "./sandbox-rows.ts";
+import type { SandboxAdmission } from "./sandbox-admission.ts";
+import type { SandboxRows } from "./sandbox-rows.ts";
 import { running } from "./observed-state.ts";
 
 export interface ForkDeps {
@@ -23,7 +24,7 @@ export interface ForkDeps {
   readonly rows: SandboxRows;
   readonly dir: string;
   readonly isolateGuests: boolean;
-  readonly memory: Pick<MemoryAdmission, "reserve">;
+  readonly admission: Pick<SandboxAdmission, "reserve" | "limits">;
   /** The copies belong to the trace of the fork, not to that of the original. */
   readonly traced: Pick<SandboxInfo, "trace_id">;
   readonly newId: () => string;
@@ -45,8 +46,10 @@ function describeCopy(
   { newId, now, traced }: ForkDeps,
 ): SandboxInfo {
   const { name, pid, end_at, timeout_s: _previous, trace_id, rolled_back_at, ...rest } = info;
+  // A copy has a lifetime of its own.
+  const { ran_s: _ran, running_since: _since, requested_end_at: _requested, ...shared } = rest;
   return {
-    ...rest,
+    ...shared,
     ...traced,
     sandbox_id: newId(),
     forked_from: info.sandbox_id,
@@ -62,7 +65,7 @@ function describeCopy(
 /**
  * Call this while no other operation on the sandbox runs.
  * @returns one entry for each copy; copies fail independently
- * @throws AppError driver_unsupported, no_capacity, snapshot_failed when none could be started
+ * @throws AppError driver_unsupported, quota_exceeded, no_capacity, snapshot_failed when none could be started
  */
 export async function forkSandbox(
   deps: ForkDeps,
@@ -76,10 +79,13 @@ export async function forkSandbox(
     assertNoProblems(sandboxLabelProblems({ ...info.labels, ...request.labels }));
   }
   assertCapability(driver, "fork");
-  const reservation = await deps.memory.reserve(baseSnapshotId(info), request.count);
-  const wanted = Array.from({ length: request.count ?? 1 }, () =>
-    describeCopy(info, request, deps),
-  );
+  assertTimeoutAllowed(info, deps.admission.limits(info), request.timeout_s);
+  const describe = () => describeCopy(info, request, deps);
+  const wanted = [
+    describe(),
+    ...Array.from({ length: (request.count ?? 1) - 1 }, describe),
+  ] as const;
+  const reservation = await deps.admission.reserve(...wanted);
   for (const { sandbox_id } of wanted) starts.add(sandbox_id);
   const begun: SandboxInfo[] = [];
   try {

@@ -1,6 +1,8 @@
 /** Combines a sandbox's row with what was found on this host. */
 import {
+  endRun,
   toGuestSpec,
+  withoutTimeLimits,
   type DriverSandbox,
   type DriverSnapshot,
   type RunSandboxRequest,
@@ -83,7 +85,7 @@ export function running(info: SandboxInfo, found: DriverSandbox): SandboxInfo {
 
 /** Describes a sandbox whose process has exited. Its folder stays until somebody removes it. */
 export const stopped = ({ note: _note, ...info }: SandboxInfo, end: SandboxEnd): SandboxInfo => ({
-  ...info,
+  ...endRun(withoutTimeLimits(info), end.at),
   status: "STOPPED",
   end: info.end ?? end,
 });
@@ -150,5 +152,5 @@ export const hasChanged = (before: SandboxInfo, now: SandboxInfo): boolean =>
 /** Describes a sandbox without a process whose memory is kept. Its timeout does not run. */
 export function paused(info: SandboxInfo, at: string): SandboxInfo {
   const { pid: _pid, note: _note, end: _end, end_at: _endAt, ...rest } = info;
-  return { ...rest, status: "PAUSED", paused_at: info.paused_at ?? at };
+  return { ...endRun(rest, at), status: "PAUSED", paused_at: info.paused_at ?? at };
 }

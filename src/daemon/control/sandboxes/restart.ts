@@ -9,15 +9,15 @@ import {
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
 import { takeVolumes } from "../volumes/volume-use.ts";
-import type { MemoryAdmission } from "./memory-admission.ts";
 import { running } from "./observed-state.ts";
-import { baseSnapshotId, type SandboxRows } from "./sandbox-rows.ts";
+import type { SandboxAdmission } from "./sandbox-admission.ts";
+import type { SandboxRows } from "./sandbox-rows.ts";
 
 export interface RestartDeps {
   readonly rows: SandboxRows;
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
-  readonly memory: Pick<MemoryAdmission, "reserve">;
+  readonly admission: Pick<SandboxAdmission, "reserve">;
   readonly volumes: Pick<Volumes, "has" | "imagePath">;
   readonly isolateGuests: boolean;
 }
@@ -27,8 +27,8 @@ const ADVICE: Partial<Record<SandboxInfo["status"], string>> = { PAUSED: ": resu
 /**
  * Call this while no other operation on the sandbox runs.
  * @param store stores the running sandbox
- * @throws AppError wrong_status, driver_unsupported, no_capacity, disk_space_low, volume_not_found,
- *   volume_in_use, restore_failed; the sandbox stays stopped then
+ * @throws AppError wrong_status, driver_unsupported, quota_exceeded, no_capacity, disk_space_low,
+ *   volume_not_found, volume_in_use, restore_failed; the sandbox stays stopped then
  */
 export async function restartSandbox(
   deps: RestartDeps,
@@ -36,7 +36,7 @@ export async function restartSandbox(
   { isIdle, signal }: { readonly isIdle: boolean; readonly signal: AbortSignal },
   store: (info: SandboxInfo) => Promise<void>,
 ): Promise<void> {
-  const { rows, driver, space, memory, isolateGuests } = deps;
+  const { rows, driver, space, admission, isolateGuests } = deps;
   const { sandbox_id: sandboxId, status } = info;
   if (status !== "STOPPED") {
     const what = `sandbox ${sandboxId} is ${status}, not STOPPED${ADVICE[status] ?? ""}`;
@@ -56,7 +56,7 @@ export async function restartSandbox(
     // The disk is copied, and the memory of the booted guest is saved beside it.
     const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
     try {
-      const reservation = await memory.reserve(baseSnapshotId(info));
+      const reservation = await admission.reserve(info);
       const found = await driver
         .restart({ sandboxId, guest, volumes, isIdle }, { signal })
         .catch((error: unknown) => {

@@ -2,6 +2,10 @@
 import {
   AppError,
   assertCapability,
+  assertTimeoutAllowed,
+  isAppError,
+  withTimeLimits,
+  withoutTimeLimits,
   endAfter,
   errorText,
   toGuestSpec,
@@ -20,10 +24,12 @@ import {
   type StartSandboxRequest,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
+import type { Claim } from "../quotas/claims.ts";
 import { Deadlines } from "./deadlines.ts";
-import type { MemoryAdmission } from "./memory-admission.ts";
 import { restartSandbox, type RestartDeps } from "./restart.ts";
-import { baseSnapshotId, type SandboxRows } from "./sandbox-rows.ts";
+import type { SandboxAdmission } from "./sandbox-admission.ts";
+import type { SandboxDisks } from "./sandbox-disks.ts";
+import type { SandboxRows } from "./sandbox-rows.ts";
 import { paused, running } from "./observed-state.ts";
 
 export interface LifecycleDeps extends Pick<RestartDeps, "volumes"> {
@@ -32,18 +38,22 @@ export interface LifecycleDeps extends Pick<RestartDeps, "volumes"> {
   readonly queue: KeyedLock;
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
-  readonly memory: Pick<MemoryAdmission, "reserve">;
+  readonly admission: SandboxAdmission;
+  readonly disks: Pick<SandboxDisks, "measure">;
   readonly isolateGuests: boolean;
   readonly clock: Clock;
   readonly log: Log;
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
   readonly running: (sandboxId: string) => { info: SandboxInfo; spec: SandboxRequest };
+  readonly beforeProcessEnds: (sandboxId: string) => Promise<void>;
   /** Ends the sandbox and deletes it. Runs within the queue. */
   readonly remove: (sandboxId: string, end: SandboxEnd) => Promise<void>;
 }
 
 /** Delay before the action of an expired timeout is retried. */
 const RETRY_MS = 10_000;
+
+const LIMIT_FIELDS = ["end_at", "paused_until", "running_since"] as const;
 
 export class SandboxLifecycle {
   readonly #deps: LifecycleDeps;
@@ -66,6 +76,7 @@ export class SandboxLifecycle {
           const message = `cannot change the timeout of sandbox ${info.sandbox_id}: it is STOPPED`;
           throw new AppError("wrong_status", message);
         }
+        assertTimeoutAllowed(info, this.#deps.admission.limits(info), request.timeout_s);
         return this.#store(info, this.#withTimeout(info, request));
       }),
 
@@ -95,14 +106,38 @@ export class SandboxLifecycle {
 
   /** Adds the deadline of a sandbox that begins to run now. */
   begun(info: SandboxInfo): SandboxInfo {
-    const { end_at: _before, ...rest } = info;
+    const { end_at: _before, ...rest } = withoutTimeLimits(info);
     const end_at = endAfter(this.#deps.clock.now(), info.timeout_s);
-    return end_at === undefined ? rest : { ...rest, end_at };
+    return this.#limited(end_at === undefined ? rest : { ...rest, end_at });
+  }
+
+  #limited(info: SandboxInfo): SandboxInfo {
+    return withTimeLimits(info, this.#deps.admission.limits(info), this.#deps.clock.now());
+  }
+
+  /** Gives the sandboxes of projects the ends that follow from their projects' current limits. */
+  async applyLimits(): Promise<void> {
+    const { rows, queue } = this.#deps;
+    const isOutdated = (info: SandboxInfo): boolean => {
+      const now = this.#limited(info);
+      return LIMIT_FIELDS.some((field) => now[field] !== info[field]);
+    };
+    for (const { sandbox_id: id } of [...rows.known.values()].filter(isOutdated)) {
+      // The next pass gets to a busy sandbox, so that one long operation delays no other.
+      if (queue.isBusy(id)) continue;
+      await queue.run(id, async () => {
+        const info = rows.known.get(id);
+        if (info === undefined) return;
+        await rows.see(this.#limited(info));
+        this.follow(id);
+      });
+    }
   }
 
   /** Call this for each new state of a sandbox, and when it is gone. */
   follow(sandboxId: string): void {
-    this.#deadlines.set(sandboxId, this.#deps.rows.known.get(sandboxId)?.end_at);
+    const info = this.#deps.rows.known.get(sandboxId);
+    this.#deadlines.set(sandboxId, info?.status === "PAUSED" ? info.paused_until : info?.end_at);
   }
 
   /** Resolves when a sandbox that may be paused can be used. */
@@ -148,11 +183,17 @@ export class SandboxLifecycle {
     return now;
   }
 
+  #withTimeout(info: SandboxInfo, request: SandboxTimeoutRequest): SandboxInfo {
+    const own = withoutTimeLimits(info);
+    const moved = this.#moveEnd(own, request);
+    return moved === own ? info : this.#limited(moved);
+  }
+
   /**
    * Moves only the deadline. The timeout that applies after a resume stays, unless there was none:
    * a sandbox that was paused by a short timeout would otherwise be paused again at once.
    */
-  #withTimeout(info: SandboxInfo, { timeout_s, extend_only }: SandboxTimeoutRequest): SandboxInfo {
+  #moveEnd(info: SandboxInfo, { timeout_s, extend_only }: SandboxTimeoutRequest): SandboxInfo {
     const { timeout_s: usual, end_at: previous, ...rest } = info;
     if (timeout_s === null) return extend_only === true && previous === undefined ? info : rest;
     const given = timeout_s > 0 ? { timeout_s } : {};
@@ -164,32 +205,37 @@ export class SandboxLifecycle {
   }
 
   async #pause(sandboxId: string): Promise<SandboxInfo> {
-    const { driver, space, rows, clock } = this.#deps;
+    const { driver, space, rows, clock, admission, disks } = this.#deps;
     sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
-    const { spec } = this.#deps.running(sandboxId);
+    const { info, spec } = this.#deps.running(sandboxId);
     assertCapability(driver, "pause");
     const abort = new AbortController();
     this.#pausing.set(sandboxId, abort);
     const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
+    let claim: Claim | undefined;
     try {
       const bytes = driver.capabilities.runsGuests ? snapshotBytes(toGuestSpec(spec)) : 0;
+      claim = await admission.claimPause(info, bytes);
       const reservation = await space.reserve(bytes, "snapshot");
       try {
+        await this.#deps.beforeProcessEnds(sandboxId);
         await driver.pause({ sandboxId }, { signal });
       } finally {
         reservation.release();
       }
       // The newest state: it may have got a note meanwhile.
-      await rows.see(paused(rows.find(sandboxId), timestampNow(clock)));
+      await rows.see(this.#limited(paused(rows.find(sandboxId), timestampNow(clock))));
       this.follow(sandboxId);
+      await disks.measure(rows.find(sandboxId));
       return rows.find(sandboxId);
     } finally {
+      claim?.done();
       this.#pausing.delete(sandboxId);
     }
   }
 
   async #resume(info: SandboxInfo, timeoutS = info.timeout_s): Promise<SandboxInfo> {
-    const { driver, rows, memory, isolateGuests } = this.#deps;
+    const { driver, rows, admission, isolateGuests } = this.#deps;
     const { sandbox_id: sandboxId } = info;
     if (info.status === "STOPPED") {
       const what = `sandbox ${sandboxId} is STOPPED, and its memory is gone: start it from its disk`;
@@ -205,7 +251,7 @@ export class SandboxLifecycle {
     }
     const guest = toGuestSpec(spec, isolateGuests);
     const { signal } = this.#closing;
-    const reservation = await memory.reserve(baseSnapshotId(info));
+    const reservation = await admission.reserve(info);
     const found = await driver.resume({ sandboxId, guest }, { signal }).catch((error: unknown) => {
       reservation.release();
       throw error;
@@ -221,6 +267,7 @@ export class SandboxLifecycle {
   async #restart(info: SandboxInfo, request: StartSandboxRequest): Promise<SandboxInfo> {
     const { rows } = this.#deps;
     const { sandbox_id: sandboxId } = info;
+    assertTimeoutAllowed(info, this.#deps.admission.limits(info), request.timeout_s);
     const { idle: isIdle = false, timeout_s = info.timeout_s } = request;
     const abort = new AbortController();
     this.#restarting.set(sandboxId, abort);
@@ -237,18 +284,41 @@ export class SandboxLifecycle {
     }
   }
 
+  async #expire(info: SandboxInfo): Promise<void> {
+    const { clock, log, remove } = this.#deps;
+    const { sandbox_id: sandboxId, status, project = "" } = info;
+    const action = status === "PAUSED" ? "stop" : (info.on_timeout ?? "stop");
+    const isLimited = info.requested_end_at !== undefined;
+    const limit = status === "PAUSED" ? "max_paused_s" : isLimited ? "max_lifetime_s" : undefined;
+    const why = limit === undefined ? {} : { detail: `by ${limit} of project ${project}` };
+    const end = () => remove(sandboxId, { reason: "timed_out", ...why, at: timestampNow(clock) });
+    log.info("the sandbox has timed out", { sandbox_id: sandboxId, action, ...why });
+    if (action === "stop") return end();
+    if (status !== "RUNNING") return;
+    try {
+      await this.during(() => this.#pause(sandboxId));
+    } catch (error) {
+      // Without disk quota for the pause it keeps running, but not beyond its lifetime.
+      const { end_at: lifetimeEnd } = this.#limited({
+        ...withoutTimeLimits(info),
+        end_at: undefined,
+      });
+      const isOver =
+        isLimited || (lifetimeEnd !== undefined && Date.parse(lifetimeEnd) <= clock.now());
+      if (!isOver || !isAppError(error, "quota_exceeded")) throw error;
+      const detail = `by max_lifetime_s, and it could not be paused: ${error.message}`;
+      await remove(sandboxId, { reason: "timed_out", detail, at: timestampNow(clock) });
+    }
+  }
+
   async #onDue(sandboxId: string): Promise<void> {
-    const { rows, queue, clock, log, remove } = this.#deps;
+    const { rows, queue, log } = this.#deps;
     try {
       await queue.run(sandboxId, async () => {
         // The timeout may have been extended while an operation on the sandbox was under way.
         const info = rows.known.get(sandboxId);
         if (info === undefined || !this.#deadlines.isOver(sandboxId)) return;
-        const { status, on_timeout: action = "stop" } = info;
-        log.info("the sandbox has timed out", { sandbox_id: sandboxId, action });
-        const at = timestampNow(clock);
-        if (action === "stop") await remove(sandboxId, { reason: "timed_out", at });
-        else if (status === "RUNNING") await this.during(() => this.#pause(sandboxId));
+        await this.#expire(info);
       });
     } catch (error) {
       if (this.#closing.signal.aborted) return;

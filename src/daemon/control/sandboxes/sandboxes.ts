@@ -8,6 +8,7 @@ import { join } from "node:path";
 import {
   AppError,
   assertSandboxSizes,
+  assertTimeoutAllowed,
   errorText,
   toGuestSpec,
   inSpan,
@@ -32,6 +33,9 @@ import {
   type ForeignSandboxes,
   type Tracer,
 } from "../../../domain/index.ts";
+import { sandboxHolding, type Holding } from "../quotas/holdings.ts";
+import { SandboxAdmission, type AdmissionDeps } from "./sandbox-admission.ts";
+import { SandboxDisks } from "./sandbox-disks.ts";
 import { forkSandbox } from "./forks.ts";
 import { changeNetwork, networkFacts } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
@@ -64,6 +68,7 @@ interface SandboxDeps extends RowDeps {
   readonly space: Pick<Space, "reserve">;
   readonly volumes: Pick<Volumes, "has" | "imagePath">;
   readonly memory: MemoryAdmission;
+  readonly quotas?: AdmissionDeps["quotas"];
   readonly clock: Clock;
   readonly nodeId: string;
   readonly dir: string;
@@ -103,6 +108,8 @@ export class Sandboxes {
   readonly #rows: SandboxRows;
   readonly #lifecycle: SandboxLifecycle;
   readonly #meter: SandboxMeter;
+  readonly #disks: SandboxDisks;
+  readonly #admission: SandboxAdmission;
   readonly #queue = new KeyedLock();
   /** Ids and names of sandboxes that are starting. */
   readonly #starts = new Set<string>();
@@ -111,13 +118,16 @@ export class Sandboxes {
   /** Sandboxes of a driver that this daemon does not use now. */
   readonly #foreign = new Set<string>();
   readonly #demand: PoolDemand;
+  #beforeProcessEnds: (sandboxId: string) => Promise<void> = () => Promise.resolve();
 
   constructor(deps: SandboxDeps) {
     this.#deps = deps;
     this.#rows = new SandboxRows(deps);
-    const { clock, log, driver, space, memory, isolateGuests } = deps;
+    const { clock, log, driver, space, isolateGuests } = deps;
     this.#demand = new PoolDemand(deps);
     this.#meter = new SandboxMeter(deps);
+    this.#disks = new SandboxDisks(driver);
+    this.#admission = new SandboxAdmission({ ...deps, disks: this.#disks });
     this.#lifecycle = new SandboxLifecycle({
       rows: this.#rows,
       queue: this.#queue,
@@ -125,9 +135,11 @@ export class Sandboxes {
       log,
       driver,
       space,
-      memory,
+      admission: this.#admission,
+      disks: this.#disks,
       isolateGuests,
       volumes: deps.volumes,
+      beforeProcessEnds: (sandboxId) => this.#beforeProcessEnds(sandboxId),
       remove: (sandboxId, end) => this.#delete(sandboxId, end),
       running: (sandboxId) => this.running(sandboxId),
     });
@@ -161,6 +173,34 @@ export class Sandboxes {
   findSigner = (signed: SignedFile) => findSigner(this.#rows.tokens(), signed);
 
   isStopped = (sandboxId: string): boolean => this.#rows.known.get(sandboxId)?.status === "STOPPED";
+
+  /** Lists what the project's sandboxes on this node take of its quota. */
+  holdings(project: string): Holding[] {
+    const own = [...this.#rows.known.values()].filter((info) => info.project === project);
+    return own.map((info) => sandboxHolding(info, this.#disks.find(info)));
+  }
+
+  /** Lists the paused and stopped sandboxes with their size on disk. */
+  async measureResting(): Promise<(Pick<SandboxInfo, "status" | "project"> & { bytes: number })[]> {
+    const resting = await this.#disks.refresh(this.#rows.known.values());
+    return resting.map((info) => ({
+      status: info.status,
+      project: info.project,
+      bytes: this.#disks.find(info) ?? 0,
+    }));
+  }
+
+  /** Measures the files that only this sandbox has; 0 if its driver cannot. */
+  measureDisk = async (info: SandboxInfo): Promise<number> =>
+    (await this.#disks.measure(info)) ?? 0;
+
+  /** Sets the function that runs before a deletion, a pause or a rollback. It must not reject. */
+  beforeProcessEnds(listener: (sandboxId: string) => Promise<void>): void {
+    this.#beforeProcessEnds = listener;
+  }
+
+  /** Call this regularly: a project's limits of time may have changed. */
+  applyLimits = (): Promise<void> => this.#lifecycle.applyLimits();
 
   uses(templateId: string): boolean {
     return this.#deps.refs.count(templateId) > 0;
@@ -205,7 +245,8 @@ export class Sandboxes {
         ...input.startedBy,
         ...traceIdField(tracer?.current()),
       };
-      reservation = await this.#deps.memory.reserve(baseSnapshotId(initial));
+      assertTimeoutAllowed(initial, this.#admission.limits(initial), request.timeout_s);
+      reservation = await this.#admission.reserve(initial);
       const others = request.volumes === undefined ? [] : this.#rows.current();
       const volumes = takeVolumes(request.volumes ?? [], this.#deps.volumes, others, project);
       const begun = await this.#rows.begin(initial, effective);
@@ -270,12 +311,12 @@ export class Sandboxes {
    *   driver_unsupported
    */
   fork(sandboxId: string, request: ForkSandboxRequest): Promise<readonly ForkedSandbox[]> {
-    const { driver, dir, isolateGuests, random, nodeId, memory } = this.#deps;
+    const { driver, dir, isolateGuests, random, nodeId } = this.#deps;
     const deps = {
       driver,
       dir,
       isolateGuests,
-      memory,
+      admission: this.#admission,
       rows: this.#rows,
       starts: this.#starts,
       traced: traceIdField(this.#deps.tracer?.current()),
@@ -370,6 +411,7 @@ export class Sandboxes {
       const target = { snapshot_id: snapshotId, sandbox_id: sandboxId };
       await refs.acquire({ ...target, binding_type: ROLLBACK_TARGET }, "driver");
       const guest = toGuestSpec(spec, isolateGuests);
+      await this.#beforeProcessEnds(sandboxId);
       const started = await driver.rollback({ sandboxId, snapshot, guest }, { signal });
       const after = { ...running(info, started), rolled_back_at: this.#now() };
       await this.#rows.rebase(after, generation);
@@ -469,6 +511,8 @@ export class Sandboxes {
       else if (kept.has(id)) await this.#rows.see(paused(info, this.#now()));
       else await this.#rows.see(stopped(info, await this.#readExit(id)));
     }
+    // Before the deadlines: a limit may have been raised while this node was down.
+    await this.#lifecycle.applyLimits();
     for (const id of known.keys()) this.#lifecycle.follow(id);
     await this.#rows.compareRefs();
     const reaped = await driver.reap(new Set(known.keys()));
@@ -537,6 +581,7 @@ export class Sandboxes {
   async #delete(sandboxId: string, end: SandboxEnd): Promise<void> {
     const { foreignSandboxes, driver, ended } = this.#deps;
     const info = this.#rows.find(sandboxId);
+    await this.#beforeProcessEnds(sandboxId);
     if (this.#foreign.has(sandboxId) && foreignSandboxes !== undefined)
       await foreignSandboxes.stop(sandboxId);
     else await driver.stop(sandboxId, { onLog: (log) => ended.keepLog(sandboxId, log) });

@@ -95,6 +95,10 @@ export class Volumes {
     return found?.usedBytes ?? 0;
   }
 
+  /** Returns the space that each volume takes. */
+  measureAll = (): Promise<number[]> =>
+    Promise.all([...this.#known.keys()].map((key) => this.usedBytes(key)));
+
   /** @throws AppError volume_already_exists, driver_unsupported */
   async create(name: string, sizeBytes: number, by: string): Promise<StoredVolume> {
     const { folders, images, clock } = this.#deps;

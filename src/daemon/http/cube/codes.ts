@@ -19,6 +19,7 @@ const BY_ERROR_CODE: Partial<Record<ErrorCode, number>> = {
   host_not_allowed: AUTH,
   artifact_token_invalid: AUTH,
   too_many_requests: TOO_MANY,
+  quota_exceeded: TOO_MANY,
   peer_unreachable: HOST_UNREACHABLE,
   no_capacity: NO_RESOURCES,
   disk_space_low: NO_RESOURCES,

@@ -30,8 +30,8 @@ export function toE2bError(error: unknown): E2bError {
 export function e2bErrorResponse(error: unknown): Response {
   const known = toAppError(error);
   const { status } = known.row;
-  const again = RETRYABLE.has(known.code);
   const seconds = known.meta["retry_after_s"];
+  const again = RETRYABLE.has(known.code) || seconds !== undefined;
   return json(toE2bError(known), status, {
     ...(again || status >= 500 || status === 429 ? { "should-retry": String(again) } : {}),
     ...(again ? { "retry-after": typeof seconds === "number" ? String(seconds) : "1" } : {}),

@@ -47,7 +47,9 @@ export function problem(
   const known = toAppError(error);
   const headers: Record<string, string> = { "content-type": "application/problem+json", ...more };
   if (known.code === "unauthorized") headers["www-authenticate"] = 'Bearer realm="templatecenter"';
-  if (known.row.retryable) headers["retry-after"] = "1";
+  const seconds = known.meta["retry_after_s"];
+  if (typeof seconds === "number") headers["retry-after"] = String(seconds);
+  else if (known.row.retryable) headers["retry-after"] = "1";
   if (known.row.status === 405 && Array.isArray(known.meta["allow"])) {
     headers["allow"] = known.meta["allow"].join(", ");
   }

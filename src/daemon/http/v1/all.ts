@@ -25,6 +25,7 @@ import { storageRoutes } from "./storage.ts";
 import { tagRoutes } from "./tags.ts";
 import { templateRoutes } from "./templates.ts";
 import { uploadRoutes } from "./uploads.ts";
+import { usageRoutes } from "./usage.ts";
 import { volumeRoutes } from "./volumes.ts";
 import { webhookRoutes } from "./webhooks.ts";
 
@@ -50,6 +51,7 @@ export const ROUTES: readonly Route[] = [
   ...clusterRoutes,
   ...accessRoutes,
   ...projectRoutes,
+  ...usageRoutes,
   ...auditRoutes,
   ...eventRoutes,
   ...webhookRoutes,

@@ -75,6 +75,8 @@ import {
   projectListSchema,
   createProjectSchema,
   changeProjectSchema,
+  quotaStatusSchema,
+  usageReportSchema,
 } from "../../../domain/index.ts";
 import { count } from "../kit/route.ts";
 
@@ -160,6 +162,8 @@ export const CreatedAccessToken = named("CreatedAccessToken", createdAccessToken
 export const AccessTokens = named("AccessTokenList", accessTokenListSchema);
 export const Project = named("Project", projectSchema);
 export const Projects = named("ProjectList", projectListSchema);
+export const ProjectQuota = named("ProjectQuota", quotaStatusSchema);
+export const Usage = named("UsageReport", usageReportSchema);
 export const CreateProject = named("CreateProjectRequest", createProjectSchema);
 export const ChangeProject = named("ChangeProjectRequest", changeProjectSchema);
 export const AuditTrailPage = named("AuditPage", auditPageSchema);

@@ -3,7 +3,7 @@
  * guest's root user could send anything, but can only harm its own sandbox.
  */
 import type { Duplex } from "node:stream";
-import { AppError, type Clock, type Random } from "../../../domain/index.ts";
+import { AppError, type Clock, type GuestTraffic, type Random } from "../../../domain/index.ts";
 import {
   REQUEST,
   FRAME_BYTES,
@@ -59,6 +59,8 @@ export class AgentConnection implements Sender {
   readonly #reader: FrameReader;
   #next = 1;
   #untakenLog = 0;
+  /** Bytes that the guest has sent and received since `takeTraffic`. */
+  #traffic = { sentBytes: 0, receivedBytes: 0 };
   #isOpen = true;
   /** Responses that the handshake still expects. Undefined once anything else has been sent. */
   #handshakeResponses: number | undefined;
@@ -115,6 +117,7 @@ export class AgentConnection implements Sender {
       throw new AppError("invalid_request", "a name or argument has forbidden bytes");
     }
     this.#handshakeResponses = undefined;
+    this.#traffic.receivedBytes += payload.length;
     this.#channel.cork();
     this.#channel.write(encode(payload.length, type, stream));
     this.#channel.write(payload);
@@ -200,7 +203,14 @@ export class AgentConnection implements Sender {
     this.#onClosed();
   }
 
+  takeTraffic(): GuestTraffic {
+    const taken = this.#traffic;
+    this.#traffic = { sentBytes: 0, receivedBytes: 0 };
+    return taken;
+  }
+
   #read(bytes: Buffer): void {
+    this.#traffic.sentBytes += bytes.length;
     try {
       let handled = 0;
       for (const frame of this.#reader.read(bytes)) {

@@ -8,6 +8,7 @@ import {
   isAppError,
   type Clock,
   type GuestAccess,
+  type GuestTraffic,
   type LogPart,
   type Random,
 } from "../../../domain/index.ts";
@@ -57,6 +58,14 @@ export class AgentConnections {
     connection?.close();
     // Waits until everything that has arrived is written.
     await (await log?.catch(() => undefined))?.close();
+  }
+
+  /** Opens no connection, and does not wait for one that is being opened. */
+  async takeTraffic(sandboxId: string): Promise<GuestTraffic | undefined> {
+    const agent = await Promise.race([this.#agents.get(sandboxId), undefined]).catch(
+      () => undefined,
+    );
+    return agent?.connection.takeTraffic();
   }
 
   async closeAll(): Promise<void> {

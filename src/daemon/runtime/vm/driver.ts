@@ -441,6 +441,8 @@ export class VmDriver implements RuntimeDriver {
   measure = (sandboxId: string) =>
     measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);
 
+  takeTraffic = async (sandboxId: string) => ({ api: await this.#agents.takeTraffic(sandboxId) });
+
   stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
     const { sandboxesDir, clock } = this.#deps;
     const dir = findSandboxFolder(sandboxesDir, sandboxId);

@@ -102,6 +102,17 @@ describe("other problems", () => {
     expect(next({})).toBeUndefined();
     expect(next({ mode: "unknown" })).toBeUndefined();
     expect(next({ mode: "reject" })).toContain("delete unused templates");
+    const none = { count: 0, bytes: 0 };
+    const held_by = {
+      paused_sandboxes: { count: 9, bytes: 800 },
+      stopped_sandboxes: none,
+      volumes: { count: 1, bytes: 5 },
+    };
+    const advice = next({ mode: "reject", total_bytes: 1_000, free_bytes: 100, held_by });
+    expect(advice).toContain(
+      "delete paused sandboxes (`templatecenter sandbox list --status PAUSED`);",
+    );
+    expect(advice).not.toContain("templates");
     expect(next({ mode: "unknown", last_error: "EIO", write_error: "EIO" })).toContain("dmesg");
   });
   test("problems between members are listed with their advice", () => {

@@ -1,0 +1,129 @@
+/** One project's claims on this node: those that wait for a decision, and those that are granted. */
+import {
+  START_WINDOW_MS,
+  sumAmounts,
+  toAmounts,
+  type Amounts,
+  type Clock,
+} from "../../../domain/index.ts";
+import { SANDBOX_KEY, TEMPLATE_KEY, VOLUME_KEY, type Holding } from "./holdings.ts";
+import type { NodeReport } from "./quota-rpc.ts";
+
+/** Longest time that a record takes to reach the other nodes. */
+const SPREAD_MS = 30_000;
+
+export interface Demand {
+  /** What each object takes when the operation has succeeded. */
+  readonly holdings: readonly Holding[];
+  /** Number of sandboxes that begin to run. */
+  readonly starts?: number;
+}
+
+export interface Claim {
+  /** Call this when the objects exist, and count by themselves. */
+  done(): void;
+  /** Call this when the operation has failed. Does nothing after `done`. */
+  cancel(): void;
+}
+
+export interface WaitingClaim extends Demand {
+  readonly ticket: number;
+  readonly grant: (claim: Claim) => void;
+  readonly refuse: (error: unknown) => void;
+}
+
+/** Merges holdings by key. Of an object and the claims for it, the greatest amount counts. */
+export function mergeHoldings(holdings: Iterable<Holding>): Map<string, Partial<Amounts>> {
+  const merged = new Map<string, Partial<Amounts>>();
+  for (const { key, amounts } of holdings) {
+    const before = merged.get(key);
+    const greatest = before && toAmounts((name) => Math.max(before[name] ?? 0, amounts[name] ?? 0));
+    merged.set(key, greatest ?? amounts);
+  }
+  return merged;
+}
+
+/** Sums up a node's sandboxes and volumes. */
+export function reportHoldings(holdings: Iterable<Holding>): NodeReport {
+  const merged = [...mergeHoldings(holdings)];
+  const withKey = (prefix: string) => merged.filter(([key]) => key.startsWith(prefix));
+  const total = (prefix: string) => sumAmounts(withKey(prefix).map(([, amounts]) => amounts));
+  const [sandboxes, volumes] = [total(SANDBOX_KEY), total(VOLUME_KEY)];
+  return {
+    used: sumAmounts([sandboxes, volumes]),
+    sandbox_bytes: sandboxes.disk_bytes,
+    volume_bytes: volumes.disk_bytes,
+    waiting: [],
+    templates: withKey(TEMPLATE_KEY).map(([key, { disk_bytes: bytes = 0 }]) => ({
+      id: key.slice(TEMPLATE_KEY.length),
+      bytes,
+    })),
+  };
+}
+
+export const demandedAmounts = ({ holdings, starts = 0 }: Demand): Amounts =>
+  sumAmounts([...holdings.map(({ amounts }) => amounts), { starts_per_minute: starts }]);
+
+export class ProjectClaims {
+  /** In the order of their tickets. */
+  readonly waiting: WaitingClaim[] = [];
+  /** True while the other nodes are being asked. */
+  isDeciding = false;
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #granted = new Set<Demand>();
+  /** Oldest first, like the next field. */
+  readonly #starts = new Set<{ readonly at: number; readonly count: number }>();
+  /** Templates and snapshots whose record this node has written a moment ago. */
+  readonly #written = new Set<{ readonly at: number; readonly id: string }>();
+
+  constructor(clock: Pick<Clock, "monotonic">) {
+    this.#clock = clock;
+  }
+
+  grant(demand: Demand): Claim {
+    const start = { at: this.#clock.monotonic(), count: demand.starts ?? 0 };
+    if (start.count > 0) this.#starts.add(start);
+    this.#granted.add(demand);
+    return {
+      done: () => {
+        if (!this.#granted.delete(demand)) return;
+        const at = this.#clock.monotonic();
+        for (const { key } of demand.holdings) {
+          if (key.startsWith(TEMPLATE_KEY))
+            this.#written.add({ at, id: key.slice(TEMPLATE_KEY.length) });
+        }
+      },
+      cancel: () => {
+        if (this.#granted.delete(demand)) this.#starts.delete(start);
+      },
+    };
+  }
+
+  /** Ids of the templates and snapshots that other nodes may not know yet. */
+  recentTemplates(): ReadonlySet<string> {
+    this.#expire(this.#written, SPREAD_MS);
+    return new Set([...this.#written].map(({ id }) => id));
+  }
+
+  /** @param holdings the project's objects on this node */
+  report(holdings: readonly Holding[]): NodeReport {
+    this.#expire(this.#starts, START_WINDOW_MS);
+    const claimed = [...this.#granted].flatMap((demand) => demand.holdings);
+    const report = reportHoldings([...holdings, ...claimed]);
+    const starts = [...this.#starts].map(({ count }) => ({ starts_per_minute: count }));
+    const [oldest] = this.#starts;
+    return {
+      ...report,
+      used: sumAmounts([report.used, ...starts]),
+      waiting: this.waiting.map((one) => ({ ticket: one.ticket, amounts: demandedAmounts(one) })),
+      ...(oldest && { start_frees_in_ms: oldest.at + START_WINDOW_MS - this.#clock.monotonic() }),
+    };
+  }
+
+  #expire(entries: Set<{ readonly at: number }>, ageMs: number): void {
+    for (const entry of entries) {
+      if (this.#clock.monotonic() - entry.at < ageMs) return;
+      entries.delete(entry);
+    }
+  }
+}

@@ -1,0 +1,33 @@
+/** The request by which a node learns what a project has, and is about to get, on another node. */
+import { z } from "zod";
+import { amountsSchema } from "../../../domain/index.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+
+const bytes = z.number().nonnegative();
+
+const reportSchema = z.object({
+  /** Its sandboxes and volumes, with the claims for them that were granted. */
+  used: amountsSchema,
+  sandbox_bytes: bytes,
+  volume_bytes: bytes,
+  /** Claims that are not decided yet. */
+  waiting: z.array(z.object({ ticket: z.number(), amounts: amountsSchema })),
+  /** Granted claims for templates and snapshots, whose records may not have spread yet. */
+  templates: z.array(z.object({ id: z.string(), bytes })),
+  /** Time until its oldest start leaves the window. */
+  start_frees_in_ms: z.number().optional(),
+});
+export type NodeReport = z.infer<typeof reportSchema>;
+
+export const quotaProtocol = defineProtocol({
+  id: "quotas",
+  subject: "a question about a project's use",
+  methods: {
+    report: {
+      /** Claims that the node makes after this request get a later ticket. */
+      request: z.object({ project: z.string().max(256), ticket: z.number().int().nonnegative() }),
+      response: reportSchema,
+      timeoutMs: 5_000,
+    },
+  },
+});

@@ -1,0 +1,256 @@
+/**
+ * Decides whether a project may get more, without a quorum and without a node that counts for all.
+ *
+ * A node first notes a claim with a ticket, and then asks the other members what the project has
+ * there. It counts their objects, their granted claims, and their waiting claims with an earlier
+ * ticket. A member that was asked gives only later tickets from then on (a Lamport clock). So of
+ * any two claims the later one counts the earlier one, and nodes that reach each other never exceed
+ * a limit together. A member that does not respond counts with what the inventory has of it.
+ */
+import {
+  AppError,
+  RESOURCES,
+  findLimit,
+  findRefusal,
+  sumAmounts,
+  type Amounts,
+  type Clock,
+  type Quota,
+  type QuotaStatus,
+  quotaSchema,
+} from "../../../domain/index.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+import { createRpcClient, serveRpc, type RpcClient, type RpcDeps } from "../rpc/rpc.ts";
+import {
+  ProjectClaims,
+  demandedAmounts,
+  reportHoldings,
+  type Claim,
+  type Demand,
+  type WaitingClaim,
+} from "./claims.ts";
+import { sandboxHolding, templateHolding, volumeHolding, type Holding } from "./holdings.ts";
+import { quotaProtocol, type NodeReport } from "./quota-rpc.ts";
+import type { TemplateSizes } from "./template-sizes.ts";
+
+export interface QuotaDeps extends RpcDeps {
+  readonly projects: { find(name: string): Quota | undefined; read(name: string): Promise<Quota> };
+  readonly inventory: Pick<Inventory, "projectSandboxes" | "projectVolumes">;
+  readonly templateSizes: Pick<TemplateSizes, "list">;
+  readonly isUp: (nodeId: string) => boolean;
+  readonly clock: Pick<Clock, "now" | "monotonic">;
+}
+
+/** Lists a project's sandboxes and volumes on this node. */
+export type OwnHoldings = (project: string) => readonly Holding[];
+
+interface Reports {
+  readonly byNode: ReadonlyMap<string, NodeReport>;
+  readonly unanswered: readonly string[];
+}
+
+export const NO_CLAIM: Claim = { done: () => undefined, cancel: () => undefined };
+
+/** The resources that a demand names, also with an amount of 0. */
+const namedResources = ({ holdings, starts }: Demand) =>
+  RESOURCES.filter((resource) =>
+    resource === "starts_per_minute"
+      ? starts !== undefined
+      : holdings.some(({ amounts }) => resource in amounts),
+  );
+
+export class Quotas {
+  readonly #deps: QuotaDeps;
+  readonly #client: RpcClient<typeof quotaProtocol.methods>;
+  readonly #claims = new Map<string, ProjectClaims>();
+  #ticket = 0;
+  #ownHoldings: OwnHoldings | undefined;
+
+  constructor(deps: QuotaDeps) {
+    this.#deps = deps;
+    this.#client = createRpcClient(deps, quotaProtocol);
+    serveRpc(deps.transport, quotaProtocol, {
+      report: ({ project, ticket }) => {
+        this.#ticket = Math.max(this.#ticket, ticket);
+        return this.#ownReport(project);
+      },
+    });
+  }
+
+  /** Call this when the node has found the sandboxes of its last run. */
+  start(ownHoldings: OwnHoldings): void {
+    this.#ownHoldings = ownHoldings;
+  }
+
+  /** The project's limits as this node knows them; none without a project. */
+  limits = (project: string | undefined): Quota =>
+    (project === undefined ? undefined : this.#deps.projects.find(project)) ?? {};
+
+  /**
+   * Reserves the demand until the claim is done or cancelled. Sends no request unless the project
+   * has a limit for something in the demand.
+   * @throws AppError quota_exceeded, project_not_found
+   */
+  async claim(project: string | undefined, demand: Demand): Promise<Claim> {
+    if (project === undefined) return NO_CLAIM;
+    // The project may be newer than this node's catalog, and must not count as unlimited.
+    const quota = await this.#deps.projects.read(project);
+    if (namedResources(demand).every((resource) => findLimit(quota, resource) === undefined)) {
+      return NO_CLAIM;
+    }
+    // The time keeps tickets rising over a restart. Otherwise clocks play no part.
+    const ticket = (this.#ticket = Math.max(this.#ticket + 1, Math.floor(this.#deps.clock.now())));
+    const claims = this.#claimsOf(project);
+    return new Promise((grant, refuse) => {
+      claims.waiting.push({ ...demand, ticket, grant, refuse });
+      if (!claims.isDeciding) void this.#decideAll(project, quota, claims);
+    });
+  }
+
+  /** Runs work that creates the demand's objects. @throws AppError as `claim` */
+  async within<T>(project: string | undefined, demand: Demand, work: () => Promise<T>): Promise<T> {
+    const claim = await this.claim(project, demand);
+    try {
+      const result = await work();
+      claim.done();
+      return result;
+    } finally {
+      claim.cancel();
+    }
+  }
+
+  /** @throws AppError project_not_found */
+  async status(project: string): Promise<QuotaStatus> {
+    const limits = quotaSchema.parse(await this.#deps.projects.read(project));
+    const { byNode, unanswered } = await this.#askOthers(project, 0);
+    const reports = [...byNode.values(), this.#ownReport(project)];
+    const sizes = this.#deps.templateSizes.list(project);
+    const sum = (values: readonly number[]) => values.reduce((total, one) => total + one, 0);
+    const ofKind = (kind: string) => sum(sizes.map((one) => (one.kind === kind ? one.bytes : 0)));
+    const disk = {
+      sandboxes: sum(reports.map(({ sandbox_bytes }) => sandbox_bytes)),
+      snapshots: ofKind("snapshot"),
+      volumes: sum(reports.map(({ volume_bytes }) => volume_bytes)),
+      templates: ofKind("template"),
+    };
+    return {
+      project,
+      limits,
+      used: this.#total(project, reports),
+      disk,
+      unanswered: [...unanswered],
+    };
+  }
+
+  #claimsOf(project: string): ProjectClaims {
+    const claims = this.#claims.get(project) ?? new ProjectClaims(this.#deps.clock);
+    this.#claims.set(project, claims);
+    return claims;
+  }
+
+  /** Claims that arrive during one round of requests share the next round. */
+  async #decideAll(project: string, known: Quota, claims: ProjectClaims): Promise<void> {
+    claims.isDeciding = true;
+    while (claims.waiting.length > 0) {
+      const round = [...claims.waiting];
+      const others = await this.#askOthers(project, this.#ticket);
+      const quota = this.#deps.projects.find(project) ?? known;
+      // Nothing is awaited from here on, so a report has each claim as waiting or as granted.
+      for (const claim of round) {
+        claims.waiting.shift();
+        try {
+          this.#assertFits(project, quota, claim, others);
+          claim.grant(claims.grant(claim));
+        } catch (error) {
+          claim.refuse(error);
+        }
+      }
+    }
+    claims.isDeciding = false;
+  }
+
+  /** @throws AppError quota_exceeded */
+  #assertFits(project: string, quota: Quota, claim: WaitingClaim, others: Reports): void {
+    const { self } = this.#deps.members;
+    const earlier = [...others.byNode].flatMap(([nodeId, { waiting }]) =>
+      waiting.filter(({ ticket }) =>
+        ticket === claim.ticket ? nodeId < self : ticket < claim.ticket,
+      ),
+    );
+    const reports = [...others.byNode.values(), this.#ownReport(project)];
+    const before = this.#total(project, reports);
+    // An object that exists already, such as a template that is built again, needs only its growth.
+    const grown = this.#ownReport(project, claim.holdings);
+    const after = this.#total(project, [...others.byNode.values(), grown]);
+    const requested: Partial<Record<keyof Amounts, number>> = {};
+    for (const resource of namedResources(claim)) {
+      const isStarts = resource === "starts_per_minute";
+      requested[resource] = isStarts
+        ? demandedAmounts(claim)[resource]
+        : after[resource] - before[resource];
+    }
+    const frees = reports.flatMap(({ start_frees_in_ms: ms }) => ms ?? []);
+    const refusal = findRefusal({
+      project,
+      quota,
+      used: sumAmounts([before, ...earlier.map(({ amounts }) => amounts)]),
+      requested,
+      unanswered: others.unanswered,
+      startFreesInMs: frees.length === 0 ? 0 : Math.min(...frees),
+    });
+    if (refusal !== undefined) throw refusal;
+  }
+
+  /** Adds the project's templates and snapshots, which belong to no node, to the nodes' reports. */
+  #total(project: string, reports: readonly NodeReport[]): Amounts {
+    const sizes = new Map<string, number>();
+    const claimed = reports.flatMap(({ templates }) => templates);
+    for (const { id, bytes } of [...this.#deps.templateSizes.list(project), ...claimed]) {
+      sizes.set(id, Math.max(bytes, sizes.get(id) ?? 0));
+    }
+    const templates = [...sizes.values()].map((disk_bytes) => ({ disk_bytes }));
+    return sumAmounts([...reports.map(({ used }) => used), ...templates]);
+  }
+
+  /** @throws AppError sandbox_unavailable until this node knows its sandboxes */
+  #ownReport(project: string, added: readonly Holding[] = []): NodeReport {
+    if (this.#ownHoldings === undefined) {
+      throw new AppError("sandbox_unavailable", "the node is still looking for its sandboxes");
+    }
+    const claims = this.#claimsOf(project);
+    const recent = claims.recentTemplates();
+    const written = (recent.size === 0 ? [] : this.#deps.templateSizes.list(project))
+      .filter(({ id }) => recent.has(id))
+      .map(({ id, bytes }) => templateHolding(id, bytes));
+    return claims.report([...this.#ownHoldings(project), ...written, ...added]);
+  }
+
+  /** Never rejects. */
+  async #askOthers(project: string, ticket: number): Promise<Reports> {
+    const { members, isUp } = this.#deps;
+    const byNode = new Map<string, NodeReport>();
+    const unanswered: string[] = [];
+    await Promise.all(
+      members.others().map(async (nodeId) => {
+        const report = isUp(nodeId)
+          ? await this.#client.call(nodeId, "report", { project, ticket }).catch(() => undefined)
+          : undefined;
+        if (report === undefined) unanswered.push(nodeId);
+        byNode.set(nodeId, report ?? this.#lastKnown(project, nodeId));
+      }),
+    );
+    return { byNode, unanswered: unanswered.sort() };
+  }
+
+  #lastKnown(project: string, nodeId: string): NodeReport {
+    const { inventory } = this.#deps;
+    const isThere = ({ node_id }: { readonly node_id: string }) => node_id === nodeId;
+    return reportHoldings([
+      ...inventory
+        .projectSandboxes(project)
+        .filter(isThere)
+        .map((one) => sandboxHolding(one)),
+      ...inventory.projectVolumes(project).filter(isThere).map(volumeHolding),
+    ]);
+  }
+}

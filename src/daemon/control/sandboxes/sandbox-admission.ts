@@ -1,0 +1,71 @@
+/** Admits sandboxes to run or to pause: by their project's quota, and by this node's memory. */
+import { assertLifetimeLeft, type Quota, type SandboxInfo } from "../../../domain/index.ts";
+import type { Claim } from "../quotas/claims.ts";
+import { restingHolding, runningHolding } from "../quotas/holdings.ts";
+import { NO_CLAIM, type Quotas } from "../quotas/quotas.ts";
+import type { MemoryAdmission, MemoryReservation } from "./memory-admission.ts";
+import type { SandboxDisks } from "./sandbox-disks.ts";
+import { baseSnapshotId } from "./sandbox-rows.ts";
+
+export interface AdmissionDeps {
+  /** Absent where there are no projects. */
+  readonly quotas?: Pick<Quotas, "claim" | "limits">;
+  readonly memory: Pick<MemoryAdmission, "reserve">;
+  readonly disks: Pick<SandboxDisks, "measure">;
+}
+
+export class SandboxAdmission {
+  readonly #deps: AdmissionDeps;
+
+  constructor(deps: AdmissionDeps) {
+    this.#deps = deps;
+  }
+
+  limits = ({ project }: Pick<SandboxInfo, "project">): Quota =>
+    this.#deps.quotas?.limits(project) ?? {};
+
+  /**
+   * Call this before sandboxes begin to run, for the first time or again. Call `started` only when
+   * their rows say so, or in the same turn.
+   * @param copies further sandboxes of the same project and size
+   * @throws AppError quota_exceeded, no_capacity
+   */
+  async reserve(info: SandboxInfo, ...copies: SandboxInfo[]): Promise<MemoryReservation> {
+    const { quotas, memory } = this.#deps;
+    assertLifetimeLeft(info, this.limits(info));
+    const all = [info, ...copies];
+    // A sandbox that ends by itself keeps its disk without asking. So a project that is above its
+    // disk limit gets no new sandboxes, but may resume those that it has.
+    const disk = info.status === "STARTING" ? [restingHolding(info, 0)] : [];
+    const demand = { holdings: [...all.map(runningHolding), ...disk], starts: all.length };
+    const claim = (await quotas?.claim(info.project, demand)) ?? NO_CLAIM;
+    const reservation = await memory
+      .reserve(baseSnapshotId(info), all.length)
+      .catch((error: unknown) => {
+        claim.cancel();
+        throw error;
+      });
+    return {
+      started() {
+        reservation.started();
+        claim.done();
+      },
+      release() {
+        reservation.release();
+        claim.cancel();
+      },
+    };
+  }
+
+  /**
+   * @param memoryBytes the most that its saved memory can take
+   * @throws AppError quota_exceeded
+   */
+  async claimPause(info: SandboxInfo, memoryBytes: number): Promise<Claim> {
+    const { quotas, disks } = this.#deps;
+    if (quotas === undefined || typeof this.limits(info).max_disk_bytes !== "number")
+      return NO_CLAIM;
+    const bytes = memoryBytes + ((await disks.measure(info)) ?? 0);
+    return quotas.claim(info.project, { holdings: [restingHolding(info, bytes)] });
+  }
+}

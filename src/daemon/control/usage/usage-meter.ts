@@ -1,0 +1,208 @@
+/**
+ * Counts what projects consume on this node. Time is measured by the monotonic clock, and booked on
+ * the hours of the wall clock. Sandboxes outlive the daemon, so a checkpoint says up to when they
+ * were counted, and the next daemon adds the time in between for those that still run.
+ */
+import {
+  KeyedLock,
+  errorText,
+  type Catalog,
+  type ChangeEvent,
+  type Clock,
+  type EventService,
+  type GuestTraffic,
+  type Log,
+  type Random,
+  type RuntimeDriver,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
+import type { Ledger } from "./ledger.ts";
+
+const CHECKPOINT = "usage-checkpoint";
+/** A crash loses the sandboxes that have ended within this time before it. */
+const WRITE_DELAY_MS = 1_000;
+/** A longer gap since the checkpoint is more likely a wrong clock than a daemon that was down. */
+const MAX_GAP_MS = 31 * 86_400_000;
+const MIB = 1024 ** 2;
+
+/** Bytes on disk by project. */
+export type DiskLevels = Readonly<Record<string, number>>;
+
+/** The counters of a VM's network filter, which run on while the daemon is down. */
+type NetworkReading = GuestTraffic & { readonly pid: number | undefined };
+
+interface Checkpoint {
+  readonly ledger: string;
+  readonly at: number;
+  readonly disk: DiskLevels;
+  readonly network: Readonly<Record<string, NetworkReading>>;
+}
+
+export interface UsageMeterDeps {
+  readonly catalog: Pick<Catalog, "table">;
+  readonly ledger: Ledger;
+  readonly hub: Pick<EventService, "subscribe">;
+  readonly driver: Pick<RuntimeDriver, "takeTraffic">;
+  readonly listSandboxes: () => readonly SandboxInfo[];
+  /**
+   * `own` is on this node. `shared` belongs to no node, and is empty unless this node counts it for
+   * the cluster.
+   */
+  readonly measureDisk: () => Promise<{ readonly own: DiskLevels; readonly shared: DiskLevels }>;
+  /** Without other members, nobody counts the shared part while this daemon is down. */
+  readonly isAlone: () => boolean;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+interface Run {
+  info: SandboxInfo;
+  countedUntil: number;
+}
+
+function addLevels(a: DiskLevels, b: DiskLevels): DiskLevels {
+  const sum = new Map(Object.entries(a));
+  for (const [project, bytes] of Object.entries(b))
+    sum.set(project, (sum.get(project) ?? 0) + bytes);
+  return Object.fromEntries([...sum].filter(([, bytes]) => bytes > 0));
+}
+
+export class UsageMeter {
+  readonly #deps: UsageMeterDeps;
+  readonly #runs = new Map<string, Run>();
+  readonly #network = new Map<string, NetworkReading>();
+  readonly #lock = new KeyedLock();
+  #disk = { levels: {} as DiskLevels, countedUntil: 0 };
+  #ledgerId = "";
+  #timer: { cancel(): void } | undefined;
+  #unsubscribe: (() => void) | undefined;
+
+  constructor(deps: UsageMeterDeps) {
+    this.#deps = deps;
+  }
+
+  /** Blank until the start. */
+  get ledgerId(): string {
+    return this.#ledgerId;
+  }
+
+  /** Call this when the node has found the sandboxes of its last run. */
+  async start(): Promise<void> {
+    const { catalog, clock, random, hub, listSandboxes } = this.#deps;
+    const last = (await catalog.table("setting").get(CHECKPOINT)) as Checkpoint | undefined;
+    this.#ledgerId = last?.ledger ?? random.uuid();
+    const gapMs = Math.min(MAX_GAP_MS, Math.max(0, clock.now() - (last?.at ?? Infinity)));
+    this.#disk = { levels: last?.disk ?? {}, countedUntil: clock.monotonic() - gapMs };
+    for (const info of listSandboxes()) {
+      if (info.status !== "RUNNING") continue;
+      const ranMs = Math.max(0, clock.now() - Date.parse(info.running_since ?? info.created_at));
+      this.#runs.set(info.sandbox_id, {
+        info,
+        countedUntil: clock.monotonic() - Math.min(gapMs, ranMs),
+      });
+      const reading = last?.network[info.sandbox_id];
+      if (reading !== undefined) this.#network.set(info.sandbox_id, reading);
+    }
+    this.#unsubscribe = hub.subscribe((event) => this.#onEvent(event));
+    this.#writeSoon();
+  }
+
+  async stop(): Promise<void> {
+    await this.update();
+    this.#unsubscribe?.();
+    this.#unsubscribe = undefined;
+    this.#timer?.cancel();
+  }
+
+  /** Counts everything up to now, and writes it. Never rejects: a later write catches up. */
+  async update(): Promise<void> {
+    await Promise.all([...this.#runs.keys()].map((id) => this.countTraffic(id)));
+    await this.#write();
+  }
+
+  /** Call this also before a sandbox's process ends, because its counters end with it. */
+  countTraffic = async (sandboxId: string): Promise<void> => {
+    const { driver, ledger } = this.#deps;
+    const { project = "", pid } = this.#runs.get(sandboxId)?.info ?? {};
+    if (!this.#runs.has(sandboxId)) return;
+    const { api, network } = (await driver.takeTraffic?.(sandboxId).catch(() => undefined)) ?? {};
+    if (api !== undefined)
+      ledger.add(project, { api_in_bytes: api.receivedBytes, api_out_bytes: api.sentBytes });
+    if (network === undefined) return;
+    const last = this.#network.get(sandboxId);
+    // A new process or a new filter counts from 0.
+    const isContinued =
+      last !== undefined &&
+      last.pid === pid &&
+      last.sentBytes <= network.sentBytes &&
+      last.receivedBytes <= network.receivedBytes;
+    ledger.add(project, {
+      network_in_bytes: network.receivedBytes - (isContinued ? last.receivedBytes : 0),
+      network_out_bytes: network.sentBytes - (isContinued ? last.sentBytes : 0),
+    });
+    if (this.#runs.has(sandboxId)) this.#network.set(sandboxId, { ...network, pid });
+  };
+
+  #onEvent({ type, subject, data, node_id: otherNode }: ChangeEvent): void {
+    if (type !== "sandbox" || otherNode !== undefined) return;
+    const run = this.#runs.get(subject);
+    const info = data as SandboxInfo;
+    if (info.status !== "RUNNING") {
+      if (run !== undefined) this.#countRun(run);
+      this.#runs.delete(subject);
+      this.#network.delete(subject);
+    } else if (run !== undefined) run.info = info;
+    else this.#runs.set(subject, { info, countedUntil: this.#deps.clock.monotonic() });
+    this.#writeSoon();
+  }
+
+  #countRun(run: Run): void {
+    const { project = "", cpu_count = 1, memory_mib = 0 } = run.info;
+    const now = this.#deps.clock.monotonic();
+    const perSecond = {
+      sandbox_seconds: 1,
+      cpu_seconds: cpu_count,
+      memory_mib_seconds: memory_mib,
+    };
+    this.#deps.ledger.addOverTime(project, perSecond, now - run.countedUntil);
+    run.countedUntil = now;
+  }
+
+  #writeSoon(): void {
+    this.#timer ??= this.#deps.clock.after(WRITE_DELAY_MS, () => {
+      this.#timer = undefined;
+      void this.#write();
+    });
+  }
+
+  async #write(): Promise<void> {
+    try {
+      await this.#lock.run("", () => this.#countAndWrite());
+    } catch (error) {
+      this.#deps.log.warn("usage could not be written yet", { reason: errorText(error) });
+    }
+  }
+
+  async #countAndWrite(): Promise<void> {
+    const { ledger, clock, measureDisk, isAlone } = this.#deps;
+    if (this.#unsubscribe === undefined) return;
+    const { own, shared } = await measureDisk();
+    const now = clock.monotonic();
+    for (const run of this.#runs.values()) this.#countRun(run);
+    for (const [project, bytes] of Object.entries(this.#disk.levels)) {
+      ledger.addOverTime(project, { disk_mib_seconds: bytes / MIB }, now - this.#disk.countedUntil);
+    }
+    const levels = addLevels(own, shared);
+    this.#disk = { levels, countedUntil: now };
+    // An idle node writes nothing.
+    if (!ledger.hasUnwritten && Object.keys(levels).length === 0) return;
+    const value: Checkpoint = {
+      ledger: this.#ledgerId,
+      at: clock.now(),
+      disk: isAlone() ? levels : own,
+      network: Object.fromEntries(this.#network),
+    };
+    await ledger.write(this.#ledgerId, { table: "setting", key: CHECKPOINT, value });
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Applies a project's limits of time to a sandbox. The lifetime is the time that the sandbox has
+ * run, so a pause neither uses it up nor renews it.
+ */
+import { lifetimeRefusal, type Quota } from "../access/quota.ts";
+import { durationText } from "../base/duration.ts";
+import { endAfter, type SandboxInfo } from "./sandbox.ts";
+
+/** Adds the current run to the time that the sandbox has run. Call this when it stops running. */
+export function endRun(info: SandboxInfo, at: string): SandboxInfo {
+  const { running_since: since, ran_s = 0, ...rest } = info;
+  if (since === undefined) return info;
+  return { ...rest, ran_s: ran_s + Math.max(0, Date.parse(at) - Date.parse(since)) / 1_000 };
+}
+
+/** Returns the sandbox with the end that its own timeout gives it. */
+export function withoutTimeLimits(info: SandboxInfo): SandboxInfo {
+  const { requested_end_at: requested, paused_until: until, ...rest } = info;
+  if (requested === undefined) return until === undefined ? info : rest;
+  const { end_at: limited, ...endless } = rest;
+  return requested === null || limited === undefined ? endless : { ...endless, end_at: requested };
+}
+
+/** Sets the ends that the limits give to the sandbox, and removes those of earlier limits. */
+export function withTimeLimits(sandbox: SandboxInfo, quota: Quota, nowMs: number): SandboxInfo {
+  if (sandbox.project === undefined || sandbox.status === "STOPPED") return sandbox;
+  const info = withoutTimeLimits(sandbox);
+  if (info.status === "PAUSED") {
+    const pausedAt = info.paused_at === undefined ? nowMs : Date.parse(info.paused_at);
+    const paused_until = endAfter(pausedAt, quota.max_paused_s ?? undefined);
+    return paused_until === undefined ? info : { ...info, paused_until };
+  }
+  if (info.status !== "RUNNING") return info;
+  const { running_since = new Date(nowMs).toISOString(), ran_s = 0 } = info;
+  const running = { ...info, running_since };
+  const limitS = quota.max_lifetime_s ?? undefined;
+  const end_at =
+    limitS === undefined ? undefined : endAfter(Date.parse(running_since), limitS - ran_s);
+  if (end_at === undefined || (info.end_at !== undefined && info.end_at < end_at)) return running;
+  return { ...running, end_at, requested_end_at: info.end_at ?? null };
+}
+
+/**
+ * A shorter timeout is accepted even if less lifetime is left: clients that renew a timeout
+ * regularly must not fail shortly before the end.
+ * @param timeoutS null asks for no end
+ * @throws AppError quota_exceeded
+ */
+export function assertTimeoutAllowed(
+  { project = "" }: Pick<SandboxInfo, "project">,
+  { max_lifetime_s: limitS }: Quota,
+  timeoutS: number | null | undefined,
+): void {
+  if (typeof limitS !== "number" || timeoutS === undefined) return;
+  if (timeoutS === null) throw lifetimeRefusal(project, limitS, "this asks for no end", {});
+  if (timeoutS <= limitS) return;
+  const what = `this asks for a timeout of ${durationText(timeoutS)}`;
+  throw lifetimeRefusal(project, limitS, what, { requested: timeoutS });
+}
+
+/** Call this before a sandbox runs again. @throws AppError quota_exceeded */
+export function assertLifetimeLeft(info: SandboxInfo, { max_lifetime_s: limitS }: Quota): void {
+  const { project = "", sandbox_id, ran_s = 0 } = info;
+  // A timer may fire a moment early by the wall clock.
+  if (typeof limitS !== "number" || Math.round(ran_s) < limitS) return;
+  const what = `${sandbox_id} has run for ${durationText(ran_s)}`;
+  throw lifetimeRefusal(project, limitS, what, { used: Math.round(ran_s) });
+}

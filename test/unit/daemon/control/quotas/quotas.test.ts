@@ -1,0 +1,142 @@
+/** Tests the decision between nodes, over a network that reorders requests and responses. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { expect, test } from "vitest";
+import {
+  runningHolding,
+  templateHolding,
+  type Holding,
+} from "../../../../../src/daemon/control/quotas/holdings.ts";
+import { Quotas, type QuotaDeps } from "../../../../../src/daemon/control/quotas/quotas.ts";
+import type { TemplateSize } from "../../../../../src/daemon/control/quotas/template-sizes.ts";
+import type { AppError, Quota, SandboxSummary } from "../../../../../src/domain/index.ts";
+
+const NAMES = ["a", "b", "c"];
+type Handler = (peer: string, body: Uint8Array) => Promise<Uint8Array>;
+
+function cluster(quota: Quota, seed = 1) {
+  const random = () => (seed = (seed * 48_271) % 2_147_483_647) / 2_147_483_647;
+  const delay = async () => {
+    for (let turns = Math.floor(random() * 6); turns > 0; turns--) await nextTurn();
+  };
+  const world = { time: 0, requests: 0, cutOff: "", inventory: [] as SandboxSummary[] };
+  const handlers = new Map<string, Handler>();
+  let serial = 0;
+  const nodes = NAMES.map((self, index) => {
+    const holdings: Holding[] = [];
+    const templates: TemplateSize[] = [];
+    const quotas = new Quotas({
+      members: { self, others: () => NAMES.filter((one) => one !== self), findPeer: String },
+      transport: {
+        handle: (_protocol: string, handler: Handler) => handlers.set(self, handler),
+        async request(to: string, _protocol: string, body: Uint8Array) {
+          world.requests++;
+          if ([self, to].includes(world.cutOff)) throw new Error("no route");
+          await delay();
+          return handlers.get(to)!(self, body).finally(delay);
+        },
+      },
+      projects: { find: () => quota, read: async () => quota },
+      inventory: { projectSandboxes: () => world.inventory, projectVolumes: () => [] },
+      templateSizes: { list: () => templates },
+      isUp: () => true,
+      // The hosts' clocks are hours apart.
+      clock: { now: () => index * 3_600_000, monotonic: () => world.time },
+    } as unknown as QuotaDeps);
+    quotas.start(() => holdings);
+    const start = async (): Promise<AppError | undefined> => {
+      await delay();
+      const sandbox = {
+        sandbox_id: `sb-${serial++}`,
+        status: "RUNNING",
+        cpu_count: 2,
+        memory_mib: 512,
+      } as const;
+      const holding = runningHolding(sandbox);
+      const work = async () => {
+        await delay();
+        holdings.push(holding);
+        await delay();
+      };
+      return quotas.within("acme", { holdings: [holding], starts: 1 }, work).then(
+        () => undefined,
+        (error: unknown) => error as AppError,
+      );
+    };
+    return { quotas, holdings, templates, start };
+  });
+  const startEverywhere = (each: number) =>
+    Promise.all(nodes.flatMap(({ start }) => Array.from({ length: each }, start)));
+  return { world, a: nodes[0]!, b: nodes[1]!, c: nodes[2]!, startEverywhere };
+}
+
+const granted = (results: readonly unknown[]) => results.filter((one) => one === undefined).length;
+
+test.each<[Quota, number]>([
+  [{ max_sandboxes: 1 }, 1],
+  [{ max_sandboxes: 7 }, 7],
+  [{ max_sandboxes: 18 }, 18],
+  [{ max_memory_mib: 2_100 }, 4],
+  [{ max_cpus: 5 }, 2],
+  [{ max_starts_per_minute: 5 }, 5],
+  [{ max_sandboxes: 0 }, 0],
+])("nodes that are asked at once grant exactly what %o allows", async (quota, count) => {
+  for (let seed = 1; seed <= 40; seed++) {
+    expect(granted(await cluster(quota, seed).startEverywhere(6)), `seed ${seed}`).toBe(count);
+  }
+});
+
+test("a refusal names the limit and the use", async () => {
+  const { a, b } = cluster({ max_memory_mib: 1_000 });
+  await a.start();
+  expect(await b.start()).toMatchObject({
+    code: "quota_exceeded",
+    message:
+      "project acme may have 1000.0 MiB of memory (max_memory_mib); it has 512.0 MiB of memory, " +
+      "and this needs 512.0 MiB of memory",
+    meta: { project: "acme", quota: "max_memory_mib", limit: 1_000, used: 512, requested: 512 },
+  });
+});
+
+test("a project without a limit for the demand costs no request", async () => {
+  const { world, startEverywhere } = cluster({ max_disk_bytes: 1, max_sandboxes: null });
+  expect([granted(await startEverywhere(2)), world.requests]).toEqual([6, 0]);
+});
+
+test("a start counts for a minute even after a deletion, and a failed one does not count", async () => {
+  const { world, a, b } = cluster({ max_starts_per_minute: 1 });
+  (await a.quotas.claim("acme", { holdings: [], starts: 1 })).cancel();
+  expect(await a.start()).toBeUndefined();
+  a.holdings.length = 0;
+  world.time += 45_000;
+  expect((await b.start())?.meta).toMatchObject({ retry_after_s: 15 });
+  world.time += 15_000;
+  expect(await b.start()).toBeUndefined();
+});
+
+test("each side of a partition can use up what was free before it, and no more", async () => {
+  const { world, a, c, startEverywhere } = cluster({ max_sandboxes: 5 });
+  for (const [node_id, node] of [
+    ["a", a],
+    ["c", c],
+  ] as const) {
+    await node.start();
+    world.inventory.push({ sandbox_id: node_id, node_id, status: "RUNNING" } as SandboxSummary);
+  }
+  world.cutOff = "c";
+  expect(granted(await startEverywhere(6))).toBe(2 * 3);
+  expect((await a.start())?.message).toContain("c, which did not respond");
+  world.cutOff = "";
+  expect((await a.start())?.meta).toMatchObject({ limit: 5, used: 8 });
+});
+
+test("a template counts once, also at a node that lacks its record yet", async () => {
+  const { a, b } = cluster({ max_disk_bytes: 100 });
+  const demand = (id: string, bytes: number) => ({ holdings: [templateHolding(id, bytes)] });
+  const record = { id: "one", kind: "template", bytes: 60 } as const;
+  await a.quotas.within("acme", demand("one", 60), async () => a.templates.push(record));
+  await expect(b.quotas.claim("acme", demand("two", 60))).rejects.toThrow("max_disk_bytes");
+  b.templates.push(record);
+  expect((await b.quotas.status("acme")).used.disk_bytes).toBe(60);
+  a.templates.length = b.templates.length = 0;
+  await b.quotas.claim("acme", demand("two", 100));
+});

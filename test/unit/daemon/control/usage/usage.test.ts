@@ -1,0 +1,180 @@
+/** Tests the counting of usage over a real catalog, with a clock that the test moves. */
+import { expect, test, vi } from "vitest";
+import { createEventHub } from "../../../../../src/daemon/control/records/events.ts";
+import { Ledger } from "../../../../../src/daemon/control/usage/ledger.ts";
+import { UsageMeter } from "../../../../../src/daemon/control/usage/usage-meter.ts";
+import {
+  createUsageReports,
+  type UsageReportDeps,
+} from "../../../../../src/daemon/control/usage/usage-reports.ts";
+import {
+  HOUR_MS,
+  LIMITS,
+  type SandboxInfo,
+  type UsageRequest,
+} from "../../../../../src/domain/index.ts";
+import { openCatalog } from "../../../../../src/storage/index.ts";
+import { realRandom as random } from "../../../../support/http-app.ts";
+import { manualClock, memoryDatabase, recordedLog } from "../../../../support/storage.ts";
+
+const BEGIN = Date.parse("2026-01-31T23:30:00Z");
+const MIB = 1024 ** 2;
+type Handler = (peer: string, body: Uint8Array) => Promise<Uint8Array>;
+
+async function makeHost(self = "a", members = new Map<string, Handler>()) {
+  const clock = manualClock(BEGIN);
+  const host = {
+    elapsed: 0,
+    disk: {} as Record<string, number>,
+    sent: 0,
+    sandboxes: [] as SandboxInfo[],
+  };
+  clock.monotonic = () => host.elapsed;
+  const log = recordedLog();
+  const database = memoryDatabase();
+  const catalog = await openCatalog({
+    dir: "unused",
+    log,
+    clock,
+    openDatabase: async () => database,
+  });
+  /** Starts a daemon. One that was started before counts as killed. */
+  const boot = async () => {
+    const hub = createEventHub(clock, random);
+    const ledger = new Ledger(catalog, clock);
+    const meter = new UsageMeter({
+      catalog,
+      ledger,
+      hub,
+      clock,
+      random,
+      log,
+      driver: {
+        takeTraffic: async () => ({ network: { sentBytes: host.sent, receivedBytes: 0 } }),
+      },
+      listSandboxes: () => host.sandboxes,
+      measureDisk: async () => ({ own: host.disk, shared: {} }),
+      isAlone: () => true,
+    });
+    await meter.start();
+    const reports = createUsageReports({
+      catalog,
+      ledger,
+      meter,
+      clock,
+      isUp: () => true,
+      members: {
+        self,
+        others: () => [...members.keys()].filter((one) => one !== self),
+        findPeer: String,
+      },
+      transport: {
+        handle: (_protocol: string, handler: Handler) => members.set(self, handler),
+        request: (to: string, _protocol: string, body: Uint8Array) => members.get(to)!(self, body),
+      },
+    } as unknown as UsageReportDeps);
+    const set = (status: SandboxInfo["status"], project = "acme") => {
+      const created_at = new Date(clock.now()).toISOString();
+      const info = {
+        sandbox_id: project,
+        project,
+        status,
+        created_at,
+        pid: 7,
+        cpu_count: 2,
+        memory_mib: 100,
+      };
+      host.sandboxes = [info as SandboxInfo];
+      hub.publish("sandbox", project, status === "DELETED" ? { deleted: true } : info);
+    };
+    const items = async (request: UsageRequest = {}) =>
+      (await reports.report({ since: "2026-01-01", ...request })).items;
+    return { meter, ledger, reports, set, items };
+  };
+  const pass = (seconds: number) => {
+    host.elapsed += seconds * 1_000;
+    clock.time += seconds * 1_000;
+  };
+  return { host, clock, catalog, boot, pass, ...(await boot()) };
+}
+
+test("running time is divided among periods, and stays after the deletion", async () => {
+  const { set, pass, items } = await makeHost();
+  set("RUNNING");
+  pass(2_400);
+  set("PAUSED");
+  pass(500);
+  set("RUNNING");
+  set("RUNNING", "other");
+  pass(100);
+  set("DELETED");
+  pass(50);
+  expect(await items({ period: "month" })).toMatchObject([
+    { project: "acme", period_start: "2026-01-01T00:00:00.000Z", sandbox_seconds: 1_800 },
+    { project: "acme", period_start: "2026-02-01T00:00:00.000Z", sandbox_seconds: 700 },
+    { project: "other", sandbox_seconds: 150 },
+  ]);
+  expect(await items({ project: "acme" })).toMatchObject([
+    { sandbox_seconds: 2_500, cpu_seconds: 5_000, memory_mib_seconds: 250_000 },
+  ]);
+  expect(await items({ until: "2026-02-01" })).toMatchObject([{ sandbox_seconds: 1_800 }]);
+  await expect(items({ until: "2025-01-01" })).rejects.toThrow("must be before until");
+});
+
+test("the next daemon counts time, disk and traffic since the checkpoint exactly once", async () => {
+  const { host, set, pass, meter, boot } = await makeHost();
+  set("RUNNING");
+  host.disk = { acme: 10 * MIB };
+  await meter.update();
+  pass(60);
+  host.sent = 1_000;
+  await meter.update();
+  pass(40);
+  host.sent = 1_500;
+  const { items } = await boot();
+  expect(await items()).toMatchObject([
+    { sandbox_seconds: 100, disk_mib_seconds: 1_000, network_out_bytes: 1_500 },
+  ]);
+  // A new filter counts from 0.
+  host.sent = 200;
+  expect(await items()).toMatchObject([{ network_out_bytes: 1_700 }]);
+});
+
+test("neither a clock that is set nor a failed write changes the sum", async () => {
+  const { clock, catalog, set, pass, meter, items } = await makeHost();
+  set("RUNNING");
+  pass(10);
+  vi.spyOn(catalog, "merge").mockRejectedValueOnce(new Error("the disk is full"));
+  await meter.update();
+  clock.time += 5 * HOUR_MS;
+  pass(10);
+  expect(await items()).toMatchObject([{ sandbox_seconds: 20 }]);
+});
+
+test("a member's usage counts once while it has a copy, and stays when it is removed", async () => {
+  const members = new Map<string, Handler>();
+  const [a, b] = [await makeHost("a", members), await makeHost("b", members)];
+  for (const node of [a, b]) node.set("RUNNING");
+  for (const seconds of [7_200, 100]) {
+    for (const node of [a, b]) node.pass(seconds);
+    await b.meter.update();
+    await a.reports.copy();
+  }
+  b.pass(5);
+  expect(await a.items()).toMatchObject([{ sandbox_seconds: 2 * 7_300 + 5 }]);
+  members.delete("b");
+  expect(await a.items()).toMatchObject([{ sandbox_seconds: 2 * 7_300 }]);
+});
+
+test("rows are deleted when they are too old", async () => {
+  const { clock, set, pass, ledger, items } = await makeHost();
+  set("RUNNING");
+  pass(3_600);
+  set("DELETED");
+  await items();
+  pass(LIMITS.usageKeptMs / 1_000);
+  await ledger.trim(BEGIN);
+  expect(await items()).toMatchObject([{ sandbox_seconds: 3_600 }]);
+  await ledger.trim(clock.now());
+  expect(await items()).toMatchObject([{ sandbox_seconds: 1_800 }]);
+});
