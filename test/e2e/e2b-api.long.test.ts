@@ -279,7 +279,7 @@ describe("a request", () => {
   });
 
   it.each([
-    ["autoPauseMemory", { autoPause: true, autoPauseMemory: false }],
+    ["autoResume", { autoPause: true, autoPauseMemory: false, autoResume: { enabled: true } }],
     ["iam", { iam: { tokens: { a: { audience: "x", tokenType: "JWT-SVID" } } } }],
     ["mcp", { mcp: { exa: { apiKey: "x" } } }],
     [

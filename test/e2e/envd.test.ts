@@ -22,6 +22,14 @@ it("the SDK sees whether a sandbox is running", async () => {
   expect(await node.runSdk(gone, "return sandbox.isRunning()")).toBe(false);
 });
 
+it("programs in the guest get its environment at localhost:49983, with its token", async () => {
+  const ask = (token: string) =>
+    `busybox wget -qO- --header 'X-Access-Token: ${token}' http://127.0.0.1:49983/envs 2>&1; echo`;
+  const command = JSON.stringify(`${ask("wrong")}; ${ask(one.envdToken)}`);
+  const output = await request(`return (await sandbox.commands.run(${command})).stdout`);
+  expect(output).toMatch(/401 Unauthorized[^]*"OWN":"of one"/);
+});
+
 describe("commands.run", () => {
   it("gives output, errors, exit code, environment, folder and user", async () => {
     const found = await request(`

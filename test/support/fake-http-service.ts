@@ -637,7 +637,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("setSandboxNetwork", { id, network }, context);
         return { ...services.sandboxes.get(id), network };
       },
-      async pause(id, context) {
+      async pause(id, _request, context) {
         enter("pauseSandbox", id, context);
         return { ...services.sandboxes.get(id), status: "PAUSED" };
       },

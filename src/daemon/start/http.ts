@@ -22,7 +22,8 @@ import { createRevocations } from "../http/kit/revocations.ts";
 import { createAuditWriter } from "../http/middleware/audit-writer.ts";
 import { createEnvd } from "../http/envd/envd.ts";
 import { createAdmit } from "../http/gateway/admission.ts";
-import { createGateway } from "../http/gateway/gateway.ts";
+import { withInsideEnvd } from "../http/envd/inside.ts";
+import { createGateway, type Envd } from "../http/gateway/gateway.ts";
 import { openForm } from "../http/page/upload-form.ts";
 import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberListener } from "../http/server/member-listener.ts";
@@ -140,23 +141,25 @@ export async function openListeners(
     allowedHosts: config.allowed_hosts,
   });
   const guesses = createGuessLimit(clock);
+  const gatewayGuests = withInsideEnvd({ guests, services, clock, envd: () => envd });
+  const envd: Envd = createEnvd({
+    guests: gatewayGuests,
+    services,
+    clock,
+    random,
+    guesses,
+    revocations,
+    writeAudit: createAuditWriter(core.audit, log, clock),
+    log: log.child({ module: "envd" }),
+    closing: closing.signal,
+  });
   const gateway = createGateway({
-    envd: createEnvd({
-      guests,
-      services,
-      clock,
-      random,
-      guesses,
-      revocations,
-      writeAudit: createAuditWriter(core.audit, log, clock),
-      log: log.child({ module: "envd" }),
-      closing: closing.signal,
-    }),
+    envd,
     guesses,
     revocations,
     admit: createAdmit(auth, clock, services.nodeId),
     services,
-    guests,
+    guests: gatewayGuests,
     relay,
     clock,
     awaitResponse,

@@ -66,7 +66,7 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
   }
   const common = ["snapshot", "rollback", "transfer"] as const;
   if (driver === "rootfs") return toCapabilities([...common, "pause", "fork", "commit"]);
-  if (driver !== "exec") return toCapabilities(DRIVER_CAPABILITIES);
+  if (driver !== "exec") return { ...toCapabilities(DRIVER_CAPABILITIES), restart: false };
   return toCapabilities([...common, "runsGuests", "isolation", "networkRules", "guestAccess"]);
 }
 

@@ -183,6 +183,11 @@ export interface GuestAccess {
    */
   connect(port: number): Promise<GuestConnection>;
   /**
+   * Listens on a port of the sandbox's loopback from now on, and waits for the next connection.
+   * @throws Error when the port is taken, or the connection to the sandbox is lost
+   */
+  accept(port: number): Promise<GuestConnection>;
+  /**
    * @throws AppError command_not_found, command_not_executable; invalid_request for an unknown user
    *   or folder
    */

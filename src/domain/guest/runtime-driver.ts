@@ -198,6 +198,9 @@ export interface RuntimeDriver {
    * bounded time, so that the disk alone has everything its programs wrote. A guest that does not
    * comply is frozen anyway, and `unsynced` says why.
    *
+   * With `boot`, which needs the capability `restart`, only the flushed disk is taken: the snapshot
+   * is that of a guest which has booted from it.
+   *
    * `versions` are those that the guest was booted with. `bytes` is the space on disk. `timings`
    * has `pause_ms`, the length of the pause; `live_ms`, the copying before it; and `total_ms`. A
    * second call for the same sandbox, or a rollback, waits for the first.
@@ -205,7 +208,7 @@ export interface RuntimeDriver {
    *   `note`; snapshot_failed
    */
   snapshotSandbox(
-    input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean },
+    input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean; boot?: GuestSpec },
     options?: { signal?: AbortSignal; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot>;
   /**
@@ -226,17 +229,22 @@ export interface RuntimeDriver {
   ): Promise<DriverSandbox>;
   /**
    * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of
-   * the host. After a failure or an abort the sandbox runs on.
+   * the host. After a failure or an abort the sandbox runs on. With `isDiskOnly`, which needs the
+   * capability `restart`, the guest flushes its file systems and its memory is dropped.
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
    *   `note`; snapshot_failed
    */
-  pause(input: { sandboxId: string }, options?: { signal?: AbortSignal }): Promise<DriverSandbox>;
+  pause(
+    input: { sandboxId: string; isDiskOnly?: boolean },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSandbox>;
   /**
    * Lets a paused sandbox continue where it was paused, with its host ports if they are free.
+   * Without saved memory, or with `boots`, it is booted from its disk as by `restart`.
    * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
    */
   resume(
-    input: { sandboxId: string; guest: GuestSpec },
+    input: { sandboxId: string; guest: GuestSpec; boots?: boolean },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSandbox>;
   /**

@@ -62,6 +62,8 @@ export const jobRecordSchema = z.looseObject({
   asked_nodes: z.array(shortTextSchema).optional(),
   /** Nodes that cannot receive it, when all nodes were requested. */
   skipped_nodes: z.array(z.object({ node_id: shortTextSchema, reason: textSchema })).optional(),
+  /** Snapshots only: `filesystem` for a snapshot without the sandbox's memory. */
+  snapshot_mode: shortTextSchema.optional(),
   /** Rollbacks only: the sandbox's generation afterwards. */
   sandbox_gen: z.number().int().nonnegative().optional(),
   /** Rollbacks only: the snapshot or template that the sandbox was started from before. */

@@ -1,13 +1,24 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
-import { sandboxSchema, sandboxTimeoutS, publicPorts, sandboxLifecycleFields } from "./sandbox.ts";
+import {
+  sandboxSchema,
+  sandboxTimeoutS,
+  pauseModeSchema,
+  portFields,
+  publicPorts,
+  sandboxLifecycleFields,
+} from "./sandbox.ts";
 import { environmentSchema } from "../guest/process-requests.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { volumeMountsSchema } from "../guest/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
 
+export const pauseSandboxSchema = z.strictObject({ mode: pauseModeSchema.optional() });
+export type PauseSandboxRequest = z.infer<typeof pauseSandboxSchema>;
+
 export const resumeSandboxSchema = z.strictObject({
+  boot: z.boolean().optional().describe("boots a paused sandbox from its disk, without its memory"),
   timeout_s: sandboxTimeoutS
     .optional()
     .describe("seconds from now; never moves the end of a running sandbox to an earlier time"),
@@ -66,6 +77,7 @@ export const runSandboxSchema = z.strictObject({
     .optional()
     .describe("what it may reach, instead of the template's rules"),
   public_ports: publicPorts.optional(),
+  ...portFields,
   volumes: volumeMountsSchema.optional(),
   node: z
     .string()

@@ -24,6 +24,11 @@ const TIMEOUT_ACTIONS = ["stop", "pause"] as const;
 const MAX_SANDBOX_TIMEOUT_S = 366 * 24 * 3_600;
 export const sandboxTimeoutS = z.number().int().min(0).max(MAX_SANDBOX_TIMEOUT_S);
 
+export const pauseModeSchema = z
+  .enum(["full", "filesystem"])
+  .describe("filesystem keeps only the disk, from which a resume boots; default: full");
+export type PauseMode = z.infer<typeof pauseModeSchema>;
+
 /** Fields of a start request that control the sandbox's lifecycle. */
 export const sandboxLifecycleFields = {
   name: z
@@ -39,6 +44,7 @@ export const sandboxLifecycleFields = {
     .enum(TIMEOUT_ACTIONS)
     .optional()
     .describe("at the timeout, stop deletes the sandbox (default); pause keeps memory and disk"),
+  timeout_pause_mode: pauseModeSchema.optional(),
   auto_resume: z
     .boolean()
     .optional()
@@ -48,6 +54,29 @@ export const sandboxLifecycleFields = {
 export const publicPorts = z
   .boolean()
   .describe("everybody who reaches a node may use its ports, without a token");
+
+/** The port at which each sandbox serves envd's protocol. */
+export const ENVD_PORT = 49_983;
+
+export const PORT_PLACEHOLDER = "${PORT}";
+
+/** Settings for the gateway's requests to a sandbox's ports. */
+export const portFields = {
+  request_host: shortTextSchema
+    .refine(
+      (text) =>
+        /^([\w.-]+|\[[\da-f:]+\])(:\d{1,5})?$/i.test(text.replaceAll(PORT_PLACEHOLDER, "1")),
+      "must be a host name, optionally with a port, such as localhost:${PORT}",
+    )
+    .optional()
+    .describe("Host header of requests to its ports; ${PORT} stands for the port"),
+  https_ports: z
+    .array(z.number().int().min(1).max(65_535))
+    .max(128)
+    .refine((ports) => !ports.includes(ENVD_PORT), `must not have envd's port ${ENVD_PORT}`)
+    .optional()
+    .describe("ports that speak HTTPS; their certificates are not checked"),
+};
 
 export const sandboxSchema = z.looseObject({
   sandbox_id: shortTextSchema,
@@ -83,6 +112,7 @@ export const sandboxSchema = z.looseObject({
   end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
   on_timeout: z.enum(TIMEOUT_ACTIONS).optional(),
   auto_resume: z.boolean().optional(),
+  timeout_pause_mode: pauseModeSchema.optional(),
   paused_at: z.string().optional(),
   requested_end_at: z
     .string()
@@ -94,8 +124,10 @@ export const sandboxSchema = z.looseObject({
   paused_until: z.string().optional().describe("when its project's max_paused_s deletes it"),
   running_since: z.string().optional().describe("in a project: its last start or resume"),
   ran_s: z.number().optional().describe("in a project: how long it has run before that"),
+  pause_mode: pauseModeSchema.optional(),
   rolled_back_at: z.string().optional().describe("time of its last rollback"),
   public_ports: publicPorts.optional(),
+  ...portFields,
   traffic_token: shortTextSchema
     .optional()
     .describe("opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it"),
@@ -121,9 +153,6 @@ export interface SandboxTokens {
   /** For its ports. */
   readonly traffic: string;
 }
-
-/** The port at which each sandbox serves envd's protocol. */
-export const ENVD_PORT = 49_983;
 
 export const sandboxTimeoutSchema = z.strictObject({
   timeout_s: sandboxTimeoutS.nullable().describe("seconds from now; null: no timeout"),

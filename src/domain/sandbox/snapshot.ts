@@ -24,6 +24,10 @@ export const createSnapshotSchema = z.strictObject({
   /** A second request with the same id and content gets the result of the first. */
   request_id: name.optional(),
   display_name: z.string().trim().max(256).optional(),
+  mode: z
+    .enum(["full", "filesystem"])
+    .optional()
+    .describe("filesystem leaves out the memory, so its sandboxes have none of the processes"),
 });
 export type CreateSnapshotRequest = z.infer<typeof createSnapshotSchema>;
 
@@ -176,7 +180,7 @@ export function snapshotFilter(filter: SnapshotFilter): (record: TemplateRecord)
 const requestPayload = (job: JobRecord): string =>
   JSON.stringify(
     job.operation === "SNAPSHOT_CREATE"
-      ? [job.sandbox_id, job.display_name ?? ""]
+      ? [job.sandbox_id, job.display_name ?? "", job.snapshot_mode ?? ""]
       : [job.sandbox_id ?? "", job.resource_id, ...(job.asked_nodes ?? [])],
   );
 

@@ -7,6 +7,7 @@ import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
 import type {
   ForkedSandbox,
   ForkSandboxRequest,
+  PauseSandboxRequest,
   ResumedSandbox,
   ResumeSandboxRequest,
   RunSandboxRequest,
@@ -52,11 +53,11 @@ export interface SandboxService {
   /** @throws AppError sandbox_not_found */
   delete(id: string, context: CallContext): Promise<void>;
   /**
-   * Saves a sandbox with its memory, and ends its process.
+   * Saves a sandbox, by default with its memory, and ends its process.
    * @throws AppError sandbox_not_found; wrong_status, also when it is paused already;
    *   disk_space_low, snapshot_failed, driver_unsupported
    */
-  pause(id: string, context: CallContext): Promise<SandboxInfo>;
+  pause(id: string, request: PauseSandboxRequest, context: CallContext): Promise<SandboxInfo>;
   /**
    * Resumes a paused sandbox. For a running sandbox it only extends the timeout.
    * @throws AppError sandbox_not_found, wrong_status, no_capacity, restore_failed,

@@ -197,7 +197,7 @@ const run: Operation = async (operationContext) => {
 const pause: Operation = async ({ sim, services, context, node }) => {
   const running = listSandboxes(node).filter(({ status }) => status === "RUNNING");
   if (running.length === 0) return;
-  await services.sandboxes.pause(sim.world.chance.pick(running).sandbox_id, context);
+  await services.sandboxes.pause(sim.world.chance.pick(running).sandbox_id, {}, context);
   sim.world.count("sandboxes paused");
 };
 

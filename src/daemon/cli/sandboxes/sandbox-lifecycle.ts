@@ -62,10 +62,11 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     .command("pause")
     .description("save sandboxes with their memory, and end their processes on this host")
     .argument("<sandboxes...>", "sandbox ids or names")
-    .action(async (ids: string[], _flags: unknown, command: Command) =>
+    .option("--no-memory", "keeps only their disks, from which a resume boots them")
+    .action(async (ids: string[], { memory }: { memory: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const id of ids) {
-          await change(client, id, "pause");
+          await change(client, id, "pause", memory ? undefined : { mode: "filesystem" });
           io.out(`sandbox paused: ${id}\n`);
         }
       }),
@@ -75,13 +76,19 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     .description("let paused sandboxes continue where they were paused")
     .argument("<sandboxes...>", "sandbox ids or names")
     .option("--timeout <time>", "time from now until they end: 90s, 15m, 1h30m, 1d", wholeSeconds)
-    .action(async (ids: string[], { timeout }: LifecycleFlags, command: Command) =>
-      context.withClient(command, async (client) => {
-        for (const id of ids) {
-          await change(client, id, "resume", { timeout_s: timeout });
-          io.out(`sandbox resumed: ${id}\n`);
-        }
-      }),
+    .option("--boot", "boots them from their disks, without their memory")
+    .action(
+      async (
+        ids: string[],
+        { timeout, boot }: LifecycleFlags & { boot?: true },
+        command: Command,
+      ) =>
+        context.withClient(command, async (client) => {
+          for (const id of ids) {
+            await change(client, id, "resume", { timeout_s: timeout, boot });
+            io.out(`sandbox resumed: ${id}\n`);
+          }
+        }),
     );
   group
     .command("start")

@@ -87,6 +87,7 @@ interface RequestFlags {
 interface CreateFlags extends RequestFlags {
   sandboxId?: string;
   displayName?: string;
+  memory: boolean;
 }
 
 function registerCreate(group: Command, context: CliContext): void {
@@ -96,12 +97,14 @@ function registerCreate(group: Command, context: CliContext): void {
     .addOption(new Option("--sandbox-id <id>", "the sandbox, as an option").hideHelp())
     .option("--name <name>", "display name")
     .addOption(new Option("--display-name <name>", "the same as --name").hideHelp())
+    .option("--no-memory", "takes only the disk: its sandboxes have none of the processes")
     .option("--request-id <id>", "repeat a request with the same id to get the same snapshot")
     .action(async (given: string | undefined, flags: CreateFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const sandbox = required(given ?? flags.sandboxId, "sandbox id");
         const display_name = flags.name ?? flags.displayName;
-        const body = { display_name, request_id: flags.requestId };
+        const mode = flags.memory ? undefined : "filesystem";
+        const body = { display_name, mode, request_id: flags.requestId };
         const done = (await client.json(path("sandboxes", sandbox, "snapshots"), {
           method: "POST",
           body,

@@ -33,6 +33,7 @@ export function starting(
   { nodeId, at }: { readonly nodeId: string; readonly at: string },
 ): SandboxInfo {
   const { name, timeout_s, on_timeout, auto_resume, public_ports } = request;
+  const { timeout_pause_mode, request_host, https_ports } = request;
   const { cpuMillis, memoryMib } = toGuestSpec(effective);
   return {
     sandbox_id: sandboxId,
@@ -50,7 +51,10 @@ export function starting(
     ...(timeout_s === undefined ? {} : { timeout_s }),
     ...(on_timeout === undefined ? {} : { on_timeout }),
     ...(auto_resume === undefined ? {} : { auto_resume }),
+    ...(timeout_pause_mode === undefined ? {} : { timeout_pause_mode }),
     ...(public_ports === undefined ? {} : { public_ports }),
+    ...(request_host === undefined ? {} : { request_host }),
+    ...(https_ports === undefined ? {} : { https_ports }),
     cpu_count: Math.max(1, Math.ceil(cpuMillis / 1_000)),
     memory_mib: memoryMib,
     ...(request.volumes === undefined ? {} : { volumes: request.volumes }),
@@ -59,7 +63,14 @@ export function starting(
 
 /** Describes a sandbox that exists. Its process and note come from what was found. */
 function present(
-  { pid: _pid, note: _note, end: _end, paused_at: _pausedAt, ...info }: SandboxInfo,
+  {
+    pid: _pid,
+    note: _note,
+    end: _end,
+    paused_at: _pausedAt,
+    pause_mode: _mode,
+    ...info
+  }: SandboxInfo,
   { pid, note }: Found,
 ): SandboxInfo {
   return {

@@ -14,6 +14,8 @@ import {
   type Clock,
   type KeyedLock,
   type Log,
+  type PauseMode,
+  type PauseSandboxRequest,
   type ResumeSandboxRequest,
   type ResumedSandbox,
   type RuntimeDriver,
@@ -81,13 +83,16 @@ export class SandboxLifecycle {
       }),
 
     /** After a failure the sandbox keeps running. */
-    pause: (idOrName: string): Promise<SandboxInfo> =>
-      this.#withLock(idOrName, (info) => this.during(() => this.#pause(info.sandbox_id))),
+    pause: (idOrName: string, { mode }: PauseSandboxRequest = {}): Promise<SandboxInfo> =>
+      this.#withLock(idOrName, (info) => this.during(() => this.#pause(info.sandbox_id, mode))),
 
-    resume: (idOrName: string, { timeout_s }: ResumeSandboxRequest = {}): Promise<ResumedSandbox> =>
+    resume: (
+      idOrName: string,
+      { timeout_s, boot }: ResumeSandboxRequest = {},
+    ): Promise<ResumedSandbox> =>
       this.#withLock(idOrName, async (info) => {
         if (info.status !== "RUNNING") {
-          const sandbox = await this.during(() => this.#resume(info, timeout_s));
+          const sandbox = await this.during(() => this.#resume(info, timeout_s, boot));
           return { sandbox, resumed: true };
         }
         const isLonger = timeout_s !== undefined;
@@ -144,7 +149,9 @@ export class SandboxLifecycle {
   async wake(sandboxId: string): Promise<void> {
     const info = this.#deps.rows.find(sandboxId);
     const isPaused = info.status === "PAUSED" || this.#pausing.has(sandboxId);
-    if (isPaused && info.auto_resume === true) await this.operations.resume(sandboxId);
+    // A boot takes too long for a waiting request, and would not bring back the processes.
+    const resumes = info.auto_resume === true && info.pause_mode !== "filesystem";
+    if (isPaused && resumes) await this.operations.resume(sandboxId);
   }
 
   /** Aborts a pause or a start from the disk that is in progress. The sandbox stays as it was. */
@@ -204,27 +211,30 @@ export class SandboxLifecycle {
     return { ...rest, ...(usual === undefined ? given : { timeout_s: usual }), end_at };
   }
 
-  async #pause(sandboxId: string): Promise<SandboxInfo> {
+  async #pause(sandboxId: string, mode: PauseMode = "full"): Promise<SandboxInfo> {
     const { driver, space, rows, clock, admission, disks } = this.#deps;
     sandboxMachine.next(`sandbox ${sandboxId}`, rows.find(sandboxId).status, "pause");
     const { info, spec } = this.#deps.running(sandboxId);
     assertCapability(driver, "pause");
+    const isDiskOnly = mode === "filesystem";
+    if (isDiskOnly) assertCapability(driver, "restart");
     const abort = new AbortController();
     this.#pausing.set(sandboxId, abort);
     const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
     let claim: Claim | undefined;
     try {
-      const bytes = driver.capabilities.runsGuests ? snapshotBytes(toGuestSpec(spec)) : 0;
+      const bytes = driver.capabilities.runsGuests && !isDiskOnly ? snapshotBytes(toGuestSpec(spec)) : 0;
       claim = await admission.claimPause(info, bytes);
       const reservation = await space.reserve(bytes, "snapshot");
       try {
         await this.#deps.beforeProcessEnds(sandboxId);
-        await driver.pause({ sandboxId }, { signal });
+        await driver.pause({ sandboxId, isDiskOnly }, { signal });
       } finally {
         reservation.release();
       }
       // The newest state: it may have got a note meanwhile.
-      await rows.see(this.#limited(paused(rows.find(sandboxId), timestampNow(clock))));
+      const now = this.#limited(paused(rows.find(sandboxId), timestampNow(clock)));
+      await rows.see(isDiskOnly ? { ...now, pause_mode: mode } : now);
       this.follow(sandboxId);
       await disks.measure(rows.find(sandboxId));
       return rows.find(sandboxId);
@@ -234,7 +244,7 @@ export class SandboxLifecycle {
     }
   }
 
-  async #resume(info: SandboxInfo, timeoutS = info.timeout_s): Promise<SandboxInfo> {
+  async #resume(info: SandboxInfo, timeoutS = info.timeout_s, boots = false): Promise<SandboxInfo> {
     const { driver, rows, admission, isolateGuests } = this.#deps;
     const { sandbox_id: sandboxId } = info;
     if (info.status === "STOPPED") {
@@ -243,7 +253,7 @@ export class SandboxLifecycle {
       throw new AppError("wrong_status", what, { meta: { hint } });
     }
     sandboxMachine.next(`sandbox ${sandboxId}`, info.status, "resume");
-    assertCapability(driver, "pause");
+    assertCapability(driver, boots ? "restart" : "pause");
     const spec = rows.specs.get(sandboxId);
     if (spec === undefined) {
       const what = `sandbox ${sandboxId} cannot be resumed: the request that started it is lost`;
@@ -252,7 +262,7 @@ export class SandboxLifecycle {
     const guest = toGuestSpec(spec, isolateGuests);
     const { signal } = this.#closing;
     const reservation = await admission.reserve(info);
-    const found = await driver.resume({ sandboxId, guest }, { signal }).catch((error: unknown) => {
+    const found = await driver.resume({ sandboxId, guest, boots }, { signal }).catch((error: unknown) => {
       reservation.release();
       throw error;
     });
@@ -296,7 +306,7 @@ export class SandboxLifecycle {
     if (action === "stop") return end();
     if (status !== "RUNNING") return;
     try {
-      await this.during(() => this.#pause(sandboxId));
+      await this.during(() => this.#pause(sandboxId, info.timeout_pause_mode));
     } catch (error) {
       // Without disk quota for the pause it keeps running, but not beyond its lifetime.
       const { end_at: lifetimeEnd } = this.#limited({

@@ -7,6 +7,7 @@
 import { join } from "node:path";
 import {
   AppError,
+  assertCapability,
   assertSandboxSizes,
   assertTimeoutAllowed,
   errorText,
@@ -366,12 +367,19 @@ export class Sandboxes {
    * @throws AppError sandbox_not_found, snapshot_failed
    */
   snapshot(
-    input: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean },
+    {
+      isDiskOnly,
+      ...input
+    }: { sandboxId: string; snapshotId: string; dir: string; sync?: boolean; isDiskOnly?: boolean },
     options: { signal: AbortSignal; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot> {
     return this.#queue.run(input.sandboxId, async () => {
       this.#copyable(input.sandboxId, "snapshots and commits");
-      return this.#deps.driver.snapshotSandbox(input, options);
+      const { driver, isolateGuests } = this.#deps;
+      if (isDiskOnly !== true) return driver.snapshotSandbox(input, options);
+      assertCapability(driver, "restart");
+      const boot = toGuestSpec(this.running(input.sandboxId).spec, isolateGuests);
+      return driver.snapshotSandbox({ ...input, boot }, options);
     });
   }
 

@@ -252,7 +252,7 @@ export class SnapshotsWorker {
     };
     await records.update("template", id, (current) => (current === undefined ? record : undefined));
     const began = clock.monotonic();
-    const made = await this.#take(sandboxId, id, spec, signal);
+    const made = await this.#take(job, spec, signal);
     const pause = Math.round(made.timings["pause_ms"] ?? 0);
     const took = Math.round(clock.monotonic() - began);
     this.#say(
@@ -266,8 +266,7 @@ export class SnapshotsWorker {
   }
 
   async #take(
-    sandboxId: string,
-    id: string,
+    { sandbox_id: sandboxId = "", resource_id: id, snapshot_mode }: JobRecord,
     spec: SandboxRequest,
     signal: AbortSignal,
   ): Promise<DriverSnapshot> {
@@ -276,7 +275,8 @@ export class SnapshotsWorker {
     const reservation = await space.reserve(bytes, "snapshot");
     try {
       const dir = join(templatesDir, id);
-      return await sandboxes.snapshot({ sandboxId, snapshotId: id, dir }, { signal });
+      const isDiskOnly = snapshot_mode === "filesystem";
+      return await sandboxes.snapshot({ sandboxId, snapshotId: id, dir, isDiskOnly }, { signal });
     } finally {
       reservation.release();
     }

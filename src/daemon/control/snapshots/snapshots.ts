@@ -191,10 +191,12 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
         phase: "SNAPSHOTTING",
         sandbox_id: sandboxId,
         template_status: "CREATING",
+        ...(request.mode === "filesystem" ? { snapshot_mode: request.mode } : {}),
         ...(request.display_name ? { display_name: request.display_name } : {}),
       });
       return submit(job, context, (nodeId) => {
         assertNodeCapability(nodes.get(nodeId), "snapshot");
+        if (request.mode === "filesystem") assertNodeCapability(nodes.get(nodeId), "restart");
         assertWritable(nodeId, nodes.get(nodeId)?.storage);
       });
     },

@@ -4,7 +4,9 @@ import {
   assertNetwork,
   environmentSchema,
   isAppError,
+  portFields,
   sandboxTimeoutS,
+  volumeMountsSchema,
   type NetworkConfig,
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
@@ -21,6 +23,8 @@ const networkSchema = z.looseObject({
   allowOut: rules.nullish(),
   denyOut: rules.nullish(),
   allowPublicTraffic: z.boolean().nullish(),
+  maskRequestHost: z.literal("").or(portFields.request_host).nullish(),
+  httpsPorts: portFields.https_ports.nullish(),
 });
 
 export const createSchema = z.object({
@@ -35,6 +39,7 @@ export const createSchema = z.object({
   autoResume: z.looseObject({ enabled: z.boolean() }).optional(),
   allow_internet_access: z.boolean().optional(),
   network: networkSchema.optional(),
+  volumeMounts: volumeMountsSchema.optional(),
   /** Every sandbox has an access token, whether its client asks for one or not. */
   secure: z.boolean().optional(),
 });
@@ -78,9 +83,14 @@ export function toNetworkConfig(
 /** @throws AppError invalid_request naming an unsupported field */
 export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRequest {
   const { network = {}, autoPause = false } = body;
-  if (body.autoPauseMemory === false) {
-    throw notOffered("autoPauseMemory", "must be true: a paused sandbox always keeps its memory");
+  const isDiskOnly = autoPause && body.autoPauseMemory === false;
+  if (isDiskOnly && body.autoResume?.enabled === true) {
+    throw notOffered("autoResume", "needs autoPauseMemory: a request does not wait for a boot");
   }
+  if (body.envVars !== undefined && body.envs !== undefined) {
+    throw notOffered("envs", "is another name of envVars: give one of them");
+  }
+  rejectUnknownFields(body.autoResume ?? {}, ["enabled"], "autoResume/");
   rejectUnknownFields(network, Object.keys(networkSchema.shape), "network/");
   const config = toNetworkConfig(network, body.allow_internet_access, "/network");
   const env = body.envVars ?? body.envs;
@@ -89,7 +99,11 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
     timeout_s: Math.max(1, body.timeout ?? DEFAULT_TIMEOUT_S),
     on_timeout: autoPause ? "pause" : "stop",
     auto_resume: body.autoResume?.enabled === true,
+    ...(isDiskOnly ? { timeout_pause_mode: "filesystem" } : {}),
     public_ports: network.allowPublicTraffic !== false,
+    ...(network.maskRequestHost ? { request_host: network.maskRequestHost } : {}),
+    ...(network.httpsPorts?.length ? { https_ports: network.httpsPorts } : {}),
+    ...(body.volumeMounts?.length ? { volumes: body.volumeMounts } : {}),
     ...(body.metadata === undefined ? {} : { labels: body.metadata }),
     ...(env === undefined ? {} : { env }),
     ...(config === undefined ? {} : { network: config }),

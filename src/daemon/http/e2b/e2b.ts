@@ -15,6 +15,8 @@ import { sandboxRoutes } from "./sandbox-routes.ts";
 import { tagRoutes } from "./tag-routes.ts";
 import { templateRoutes } from "./template-routes.ts";
 import { UploadPermits } from "./upload-permits.ts";
+import { volumeRoutes } from "./volume-routes.ts";
+import { createSandboxApi } from "../page/sandbox-api.ts";
 import { watchRoutes } from "./watch-routes.ts";
 
 export const E2B_ROUTES: readonly E2bRoute[] = [
@@ -22,8 +24,10 @@ export const E2B_ROUTES: readonly E2bRoute[] = [
   ...tagRoutes,
   ...buildRoutes,
   ...templateRoutes,
-  ...sandboxRoutes,
+  // `/sandboxes/metrics` would otherwise be taken for a sandbox's id.
   ...watchRoutes,
+  ...sandboxRoutes,
+  ...volumeRoutes,
   ...cubeRoutes,
 ];
 
@@ -80,6 +84,10 @@ export function registerE2b(app: Hono<AppEnv>, deps: RouteDeps): void {
     void logLines.follow(sandbox).catch(() => undefined);
   });
   const builds = { buildLogs: new BuildLogs(), permits: new UploadPermits(clock, deps.random) };
-  const own = { ...deps, guests, metricsHistory, logLines, ...builds };
+  const sandboxApi = createSandboxApi({
+    ...deps,
+    fetch: (request, env) => app.fetch(request, env),
+  });
+  const own = { ...deps, guests, sandboxApi, metricsHistory, logLines, ...builds };
   for (const route of E2B_ROUTES) register(app, route, own);
 }

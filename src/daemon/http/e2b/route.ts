@@ -3,6 +3,7 @@ import type { Hono } from "hono";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
 import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
+import type { SandboxApi } from "../page/sandbox-api.ts";
 import type { BuildLogs } from "./build-logs.ts";
 import type { LogLines } from "./log-lines.ts";
 import type { MetricsHistory } from "./metrics-history.ts";
@@ -14,6 +15,7 @@ export interface E2bDeps extends RouteDeps {
   readonly logLines: LogLines;
   readonly buildLogs: BuildLogs;
   readonly permits: UploadPermits;
+  readonly sandboxApi: SandboxApi;
 }
 
 /** The path is below `/e2b`. */

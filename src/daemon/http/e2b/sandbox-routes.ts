@@ -197,13 +197,6 @@ const refresh: E2bRoute = {
 
 const memory = z.boolean().optional();
 
-/** @throws AppError invalid_request */
-function assertWithMemory({ memory: kept }: { memory?: boolean | undefined }): void {
-  if (kept === false) {
-    throw notOffered("memory", "must be true: sandboxes are saved and continued with their memory");
-  }
-}
-
 const connect = (path: string): E2bRoute => ({
   method: "post",
   path,
@@ -213,9 +206,11 @@ const connect = (path: string): E2bRoute => ({
   async handle(deps, c) {
     const schema = z.object({ timeout: sandboxTimeoutS.default(DEFAULT_TIMEOUT_S), memory });
     const body = await readE2bBody(c, schema.extend({ autoPause: z.boolean().optional() }));
-    assertWithMemory(body);
-    const { sandbox_id } = sandboxFor(deps, c);
-    const request = { timeout_s: body.timeout };
+    const { sandbox_id, on_timeout } = sandboxFor(deps, c);
+    if (body.autoPause === true && on_timeout !== "pause") {
+      throw notOffered("autoPause", "can only be chosen when the sandbox is created");
+    }
+    const request = { timeout_s: body.timeout, boot: body.memory === false };
     const done = await deps.services.sandboxes.resume(sandbox_id, request, callContext(c));
     deps.metricsHistory.follow(sandbox_id);
     void deps.logLines.follow(done.sandbox).catch(() => undefined);
@@ -230,9 +225,10 @@ const pause: E2bRoute = {
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
-    assertWithMemory(await readE2bBody(c, z.object({ memory })));
+    const body = await readE2bBody(c, z.object({ memory }));
     const { sandbox_id } = sandboxFor(deps, c);
-    await deps.services.sandboxes.pause(sandbox_id, callContext(c));
+    const mode = body.memory === false ? "filesystem" : "full";
+    await deps.services.sandboxes.pause(sandbox_id, { mode }, callContext(c));
     return empty();
   },
 };

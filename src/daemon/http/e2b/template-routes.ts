@@ -34,12 +34,14 @@ const createSnapshot: E2bRoute = {
       memory: z.boolean().optional(),
     });
     const { name = "", memory } = await readE2bBody(c, schema);
-    if (memory === false) throw notOffered("memory", "must be true: snapshots have the memory");
     const display_name = name === "" ? "" : toDisplayName(name);
     if (name !== "" && !/^[A-Za-z0-9]/.test(display_name)) {
       throw notOffered("name", "must be a name such as web or web:v1");
     }
-    const request = display_name === "" ? {} : { display_name };
+    const request = {
+      ...(display_name === "" ? {} : { display_name }),
+      ...(memory === false ? { mode: "filesystem" as const } : {}),
+    };
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const { snapshot_id } = await services.snapshots.create(param(c), request, context);
     return json(snapshotView(services.snapshots.get(snapshot_id), isE2bClient(c)), 201);

@@ -52,6 +52,7 @@ export function infoView(services: Services, sandbox: SandboxInfo) {
     state: status === "PAUSED" ? "paused" : "running",
     // E2B has no such state. Its clients ignore the field.
     ...(sandbox.unreachable === true ? { unreachable: true } : {}),
+    ...(status === "PAUSED" ? { pauseMode: sandbox.pause_mode ?? "full" } : {}),
     startedAt: sandbox.created_at,
     endAt: sandbox.end_at ?? sandbox.paused_at ?? NO_END,
     cpuCount: sandbox.cpu_count ?? 1,
@@ -70,7 +71,9 @@ export function infoView(services: Services, sandbox: SandboxInfo) {
       allowOut: network.allow_out ?? [],
       denyOut: network.deny_out ?? [],
       allowPublicTraffic: sandbox.public_ports === true,
+      maskRequestHost: sandbox.request_host,
+      httpsPorts: sandbox.https_ports,
     },
-    volumeMounts: [],
+    volumeMounts: (sandbox.volumes ?? []).map(({ name, path }) => ({ name, path })),
   };
 }

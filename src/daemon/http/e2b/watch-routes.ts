@@ -1,4 +1,6 @@
-/** Routes that show what a sandbox uses and writes. */
+/** Routes that show what sandboxes use and write, and whether this node is ready. */
+import PQueue from "p-queue";
+import { sandboxStatsSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { LogLine } from "./log-lines.ts";
 import { metricView } from "./metrics-history.ts";
@@ -8,6 +10,8 @@ import { apiVersion, type E2bRoute } from "./route.ts";
 import { sandboxFor } from "./sandbox-routes.ts";
 
 const MAX_LINES = 1_000;
+const MAX_MEASURED = 100;
+const MEASURED_AT_ONCE = 16;
 /** The log has what the sandbox's own command writes, without levels. */
 const LEVEL = "info";
 const LOGGER = "command";
@@ -23,6 +27,44 @@ const metrics: E2bRoute = {
     const [start = 0, end = Infinity] = [readCount(c, "start"), readCount(c, "end")];
     const points = (await deps.metricsHistory.points(sandbox_id)).map(metricView);
     return json(points.filter(({ timestampUnix: at }) => at >= start && at <= end));
+  },
+};
+
+/** Has the sandboxes that run and that the caller may see; the others are left out. */
+const metricsOfSeveral: E2bRoute = {
+  method: "get",
+  path: "/sandboxes/metrics",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  async handle({ sandboxApi }, c) {
+    const given = c.req.queries("sandbox_ids")?.flatMap((text) => text.split(",")) ?? [];
+    const ids = [...new Set(given.filter((id) => id !== ""))];
+    if (ids.length === 0 || ids.length > MAX_MEASURED) {
+      throw notOffered("sandbox_ids", `must have 1 to ${MAX_MEASURED} ids`);
+    }
+    const visitor = { caller: c.get("caller"), from: c.get("from"), signal: c.req.raw.signal };
+    const measure = async (id: string) => {
+      const response = await sandboxApi.send(id, { ...visitor, path: "/stats" });
+      const stats = sandboxStatsSchema.safeParse(await response.json()).data;
+      // Only a sandbox with a process has processor time.
+      return stats?.cpu_ms === undefined ? [] : [[id, metricView(stats)] as const];
+    };
+    const queue = new PQueue({ concurrency: MEASURED_AT_ONCE });
+    const found = await queue.addAll(ids.map((id) => () => measure(id).catch(() => [])));
+    return json({ sandboxes: Object.fromEntries(found.flat()) });
+  },
+};
+
+const health: E2bRoute = {
+  method: "get",
+  path: "/health",
+  role: "open",
+  target: "local",
+  ownership: "none",
+  handle(deps) {
+    if (deps.health.ready().ok) return new Response(null, { status: 204 });
+    return json({ code: 503, message: "this node is not ready; /readyz?verbose says why" }, 503);
   },
 };
 
@@ -68,4 +110,4 @@ const logs: E2bRoute = {
   },
 };
 
-export const watchRoutes: readonly E2bRoute[] = [metrics, logs];
+export const watchRoutes: readonly E2bRoute[] = [metricsOfSeveral, metrics, logs, health];

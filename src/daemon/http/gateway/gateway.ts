@@ -15,6 +15,7 @@ import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts
 import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { TRAFFIC_HEADER, admitToPorts, assertMayUsePorts } from "./port-rules.ts";
+import { securePort, withRequestHost } from "./port-options.ts";
 import { SandboxPorts, type ReachDeps } from "./reach.ts";
 import { sendError } from "./error-response.ts";
 import { sendPreflight, parseSignedFile } from "./signed-request.ts";
@@ -128,12 +129,10 @@ function createReach(deps: GatewayDeps) {
     }
     const trafficToken = single(incoming.headers[TRAFFIC_HEADER]);
     const holder = admitToPorts(deps, sandbox, { ...admitted, trafficToken });
-    const connection = await ports.connect(sandbox, port);
+    const connection = await securePort(await ports.connect(sandbox, port), sandbox, port);
     if (holder !== undefined) deps.revocations.watch(holder, connection);
-    return {
-      connection,
-      headers: headersFor(incoming, target, { isNode: false, door: listener, admitted }),
-    };
+    const headers = headersFor(incoming, target, { isNode: false, door: listener, admitted });
+    return { connection, headers: withRequestHost(headers, sandbox, port) };
   };
 }
 

@@ -13,6 +13,7 @@ import { flag, param, route, type Route } from "../kit/route.ts";
 import {
   ForkSandbox,
   Forked,
+  PauseSandbox,
   ResumeSandbox,
   RunSandbox,
   Sandbox,
@@ -156,11 +157,14 @@ const pause = route(
     role: "use",
     target: "sandbox",
     ownership: "sandbox",
-    summary: "Save a sandbox with its memory, and end its process",
+    summary: "Save a sandbox, by default with its memory, and end its process",
     tag,
+    body: PauseSandbox,
+    mayOmitBody: true,
     responses: { 200: { description: "the sandbox is PAUSED", schema: Sandbox } },
   },
-  async ({ services }, c) => json(await services.sandboxes.pause(param(c), callContext(c))),
+  async ({ services }, c, { body }) =>
+    json(await services.sandboxes.pause(param(c), body, callContext(c))),
 );
 
 const resume = route(

@@ -54,6 +54,7 @@ import {
   snapshotOperationSchema,
   forkSandboxSchema,
   forkedSchema,
+  pauseSandboxSchema,
   resumeSandboxSchema,
   startSandboxSchema,
   runSandboxSchema,
@@ -137,6 +138,7 @@ export const Packages = z
 export const Resolved = named("ResolveResult", resolveResultSchema);
 export const Sandbox = named("Sandbox", sandboxSchema);
 export const StartSandbox = named("StartSandboxRequest", startSandboxSchema);
+export const PauseSandbox = named("PauseSandboxRequest", pauseSandboxSchema);
 export const ResumeSandbox = named("ResumeSandboxRequest", resumeSandboxSchema);
 export const ForkSandbox = named("ForkSandboxRequest", forkSandboxSchema);
 export const Forked = named("ForkedSandbox", forkedSchema);

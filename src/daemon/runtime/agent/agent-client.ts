@@ -15,7 +15,7 @@ import {
   type ProcessEnd,
   type TerminalSize,
 } from "../../../domain/index.ts";
-import { connectPort } from "./port-connection.ts";
+import { acceptPort, connectPort } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
 import { readEntries } from "./entries.ts";
 import { REQUEST } from "./frames.ts";
@@ -132,6 +132,10 @@ export class AgentClient implements GuestAccess {
 
   connect(port: number): Promise<GuestConnection> {
     return connectPort(this.#connection, port);
+  }
+
+  accept(port: number): Promise<GuestConnection> {
+    return acceptPort(this.#connection, port);
   }
 
   processes(): Promise<readonly GuestProcess[]> {

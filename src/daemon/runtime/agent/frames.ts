@@ -29,6 +29,7 @@ export const REQUEST = {
   clock: 14,
   adjust: 15,
   logTaken: 16,
+  accept: 17,
 } as const;
 
 export const RESPONSE = {

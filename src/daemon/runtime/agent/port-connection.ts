@@ -27,6 +27,23 @@ async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void
   }
 }
 
+const toConnection = (stream: GuestStream): GuestConnection => ({
+  output: () => readOutput(stream),
+  write: (bytes) => stream.write(bytes),
+  endInput: () => stream.endInput(),
+  close: () => stream.drop(),
+});
+
+/** Never resolves with an agent before 1.3, which ignores the request. */
+export async function acceptPort(
+  connection: AgentConnection,
+  port: number,
+): Promise<GuestConnection> {
+  const stream = connection.open(REQUEST.accept, port);
+  await stream.started;
+  return toConnection(stream);
+}
+
 /** @throws AppError port_closed when nothing listens there; the connection's failure */
 export async function connectPort(
   connection: AgentConnection,
@@ -40,12 +57,7 @@ export async function connectPort(
       if (error instanceof GuestError) continue;
       throw error;
     }
-    return {
-      output: () => readOutput(stream),
-      write: (bytes) => stream.write(bytes),
-      endInput: () => stream.endInput(),
-      close: () => stream.drop(),
-    };
+    return toConnection(stream);
   }
   throw new AppError("port_closed", `nothing listens on port ${port} of the sandbox`, {
     meta: { port },

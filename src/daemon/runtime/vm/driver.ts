@@ -20,7 +20,9 @@ import {
 import { readCommandLog } from "../agent/command-log.ts";
 import { mountVolumes } from "../agent/guest-volumes.ts";
 import { AgentConnections } from "./agent-connections.ts";
+import { volumesFrom } from "./data-paths.ts";
 import { DiskReaders } from "./disk-readers.ts";
+import { snapshotDisk } from "./disk-snapshot.ts";
 import { SandboxExits } from "./exits.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
@@ -28,7 +30,7 @@ import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord } from "./hypervi
 import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
 import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
-import { pauseGuest, resumeGuest } from "./pause.ts";
+import { pauseDisk, pauseGuest, resumeGuest } from "./pause.ts";
 import { endProcess } from "./process-id.ts";
 import { restartGuest } from "./restart.ts";
 import { startSandbox, startWarmVm, type RestoreDeps, type RestoreInput } from "./restore.ts";
@@ -41,7 +43,7 @@ import { findStoppedDisk } from "./stopped-disk.ts";
 import { bootTemplate } from "./template-boot.ts";
 import { describeCopy, exportFiles, importFiles } from "./transfer.ts";
 import { measureMemory, measureUsage } from "./usage.ts";
-import { endVm, tidyPaused, writeVmRecord } from "./vm-folder.ts";
+import { endVm, hasSavedMemory, tidyPaused, writeVmRecord } from "./vm-folder.ts";
 import { assertDrives, detachVolumes, refuseVolumes, repairVolumes } from "./volumes.ts";
 import { WarmPool } from "./warm-pool.ts";
 
@@ -60,6 +62,8 @@ export interface VmDriverDeps {
 
 /** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 const POOL_FOLDER = ".waiting";
+
+type Restart = NonNullable<RuntimeDriver["restart"]>;
 
 const ignore = (): void => undefined;
 
@@ -276,11 +280,20 @@ export class VmDriver implements RuntimeDriver {
   }
 
   snapshotSandbox: RuntimeDriver["snapshotSandbox"] = (input, { signal, onStep } = {}) => {
-    const { sandboxId, snapshotId, dir, sync = false } = input;
+    const { sandboxId, snapshotId, dir, sync = false, boot: guest } = input;
+    const takenDir = join(this.#deps.sandboxesDir, `.disk-${sandboxId}`);
     return this.#sandboxes.withLock(sandboxId, this.#until(signal), async (control) => {
       refuseVolumes(control.record.sandbox);
-      return this.#withFolders([workFolder(dir)], async () => {
+      return this.#withFolders([workFolder(dir), takenDir, workFolder(takenDir)], async () => {
         try {
+          if (guest !== undefined) {
+            const wanted = { snapshotId, dir, takenDir, guest };
+            return await snapshotDisk(
+              await this.#restoreDeps(),
+              this.#live(control, onStep),
+              wanted,
+            );
+          }
           // The snapshot's versions are known only when VMs can be started.
           await this.#hypervisor.launcher();
           return await snapshotLive(this.#live(control, onStep), { snapshotId, dir, sync });
@@ -321,12 +334,12 @@ export class VmDriver implements RuntimeDriver {
     );
   }
 
-  pause: RuntimeDriver["pause"] = ({ sandboxId }, { signal } = {}) => {
+  pause: RuntimeDriver["pause"] = ({ sandboxId, isDiskOnly = false }, { signal } = {}) => {
     const { clock, log } = this.#deps;
     const running = this.#sandboxes;
     return running.withLock(sandboxId, this.#until(signal), async (control) => {
       const began = clock.monotonic();
-      await pauseGuest(this.#live(control));
+      await (isDiskOnly ? pauseDisk : pauseGuest)(this.#live(control));
       // The VM exits now; do not report the sandbox as stopped.
       this.#exits.forget(sandboxId);
       await this.#agents.close(sandboxId);
@@ -344,30 +357,44 @@ export class VmDriver implements RuntimeDriver {
     });
   };
 
-  resume: RuntimeDriver["resume"] = ({ sandboxId, guest }, options = {}) => {
+  resume: RuntimeDriver["resume"] = ({ sandboxId, guest, boots = false }, options = {}) => {
     const running = this.#sandboxes;
-    return running.withPausedLock(sandboxId, this.#until(options.signal), (record, signal) => {
-      const dirs = running.swapFolders(sandboxId);
-      return this.#withFolders([dirs.next, dirs.gone], async () => {
-        const deps = await this.#restoreDeps();
-        const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
-        const resumed = await resumeGuest({ deps, record, guest, dirs, signal, onSwitch });
-        this.#register(sandboxId, resumed);
-        await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {
-          const fields = { sandbox_id: sandboxId, err: error };
-          deps.log.warn("the state of a resumed sandbox could not be removed", fields);
+    return running.withPausedLock(
+      sandboxId,
+      this.#until(options.signal),
+      async (record, signal) => {
+        const dirs = running.swapFolders(sandboxId);
+        if (boots || !(await hasSavedMemory(dirs.own))) {
+          const volumes = volumesFrom(dirs.own, record.sandbox.volumes);
+          return this.#restart({ sandboxId, guest, volumes }, signal);
+        }
+        return this.#withFolders([dirs.next, dirs.gone], async () => {
+          const deps = await this.#restoreDeps();
+          const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
+          const resumed = await resumeGuest({ deps, record, guest, dirs, signal, onSwitch });
+          this.#register(sandboxId, resumed);
+          await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {
+            const fields = { sandbox_id: sandboxId, err: error };
+            deps.log.warn("the state of a resumed sandbox could not be removed", fields);
+          });
+          return resumed.sandbox;
         });
-        return resumed.sandbox;
-      });
-    });
+      },
+    );
   };
 
-  restart: NonNullable<RuntimeDriver["restart"]> = (input, options = {}) => {
+  restart: Restart = (input, options = {}) =>
+    this.#sandboxes.withFolderLock(input.sandboxId, this.#until(options.signal), (signal) =>
+      this.#restart(input, signal),
+    );
+
+  /** The caller holds the sandbox's lock. */
+  #restart(input: Parameters<Restart>[0], signal: AbortSignal): Promise<DriverSandbox> {
     const { sandboxId, guest, volumes = [], isIdle = false } = input;
     const running = this.#sandboxes;
     const dirs = running.swapFolders(sandboxId);
     const bootDir = join(this.#deps.sandboxesDir, `.boot-${sandboxId}`);
-    const restart = async (signal: AbortSignal) => {
+    return this.#withFolders([dirs.next, dirs.gone, bootDir, workFolder(bootDir)], async () => {
       const disk = await findStoppedDisk(this.#hypervisor, sandboxId, dirs.own);
       const deps = await this.#restoreDeps();
       await repairVolumes(volumes, this.#hypervisor, signal);
@@ -396,13 +423,8 @@ export class VmDriver implements RuntimeDriver {
         throw error;
       }
       return started.sandbox;
-    };
-    return running.withFolderLock(sandboxId, this.#until(options.signal), (signal) =>
-      this.#withFolders([dirs.next, dirs.gone, bootDir, workFolder(bootDir)], () =>
-        restart(signal),
-      ),
-    );
-  };
+    });
+  }
 
   stoppedFiles = (sandboxId: string) => this.#readers.files(sandboxId);
 

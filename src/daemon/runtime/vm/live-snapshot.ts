@@ -103,7 +103,7 @@ export async function settleDisk({ vm, record, log }: LiveSandbox): Promise<void
 }
 
 /** Returns a blank, or the reason why the guest did not flush. */
-async function flushGuest(live: LiveSandbox, agentVersion: string): Promise<string> {
+export async function flushGuest(live: LiveSandbox, agentVersion: string): Promise<string> {
   const { clock, onStep } = live;
   const began = clock.monotonic();
   const unsynced = supportsConnections(agentVersion)

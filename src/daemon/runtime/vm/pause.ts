@@ -4,12 +4,12 @@
  * runs. To resume, a new VM loads the state in a folder beside the sandbox's, the two folders are
  * swapped, and the guest continues. Until then a failure leaves the sandbox paused.
  */
-import { link, mkdir, readdir, rename, rm } from "node:fs/promises";
+import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, type DriverSandbox, type GuestSpec } from "../../../domain/index.ts";
 import { volumesFrom } from "./data-paths.ts";
 import type { PreparedVm, RestoreConfig } from "./hypervisor.ts";
-import { saveVm, settleDisk, type LiveSandbox } from "./live-snapshot.ts";
+import { flushGuest, saveVm, settleDisk, type LiveSandbox } from "./live-snapshot.ts";
 import { fillFolder, initializeFrom, type RestoreDeps } from "./restore.ts";
 import type { Replacement } from "./rollback.ts";
 import { flush, roundTiming, snapshotIds, workFolder } from "./snapshot-folders.ts";
@@ -18,6 +18,8 @@ import {
   isCommandLog,
   markOwnOrigin,
   PAUSED,
+  PAUSED_DISK,
+  VM_RECORD,
   swapFolders,
   toSnapshotRecord,
   writeVmRecord,
@@ -61,6 +63,32 @@ export async function pauseGuest(live: LiveSandbox): Promise<void> {
   await flush(vm.dir).catch((error: unknown) => {
     log.warn("a paused sandbox may not survive a power cut", { sandbox_id: sandboxId, err: error });
   });
+}
+
+/**
+ * When this resolves, the disk has what the guest has written, and the caller ends the process.
+ * @throws AppError snapshot_failed, or the signal's reason; the guest runs on then
+ */
+export async function pauseDisk(live: LiveSandbox): Promise<void> {
+  const { record, vm, signal, hypervisor } = live;
+  const marker = join(vm.dir, PAUSED_DISK);
+  try {
+    if (record.origin === undefined) throw new Error("it was started by a version without pauses");
+    const unsynced = await flushGuest(live, record.origin.versions.agent_version);
+    if (unsynced !== "") throw new Error(unsynced);
+    const names = await readdir(vm.dir);
+    for (const name of [VM_RECORD, ...hypervisor.format.diskLayers.map((layer) => layer.name)]) {
+      if (names.includes(name)) await flush(join(vm.dir, name));
+    }
+    signal.throwIfAborted();
+    await writeFile(marker, "", { mode: 0o640 });
+    await flush(vm.dir);
+  } catch (cause) {
+    await rm(marker, { force: true });
+    signal.throwIfAborted();
+    const what = `sandbox ${record.sandbox.sandboxId} could not be paused, and runs on`;
+    throw new AppError("snapshot_failed", what, { cause });
+  }
 }
 
 export interface Resume {

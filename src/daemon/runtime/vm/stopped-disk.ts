@@ -4,7 +4,8 @@ import { AppError, type GuestSpec } from "../../../domain/index.ts";
 import type { Hypervisor } from "./hypervisor.ts";
 import {
   findVmProcesses,
-  isPaused,
+  hasSavedMemory,
+  PAUSED,
   readVmRecord,
   VM_RECORD,
   type BackingSnapshot,
@@ -18,7 +19,7 @@ export interface StoppedDisk {
   readonly overlays: readonly string[];
 }
 
-/** @throws AppError sandbox_not_found unless the sandbox is stopped; sandbox_unavailable */
+/** @throws AppError sandbox_not_found unless the sandbox is stopped or paused; sandbox_unavailable */
 export async function findStoppedDisk(
   hypervisor: Pick<Hypervisor, "find" | "format">,
   sandboxId: string,
@@ -26,18 +27,20 @@ export async function findStoppedDisk(
 ): Promise<StoppedDisk> {
   const names = await namesIn(dir);
   const isRunning = (await findVmProcesses(hypervisor, dir)).length > 0;
-  if (names.length === 0 || isRunning || (await isPaused(dir))) {
+  if (names.length === 0 || isRunning) {
     throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not stopped`);
   }
   const unavailable = (why: string) =>
     new AppError("sandbox_unavailable", `the disk of sandbox ${sandboxId} cannot be used: ${why}`);
   const record = await readVmRecord(dir);
   if (record?.origin === undefined) throw unavailable(`its record ${VM_RECORD} cannot be read`);
-  const { diskLayers } = hypervisor.format;
+  const { diskLayers, diskFile } = hypervisor.format;
+  const whole = { ...record, origin: record.origin };
+  if (await hasSavedMemory(dir)) return { record: whole, overlays: [join(dir, PAUSED, diskFile)] };
   const missing = diskLayers.find(({ name, isOptional }) => !isOptional && !names.includes(name));
   if (missing !== undefined) throw unavailable(`its file ${missing.name} is missing`);
   const overlays = diskLayers.flatMap(({ name }) => (names.includes(name) ? join(dir, name) : []));
-  return { record: { ...record, origin: record.origin }, overlays };
+  return { record: whole, overlays };
 }
 
 /** The guest without its programs. It needs nothing that the disk's content could have broken. */

@@ -25,6 +25,8 @@ export const VM_RECORD = "vm.json";
  * and a process that the sandbox still has then is of no use any more.
  */
 export const PAUSED = "paused";
+/** Marks a sandbox that is paused without its memory. Its other files are as after an exit. */
+export const PAUSED_DISK = "paused-disk";
 
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
@@ -113,9 +115,8 @@ export async function readVmRecord(dir: string): Promise<VmRecord | undefined> {
   }
 }
 
-/** @throws Error when this cannot be determined */
-export const isPaused = (vmDir: string): Promise<boolean> =>
-  stat(join(vmDir, PAUSED)).then(
+const exists = (path: string): Promise<boolean> =>
+  stat(path).then(
     () => true,
     (error: unknown) => {
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return false;
@@ -123,8 +124,15 @@ export const isPaused = (vmDir: string): Promise<boolean> =>
     },
   );
 
+export const hasSavedMemory = (vmDir: string): Promise<boolean> => exists(join(vmDir, PAUSED));
+
+/** @throws Error when this cannot be determined */
+export const isPaused = async (vmDir: string): Promise<boolean> =>
+  (await hasSavedMemory(vmDir)) || exists(join(vmDir, PAUSED_DISK));
+
 /** Removes what only the ended process of a paused sandbox needed. */
 export async function tidyPaused({ logFile, diskFile }: VmFormat, vmDir: string): Promise<void> {
+  if (!(await hasSavedMemory(vmDir))) return;
   const kept = [PAUSED, VM_RECORD, DRIVER_FILE, logFile];
   for (const name of await readdir(vmDir)) {
     if (kept.includes(name) || isCommandLog(name)) continue;

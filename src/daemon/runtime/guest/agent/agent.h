@@ -17,7 +17,7 @@ enum { MARK_BYTES = 16, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 /* A frame: bytes of payload, type, stream, each 4 bytes, little-endian. */
 enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
-  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN
+  OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT
 };
 enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG
@@ -29,7 +29,7 @@ enum { HAS_INPUT = 1, HAS_TERMINAL = 2, IS_MAIN = 4, IS_TOOL = 8, IS_SERVICE = 1
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
 
-enum kind { PROCESS_STREAM, READ_STREAM, WRITE_STREAM, SOCKET_STREAM, WATCH_STREAM };
+enum kind { PROCESS_STREAM, READ_STREAM, WRITE_STREAM, SOCKET_STREAM, WATCH_STREAM, ACCEPT_STREAM };
 
 struct stream {
   struct stream *next;
@@ -94,6 +94,10 @@ int fork_below_reaper(void);
 int read_outer_pid(void);
 void note_reaper_exit(int pid);
 void read_reaper_reports(void);
+
+/* accept.c */
+void await_connection(uint32_t id, struct reader);
+void accept_connection(struct stream *);
 
 /* files.c */
 void open_file(uint32_t id, struct reader);

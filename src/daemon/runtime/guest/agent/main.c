@@ -103,6 +103,7 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
     if (type == START) start_process(id, from);
     else if (type == OPEN) open_file(id, from);
     else if (type == DIAL) dial(id, from);
+    else if (type == ACCEPT) await_connection(id, from);
     else if (type == FILE_WORK) file_work(id, from);
     return;
   }
@@ -134,6 +135,7 @@ static int poll_streams(int count) {
   int has_room = link_has_room();
   for (struct stream *one = streams; one && count < 4 + 3 * MAX_STREAMS - 3; one = one->next) {
     int wants = one->flags & IS_UNHEARD || (has_room && one->credit > 0);
+    if (one->kind == ACCEPT_STREAM) wants = has_room;
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
     polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};
     polled[count++] = (struct pollfd){wants && !one->connecting ? one->output : -1, POLLIN, 0};
@@ -152,7 +154,10 @@ static void serve_streams(int count) {
       if (one->connecting) connected(one);
       else write_input(one);
     }
-    if (polled[at + 1].revents && find_stream(id) == one) read_output(one, &one->output, OUTPUT);
+    if (polled[at + 1].revents && find_stream(id) == one) {
+      if (one->kind == ACCEPT_STREAM) accept_connection(one);
+      else read_output(one, &one->output, OUTPUT);
+    }
     if (polled[at + 2].revents && find_stream(id) == one) read_output(one, &one->errors, ERRORS);
     one = next;
   }

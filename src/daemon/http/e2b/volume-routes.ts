@@ -1,0 +1,73 @@
+/** Routes for volumes. A volume's name is also its id. */
+import { createVolumeSchema, type VolumeInfo } from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { param } from "../kit/route.ts";
+import { callContext } from "../v1/templates.ts";
+import { readE2bBody } from "./body.ts";
+import type { E2bRoute } from "./route.ts";
+
+const volumeView = ({ name }: VolumeInfo) => ({ volumeID: name, name });
+
+/** Clients need the field. It is for the routes of a volume's content, which are not served. */
+const withToken = (volume: VolumeInfo) => ({ ...volumeView(volume), token: "" });
+
+const create: E2bRoute = {
+  method: "post",
+  path: "/volumes",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  async handle({ services }, c) {
+    const body = await readE2bBody(c, createVolumeSchema.pick({ name: true }));
+    return json(withToken(await services.volumes.create({ name: body.name }, callContext(c))), 201);
+  },
+};
+
+const list: E2bRoute = {
+  method: "get",
+  path: "/volumes",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  handle: async ({ services }) => json((await services.volumes.list()).items.map(volumeView)),
+};
+
+const info: E2bRoute = {
+  method: "get",
+  path: "/volumes/{name}",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  handle: async ({ services }, c) => json(withToken(await services.volumes.get(param(c, "name")))),
+};
+
+const remove: E2bRoute = {
+  method: "delete",
+  path: "/volumes/{name}",
+  role: "write",
+  target: "volume",
+  ownership: "none",
+  async handle({ services }, c) {
+    await services.volumes.delete(param(c, "name"), callContext(c));
+    return new Response(null, { status: 204 });
+  },
+};
+
+/** Not 404, which clients take for a file that does not exist. */
+const content = (method: E2bRoute["method"]): E2bRoute => ({
+  method,
+  path: "/volumecontent/{name}/{kind}",
+  role: "open",
+  target: "local",
+  ownership: "none",
+  handle() {
+    const message =
+      "a volume's files are not served here: mount it in a sandbox, and use sandbox.files";
+    return json({ code: 501, message }, 501);
+  },
+});
+
+export const volumeRoutes: readonly E2bRoute[] = [
+  ...[create, list, info, remove],
+  ...(["get", "post", "put", "patch", "delete"] as const).map(content),
+];
