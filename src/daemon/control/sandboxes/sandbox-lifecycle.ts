@@ -223,7 +223,8 @@ export class SandboxLifecycle {
     const signal = AbortSignal.any([abort.signal, this.#closing.signal]);
     let claim: Claim | undefined;
     try {
-      const bytes = driver.capabilities.runsGuests && !isDiskOnly ? snapshotBytes(toGuestSpec(spec)) : 0;
+      const bytes =
+        driver.capabilities.runsGuests && !isDiskOnly ? snapshotBytes(toGuestSpec(spec)) : 0;
       claim = await admission.claimPause(info, bytes);
       const reservation = await space.reserve(bytes, "snapshot");
       try {
@@ -262,10 +263,12 @@ export class SandboxLifecycle {
     const guest = toGuestSpec(spec, isolateGuests);
     const { signal } = this.#closing;
     const reservation = await admission.reserve(info);
-    const found = await driver.resume({ sandboxId, guest, boots }, { signal }).catch((error: unknown) => {
-      reservation.release();
-      throw error;
-    });
+    const found = await driver
+      .resume({ sandboxId, guest, boots }, { signal })
+      .catch((error: unknown) => {
+        reservation.release();
+        throw error;
+      });
     reservation.started();
     const time = timeoutS === undefined ? {} : { timeout_s: timeoutS };
     const now = this.begun({ ...running(info, found), ...time });
