@@ -1,15 +1,24 @@
 /** Routes for volumes. A volume's name is also its id. */
 import { createVolumeSchema, type VolumeInfo } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { readE2bBody } from "./body.ts";
+import { sandboxDomain } from "./host.ts";
 import type { E2bRoute } from "./route.ts";
 
 const volumeView = ({ name }: VolumeInfo) => ({ volumeID: name, name });
 
-/** Clients need the field. It is for the routes of a volume's content, which are not served. */
-const withToken = (volume: VolumeInfo) => ({ ...volumeView(volume), token: "" });
+/**
+ * Both fields are for the routes of a volume's content, which are not served. Without the domain,
+ * clients that use an address would send a volume's files to E2B's own service.
+ */
+const withToken = (c: AppContext, volume: VolumeInfo) => ({
+  ...volumeView(volume),
+  token: "",
+  domain: sandboxDomain(c),
+});
 
 const create: E2bRoute = {
   method: "post",
@@ -19,7 +28,10 @@ const create: E2bRoute = {
   ownership: "none",
   async handle({ services }, c) {
     const body = await readE2bBody(c, createVolumeSchema.pick({ name: true }));
-    return json(withToken(await services.volumes.create({ name: body.name }, callContext(c))), 201);
+    return json(
+      withToken(c, await services.volumes.create({ name: body.name }, callContext(c))),
+      201,
+    );
   },
 };
 
@@ -38,7 +50,8 @@ const info: E2bRoute = {
   role: "read",
   target: "local",
   ownership: "none",
-  handle: async ({ services }, c) => json(withToken(await services.volumes.get(param(c, "name")))),
+  handle: async ({ services }, c) =>
+    json(withToken(c, await services.volumes.get(param(c, "name")))),
 };
 
 const remove: E2bRoute = {
