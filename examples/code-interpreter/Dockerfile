@@ -2,10 +2,11 @@
 #   templatecenter tpl build examples/code-interpreter --name code-interpreter-v1 --cpu 1000 --memory 1g
 ARG BASE=docker.io/library/debian:12-slim
 FROM $BASE
+# With python3-munkres, matplotlib needs neither SciPy nor a compiler.
 RUN apt-get update && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-      ca-certificates curl python-is-python3 python3-ipykernel python3-matplotlib python3-pandas \
-      python3-pip sudo && \
+      ca-certificates curl python-is-python3 python3-ipykernel python3-matplotlib python3-munkres \
+      python3-pandas python3-pip sudo && \
     rm -rf /var/lib/apt/lists/*
 RUN useradd --create-home --shell /bin/bash user && \
     echo 'user ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/user

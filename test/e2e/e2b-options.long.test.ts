@@ -13,7 +13,13 @@ afterAll(() => daemon.remove());
 
 function sdk(body: string): Promise<unknown> {
   const { url } = daemon;
-  const env = { E2B_API_KEY: "e2b_00", E2B_API_URL: `${url}/e2b`, E2B_SANDBOX_URL: url };
+  const api = `${url}/e2b`;
+  const env = {
+    E2B_API_KEY: "e2b_00",
+    E2B_API_URL: api,
+    E2B_VOLUME_API_URL: api,
+    E2B_SANDBOX_URL: url,
+  };
   const script = `
     const { Sandbox, Volume } = sdk;
     const create = (options, name = "web") => Sandbox.create(name, { requestTimeoutMs: 200_000, ...options });
@@ -54,13 +60,14 @@ it("a pause without memory keeps files and volumes, also across a restart of the
     const seen = [asleep, ...(await look(one)), await one.files.read("/data/file")];
     await one.kill();
     const volume = await Volume.connect("data");
-    return [...seen, await failure(volume.exists("/file")), await Volume.list(),
+    return [...seen, volume.domain, await failure(volume.exists("/file")), await Volume.list(),
       await Volume.destroy("data"), await Volume.destroy("data")];`);
   expect(found).toEqual([
     502,
     "kept",
     0,
     "on the volume",
+    expect.stringMatching(/^sandbox\.localhost:/),
     expect.stringContaining("mount it in a sandbox"),
     [{ volumeId: "data", name: "data" }],
     true,
@@ -107,7 +114,7 @@ it("a fully paused sandbox can boot instead, and a timeout can pause without mem
 it("requests reach a port with the masked host, or over TLS", async () => {
   const found = await sdk(`
     const one = await create({ network: { maskRequestHost: "inside.example:\${PORT}", httpsPorts: [8080] } });
-    await one.files.write("/tmp/www/cgi-bin/host", '#!/bin/sh\\nprintf "\\\\n$HTTP_HOST"\\n');
+    await one.files.write("/tmp/www/cgi-bin/host", '#!/bin/sh\\nprintf "HTTP/1.0 200 OK\\\\r\\\\n\\\\r\\\\n$HTTP_HOST"\\n');
     await run(one, "busybox chmod +x /tmp/www/cgi-bin/host; busybox httpd -p 9000 -h /tmp/www");
     const headers = { "e2b-sandbox-id": one.sandboxId, "e2b-sandbox-port": "9000" };
     const host = await (await fetch(process.env.E2B_SANDBOX_URL + "/cgi-bin/host", { headers })).text();
