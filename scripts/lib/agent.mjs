@@ -16,15 +16,21 @@ export const AGENT = join(runtime, "assets/agent-x86-64");
 /** The compiled network filter in the repository. */
 export const NETFILTER = join(runtime, "assets/netfilter-x86-64");
 
+/** The compiled library that QEMU gets preloaded. */
+export const LISTEN_SHIM = join(runtime, "assets/listen-shim-x86-64.so");
+
 /** Compiles the sources in the runtime's folder `guest/agent` to the file `to`. */
 export const compileAgent = (to) => compile("guest/agent", to);
 /** Compiles the sources in the folder `guest/netfilter`. */
 export const compileNetfilter = (to) => compile("guest/netfilter", to);
+/** Compiles the sources in the folder `guest/listen-shim`, to a library that names no C library. */
+export const compileListenShim = (to) =>
+  compile("guest/listen-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
 
-function compile(name, to) {
+function compile(name, to, kind = ["-static"]) {
   const folder = join(runtime, name);
   const sources = readdirSync(folder).filter((name) => name.endsWith(".c"));
-  const options = ["-static", "-Os", "-s", "-Wall", "-Wextra", "-Werror", "-Wno-sign-compare"];
+  const options = [...kind, "-Os", "-s", "-Wall", "-Wextra", "-Werror", "-Wno-sign-compare"];
   // Without the build id, which depends on the output's path.
   const args = [...options, "-Wl,--build-id=none", "-o", to, ...sources.sort()];
   execFileSync("musl-gcc", args, { cwd: folder, stdio: ["ignore", 2, 2] });

@@ -1,21 +1,24 @@
 /** Network rules through the API, with a real guest and a server on this host's loopback. */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:http";
+import { createServer, get } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import type { TestDaemon, Row } from "../support/daemon.ts";
+import { waitFor, type TestDaemon, type Row } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { longTest } from "../support/long.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-network-"));
 const server = createServer((_, response) => response.end("reached"));
 const closed = { deny_out: ["10.0.2.2"] };
 let daemon: TestDaemon;
 let template_id = "";
+/** Needed once the cluster has tokens. */
+let admin: Record<string, string> = {};
 
 beforeAll(async () => {
   await guestAssets();
@@ -46,13 +49,13 @@ afterAll(async () => {
 const run = async (sandbox_id: string, more: Row = {}) =>
   daemon.request("POST", "/v1/sandboxes", { template_id, sandbox_id, ...more });
 
-/** Whether a command in the sandbox reaches the test's server. */
-async function reaches(id: string): Promise<boolean> {
-  const { port } = server.address() as AddressInfo;
-  const command = ["busybox", "timeout", "10", "wget", "-q", "-O", "-", `http://10.0.2.2:${port}/`];
+/** Whether a command in the sandbox gets a page from a port of the host: the test's server. */
+async function reaches(id: string, port = (server.address() as AddressInfo).port) {
+  const script = `busybox timeout 10 wget -q -O /dev/null http://10.0.2.2:${port}/ && printf reached`;
+  const command = ["sh", "-c", script];
   const response = await daemon.fetch(daemon.url, `/v1/sandboxes/${id}/processes`, {
     method: "POST",
-    headers: { "content-type": "application/json" },
+    headers: { "content-type": "application/json", ...admin },
     body: JSON.stringify({ command }),
   });
   const text = await response.text();
@@ -94,4 +97,71 @@ it("what a sandbox would get is shown without starting one", async () => {
   const few = await view({ allow_internet_access: false, allow_out: ["10.1.0.0/16"] });
   expect(few).toMatchObject({ isolated: false, allow_out: ["10.1.0.0/16"] });
   expect(few).toMatchObject({ deny_out: ["0.0.0.0/0"] });
+});
+
+const hostPort = async (id: string): Promise<number> =>
+  ((await daemon.get(`/v1/sandboxes/${id}`))["ports"] as Record<string, { port: number }>)["8080"]!
+    .port;
+
+it("a guest does not reach another sandbox's host port, and its log says why", async () => {
+  const port = await hostPort("one");
+  expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(200);
+  expect([await reaches("two"), await reaches("two", port)]).toEqual([true, false]);
+  await waitFor("the refusal in the log", async () => {
+    const log = await (await daemon.fetch(daemon.url, "/v1/sandboxes/two/log")).text();
+    return log.includes(`refused TCP to 10.0.2.2:${port}: guests never reach the host port`);
+  });
+});
+
+async function expectBurstAnswered(count: number): Promise<void> {
+  const port = await hostPort("two");
+  const request = () =>
+    new Promise((resolve) => {
+      get({ host: "127.0.0.1", port, path: "/health", agent: false }, (response) =>
+        resolve(response.resume().statusCode),
+      ).on("error", (error) => resolve(error.message));
+    });
+  const statuses = await Promise.all(Array.from({ length: count }, request));
+  expect(statuses.filter((status) => status !== 200)).toEqual([]);
+}
+
+// The guest's server has a backlog of 9.
+it("60 connections at once to an exposed port are all answered", () => expectBurstAnswered(60));
+longTest("500 connections at once are all answered", () => expectBurstAnswered(500));
+
+it("the role use narrows its template's rules and never lifts them", async () => {
+  const send = async (headers: Row, method: string, path: string, body: Row = {}) => {
+    const all = { "content-type": "application/json", ...headers };
+    const options = { method, headers: all, body: JSON.stringify(body) };
+    const response = await daemon.fetch(daemon.url, path, options);
+    return { status: response.status, body: (await response.json()) as Row };
+  };
+  const bearer = async (request: Row) => {
+    const { body } = await send(admin, "POST", "/v1/tokens", request);
+    return { authorization: `Bearer ${String(body["token"])}` };
+  };
+  admin = await bearer({ name: "root", role: "admin" });
+  const user = await bearer({ name: "user", role: "use", templates: ["*"] });
+  const start = (sandbox_id: string, network: Row, from = template_id) =>
+    send(user, "POST", "/v1/sandboxes", { template_id: from, sandbox_id, network });
+  const put = (who: Row, id: string, network: Row) =>
+    send(who, "PUT", `/v1/sandboxes/${id}/network`, network);
+  const other = { deny_out: ["203.0.113.9"] };
+
+  expect((await start("lifted", { allow_out: ["10.0.2.2"] })).status).toBe(403);
+  expect((await start("mine", other)).body).toMatchObject({
+    network: other,
+    inherited_network: [closed],
+  });
+  expect(await reaches("mine")).toBe(false);
+  const { body: snapshot } = await send(admin, "POST", "/v1/sandboxes/mine/snapshots");
+  expect((await put(user, "mine", {})).body).toMatchObject({ network: closed });
+  const { body: forks } = await send(user, "POST", "/v1/sandboxes/mine/fork");
+  const [{ sandbox: copy }] = forks["items"] as [{ sandbox: { sandbox_id: string } }];
+  expect((await put(user, copy.sandbox_id, other)).status).toBe(200);
+  expect((await start("restored", {}, String(snapshot["snapshot_id"]))).status).toBe(201);
+  for (const id of ["mine", copy.sandbox_id, "restored"]) expect(await reaches(id), id).toBe(false);
+
+  expect((await put(admin, "mine", {})).body).not.toHaveProperty("inherited_network");
+  expect(await reaches("mine")).toBe(true);
 });

@@ -126,6 +126,7 @@ export async function openDriver(
     kvmDevice?: string;
     cpu?: string;
     hasSnapshotsBy?: DriverOptions["hasSnapshotsBy"];
+    nodeNetwork?: DriverOptions["nodeNetwork"];
   } = {},
 ) {
   const sandboxesDir = join(dataDir, "sandboxes");
@@ -144,6 +145,7 @@ export async function openDriver(
     random: realRandom,
     log: options.log ?? quiet,
     readManifest,
+    ...(options.nodeNetwork === undefined ? {} : { nodeNetwork: options.nodeNetwork }),
     ...(options.kvmDevice === undefined ? {} : { kvmDevice: options.kvmDevice }),
     ...(options.hasSnapshotsBy === undefined ? {} : { hasSnapshotsBy: options.hasSnapshotsBy }),
   });

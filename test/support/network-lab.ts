@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { compileProgram } from "../../scripts/lib/program.mjs";
-import type { NetworkConfig } from "../../src/domain/index.ts";
+import type { NetworkConfig, NodeNetwork } from "../../src/domain/index.ts";
 import { guestAssets } from "./guest.ts";
 
 /** Addresses for documentation; each responds on port 80 with itself. */
@@ -30,6 +30,11 @@ export interface Calls {
   /** Calls the guest's own server through its forwarded port. */
   ask(sandboxId: string): Promise<string>;
   change(sandboxId: string, rules: Rules | "isolated"): Promise<void>;
+  /** Replaces the node's rules, which are open at first. */
+  setNode(network: Partial<NodeNetwork>): Promise<void>;
+  /** Returns the host port of the guest's server. */
+  port(sandboxId: string): Promise<number>;
+  log(sandboxId: string): Promise<string>;
   snapshot(sandboxId: string, snapshotId: string): Promise<void>;
   rollback(sandboxId: string, to: string, rules: Rules): Promise<void>;
   /** Continues with a new driver, as the next daemon would. */
@@ -73,6 +78,9 @@ export async function openNetworkLab(): Promise<NetworkLab> {
         "run",
         "ask",
         "change",
+        "setNode",
+        "port",
+        "log",
         "snapshot",
         "rollback",
         "reopen",

@@ -8,12 +8,14 @@ import { parse, TomlError } from "smol-toml";
 import { z } from "zod";
 import {
   AppError,
+  GUEST_NETWORK_MODES,
   LIMITS,
   MAX_NODE_LABELS,
   NO_DEADLINE_MS,
   errorText,
   isSafeId,
   nearest,
+  parseDestination,
   parseDurationMs,
   parseImagePattern,
   parseKeyRule,
@@ -49,6 +51,17 @@ const listSchema = (read: (item: string) => unknown) =>
       }
     }
   });
+
+/** Accepts destinations of guests, as many as a sandbox's own rules may have. */
+const destinations = (withDomains: boolean) =>
+  listSchema((item) => {
+    const found = parseDestination(item);
+    if (found !== undefined && (withDomains || "network" in found)) return;
+    const domain = withDomains ? ", mirror.example.com:443" : "";
+    throw new Error(
+      `${JSON.stringify(item)} is no destination such as 10.1.0.0/16, 10.1.2.3:3128${domain} or [fd00::1]:443`,
+    );
+  }).refine((items) => items.length <= 1_000, "must have at most 1000 entries");
 
 /**
  * Accepts a number, or its digits, as flags and environment variables have them. A blank is not 0.
@@ -165,9 +178,21 @@ export const configSchema = z.strictObject({
         "by default in data_dir if this one cannot be written",
     ),
   guest_network: z
-    .enum(["auto", "open", "isolated"])
+    .enum(["auto", ...GUEST_NETWORK_MODES])
     .default("auto")
-    .describe("whether guests can reach a network; auto: only when the API requires a token"),
+    .describe(
+      "what guests reach: internet (public addresses only), open or isolated; auto: internet, " +
+        "except in data folders of 0.1.0; see docs/network.md",
+    ),
+  guest_network_allow: destinations(true)
+    .default([])
+    .describe(
+      "what guests reach with internet although it is not public, such as a mirror or a proxy: " +
+        "addresses, networks and domains, each with an optional :PORT",
+    ),
+  guest_network_deny: destinations(false)
+    .default([])
+    .describe("addresses and networks that no guest reaches, each with an optional :PORT"),
   guest_cpu: z
     .string()
     .regex(/^[\w.-]+$/, "must be a model that `qemu-system-x86_64 -cpu help` lists")
@@ -410,6 +435,14 @@ export function loadConfig(input: {
   }
   if (parsed.data?.driver === "exec" && parsed.data.exec_driver === "") {
     problems.push(`${origin("driver")}: driver = "exec" needs exec_driver, the executable's path`);
+  }
+  if (parsed.data?.driver === "exec") {
+    const { guest_network: mode, guest_network_deny: deny } = parsed.data;
+    const key = mode === "internet" ? "guest_network" : "guest_network_deny";
+    if (mode === "internet" || deny.length > 0) {
+      const setting = `${key} = ${JSON.stringify(values[key])}`;
+      problems.push(`${origin(key)}: ${setting}: driver = "exec" cannot enforce it`);
+    }
   }
   if (problems.length > 0 || parsed.data === undefined) {
     throw new AppError("config_invalid", problems.join("\n"), { meta: { problems } });

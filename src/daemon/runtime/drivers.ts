@@ -13,6 +13,7 @@ import {
   type Clock,
   type ComponentVersions,
   type Log,
+  type NodeNetworkSource,
   type Random,
   type ReadManifest,
   type RuntimeDriver,
@@ -40,6 +41,8 @@ export interface DriverOptions {
   readonly kvmDevice?: string;
   /** Name of QEMU's CPU model for guests. */
   readonly cpu: string;
+  /** What QEMU's guests may reach at most. Absent when the node denies nothing. */
+  readonly nodeNetwork?: NodeNetworkSource;
   /** The data directory, which also stores the result of QEMU's trial boot. */
   readonly stateDir: string;
   readonly sandboxesDir: string;

@@ -19,7 +19,7 @@ import { EndedSandboxes } from "../control/sandboxes/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
-import { isolatesGuests } from "./secrets.ts";
+import { isolatesGuests, NodeNetworkWatcher } from "./guest-network.ts";
 import type { Closers, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
@@ -94,7 +94,12 @@ export async function openRuntime(
 ): Promise<OpenedRuntime> {
   const { config, log, clock, random, bulk } = deps;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
+  const nodeNetwork = new NodeNetworkWatcher({ config, catalog: state.catalog, clock });
+  opened.push(async () => nodeNetwork.stop());
+  await nodeNetwork.start();
+  log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
   const made = await createDriver({
+    nodeNetwork,
     ...traces(state),
     requested: config.driver,
     execDriver: config.exec_driver,

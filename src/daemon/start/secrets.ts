@@ -54,11 +54,3 @@ export async function sourceOptions(
     policy: imagePolicy(config),
   };
 }
-
-/**
- * A guest reaches services on the host's loopback. While the API there needs no token, `auto` cuts
- * guests off, so that what runs in a sandbox cannot drive the daemon.
- */
-export const isolatesGuests = (config: Config): boolean =>
-  config.guest_network === "isolated" ||
-  (config.guest_network === "auto" && config.api_token_file === "");

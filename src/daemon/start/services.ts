@@ -39,7 +39,7 @@ import { createBundleService } from "./bundles.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
-import { isolatesGuests } from "./secrets.ts";
+import { guestNetworkMode, isolatesGuests } from "./guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { Transport } from "../../gossip/index.ts";
@@ -150,7 +150,15 @@ export function createControl(
       throw new AppError("daemon_draining", "the daemon is stopping and takes no new work");
     }
   };
-  const templates = createTemplateReads({ catalog, nodes, store, random, driver, isolateGuests });
+  const templates = createTemplateReads({
+    catalog,
+    nodes,
+    store,
+    random,
+    driver,
+    isolateGuests,
+    guestNetwork: guestNetworkMode(config),
+  });
   const { filterId } = templates;
   const settled = (id: string) =>
     Promise.all([builds.settled(id), snapshotWork.settled(id)]).then(() => undefined);

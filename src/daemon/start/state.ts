@@ -56,6 +56,7 @@ import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
 import { assertKnownFormats } from "./formats.ts";
+import { markNewDataFolder } from "./guest-network.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 
@@ -202,6 +203,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Stat
   const { config, log, clock, random, bulk } = deps;
   const dataDir = config.data_dir;
   await assertKnownFormats(dataDir);
+  await markNewDataFolder(dataDir);
   const dirs = await makeDirectories(dataDir);
   const mounts = watchMounts(dataDir, DIRECTORIES, log);
   const readAhead = readRefsAhead(log);

@@ -6,7 +6,7 @@
 import { z } from "zod";
 import { AppError, type FieldProblem } from "../base/errors.ts";
 import { isV4Network, parseNetwork, V4_BITS } from "../base/networks.ts";
-import type { GuestSpec, RuntimeDriver } from "./runtime-driver.ts";
+import type { GuestNetwork, GuestSpec, RuntimeDriver } from "./runtime-driver.ts";
 
 const rulesSchema = z.array(z.string().max(256)).max(1_000);
 export const networkConfigSchema = z.strictObject({
@@ -20,6 +20,9 @@ export const networkConfigSchema = z.strictObject({
   deny_out: rulesSchema.optional().describe("addresses and networks that can't be reached"),
 });
 export type NetworkConfig = z.infer<typeof networkConfigSchema>;
+
+/** Most sets of rules that a sandbox has besides its own. The filter has room for that many. */
+export const MAX_INHERITED_NETWORKS = 3;
 
 /** Names every destination, also those with IPv6. */
 export const ALL_TRAFFIC = "0.0.0.0/0";
@@ -77,22 +80,55 @@ export function networkProblems(
   );
 }
 
+/** Invalid rules, which earlier releases accepted, are left out. */
+function toEffectiveRules(config: NetworkConfig): GuestNetwork {
+  const isNetwork = (rule: string) => parseNetwork(rule) !== undefined;
+  const trimmed = (rules: readonly string[] = []) => rules.map((rule) => rule.trim());
+  return {
+    allowOut: trimmed(config.allow_out).filter((rule) => isNetwork(rule) || isDomain(rule)),
+    denyOut: isClosed(config) ? [ALL_TRAFFIC] : trimmed(config.deny_out).filter(isNetwork),
+  };
+}
+
 /**
- * Describes the network of a guest. Invalid rules, which earlier releases accepted, are left out.
+ * Describes the network of a guest.
  * @param isolate cuts the guest off from the network whatever its rules say
+ * @param inheritedConfigs further rules, each of which must allow a destination as well
  */
 export function toGuestNetwork(
   config: NetworkConfig = {},
   isolate = false,
+  inheritedConfigs: readonly NetworkConfig[] = [],
 ): Pick<GuestSpec, "isolated" | "network"> {
   if (isolate) return { isolated: true };
-  const isAllDenied = isClosed(config);
-  const isNetwork = (rule: string) => parseNetwork(rule) !== undefined;
-  const trimmed = (rules: readonly string[] = []) => rules.map((rule) => rule.trim());
-  const allowOut = trimmed(config.allow_out).filter((rule) => isNetwork(rule) || isDomain(rule));
-  const denyOut = isAllDenied ? [ALL_TRAFFIC] : trimmed(config.deny_out).filter(isNetwork);
-  if (denyOut.length === 0) return { isolated: false };
-  return { isolated: isAllDenied && allowOut.length === 0, network: { allowOut, denyOut } };
+  const own = toEffectiveRules(config);
+  const inherited = inheritedConfigs.map(toEffectiveRules);
+  const all = [own, ...inherited];
+  if (all.every(({ denyOut }) => denyOut.length === 0)) return { isolated: false };
+  const isolated = all.some(deniesEverything);
+  return { isolated, network: inherited.length === 0 ? own : { ...own, inherited } };
+}
+
+const deniesEverything = ({ allowOut, denyOut }: GuestNetwork): boolean =>
+  allowOut.length === 0 && denyOut.includes(ALL_TRAFFIC);
+
+/**
+ * Combines a guest's own and inherited rules, for a driver that takes one set.
+ * @throws AppError driver_unsupported when no single set has the same effect
+ */
+export function toSingleRuleSet({ inherited = [], ...own }: GuestNetwork): GuestNetwork {
+  const denying = [own, ...inherited].filter(({ denyOut }) => denyOut.length > 0);
+  const sets = [...new Map(denying.map((one) => [JSON.stringify(one), one])).values()];
+  const strictest = sets.length <= 1 ? (sets[0] ?? own) : sets.find(deniesEverything);
+  if (strictest !== undefined) return strictest;
+  if (sets.every(({ allowOut }) => allowOut.length === 0)) {
+    return { allowOut: [], denyOut: [...new Set(sets.flatMap(({ denyOut }) => denyOut))] };
+  }
+  throw new AppError(
+    "driver_unsupported",
+    "this node's driver cannot combine a sandbox's network rules with its template's when one of " +
+      "them has allow_out: replacing the template's rules needs the role write",
+  );
 }
 
 const formatProblems = (problems: readonly FieldProblem[]): string =>

@@ -53,6 +53,8 @@ export interface GuestNetwork {
   readonly allowOut: readonly string[];
   /** `0.0.0.0/0` names all destinations, also those with IPv6. */
   readonly denyOut: readonly string[];
+  /** Rules of the guest's template, each set of which must allow a destination as well. */
+  readonly inherited?: readonly GuestNetwork[];
 }
 
 export interface GuestProbe {
@@ -173,6 +175,7 @@ export interface RuntimeDriver {
   /**
    * Starts a sandbox from a snapshot. Resolves when the guest is running and has its volumes. The
    * caller ensures that a volume has either one writer or only readers.
+   * @param options.onRefusal gets the messages about refused connections, instead of its log
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
    *   template_stale_needs_redo, driver_unsupported
    */
@@ -184,7 +187,7 @@ export interface RuntimeDriver {
       dir: string;
       volumes?: readonly DriverVolume[];
     },
-    options?: { signal?: AbortSignal },
+    options?: { signal?: AbortSignal; onRefusal?: GuestLog },
   ): Promise<DriverSandbox>;
   /**
    * Freezes a running sandbox into `dir`, which must not exist and must lie beside the templates'
@@ -332,6 +335,11 @@ export interface RuntimeDriver {
    *   was started by a release without this
    */
   setNetwork(sandboxId: string, guest: GuestSpec): Promise<void>;
+  /**
+   * Lists the running sandboxes that need `setNetwork`: their filter has ended, or an earlier
+   * release has started them without the node's rules.
+   */
+  listUnfiltered?(): readonly string[];
   /**
    * Gives access to a running sandbox's processes and files.
    * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not respond;

@@ -1,7 +1,7 @@
 /** Schemas of the requests that create templates. Records store these requests. */
 import { z } from "zod";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
-import { networkConfigSchema } from "../guest/network-rules.ts";
+import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 
@@ -63,6 +63,15 @@ export const sandboxRequestSchema = z.looseObject({
   volumes: z.array(z.looseObject({ name: shortTextSchema })).optional(),
   containers: z.array(containerSchema.nullable()).optional(),
   cube_network_config: networkConfigSchema.optional(),
+  inherited_network: z
+    .array(networkConfigSchema)
+    .max(MAX_INHERITED_NETWORKS)
+    .optional()
+    .describe("rules of earlier templates, each set of which must allow a destination as well"),
+  network_narrowed: z
+    .boolean()
+    .optional()
+    .describe("the role use has chosen cube_network_config, and may change it in this sandbox"),
 });
 export type SandboxRequest = z.infer<typeof sandboxRequestSchema>;
 export type ContainerSpec = z.infer<typeof containerSchema>;

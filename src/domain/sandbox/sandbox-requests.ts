@@ -75,7 +75,7 @@ export const runSandboxSchema = z.strictObject({
     .describe("environment of commands that are started in it, added to the template's"),
   network: networkConfigSchema
     .optional()
-    .describe("what it may reach, instead of the template's rules"),
+    .describe("what it may reach, instead of the template's rules; the role use only narrows them"),
   public_ports: publicPorts.optional(),
   ...portFields,
   volumes: volumeMountsSchema.optional(),

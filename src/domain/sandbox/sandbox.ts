@@ -96,6 +96,10 @@ export const sandboxSchema = z.looseObject({
     .optional()
     .describe("in lists: its node does not respond, and the status is the last known one"),
   network: networkConfigSchema.optional().describe("what it may reach; absent without rules"),
+  inherited_network: z
+    .array(networkConfigSchema)
+    .optional()
+    .describe("rules of its template that hold as well, because the role use cannot lift them"),
   volumes: z.array(volumeMountSchema).optional().describe("those that it was started with"),
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),

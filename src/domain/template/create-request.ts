@@ -160,7 +160,7 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     ...userField(container.security_context?.["user"]),
     cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,
     memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
-    ...toGuestNetwork(request.cube_network_config, isolate),
+    ...toGuestNetwork(request.cube_network_config, isolate, request.inherited_network),
     ...(container.start === undefined ? {} : { start: container.start }),
     exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],
     ...(probe === undefined

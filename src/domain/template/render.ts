@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { toGuestSpec } from "./create-request.ts";
 import { networkWarning } from "../guest/network-rules.ts";
+import type { GuestNetworkMode } from "../guest/node-network.ts";
 import { mergeRequest } from "./resolve.ts";
 import type { RuntimeDriver } from "../guest/runtime-driver.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
@@ -25,6 +26,7 @@ export const renderedSchema = z.object({
     memory_mib: z.number(),
     exposed_ports: z.array(z.number()),
     isolated: z.boolean().describe("it reaches nothing outside itself"),
+    guest_network: z.string().optional().describe("the node's mode, which the rules only narrow"),
     allow_out: z.array(z.string()).optional().describe("rules that are enforced; these win"),
     deny_out: z.array(z.string()).optional().describe("0.0.0.0/0 names all destinations"),
     network_warning: z.string().optional().describe("rules that are not enforced, and why"),
@@ -36,13 +38,14 @@ export type RenderedRequest = z.infer<typeof renderedSchema>;
 export interface RenderingNode {
   /** Whether it cuts guests off from the network, whatever the request says. */
   readonly isolateGuests: boolean;
+  readonly guestNetwork?: GuestNetworkMode;
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
 }
 
 export function renderRequest(
   request: SandboxRequest,
   template: TemplateRecord,
-  { isolateGuests, driver }: RenderingNode,
+  { isolateGuests, guestNetwork, driver }: RenderingNode,
 ): RenderedRequest {
   const { template_id, kind } = template;
   const merged = { ...mergeRequest(request, template.request), template_id };
@@ -65,6 +68,7 @@ export function renderRequest(
       memory_mib: guest.memoryMib,
       exposed_ports: [...guest.exposedPorts],
       isolated,
+      ...(guestNetwork === undefined ? {} : { guest_network: guestNetwork }),
       ...(network === undefined || !isEnforced
         ? {}
         : { allow_out: [...network.allowOut], deny_out: [...network.denyOut] }),

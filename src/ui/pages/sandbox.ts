@@ -1,5 +1,5 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
-import type { SandboxInfo, SandboxStats } from "../../domain/index.ts";
+import { formatNetworkRules, type SandboxInfo, type SandboxStats } from "../../domain/index.ts";
 import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
@@ -193,6 +193,11 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
         ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
         ["Size", box.cpu_count === undefined ? undefined : `${box.cpu_count} CPU${memory}`],
+        ["Network rules", formatNetworkRules(box.network)],
+        [
+          "Inherited rules",
+          box.inherited_network?.map((one) => formatNetworkRules(one)).join("; "),
+        ],
         ["Labels", labels.join(", ")],
         ["Started", timeAgo(box.created_at, now)],
         ["Started by", box.started_by],

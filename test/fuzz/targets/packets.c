@@ -16,7 +16,7 @@ ssize_t fixed_random(void *to, size_t bytes, unsigned flags) {
 }
 
 int fixed_clock(clockid_t clock, struct timespec *time) {
-  time->tv_sec = seconds;
+  *time = (struct timespec){.tv_sec = seconds};
   return 0;
 }
 
@@ -30,8 +30,12 @@ static uint8_t *next_frame(size_t *bytes) {
 }
 
 int main(void) {
-  char text[] = "names 1\ndomain *.test\nallow 00000000000000000000ffffc6336400 121\nend\n";
-  if (!take_rules(text)) return 1;
+  const char *const lines[][2] = {
+    {"rules", "node"}, {"end", ""}, {"rules", "guest"}, {"domain", "*.test 0"},
+    {"net", "00000000000000000000ffffc6336400 121 0 0"}, {"otherwise", "1 0"}, {"end", ""},
+  };
+  for (size_t at = 0; at < sizeof lines / sizeof *lines; at++)
+    if (!take_rule(lines[at][0], lines[at][1])) return 1;
   size_t question_bytes, bytes, answer_bytes;
   uint8_t *question = next_frame(&question_bytes), answer[ANSWER_BYTES];
   for (;;) {
@@ -42,6 +46,7 @@ int main(void) {
     from_guest(question, question_bytes, answer, &answer_bytes);
     to_guest(frame, bytes);
     from_guest(frame, bytes, answer, &answer_bytes);
+    while (next_syn(&answer_bytes));
     putchar(read_packet(&one, frame, bytes)), fflush(stdout);
     alarm(0), free(frame);
   }

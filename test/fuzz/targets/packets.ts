@@ -43,7 +43,17 @@ function compile(): string {
   const checks = ["-g", "-no-pie", "-fsanitize=address,undefined", "-fno-sanitize-recover=all"];
   const fixed = ["-Dgetrandom=fixed_random", "-Dclock_gettime=fixed_clock"];
   const own = join(import.meta.dirname, "packets.c");
-  const sources = [own, "packets.c", "names.c", "refusal.c", "rules.c"];
+  const sources = [
+    own,
+    "packets.c",
+    "names.c",
+    "refusal.c",
+    "rules.c",
+    "control.c",
+    "handshakes.c",
+    "host-ports.c",
+    "traffic.c",
+  ];
   const program = scratchPath("packets");
   execFileSync("gcc", [...checks, ...fixed, "-I.", "-o", program, ...sources], { cwd });
   return program;

@@ -2,30 +2,51 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { connect, type Socket } from "node:net";
+import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import {
   AGENT_COMPILER,
+  LISTEN_SHIM,
   NETFILTER,
+  compileListenShim,
   compilerVersion,
   compileNetfilter,
 } from "../../../scripts/lib/agent.mjs";
-import { filterText } from "../../../src/daemon/runtime/network/filter-rules.ts";
-import { parseNetwork, type GuestNetwork } from "../../../src/domain/index.ts";
+import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
+import {
+  formatGuestRules,
+  formatNodeRules,
+} from "../../../src/daemon/runtime/network/filter-rules.ts";
+import { parseNetwork, type GuestNetwork, type NodeNetwork } from "../../../src/domain/index.ts";
+import { waitFor } from "../../support/daemon.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-filter-"));
 const filters: ChildProcess[] = [];
 afterEach(() => {
   for (const filter of filters.splice(0)) filter.kill();
 });
-afterAll(() => rmSync(dir, { recursive: true }));
+/** A service on the host's loopback. The filter looks it up, and nothing connects to it. */
+const service = createServer();
+let servicePort = 0;
+beforeAll(async () => {
+  await once(service.listen(0, "127.0.0.1"), "listening");
+  servicePort = (service.address() as AddressInfo).port;
+});
+afterAll(() => {
+  service.close();
+  rmSync(dir, { recursive: true });
+});
 
-test("the program in the repository is the one that its sources give", () => {
-  const compiled = join(dir, "netfilter");
-  compileNetfilter(compiled);
-  const isSame = readFileSync(compiled).equals(readFileSync(NETFILTER));
+test.each([
+  ["filter", NETFILTER, compileNetfilter],
+  ["listen shim", LISTEN_SHIM, compileListenShim],
+])("the %s in the repository is the one that its sources give", (_, shipped, compile) => {
+  const compiled = join(dir, "compiled");
+  compile(compiled);
+  const isSame = readFileSync(compiled).equals(readFileSync(shipped));
   expect(isSame || compilerVersion() !== AGENT_COMPILER).toBe(true);
 });
 
@@ -35,10 +56,14 @@ async function open(name: string): Promise<Socket> {
   return socket;
 }
 
-async function startFilter(rules?: GuestNetwork, text = filterText(rules)) {
+const nodeRules = (node: Partial<NodeNetwork> = {}): string =>
+  formatNodeRules({ mode: "open", allow: [], deny: [], hosts: [], ...node });
+
+/** @param commands the node's rules, and what else the filter starts with */
+async function startFilter(rules?: GuestNetwork, commands = nodeRules()) {
   const filter = spawn(NETFILTER, [], { cwd: dir, stdio: ["pipe", "pipe", "inherit"] });
   filters.push(filter);
-  filter.stdin.write(text);
+  filter.stdin.write(`${commands}${formatGuestRules(rules)}start\n`);
   await Promise.race([once(filter.stdout, "data"), once(filter, "exit")]);
   if (filter.exitCode !== null) return { filter, exitCode: filter.exitCode };
   return { filter, guest: await open("net-guest.sock"), host: await open("net-host.sock") };
@@ -62,7 +87,7 @@ interface Sent {
 }
 /** Builds a packet as a guest's network card sends it; the filter does not check checksums. */
 function packet(to: string, sent: Sent = {}): Buffer {
-  const { from = "10.0.2.15", protocol = TCP, ports = [4_000, 80], flags = SYN } = sent;
+  const { from = "10.0.2.15", protocol = TCP, ports = [4_000, servicePort], flags = SYN } = sent;
   const isV6 = to.includes(":");
   const bytes = (address: string) => {
     const all = parseNetwork(address)?.address ?? [];
@@ -110,15 +135,20 @@ async function passed(from: Socket, to: Socket, packets: readonly Buffer[]): Pro
 }
 
 /** Lists those of the destinations to which a first packet passes. */
-async function allowed(rules: GuestNetwork | undefined, hosts: readonly string[], sent: Sent = {}) {
-  const { guest, host } = await startFilter(rules);
+async function allowed(
+  rules: GuestNetwork | undefined,
+  hosts: readonly string[],
+  sent: Sent = {},
+  node?: Partial<NodeNetwork>,
+) {
+  const { guest, host } = await startFilter(rules, nodeRules(node));
   const packets = hosts.map((to) => packet(to, sent));
   const through = await passed(guest!, host!, packets);
   return hosts.filter((_, at) => through.some((one) => one.equals(packets[at]!)));
 }
 
 const ALL = "0.0.0.0/0";
-const HOST = ["10.0.2.2", "10.0.2.77", "127.0.0.1", "0.0.0.0", "::1", "fec0::2"];
+const HOST = ["10.0.2.2", "10.0.2.77", "127.0.0.1", "0.0.0.0", "255.255.255.255", "::1", "fec0::2"];
 const OUTSIDE = ["198.51.100.7", "2001:db8::7"];
 
 describe("the filter", () => {
@@ -177,6 +207,27 @@ describe("the filter", () => {
     expect(await passed(guest!, host!, [begin, answer])).toEqual([]);
   });
 
+  test("begins connections to a forwarded port in turn, and repeats a SYN that is dropped", async () => {
+    const { guest, host } = await startFilter();
+    const inward = (peer: number, flags = SYN) =>
+      packet("10.0.2.15", { from: "10.0.2.2", ports: [peer, 80], flags });
+    const outward = (peer: number, flags: number) =>
+      packet("10.0.2.2", { ports: [80, peer], flags });
+    const peers: number[] = [];
+    const size = framed(inward(1)).length;
+    guest!.on("data", (bytes: Buffer) => {
+      for (let at = 0; at < bytes.length; at += size) peers.push(bytes.readUInt16BE(at + 4 + 34));
+    });
+    host!.write(Buffer.concat([1, 2, 3, 2].map((peer) => framed(inward(peer)))));
+    await waitFor("the repeated SYN", () => peers.length > 1);
+    await passed(guest!, host!, [outward(1, SYN | 16)]);
+    expect(new Set(peers)).toEqual(new Set([1]));
+    host!.write(framed(inward(1, 16)));
+    await waitFor("the second SYN", () => peers.at(-1) === 2);
+    await passed(guest!, host!, [outward(2, 4)]);
+    await waitFor("the third SYN", () => peers.at(-1) === 3);
+  });
+
   test("learns a domain only from an answer to the question that it has sent", async () => {
     const rules = { allowOut: ["api.example.com"], denyOut: [ALL] };
     const { guest, host } = await startFilter(rules);
@@ -215,11 +266,130 @@ describe("the filter", () => {
   });
 
   test("does not start with rules that are cut off, and ends at a broken frame", async () => {
-    const { filter, exitCode } = await startFilter(undefined, "open 1\nnonsense\nend\n");
+    const { filter, exitCode } = await startFilter(undefined, "rules node\nnonsense\nend\n");
     expect([filter.pid === undefined, exitCode]).toEqual([false, 2]);
     const other = await startFilter();
     const ended = once(other.filter, "exit");
     other.guest!.write(Buffer.alloc(8, 0xff));
     expect((await ended)[0]).toBe(4);
+  });
+});
+
+/** Connects as the daemon does. */
+async function control() {
+  const messages: string[] = [];
+  const socket = await open("net-control.sock");
+  return { messages, daemon: new FilterConnection(socket, realClock, (one) => messages.push(one)) };
+}
+
+describe("the node's rules", () => {
+  const PUBLIC = ["11.0.0.1", "172.32.0.1", "2600::1", "64:ff9b::b00:1"];
+  const NOT_PUBLIC = [
+    ...["10.1.2.3", "172.16.0.1", "192.168.0.1", "100.64.0.1", "169.254.7.7", "224.0.0.1"],
+    ...["198.18.0.1", "fd00::1", "fe80::1", "ff02::1", "64:ff9b::a01:203", "2002:a01:203::1"],
+  ];
+  const MEMBERS = ["11.0.0.9", "2600::9", "10.1.0.9"];
+  const internet = { mode: "internet", hosts: MEMBERS } as const;
+  const everywhere = [...PUBLIC, ...NOT_PUBLIC, ...MEMBERS, ...HOST];
+
+  test("with internet pass only public addresses of others, whatever the guest's allow", async () => {
+    const wide = { allowOut: [ALL, "::/0", "10.0.2.2", ...MEMBERS], denyOut: [ALL] };
+    for (const protocol of [TCP, UDP, 1]) {
+      expect(await allowed(undefined, everywhere, { protocol }, internet)).toEqual(PUBLIC);
+      expect(await allowed(wide, everywhere, { protocol }, internet)).toEqual(PUBLIC);
+    }
+    const question = { protocol: UDP, ports: [4_000, 53] } as const;
+    const servers = ["10.0.2.3", "10.0.2.2", "10.1.2.3"];
+    expect(await allowed(undefined, servers, question, internet)).toEqual(["10.0.2.3"]);
+    expect(await allowed(undefined, servers, question, { mode: "isolated" })).toEqual([]);
+    expect(await allowed(undefined, ["10.0.2.3"], {}, internet)).toEqual([]);
+  });
+
+  test("pass what the operator lists, but hosts only if they are listed themselves", async () => {
+    const others = [...NOT_PUBLIC, ...MEMBERS, ...HOST];
+    const through = (...allow: string[]) => allowed(undefined, others, {}, { ...internet, allow });
+    expect(await through("10.0.0.0/8")).toEqual(["10.1.2.3", "64:ff9b::a01:203"]);
+    expect(await through("10.1.0.9", `[fd00::1]:${servicePort}`)).toEqual(["fd00::1", "10.1.0.9"]);
+    expect(await through(`10.0.2.2:${servicePort}`)).toEqual(["fe80::1", "ff02::1", ...HOST]);
+    expect(await through("127.0.0.1:1", "10.1.2.3:1")).toEqual([]);
+    const denying = { mode: "open", deny: ["11.0.0.0/8", "[2600::1]:1"] } as const;
+    expect(await allowed(undefined, PUBLIC, {}, denying)).toEqual(["172.32.0.1", "2600::1"]);
+  });
+
+  test("change while the guest runs, and leave the guest's rules", async () => {
+    const { guest, host } = await startFilter({ allowOut: [], denyOut: ["11.0.0.1"] });
+    const packets = ["11.0.0.1", "11.0.0.2", "11.0.0.9"].map((to) => packet(to));
+    expect(await passed(guest!, host!, packets)).toEqual(packets.slice(1));
+    await (await control()).daemon.send(nodeRules(internet));
+    expect(await passed(guest!, host!, packets)).toEqual([packets[1]]);
+  });
+
+  test("are named with their setting when they refuse, once, also to a later daemon", async () => {
+    const inherited = [{ allowOut: [], denyOut: ["11.0.0.1"] }];
+    const rules = { allowOut: ["11.0.0.1"], denyOut: ["11.0.0.0/24"], inherited };
+    const { guest, host } = await startFilter(rules, nodeRules(internet));
+    const hosts = ["10.1.2.3", "10.1.2.3", "fd00::1", "11.0.0.9", "11.0.0.1", "11.0.0.2"];
+    const packets = hosts.map((to) => packet(to, { ports: [4_000, 80] }));
+    expect(await passed(guest!, host!, packets)).toEqual([]);
+    const { daemon, messages } = await control();
+    await daemon.send("");
+    expect(messages).toEqual([
+      expect.stringMatching(
+        /TCP to 10.1.2.3:80: .* private .* "10.1.2.3:80" to guest_network_allow$/,
+      ),
+      expect.stringContaining('"[fd00::1]:80" to guest_network_allow'),
+      expect.stringMatching(/11.0.0.9:80: .* of a member .* guest_network_allow$/),
+      expect.stringMatching(/11.0.0.1:80: the template's rules .* write .* allow_out$/),
+      expect.stringMatching(/11.0.0.2:80: the sandbox's rules .* allow_out$/),
+    ]);
+    const scan = Array.from({ length: 500 }, (_, n) => packet("10.1.2.3", { ports: [1, n + 1] }));
+    await passed(guest!, host!, scan);
+    await daemon.send("");
+    expect(messages).toHaveLength(20);
+  });
+});
+
+test("no rule opens a port that QEMU listens on, with or without the shim", async () => {
+  const listen = async (backlog: number, env: Record<string, string>) => {
+    const script = `const s = net.createServer().listen(0, "127.0.0.1", ${backlog}, () => console.log(s.address().port))`;
+    const child = spawn(process.execPath, ["-e", script], { env });
+    filters.push(child);
+    return Number(String(await once(child.stdout, "data")));
+  };
+  const ports = await Promise.all([listen(1, { LD_PRELOAD: LISTEN_SHIM }), listen(1, {})]);
+  const ipv4 = HOST.filter((one) => !one.includes(":"));
+  const rules = { allowOut: ["10.0.2.2"], denyOut: [ALL] };
+  for (const port of ports) {
+    const node = { mode: "internet", allow: [`10.0.2.2:${port}`] } as const;
+    expect(await allowed(undefined, ipv4, { ports: [4_000, port] })).toEqual([]);
+    expect(await allowed(rules, ipv4, { ports: [4_000, port] }, node)).toEqual([]);
+  }
+  const { guest, host } = await startFilter();
+  const part = packet("10.0.2.2", { ports: [4_000, ports[0]] });
+  part.writeUInt16BE(0x2000, 14 + 6);
+  expect(await passed(guest!, host!, [part])).toEqual([]);
+});
+
+test("the filter counts what passes, and holds back what exceeds the rate", async () => {
+  const rules = { allowOut: [], denyOut: ["203.0.113.9"] };
+  const { guest, host } = await startFilter(rules, `${nodeRules()}rate 100000\n`);
+  const [one, denied] = [
+    packet("198.51.100.7", { load: Buffer.alloc(946) }),
+    packet("203.0.113.9"),
+  ];
+  const forty = Array<Buffer>(40).fill(one);
+  for (const [from, to] of [
+    [guest!, host!],
+    [host!, guest!],
+  ] as const) {
+    const began = performance.now();
+    expect(await passed(from, to, forty)).toHaveLength(40);
+    // 40 kB take 400 ms, of which a burst saves 100.
+    expect(performance.now() - began).toBeGreaterThan(290);
+  }
+  await passed(guest!, host!, [denied]);
+  expect(await (await control()).daemon.send("")).toEqual({
+    sentBytes: 40_000 + 2 * ARP.length,
+    receivedBytes: 40_000 + ARP.length,
   });
 });

@@ -8,12 +8,24 @@ import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { toGuestNetwork, type DriverSnapshot, type GuestSpec } from "../../../src/domain/index.ts";
+import {
+  toGuestNetwork,
+  type DriverSnapshot,
+  type GuestSpec,
+  type NodeNetwork,
+} from "../../../src/domain/index.ts";
 import { fetchGuest, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { DOMAINS, HOSTS, type Calls, type Rules } from "../../support/network-lab.ts";
 
 const [dataDir = ""] = process.argv.slice(2);
-let { driver } = await openDriver(dataDir);
+const OPEN: NodeNetwork = { mode: "open", allow: [], deny: [], hosts: [] };
+let node = OPEN;
+let onNodeChange = (): void => undefined;
+const nodeNetwork = {
+  current: () => node,
+  onChange: (listener: () => void) => void (onNodeChange = listener),
+};
+let { driver } = await openDriver(dataDir, { nodeNetwork });
 const rootfsPath = makeGuestRootfs(dataDir);
 const snapshots = new Map<string, DriverSnapshot>();
 
@@ -100,6 +112,13 @@ const calls: Calls = {
     return fetchGuest(found, "/note", { timeoutMs: 5_000 });
   },
   change: (sandboxId, rules) => driver.setNetwork(sandboxId, guestOf(rules)),
+  async setNode(network) {
+    node = { ...OPEN, ...network };
+    onNodeChange();
+  },
+  port: async (sandboxId) =>
+    (await driver.list()).find((one) => one.sandboxId === sandboxId)!.ports["80"]!.port,
+  log: async (sandboxId) => Buffer.from((await driver.commandLog(sandboxId)).bytes).toString(),
   async snapshot(sandboxId, snapshotId) {
     const dir = join(dataDir, "templates", snapshotId);
     snapshots.set(snapshotId, await driver.snapshotSandbox({ sandboxId, snapshotId, dir }));
@@ -109,7 +128,7 @@ const calls: Calls = {
   },
   async reopen() {
     await driver.close({ keepSandboxes: true });
-    ({ driver } = await openDriver(dataDir));
+    ({ driver } = await openDriver(dataDir, { nodeNetwork }));
   },
   warm: (templateId, rules) => driver.warm(snapshots.get(templateId)!, guestOf(rules), 1),
   stop: (sandboxId) => driver.stop(sandboxId),

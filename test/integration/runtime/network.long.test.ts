@@ -14,6 +14,7 @@ beforeAll(async () => {
 afterEach(async () => {
   for (const id of started) await lab.stop(id);
   started.clear();
+  await lab.setNode({});
 });
 afterAll(() => lab.close());
 
@@ -43,10 +44,30 @@ const filtersOf = (id: string): number[] =>
   });
 
 describe("a guest", () => {
-  test("without rules reaches everything, and has no filter", async () => {
+  test("without rules reaches everything but the host ports of sandboxes", async () => {
     await start("open", {});
     expect(await reached("open", [...SERVERS, "10.0.2.2"])).toEqual([...SERVERS, "127.0.0.1"]);
-    expect(filtersOf("open")).toEqual([]);
+    await start("neighbour", "isolated");
+    const ports = [await lab.port("neighbour"), await lab.port("open")];
+    expect(
+      await reached(
+        "open",
+        ports.map((port) => `10.0.2.2:${port}/note?`),
+      ),
+    ).toEqual([]);
+    expect(await lab.ask("neighbour")).toBe("as built\n");
+  });
+
+  test("on a node with internet resolves names, and reaches the listed domains", async () => {
+    await lab.warm("tpl", {});
+    // None of the lab's addresses is public.
+    await lab.setNode({ mode: "internet", allow: ["*.example.com:80"], hosts: [] });
+    await start("listed", {});
+    const names = ["api.example.com", "example.org", "198.51.100.8", "10.0.2.2"];
+    expect(await reached("listed", names)).toEqual(["198.51.100.7"]);
+    await waitFor("the refusal in its log", async () =>
+      (await lab.log("listed")).includes('add "203.0.113.9:80" to guest_network_allow'),
+    );
   });
 
   test("does not reach a denied address or network, by TCP, UDP or ping", async () => {
@@ -102,20 +123,21 @@ describe("a guest", () => {
 });
 
 describe("the rules of a running guest", () => {
-  test("leave its network working if it sends while its filter is added", async () => {
+  test("leave its network working if it sends while its filter is replaced", async () => {
     // A packet has to meet one of the short steps of the change.
     for (const id of ["busy-1", "busy-2", "busy-3", "busy-4", "busy-5", "busy-6"]) {
       await start(id, {});
       const ping = "busybox setsid busybox ping -q -i 0.002 198.51.100.7";
       await lab.run(id, `${ping} </dev/null >/dev/null 2>&1 &`);
       expect(await reached(id, SERVERS)).toEqual(SERVERS);
+      process.kill(filtersOf(id)[0]!, "SIGKILL");
       await lab.change(id, { deny_out: ["203.0.113.9"] });
       expect(await reached(id, SERVERS)).toEqual([SERVERS[0], SERVERS[1]]);
       await lab.stop(id);
     }
   });
 
-  test("change at once, with and without a filter, and end denied connections", async () => {
+  test("change at once, and end denied connections", async () => {
     await start("live", {});
     const stream = "busybox nc 198.51.100.8 81 | head -c 1000000000 > /dev/null; echo ended";
     const streaming = lab.run("live", stream);

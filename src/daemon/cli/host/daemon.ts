@@ -28,7 +28,8 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--exec-driver <path>", "executable of the exec driver"],
   ["--guest-dir <dir>", "folder of the guest kernel and initramfs"],
   ["--guest-cpu <model>", "CPU model of guests, as QEMU names it (default max)"],
-  ["--guest-network <mode>", "auto, open or isolated (auto: open only if an API token is set)"],
+  ["--guest-network <mode>", "internet, open, isolated or auto (internet in new data folders)"],
+  ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],
   [
     "--kvm-trial-timeout <duration>",
     "time in which a trial guest must boot with KVM (default 10s)",

@@ -1,6 +1,6 @@
 /** `sandbox network`: shows or replaces the rules for what a running sandbox may reach. */
 import type { Command } from "commander";
-import { AppError } from "../../../domain/core.ts";
+import { AppError, formatNetworkRules } from "../../../domain/core.ts";
 import type { NetworkConfig, SandboxInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
@@ -25,7 +25,7 @@ export function registerNetwork(group: Command, context: CliContext): void {
   addNetworkFlags(withJson(group.command("network")))
     .description("show what a sandbox may reach, or replace all of its rules")
     .argument("<sandbox>", "sandbox id")
-    .option("--open", "remove all rules")
+    .option("--open", "remove all rules; the role use keeps those of the template")
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const path = `/v1/sandboxes/${encodeURIComponent(id)}`;
@@ -55,12 +55,17 @@ export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined 
 }
 
 /** Rows about a sandbox's network; empty without rules. */
-export const networkRows = ({ network, warning }: SandboxInfo): [string, string | undefined][] => [
+export const networkRows = ({
+  network,
+  inherited_network = [],
+  warning,
+}: SandboxInfo): [string, string | undefined][] => [
   ["allow_out", network?.allow_out?.join(", ")],
   [
     "deny_out",
     network?.allow_internet_access === false ? "everything else" : network?.deny_out?.join(", "),
   ],
+  ["inherited", inherited_network.map(formatNetworkRules).join("; ")],
   ["warning", warning],
 ];
 

@@ -49,7 +49,7 @@ function networkText(host: RenderedRequest["host_request"]): string {
   const entries = Object.entries(rules).flatMap(([verb, all]) =>
     all.map((one) => `${verb}:${one}`),
   );
-  return entries.length === 0 ? "open" : entries.join(",");
+  return entries.length === 0 ? (host.guest_network ?? "open") : entries.join(",");
 }
 
 const summary = (request: SandboxRequest): string =>

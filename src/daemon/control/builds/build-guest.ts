@@ -29,6 +29,8 @@ export interface GuestDeps {
   /** Folder of the guests. */
   readonly sandboxesDir: string;
   readonly guest: GuestSpec;
+  /** Adds a line to the job's log. */
+  readonly say: (message: string) => void;
   readonly signal: AbortSignal;
 }
 
@@ -58,7 +60,10 @@ export class BuildGuest {
     const dir = join(sandboxesDir, id);
     const reservation = await memory.reserveBuild(from.key, guest.memoryMib * MEBIBYTE);
     try {
-      await driver.restore({ sandboxId: id, snapshot: from.snapshot, guest, dir }, { signal });
+      await driver.restore(
+        { sandboxId: id, snapshot: from.snapshot, guest, dir },
+        { signal, onRefusal: deps.say },
+      );
       reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
       return new BuildGuest(deps, id, await driver.guest(id), reservation);
     } catch (error) {

@@ -3,7 +3,7 @@ import {
   assertCapability,
   toGuestSpec,
   networkWarning,
-  type NetworkConfig,
+  type Log,
   type RuntimeDriver,
   type SandboxInfo,
   type SandboxRequest,
@@ -17,12 +17,13 @@ export interface NetworkDeps {
 
 /** Describes the network in a sandbox's view. */
 export function networkFacts(
-  { cube_network_config: network }: SandboxRequest,
+  { cube_network_config: network, inherited_network = [] }: SandboxRequest,
   { driver, isolateGuests }: NetworkDeps,
-): Pick<SandboxInfo, "network" | "warning"> {
+): Pick<SandboxInfo, "network" | "inherited_network" | "warning"> {
   const warning = networkWarning(network, driver, isolateGuests);
   return {
     ...(network === undefined ? {} : { network }),
+    ...(inherited_network.length === 0 ? {} : { inherited_network }),
     ...(warning === "" ? {} : { warning }),
   };
 }
@@ -36,14 +37,13 @@ export async function changeNetwork(
   change: {
     readonly sandboxId: string;
     readonly spec: SandboxRequest;
-    readonly network: NetworkConfig;
+    readonly next: SandboxRequest;
     readonly keep: (spec: SandboxRequest) => Promise<SandboxInfo>;
   },
   { driver, isolateGuests }: NetworkDeps,
 ): Promise<SandboxInfo> {
-  const { sandboxId, spec, keep } = change;
+  const { sandboxId, spec, next, keep } = change;
   assertCapability(driver, "networkRules");
-  const next = { ...spec, cube_network_config: change.network };
   const info = await keep(next);
   try {
     await driver.setNetwork(sandboxId, toGuestSpec(next, isolateGuests));
@@ -51,5 +51,22 @@ export async function changeNetwork(
   } catch (error) {
     await keep(spec);
     throw error;
+  }
+}
+
+/**
+ * Gives a filter to each sandbox that the driver lists as unfiltered.
+ * @param apply gives a sandbox its current rules again
+ */
+export async function repairNetworks(
+  apply: (sandboxId: string) => Promise<boolean>,
+  { driver, log }: { readonly driver: RuntimeDriver; readonly log: Log },
+): Promise<void> {
+  for (const sandbox_id of driver.listUnfiltered?.() ?? []) {
+    try {
+      if (await apply(sandbox_id)) log.info("a sandbox has a new network filter", { sandbox_id });
+    } catch (err) {
+      log.warn("a sandbox has no network filter", { sandbox_id, err });
+    }
   }
 }

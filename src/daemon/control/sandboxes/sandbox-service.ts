@@ -8,6 +8,7 @@ import {
   labelProblems,
   selectSandboxes,
   withEnvironment,
+  withStartNetwork,
   projectField,
   findSandbox,
   sandboxKeys,
@@ -76,10 +77,11 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const input = {
         request,
         templateId: chosen.template_id,
-        effective: {
-          ...withEnvironment(chosen.request, request.env),
-          ...(network === undefined ? {} : { cube_network_config: network }),
-        },
+        effective: withStartNetwork(
+          withEnvironment(chosen.request, request.env),
+          network,
+          context.caller,
+        ),
         startedBy: {
           started_by: context.actor,
           token_id: context.caller?.token_id,
@@ -106,9 +108,9 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       refuseWhenDraining();
       return sandboxes.fork(sandboxes.resolveId(id), request);
     },
-    async setNetwork(id, network) {
+    async setNetwork(id, network, { caller }) {
       assertNetwork(network);
-      return sandboxes.setNetwork(sandboxes.resolveId(id), network);
+      return sandboxes.setNetwork(sandboxes.resolveId(id), network, caller);
     },
   };
 }

@@ -19,6 +19,8 @@ import {
   timestampNow,
   traceIdField,
   sandboxKeys,
+  withChangedNetwork,
+  type Caller,
   type Clock,
   type DriverSnapshot,
   type ForkedSandbox,
@@ -38,7 +40,7 @@ import { sandboxHolding, type Holding } from "../quotas/holdings.ts";
 import { SandboxAdmission, type AdmissionDeps } from "./sandbox-admission.ts";
 import { SandboxDisks } from "./sandbox-disks.ts";
 import { forkSandbox } from "./forks.ts";
-import { changeNetwork, networkFacts } from "./sandbox-network.ts";
+import { changeNetwork, networkFacts, repairNetworks } from "./sandbox-network.ts";
 import { PoolDemand } from "./pool-demand.ts";
 import { SandboxLifecycle } from "./sandbox-lifecycle.ts";
 import { learnUse, type MemoryReservation, type MemoryAdmission } from "./memory-admission.ts";
@@ -120,6 +122,7 @@ export class Sandboxes {
   readonly #foreign = new Set<string>();
   readonly #demand: PoolDemand;
   #beforeProcessEnds: (sandboxId: string) => Promise<void> = () => Promise.resolve();
+  #repairing: Promise<void> | undefined;
 
   constructor(deps: SandboxDeps) {
     this.#deps = deps;
@@ -394,17 +397,40 @@ export class Sandboxes {
 
   /**
    * Replaces the rules for what a running sandbox may reach.
-   * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported
+   * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported,
+   *   forbidden
    */
-  setNetwork(sandboxId: string, network: NetworkConfig): Promise<SandboxInfo> {
+  setNetwork(sandboxId: string, network: NetworkConfig, caller?: Caller): Promise<SandboxInfo> {
     return this.#queue.run(sandboxId, async () => {
       const { info, spec } = this.running(sandboxId);
       const keep = async (now: SandboxRequest) => {
         this.#rows.specs.set(sandboxId, now);
-        const { network: _network, warning: _warning, ...rest } = info;
+        const {
+          network: _network,
+          inherited_network: _inherited,
+          warning: _warning,
+          ...rest
+        } = info;
         return this.#rows.store({ ...rest, ...networkFacts(now, this.#deps) });
       };
-      return changeNetwork({ sandboxId, spec, network, keep }, this.#deps);
+      const next = withChangedNetwork(spec, network, caller);
+      return changeNetwork({ sandboxId, spec, next, keep }, this.#deps);
+    });
+  }
+
+  /** Runs in the background, because a sandbox's turn may come only after a long operation. */
+  #repairNetworks(): void {
+    const { driver, isolateGuests } = this.#deps;
+    const apply = (sandboxId: string) =>
+      this.#queue.run(sandboxId, async () => {
+        const { status, note } = this.#rows.known.get(sandboxId) ?? {};
+        const spec = this.#rows.specs.get(sandboxId);
+        if (status !== "RUNNING" || note !== undefined || spec === undefined) return false;
+        await driver.setNetwork(sandboxId, toGuestSpec(spec, isolateGuests));
+        return true;
+      });
+    this.#repairing ??= repairNetworks(apply, this.#deps).finally(() => {
+      this.#repairing = undefined;
     });
   }
 
@@ -465,6 +491,7 @@ export class Sandboxes {
       if (known.get(id) !== info || !isIdle(info) || !hasChanged(info, now)) continue;
       await this.#queue.run(id, () => this.#see(info, now));
     }
+    this.#repairNetworks();
     await this.#rows.compareRefs();
   }
 
@@ -525,6 +552,7 @@ export class Sandboxes {
     await this.#rows.compareRefs();
     const reaped = await driver.reap(new Set(known.keys()));
     if (reaped.length > 0) log.warn("ended leftover VM processes", { pids: reaped });
+    this.#repairNetworks();
   }
 
   /**

@@ -121,7 +121,10 @@ export class Scheduler {
         capabilities: neededCapabilities(request, options),
         labels: node_labels,
         nodeId,
-        needsThisRelease: context.caller?.project !== undefined,
+        // Earlier releases would let the role use replace the template's network rules.
+        needsThisRelease:
+          context.caller?.project !== undefined ||
+          (context.caller?.role === "use" && request.network !== undefined),
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,
     };

@@ -5,6 +5,7 @@ import {
   imageInfo,
   pendingReplicas,
   renderRequest,
+  type GuestNetworkMode,
   noticeView,
   valuesIn,
   valuesOfBuild,
@@ -31,6 +32,7 @@ import {
 } from "./template-list.ts";
 
 export interface TemplateReadDeps extends WarningDeps {
+  readonly guestNetwork?: GuestNetworkMode;
   readonly catalog: Catalog;
   readonly nodes: Pick<Nodes, "get" | "onChange">;
   readonly store: Pick<ArtifactStore, "diskBytes">;

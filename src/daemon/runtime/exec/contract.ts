@@ -3,7 +3,7 @@
  * docs/exec-driver.md describes the contract, and `runtime check` tests an executable against it.
  */
 import { z } from "zod";
-import type { GuestSpec } from "../../../domain/index.ts";
+import { toSingleRuleSet, type GuestNetwork, type GuestSpec } from "../../../domain/index.ts";
 
 export const SCHEMA_VERSION = 1;
 
@@ -141,7 +141,10 @@ export const toGuestRequest = (guest: GuestSpec) => ({
   memory_mib: guest.memoryMib,
   exposed_ports: guest.exposedPorts,
   isolated: guest.isolated === true,
-  ...(guest.network === undefined
-    ? {}
-    : { network: { allow_out: guest.network.allowOut, deny_out: guest.network.denyOut } }),
+  ...(guest.network === undefined ? {} : { network: toNetworkRequest(guest.network) }),
 });
+
+function toNetworkRequest(network: GuestNetwork) {
+  const { allowOut, denyOut } = toSingleRuleSet(network);
+  return { allow_out: allowOut, deny_out: denyOut };
+}

@@ -6,10 +6,12 @@ import {
   type AppError,
   type ComponentVersions,
   type DriverProbe,
+  type NodeNetworkSource,
   type ReadManifest,
 } from "../../../domain/index.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
+import { NodeRules } from "../network/node-rules.ts";
 import type {
   BootConfig,
   FoundVm,
@@ -20,6 +22,7 @@ import type {
 } from "../vm/hypervisor.ts";
 import { createBootDisk } from "./boot-disk.ts";
 import { VM_FILES, toMachineConfig, type VmOptions } from "./command.ts";
+import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
@@ -33,6 +36,7 @@ import { OwnQemuVm, QemuVm } from "./vm.ts";
 
 export interface QemuDeps extends HostDeps {
   readonly readManifest: ReadManifest;
+  readonly nodeNetwork?: NodeNetworkSource;
 }
 
 interface Program {
@@ -48,12 +52,14 @@ export class QemuHypervisor implements Hypervisor {
   readonly explain = withQemuLog;
   readonly #deps: QemuDeps;
   readonly #host: QemuHost;
+  readonly #nodeRules: NodeRules;
   readonly #closing = new AbortController();
   readonly #ownPids = new Set<number>();
 
   /** @param found QEMU and the guest assets, or why no guest can be started now */
   constructor(deps: QemuDeps, found: FoundQemu | AppError) {
     this.#deps = deps;
+    this.#nodeRules = new NodeRules(deps.nodeNetwork);
     this.#host = new QemuHost(deps, found, this.#closing.signal);
   }
 
@@ -88,7 +94,7 @@ export class QemuHypervisor implements Hypervisor {
       name: `boot-${config.templateId}`,
       accelerator: chosen.accelerator,
       machine: toMachineConfig(guest, cpu),
-      ...toVmNetwork(guest),
+      ...toVmNetwork(guest, this.#nodeRules.text),
       memory: { path: VM_FILES.memory, share: true },
       diskPath: VM_FILES.disk,
       below,
@@ -97,7 +103,7 @@ export class QemuHypervisor implements Hypervisor {
     };
     const started = await startMachine(program, options, dir, undefined, clock, signal);
     this.#own(started.process);
-    return new OwnQemuVm(started, options.machine, clock);
+    return new OwnQemuVm(started, options.machine, await this.#connectFilter(started), clock);
   }
 
   async #prepare({ program, chosen }: Program, config: RestoreConfig, dir: string) {
@@ -109,7 +115,7 @@ export class QemuHypervisor implements Hypervisor {
       name: snapshot.templateId,
       accelerator: chosen.accelerator,
       machine: record.machine,
-      ...toVmNetwork(config.network),
+      ...toVmNetwork(config.network, this.#nodeRules.text),
       memory: { path: join(snapshot.dir, VM_FILES.memory), share: false },
       diskPath: VM_FILES.disk,
       below: [backing, { path: record.rootfsPath, format: "raw" }],
@@ -120,12 +126,19 @@ export class QemuHypervisor implements Hypervisor {
     const state = join(snapshot.dir, VM_FILES.state);
     const started = await startMachine(program, options, dir, state, clock);
     this.#own(started.process);
-    return new OwnQemuVm(started, record.machine, clock);
+    return new OwnQemuVm(started, record.machine, await this.#connectFilter(started), clock);
   }
 
   async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {
     const { clock } = this.#deps;
-    return new QemuVm(vm, await Qmp.open(join(vm.dir, VM_FILES.qmp), clock, { signal }), clock);
+    const qmp = await Qmp.open(join(vm.dir, VM_FILES.qmp), clock, { signal });
+    return new QemuVm(vm, qmp, await this.#connectFilter({ qmp, dir: vm.dir }), clock);
+  }
+
+  async #connectFilter({ qmp, dir }: { qmp: Qmp; dir: string }): Promise<VmFilter> {
+    const filter = new VmFilter(qmp, this.#nodeRules, this.#deps.clock);
+    await filter.connect(dir);
+    return filter;
   }
 
   /** Protects a process from `reap` until it exits. */

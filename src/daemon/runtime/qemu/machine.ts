@@ -85,6 +85,14 @@ export async function startMachine(
   }
 }
 
+/** Ends the process, and closes its channels. */
+export async function killMachine({ process, qmp }: Machine, clock: Clock): Promise<void> {
+  await endProcess(process.id, clock);
+  qmp.close();
+  process.agent.destroy();
+  process.console.destroy();
+}
+
 /**
  * Parses lines such as `TCP[HOST_FORWARD]  12  127.0.0.1 35847  10.0.2.15 80 …`. Returns the host
  * port of each guest port.

@@ -1,26 +1,27 @@
 /**
- * The network of a VM. Its card and QEMU's user-mode network are ports of a hub. With rules, the
- * two are apart, and a filter process passes the packets between them. So a running VM can get a
- * filter as well, and when a filter ends, its VM is cut off.
+ * The network of a VM. Its card and QEMU's user-mode network are ports of two hubs, and a filter
+ * process passes the packets between them. So a running VM can get a new filter, and when a filter
+ * ends, its VM is cut off. VMs of earlier releases may have both on one hub.
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { execa } from "execa";
-import { ALL_TRAFFIC, AppError, type GuestNetwork } from "../../../domain/index.ts";
-import { filterText } from "../network/filter-rules.ts";
-import { connectUnix } from "../agent/unix-socket.ts";
+import { ALL_TRAFFIC, AppError } from "../../../domain/index.ts";
+import { formatGuestRules } from "../network/filter-rules.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
 import type { Qmp } from "./qmp.ts";
 
 const PROGRAM = fileURLToPath(new URL("../assets/netfilter-x86-64", import.meta.url));
+/** Gives forwarded ports a long backlog, and a mark by which filters recognize them. */
+const LISTEN_SHIM = fileURLToPath(new URL("../assets/listen-shim-x86-64.so", import.meta.url));
 /** Sockets of a filter in its VM's folder; the first two exist only until QEMU has come. */
 const SOCKETS = {
   guest: "net-guest.sock",
   host: "net-host.sock",
-  rules: "net-rules.sock",
+  control: "net-control.sock",
 } as const;
-export const RULES_SOCKET = SOCKETS.rules;
+export const CONTROL_SOCKET = SOCKETS.control;
 const CARD = "card";
 /** Joins the hub of the card with the user-mode network. */
 const WIRE = "wire";
@@ -28,26 +29,30 @@ const WIRE = "wire";
 const DISCARD = "discard";
 /** Rules for a filter that starts with its VM, which removes the file. */
 const RULES_FILE = "net-rules";
+/** Ends the commands with which a filter starts. */
+const START = "start\n";
 
 export interface VmNetwork {
   readonly guestPorts: readonly number[];
-  /**
-   * Without isolation, user-mode networking lets a guest reach the host's own loopback at 10.0.2.2.
-   */
+  /** QEMU itself lets nothing out, whatever the filter passes. */
   readonly isolated: boolean;
-  readonly rules: GuestNetwork | undefined;
+  /** The filter's first commands. Undefined for an isolated VM of the daemon's own, without filter. */
+  readonly rules: string | undefined;
 }
 
-/**
- * The guest's own rules are the filter's work, because they may change while it runs. A guest that
- * its node isolates needs no filter.
- */
-export const toVmNetwork = ({
-  isolated,
-  network,
-}: NetworkPolicy): Omit<VmNetwork, "guestPorts"> => ({
-  isolated: isolated === true && network === undefined,
-  rules: network,
+/** Writes the filter's commands for what is the guest's own. */
+export function formatPolicy({ isolated, network }: NetworkPolicy): string {
+  const closed = { allowOut: [], denyOut: [ALL_TRAFFIC] };
+  return formatGuestRules(network ?? (isolated === true ? closed : undefined));
+}
+
+/** A guest's own rules are the filter's work alone, because they may change while it runs. */
+export const toVmNetwork = (
+  policy: NetworkPolicy,
+  nodeRules: string,
+): Omit<VmNetwork, "guestPorts"> => ({
+  isolated: policy.isolated === true && policy.network === undefined,
+  rules: nodeRules + formatPolicy(policy),
 });
 
 /** A filter's ends of the hubs, by the number of the hub. */
@@ -83,18 +88,18 @@ export function networkArguments({ guestPorts, isolated, rules }: VmNetwork): st
 export async function withFilter(
   command: readonly [program: string, args: readonly string[]],
   dir: string,
-  rules: GuestNetwork | undefined,
+  rules: string | undefined,
 ): Promise<readonly [program: string, args: readonly string[]]> {
   if (rules === undefined) return command;
-  await writeFile(join(dir, RULES_FILE), filterText(rules), { mode: 0o640 });
-  return [PROGRAM, [command[0], ...command[1]]];
+  await writeFile(join(dir, RULES_FILE), rules + START, { mode: 0o640 });
+  return [PROGRAM, [LISTEN_SHIM, command[0], ...command[1]]];
 }
 
 /**
  * Starts a filter in the folder of a running VM, and puts it between the guest and its network.
  * @throws AppError driver_unavailable
  */
-async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
+export async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
   const child = execa(PROGRAM, [], {
     cwd: dir,
     detached: true,
@@ -107,7 +112,7 @@ async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
   const { stdin, stdout } = child;
   try {
     for (const stream of [stdin, stdout]) stream.on("error", () => undefined);
-    stdin.write(text);
+    stdin.write(text + START);
     const ready = new Promise((resolve) => stdout.once("data", resolve));
     const ended = child.then(({ message = "it ended" }) => {
       throw new AppError("driver_unavailable", `the network filter did not start: ${message}`);
@@ -152,37 +157,6 @@ async function connectFilter(qmp: Qmp): Promise<void> {
   await qmp.execute("netdev_del", { id: DISCARD });
 }
 
-/** Returns "done" or "refused"; blank when there is no filter. */
-async function sendRules(dir: string, text: string): Promise<string> {
-  const socket = await connectUnix(join(dir, SOCKETS.rules)).catch(() => undefined);
-  if (socket === undefined) return "";
-  socket.write(text);
-  let response = "";
-  try {
-    for await (const part of socket) response += String(part);
-  } catch {
-    // The filter has ended.
-  }
-  return response.trim();
-}
-
-/**
- * Changes what a running guest may reach. Connections that the new rules deny end at once.
- * @param ports the guest's forwarded ports
- * @throws AppError driver_unsupported when the VM was started by a release without filters
- */
-export async function changeRules(
-  qmp: Qmp,
-  dir: string,
-  { isolated, network }: NetworkPolicy,
-  ports: readonly string[],
-): Promise<void> {
-  const closed: GuestNetwork = { allowOut: [], denyOut: [ALL_TRAFFIC] };
-  const rules = network ?? (isolated === true ? closed : undefined);
-  if ((await sendRules(dir, filterText(rules))) === "done") return;
-  if (!(await qmp.monitor("info network")).includes(`${CARD}: `)) {
-    const what = "the sandbox was started by a release without network rules: start it again";
-    throw new AppError("driver_unsupported", what);
-  }
-  await addFilter(qmp, dir, filterText(rules, ports));
-}
+/** False for a VM of the first release, whose card is joined to the network without a hub. */
+export const canHaveFilter = async (qmp: Qmp): Promise<boolean> =>
+  (await qmp.monitor("info network")).includes(`${CARD}: `);

@@ -13,10 +13,9 @@ import { applyOverlay } from "../disk/qcow2-merge.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import { VM_FILES } from "./command.ts";
 import { readConsole } from "../vm/console.ts";
-import { startMachine } from "./machine.ts";
+import { killMachine, startMachine } from "./machine.ts";
 import type { Chosen } from "./trial.ts";
 import type { Spawned } from "./vm-process.ts";
-import { OwnQemuVm } from "./vm.ts";
 
 export interface ReplayDeps {
   readonly program: string;
@@ -122,7 +121,7 @@ export async function replayJournal(
     if (isPlayed && !started.process.alive()) return overlay;
     throw new Error(`the filesystem could not be mounted: ${console.tail().slice(-3).join("; ")}`);
   } finally {
-    await new OwnQemuVm(started, MACHINE, clock).kill();
+    await killMachine(started, clock);
     await rm(join(dir, VM_FILES.memory), { force: true });
   }
 }

@@ -2,7 +2,7 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import type { Clock } from "../../../domain/index.ts";
+import type { Clock, GuestTraffic } from "../../../domain/index.ts";
 import { mergeOverlays } from "../disk/qcow2-merge.ts";
 import type {
   BootedVm,
@@ -16,23 +16,24 @@ import type {
   Vm,
   VmStatus,
 } from "../vm/hypervisor.ts";
-import { endProcess } from "../vm/process-id.ts";
 import { roundTiming } from "../vm/snapshot-folders.ts";
 import { connectAgent, isAgentListening } from "./agent-channel.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { foldLayer } from "./disk-layer.ts";
+import type { VmFilter } from "./filter.ts";
 import { ROOTFS_BACKING } from "./format.ts";
 import { freeze } from "./freeze.ts";
 import {
   addForwards,
   claimForwards,
   forwardedPorts,
+  killMachine,
   readState,
   removeForwards,
   saveState,
   type Machine,
 } from "./machine.ts";
-import { changeRules, RULES_SOCKET } from "./network.ts";
+import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
 import type { Spawned } from "./vm-process.ts";
 import { driveName } from "./volume-drives.ts";
@@ -53,8 +54,10 @@ export class QemuVm implements Vm {
   protected readonly qmp: Qmp;
   protected readonly clock: Clock;
   readonly #pid: number;
+  readonly #filter: VmFilter;
 
-  constructor({ id, dir }: FoundVm, qmp: Qmp, clock: Clock) {
+  constructor({ id, dir }: FoundVm, qmp: Qmp, filter: VmFilter, clock: Clock) {
+    this.#filter = filter;
     this.dir = dir;
     this.closed = qmp.closed;
     this.qmp = qmp;
@@ -126,8 +129,12 @@ export class QemuVm implements Vm {
   removePorts = (ports: PortMap): Promise<void> => removeForwards(this.qmp, ports);
 
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void> {
-    return changeRules(this.qmp, this.dir, network, Object.keys(ports));
+    return this.#filter.change(this.dir, network, Object.keys(ports));
   }
+
+  isUnfiltered = (): boolean => this.#filter.isMissing;
+  onRefusal = (listener: (message: string) => void): void => this.#filter.onRefusal(listener);
+  traffic = (): Promise<GuestTraffic | undefined> => this.#filter.traffic();
 
   close(): void {
     this.qmp.close();
@@ -139,8 +146,13 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   readonly machine: MachineConfig;
   readonly driveSerials: readonly string[];
 
-  constructor({ dir, process, qmp }: Machine, machine: MachineConfig, clock: Clock) {
-    super({ id: process.id, dir }, qmp, clock);
+  constructor(
+    { dir, process, qmp }: Machine,
+    machine: MachineConfig,
+    filter: VmFilter,
+    clock: Clock,
+  ) {
+    super({ id: process.id, dir }, qmp, filter, clock);
     this.process = process;
     this.machine = machine;
     this.driveSerials = machine.volumeDrives.map((_, slot) => driveName(slot));
@@ -158,14 +170,13 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   async removeRuntimeFiles(): Promise<void> {
-    for (const name of [VM_FILES.qmp, VM_FILES.incoming, RULES_SOCKET]) {
+    for (const name of [VM_FILES.qmp, VM_FILES.incoming, CONTROL_SOCKET]) {
       await rm(join(this.dir, name), { force: true });
     }
   }
 
-  async kill(): Promise<void> {
-    await endProcess(this.process.id, this.clock);
-    this.close();
+  kill(): Promise<void> {
+    return killMachine({ dir: this.dir, process: this.process, qmp: this.qmp }, this.clock);
   }
 
   override close(): void {

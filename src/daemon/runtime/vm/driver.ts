@@ -11,6 +11,7 @@ import {
   type DriverCapabilities,
   type DriverSandbox,
   type DriverSnapshot,
+  type DriverUse,
   type GuestSpec,
   type Log,
   type Random,
@@ -19,6 +20,7 @@ import {
 } from "../../../domain/index.ts";
 import { readCommandLog } from "../agent/command-log.ts";
 import { mountVolumes } from "../agent/guest-volumes.ts";
+import { writeKernelLog } from "../agent/kernel-log.ts";
 import { AgentConnections } from "./agent-connections.ts";
 import { volumesFrom } from "./data-paths.ts";
 import { DiskReaders } from "./disk-readers.ts";
@@ -26,7 +28,7 @@ import { snapshotDisk } from "./disk-snapshot.ts";
 import { SandboxExits } from "./exits.ts";
 import { forkGuest } from "./fork.ts";
 import { GuestClocks } from "./guest-clocks.ts";
-import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord } from "./hypervisor.ts";
+import type { Hypervisor, OwnVm, RestoreConfig, SnapshotRecord, Vm } from "./hypervisor.ts";
 import { warnUnlessInitialized, type Initialization } from "./initialization.ts";
 import { endLeftovers } from "./leftovers.ts";
 import { snapshotLive, type LiveSandbox } from "./live-snapshot.ts";
@@ -97,6 +99,7 @@ export class VmDriver implements RuntimeDriver {
       log,
       onAdopted: (id, process, vm) => {
         this.#exits.adopt(id, process, vm);
+        this.#logRefusals(id, vm);
         // This connects to the agent, which reports the command's exit status.
         this.#clocks.soon(id);
       },
@@ -200,7 +203,7 @@ export class VmDriver implements RuntimeDriver {
   }
 
   /** Memory and processors are those of the snapshot; the exposed ports are those of `guest`. */
-  restore: RuntimeDriver["restore"] = async (input, { signal } = {}) => {
+  restore: RuntimeDriver["restore"] = async (input, { signal, onRefusal } = {}) => {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     signal?.throwIfAborted();
     const began = this.#deps.clock.monotonic();
@@ -230,6 +233,7 @@ export class VmDriver implements RuntimeDriver {
       }
       await writeVmRecord(dir, { process: id, sandbox, origin: backing });
       this.#register(sandboxId, started);
+      if (onRefusal !== undefined) vm.onRefusal(onRefusal);
       if (volumes.length > 0) await this.#mount(sandbox, drives, guest);
       return sandbox;
     } finally {
@@ -269,6 +273,7 @@ export class VmDriver implements RuntimeDriver {
     this.#sandboxes.set(sandboxId, vm);
     this.#exits.watch(sandboxId, vm.process.id.pid, vm.process.exited, vm);
     this.#agents.set(sandboxId, agent);
+    this.#logRefusals(sandboxId, vm);
     this.#clocks.soon(sandboxId);
     warnUnlessInitialized(sandboxId, vm, confirmed, this.#deps);
   }
@@ -332,6 +337,27 @@ export class VmDriver implements RuntimeDriver {
     await this.#sandboxes.withLock(sandboxId, this.#closing.signal, ({ vm, record }) =>
       vm.setNetwork(guest, record.sandbox.ports),
     );
+  }
+
+  listUnfiltered(): readonly string[] {
+    return this.#sandboxes.known().filter((id) => {
+      const vm = this.#connectedVm(id);
+      return vm?.closed.aborted === false && vm.isUnfiltered();
+    });
+  }
+
+  #connectedVm(sandboxId: string): Vm | undefined {
+    const { own, adopted } = this.#sandboxes.get(sandboxId) ?? {};
+    return own ?? adopted;
+  }
+
+  /** A guest without a responding agent has no log that could take the message. */
+  #logRefusals(sandboxId: string, vm: Vm): void {
+    vm.onRefusal((message) => {
+      this.#connect(sandboxId)
+        .then((connection) => writeKernelLog(connection, message))
+        .catch(ignore);
+    });
   }
 
   pause: RuntimeDriver["pause"] = ({ sandboxId, isDiskOnly = false }, { signal } = {}) => {
@@ -460,8 +486,13 @@ export class VmDriver implements RuntimeDriver {
 
   exitStatus = (sandboxId: string) => this.#exits.status(sandboxId);
 
-  measure = (sandboxId: string) =>
-    measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);
+  async measure(sandboxId: string): Promise<DriverUse> {
+    const [use, traffic] = await Promise.all([
+      measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid),
+      this.#connectedVm(sandboxId)?.traffic(),
+    ]);
+    return traffic === undefined ? use : { ...use, traffic };
+  }
 
   takeTraffic = async (sandboxId: string) => ({ api: await this.#agents.takeTraffic(sandboxId) });
 

@@ -11,6 +11,7 @@ import type {
   DriverSnapshot,
   DriverVolume,
   GuestSpec,
+  GuestTraffic,
   RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
@@ -210,6 +211,12 @@ export interface Vm {
    * @throws AppError driver_unsupported when the VM was started by a release without rules
    */
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void>;
+  /** Whether the VM needs `setNetwork` for its node's rules to hold, or to have a network at all. */
+  isUnfiltered(): boolean;
+  /** Sets the listener for messages about the guest's refused connections. */
+  onRefusal(listener: (message: string) => void): void;
+  /** Undefined while nothing counts it. */
+  traffic(): Promise<GuestTraffic | undefined>;
   /** Closes the connection. The VM keeps running. */
   close(): void;
 }

@@ -155,6 +155,7 @@ function follow(boot: TemplateBoot, vm: BootedVm, onTail: (tail: readonly string
     onTail(console.tail());
   });
   vm.process.console.on("data", (bytes: Buffer) => lines.write(bytes));
+  vm.onRefusal((message) => lines.write(`${message}\n`));
   const connection = new AgentConnection(vm.process.agent, {
     clock,
     random,

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
-import { isolatesGuests, readTokens } from "../../../../src/daemon/start/secrets.ts";
+import { readTokens } from "../../../../src/daemon/start/secrets.ts";
 
 const config = (flags: Record<string, string>) =>
   loadConfig({ flags, environment: {}, hostname: "host" }).config;
@@ -13,10 +13,4 @@ test.each(["0.0.0.0:1", "127.example.com:1", "192.0.2.1:1"])(
 );
 test.each(["127.0.0.1:1", "localhost:1", "[::1]:1"])("%s needs no token", async (listen) => {
   expect(await readTokens(config({ listen }))).toEqual([]);
-});
-test("guests are isolated if the API needs no token, or on request", () => {
-  expect(isolatesGuests(config({}))).toBe(true);
-  expect(isolatesGuests(config({ guest_network: "open" }))).toBe(false);
-  expect(isolatesGuests(config({ api_token_file: "/t" }))).toBe(false);
-  expect(isolatesGuests(config({ api_token_file: "/t", guest_network: "isolated" }))).toBe(true);
 });

@@ -18,7 +18,7 @@ void confine(void) {
   static const struct step steps[] = {
     {LOAD, 0, 0, MACHINE_AT}, {IS_EQUAL, 1, 0, X86_64}, {ANSWER, 0, 0, ENDED},
     {LOAD, 0, 0, NUMBER_AT},
-    MAY(read), MAY(write), MAY(poll), MAY(close), MAY(accept4), MAY(unlink),
+    MAY(read), MAY(write), MAY(poll), MAY(close), MAY(accept4),
     MAY(clock_gettime), MAY(getrandom), MAY(restart_syscall), MAY(rt_sigreturn), MAY(exit_group),
     {ANSWER, 0, 0, ENDED},
   };

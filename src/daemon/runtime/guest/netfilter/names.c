@@ -8,7 +8,6 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/random.h>
-#include <time.h>
 
 enum { MAX_QUESTIONS = 256, MAX_SAME = 6, QUESTION_SECONDS = 30, MAX_STRANGE = 32 };
 enum { MAX_KNOWN = 2048, KNOWN_SECONDS = 3600, HEAD_BYTES = 12, A = 1, AAAA = 28 };
@@ -29,22 +28,7 @@ static int64_t strange_until;
 static struct { int64_t until; uint8_t address[16]; char name[NAME_BYTES]; } known[MAX_KNOWN];
 static int known_count;
 
-static int64_t now(void) {
-  struct timespec time;
-  clock_gettime(CLOCK_MONOTONIC, &time);
-  return time.tv_sec;
-}
-
-static int is_wanted(const char *name) {
-  for (int at = 0; at < rules->domains; at++) {
-    const char *domain = rules->domain[at];
-    if (!strcasecmp(name, domain)) return 1;
-    if (strncmp(domain, "*.", 2)) continue;
-    size_t whole = strlen(name), end = strlen(domain + 1);
-    if (whole > end && !strcasecmp(name + whole - end, domain + 1)) return 1;
-  }
-  return 0;
-}
+static int64_t now(void) { return now_ms() / 1000; }
 
 /* Reads the name of the only question, and returns where it ends; 0 if it is not a usual one. */
 static size_t read_question(const uint8_t *text, size_t bytes, char *name) {
@@ -166,17 +150,13 @@ int hear_name(struct packet *one) {
   return 0;
 }
 
-int is_named(const uint8_t *address) {
-  int64_t time = now();
-  for (int at = 0; at < known_count; at++) {
+int find_names(const uint8_t *address, const char *names[MAX_NAMES_OF_ADDRESS]) {
+  int64_t time = known_count ? now() : 0;
+  int count = 0;
+  for (int at = 0; at < known_count && count < MAX_NAMES_OF_ADDRESS; at++) {
     if (known[at].until < time || memcmp(known[at].address, address, 16)) continue;
     known[at].until = time + KNOWN_SECONDS;
-    return 1;
+    names[count++] = known[at].name;
   }
-  return 0;
-}
-
-void check_names(void) {
-  for (int at = 0; at < known_count; at++)
-    if (!is_wanted(known[at].name)) known[at].until = 0;
+  return count;
 }

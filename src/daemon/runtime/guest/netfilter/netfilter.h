@@ -1,29 +1,23 @@
 /*
- * The filter between a guest and the network of its QEMU: one process for each sandbox that has
- * network rules. It lives exactly as long as QEMU. Without it no packet passes.
+ * The filter between a guest and the network of its QEMU: one process for each guest. It lives
+ * exactly as long as QEMU. Without it no packet passes.
  */
 #ifndef NETFILTER_H
 #define NETFILTER_H
 
 #include <stddef.h>
 #include <stdint.h>
+#include <time.h>
 
-enum { MAX_NETS = 4096, MAX_NAMES = 1024, NAME_BYTES = 256, MAX_PORTS = 128 };
+enum { MAX_RULES = 16384, MAX_DOMAINS = 4096, NAME_BYTES = 256, MAX_NAMES_OF_ADDRESS = 32 };
 /* Longest answer to a packet that is refused. */
 enum { ANSWER_BYTES = 160 };
+enum { ICMP = 1, TCP = 6, UDP = 17, ICMPV6 = 58 };
+enum { FIN = 1, SYN = 2, RST = 4, ACK = 16 };
+enum { GUEST, HOST, SIDES };
 
 /* Addresses have 16 bytes; IPv4 ones are written as ::ffff:a.b.c.d, with 96 more bits. */
 struct net { uint8_t address[16]; int bits; };
-
-struct rules {
-  int is_open;                  /* for destinations that no rule names */
-  int host;                     /* whether the host's own loopback may be reached */
-  int names;                    /* whether the name server may be asked */
-  int allowed, denied, domains, ports;
-  struct net allow[MAX_NETS], deny[MAX_NETS];
-  char domain[MAX_NAMES][NAME_BYTES];
-  uint16_t port[MAX_PORTS];    /* forwarded ports that may have connections already */
-};
 
 struct packet {
   uint8_t *frame, *ip, *load;   /* the whole, its IP header, and what follows that */
@@ -32,18 +26,25 @@ struct packet {
   int is_v6, protocol, is_part; /* a part lacks ports, or what comes after them */
 };
 
-/* rules.c */
-extern struct rules *rules;
-/* Returns 0 and changes nothing if the text is not whole. */
-int take_rules(char *text);
-int is_in(const struct net *, const uint8_t *address);
+/* rules.c. A verdict is 0 for a packet that passes, and otherwise the daemon's number for the rule
+ * that denies it, or one of the filter's own reasons. */
+enum { PASS = 0, NO_RULES = -1, SANDBOX_PORT = -2, PORT_UNKNOWN = -3, PORT_CLOSED = -4 };
+/* Returns 0 for a line that is malformed or out of place. */
+int take_rule(const char *verb, const char *value);
+/* The port is 0 for a packet without one. Domains never name the host's loopback. */
+int judge_address(const uint8_t *address, uint16_t port, int is_host);
+/* For questions to the name server. */
+int judge_question(void);
+int has_domains(void);
+int is_wanted(const char *name);
 
 /* packets.c */
 int read_packet(struct packet *, uint8_t *frame, size_t bytes);
 /* Both return whether the packet passes. A refusal may have an answer for the guest. */
 int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes);
 int to_guest(uint8_t *frame, size_t bytes);
-void expect_forwards(void);
+/* A filter that comes to a running guest has not seen how the connections to this port began. */
+void expect_forward(uint16_t port);
 
 /* refusal.c */
 size_t refuse(const struct packet *, uint8_t *answer);
@@ -52,15 +53,54 @@ size_t refuse(const struct packet *, uint8_t *answer);
 /* Notes a question, and passes it on under another number, which the guest never learns. */
 int ask_name(struct packet *);
 int hear_name(struct packet *);
-/* Whether an allowed name has this address. */
-int is_named(const uint8_t *address);
-/* After a change of the rules. */
-void check_names(void);
+/* Finds the names of an address among those that rules want, and returns their count. */
+int find_names(const uint8_t *address, const char *names[MAX_NAMES_OF_ADDRESS]);
+
+/* host-ports.c */
+void open_host_ports(void);
+/* For a new connection to an IPv4 address of the host's loopback. */
+int judge_host_port(const uint8_t address[4], uint16_t port);
+
+/* handshakes.c, for TCP between the host and a forwarded port. */
+/* Returns 0 if there is no room for the SYN, which then passes at once. */
+int hold_syn(const struct packet *);
+/* For every other packet. */
+void follow_handshake(int side, const struct packet *);
+/* Returns a frame that is due for the guest, or 0. */
+const uint8_t *next_syn(size_t *bytes);
+/* Milliseconds until one is due, or -1. */
+int syn_delay(void);
+
+/* traffic.c */
+/* Bytes of the packets that have passed, by the side that sent them. */
+extern uint64_t passed_bytes[SIDES];
+/* For each direction; 0 for no limit. */
+void set_rate(uint64_t bytes_per_second);
+void count_packet(int side, size_t bytes);
+/* Milliseconds until the side may send again; 0 if it may now. */
+int rate_delay(int side);
+
+/* control.c */
+extern int control_fd;
+/* Takes commands up to the line "start". Returns 0 if one is malformed or that line is missing. */
+int read_start(int fd);
+void accept_control(int listener);
+void read_control(void);
+void write_control(void);
+int has_control_output(void);
+void report_refusal(int verdict, int protocol, const uint8_t *address, uint16_t port);
 
 /* confine.c */
 void confine(void);
 
 static inline uint16_t get16(const uint8_t *at) { return at[0] << 8 | at[1]; }
 static inline void put16(uint8_t *at, uint16_t value) { at[0] = value >> 8, at[1] = value; }
+
+static inline int64_t now_us(void) {
+  struct timespec time;
+  clock_gettime(CLOCK_MONOTONIC, &time);
+  return time.tv_sec * 1000000 + time.tv_nsec / 1000;
+}
+static inline int64_t now_ms(void) { return now_us() / 1000; }
 
 #endif

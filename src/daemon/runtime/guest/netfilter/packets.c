@@ -4,8 +4,7 @@
 #include <string.h>
 
 enum { ARP = 0x0806, IPV4 = 0x0800, IPV6 = 0x86dd, ETHERNET_BYTES = 14 };
-enum { ICMP = 1, TCP = 6, UDP = 17, ICMPV6 = 58 };
-enum { SYN = 2, ACK = 16, DNS = 53, DHCP = 67, MAX_FORWARDS = 256 };
+enum { DNS = 53, DHCP = 67, MAX_FORWARDS = 256 };
 /* Messages by which IPv6 neighbours find each other; QEMU answers them itself. */
 enum { ROUTER_SOLICITATION = 133, NEIGHBOUR_ADVERTISEMENT = 136 };
 
@@ -15,6 +14,9 @@ static const uint8_t prefix_nat64[12] = {0, 0x64, 0xff, 0x9b};
 static const uint8_t gateway[16] = {[10] = 0xff, 0xff, 10, 0, 2, 2};
 static const uint8_t name_server[16] = {[10] = 0xff, 0xff, 10, 0, 2, 3};
 static const uint8_t name_server_v6[16] = {0xfe, 0xc0, [15] = 3};
+static const uint8_t loopback[16] = {[10] = 0xff, 0xff, 127, 0, 0, 1};
+static const uint8_t broadcast[16] = {[10] = 0xff, 0xff, 255, 255, 255, 255};
+static const uint8_t all_nodes[16] = {0xff, 2, [15] = 1};
 static const uint8_t zeros[16];
 
 /* Connections from the host to forwarded ports, whose packets back to the host pass whatever the
@@ -30,12 +32,9 @@ static uint8_t *peers_of(uint16_t port, int make) {
   return forwards[forward_count++].peers;
 }
 
-/* A filter that comes to a running guest has not seen how its connections began. */
-void expect_forwards(void) {
-  for (int at = 0; at < rules->ports; at++) {
-    uint8_t *peers = peers_of(rules->port[at], 1);
-    if (peers) memset(peers, 0xff, sizeof forwards->peers);
-  }
+void expect_forward(uint16_t port) {
+  uint8_t *peers = peers_of(port, 1);
+  if (peers) memset(peers, 0xff, sizeof forwards->peers);
 }
 
 static int read_v4(struct packet *one, size_t bytes) {
@@ -75,7 +74,9 @@ int read_packet(struct packet *one, uint8_t *frame, size_t bytes) {
   return is_read;
 }
 
+/* Whether QEMU or the host's kernel takes the address for the host's loopback. */
 static int is_host(const uint8_t *to) {
+  if (!memcmp(to, broadcast, 16) || !memcmp(to, all_nodes, 16)) return 1;
   if (!memcmp(to, prefix_v4, 12))
     return to[12] == 127 || to[12] == 0 || (to[12] == 10 && to[13] == 0 && to[14] == 2);
   if (!memcmp(to, zeros, 15)) return to[15] <= 1;
@@ -83,14 +84,34 @@ static int is_host(const uint8_t *to) {
   return to[0] == 0xfe && to[1] == 0xc0 && !memcmp(to + 2, zeros, 6);
 }
 
-static int is_allowed(const uint8_t *to) {
-  if (is_host(to)) return rules->host;
-  for (int at = 0; at < rules->allowed; at++)
-    if (is_in(&rules->allow[at], to)) return 1;
-  if (rules->domains && is_named(to)) return 1;
-  for (int at = 0; at < rules->denied; at++)
-    if (is_in(&rules->deny[at], to)) return 0;
-  return rules->is_open;
+/* 0 for packets without ports. */
+static uint16_t port_of(const struct packet *one) {
+  return !one->is_part && (one->protocol == TCP || one->protocol == UDP) ? get16(one->load + 2) : 0;
+}
+
+static int is_begin(const struct packet *one) {
+  return one->protocol == TCP && !one->is_part && (one->load[13] & (SYN | ACK)) == SYN;
+}
+
+/* Rules name the host's loopback as 127.0.0.1, whichever of its addresses the guest uses. */
+static int judge(const struct packet *one) {
+  if (!is_host(one->to)) return judge_address(one->to, port_of(one), 0);
+  int verdict = judge_address(loopback, port_of(one), 1);
+  /* Sandboxes have their ports on IPv4 only. */
+  if (one->protocol != TCP || memcmp(one->to, prefix_v4, 12)) return verdict;
+  /* QEMU would put the parts together, and one of them may begin a connection. */
+  if (one->is_part) return PORT_CLOSED;
+  if (!is_begin(one)) return verdict;
+  int by_port = judge_host_port((one->to[12] == 127 ? one->to : loopback) + 12, port_of(one));
+  /* No setting opens a sandbox's port, so the report must not name one. */
+  return verdict == PASS || by_port == SANDBOX_PORT ? by_port : verdict;
+}
+
+/* Leaves out what a guest's kernel sends by itself, and what the host would refuse as well. */
+static int is_worth_reporting(const struct packet *one, int verdict) {
+  int is_multicast = memcmp(one->to, prefix_v4, 12) ? one->to[0] == 0xff : one->to[12] >= 224;
+  if (verdict == PORT_CLOSED || is_multicast || one->is_part) return 0;
+  return one->protocol != TCP || !(one->load[13] & RST);
 }
 
 static int is_name_server(const uint8_t *address) {
@@ -112,7 +133,7 @@ static int is_forward(const struct packet *one) {
   uint8_t *peers = peers_of(get16(one->load), 0);
   if (!peers) return 0;
   uint16_t peer = get16(one->load + 2);
-  if ((one->load[13] & (SYN | ACK)) == SYN) peers[peer / 8] &= ~(1 << peer % 8);
+  if (is_begin(one)) peers[peer / 8] &= ~(1 << peer % 8);
   return peers[peer / 8] >> peer % 8 & 1;
 }
 
@@ -120,16 +141,22 @@ int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_byt
   struct packet one;
   *answer_bytes = 0;
   if (!read_packet(&one, frame, bytes)) return bytes >= ETHERNET_BYTES && get16(frame + 12) == ARP;
-  if (is_internal(&one) || is_forward(&one)) return 1;
+  if (is_internal(&one)) return 1;
+  if (is_forward(&one)) {
+    follow_handshake(GUEST, &one);
+    return 1;
+  }
   if (one.is_v6) {
     /* A socket for IPv6 would connect to the IPv4 address in it. */
     if (!memcmp(one.to, prefix_v4, 12)) return 0;
     if (!memcmp(one.to, prefix_nat64, 12)) memcpy(one.to, prefix_v4, 12);
   }
-  int is_question = is_name_server(one.to) && !one.is_part &&
-    (one.protocol == UDP || one.protocol == TCP) && get16(one.load + 2) == DNS;
-  if (is_question ? rules->names : is_allowed(one.to))
-    return is_question && one.protocol == UDP && rules->domains ? ask_name(&one) : 1;
+  int is_question = is_name_server(one.to) && port_of(&one) == DNS;
+  int verdict = is_question ? judge_question() : judge(&one);
+  if (verdict == PASS)
+    return is_question && one.protocol == UDP && has_domains() ? ask_name(&one) : 1;
+  if (is_worth_reporting(&one, verdict))
+    report_refusal(verdict, one.protocol, one.to, port_of(&one));
   *answer_bytes = refuse(&one, answer);
   return 0;
 }
@@ -147,13 +174,14 @@ static int quotes_question(const struct packet *one) {
 int to_guest(uint8_t *frame, size_t bytes) {
   struct packet one;
   if (!read_packet(&one, frame, bytes) || one.is_part) return 1;
-  int is_begin = one.protocol == TCP && (one.load[13] & (SYN | ACK)) == SYN;
-  if (is_begin && !memcmp(one.from, gateway, 16)) {
+  if (is_begin(&one) && !memcmp(one.from, gateway, 16)) {
     uint16_t peer = get16(one.load);
     uint8_t *peers = peers_of(get16(one.load + 2), 1);
     if (peers) peers[peer / 8] |= 1 << peer % 8;
+    return !hold_syn(&one);
   }
-  if (!rules->domains) return 1;
+  if (one.protocol == TCP && !memcmp(one.from, gateway, 16)) follow_handshake(HOST, &one);
+  if (!has_domains()) return 1;
   if (quotes_question(&one)) return 0;
   int is_answer = one.protocol == UDP && is_name_server(one.from) && get16(one.load) == DNS;
   return is_answer ? hear_name(&one) : 1;

@@ -2,7 +2,6 @@
 #include "netfilter.h"
 #include <string.h>
 
-enum { TCP = 6, UDP = 17, ICMP = 1, ICMPV6 = 58, RST = 4, ACK = 16, SYN = 2, FIN = 1 };
 enum { ETHERNET = 14, QUOTED = 48, PROHIBITED_V4 = 13, PROHIBITED_V6 = 1 };
 
 static uint32_t add(uint32_t sum, const uint8_t *at, size_t bytes) {

@@ -1,66 +1,135 @@
-/* The rules, as lines of text that the daemon writes. It has checked them; this program only makes
- * sure that none is missing. */
+/*
+ * The rules, as lines of text that the daemon writes (../../network/filter-rules.ts). There are two
+ * sets, the node's and the guest's, which are replaced separately. A set consists of groups. The
+ * first rule of a group that matches decides for the group, and a packet must pass every group.
+ *
+ *   rules node|guest            begins a set
+ *   net ADDRESS BITS PORT V     a network; PORT 0 for all ports; V is the verdict
+ *   domain NAME PORT            allows the addresses of a name
+ *   otherwise V NAMES           ends a group: the verdicts for other addresses, and for questions
+ *   end                         the set replaces the previous one
+ */
 #include "netfilter.h"
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
-static struct rules both[2];
-struct rules *rules = &both[0];
+enum { NET, DOMAIN, OTHERWISE };
+enum { NODE_SET, GUEST_SET, SETS };
 
-static int read_net(const char *text, struct net *to) {
-  for (int at = 0; at < 16; at++) {
-    unsigned byte;
-    if (sscanf(text + 2 * at, "%2x", &byte) != 1) return 0;
-    to->address[at] = byte;
-  }
-  to->bits = atoi(text + 32);
-  return to->bits >= 0 && to->bits <= 128;
+struct rule { int kind, verdict; uint16_t port, domain; struct net net; };
+
+struct set {
+  int count, domains, question_verdict;
+  struct rule rule[MAX_RULES];
+  char domain[MAX_DOMAINS][NAME_BYTES];
+};
+
+static struct set storage[SETS + 1];
+static struct set *sets[SETS] = {&storage[0], &storage[1]}, *next = &storage[SETS];
+static int is_given[SETS];
+/* The set that is being read, or -1. */
+static int reading = -1;
+
+static int read_net(const char *text, struct rule *to) {
+  char hex[33];
+  if (sscanf(text, "%32s %d %hu %d", hex, &to->net.bits, &to->port, &to->verdict) != 4) return 0;
+  if (strlen(hex) != 32) return 0;
+  for (int at = 0; at < 16; at++)
+    if (sscanf(hex + 2 * at, "%2hhx", &to->net.address[at]) != 1) return 0;
+  return to->net.bits >= 0 && to->net.bits <= 128;
 }
 
-static int read_line(struct rules *next, char *line) {
-  char *value = strchr(line, ' ');
-  if (!value) return 0;
-  *value++ = 0;
-  if (!strcmp(line, "open")) next->is_open = atoi(value);
-  else if (!strcmp(line, "host")) next->host = atoi(value);
-  else if (!strcmp(line, "names")) next->names = atoi(value);
-  else if (!strcmp(line, "allow"))
-    return next->allowed < MAX_NETS && read_net(value, &next->allow[next->allowed++]);
-  else if (!strcmp(line, "deny"))
-    return next->denied < MAX_NETS && read_net(value, &next->deny[next->denied++]);
-  else if (!strcmp(line, "port")) {
-    if (next->ports == MAX_PORTS) return 0;
-    next->port[next->ports++] = atoi(value);
-  } else if (!strcmp(line, "domain")) {
-    if (next->domains == MAX_NAMES || strlen(value) >= NAME_BYTES) return 0;
-    strcpy(next->domain[next->domains++], value);
-  } else return 0;
+static int read_rule(const char *verb, const char *value, struct rule *to) {
+  *to = (struct rule){.kind = NET};
+  if (!strcmp(verb, "net")) return read_net(value, to);
+  if (!strcmp(verb, "domain")) {
+    if (next->domains == MAX_DOMAINS) return 0;
+    to->kind = DOMAIN, to->domain = next->domains++;
+    return sscanf(value, "%255s %hu", next->domain[to->domain], &to->port) == 2;
+  }
+  int question;
+  if (strcmp(verb, "otherwise") || sscanf(value, "%d %d", &to->verdict, &question) != 2) return 0;
+  to->kind = OTHERWISE;
+  if (next->question_verdict == PASS) next->question_verdict = question;
   return 1;
 }
 
-int take_rules(char *text) {
-  struct rules *next = rules == &both[0] ? &both[1] : &both[0];
-  next->is_open = next->host = next->names = 0;
-  next->allowed = next->denied = next->domains = next->ports = 0;
-  for (char *line = text, *end; (end = strchr(line, '\n')); line = end + 1) {
-    *end = 0;
-    if (!strcmp(line, "end")) {
-      rules = next;
-      return 1;
-    }
-    if (!read_line(next, line)) return 0;
+int take_rule(const char *verb, const char *value) {
+  if (!strcmp(verb, "rules")) {
+    reading = !strcmp(value, "node") ? NODE_SET : !strcmp(value, "guest") ? GUEST_SET : -1;
+    next->count = next->domains = 0, next->question_verdict = PASS;
+    return reading >= 0;
   }
-  return 0;
+  if (reading < 0) return 0;
+  if (!strcmp(verb, "end")) {
+    if (next->count && next->rule[next->count - 1].kind != OTHERWISE) return 0;
+    struct set *previous = sets[reading];
+    sets[reading] = next, is_given[reading] = 1;
+    next = previous, reading = -1;
+    return 1;
+  }
+  return next->count < MAX_RULES && read_rule(verb, value, &next->rule[next->count++]);
 }
 
 static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
 static int is_v4(const uint8_t *address) { return !memcmp(address, mapped, 12); }
 
-int is_in(const struct net *net, const uint8_t *address) {
+static int is_in(const struct net *net, const uint8_t *address) {
   /* ::/0 means IPv6 only, although its numbers include the way in which IPv4 is written here. */
   if (is_v4(address) != (net->bits >= 96 && is_v4(net->address))) return 0;
   int bytes = net->bits / 8, rest = net->bits % 8;
   if (memcmp(address, net->address, bytes)) return 0;
   return !rest || !((address[bytes] ^ net->address[bytes]) >> (8 - rest));
+}
+
+static int is_of_domain(const char *name, const char *domain) {
+  if (strncmp(domain, "*.", 2)) return !strcasecmp(name, domain);
+  size_t whole = strlen(name), end = strlen(domain + 1);
+  return whole > end && !strcasecmp(name + whole - end, domain + 1);
+}
+
+struct destination { const uint8_t *address; uint16_t port; const char **names; int name_count; };
+
+static int matches(const struct set *set, const struct rule *rule, const struct destination *to) {
+  if (rule->port && rule->port != to->port) return 0;
+  if (rule->kind == NET) return is_in(&rule->net, to->address);
+  if (rule->kind == OTHERWISE) return 1;
+  for (int at = 0; at < to->name_count; at++)
+    if (is_of_domain(to->names[at], set->domain[rule->domain])) return 1;
+  return 0;
+}
+
+static int judge_by(const struct set *set, const struct destination *to) {
+  for (const struct rule *rule = set->rule; rule < set->rule + set->count; rule++) {
+    if (!matches(set, rule, to)) continue;
+    if (rule->verdict != PASS) return rule->verdict;
+    while (rule->kind != OTHERWISE) rule++;
+  }
+  return PASS;
+}
+
+int judge_address(const uint8_t *address, uint16_t port, int is_host) {
+  const char *names[MAX_NAMES_OF_ADDRESS];
+  struct destination to = {address, port, names, is_host ? 0 : find_names(address, names)};
+  int verdict = PASS;
+  for (int at = 0; at < SETS && verdict == PASS; at++)
+    verdict = is_given[at] ? judge_by(sets[at], &to) : NO_RULES;
+  return verdict;
+}
+
+int judge_question(void) {
+  int verdict = PASS;
+  for (int at = 0; at < SETS && verdict == PASS; at++)
+    verdict = is_given[at] ? sets[at]->question_verdict : NO_RULES;
+  return verdict;
+}
+
+int has_domains(void) { return sets[NODE_SET]->domains || sets[GUEST_SET]->domains; }
+
+int is_wanted(const char *name) {
+  for (int at = 0; at < SETS; at++)
+    for (int domain = 0; domain < sets[at]->domains; domain++)
+      if (is_of_domain(name, sets[at]->domain[domain])) return 1;
+  return 0;
 }

@@ -1,0 +1,76 @@
+/** The daemon's connection to the filter of one guest (../guest/netfilter/control.c). */
+import type { Duplex } from "node:stream";
+import { AppError, type Clock, type GuestTraffic } from "../../../domain/index.ts";
+import { describeRefusal } from "./refusals.ts";
+
+/** The filter does nothing that takes long, but a busy host may not run it at once. */
+const RESPONSE_MS = 10_000;
+const MAX_LINE = 128;
+const DONE = /^done (\d+) (\d+)$/;
+const REFUSED = /^refused (-?\d+) (\d+) ([0-9a-f]{32}) (\d+)$/;
+
+export class FilterConnection {
+  readonly #socket: Duplex;
+  readonly #clock: Clock;
+  readonly #onRefusal: (message: string) => void;
+  /** Commands that wait for their responses, oldest first. */
+  readonly #waiting: ((response: GuestTraffic | undefined) => void)[] = [];
+  #partialLine = "";
+
+  constructor(socket: Duplex, clock: Clock, onRefusal: (message: string) => void) {
+    this.#socket = socket;
+    this.#clock = clock;
+    this.#onRefusal = onRefusal;
+    socket.on("data", (bytes: Buffer) => this.#receive(bytes.toString("latin1")));
+    socket.once("close", () => {
+      for (const settle of this.#waiting.splice(0)) settle(undefined);
+    });
+  }
+
+  get isOpen(): boolean {
+    return !this.#socket.destroyed;
+  }
+
+  /**
+   * Resolves when the commands are in effect, with the traffic until then.
+   * @throws AppError driver_unavailable; the connection is closed then
+   */
+  async send(commands: string): Promise<GuestTraffic> {
+    const timer = this.#clock.after(RESPONSE_MS, () => this.close());
+    const response = await new Promise<GuestTraffic | undefined>((resolve) => {
+      if (!this.isOpen) return resolve(undefined);
+      this.#waiting.push(resolve);
+      this.#socket.write(`${commands}sync\n`);
+    });
+    timer.cancel();
+    if (response !== undefined) return response;
+    throw new AppError("driver_unavailable", "the network filter does not respond");
+  }
+
+  close(): void {
+    this.#socket.destroy();
+  }
+
+  /** The filter parses what the guest sends, so its lines are not trusted. */
+  #receive(text: string): void {
+    const lines = (this.#partialLine + text).split("\n");
+    this.#partialLine = lines.pop() ?? "";
+    if (this.#partialLine.length > MAX_LINE || !lines.every((line) => this.#take(line))) {
+      this.close();
+    }
+  }
+
+  #take(line: string): boolean {
+    const [, sent, received] = DONE.exec(line) ?? [];
+    if (sent !== undefined) {
+      this.#waiting.shift()?.({ sentBytes: Number(sent), receivedBytes: Number(received) });
+      return true;
+    }
+    const [, verdict, protocol, hex, port] = REFUSED.exec(line) ?? [];
+    if (hex === undefined) return false;
+    const address = [...Buffer.from(hex, "hex")];
+    const numbers = { verdict: Number(verdict), protocol: Number(protocol), port: Number(port) };
+    this.#onRefusal(describeRefusal({ ...numbers, address }));
+    return true;
+  }
+}

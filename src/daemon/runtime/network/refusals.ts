@@ -1,0 +1,58 @@
+/** Explains a packet that the filter has refused, with the setting that would allow it. */
+import { SocketAddress } from "node:net";
+import { classifyAddress, isV4Network } from "../../../domain/index.ts";
+import { isHostLoopback, VERDICTS } from "./filter-rules.ts";
+
+const PROTOCOLS: Readonly<Record<number, string>> = { 1: "ICMP", 6: "TCP", 17: "UDP", 58: "ICMP" };
+const NAME_SERVERS = ["10.0.2.3:53", "[fec0::3]:53"];
+
+export interface Refusal {
+  readonly verdict: number;
+  readonly protocol: number;
+  /** 16 bytes. */
+  readonly address: readonly number[];
+  /** 0 for a protocol without ports. */
+  readonly port: number;
+}
+
+function formatAddress(address: readonly number[]): string {
+  if (isV4Network({ address, bits: 128 })) return address.slice(12).join(".");
+  const groups = Buffer.from(address)
+    .toString("hex")
+    .replace(/.{4}(?!$)/g, "$&:");
+  return new SocketAddress({ address: groups, family: "ipv6" }).address;
+}
+
+function explain({ verdict, address }: Refusal, host: string, target: string): string {
+  const allowIt = `the node's operator can add "${target}" to guest_network_allow`;
+  switch (verdict) {
+    case VERDICTS.sandboxPort:
+      return "guests never reach the host port of a sandbox, nor any listener with a backlog of 1";
+    case VERDICTS.portUnknown:
+      return "the host's kernel cannot tell whether a sandbox has this port; it needs the module tcp_diag";
+    case VERDICTS.isolated:
+      return `the node isolates its guests; its operator can set guest_network = "internet"`;
+    case VERDICTS.deniedByNode:
+      return "the node's operator has listed it in guest_network_deny";
+    case VERDICTS.host:
+      return isHostLoopback({ address, bits: 128 })
+        ? `this is the host's loopback; ${allowIt}`
+        : `this is an address of the host or of a member of its cluster; ${allowIt}`;
+    case VERDICTS.notPublic: {
+      const found = classifyAddress(host);
+      return `this is a ${found === "public" ? "6to4" : found} address; ${allowIt}`;
+    }
+    case VERDICTS.inherited:
+      return `the template's rules deny it; the role write can add ${host} to allow_out`;
+    default:
+      return `the sandbox's rules deny it; add ${host} to allow_out`;
+  }
+}
+
+export function describeRefusal(refusal: Refusal): string {
+  const { protocol, port } = refusal;
+  const host = formatAddress(refusal.address);
+  const target = port === 0 ? host : `${host.includes(":") ? `[${host}]` : host}:${port}`;
+  const what = NAME_SERVERS.includes(target) ? "DNS" : (PROTOCOLS[protocol] ?? `IP ${protocol}`);
+  return `network: refused ${what} to ${target}: ${explain(refusal, host, target)}`;
+}

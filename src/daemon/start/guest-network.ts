@@ -1,0 +1,153 @@
+/** Decides what the guests of this node reach, and follows the addresses that they must not reach. */
+import { lookup } from "node:dns/promises";
+import { existsSync } from "node:fs";
+import { mkdir } from "node:fs/promises";
+import { isIP } from "node:net";
+import { networkInterfaces } from "node:os";
+import { join } from "node:path";
+import {
+  AppError,
+  type Catalog,
+  type Clock,
+  type GuestNetworkMode,
+  type NodeNetwork,
+  type NodeNetworkSource,
+} from "../../domain/index.ts";
+import { replaceFile } from "../../storage/durable.ts";
+import type { Config } from "../host/config.ts";
+
+/** Marks a data folder in which `guest_network = "auto"` means `internet`. */
+const MARKER = "guest-network-internet";
+const MARKER_TEXT = 'While this file exists, guest_network = "auto" means "internet".\n';
+/** An earlier daemon has left at least one of these, even if its catalog is lost. */
+const USED_FOLDER = ["catalog", "daemon.json"];
+
+const INTERFACES_MS = 2_000;
+const NAMES_MS = 60_000;
+/** The start waits this long for the addresses of members that are known by name. */
+const FIRST_LOOKUP_MS = 1_000;
+
+/** Call this before anything else is created in the data folder. */
+export async function markNewDataFolder(dataDir: string): Promise<void> {
+  if (USED_FOLDER.some((name) => existsSync(join(dataDir, name)))) return;
+  const path = join(dataDir, MARKER);
+  try {
+    await mkdir(dataDir, { recursive: true, mode: 0o750 });
+    await replaceFile(path, MARKER_TEXT, { mode: 0o640, flush: "file" });
+  } catch (cause) {
+    const what = `data_dir = ${dataDir}: ${path} cannot be created`;
+    throw new AppError("config_invalid", what, { cause });
+  }
+}
+
+/**
+ * In folders of earlier releases, and with the exec driver, which cannot enforce `internet`, `auto`
+ * cuts guests off while the API needs no token: they would reach it on the host's loopback.
+ */
+export function guestNetworkMode(config: Config): GuestNetworkMode {
+  if (config.guest_network !== "auto") return config.guest_network;
+  if (config.driver !== "exec" && existsSync(join(config.data_dir, MARKER))) return "internet";
+  return config.api_token_file === "" ? "isolated" : "open";
+}
+
+export const isolatesGuests = (config: Config): boolean => guestNetworkMode(config) === "isolated";
+
+/** Lists the addresses and names under which members, this node included, are reached. */
+function listMemberHosts(catalog: Pick<Catalog, "list">, config: Config): string[] {
+  const nodes = [...catalog.list("node")].flatMap(({ value }) => value ?? []);
+  const members = [...catalog.list("cluster")].flatMap(({ value }) =>
+    Object.values(value?.members ?? {}),
+  );
+  const multiaddrs = [
+    ...config.p2p_announce,
+    ...members.flatMap(({ addresses }) => addresses),
+    ...nodes.flatMap((node) => node.p2p_addresses ?? []),
+  ];
+  return [...multiaddrs.map((one) => one.split("/")[2] ?? ""), ...nodes.map((one) => one.node_ip)];
+}
+
+export interface NodeNetworkDeps {
+  readonly config: Config;
+  readonly catalog: Pick<Catalog, "list" | "subscribe">;
+  readonly clock: Clock;
+}
+
+export class NodeNetworkWatcher implements NodeNetworkSource {
+  readonly #deps: NodeNetworkDeps;
+  readonly #listeners: (() => void)[] = [];
+  /** The last known addresses of each member's name. A failed lookup keeps them. */
+  readonly #names = new Map<string, { addresses: readonly string[]; due: number }>();
+  #network: NodeNetwork;
+  #timer: { cancel(): void } | undefined;
+  #unsubscribe: (() => void) | undefined;
+
+  constructor(deps: NodeNetworkDeps) {
+    this.#deps = deps;
+    const { guest_network_allow: allow, guest_network_deny: deny } = deps.config;
+    this.#network = { mode: guestNetworkMode(deps.config), allow, deny, hosts: [] };
+  }
+
+  current = (): NodeNetwork => this.#network;
+  onChange = (listener: () => void): void => void this.#listeners.push(listener);
+
+  async start(): Promise<void> {
+    const { catalog, clock } = this.#deps;
+    if (this.#network.mode !== "internet") return;
+    this.#unsubscribe = catalog.subscribe(({ kind }) => {
+      if (kind === "cluster") void this.#refresh();
+    });
+    const schedule = () => {
+      this.#timer = clock.after(INTERFACES_MS, () => {
+        schedule();
+        void this.#refresh();
+      });
+    };
+    schedule();
+    await new Promise<void>((resolve) => {
+      const limit = clock.after(FIRST_LOOKUP_MS, resolve);
+      void this.#refresh().then(() => {
+        limit.cancel();
+        resolve();
+      });
+    });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#unsubscribe?.();
+  }
+
+  async #refresh(): Promise<void> {
+    const now = this.#deps.clock.monotonic();
+    // One at a time, because lookups share their threads with all work on files.
+    const due = this.#update().filter((name) => (this.#names.get(name)?.due ?? now) <= now);
+    const store = (name: string, addresses = this.#names.get(name)?.addresses ?? []) =>
+      this.#names.set(name, { addresses, due: now + NAMES_MS });
+    for (const name of due) store(name);
+    for (const name of due) {
+      const found = await lookup(name, { all: true }).catch(() => undefined);
+      store(
+        name,
+        found?.map(({ address }) => address),
+      );
+      this.#update();
+    }
+  }
+
+  /** @returns the members' names */
+  #update(): string[] {
+    const members = [...new Set(listMemberHosts(this.#deps.catalog, this.#deps.config))];
+    const names = members.filter((one) => one !== "" && isIP(one) === 0);
+    const all = [
+      ...Object.values(networkInterfaces()).flatMap((one = []) => one.map((it) => it.address)),
+      ...members.filter((one) => isIP(one) !== 0),
+      ...names.flatMap((name) => this.#names.get(name)?.addresses ?? []),
+    ];
+    const hosts = [...new Set(all)].sort();
+    if (hosts.join() !== this.#network.hosts.join()) {
+      this.#network = { ...this.#network, hosts };
+      for (const listener of this.#listeners) listener();
+    }
+    return names;
+  }
+}
