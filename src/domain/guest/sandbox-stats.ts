@@ -42,8 +42,6 @@ export interface DriverUse {
    */
   readonly ownMemoryBytes?: number;
   readonly diskBytes: number;
-  /** Since the start of its process, like `cpuMs`. Begins at 0 again if its filter is replaced. */
-  readonly traffic?: GuestTraffic;
 }
 
 /** Use of a guest's resources, as it reports that itself. */

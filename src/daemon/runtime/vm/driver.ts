@@ -11,7 +11,6 @@ import {
   type DriverCapabilities,
   type DriverSandbox,
   type DriverSnapshot,
-  type DriverUse,
   type GuestSpec,
   type Log,
   type Random,
@@ -486,15 +485,14 @@ export class VmDriver implements RuntimeDriver {
 
   exitStatus = (sandboxId: string) => this.#exits.status(sandboxId);
 
-  async measure(sandboxId: string): Promise<DriverUse> {
-    const [use, traffic] = await Promise.all([
-      measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid),
-      this.#connectedVm(sandboxId)?.traffic(),
-    ]);
-    return traffic === undefined ? use : { ...use, traffic };
-  }
+  measure = (sandboxId: string) =>
+    measureUsage(this.#sandboxes.folder(sandboxId), this.#sandboxes.get(sandboxId)?.pid);
 
-  takeTraffic = async (sandboxId: string) => ({ api: await this.#agents.takeTraffic(sandboxId) });
+  takeTraffic = async (sandboxId: string) => {
+    const api = await this.#agents.takeTraffic(sandboxId);
+    const network = await this.#connectedVm(sandboxId)?.traffic();
+    return network === undefined ? { api } : { api, network };
+  };
 
   stop: RuntimeDriver["stop"] = async (sandboxId, { onLog } = {}) => {
     const { sandboxesDir, clock } = this.#deps;
