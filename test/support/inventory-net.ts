@@ -116,7 +116,11 @@ export class InventoryNet {
       inventory,
       clock,
       nodes: { get: () => undefined },
-      sandboxes: { list: () => [...rows.values()], ended: () => [], findSigner: () => undefined },
+      sandboxes: {
+        list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
+        ended: () => [],
+        findSigner: () => undefined,
+      },
       ownVolumes: async () => [],
       freeMemoryFor: async () => 0,
     });

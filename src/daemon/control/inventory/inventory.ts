@@ -48,6 +48,8 @@ export interface OwnObjects {
 export class Inventory {
   readonly #deps: InventoryDeps;
   readonly #index = new InventoryIndex();
+  /** Only this node's items. */
+  readonly #ownIndex = new InventoryIndex();
   readonly #facts: InventoryFacts;
   /** This node's items by key. */
   readonly #own = new Map<string, InventoryItem>();
@@ -85,6 +87,8 @@ export class Inventory {
   /** The sandboxes of all nodes in the order of a list. Do not wait during the iteration. */
   inOrder = (after: ListPosition | undefined, oldestFirst: boolean): Iterable<SandboxSummary> =>
     this.#index.inOrder(after, oldestFirst);
+  ownInOrder: Inventory["inOrder"] = (after, oldestFirst) =>
+    this.#ownIndex.inOrder(after, oldestFirst);
 
   /** False until this node has found the sandboxes of its last run. */
   get isStarted(): boolean {
@@ -143,7 +147,8 @@ export class Inventory {
     if (isSameItem(this.#own.get(key), item)) return false;
     if (item === undefined) this.#own.delete(key);
     else this.#own.set(key, item);
-    this.#index.set(this.#deps.members.self, key, item);
+    for (const index of [this.#index, this.#ownIndex])
+      index.set(this.#deps.members.self, key, item);
     return true;
   }
 

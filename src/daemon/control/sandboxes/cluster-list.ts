@@ -45,6 +45,22 @@ function estimateEnd(deps: ClusterListDeps, filter: SandboxFilter, count: number
   return undefined;
 }
 
+/** Returns the ids of this node's sandboxes between the filter's two positions. */
+export function ownIdsInRange(
+  inventory: Pick<Inventory, "ownInOrder">,
+  filter: SandboxFilter,
+): string[] {
+  const { next_token, until, oldest_first = false } = filter;
+  const isInRange = sandboxMatcher(until === undefined ? {} : { until, oldest_first });
+  const after = next_token === undefined ? undefined : parsePosition(next_token);
+  const ids: string[] = [];
+  for (const one of inventory.ownInOrder(after, oldest_first)) {
+    if (!isInRange(one)) break;
+    ids.push(one.sandbox_id);
+  }
+  return ids;
+}
+
 /** Reads a node's first `count` sandboxes that fit. Earlier releases know only some filters. */
 async function readNode(
   { pageOf }: ClusterListDeps,

@@ -69,8 +69,9 @@ export class SandboxRows {
   }
 
   /** The sandboxes as users see them. */
-  current(): SandboxInfo[] {
-    return [...this.known.values()].map((info) => this.#toCurrent(info));
+  current(ids?: readonly string[]): SandboxInfo[] {
+    const rows = ids?.flatMap((id) => this.known.get(id) ?? []) ?? [...this.known.values()];
+    return rows.map((info) => this.#toCurrent(info));
   }
 
   /**

@@ -25,7 +25,7 @@ import type { Nodes } from "../records/nodes.ts";
 import { Claims, holderSchema, type Holder } from "../inventory/claims.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { findInCluster, type FoundSandbox, type SandboxLocation } from "./cluster-find.ts";
-import { listCluster } from "./cluster-list.ts";
+import { listCluster, ownIdsInRange } from "./cluster-list.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { SignedFile } from "./signed-files.ts";
 
@@ -132,7 +132,8 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
 
   const ownPage = (filter: SandboxFilter): SandboxPage => {
     const ended = filter.all === true ? sandboxes.ended() : [];
-    return selectSandboxes([...sandboxes.list(), ...ended], filter);
+    const ids = filter.until === undefined ? undefined : ownIdsInRange(inventory, filter);
+    return selectSandboxes([...sandboxes.list(ids), ...ended], filter);
   };
   const findHere = (key: string) => {
     const live = findSandbox(sandboxes.list(), key);

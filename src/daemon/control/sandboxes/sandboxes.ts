@@ -151,10 +151,11 @@ export class Sandboxes {
     driver.watchExits?.((sandboxId, pid) => void this.#onEnd(sandboxId, pid));
   }
 
-  list(): readonly SandboxInfo[] {
+  /** @param ids only those of them that exist */
+  list(ids?: readonly string[]): readonly SandboxInfo[] {
     const { driver } = this.#deps;
     return this.#rows
-      .current()
+      .current(ids)
       .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
       .map((info) => withClock(info, driver.clockOffset?.(info.sandbox_id)));
   }
