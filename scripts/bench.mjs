@@ -25,6 +25,7 @@ const parts = {
   snapshot: async () => (await import("./bench/snapshot.mjs")).benchSnapshot(),
   scale: async () => (await import("./bench/scale.mjs")).benchScale(),
   lists: async () => (await import("./bench/lists.mjs")).benchLists(),
+  inventory: async () => (await import("./bench/lists.mjs")).benchSandboxList(),
   overload: async () => (await import("./bench/overload.mjs")).benchOverload(),
   backup: async () => (await import("./bench/backup.mjs")).benchBackup(),
   service: async () => (await import("./bench/service.mjs")).benchService(),

@@ -47,6 +47,23 @@ describe("runtime refs", () => {
   });
 });
 
+it("gives an id to one of three simultaneous requests, and lists all nodes in pages", async () => {
+  const template_id = await template();
+  const starts = await Promise.all([0, 1, 2].map((index) => own.start(index, template_id, "same")));
+  expect(starts.map(({ status }) => status).sort()).toEqual([201, 409, 409]);
+  for (const id of ["second", "third"]) await own.start(2, template_id, id);
+  const path = `/v1/sandboxes?cluster=true&template=${template_id}&limit=1`;
+  const seen: unknown[] = [];
+  for (let page = await own.node(0).get(path); ;) {
+    seen.push(...(page["items"] as Row[]).map(({ sandbox_id }) => sandbox_id));
+    if (typeof page["next_token"] !== "string") break;
+    page = await own.node(1).get(`${path}&next_token=${page["next_token"]}`);
+  }
+  expect(seen).toEqual(["third", "second", "same"]);
+  for (const id of seen) await own.stop(0, String(id));
+  await cluster.node(0).request("DELETE", `/v1/templates/${template_id}`);
+});
+
 describe("a snapshot", () => {
   beforeAll(() => template("sb-1"));
 

@@ -1,5 +1,5 @@
 /** Volumes of a node, by the command line, from another node, and over restarts of the daemon. */
-import { readFile, rm } from "node:fs/promises";
+import { copyFile, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { buildExecutable } from "../support/build.ts";
@@ -94,6 +94,36 @@ describe("a volume", () => {
     expect(await a.names("volumes")).toEqual([]);
     const gone = await a.request("POST", "/v1/sandboxes", request);
     expect(gone).toMatchObject({ status: 404, body: { code: "volume_not_found" } });
+  });
+
+  longTest("keeps its name while its node is down, and a duplicate is refused", async () => {
+    await cli("volume", "create", "kept", "--size", "16m");
+    await a.kill();
+    const twice = await tryCli(b, "volume", "create", "kept");
+    expect([twice.code, twice.stderr]).toEqual([4, expect.stringContaining("a, which does not")]);
+    expect((await tryCli(b, "volume", "list")).stdout).toMatch(/^kept +a +16.* UNREACHABLE/m);
+    // As a partition leaves it.
+    await b.stop();
+    for (const file of ["volumes/kept.ext4", "volumes/kept.json"]) {
+      await copyFile(join(a.dataDir, file), join(b.dataDir, file));
+    }
+    await Promise.all([a.start(), b.start()]);
+    await expect
+      .poll(async () => (await a.request("GET", "/v1/volumes/kept")).status, { timeout: 60_000 })
+      .toBe(409);
+    for (const refused of [
+      await tryCli(a, "volume", "delete", "kept"),
+      await run("x", "kept:/x"),
+    ]) {
+      expect([refused.code, refused.stderr]).toEqual([4, expect.stringMatching(/kept@a.*kept@b/)]);
+    }
+    await cli("sandbox", "run", "web", "--id", "saver", "--node", "a", "--volume", "kept:/x");
+    await cli("sandbox", "delete", "saver");
+    await expect
+      .poll(() => tryCli(a, "volume", "delete", "kept@b"), { timeout: 60_000 })
+      .toMatchObject({ code: 0 });
+    await cli("volume", "delete", "kept");
+    expect([await a.names("volumes"), await b.names("volumes")]).toEqual([[], []]);
   });
 
   longTest("is refused with the reason when its request is wrong", async () => {

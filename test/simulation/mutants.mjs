@@ -203,4 +203,20 @@ export const MUTANTS = [
     scenario: "model",
     seeds: 60,
   },
+  {
+    name: "a claim that has given way goes on",
+    file: "src/daemon/control/inventory/claims.ts",
+    find: "confirmed[0] ?? claim.lostTo;",
+    replace: "confirmed[0];",
+    scenario: "identity",
+    seeds: 40,
+  },
+  {
+    name: "the names of a member that is down are free",
+    file: "src/daemon/control/inventory/claims.ts",
+    find: "if (absent !== undefined) throw",
+    replace: "if (absent === null) throw",
+    scenario: "identity",
+    seeds: 40,
+  },
 ];

@@ -3,6 +3,7 @@ import { CLUSTER, CONFIG_ID, nextVoters, type VoterCandidate } from "../../src/d
 import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
 import { disasters } from "./daemon/disasters.ts";
+import { identity } from "./daemon/identity.ts";
 import { operations } from "./daemon/operations.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
@@ -477,6 +478,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   purge,
   operations,
   disasters: { ...operations, start: disasters },
+  identity,
 };
 
 export async function simulate(name: string, seed: number): Promise<Outcome> {

@@ -31,6 +31,15 @@ describe("the simulation", { timeout: 20 * MINUTES }, () => {
     }
   });
 
+  it("gives out no id or name twice, and refuses the duplicates of partitions", async () => {
+    const { found, totals } = await runSeeds("identity", 1, 8);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    const refusals = ["sandbox", "volume"].map((kind) => `refused: ${kind}_already_exists`);
+    for (const name of [...refusals, "sandboxes started", "unreachable listed", "duplicates"]) {
+      expect(totals[name], name).toBeGreaterThan(0);
+    }
+  });
+
   it("loses no snapshot in new seeds", async () => {
     const from = (Math.floor(Date.now() / 1_000) % 1_000_000) * 1_000 + 1;
     const { failed, totals } = await runFresh(["disasters"], { from, seeds: 60 }, cpus().length);

@@ -3,6 +3,7 @@
  * the cluster's side. Only the host is simulated: disk, network, clock, images, and the runtime
  * driver.
  */
+import { Volumes } from "../../../src/daemon/control/volumes/volume-store.ts";
 import { loadConfig, type Config } from "../../../src/daemon/host/config.ts";
 import { createBulk } from "../../../src/daemon/host/bulk/bulk.ts";
 import type { Health } from "../../../src/daemon/start/health.ts";
@@ -87,6 +88,7 @@ export class DaemonNode extends SimNode {
       bulk: createBulk(host.clock()),
     };
     const state = this.#state(deps);
+    await state.volumes.load();
     const { cluster, catalog } = state;
     const driver = { driver: simDriver(machine), detail: () => "simulated", nodeIp: this.#ip() };
     const driven = await createRuntime(deps, state, driver);
@@ -147,6 +149,7 @@ export class DaemonNode extends SimNode {
         markVerified: async () => undefined,
       },
       store,
+      volumes: this.#volumes(deps),
       folders: {
         async names(dir) {
           machine.missedSweep = machine.isUnreadable;
@@ -168,6 +171,29 @@ export class DaemonNode extends SimNode {
       meter: { measure: async () => measured(), latest: measured, thresholds: LIMITS },
     };
     return createState(deps, hostDeps, []);
+  }
+
+  #volumes({ clock, log }: Parameters<typeof createState>[0]): Volumes {
+    const files = this.machine.volumeFiles;
+    const write = async (path: string, text: string) => {
+      await clock.sleep(5);
+      files.set(path, text);
+    };
+    return new Volumes({
+      dir: "/volumes",
+      clock,
+      log,
+      folders: {
+        names: async () => [...files.keys()].map((path) => path.slice("/volumes/".length)),
+        read: async (path) => files.get(path),
+        remove: async (path) => void files.delete(path),
+        write,
+      },
+      images: {
+        make: (path) => write(path, "image"),
+        measure: async () => ({ sizeBytes: 1, usedBytes: 1 }),
+      },
+    });
   }
 
   #ip(): string {

@@ -66,7 +66,15 @@ export function simDriver(machine: Machine): RuntimeDriver {
 
   return {
     name: "rootfs",
-    capabilities: toCapabilities(["snapshot", "rollback", "pause", "fork", "commit", "transfer"]),
+    capabilities: toCapabilities([
+      "snapshot",
+      "rollback",
+      "pause",
+      "fork",
+      "commit",
+      "transfer",
+      "volumes",
+    ]),
     copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
     setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
     guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),

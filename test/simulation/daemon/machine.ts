@@ -57,6 +57,8 @@ export class Machine {
   readonly trouble: Trouble;
   /** Folders of finished VM snapshots, and `.new` ones of work in progress. */
   readonly dirs = new Map<string, DriverSnapshot | undefined>();
+  /** Images and records of volumes, by path. */
+  readonly volumeFiles = new Map<string, string>();
   /** The parent of these folders. It may move while the daemon is down. */
   templates = "/templates";
   /** The parent cannot be read until then, because its disk is late or fails for a while. */
