@@ -109,14 +109,14 @@ export function signatureBundle(
 }
 
 /** The index that lists such manifests, as the registry returns it or cosign tags it. */
-export const createReferrers = (manifests: readonly Buffer[]): Buffer =>
+export const createReferrers = (manifests: readonly Buffer[], artifactType = BUNDLE): Buffer =>
   Buffer.from(
     JSON.stringify({
       schemaVersion: 2,
       mediaType: "application/vnd.oci.image.index.v1+json",
       manifests: manifests.map((bytes) => ({
         ...descriptor(MANIFEST, bytes),
-        artifactType: BUNDLE,
+        artifactType,
       })),
     }),
   );

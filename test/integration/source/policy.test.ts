@@ -219,6 +219,10 @@ describe("image_keys", () => {
     put(bundle, sha256Digest(bundle.manifest));
     registry.manifests.set(tag, { bytes: list(packages, bundle), type: INDEX });
     expect(await pull(image(), { image_keys })).toBe(digest);
+    // cosign 3.0 lists a bundle under the tag with the type of its config.
+    const empty = createReferrers([bundle.manifest], "application/vnd.oci.empty.v1+json");
+    registry.manifests.set(tag, { bytes: empty, type: INDEX });
+    expect(await pull(image(), { image_keys })).toBe(digest);
     registry.manifests.delete(tag);
     registry.misbehave = (_request, response, path) => {
       if (!path.endsWith(`/referrers/${digest}`)) return false;

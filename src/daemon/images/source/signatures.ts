@@ -24,6 +24,11 @@ const ANNOTATION = "dev.cosignproject.cosign/signature";
 const PAYLOAD_TYPE = "cosign container image signature";
 const BUNDLE_TYPE = /^application\/vnd\.dev\.sigstore\.bundle[.+]/;
 const SIGNATURE_TYPE = /^application\/vnd\.dev\.cosign\.artifact\.sig\./;
+/**
+ * Without the referrers API, cosign 3.0 lists a bundle with the type of its empty config. Only the
+ * manifest then shows what the referrer is.
+ */
+const UNKNOWN_TYPE = /^(application\/vnd\.oci\.empty\.v1\+json)?$/;
 /** Statements of other types, such as lists of packages, are signed by the same keys. */
 const SIGN_PREDICATE = "https://sigstore.dev/cosign/sign/v1";
 /** Signatures and referrers to read of each document; more would only slow a pull down. */
@@ -97,8 +102,8 @@ async function* claimsBeside(documents: Documents, digest: string): AsyncGenerat
   const index = readable(() =>
     parseDocument(indexSchema, parseJson(referrers, "referrers"), "referrers"),
   );
-  const signatures = (index?.manifests ?? []).filter(({ artifactType }) =>
-    [BUNDLE_TYPE, SIGNATURE_TYPE].some((type) => type.test(artifactType ?? "")),
+  const signatures = [BUNDLE_TYPE, SIGNATURE_TYPE, UNKNOWN_TYPE].flatMap((type) =>
+    (index?.manifests ?? []).filter(({ artifactType }) => type.test(artifactType ?? "")),
   );
   for (const { digest: version } of signatures.slice(0, MAX_SIGNATURES)) {
     const manifest = await documents.findManifest(version);
