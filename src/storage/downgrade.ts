@@ -3,7 +3,13 @@
  * only the row `schema`, and prints its value when it refuses. So the row lists the obstacles while
  * there are any. It changes in the same batch as they do, which makes it right after a crash too.
  */
-import type { ClusterConfig, JobRecord, SandboxInfo, TemplateRecord } from "../domain/index.ts";
+import {
+  hasCopyOptions,
+  type ClusterConfig,
+  type JobRecord,
+  type SandboxInfo,
+  type TemplateRecord,
+} from "../domain/index.ts";
 import { jsonCodec } from "./codec.ts";
 import type { Database, Operation } from "./database.ts";
 import { SPACES, TABLE_SPACES, spaceKey, spaceRange } from "./spaces.ts";
@@ -38,6 +44,13 @@ const OBSTACLES: readonly Obstacle[] = [
     prefix: spaceKey(SPACES.entry, "cluster\0project-"),
     sign: /"project":\{/,
     isIn: (row: { value?: ClusterConfig }) => row.value?.["project"] !== undefined,
+  },
+  {
+    // Fails wherever it reads their steps.
+    name: "jobs that copy with a symbolic mode or parents",
+    prefix: spaceKey(SPACES.entry, "job\0"),
+    sign: /"(chmod|parents)":/,
+    isIn: (row: { value?: JobRecord }) => hasCopyOptions(row.value?.build),
   },
   {
     // Quarantines them as damaged, and never agrees with its peers again.

@@ -1,7 +1,7 @@
 /** `tpl build` with a daemon, whose guests run the steps. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync, utimesSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
@@ -21,7 +21,7 @@ let daemon: TestDaemon;
 beforeAll(async () => {
   await guestAssets();
   dir = mkdtempSync(join(tmpdir(), "tc-dockerfile-"));
-  base = await makeBaseImage(dir, "busybox");
+  base = await makeBaseImage(dir, "busybox", { config: { Env: ["PATH=/bin", "STATUS=status"] } });
   daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
   await daemon.start();
 });
@@ -101,21 +101,77 @@ CMD ["httpd", "-f", "-p", "8080", "-h", "/app"]
   },
 );
 
-it("snapshots a started server when it is ready, and gives the template its tags", async () => {
-  write({ Dockerfile: `FROM ${base}\nRUN mkdir /www\nEXPOSE 8080\n` });
+it("snapshots a started server when it is ready, and gives the template tags and packages", async () => {
+  write({
+    status: "Package: libsample\nSource: sample\nVersion: 1\n",
+    Dockerfile: `FROM ${base}\nRUN mkdir /www\nCOPY $STATUS /var/lib/dpkg/\nEXPOSE 8080\n`,
+  });
   const start = "sleep 1; echo up > /www/state; exec httpd -f -p 8080 -h /www";
   const ready = "wget -q -O - http://127.0.0.1:8080/state >> /www/asked";
   const options = ["--start", start, "--ready", ready, "--probe", "8080", "-t", "up-1", "-t", "up"];
   const done = await build("--json", ...options);
   expect(done.code, done.stderr).toBe(0);
-  const { template_id, status } = JSON.parse(done.stdout) as Job;
+  const { template_id, artifact_id, status } = JSON.parse(done.stdout) as Job;
   expect(status).toBe("READY");
+  expect(await daemon.get(`/v1/artifacts/${String(artifact_id)}/packages`)).toMatchObject({
+    packages: [{}, { name: "libsample", sourceInfo: "built package from: sample 1" }],
+  });
   const tagged = await Promise.all(["up-1", "up"].map((tag) => daemon.get(`/v1/templates/${tag}`)));
   expect(tagged).toMatchObject([{ template_id }, { template_id }]);
   const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: "up" });
   // The server runs from the beginning, and was requested before the snapshot.
   expect(await fetchSandbox(body, "/asked")).toBe("up\n");
   await daemon.request("DELETE", `/v1/sandboxes/${String(body["sandbox_id"])}`);
+});
+
+longTest(
+  "runs the triggers of the base, replaces a folder by a file, and flattens a stage",
+  async () => {
+    const config = {
+      Env: ["PATH=/bin", "FOLDER=root"],
+      Shell: ["/bin/env", "OWN_SHELL=yes", "/bin/sh", "-c"],
+      OnBuild: ["RUN mkdir /thing && echo $OWN_SHELL > /shell"],
+    };
+    const image = await makeBaseImage(dir, "configured", { config });
+    write({
+      "root/thing": "a file\n",
+      Dockerfile: `FROM ${image} AS full
+COPY $FOLDER /
+FROM scratch
+COPY --from=full / /
+CMD ["sleep", "600"]
+`,
+    });
+    utimesSync(join(dir, "context/root/thing"), 1, 1_600_000_000);
+    const done = await build("--name", "flat");
+    expect(done.code, done.stderr).toBe(0);
+    expect(done.stderr).toContain("[full 1/2] ONBUILD RUN mkdir /thing");
+    const said = await inSandbox(daemon, "flat", "cat /shell /thing; stat -c %Y /thing");
+    expect(said).toBe("yes\na file\n1600000000\n");
+  },
+);
+
+longTest("copies from a stage through links, with parents and symbolic modes", async () => {
+  write({
+    Dockerfile: `FROM ${base} AS one
+RUN --mount=type=cache,target=/root/.cache/pip rm -rf /root/.cache; \\
+    mkdir -p /src/x/y /usr/share && cd /src && touch a.json x/b.txt && ln x/b.txt x/y/c.json && \\
+    chmod 700 x && chown 7:8 x && echo t > /usr/share/t && ln -s ../share/t /usr/bin/t && ln -s usr/bin /sbin
+FROM ${base}
+COPY --from=one --parents --exclude=**/*.txt /src/./**/*.json /src/./x/y /none* /got/
+COPY --from=one --chmod=u+x,go= /sbin/t /got/
+WORKDIR /gone
+RUN rmdir /gone
+RUN cd /got && stat -c '%n %u:%g %a' $(find . -mindepth 1 | sort) && cat t && exit 9
+`,
+  });
+  expect((await build("-q")).stderr).toContain(`./a.json 0:0 644
+./t 0:0 700
+./x 7:8 700
+./x/y 0:0 755
+./x/y/c.json 0:0 644
+t
+error: Dockerfile:10: the command ended with code 9`);
 });
 
 longTest("names the line of a step that fails, and shows its output once", async () => {
@@ -128,10 +184,10 @@ longTest("names the line of a step that fails, and shows its output once", async
 });
 
 it("refuses what can't be done before anything runs", async () => {
-  write({ Dockerfile: `FROM ${base}\nRUN echo x\nONBUILD RUN x\nCOPY none /\n` });
+  write({ Dockerfile: `FROM ${base}\nRUN echo x\nRUN --network=none x\nCOPY none /\n` });
   const refused = await build();
   expect(refused).toMatchObject({ code: 2, stdout: "" });
-  expect(refused.stderr).toMatch(/^error: Dockerfile:3: ONBUILD is not possible/);
+  expect(refused.stderr).toMatch(/^error: Dockerfile:3: RUN --network=none is not possible/);
 });
 
 longTest("cancels the build on Ctrl-C", async () => {

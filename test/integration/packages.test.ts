@@ -1,11 +1,14 @@
 /** Packages in a root filesystem, read from images whose layers change them. */
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, truncateSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { afterAll, expect, test } from "vitest";
 import { packageUrl, spdxDocument, type PackageList } from "../../src/domain/index.ts";
+import { readFilePackages } from "../../src/daemon/images/packages/file-packages.ts";
 import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { writeFiles } from "../support/dockerfiles.ts";
 import { realClock } from "../support/real-clock.ts";
 import { createImage } from "../support/resolved-image.ts";
 import { TarBuilder } from "../support/tar-builder.ts";
@@ -20,8 +23,14 @@ async function listPackages(...layers: readonly TarBuilder[]): Promise<PackageLi
   const { image } = createImage(layers.map((layer) => ({ blob: layer.build() })));
   const output = join(dir, `${count++}.ext4`);
   const { packages } = await builder.build(image, output, { sync: false });
-  rmSync(output);
   if (packages === undefined) throw new Error("the build has no list");
+  // The results of build steps are listed from their file.
+  const read = await readFilePackages(output);
+  expect({ ...read, unread: read.unread.toSorted() }).toEqual({
+    ...packages,
+    unread: packages.unread.toSorted(),
+  });
+  rmSync(output);
   return packages;
 }
 const names = ({ packages }: PackageList) =>
@@ -81,6 +90,44 @@ test("apk, rpm, Python and distroless databases are read, behind links too", asy
     "pypi flask-login 0.6.3",
     "pypi six 1.16.0",
   ]);
+});
+
+test("packages of a distribution name their source packages", async () => {
+  const status = ["Source: glibc (2.36-9)\n", "Source: glibc\n", ""]
+    .map((source, n) => `Package: lib${n}\n${source}Version: 2.36-9+b1\n`)
+    .join("\n");
+  const { packages } = await listPackages(
+    new TarBuilder()
+      .file("var/lib/dpkg/status", status)
+      .file("lib/apk/db/installed", "P:libssl3\nV:3.3-r0\no:openssl\n")
+      .file("var/lib/rpm/rpmdb.sqlite", gunzipSync(readFileSync("test/fixtures/rpmdb.sqlite.gz"))),
+  );
+  expect(packages.map(({ source }) => `${source?.name} ${source?.version}`)).toEqual([
+    "openssl 3.3-r0",
+    "glibc 2.36-9",
+    "glibc 2.36-9+b1",
+    "lib2 2.36-9+b1",
+    "demo-one 1.2-4.fc40",
+    "demo-two 2:1.3-4.fc40",
+  ]);
+});
+
+test("a filesystem of mke2fs is read too: small blocks, hashed folders, long links", async () => {
+  const tree = join(dir, "tree");
+  const long = "d".repeat(100);
+  const modules = Array.from({ length: 300 }, (_, n): [string, string] => [
+    `node_modules/m${n}/package.json`,
+    JSON.stringify({ name: `m${n}`, version: "1" }),
+  ]);
+  writeFiles(tree, { ...Object.fromEntries(modules), [`${long}/lib/dpkg/status`]: dpkg("bash 5") });
+  symlinkSync(long, join(tree, "var"));
+  const file = join(dir, "mke2fs.ext4");
+  execFileSync("/sbin/mke2fs", ["-q", "-t", "ext4", "-b", "1024", "-d", tree, file, "16M"]);
+  execFileSync("/sbin/e2fsck", ["-fyD", file], { stdio: "ignore" });
+  const found = names(await readFilePackages(file));
+  expect([found.length, found[0]]).toEqual([301, "deb bash 5"]);
+  truncateSync(file, 4_096);
+  await expect(readFilePackages(file)).rejects.toThrow("the filesystem is damaged");
 });
 
 /** A program with the section in which the Go linker names the modules, and nothing else. */
@@ -186,7 +233,15 @@ test("package URLs are written as scanners expect them", () => {
 });
 
 test("the SPDX document says what it is about and what it lacks", () => {
-  const packages = [{ kind: "deb", name: "bash", version: "5", architecture: "amd64" }] as const;
+  const packages = [
+    {
+      kind: "deb",
+      name: "bash",
+      version: "5",
+      architecture: "amd64",
+      source: { name: "sh", version: "4" },
+    },
+  ] as const;
   const document = spdxDocument(
     { distribution: "debian-12", packages, unread: ["some/file (damaged)"] },
     {
@@ -201,9 +256,16 @@ test("the SPDX document says what it is about and what it lacks", () => {
     spdxVersion: "SPDX-2.3",
     comment: "Not listed: some/file (damaged)",
     creationInfo: { created: "2026-01-02T03:04:05Z" },
+    packages: [
+      { SPDXID: "SPDXRef-rootfs" },
+      { name: "bash", sourceInfo: "built package from: sh 4" },
+      { name: "debian", versionInfo: "12", primaryPackagePurpose: "OPERATING-SYSTEM" },
+    ],
     relationships: [
       { relationshipType: "DESCRIBES", relatedSpdxElement: "SPDXRef-rootfs" },
       { spdxElementId: "SPDXRef-rootfs", relatedSpdxElement: "SPDXRef-Package-1" },
+      { spdxElementId: "SPDXRef-rootfs", relatedSpdxElement: "SPDXRef-OperatingSystem-1" },
+      { spdxElementId: "SPDXRef-OperatingSystem-1", relatedSpdxElement: "SPDXRef-Package-1" },
     ],
   });
 });

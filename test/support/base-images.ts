@@ -12,6 +12,8 @@ export interface BaseImage {
   readonly programs?: readonly string[];
   /** Files and folders of this host, which lie at the same path in the image. */
   readonly paths?: readonly string[];
+  /** Fields of the image's configuration, such as `Env`. */
+  readonly config?: Readonly<Record<string, unknown>>;
   /** Changes the tree before it is packed. */
   readonly prepare?: (tree: string) => void;
 }
@@ -27,7 +29,7 @@ const listLibraries = (program: string): string[] =>
 export async function makeBaseImage(
   dir: string,
   name: string,
-  { programs = [], paths = [], prepare }: BaseImage = {},
+  { programs = [], paths = [], prepare, config: own }: BaseImage = {},
 ): Promise<string> {
   const tree = join(dir, `${name}-tree`);
   for (const folder of ["bin", "etc", "home/app", "root", "tmp", "usr/bin", "var"]) {
@@ -51,7 +53,7 @@ export async function makeBaseImage(
   const tar = execFileSync("tar", ["-c", "--owner=0", "--group=0", "-C", tree, "."], {
     maxBuffer: 2 ** 30,
   });
-  const config = { Cmd: ["/bin/sh"], Env: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"] };
+  const config = { Cmd: ["/bin/sh"], Env: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], ...own };
   await assembleOciLayout(join(dir, name), { layers: [{ tar, compression: "none" }], config });
   return `oci:${join(dir, name)}`;
 }

@@ -468,6 +468,12 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         service.jobs.push(one);
         return { ...one, status: "PENDING" };
       },
+      async inspectImage(request, context) {
+        enter("inspectImage", request, context);
+        const lists = { env: [], entrypoint: [], cmd: [], shell: [], on_build: [] };
+        const digest = `sha256:${"c".repeat(64)}`;
+        return { ...lists, reference: request.image, digest, user: "", working_dir: "" };
+      },
       reserveBuild: async () => aJob({ operation: "BUILD", status: "PENDING" }),
       async create(request, context) {
         enter("createTemplate", request, context);

@@ -5,10 +5,11 @@ import { Dropped } from "./tar/dropped.ts";
 import { LAYER_LIMITS } from "./tar/limits.ts";
 import type { FileSink, TarEntry, TarHandler } from "./tar/tar-entry.ts";
 import { TarReader } from "./tar/tar-reader.ts";
-import { ARCHIVE_END, paddingFor, tarHeaders } from "./tar/tar-writer.ts";
+import { ARCHIVE_END, joinPieces, paddingFor, tarHeaders } from "./tar/tar-writer.ts";
 
 type Source = AsyncIterable<Uint8Array>;
 
+const PIECE_BYTES = 65_536;
 const ZEROS = Buffer.alloc(1_048_576);
 
 /** Reads a plain or compressed archive. Calls back after each piece. */
@@ -34,21 +35,18 @@ async function* passThrough<T>(
 /** @throws AppError invalid_request when the source is not an archive, or is damaged */
 export async function listArchive(source: Source): Promise<readonly ArchiveEntry[]> {
   const found: ArchiveEntry[] = [];
-  const note = ({ name, kind }: TarEntry) => {
-    found.push({ name, isFolder: kind === "directory" });
+  const note = ({ name, kind, linkName, mode, uid, gid, mtimeSeconds }: TarEntry) => {
+    found.push({ name, kind, linkName, mode, uid, gid, mtimeSeconds });
     return undefined;
   };
   await passThrough(source, note, () => []).next();
   return found;
 }
 
-/**
- * Yields an archive with the entries that get a new name.
- * @throws AppError invalid_request, also for a hard link to a file that is left out
- */
+/** Yields an archive with the changed entries. @throws AppError invalid_request */
 export async function* changeArchive(
   source: Source,
-  { rename, owner, mode }: ArchiveChange,
+  change: ArchiveChange,
 ): AsyncGenerator<Uint8Array> {
   const pending: Buffer[] = [];
   const sinkFor = (sizeBytes: number): FileSink => ({
@@ -60,19 +58,41 @@ export async function* changeArchive(
     },
     end: () => void pending.push(paddingFor(sizeBytes)),
   });
-  const change = (entry: TarEntry): FileSink | undefined => {
-    const name = rename(entry.name);
-    if (name === undefined) return undefined;
-    const { kind, sizeBytes } = entry;
-    const linkName = kind === "hardlink" ? rename(entry.linkName) : entry.linkName;
-    if (linkName === undefined) {
-      const what = `${entry.name} is a hard link to ${entry.linkName}, which is not copied`;
-      throw new AppError("invalid_request", what);
-    }
-    const ownMode = mode === undefined || kind === "symlink" ? entry.mode : mode;
-    pending.push(...tarHeaders({ ...entry, name, linkName, ...owner, mode: ownMode }));
-    return kind === "file" ? sinkFor(sizeBytes) : undefined;
+  let index = 0;
+  const add = (entry: TarEntry): FileSink | undefined => {
+    const changed = change(entry, index++);
+    if (changed === undefined) return undefined;
+    pending.push(...toHeaders(changed, entry));
+    return entry.kind === "file" ? sinkFor(entry.sizeBytes) : undefined;
   };
-  yield* passThrough(source, change, () => pending.splice(0));
+  yield* passThrough(source, add, () => joinPieces(pending.splice(0), PIECE_BYTES));
+  yield ARCHIVE_END;
+}
+
+const NO_DATA = { sizeBytes: 0, deviceMajor: 0, deviceMinor: 0 };
+
+const toHeaders = (
+  { name, kind, linkName, mode, uid, gid, mtimeSeconds }: ArchiveEntry,
+  { sizeBytes, deviceMajor, deviceMinor } = NO_DATA,
+): Buffer[] =>
+  tarHeaders({
+    name,
+    kind,
+    linkName,
+    mode,
+    uid,
+    gid,
+    mtimeSeconds,
+    sizeBytes,
+    deviceMajor,
+    deviceMinor,
+  });
+
+/** Yields an archive of entries that have no data. */
+export async function* writeArchive(entries: Iterable<ArchiveEntry>): AsyncGenerator<Uint8Array> {
+  function* headers(): Generator<Buffer> {
+    for (const entry of entries) yield* toHeaders(entry);
+  }
+  yield* joinPieces(headers(), PIECE_BYTES);
   yield ARCHIVE_END;
 }

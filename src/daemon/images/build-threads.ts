@@ -15,6 +15,7 @@ export const THREAD_ENTRY = import.meta.url.endsWith(".js")
  */
 const HEAPS = {
   tree: { maxOldGenerationSizeMb: 768, maxYoungGenerationSizeMb: 12 },
+  packages: { maxOldGenerationSizeMb: 768, maxYoungGenerationSizeMb: 12 },
   decoder: { maxOldGenerationSizeMb: 128, maxYoungGenerationSizeMb: 3 },
 };
 

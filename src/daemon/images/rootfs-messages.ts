@@ -41,7 +41,13 @@ export interface TreeInput {
   readonly diffIds: readonly string[];
 }
 
-export type ThreadInput = DecoderInput | TreeInput;
+export interface PackagesInput {
+  readonly role: "packages";
+  /** Of an ext4 file. */
+  readonly path: string;
+}
+
+export type ThreadInput = DecoderInput | TreeInput | PackagesInput;
 
 export function serializeError(error: unknown): SerializedError {
   const inner = error instanceof AppError ? error.cause : error;

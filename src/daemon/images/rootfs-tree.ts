@@ -84,3 +84,5 @@ export interface RootfsTree {
   /** Returns a promise to await before adding more, or undefined if few writes are in progress. */
   pressure(): Promise<void> | undefined;
 }
+
+export type ReadableTree = Pick<RootfsTree, "root" | "child" | "children" | "readFile">;

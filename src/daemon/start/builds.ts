@@ -10,6 +10,7 @@ import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/bui
 import { neededBytes } from "../images/disk-space.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../images/rootfs-builder.ts";
+import { listRootfsPackages } from "../images/rootfs-packages.ts";
 import { hostPlatform } from "../images/source/platform.ts";
 import { createImageSource } from "../images/source/source.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -21,14 +22,17 @@ import type { GuestMemory } from "../control/builds/build-guest.ts";
 import { createStepBuilds } from "../control/builds/step-builds.ts";
 import { StepCache } from "../control/builds/step-cache.ts";
 import { Uploads } from "../control/builds/uploads.ts";
-import { changeArchive, listArchive } from "../images/archives.ts";
+import { changeArchive, listArchive, writeArchive } from "../images/archives.ts";
 import { BuildsWorker } from "../control/templates/builds.ts";
+import { inspectImage } from "../control/templates/inspect-image.ts";
+import type { TemplateServiceDeps } from "../control/templates/template-service.ts";
 import type { BuildDeps } from "../control/templates/job-run.ts";
 
 /** Everything that makes and removes artifacts on this node. */
 export interface Work {
   readonly artifacts: Artifacts;
   readonly builds: BuildsWorker;
+  readonly inspectImage: TemplateServiceDeps["inspectImage"];
   readonly cleanup: Cleanup;
   readonly grace: GraceTimes;
   /** Serialises, by artifact id, whatever creates or removes its bytes. */
@@ -89,7 +93,8 @@ function openSteps(deps: DaemonDeps, state: State, { driver, memory }: Guests) {
     store,
     provenances,
     cache: stepCache,
-    archives: { list: listArchive, change: changeArchive },
+    archives: { list: listArchive, change: changeArchive, write: writeArchive },
+    listPackages: listRootfsPackages,
     upload: (hash) => uploads.read(hash),
     sandboxesDir: dirs.sandboxes,
     isolateGuests: isolatesGuests(config),
@@ -189,6 +194,8 @@ export function createBuilds(
   return {
     artifacts,
     builds,
+    inspectImage: (request, call) =>
+      inspectImage({ ...sourceDeps, records, random }, request, call),
     cleanup,
     grace,
     files,

@@ -107,7 +107,7 @@ export function createControl(
   deps: DaemonDeps,
   state: State,
   runtime: Runtime,
-  { artifacts, builds, cleanup, files }: Work,
+  { artifacts, builds, cleanup, files, inspectImage }: Work,
   { isDraining, restart, publishNode, ...host }: Lifecycle,
 ): Control {
   const { config, log, clock, random, metrics } = deps;
@@ -219,6 +219,7 @@ export function createControl(
     builds,
     collection,
     cancelJob,
+    inspectImage,
     checkReference: (reference) => checkReference(reference, policy),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });

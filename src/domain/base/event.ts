@@ -6,6 +6,16 @@ export const logLineSchema = z.object({
   at: z.string(),
   level: z.enum(["debug", "info", "warn", "error"]),
   message: z.string(),
+  step: z
+    .object({
+      stage: z.number().int().describe("position in the build's stages, from 0"),
+      index: z.number().int().describe("position in the stage's steps, from 0"),
+      state: z
+        .enum(["started", "cached"])
+        .describe("`cached` also applies to all earlier steps of the stage"),
+    })
+    .optional()
+    .describe("the step of a build that the line announces"),
 });
 export type JobLogLine = z.infer<typeof logLineSchema>;
 

@@ -1,6 +1,13 @@
 /** Requests to make a template from steps: what they must agree on, and their stored form. */
 import { z } from "zod";
-import { buildTemplateSchema, type BuildStage, type BuildTemplateRequest } from "./build-steps.ts";
+import { parseModeChange } from "./file-mode.ts";
+import {
+  buildTemplateSchema,
+  type BuildStage,
+  type BuildStep,
+  type BuildTemplateRequest,
+  type CopyStep,
+} from "./build-steps.ts";
 import { httpProbeSchema } from "../guest/container.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
@@ -37,9 +44,24 @@ export function parseReservedBuild({ operation, build }: Pick<JobRecord, "operat
   return reservedSchema.parse(build ?? {});
 }
 
+/**
+ * Nearly every Dockerfile has `times`, and nodes of record level 2 refuse unknown fields in a step.
+ * So times are stored among the digests of images, under a key that is no image's reference.
+ */
+const timesKey = (stage: number, step: number): string => `times of step ${stage}/${step}`;
+
 /** Returns the request of a build's job. Undefined if it has not come yet, and for other jobs. */
-export const parseStoredBuild = (job: Pick<JobRecord, "build">): StoredBuild | undefined =>
-  job.build?.["stages"] === undefined ? undefined : storedSchema.parse(job.build);
+export function parseStoredBuild(job: Pick<JobRecord, "build">): StoredBuild | undefined {
+  if (job.build?.["stages"] === undefined) return undefined;
+  const build = storedSchema.parse(job.build);
+  for (const [stage, { steps }] of build.stages.entries()) {
+    for (const [index, step] of steps.entries()) {
+      const times = build.image_digests?.[timesKey(stage, index)];
+      if (step.type === "copy" && times !== undefined) step.times = times;
+    }
+  }
+  return build;
+}
 
 /** Values of a build that only its owner should know. */
 export const valuesOfBuild = (job: Pick<JobRecord, "build">): string[] =>
@@ -84,7 +106,34 @@ function* stageProblems(stages: readonly BuildStage[], index: number): Generator
     } else if (step.stage !== undefined && findStage(stages, step.stage, index) === undefined) {
       yield { pointer: `${stepPointer}/stage`, detail: unknown(step.stage) };
     }
+    yield* copyProblems(step, stepPointer);
   }
+}
+
+function* copyProblems(step: CopyStep, pointer: string): Generator<FieldProblem> {
+  const { chmod, mode, parents, stage, times, upload } = step;
+  if (chmod !== undefined && (mode !== undefined || parseModeChange(chmod) === undefined)) {
+    yield { pointer: `${pointer}/chmod`, detail: "must be a mode such as u+x, and excludes mode" };
+  }
+  if (parents === true && stage === undefined) {
+    yield { pointer: `${pointer}/parents`, detail: "needs stage" };
+  }
+  if (times !== undefined && upload === undefined) {
+    yield { pointer: `${pointer}/times`, detail: "needs upload" };
+  }
+}
+
+/** Reports whether a stored build has steps that nodes of record level 2 can't read. */
+export const hasCopyOptions = (build: JobRecord["build"]): boolean =>
+  (storedSchema.safeParse(build).data?.stages ?? []).some(({ steps }) =>
+    steps.some((step) => "chmod" in step || "parents" in step),
+  );
+
+/** Times of files, like those in docker's cache, do not distinguish two builds. */
+export function withoutTimes(step: BuildStep): BuildStep {
+  if (step.type !== "copy") return step;
+  const { times: _times, ...rest } = step;
+  return rest;
 }
 
 /** @throws AppError invalid_request naming every invalid field */
@@ -109,7 +158,19 @@ export function assertBuild(request: BuildTemplateRequest): void {
 /** Returns the stored form of the request: without the password and the request id. */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, ...stored } = request;
-  return stored;
+  const times = request.stages.flatMap(({ steps }, stage) =>
+    steps.flatMap((step, index): [string, string][] =>
+      step.type === "copy" && step.times !== undefined
+        ? [[timesKey(stage, index), step.times]]
+        : [],
+    ),
+  );
+  if (times.length === 0) return stored;
+  return {
+    ...stored,
+    stages: stored.stages.map((stage) => ({ ...stage, steps: stage.steps.map(withoutTimes) })),
+    image_digests: { ...stored.image_digests, ...Object.fromEntries(times) },
+  };
 }
 
 /** The image or template from which the result begins. */

@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
+import { OCTAL_MODE } from "./file-mode.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { nameSchema } from "../records/tag.ts";
 
@@ -82,13 +83,26 @@ export const buildStepSchema = z.discriminatedUnion("type", [
       .max(1_000)
       .optional()
       .describe("paths to leave out, relative to each source, as in .dockerignore"),
-    mode: z
-      .string()
-      .regex(/^0?[0-7]{3,4}$/, "must be octal, such as 755")
-      .optional(),
+    mode: z.string().regex(OCTAL_MODE, "must be octal, such as 755").optional(),
+    chmod: shortTextSchema
+      .optional()
+      .describe("instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX`"),
+    parents: z
+      .boolean()
+      .optional()
+      .describe(
+        "with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders",
+      ),
+    times: uploadHash
+      .optional()
+      .describe(
+        "with `upload`: another upload with the modification time of each entry, in seconds, " +
+          "as a big-endian float of 8 bytes. It is no part of the build cache's key",
+      ),
   }),
 ]);
 export type BuildStep = z.infer<typeof buildStepSchema>;
+export type CopyStep = Extract<BuildStep, { type: "copy" }>;
 
 const stageSchema = z.strictObject({
   name: shortTextSchema.optional(),
@@ -119,6 +133,15 @@ export const buildTemplateSchema = z.strictObject({
     .describe("promoted to the template when it is READY"),
   labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
   stages: z.array(stageSchema).min(1).max(64),
+  image_digests: z
+    .record(
+      z.string().regex(/^\S+$/, "must be an image"),
+      z.string().regex(/^sha256:[0-9a-f]{64}$/, "must be a SHA-256 digest"),
+    )
+    .optional()
+    .describe(
+      "by the `image` of a stage: the digest to pull from its registry, whatever its tag is",
+    ),
   image_changes: imageChangesSchema.optional(),
   /**
    * A program that runs beside an idle main process, as the stage's last user: the sandbox keeps

@@ -7,25 +7,26 @@ import { wildcards, type Wildcards } from "../base/wildcards.ts";
 
 export interface ArchiveEntry {
   readonly name: string;
-  readonly isFolder: boolean;
+  readonly kind: "file" | "directory" | "symlink" | "hardlink" | "chardev" | "blockdev" | "fifo";
+  /** Target of a symbolic or hard link. */
+  readonly linkName: string;
+  readonly mode: number;
+  readonly uid: number;
+  readonly gid: number;
+  readonly mtimeSeconds: number;
 }
 
-/** How the entries of an archive change on their way into a guest. */
-export interface ArchiveChange {
-  /** Returns the new name, or undefined for an entry that is left out. */
-  readonly rename: (name: string) => string | undefined;
-  /** If absent, entries keep their owner. */
-  readonly owner?: { readonly uid: number; readonly gid: number };
-  /** Permission bits of everything; those of the archive by default. */
-  readonly mode?: number;
-}
+/** Returns an entry as it goes into a guest, or undefined if it is left out. */
+export type ArchiveChange = (entry: ArchiveEntry, index: number) => ArchiveEntry | undefined;
 
 /** Reads and changes tar archives, plain or compressed. */
 export interface Archives {
   /** @throws AppError invalid_request when it is no archive, or a damaged one */
   list(source: AsyncIterable<Uint8Array>): Promise<readonly ArchiveEntry[]>;
-  /** @throws AppError invalid_request, also for a hard link to a file that is left out */
+  /** @throws AppError invalid_request */
   change(source: AsyncIterable<Uint8Array>, change: ArchiveChange): AsyncGenerator<Uint8Array>;
+  /** Writes an archive of entries without data: folders and links. */
+  write(entries: Iterable<ArchiveEntry>): AsyncGenerator<Uint8Array>;
 }
 
 export interface CopyPlan {
@@ -65,21 +66,20 @@ function parseCharacterSet(set: string, isNegated: boolean): RegExp {
   return new RegExp(isNegated ? `(?![${inside}])(?:${ANY.source})` : `[${inside}]`, "y");
 }
 
-interface Match {
-  readonly from: string;
-  readonly isFolder: boolean;
-}
+export const baseName = (name: string): string => name.slice(name.lastIndexOf("/") + 1);
 
-const lastPart = (name: string): string => name.slice(name.lastIndexOf("/") + 1);
-const joined = (...parts: readonly string[]): string => parts.filter((one) => one !== "").join("/");
+export const joinPath = (folder: string, name: string): string =>
+  folder === "" || name === "" ? folder + name : `${folder}/${name}`;
+
+type NamedEntry = Pick<ArchiveEntry, "name" | "kind">;
 
 /** All names in the archive, also those of folders that have no entry of their own. */
-function namesIn(entries: readonly ArchiveEntry[]): Map<string, boolean> {
+function namesIn(entries: readonly NamedEntry[]): Map<string, boolean> {
   const known = new Map<string, boolean>([["", true]]);
-  for (const { name, isFolder } of entries) {
+  for (const { name, kind } of entries) {
     const clean = cleanName(name);
     if (clean === undefined) continue;
-    if (clean !== "") known.set(clean, isFolder);
+    if (clean !== "") known.set(clean, kind === "directory");
     for (let at = clean.lastIndexOf("/"); at > 0; at = clean.lastIndexOf("/", at - 1)) {
       known.set(clean.slice(0, at), true);
     }
@@ -87,13 +87,22 @@ function namesIn(entries: readonly ArchiveEntry[]): Map<string, boolean> {
   return known;
 }
 
-interface CopyTarget {
+/** A file or folder of an archive that is copied. */
+export interface CopySelection {
+  /** Its name in the archive; blank for the whole archive. */
+  readonly from: string;
+  readonly isFolder: boolean;
+  /** Its path in the target folder. Blank for a folder of which only the content is copied. */
+  readonly name: string;
+}
+
+export interface CopyTarget {
   /** Absolute path. */
   readonly to: string;
   /** `to` is a folder or has to become one. */
   readonly isFolder: boolean;
-  /** Leaves paths out, relative to the folder that is copied. */
-  readonly exclude?: IgnorePatterns;
+  /** Leaves paths out, relative to the target folder. */
+  readonly exclude?: IgnorePatterns | undefined;
 }
 
 const NOTHING = new IgnorePatterns([]);
@@ -101,15 +110,47 @@ const NOTHING = new IgnorePatterns([]);
 /**
  * Copies as container engines do: of a folder its content, a file into the folder `to` or under
  * that name.
+ */
+export function planSelections(
+  selections: readonly CopySelection[],
+  { to, isFolder, exclude = NOTHING }: CopyTarget,
+): CopyPlan {
+  const isInto = isFolder || selections.length > 1 || selections.some((one) => one.isFolder);
+  const root = to.slice(1);
+  const bySource = new Map<string, CopySelection[]>();
+  for (const one of selections) bySource.set(one.from, [...(bySource.get(one.from) ?? []), one]);
+  return {
+    targets(name) {
+      const clean = cleanName(name);
+      if (clean === undefined) return [];
+      const found = new Set<string>();
+      for (let at = clean.length; ; at = Math.max(0, clean.lastIndexOf("/", at - 1))) {
+        const inside = clean.slice(at === 0 ? 0 : at + 1);
+        for (const one of bySource.get(clean.slice(0, at)) ?? []) {
+          const path = joinPath(one.name, inside);
+          // The target folder itself is made before, so that one that exists keeps its owner and mode.
+          if (path === "" || (inside !== "" && !one.isFolder) || exclude.ignores(path)) continue;
+          found.add(isInto ? joinPath(root, path) : root);
+        }
+        if (at === 0) return [...found];
+      }
+    },
+    folder: isInto ? to : to.slice(0, Math.max(1, to.lastIndexOf("/"))),
+  };
+}
+
+/**
+ * Plans the copy of the entries that the sources name.
  * @returns a text instead if a source is missing
  */
 export function planCopy(
-  entries: readonly ArchiveEntry[],
+  entries: readonly NamedEntry[],
   sources: readonly string[],
-  { to, isFolder, exclude = NOTHING }: CopyTarget,
+  target: CopyTarget,
 ): CopyPlan | string {
-  const known = namesIn(entries);
-  const matches: Match[] = [];
+  const isWhole = sources.every((source) => cleanName(source) === "");
+  const known = namesIn(isWhole ? [] : entries);
+  const selections: CopySelection[] = [];
   for (const source of sources) {
     const wanted = cleanName(source);
     if (wanted === undefined) return `${source} leads out of the copied files`;
@@ -118,31 +159,10 @@ export function planCopy(
       ? [...known.keys()].filter((name) => name !== "" && pattern.test(name))
       : [wanted].filter((name) => known.has(name));
     if (found.length === 0) return `there is no ${source} among the copied files`;
-    for (const from of found) matches.push({ from, isFolder: known.get(from) === true });
+    for (const from of found) {
+      const isFolder = known.get(from) === true;
+      selections.push({ from, isFolder, name: isFolder ? "" : baseName(from) });
+    }
   }
-  const isInto = isFolder || matches.length > 1;
-  const root = to.slice(1);
-  const files = new Set(matches.filter((one) => !one.isFolder).map(({ from }) => from));
-  const folders = new Set(matches.filter((one) => one.isFolder).map(({ from }) => from));
-  const needsFolder = isInto || matches.some((match) => match.isFolder);
-  return {
-    targets(name) {
-      const clean = cleanName(name);
-      if (clean === undefined || clean === "") return [];
-      const found = new Set<string>();
-      if (files.has(clean) && !exclude.ignores(lastPart(clean))) {
-        found.add(isInto ? joined(root, lastPart(clean)) : root);
-      }
-      // A folder itself is made before, so that one that exists keeps its owner and mode.
-      for (let at = clean.lastIndexOf("/"); at > 0; at = clean.lastIndexOf("/", at - 1)) {
-        const inside = clean.slice(at + 1);
-        if (folders.has(clean.slice(0, at)) && !exclude.ignores(inside)) {
-          found.add(joined(root, inside));
-        }
-      }
-      if (folders.has("") && !exclude.ignores(clean)) found.add(joined(root, clean));
-      return [...found];
-    },
-    folder: needsFolder ? to : to.slice(0, Math.max(1, to.lastIndexOf("/"))),
-  };
+  return planSelections(selections, target);
 }

@@ -4,6 +4,11 @@ import { ANY_CHARACTER, matchEnds, type PatternPart } from "../base/wildcards.ts
 
 export type VariableLookup = (name: string) => string | undefined;
 
+/** Variables that container engines give to an image that lacks them. */
+export const DEFAULT_VARIABLES: ReadonlyMap<string, string> = new Map([
+  ["PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
+]);
+
 const NAME = /^[A-Za-z_][A-Za-z0-9_]*/;
 const OPERATOR = /^(:[-+?]|[-+?]|##?|%%?|\/\/?)/;
 /** Levels of `${` within each other. Thousands would exhaust the stack. */

@@ -5,6 +5,8 @@ interface Rule {
   readonly matches: Wildcards;
   /** Written with `!`: includes again what an earlier line excluded. */
   readonly isException: boolean;
+  /** Patterns for the names of an exception's path, in order. Undefined may match any path. */
+  readonly names: readonly (Wildcards | undefined)[];
 }
 
 /** For each rule, whether it matches a folder or one above it. */
@@ -60,16 +62,27 @@ export class IgnorePatterns {
       const path = cleanPath(isException ? written.slice(1).trim() : written);
       if (path === "") return [];
       try {
-        return [{ matches: parseRule(path), isException }];
+        const names = (isException ? path.split("/") : []).map((name) =>
+          /\*\*|[[\\]/.test(name) ? undefined : parseRule(name),
+        );
+        return [{ matches: parseRule(path), isException, names }];
       } catch (cause) {
         throw new Error(`the pattern ${written} has no meaning`, { cause });
       }
     });
   }
 
-  /** Something in an ignored folder may be included again. */
-  get hasExceptions(): boolean {
-    return this.#rules.some(({ isException }) => isException);
+  /** Reports whether something in an ignored folder may be included again. */
+  mayIncludeBelow(folder: string): boolean {
+    const parts = folder.split("/");
+    return this.#rules.some(({ names }) => {
+      for (const [at, name] of names.entries()) {
+        const part = parts[at];
+        if (name === undefined || part === undefined) return true;
+        if (!name.test(part)) return false;
+      }
+      return false;
+    });
   }
 
   /** @param above the result for its folder; undefined at the top */
@@ -92,6 +105,6 @@ export class IgnorePatterns {
 
   /** Reports whether a path is left out, by itself or with a folder above it. */
   ignores(path: string): boolean {
-    return this.checkWhole(path)?.isIgnored === true;
+    return this.#rules.length > 0 && this.checkWhole(path)?.isIgnored === true;
   }
 }

@@ -154,6 +154,8 @@ export interface GuestFolders {
   make(path: string, options: { user: string }): Promise<boolean>;
   /** Renames a file or folder. It replaces a file that has the new name. */
   move(from: string, to: string): Promise<void>;
+  /** Changes the owner of a file, or of a link itself. */
+  setOwner(path: string, owner: Pick<GuestUser, "uid" | "gid">): Promise<void>;
   /** Removes a file, or a folder with everything in it. A missing path is not an error. */
   remove(path: string): Promise<void>;
   /**
@@ -199,6 +201,11 @@ export interface GuestAccess {
    * @throws AppError file_not_found
    */
   pack(path: string): Promise<AsyncGenerator<Uint8Array, void>>;
+  /**
+   * Writes a tar archive with several files or folders, whose paths together have at most 16 kB.
+   * Its entries have their whole paths, without the first slash.
+   */
+  packAll(paths: readonly string[]): Promise<AsyncGenerator<Uint8Array, void>>;
   /**
    * Unpacks a tar archive into a folder. Files that exist are replaced. All belong to root.
    * @param options.create creates the folder if it does not exist

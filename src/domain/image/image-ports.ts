@@ -41,6 +41,12 @@ export interface ImageConfig {
   readonly start?: GuestStart;
 }
 
+/** The parts of the image config that only Dockerfiles on top of the image use. */
+export interface ImageBuildSettings {
+  readonly shell: readonly string[];
+  readonly onBuild: readonly string[];
+}
+
 /** An image whose manifest and config have been fetched and verified; its layers can be opened. */
 export interface ResolvedImage {
   /** The bare digest of the platform's manifest, `sha256:<hex>`, for every kind of source. */
@@ -50,6 +56,7 @@ export interface ResolvedImage {
   /** The reference for display: normalised, without credentials. */
   readonly reference: string;
   readonly config: ImageConfig;
+  readonly buildSettings?: ImageBuildSettings;
   /** Lowest first. */
   readonly layers: readonly LayerDescriptor[];
   /**

@@ -18,3 +18,13 @@ export function splitLocalImage(
   const kind = kinds.find((one) => reference.startsWith(`${one}:`));
   return kind && { kind, rest: reference.slice(kind.length + 1) };
 }
+
+/** The registry that a reference names. Blank for the default one. */
+const registryHost = (reference: string): string => {
+  const [first = "", ...rest] = reference.split("/");
+  return rest.length > 0 && (/[.:]/.test(first) || first === "localhost") ? first : "";
+};
+
+/** A build's password is for one registry: that of its first image. */
+export const isLoginFor = (firstImage: string, reference: string): boolean =>
+  registryHost(reference) === registryHost(firstImage);

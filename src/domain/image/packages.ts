@@ -11,6 +11,8 @@ export interface InstalledPackage {
   readonly version: string;
   /** Blank if it does not depend on one. */
   readonly architecture: string;
+  /** The source package of a distribution's package. Lists of earlier releases have none. */
+  readonly source?: { readonly name: string; readonly version: string };
 }
 
 export interface PackageList {
@@ -55,6 +57,29 @@ export interface ListedArtifact {
 
 const UNKNOWN = "NOASSERTION";
 const ROOT = "SPDXRef-rootfs";
+/** trivy recognises the system by the start of this id. */
+const SYSTEM = "SPDXRef-OperatingSystem-1";
+
+/** The names under which scanners know a system, where they differ from `ID` in os-release. */
+const SYSTEM_NAMES: ReadonlyMap<string, string> = new Map([
+  ["rhel", "redhat"],
+  ["almalinux", "alma"],
+  ["amzn", "amazon"],
+  ["ol", "oracle"],
+  ["mariner", "cbl-mariner"],
+]);
+
+const packageId = (index: number): string => `SPDXRef-Package-${index + 1}`;
+
+function describeSystem(distribution: string) {
+  const [, id = distribution, version = ""] = /^(.+?)-(\d.*)$/.exec(distribution) ?? [];
+  return {
+    SPDXID: SYSTEM,
+    name: SYSTEM_NAMES.get(id) ?? id,
+    versionInfo: version,
+    primaryPackagePurpose: "OPERATING-SYSTEM",
+  };
+}
 
 /** Describes the packages as an SPDX 2.3 document, which is the same at every call. */
 export function spdxDocument(list: PackageList, artifact: ListedArtifact) {
@@ -67,9 +92,12 @@ export function spdxDocument(list: PackageList, artifact: ListedArtifact) {
     copyrightText: UNKNOWN,
   };
   const packages = list.packages.map((one, index) => ({
-    SPDXID: `SPDXRef-Package-${index + 1}`,
+    SPDXID: packageId(index),
     name: one.name,
     versionInfo: one.version,
+    ...(one.source && {
+      sourceInfo: `built package from: ${one.source.name} ${one.source.version}`,
+    }),
     ...common,
     externalRefs: [
       {
@@ -79,6 +107,13 @@ export function spdxDocument(list: PackageList, artifact: ListedArtifact) {
       },
     ],
   }));
+  const system =
+    list.distribution === "" ? [] : [{ ...describeSystem(list.distribution), ...common }];
+  const contains = (spdxElementId: string, relatedSpdxElement: string) => ({
+    spdxElementId,
+    relationshipType: "CONTAINS",
+    relatedSpdxElement,
+  });
   return {
     spdxVersion: "SPDX-2.3",
     dataLicense: "CC0-1.0",
@@ -100,6 +135,7 @@ export function spdxDocument(list: PackageList, artifact: ListedArtifact) {
         primaryPackagePurpose: "CONTAINER",
       },
       ...packages,
+      ...system,
     ],
     relationships: [
       {
@@ -107,11 +143,13 @@ export function spdxDocument(list: PackageList, artifact: ListedArtifact) {
         relationshipType: "DESCRIBES",
         relatedSpdxElement: ROOT,
       },
-      ...packages.map(({ SPDXID }) => ({
-        spdxElementId: ROOT,
-        relationshipType: "CONTAINS",
-        relatedSpdxElement: SPDXID,
-      })),
+      ...packages.map(({ SPDXID }) => contains(ROOT, SPDXID)),
+      ...system.flatMap(() => [
+        contains(ROOT, SYSTEM),
+        ...list.packages.flatMap(({ kind }, index) =>
+          DISTRIBUTED.has(kind) ? [contains(SYSTEM, packageId(index))] : [],
+        ),
+      ]),
     ],
   };
 }

@@ -2,6 +2,7 @@
 import type { CallContext } from "../access/call-context.ts";
 import type { LabelTemplateRequest } from "../base/labels.ts";
 import type { ReservedBuild } from "../build/build-request.ts";
+import type { ImageInspection, InspectImageRequest } from "../image/image-inspection.ts";
 import type { BuildTemplateRequest } from "../build/build-steps.ts";
 import type { TemplateWhy } from "../maintenance/collection.ts";
 import type { JobInfo } from "../records/job-schema.ts";
@@ -75,6 +76,15 @@ export interface TemplateService {
    *   driver_unsupported, no_template_nodes, daemon_draining, job_not_found, job_not_active
    */
   build(request: BuildTemplateRequest, context: CallContext, job?: string): Promise<JobInfo>;
+  /**
+   * Reads an image's configuration as a build on this node would find it.
+   * @throws AppError as `ImageSource.resolve`
+   */
+  inspectImage(
+    request: InspectImageRequest,
+    context: CallContext,
+    signal?: AbortSignal,
+  ): Promise<ImageInspection>;
   /** Creates the job of a build whose request is still to come. @throws AppError no_quorum */
   reserveBuild(context: CallContext, about?: ReservedBuild): Promise<JobInfo>;
   /**

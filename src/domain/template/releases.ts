@@ -38,6 +38,10 @@ export const assertAllReadBuilds = (nodes: readonly Node[]): void =>
 export const assertAllKnowProjects = (nodes: readonly Node[]): void =>
   assertAllAt(nodes, 3, "projects");
 
+/** @throws AppError upgrade_incomplete */
+export const assertAllReadCopyOptions = (nodes: readonly Node[]): void =>
+  assertAllAt(nodes, 3, "copies with a symbolic mode or with the parents of a stage's files");
+
 /**
  * Gives a probe without a path the default path that nodes of level 1 insert when they read it, as
  * long as there are any. Nodes would otherwise hold different values under one version.

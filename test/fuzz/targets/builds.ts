@@ -1,9 +1,13 @@
 /** Dockerfiles, and the patterns and variables of build steps. */
+import assert from "node:assert";
 import { translateDockerfile } from "../../../src/daemon/cli/dockerfile/translate.ts";
 import {
   IgnorePatterns,
+  encodeFileTimes,
   expandVariables,
   parseImagePattern,
+  parseModeChange,
+  readFileTime,
   planCopy,
 } from "../../../src/domain/index.ts";
 import { codes, isPlainError, shortText, type Target } from "../target.ts";
@@ -28,6 +32,8 @@ RUN <<-END
 COPY <<"TEXT" /etc/a
 $b
 TEXT
+ONBUILD COPY --parents --chmod=u+x << A /
+A
 ADD ["a.tar", "/srv/"]
 USER app:app
 EXPOSE 80/tcp 8000-8002
@@ -64,9 +70,25 @@ export const patterns: Target = () => ({
   "copy source": {
     samples: ["*a*.t?t", "[a-c]*[!x]\\.txt"],
     read({ bytes }) {
-      const entries = [PATH, PATH.slice(20)].map((name) => ({ name, isFolder: false }));
+      const entries = [PATH, PATH.slice(20)].map((name) => ({ name, kind: "file" as const }));
       const plan = planCopy(entries, [bytes.toString("latin1")], { to: "/app", isFolder: true });
       return typeof plan === "string" ? undefined : plan.targets(PATH);
+    },
+  },
+  mode: {
+    samples: ["u=rwX,go-w+s,a=u", "0755"],
+    read({ text }) {
+      const mode = parseModeChange(text)?.(0o640, true);
+      assert.ok(mode === undefined || (mode >= 0 && mode <= 0o7777));
+      return mode;
+    },
+  },
+  "file times": {
+    samples: [encodeFileTimes([NaN, 1_600_000_000])],
+    read({ bytes }) {
+      const time = readFileTime(bytes, 1);
+      assert.ok(time === undefined || (Number.isSafeInteger(time) && time >= 0));
+      return time;
     },
   },
   variables: {

@@ -9,6 +9,9 @@ import {
   parsePython,
 } from "../../../src/daemon/images/packages/databases.ts";
 import { readGoModules } from "../../../src/daemon/images/packages/go-binary.ts";
+import { Ext4Reader } from "../../../src/daemon/images/ext4/reader.ts";
+import { readPackages } from "../../../src/daemon/images/packages/read-packages.ts";
+import { LAYER_LIMITS } from "../../../src/daemon/images/tar/limits.ts";
 import { parseRpm } from "../../../src/daemon/images/packages/rpm.ts";
 import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
 import { isPlainError, some, type Parser, type Target } from "../target.ts";
@@ -45,6 +48,34 @@ function smallRpm(): Buffer {
   return file;
 }
 
+/**
+ * Makes an ext4 filesystem with blocks of 1 KiB: superblock, descriptor, inodes, and the folder
+ * `a.egg-info` with its `PKG-INFO`, whose extent tree has a second level.
+ */
+function smallExt4(): Buffer {
+  const file = Buffer.alloc(8_192);
+  const put = (at: number, ...parts: (number | Buffer)[]) => encode(...parts).copy(file, at);
+  const inode = (number: number, mode: number, size: number, ...extents: number[]) => {
+    const at = 3_072 + (number - 1) * 128;
+    put(at, mode, size);
+    put(at + 32, 0x80000, 0, 0x1f30a, ...extents);
+  };
+  const entry = (at: number, number: number, name: string) => {
+    put(at, number, 1_024 + name.length * 2 ** 16, Buffer.from(name));
+  };
+  put(1_024 + 20, 1, 0, 0, 8_192, 8_192, 8, 0, 0, 0, 0xef53);
+  put(1_024 + 88, 128, 0, 0x42);
+  put(2_048 + 8, 3);
+  inode(2, 0o40755, 1_024, 4, 0, 0, 1, 4);
+  inode(3, 0o40755, 1_024, 4, 0, 0, 1, 5);
+  inode(4, 0o100644, 19, 0x10004, 0, 0, 6, 0);
+  entry(4_096, 3, "a.egg-info");
+  entry(5_120, 4, "PKG-INFO");
+  put(6_144, 0x1f30a, 84, 0, 0, 1, 7);
+  file.write("Name: a\nVersion: 1\n", 7_168);
+  return file;
+}
+
 const listIn = (parse: (text: string) => unknown[], sample: string): Parser => ({
   samples: [sample],
   read: ({ text }) => some(parse(text)),
@@ -58,7 +89,10 @@ export const packages: Target = () => {
     refuses: (error) => isPlainError(error) || error instanceof RangeError,
   };
   return {
-    dpkg: listIn(parseDpkg, "Package: a\nStatus: install ok installed\nVersion: 1\n b\n\n"),
+    dpkg: listIn(
+      parseDpkg,
+      "Package: a\nSource: b (2)\nStatus: install ok installed\nVersion: 1\n b\n\n",
+    ),
     apk: listIn(parseApk, "P:musl\nV:1.2-r0\nA:x86_64\n\n"),
     python: listIn(parsePython, "Name: A_b.c\r\nVersion: 1.0\r\n\r\nText"),
     npm: {
@@ -68,6 +102,14 @@ export const packages: Target = () => {
     "os-release": {
       samples: ['ID=debian\nVERSION_ID="12"\n'],
       read: ({ text }) => parseDistribution(text) || undefined,
+    },
+    "ext4 tree": {
+      samples: [smallExt4()],
+      async read({ bytes }) {
+        const tree = new Ext4Reader((at, length) => bytes.subarray(at, at + length));
+        return some((await readPackages(tree, LAYER_LIMITS, { find: () => undefined })).packages);
+      },
+      refuses: isPlainError,
     },
     rpm,
     "real rpm": { ...rpm, samples: [real], maxBytes: real.length },

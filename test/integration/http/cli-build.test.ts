@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Uploads } from "../../../src/daemon/control/builds/uploads.ts";
-import type { BuildTemplateRequest, JobInfo } from "../../../src/domain/index.ts";
+import { AppError, type BuildTemplateRequest, type JobInfo } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { writeFiles } from "../../support/dockerfiles.ts";
 import { aJob } from "../../support/fake-http-service.ts";
@@ -153,6 +153,45 @@ describe("tpl build", () => {
     const single = await shell.run("tpl build -", "FROM node\n");
     expect(single).toMatchObject({ code: 2 });
     expect(single.err).toMatch(/^error: - is no folder: -f - reads the Dockerfile from/);
+  });
+
+  it("translates with the configuration of the base, and pins its digest", async () => {
+    const { templates } = shell.fixture.service.services;
+    const inspect = templates.inspectImage.bind(templates);
+    templates.inspectImage = async (...args) => ({ ...(await inspect(...args)), env: ["PORT=81"] });
+    const text = "FROM a.test/one AS one\nFROM b.test/two\nCOPY --from=one /a /\nEXPOSE $PORT\n";
+    const done = await build(text, "--registry-username me", {
+      TEMPLATECENTER_REGISTRY_PASSWORD: "secret",
+    });
+    expect(done.code, done.err).toBe(0);
+    const digest = `sha256:${"c".repeat(64)}`;
+    expect(sent()).toMatchObject([
+      { exposed_ports: [81], image_digests: { "a.test/one": digest, "b.test/two": digest } },
+    ]);
+    const calls = shell.fixture.service.calls.filter(({ name }) => name === "inspectImage");
+    expect(calls.map(({ argument }) => argument)).toEqual([
+      { image: "a.test/one", registry_username: "me", registry_password: "secret" },
+      { image: "b.test/two" },
+    ]);
+  });
+
+  it("names the line of a base that can't be read, which is only a warning for --check", async () => {
+    shell.fixture.service.services.templates.inspectImage = () =>
+      Promise.reject(new AppError("image_not_found", "there is no such image"));
+    const failed = await build(WEB);
+    expect(failed.err).toMatch(/^error: Dockerfile:1: there is no such image/);
+    expect(sent()).toEqual([]);
+    const checked = await build(WEB, "--check");
+    expect(checked.code).toBe(0);
+    expect(checked.err).toMatch(
+      /^warning: Dockerfile:1: ENV, SHELL and ONBUILD of node:22 are unknown/,
+    );
+  });
+
+  it("finds a file called dockerfile", async () => {
+    writeFiles(dir, { "app/dockerfile": "FROM node\nRUN true\n" });
+    expect((await shell.run(["tpl", "build", join(dir, "app")])).code).toBe(0);
+    expect(sent()[0]?.stages[0]?.steps).toMatchObject([{ at: "dockerfile:2" }]);
   });
 
   it("returns at once with --detach", async () => {

@@ -1,7 +1,8 @@
 import { expect, it } from "vitest";
 import { jsonCodec } from "../../../src/storage/codec.ts";
-import { SCHEMA_KEY, isKnownSchema } from "../../../src/storage/downgrade.ts";
+import { SCHEMA_KEY, guardDowngrade, isKnownSchema } from "../../../src/storage/downgrade.ts";
 import { openCatalog } from "../../../src/storage/index.ts";
+import { SPACES, spaceKey } from "../../../src/storage/spaces.ts";
 import { memoryDatabase, realClock, recordedLog, templateEntry } from "../../support/storage.ts";
 
 it("keeps the previous release out exactly while there are obstacles, across restarts", async () => {
@@ -30,6 +31,21 @@ it("keeps the previous release out exactly while there are obstacles, across res
   await catalog.table("sandbox").put("a", { status: "RUNNING" });
   expect(await schema()).toBe(1);
   await catalog.close();
+});
+
+it("keeps f9e846cc from builds whose steps it can't read, but not from other builds", async () => {
+  const database = guardDowngrade(memoryDatabase());
+  const schemaWith = async (more: object) => {
+    const steps = [{ type: "copy", stage: "0", sources: ["a"], to: "/", ...more }];
+    const job = { operation: "BUILD", build: { stages: [{ image: "a", steps }] } };
+    const key = spaceKey(SPACES.entry, "job\0a");
+    await database.batch([{ type: "put", key, value: jsonCodec.encode({ value: job }) }], {
+      sync: false,
+    });
+    return jsonCodec.decode((await database.get(SCHEMA_KEY)) ?? "");
+  };
+  expect(await schemaWith({})).toContain("1 with jobs of builds from steps:");
+  expect(await schemaWith({ parents: true })).toContain("1 with jobs that copy with a symbolic");
 });
 
 it("refuses the obstacles of a later release", () => {

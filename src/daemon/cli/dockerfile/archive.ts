@@ -1,19 +1,20 @@
 /**
  * Archives for the daemon. Equal files give equal archives, whatever their times and owners are, so
- * that steps hit the build cache.
+ * that steps hit the build cache. The times are an upload of their own.
  */
 import { createHash } from "node:crypto";
-import { createReadStream } from "node:fs";
-import { AppError } from "../../../domain/core.ts";
-import { ARCHIVE_END, paddingFor, tarHeaders } from "../../images/tar/tar-writer.ts";
-import type { ContextFile, Tree } from "./context-files.ts";
+import { closeSync, openSync, readSync } from "node:fs";
+import { setImmediate } from "node:timers/promises";
+import { AppError, encodeFileTimes, fromByteString } from "../../../domain/core.ts";
+import { ARCHIVE_END, joinPieces, paddingFor, tarHeaders } from "../../images/tar/tar-writer.ts";
+import { toHostPath, type ContextFile, type Tree } from "./context-files.ts";
 
-/** The year 2000. Programs that make ZIP files refuse times before 1980. */
+/**
+ * The year 2000, which files keep if a node of an earlier release runs the step. Programs that make
+ * ZIP files refuse times before 1980.
+ */
 const TIME_SECONDS = 946_684_800;
-const PIECE_BYTES = 1_048_576;
-
-/** Names are byte strings in archives. */
-const toByteString = (text: string): string => Buffer.from(text).toString("latin1");
+const PIECE_BYTES = 262_144;
 
 export interface Upload {
   /** Hex SHA-256 of the bytes. */
@@ -22,34 +23,57 @@ export interface Upload {
   readonly open: () => AsyncIterable<Uint8Array>;
 }
 
-async function* fileBytes({ path, sizeBytes, content }: ContextFile): AsyncGenerator<Uint8Array> {
+function* fileBytes({ path, sizeBytes, content }: ContextFile): Generator<Buffer> {
   if (content !== undefined) yield content;
   if (content !== undefined || sizeBytes === 0) return;
-  let read = 0;
-  const options = { highWaterMark: PIECE_BYTES, end: sizeBytes - 1 };
-  for await (const bytes of createReadStream(path, options)) {
-    read += (bytes as Buffer).length;
-    yield bytes as Buffer;
+  const descriptor = openSync(toHostPath(path), "r");
+  try {
+    for (let left = sizeBytes; left > 0;) {
+      const piece = Buffer.allocUnsafe(Math.min(left, PIECE_BYTES));
+      const read = readSync(descriptor, piece);
+      if (read === 0) {
+        const what = `${fromByteString(path)} has changed while it was read; try again`;
+        throw new AppError("invalid_request", what);
+      }
+      left -= read;
+      yield piece.subarray(0, read);
+    }
+  } finally {
+    closeSync(descriptor);
   }
-  if (read === sizeBytes) return;
-  throw new AppError("invalid_request", `${path} has changed while it was read; try again`);
+}
+
+function* archiveParts(tree: Tree): Generator<Buffer> {
+  /** The first name of each file that has several. */
+  const names = new Map<string, string>();
+  for (const [name, file] of tree) {
+    const first = file.inode === undefined ? undefined : names.get(file.inode);
+    if (file.inode !== undefined && first === undefined) names.set(file.inode, name);
+    const kind = first === undefined ? file.kind : "hardlink";
+    yield* tarHeaders({
+      kind,
+      name: kind === "directory" ? `${name}/` : name,
+      linkName: first ?? file.linkName,
+      mode: file.mode,
+      sizeBytes: kind === "file" ? file.sizeBytes : 0,
+      uid: 0,
+      gid: 0,
+      mtimeSeconds: TIME_SECONDS,
+      deviceMajor: 0,
+      deviceMinor: 0,
+    });
+    if (kind !== "file") continue;
+    yield* fileBytes(file);
+    yield paddingFor(file.sizeBytes);
+  }
+  yield ARCHIVE_END;
 }
 
 async function* writeArchive(tree: Tree): AsyncGenerator<Uint8Array> {
-  const entries = [...tree].sort(([a], [b]) => (a < b ? -1 : a > b ? 1 : 0));
-  for (const [name, file] of entries) {
-    const { kind, mode, sizeBytes } = file;
-    const names = {
-      name: toByteString(kind === "directory" ? `${name}/` : name),
-      linkName: toByteString(file.linkName),
-    };
-    const fixed = { uid: 0, gid: 0, mtimeSeconds: TIME_SECONDS, deviceMajor: 0, deviceMinor: 0 };
-    yield Buffer.concat(tarHeaders({ ...names, ...fixed, kind, mode, sizeBytes }));
-    if (kind !== "file") continue;
-    yield* fileBytes(file);
-    yield paddingFor(sizeBytes);
+  for (const piece of joinPieces(archiveParts(tree), PIECE_BYTES)) {
+    yield piece;
+    await setImmediate();
   }
-  yield ARCHIVE_END;
 }
 
 /** Reads the upload once to hash it. It is read again when it is sent. */
@@ -64,3 +88,10 @@ export async function createUpload(open: Upload["open"]): Promise<Upload> {
 }
 
 export const uploadTree = (tree: Tree): Promise<Upload> => createUpload(() => writeArchive(tree));
+
+export function uploadTimes(tree: Tree): Promise<Upload> {
+  const times = encodeFileTimes(Array.from(tree.values(), (file) => file.mtimeSeconds));
+  return createUpload(async function* () {
+    yield times;
+  });
+}

@@ -1,30 +1,50 @@
-/** The files of a build's context: what .dockerignore leaves, and what patterns match. */
-import { lstat, readdir, readlink, realpath } from "node:fs/promises";
-import { join, posix, relative, sep } from "node:path";
-import { AppError, errorText, IgnorePatterns, type IgnoreResult } from "../../../domain/core.ts";
+/**
+ * The files of a build's context, without those that .dockerignore excludes. Paths are byte strings,
+ * so that names which are not UTF-8 are copied too. Reading is synchronous, which is several times
+ * faster for many small files.
+ */
+import { existsSync, lstatSync, readdirSync, readlinkSync } from "node:fs";
+import { lstat, realpath } from "node:fs/promises";
+import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
+import {
+  AppError,
+  errorText,
+  findSources,
+  fromByteString,
+  IgnorePatterns,
+  isPattern,
+  joinPath,
+  resolveLinks,
+  toByteString,
+  type IgnoreResult,
+  type SourceMatch,
+  type SourceTree,
+} from "../../../domain/core.ts";
 import { readTextFile } from "../../host/text-file.ts";
 
 export interface ContextFile {
   readonly kind: "file" | "directory" | "symlink";
-  /** On this machine. */
+  /** On this machine; see `toHostPath`. */
   readonly path: string;
   readonly mode: number;
   readonly sizeBytes: number;
   readonly linkName: string;
+  /** NaN if the Dockerfile itself has the content. */
+  readonly mtimeSeconds: number;
+  /** Identifies a file that has several names. */
+  readonly inode: string | undefined;
   /** Present if the Dockerfile itself has the content. */
   readonly content?: Buffer;
 }
 
-/** Names in an archive, and the files that get them. */
+/** Names in an archive, in its order, and the files that get them. */
 export type Tree = Map<string, ContextFile>;
 
-const hasPattern = (text: string): boolean => /[*?[]/.test(text);
+export const toHostPath = (path: string): Buffer => Buffer.from(path, "latin1");
 
-const exists = (path: string): Promise<boolean> =>
-  lstat(path).then(
-    () => true,
-    () => false,
-  );
+/** Entries between two turns of the event loop, in which Ctrl-C is noticed. */
+const ENTRIES_PER_TURN = 2_000;
 
 /**
  * Reads the patterns of `<Dockerfile>.dockerignore`, or of the context's .dockerignore.
@@ -33,7 +53,7 @@ const exists = (path: string): Promise<boolean> =>
 async function readIgnored(dir: string, dockerfile: string | undefined): Promise<IgnorePatterns> {
   const own = dockerfile === undefined ? [] : [`${dockerfile}.dockerignore`];
   for (const file of [...own, join(dir, ".dockerignore")]) {
-    if (!(await exists(file))) continue;
+    if (lstatSync(file, { throwIfNoEntry: false }) === undefined) continue;
     const text = await readTextFile(file, "the file");
     try {
       return new IgnorePatterns(text.split(/\r\n?|\n/));
@@ -44,13 +64,97 @@ async function readIgnored(dir: string, dockerfile: string | undefined): Promise
   return new IgnorePatterns([]);
 }
 
+const NOTHING = new IgnorePatterns([]);
+
+/** A set of patterns, and how it applies to one folder. */
+interface Filter {
+  readonly patterns: IgnorePatterns;
+  /** The folder's path as the patterns name it. */
+  readonly path: string;
+  readonly result: IgnoreResult | undefined;
+}
+
+function filterAt(patterns: IgnorePatterns, bytes: string): Filter {
+  const path = fromByteString(bytes);
+  return { patterns, path, result: patterns.checkWhole(path) };
+}
+
+function filterChild({ patterns, path: folder, result }: Filter, name: string): Filter {
+  const path = joinPath(folder, fromByteString(name));
+  return { patterns, path, result: patterns.check(path, result?.matches) };
+}
+
+const isExcluded = ({ result }: Filter): boolean => result?.isIgnored === true;
+const isWhollyExcluded = (filter: Filter): boolean =>
+  isExcluded(filter) && !filter.patterns.mayIncludeBelow(filter.path);
+
+/**
+ * Yields what a folder contains, each folder before its content. An excluded folder appears only if
+ * a `!` line includes something in it.
+ */
+function* walk(
+  folder: string,
+  prefix: string,
+  filters: readonly Filter[],
+): Generator<[string, ContextFile]> {
+  for (const child of readNames(folder)) {
+    const own = filters.map((filter) => filterChild(filter, child));
+    const file = own.some(isWhollyExcluded) ? undefined : readFileInfo(`${folder}/${child}`);
+    if (file === undefined) continue;
+    const name = joinPath(prefix, child);
+    let isPending = own.some(isExcluded);
+    if (!isPending) yield [name, file];
+    if (file.kind !== "directory") continue;
+    for (const entry of walk(file.path, name, own)) {
+      if (isPending) yield [name, file];
+      isPending = false;
+      yield entry;
+    }
+  }
+}
+
+/** Every access goes through this view, so no name, pattern or link reaches an ignored file. */
+class VisibleFiles implements SourceTree {
+  readonly #root: string;
+  readonly #ignored: IgnorePatterns;
+
+  constructor(root: string, ignored: IgnorePatterns) {
+    this.#root = toByteString(root);
+    this.#ignored = ignored;
+  }
+
+  file(path: string): ContextFile | undefined {
+    const filter = filterAt(this.#ignored, path);
+    if (isWhollyExcluded(filter)) return undefined;
+    const file = readFileInfo(joinPath(this.#root, path));
+    if (file === undefined || !isExcluded(filter)) return file;
+    const hasContent = file.kind === "directory" && !walk(file.path, "", [filter]).next().done;
+    return hasContent ? file : undefined;
+  }
+
+  async stat(path: string) {
+    const file = this.file(path);
+    if (file === undefined) return undefined;
+    const target = file.kind === "symlink" ? file.linkName : undefined;
+    return { isFolder: file.kind === "directory", target };
+  }
+
+  async names(folder: string): Promise<string[]> {
+    return readNames(joinPath(this.#root, folder)).filter(
+      (name) => this.file(joinPath(folder, name)) !== undefined,
+    );
+  }
+}
+
 export class ContextFiles {
   readonly #root: string;
   readonly #ignored: IgnorePatterns;
+  readonly #visible: VisibleFiles;
 
   private constructor(root: string, ignored: IgnorePatterns) {
     this.#root = root;
     this.#ignored = ignored;
+    this.#visible = new VisibleFiles(root, ignored);
   }
 
   /** @throws AppError invalid_request when the folder or its .dockerignore can't be read */
@@ -65,113 +169,100 @@ export class ContextFiles {
   }
 
   /**
-   * Finds the files and folders that a source of COPY names.
-   * @returns paths in the context; blank for the context itself
-   * @throws Error with the reason when there is none
+   * Finds the files and folders that a source of COPY names. A pattern may match nothing.
+   * @throws Error with the reason when a source without wildcards does not exist
    */
-  async find(source: string): Promise<string[]> {
-    const clean = posix.normalize(source.replace(/^\/+/, "") || ".");
-    if (clean === ".." || clean.startsWith("../")) {
+  async find(source: string, options: { readonly parents: boolean }): Promise<SourceMatch[]> {
+    const bytes = toByteString(source);
+    if (/^\.\.(\/|$)/.test(join(".", source))) {
       throw new Error(`${source} leads out of the folder that is built: ${this.#root}`);
     }
-    const parts = clean.split("/").filter((part) => part !== "" && part !== ".");
-    const found = await this.#match("", parts);
-    const kept = found.filter((path) => path === "" || !this.#isLeftOut(path));
-    if (kept.length > 0) return kept;
-    throw new Error(
-      found.length > 0
-        ? `${source} is left out by .dockerignore`
-        : `there is no ${source} in ${this.#root}`,
-    );
-  }
-
-  /** A folder may be left out and still have files that are not. */
-  #isLeftOut(path: string): boolean {
-    return this.#ignored.ignores(path) && !this.#ignored.hasExceptions;
-  }
-
-  async #match(base: string, parts: readonly string[]): Promise<string[]> {
-    const [first, ...rest] = parts;
-    if (first === undefined) return [base];
-    const whole = posix.join(base, first);
-    if (await exists(join(this.#root, whole))) return this.#match(whole, rest);
-    if (!hasPattern(first)) return [];
-    const pattern = new IgnorePatterns([first.replaceAll(/\*+/g, "*").replace(/^[!#]/, "\\$&")]);
-    const names = await readdir(join(this.#root, base)).catch((): string[] => []);
-    const matching = names.filter((name) => pattern.ignores(name)).sort();
-    const found = matching.map((name) => this.#match(posix.join(base, name), rest));
-    return (await Promise.all(found)).flat();
-  }
-
-  /**
-   * Reads a file or folder that `find` has found. Links are followed here, but not inside of
-   * folders.
-   * @throws Error when a link leads out of the context
-   */
-  async read(path: string): Promise<ContextFile> {
-    const target = await realpath(join(this.#root, path));
-    const inside = relative(this.#root, target);
-    if (inside === ".." || inside.startsWith(`..${sep}`)) {
-      throw new Error(`${path} is a link that leads out of ${this.#root}`);
+    const found = await findSources(this.#visible, bytes, options);
+    if (found.length > 0 || isPattern(source)) return found;
+    if ((await findSources(new VisibleFiles(this.#root, NOTHING), bytes, options)).length > 0) {
+      throw new Error(`${source} is left out by .dockerignore`);
     }
-    const file = await readFileInfo(target);
-    if (file === undefined) throw new Error(`${path} is neither a file nor a folder`);
-    return file;
+    throw new Error(this.#describeMissing(source));
+  }
+
+  #describeMissing(source: string): string {
+    const path = join(this.#root, source);
+    const file = readFileInfo(toByteString(path));
+    if (file?.kind === "symlink") {
+      return `${source} is a link to ${fromByteString(file.linkName)}, which is not in ${this.#root}`;
+    }
+    return file === undefined && existsSync(path)
+      ? `${source} is neither a file nor a folder of ${this.#root}`
+      : `there is no ${source} in ${this.#root}`;
+  }
+
+  /** Reads a path that has no links among its folders. @throws Error if it has disappeared */
+  read(real: string): ContextFile {
+    const file = this.#visible.file(real);
+    if (file !== undefined) return file;
+    throw new Error(`${fromByteString(real)} has changed while it was read; try again`);
+  }
+
+  /** Reads a folder that a source names, through links. */
+  async readFolder(path: string): Promise<ContextFile> {
+    return this.read(await resolveLinks(this.#visible, path));
   }
 
   /**
    * Adds what is in a folder to a tree, under `prefix`.
-   * @param excluded by paths relative to the folder
+   * @param excluded by the names in the tree
    */
   async addFolder(
     tree: Tree,
-    folder: ContextFile,
-    { prefix = "", excluded }: { prefix?: string; excluded: IgnorePatterns },
+    real: string,
+    { prefix, excluded }: { prefix: string; excluded: IgnorePatterns },
   ): Promise<void> {
-    const from = relative(this.#root, folder.path).split(sep).join("/");
-    const hasExceptions = this.#ignored.hasExceptions || excluded.hasExceptions;
-    const walk = async (below: string, above: Above): Promise<void> => {
-      const names = await readdir(join(folder.path, below));
-      for (const name of names.sort()) {
-        const inside = posix.join(below, name);
-        const ignored = this.#ignored.check(posix.join(from, inside), above.ignored?.matches);
-        const left = excluded.check(inside, above.excluded?.matches);
-        const isLeftOut = ignored.isIgnored || left.isIgnored;
-        if (isLeftOut && !hasExceptions) continue;
-        const file = await readFileInfo(join(folder.path, inside));
-        if (file === undefined) continue;
-        if (!isLeftOut) addWithFolders(tree, posix.join(prefix, inside), file);
-        if (file.kind === "directory") await walk(inside, { ignored, excluded: left });
-      }
-    };
-    await walk("", { ignored: this.#ignored.checkWhole(from) });
+    const filters = [filterAt(this.#ignored, real), filterAt(excluded, prefix)];
+    let count = 0;
+    for (const [name, file] of walk(this.read(real).path, prefix, filters)) {
+      addFile(tree, name, file);
+      if (++count % ENTRIES_PER_TURN === 0) await setImmediate();
+    }
   }
 }
 
-interface Above {
-  readonly ignored: IgnoreResult | undefined;
-  readonly excluded?: IgnoreResult;
-}
-
-const FOLDER_MODE = 0o755;
-
-/** Adds a file, and the folders above it that the tree does not have. */
-export function addWithFolders(tree: Tree, name: string, file: ContextFile): void {
-  for (let at = name.indexOf("/"); at > 0; at = name.indexOf("/", at + 1)) {
-    const above = name.slice(0, at);
-    const folder = { path: "", mode: FOLDER_MODE, sizeBytes: 0, linkName: "" };
-    if (!tree.has(above)) tree.set(above, { ...folder, kind: "directory" });
-  }
+/** A later source replaces an earlier one. Folders merge, and stay before their content. */
+export function addFile(tree: Tree, name: string, file: ContextFile): void {
+  if (file.kind !== "directory") tree.delete(name);
   tree.set(name, file);
 }
 
-/** Undefined for sockets, pipes and devices, which no build copies. */
-async function readFileInfo(path: string): Promise<ContextFile | undefined> {
-  const found = await lstat(path);
-  const common = { path, mode: found.mode & 0o7777, sizeBytes: 0, linkName: "" };
-  if (found.isDirectory()) return { ...common, kind: "directory" };
-  if (found.isSymbolicLink()) {
-    return { ...common, kind: "symlink", mode: 0o777, linkName: await readlink(path) };
+const readNames = (folder: string): string[] => readdirSync(toHostPath(folder), "latin1").sort();
+
+function readStats(path: string) {
+  try {
+    return lstatSync(toHostPath(path), { throwIfNoEntry: false });
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOTDIR") return undefined;
+    throw error;
   }
-  return found.isFile() ? { ...common, kind: "file", sizeBytes: found.size } : undefined;
+}
+
+/** Undefined for a missing path, and for sockets, pipes and devices, which no build copies. */
+function readFileInfo(path: string): ContextFile | undefined {
+  const found = readStats(path);
+  if (found === undefined) return undefined;
+  const isLink = found.isSymbolicLink();
+  const isFile = found.isFile();
+  if (!isLink && !isFile && !found.isDirectory()) return undefined;
+  return {
+    kind: isFile ? "file" : isLink ? "symlink" : "directory",
+    path,
+    mode: isLink ? 0o777 : found.mode & 0o7777,
+    sizeBytes: isFile ? found.size : 0,
+    linkName: isLink ? readlinkSync(toHostPath(path), "latin1") : "",
+    mtimeSeconds: Math.floor(found.mtimeMs / 1_000),
+    inode: isFile && found.nlink > 1 ? readInode(path) : undefined,
+  };
+}
+
+/** Some file systems have inode numbers that a float would round to those of other files. */
+function readInode(path: string): string {
+  const { dev, ino } = lstatSync(toHostPath(path), { bigint: true });
+  return `${dev}:${ino}`;
 }

@@ -1,8 +1,8 @@
 /** COPY and ADD. */
-import { withoutVariables } from "../../../domain/core.ts";
+import { OCTAL_MODE, parseModeChange, withoutVariables } from "../../../domain/core.ts";
 import { flagValues, parseFlags } from "./flags.ts";
 import type { InstructionContext } from "./image-settings.ts";
-import { heredocText, type Instruction } from "./instructions.ts";
+import { heredocText, splitHeredocWords, type Instruction } from "./instructions.ts";
 import type { ContextCopy, PlannedStep } from "./plan.ts";
 import { parseExecForm, splitWords } from "./words.ts";
 
@@ -42,7 +42,7 @@ function parseCopyArguments(
   const { name, line, rest, heredocs } = instruction;
   const fromJson = parseExecForm(rest);
   // Words of the JSON form have no quotes, but variables.
-  const words = fromJson ?? splitWords(rest, escape);
+  const words = fromJson ?? splitHeredocWords(rest, escape);
   const last = words.at(-1);
   if (words.length < 2 || last === undefined) {
     findings.refuse(line, `${name} needs a source and a target: ${name} SOURCE… TARGET`);
@@ -67,11 +67,13 @@ const parseMode = (
   { line }: Instruction,
   given: string | undefined,
   { scope, findings }: InstructionContext,
-): { mode?: string } => {
+): { mode?: string; chmod?: string } => {
   if (given === undefined) return {};
   const mode = scope.value(line, given);
-  if (/^0?[0-7]{3,4}$/.test(mode)) return { mode };
-  findings.refuse(line, `--chmod=${mode} is not octal, such as 755`);
+  const octal = /^[0-7]+$/.test(mode) ? Number.parseInt(mode, 8).toString(8).padStart(3, "0") : "";
+  if (OCTAL_MODE.test(octal)) return { mode: OCTAL_MODE.test(mode) ? mode : octal };
+  if (parseModeChange(mode) !== undefined) return { chmod: mode };
+  findings.refuse(line, `--chmod=${mode} is no mode such as 755 or u=rwX,go=rX`);
   return {};
 };
 
@@ -107,13 +109,13 @@ export function copySteps(
   const from = flags.get("from");
   const hasParents = flags.get("parents") === "true";
   if (from !== undefined) {
-    if (hasParents) findings.refuse(line, "--parents is not possible with --from");
     const stage = resolveStage(line, scope.value(line, from));
     if (stage === undefined) return [];
     const who = owner === undefined ? { keep_owner: true } : { owner };
     const sources = words.sources.map(withoutVariables);
     const left = exclude.length === 0 ? {} : { exclude };
-    return [{ ...common, type: "copy", stage, sources, ...who, ...left }];
+    const kept = hasParents ? { parents: true } : {};
+    return [{ ...common, type: "copy", stage, sources, ...who, ...left, ...kept }];
   }
   const unpacks = name === "ADD" && flags.get("unpack") !== "false";
   const files = { line, sources: words.sources, inline: words.inline, exclude };

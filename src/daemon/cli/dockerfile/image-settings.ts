@@ -1,8 +1,9 @@
 /** Instructions that change the image's settings and no files. */
+import { expandVariables } from "../../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
 import { readPairs } from "./pairs.ts";
-import type { Findings } from "./plan.ts";
-import type { ImageSettings, Scope } from "./scope.ts";
+import type { BuildPlan, Findings } from "./plan.ts";
+import type { Scope } from "./scope.ts";
 import { parseExecForm, splitWords, type Escape } from "./words.ts";
 
 export interface InstructionContext {
@@ -43,8 +44,9 @@ export function expose(
   { line, rest }: Instruction,
   { scope, findings, escape }: InstructionContext,
 ): void {
-  for (const word of splitWords(rest, escape)) {
-    const text = scope.value(line, word);
+  // Unlike in other instructions, the value of a variable may be a list.
+  const texts = splitWords(rest, escape).flatMap((word) => scope.value(line, word).split(/\s+/));
+  for (const text of texts) {
     if (text === "") continue;
     const [, first = "", last = first, protocol = "tcp"] =
       /^(\d+)(?:-(\d+))?(?:\/(\w+))?$/.exec(text) ?? [];
@@ -75,35 +77,41 @@ export function label(
 }
 
 const LOCAL_URL =
-  /\bhttp:\/\/(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])(?::(\d+))?(\/[^\s"'|;&)]*)?/;
+  /\bhttp:\/\/(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\])(?::(\d+))?(?![\w.:$-])(\/[^\s"'|;&)]*)?/;
 const HTTP_PORT = 80;
 
-/** Uses an HTTP check as the readiness probe. Other checks have no effect on sandboxes. */
 export function healthCheck(
-  instruction: Instruction,
+  { line, rest }: Instruction,
   { scope, findings }: InstructionContext,
 ): void {
-  const { line, rest } = instruction;
-  scope.image.probe = undefined;
+  scope.image.healthCheck = undefined;
   if (/^none$/i.test(rest)) return;
   const command = /^cmd\s+([^]*)$/i.exec(rest)?.[1];
-  if (command === undefined) {
-    findings.refuse(line, "HEALTHCHECK needs CMD and a command, or NONE");
-    return;
-  }
-  const text = (parseExecForm(command) ?? [command]).join(" ");
-  const url = LOCAL_URL.exec(text.includes("$") ? scope.expand(line, text) : text);
-  if (url === null || !/\b(curl|wget)\b/.test(text)) {
-    findings.note(line, "HEALTHCHECK has no effect: only one by HTTP can be the readiness probe");
-    return;
-  }
-  scope.image.probe = readProbe(url, text);
-  scope.image.probeAt = findings.location(line);
+  if (command === undefined) findings.refuse(line, "HEALTHCHECK needs CMD and a command, or NONE");
+  else scope.image.healthCheck = { line, command: (parseExecForm(command) ?? [command]).join(" ") };
 }
 
-function readProbe(url: RegExpExecArray, text: string): NonNullable<ImageSettings["probe"]> {
+/** Uses an HTTP check as the readiness probe. Other checks have no effect on sandboxes. */
+export function findProbe(scope: Scope, findings: Findings): Pick<BuildPlan, "probe" | "probeAt"> {
+  if (scope.image.healthCheck === undefined) return {};
+  const { line, command } = scope.image.healthCheck;
+  const url = /\b(curl|wget)\b/.test(command) ? LOCAL_URL.exec(expandCheck(command, scope)) : null;
+  if (url === null) {
+    findings.note(line, "HEALTHCHECK has no effect: only one by HTTP can be the readiness probe");
+    return {};
+  }
   const port = Number(url[1] ?? HTTP_PORT);
   // Without `--fail`, curl accepts any response.
-  const isStrict = /\bwget\b|\s-[a-zA-Z]*f|--fail/.test(text);
-  return isStrict ? { port, path: url[2] ?? "/" } : { port };
+  const isStrict = /\bwget\b|\s-[a-zA-Z]*f|--fail/.test(command);
+  const probe = isStrict ? { port, path: url[2] ?? "/" } : { port };
+  return { probe, probeAt: findings.location(line) };
+}
+
+/** A shell runs the command, and has expansions that a Dockerfile lacks. */
+function expandCheck(command: string, scope: Scope): string {
+  try {
+    return expandVariables(command, (name) => scope.lookup(name));
+  } catch {
+    return command;
+  }
 }

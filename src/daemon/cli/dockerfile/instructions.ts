@@ -25,6 +25,8 @@ export interface Instruction {
   /** The text after the flags, in one line. */
   readonly rest: string;
   readonly heredocs: readonly Heredoc[];
+  /** Written after ONBUILD: it runs in the stages that begin with this one. */
+  readonly isTrigger: boolean;
 }
 
 export interface Dockerfile {
@@ -36,6 +38,7 @@ export type Refuse = (line: number, text: string) => void;
 
 const DIRECTIVE = /^\s*#\s*([A-Za-z][\w-]*)\s*=\s*(\S[^]*)$/;
 const HEREDOC = /^(\d*)<<(-?)([^<]+)$/;
+const BARE_ARROWS = /^\d*<<-?$/;
 
 /** Only these directives are removed from the comments that begin the file. */
 function readEscape(lines: readonly string[], refuse: Refuse): Escape {
@@ -50,9 +53,24 @@ function readEscape(lines: readonly string[], refuse: Refuse): Escape {
   return "\\";
 }
 
+/** Splits into words, of which `<< NAME` is one, without its blank. */
+export function splitHeredocWords(text: string, escape: Escape): string[] {
+  const words: string[] = [];
+  for (const word of splitWords(text, escape)) {
+    words.push(BARE_ARROWS.test(words.at(-1) ?? "") ? `${words.pop()}${word}` : word);
+  }
+  return words;
+}
+
 /** Names here-documents that begin in this line, in their order. */
 function findHeredocs(text: string, escape: Escape): Omit<Heredoc, "content">[] {
-  return splitWords(text, escape).flatMap((word) => {
+  // In `$((1 << 4))`, the arrows shift a number.
+  let isArithmetic = false;
+  return splitHeredocWords(text, escape).flatMap((word) => {
+    const wasArithmetic = isArithmetic;
+    const balance = word.lastIndexOf("((") - word.lastIndexOf("))");
+    if (balance !== 0) isArithmetic = balance > 0;
+    if (wasArithmetic) return [];
     const [, , dash = "", written = ""] = HEREDOC.exec(word) ?? [];
     if (written === "") return [];
     try {
@@ -132,7 +150,8 @@ export function readInstructions(text: string, refuse: Refuse): Dockerfile {
   const instructions: Instruction[] = [];
   for (let found = lines.next(); found !== undefined; found = lines.next()) {
     const { line } = found;
-    const [, word = "", after = ""] = /^(\S+)\s*([^]*)$/.exec(found.text) ?? [];
+    const [, trigger, word = "", after = ""] =
+      /^(ONBUILD\s+)?(\S+)\s*([^]*)$/i.exec(found.text) ?? [];
     const name = word.toUpperCase();
     const { flags, rest } = readFlags(after, escape);
     const isOpen = ["RUN", "COPY", "ADD"].includes(name);
@@ -141,7 +160,7 @@ export function readInstructions(text: string, refuse: Refuse): Dockerfile {
       const content = lines.heredoc(begun, (text) => refuse(line, text));
       heredocs.push({ ...begun, content });
     }
-    instructions.push({ line, name, flags, rest, heredocs });
+    instructions.push({ line, name, flags, rest, heredocs, isTrigger: trigger !== undefined });
   }
   return { escape, instructions };
 }

@@ -2,15 +2,13 @@
  * `RUN --mount`: the mount's content is moved to the target before the step, and away after it. The
  * target's previous content is then restored.
  */
-import { withoutVariables } from "../../../domain/core.ts";
+import { STAGING_DIR, withoutVariables } from "../../../domain/core.ts";
 import { posix } from "node:path";
 import { mountCopy, type ResolveStage } from "./copy.ts";
 import type { InstructionContext } from "./image-settings.ts";
 import type { Instruction } from "./instructions.ts";
 import type { PlannedStep } from "./plan.ts";
 
-/** Holds files between the steps of a build. */
-const STAGING_DIR = "/.templatecenter-build";
 const SECRET_ADVICE =
   "templates are copied to other hosts; do that part outside of the build and COPY its result";
 
@@ -81,23 +79,36 @@ mkdir -p "$H"
 place() { case $1 in /*) t=$1 ;; .) t=$W ;; *) t=\${W%/}/$1 ;; esac; }
 mounted() { grep -qs " $t " /proc/mounts; }
 `;
-/** Arguments: number, target. The mount's content is in `$H/m<number>`. */
+/**
+ * Arguments: number, target. The mount's content is in `$H/m<number>`. `$H/p<number>` names the
+ * nearest folder above the target that existed.
+ */
 const PUT = `
 put() {
   place "$2"
   if mounted; then return; fi
+  p=$(dirname "$t")
+  while [ ! -d "$p" ]; do p=$(dirname "$p"); done
+  echo "$p" > "$H/p$1"
   mkdir -p "$(dirname "$t")"
   if [ -e "$t" ] || [ -L "$t" ]; then mv "$t" "$H/s$1"; fi
   mv "$H/m$1" "$t"
 }
 `;
-/** Arguments: number, target, and the name under which a cache is kept. */
+/**
+ * Arguments: number, target, and the name under which a cache is kept. The step may have removed the
+ * target, which a real mount would have prevented. Empty folders that `put` has made are removed.
+ */
 const TAKE = `
 take() {
   place "$2"
   if mounted; then rm -rf "$H/m$1"; return; fi
-  if [ -n "$3" ]; then mv "$t" "$H/$3"; else rm -rf "$t"; fi
-  if [ -e "$H/s$1" ] || [ -L "$H/s$1" ]; then mv "$H/s$1" "$t"; fi
+  if [ -n "$3" ] && [ -d "$t" ] && [ ! -L "$t" ]; then mv "$t" "$H/$3"; else rm -rf "$t"; fi
+  d=$(dirname "$t")
+  if [ -e "$H/s$1" ] || [ -L "$H/s$1" ]; then mkdir -p "$d"; mv "$H/s$1" "$t"; fi
+  read -r p < "$H/p$1"
+  rm "$H/p$1"
+  while [ "$d" != "$p" ] && rmdir "$d" 2>/dev/null; do d=$(dirname "$d"); done
 }
 `;
 

@@ -18,6 +18,7 @@ export interface ContextCopy {
   readonly partial?: boolean | undefined;
   readonly owner?: string;
   readonly mode?: string;
+  readonly chmod?: string;
 }
 
 export type PlannedStep = BuildStep | ContextCopy;
@@ -26,6 +27,8 @@ export interface PlannedStage extends Omit<BuildStage, "steps"> {
   readonly steps: PlannedStep[];
   /** For each step the instruction that it belongs to. */
   readonly labels: string[];
+  /** An image that only `--from` names, so its configuration does not matter. */
+  readonly isCopySource?: boolean;
 }
 
 export interface BuildPlan {

@@ -1,8 +1,8 @@
 /** Reads a Dockerfile and its context, and makes the stages of the request and the uploads. */
-import { resolve } from "node:path";
-import { errorText, splitLocalImage } from "../../../domain/core.ts";
+import { errorText } from "../../../domain/core.ts";
 import type { BuildStage, BuildStep } from "../../../domain/index.ts";
 import type { Upload } from "./archive.ts";
+import { absoluteImage } from "./base-images.ts";
 import { ContextFiles } from "./context-files.ts";
 import { packCopy } from "./pack.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
@@ -14,6 +14,7 @@ export interface PreparedBuild {
   readonly labels: readonly (readonly string[])[];
   /** By hash. */
   readonly uploads: ReadonlyMap<string, Upload>;
+  readonly notes: readonly string[];
   readonly hints: readonly string[];
 }
 
@@ -35,7 +36,7 @@ export async function prepareBuild(
   const sizes = new Map<string, number>();
   const labels: string[][] = [];
   const pack = async (stage: PlannedStage): Promise<BuildStage> => {
-    const { labels: planned, steps: written, image, ...rest } = stage;
+    const { labels: planned, steps: written, image, isCopySource: _source, ...rest } = stage;
     const steps: BuildStep[] = [];
     const own: string[] = [];
     for (const [at, step] of written.entries()) {
@@ -47,6 +48,9 @@ export async function prepareBuild(
           for (const upload of packed.uploads) uploads.set(upload.hash, upload);
           for (const [name, bytes] of packed.sizes) {
             sizes.set(name, Math.max(bytes, sizes.get(name) ?? 0));
+          }
+          for (const source of packed.unmatched) {
+            findings.note(step.line, `${source} matches no file, so nothing is copied for it`);
           }
           made.push(...packed.steps);
         } catch (error) {
@@ -62,15 +66,7 @@ export async function prepareBuild(
   const stages: BuildStage[] = [];
   for (const stage of plan.stages) stages.push(await pack(stage));
   throwProblems(findings);
-  return { stages, labels, uploads, hints: sizeHints(sizes) };
-}
-
-/** Paths of local images are relative to the context; the daemon runs in another folder. */
-function absoluteImage(dir: string, image: string): string {
-  const local = splitLocalImage(image);
-  if (local === undefined || local.rest === "") return image;
-  const [path = "", ...tag] = local.rest.split(":");
-  return [`${local.kind}:${resolve(dir, path)}`, ...tag].join(":");
+  return { stages, labels, uploads, notes: findings.notes, hints: sizeHints(sizes) };
 }
 
 function sizeHints(sizes: ReadonlyMap<string, number>): string[] {

@@ -2,82 +2,60 @@
  * Shows a build's log as progress: `[3/9] RUN npm ci`, or `[test 3/9]` where there are several
  * stages; cached steps; and output.
  */
-import type { BuildStage } from "../../../domain/index.ts";
+import type { BuildStage, JobLogLine } from "../../../domain/index.ts";
 
+/** An instruction that changes files. Some are made of several steps. */
 interface ProgressItem {
-  readonly stage: number;
-  /** Location of the instruction, such as `Dockerfile:12`. */
-  readonly at: string;
+  /** Positions of its first and last step in the stage. */
+  readonly first: number;
+  last: number;
   readonly label: string;
-  /** Index of its last step in the stage. */
-  readonly last: number;
 }
 
-const BEGUN = /^(?:RUN|COPY|WORKDIR|USER|ENV|ARG) /;
-const KNOWN = " and all before it are known from an earlier build";
-
-/** Finds the instructions that change files. Some are made of several steps. */
-function progressItems(
-  stages: readonly BuildStage[],
-  labels: readonly (readonly string[])[],
-): ProgressItem[] {
-  const items = new Map<string, ProgressItem>();
-  for (const [stage, { steps }] of stages.entries()) {
-    for (const [last, { type, at = "" }] of steps.entries()) {
-      if (!["run", "copy", "workdir"].includes(type)) continue;
-      const label = items.get(at)?.label ?? labels[stage]?.[last] ?? "";
-      items.set(at, { stage, at, label, last });
-    }
+function progressItems({ steps }: BuildStage, labels: readonly string[]): ProgressItem[] {
+  const items: ProgressItem[] = [];
+  for (const [index, { type, at }] of steps.entries()) {
+    if (!["run", "copy", "workdir"].includes(type)) continue;
+    const label = labels[index] ?? "";
+    const before = items.at(-1);
+    if (before?.label === label && steps[before.last]?.at === at) before.last = index;
+    else items.push({ first: index, last: index, label });
   }
-  return [...items.values()];
+  return items;
 }
 
 export class BuildProgress {
   readonly #stages: readonly BuildStage[];
-  readonly #items: readonly ProgressItem[];
-  #current = "";
+  /** By stage. */
+  readonly #items: readonly (readonly ProgressItem[])[];
+  #current: ProgressItem | undefined;
 
   constructor(stages: readonly BuildStage[], labels: readonly (readonly string[])[]) {
     this.#stages = stages;
-    this.#items = progressItems(stages, labels);
+    this.#items = stages.map((stage, at) => progressItems(stage, labels[at] ?? []));
   }
 
-  /** Returns the lines to show for a message of the job's log. */
-  read(message: string): string[] {
-    const known = message.endsWith(KNOWN) ? message.slice(0, -KNOWN.length) : undefined;
-    if (known !== undefined) return this.#known(known);
-    const [, at = "", text = ""] = /^(.*?:\d+): ([^]*)$/.exec(message) ?? [];
-    if (this.#findLastStep(at) === undefined) return [message];
-    // Any other message with this location is the error that ends the build, which is shown last.
-    if (!BEGUN.test(text) || at === this.#current) return [];
-    this.#current = at;
-    return this.#items.flatMap((one, index) => (one.at === at ? [this.#line(one, index)] : []));
+  /** Returns the lines to show for a line of the job's log. */
+  read({ level, message, step }: Pick<JobLogLine, "level" | "message" | "step">): string[] {
+    // The error that ends the build is shown last.
+    if (step === undefined) return level === "error" ? [] : [message];
+    const { stage, index, state } = step;
+    const items = this.#items[stage] ?? [];
+    if (state === "cached") {
+      const cached = items.filter(({ last }) => last <= index);
+      return cached.map((item) => `${this.#line(stage, item)} (cached)`);
+    }
+    const item = items.find(({ first, last }) => first <= index && index <= last);
+    if (item === undefined || item === this.#current) return [];
+    this.#current = item;
+    return [this.#line(stage, item)];
   }
 
   /** Stages run in the order in which they are needed, so each has numbers of its own. */
-  #line({ label, stage }: ProgressItem, index: number): string {
-    const own = this.#items.filter((one) => one.stage === stage);
-    const before = this.#items.slice(0, index).filter((one) => one.stage === stage).length;
-    const isOnly = own.length === this.#items.length;
+  #line(stage: number, item: ProgressItem): string {
+    const own = this.#items[stage] ?? [];
+    const isOnly = this.#items.every((items) => items === own || items.length === 0);
     const name = isOnly ? "" : `${this.#stages[stage]?.name ?? stage} `;
-    return `[${name}${before + 1}/${own.length}] ${label}`;
-  }
-
-  #known(at: string): string[] {
-    const position = this.#findLastStep(at);
-    return this.#items.flatMap((one, index) =>
-      one.stage === position?.stage && one.last <= position.step
-        ? [`${this.#line(one, index)} (cached)`]
-        : [],
-    );
-  }
-
-  /** Finds the last step of an instruction. */
-  #findLastStep(at: string): { stage: number; step: number } | undefined {
-    for (const [stage, { steps }] of this.#stages.entries()) {
-      const step = steps.findLastIndex((one) => one.at === at);
-      if (step >= 0) return { stage, step };
-    }
-    return undefined;
+    return `[${name}${own.indexOf(item) + 1}/${own.length}] ${item.label}`;
   }
 }

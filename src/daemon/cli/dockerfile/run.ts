@@ -31,7 +31,7 @@ function runProgram(
   const { rest, heredocs } = instruction;
   const [first] = heredocs;
   if (first === undefined) return { words: parseExecForm(rest) ?? [...scope.shell, rest] };
-  if (heredocs.length === 1 && /^<<-?\S+$/.test(rest)) {
+  if (heredocs.length === 1 && /^<<-?\s*\S+$/.test(rest)) {
     const script = heredocText(first);
     return script.startsWith("#!")
       ? { words: ["/bin/sh", "-c", RUN_SCRIPT], input: script }

@@ -1,7 +1,10 @@
-/** The variables and settings of one stage, as far as its Dockerfile gives them. */
-import { errorText, expandVariables } from "../../../domain/core.ts";
+/** The variables and settings of one stage. */
+import { DEFAULT_VARIABLES, errorText, expandVariables } from "../../../domain/core.ts";
+import type { ImageInspection } from "../../../domain/index.ts";
 import type { Findings } from "./plan.ts";
 import { withoutQuotes, type Escape } from "./words.ts";
+
+export type BaseImage = Pick<ImageInspection, "env" | "shell" | "on_build">;
 
 /** Settings of the image, which a stage inherits from its base stage. */
 export interface ImageSettings {
@@ -9,14 +12,13 @@ export interface ImageSettings {
   cmd?: string[];
   readonly ports: Set<number>;
   readonly labels: Map<string, string>;
-  probe?: { port: number; path?: string } | undefined;
-  /** Location of the instruction that gives the probe. */
-  probeAt?: string;
+  /** Its command runs in the finished image, so it is read with the last values of variables. */
+  healthCheck?: { readonly line: number; readonly command: string } | undefined;
 }
 
 export class Scope {
   readonly env: Map<string, string>;
-  readonly args = new Map<string, string>();
+  readonly args: Map<string, string>;
   readonly image: ImageSettings;
   shell: readonly string[];
   /** The stage itself has a CMD, which its ENTRYPOINT keeps. */
@@ -28,6 +30,7 @@ export class Scope {
     this.#findings = findings;
     this.#escape = escape;
     this.env = new Map(parent?.env);
+    this.args = new Map(parent?.args);
     this.shell = parent?.shell ?? ["/bin/sh", "-c"];
     this.image = {
       ...parent?.image,
@@ -36,7 +39,16 @@ export class Scope {
     };
   }
 
-  /** Returns a word for the daemon, which knows the variables of the image as well. */
+  /** Takes over the variables and the shell of the base image. */
+  inherit({ env, shell }: BaseImage): void {
+    for (const pair of env) {
+      const [name = "", ...value] = pair.split("=");
+      this.env.set(name, value.join("="));
+    }
+    if (shell.length > 0) this.shell = shell;
+  }
+
+  /** Returns a word for the daemon, which expands its variables. */
   text(line: number, word: string): string {
     try {
       const text = withoutQuotes(word, this.#escape);
@@ -65,8 +77,7 @@ export class Scope {
       });
       for (const name of text === value ? [] : unknown) {
         if (/[-+?]/.test(text)) continue;
-        const advice = "if the base image sets it, repeat it with ENV";
-        this.#findings.note(line, `${name} has no value here and counts as blank; ${advice}`);
+        this.#findings.note(line, `${name} has no value here and counts as blank`);
       }
       return value;
     } catch (error) {
@@ -75,12 +86,17 @@ export class Scope {
     }
   }
 
-  /** Like `expand`, without notes: the daemon finds the values that are not known here. */
-  silently(text: string): string {
-    return expandVariables(text, (name) => this.lookup(name));
+  /** Like `expand`, without notes. */
+  silently(line: number, text: string): string {
+    try {
+      return expandVariables(text, (name) => this.lookup(name));
+    } catch (error) {
+      this.#findings.refuse(line, errorText(error));
+      return "";
+    }
   }
 
   lookup(name: string): string | undefined {
-    return this.env.get(name) ?? this.args.get(name);
+    return this.env.get(name) ?? this.args.get(name) ?? DEFAULT_VARIABLES.get(name);
   }
 }

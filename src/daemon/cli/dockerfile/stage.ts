@@ -43,8 +43,6 @@ const settings =
     return [];
   };
 
-const NAME = /^[A-Za-z_]\w*$/;
-
 function environment(instruction: Instruction, deps: StageDeps): PlannedStep[] {
   const { line, rest } = instruction;
   const { scope, findings, escape } = deps;
@@ -54,7 +52,7 @@ function environment(instruction: Instruction, deps: StageDeps): PlannedStep[] {
       scope.text(line, value),
     ]);
     // Every value sees the variables as they were before this instruction.
-    const values = pairs.map(([name, text]) => [name, scope.silently(text)] as const);
+    const values = pairs.map(([name, text]) => [name, scope.silently(line, text)] as const);
     for (const [name, value] of values) scope.env.set(name, value);
     return [{ type: "env", at: findings.location(line), values: pairs }];
   } catch (error) {
@@ -71,7 +69,7 @@ function argument(instruction: Instruction, deps: StageDeps): PlannedStep[] {
     const known = values.given(name) ?? (text === undefined ? values.global(name) : undefined);
     const value = known === undefined ? text : withoutVariables(known);
     if (value === undefined) continue;
-    scope.args.set(name, known ?? scope.silently(value));
+    scope.args.set(name, known ?? scope.silently(line, value));
     steps.push({ type: "arguments", at: findings.location(line), values: [[name, value]] });
   }
   return steps;
@@ -87,8 +85,8 @@ export function readArguments(
   return words.flatMap((word) => {
     const at = word.indexOf("=");
     const name = at < 0 ? word : word.slice(0, at);
-    if (!NAME.test(name)) {
-      findings.refuse(line, `ARG ${word} is no name of a variable`);
+    if (name === "") {
+      findings.refuse(line, `ARG ${word} has no name`);
       return [];
     }
     return [{ name, text: at < 0 ? undefined : scope.text(line, word.slice(at + 1)) }];
@@ -126,13 +124,6 @@ const HANDLERS: Readonly<Record<string, Handler>> = {
   HEALTHCHECK: settings(healthCheck),
   LABEL: settings(label),
   MAINTAINER: settings(({ rest }, { scope }) => scope.image.labels.set("maintainer", rest)),
-  ONBUILD: settings(({ line }, { findings }) =>
-    findings.refuse(
-      line,
-      "ONBUILD is not possible: templates have no triggers; write the step into the Dockerfile " +
-        "that builds on this one",
-    ),
-  ),
   SHELL: shell,
   STOPSIGNAL: settings(({ line }, { findings }) =>
     findings.note(line, "STOPSIGNAL has no effect: sandboxes end without a signal"),
@@ -147,11 +138,14 @@ export const INSTRUCTIONS: readonly string[] = ["FROM", "RUN", ...Object.keys(HA
 
 const LABEL_LENGTH = 200;
 
-const instructionLabel = ({ name, flags, rest }: Instruction): string => {
+const instructionLabel = ({ name, flags, rest, isTrigger }: Instruction): string => {
   const written = flags.map((flag) =>
     flag.value === undefined ? `--${flag.name}` : `--${flag.name}=${flag.value}`,
   );
-  return [name, ...written, rest].join(" ").replaceAll(/\s+/g, " ").slice(0, LABEL_LENGTH);
+  return [...(isTrigger ? ["ONBUILD"] : []), name, ...written, rest]
+    .join(" ")
+    .replaceAll(/\s+/g, " ")
+    .slice(0, LABEL_LENGTH);
 };
 
 export function stageSteps(instructions: readonly Instruction[], deps: StageDeps): StageSteps {

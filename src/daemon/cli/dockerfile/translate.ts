@@ -1,11 +1,13 @@
 /** Translates a Dockerfile into stages of steps. Nothing is read, packed or run here. */
 import { AppError, isPrompt, nearest, withoutVariables } from "../../../domain/core.ts";
 import { parseFlags } from "./flags.ts";
+import { findProbe } from "./image-settings.ts";
 import { readInstructions, type Instruction } from "./instructions.ts";
 import { removeCaches } from "./mounts.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
-import { Scope, type ImageSettings } from "./scope.ts";
+import { Scope, type BaseImage, type ImageSettings } from "./scope.ts";
 import { INSTRUCTIONS, readArguments, stageSteps } from "./stage.ts";
+import { isValidTrigger, readTriggers } from "./triggers.ts";
 import { splitWords, type Escape } from "./words.ts";
 
 export interface TranslateOptions {
@@ -16,6 +18,8 @@ export interface TranslateOptions {
   readonly target?: string | undefined;
   /** The architecture as OCI names it: amd64, arm64. */
   readonly architecture: string;
+  /** Configurations of the images that `listImages` names. A missing one counts as empty. */
+  readonly bases?: ReadonlyMap<string, BaseImage>;
 }
 
 /** Usable without an ARG, and not reported as unused. */
@@ -30,6 +34,8 @@ const platformValues = (architecture: string): [string, string][] =>
     [`${side}ARCH`, architecture],
     [`${side}VARIANT`, ""],
   ]);
+
+const FROM_FLAGS = { platform: true } as const;
 
 interface WrittenStage {
   readonly from: Instruction;
@@ -48,6 +54,23 @@ export function translateDockerfile(text: string, options: TranslateOptions): Bu
   const plan = new Translator(findings, escape, options).translate(instructions);
   throwProblems(findings);
   return { ...plan, notes: findings.notes };
+}
+
+/**
+ * Lists the images of the needed stages, in the order of the request. Problems of the Dockerfile are
+ * not reported: some only exist while a configuration is unknown.
+ */
+export function listImages(
+  text: string,
+  options: TranslateOptions,
+): { image: string; at: string; isBase: boolean }[] {
+  const findings = new Findings(options.file);
+  const { escape, instructions } = readInstructions(text, findings.refuse);
+  const { stages } = new Translator(findings, escape, options).translate(instructions);
+  return stages.flatMap(({ image, at = "", isCopySource = false }) => {
+    const isBase = !isCopySource && image !== "scratch" && image !== "";
+    return image === undefined ? [] : [{ image, at, isBase }];
+  });
 }
 
 /** @throws AppError invalid_request if there are any */
@@ -89,7 +112,11 @@ class Translator {
       stage?.steps.push(removeCaches(this.#findings.location(target.from.line)));
       stage?.labels.push("remove what cache mounts have left");
     }
-    return { stages, ...planSettings(last.scope.image, this.#isEmpty(target)) };
+    for (const { line } of target.instructions.filter(({ isTrigger }) => isTrigger)) {
+      this.#findings.note(line, "ONBUILD has no effect: no Dockerfile begins with a template");
+    }
+    const settings = planSettings(last.scope.image, this.#isEmpty(target));
+    return { stages, ...settings, ...findProbe(last.scope, this.#findings) };
   }
 
   /** Finds the stages, and the arguments before them. */
@@ -97,7 +124,12 @@ class Translator {
     let current: Instruction[] | undefined;
     for (const instruction of instructions) {
       const { line, name } = instruction;
-      if (!INSTRUCTIONS.includes(name)) {
+      if (name === "ONBUILD" || (instruction.isTrigger && !isValidTrigger(instruction))) {
+        this.#findings.refuse(
+          line,
+          "ONBUILD needs an instruction other than FROM, MAINTAINER and ONBUILD",
+        );
+      } else if (!INSTRUCTIONS.includes(name)) {
         const near = nearest(name, INSTRUCTIONS);
         const advice = near === undefined ? "" : `; did you mean ${near}?`;
         this.#findings.refuse(line, `${name} is no instruction${advice}`);
@@ -105,7 +137,7 @@ class Translator {
         current = [];
         this.#begin(instruction, current);
       } else if (current !== undefined) current.push(instruction);
-      else if (name === "ARG") this.#global(instruction);
+      else if (name === "ARG" && !instruction.isTrigger) this.#global(instruction);
       else this.#findings.refuse(line, `${name} stands before the first FROM; only ARG may`);
     }
     if (current === undefined && this.#findings.problems.length === 0) {
@@ -118,7 +150,7 @@ class Translator {
     for (const { name, text } of readArguments(instruction, context)) {
       const value =
         this.#options.buildArgs.get(name) ??
-        (text === undefined ? undefined : this.#globals.silently(text));
+        (text === undefined ? undefined : this.#globals.silently(instruction.line, text));
       if (value !== undefined) this.#globals.args.set(name, value);
     }
   }
@@ -144,12 +176,12 @@ class Translator {
     if (lower !== "" && this.#written.some((one) => one.name === lower)) {
       this.#findings.refuse(line, `an earlier stage has the name ${name}, too`);
     }
-    this.#checkPlatform(from);
+    parseFlags(from, FROM_FLAGS, this.#findings);
     this.#written.push({ from, number: this.#written.length, name: lower, base, instructions });
   }
 
   #checkPlatform(from: Instruction): void {
-    const given = parseFlags(from, { platform: true }, this.#findings).get("platform");
+    const given = parseFlags(from, FROM_FLAGS, this.#findings).get("platform");
     if (given === undefined) return;
     const platform = this.#globals.value(from.line, given).toLowerCase();
     const [os = "", architecture = ""] = platform.split("/");
@@ -189,10 +221,17 @@ class Translator {
   #make(stage: WrittenStage): { scope: Scope; hasCache: boolean } {
     const known = this.#scopes.get(stage.number);
     if (known !== undefined) return known;
+    this.#checkPlatform(stage.from);
     const parent = this.#find(stage.base, stage.number);
     const before = parent === undefined ? undefined : this.#make(parent);
     const scope = new Scope(this.#findings, this.#escape, before?.scope);
-    const made = stageSteps(stage.instructions, {
+    const base = parent === undefined ? this.#options.bases?.get(stage.base) : undefined;
+    if (base !== undefined) scope.inherit(base);
+    const triggers =
+      parent?.instructions.filter(({ isTrigger }) => isTrigger) ??
+      readTriggers(base?.on_build ?? [], stage.from.line, this.#findings);
+    const own = stage.instructions.filter(({ isTrigger }) => !isTrigger);
+    const made = stageSteps([...triggers, ...own], {
       scope,
       findings: this.#findings,
       escape: this.#escape,
@@ -203,29 +242,20 @@ class Translator {
       resolveStage: (line, from) => this.#stageFor(stage, line, from),
     });
     const proxies = [...this.#options.buildArgs].filter(([name]) => PROXIES.includes(name));
+    // The daemon begins each stage without arguments.
+    const values = [...proxies, ...(before?.scope.args ?? [])].map(
+      ([key, value]): [string, string] => [key, withoutVariables(value)],
+    );
     const at = this.#findings.location(stage.from.line);
+    const first = values.length === 0 ? [] : [{ type: "arguments" as const, at, values }];
     const hasCache = made.hasCache || before?.hasCache === true;
     const name = stageName(stage);
     this.#made.set(name, {
       name,
       at,
       ...(parent === undefined ? { image: stage.base } : { stage: stageName(parent) }),
-      steps: [
-        ...(proxies.length === 0
-          ? []
-          : [
-              {
-                type: "arguments" as const,
-                at,
-                values: proxies.map(([key, value]): [string, string] => [
-                  key,
-                  withoutVariables(value),
-                ]),
-              },
-            ]),
-        ...made.steps,
-      ],
-      labels: [...(proxies.length === 0 ? [] : ["proxies"]), ...made.labels],
+      steps: [...first, ...made.steps],
+      labels: [...first.map(() => "ARG"), ...made.labels],
     });
     const result = { scope, hasCache };
     this.#scopes.set(stage.number, result);
@@ -246,7 +276,14 @@ class Translator {
     if (from === "") this.#findings.refuse(line, "--from needs a stage or an image");
     if (!this.#made.has(from)) {
       const at = this.#findings.location(line);
-      this.#made.set(from, { name: from, at, image: from, steps: [], labels: [] });
+      this.#made.set(from, {
+        name: from,
+        at,
+        image: from,
+        isCopySource: true,
+        steps: [],
+        labels: [],
+      });
     }
     return from;
   }
@@ -275,7 +312,7 @@ function planSettings(
   image: ImageSettings,
   isFromScratch: boolean,
 ): Omit<BuildPlan, "notes" | "stages"> {
-  const { entrypoint, cmd, ports, labels, probe, probeAt = "" } = image;
+  const { entrypoint, cmd, ports, labels } = image;
   const command = [...(entrypoint ?? []), ...(cmd ?? [])];
   const isKnown = isFromScratch || (entrypoint !== undefined && cmd !== undefined);
   return {
@@ -285,7 +322,6 @@ function planSettings(
       ...(ports.size === 0 ? {} : { exposed_ports: [...ports] }),
       ...(labels.size === 0 ? {} : { labels: Object.fromEntries(labels) }),
     },
-    ...(probe === undefined ? {} : { probe, probeAt }),
     idles: isPrompt(command) || (isKnown && command.length === 0),
   };
 }

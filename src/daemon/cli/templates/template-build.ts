@@ -1,4 +1,5 @@
 /** `tpl build`: makes a template from a Dockerfile. */
+import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { Readable } from "node:stream";
 import type { Command } from "commander";
@@ -10,13 +11,14 @@ import {
   formatBytes,
   type ErrorCode,
 } from "../../../domain/core.ts";
-import type { BuildTemplateRequest, JobInfo } from "../../../domain/index.ts";
+import type { BuildTemplateRequest, ImageInspection, JobInfo } from "../../../domain/index.ts";
 import { readTextFile } from "../../host/text-file.ts";
 import { hostPlatform } from "../../images/source/platform.ts";
 import type { Client } from "../kit/client.ts";
 import { collect, hintFor, Interrupted, withJson, type CliContext } from "../kit/context.ts";
 import { pair, port, positive, registryPassword } from "../kit/create-options.ts";
 import type { Upload } from "../dockerfile/archive.ts";
+import { inspectBaseImages, pinnedDigests, type BaseImageDeps } from "../dockerfile/base-images.ts";
 import type { BuildPlan } from "../dockerfile/plan.ts";
 import { prepareBuild, type PreparedBuild } from "../dockerfile/prepare.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
@@ -101,7 +103,12 @@ export function registerBuild(group: Command, context: CliContext): void {
     .addHelpText("beforeAll", EXAMPLES)
     .action(async (dir: string, flags: BuildFlags, command: Command) => {
       const { io } = context;
-      const prepared = await readBuild(io, dir, flags);
+      const prepared = await readBuild(io, dir, flags, (body) =>
+        context.withClient(command, async (client) => {
+          const call = { method: "POST" as const, body, silenceMs: 0 };
+          return (await client.json("/v1/images/inspect", call)) as ImageInspection;
+        }),
+      );
       const body = await buildRequest(io, flags, prepared);
       const { checkRequest } = await import("../dockerfile/check-request.ts");
       checkRequest(body);
@@ -123,10 +130,26 @@ export function registerBuild(group: Command, context: CliContext): void {
 interface ReadBuild {
   readonly plan: BuildPlan;
   readonly files: PreparedBuild;
+  readonly bases: ReadonlyMap<string, ImageInspection>;
+  readonly login: BaseImageDeps["login"];
 }
 
-/** @throws AppError invalid_request with everything that is wrong, by line */
-async function readBuild(io: CliIo, dir: string, flags: BuildFlags): Promise<ReadBuild> {
+/** Names of the Dockerfile that docker and buildah look for, in this order. */
+const FILE_NAMES = ["Dockerfile", "dockerfile", "Containerfile"] as const;
+
+async function readLogin(io: CliIo, flags: BuildFlags): Promise<BaseImageDeps["login"]> {
+  const registry_password = await registryPassword(io, flags);
+  const { registryUsername: registry_username } = flags;
+  return registry_username === undefined ? {} : { registry_username, registry_password };
+}
+
+/** @throws AppError invalid_request with everything that is wrong, by line; errors of images */
+async function readBuild(
+  io: CliIo,
+  dir: string,
+  flags: BuildFlags,
+  inspect: BaseImageDeps["inspect"],
+): Promise<ReadBuild> {
   const isTyped = flags.file === "-";
   if (dir === "-") {
     const advice = "-f - reads the Dockerfile from standard input, and a folder has its files";
@@ -136,25 +159,32 @@ async function readBuild(io: CliIo, dir: string, flags: BuildFlags): Promise<Rea
     const advice = "give the password with --registry-password-file";
     throw new AppError("invalid_request", `standard input has the Dockerfile: ${advice}`);
   }
-  const path = flags.file ?? join(dir, "Dockerfile");
+  const found = FILE_NAMES.find((one) => existsSync(join(dir, one))) ?? FILE_NAMES[0];
+  const path = flags.file ?? join(dir, found);
   const name = "the file";
   const text = isTyped
     ? decodeText(Buffer.from(await io.readStdin()), "standard input")
     : await readTextFile(path, name);
-  const file = isTyped || flags.file === undefined ? "Dockerfile" : flags.file;
-  const plan = translateDockerfile(text, {
+  const file = isTyped ? "Dockerfile" : (flags.file ?? found);
+  const options = {
     file,
     target: flags.target,
     buildArgs: buildArguments(io, flags.buildArg),
     architecture: hostPlatform(process.arch).architecture,
-  });
+  };
+  const login = await readLogin(io, flags);
+  // A check also works without a daemon, or before the base image is pushed.
+  const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
+  const onUnknown = flags.check === true ? warn : undefined;
+  const bases = await inspectBaseImages(text, options, { dir, login, inspect, onUnknown });
+  const plan = translateDockerfile(text, { ...options, bases });
   const dockerfile = isTyped ? undefined : resolve(path);
   const files = await prepareBuild(plan, { dir, dockerfile, file });
   if (flags.quiet !== true) {
-    for (const note of plan.notes) io.err(`note: ${plain(note)}\n`);
+    for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
     for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
   }
-  return { plan, files };
+  return { plan, files, bases, login };
 }
 
 function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {
@@ -173,9 +203,8 @@ const MAX_PORTS = 64;
 async function buildRequest(
   io: CliIo,
   flags: BuildFlags,
-  { plan, files }: ReadBuild,
+  { plan, files, bases, login }: ReadBuild,
 ): Promise<BuildTemplateRequest> {
-  const password = await registryPassword(io, flags);
   const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
   const start = chooseStart(io, flags, plan);
   const probe = chooseProbe(flags, plan, start);
@@ -189,12 +218,15 @@ async function buildRequest(
     tags: flags.tag,
     labels: await readLabels(flags),
     stages: files.stages,
+    image_digests: pinnedDigests(
+      bases,
+      files.stages.map(({ image }) => image),
+    ),
     image_changes: plan.image_changes,
     start,
     probe,
     force: flags.cache ? undefined : true,
-    registry_username: flags.registryUsername,
-    registry_password: flags.registryUsername === undefined ? undefined : password,
+    ...login,
     writable_layer_size: flags.writableLayerSize,
     cpu: `${flags.cpu}m`,
     memory: `${flags.memory}Mi`,
@@ -282,8 +314,8 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
     client,
     {
       jobId: job.job_id,
-      print({ message }) {
-        for (const line of isSilent ? [] : progress.read(message)) io.err(`${plain(line)}\n`);
+      print(line) {
+        for (const text of isSilent ? [] : progress.read(line)) io.err(`${plain(text)}\n`);
       },
     },
     (error) => io.err(`warning: ${errorText(error)}; still trying\n`),

@@ -29,6 +29,11 @@ const storedSchema = z.looseObject({
   packages: z
     .array(z.tuple([z.enum(PACKAGE_KINDS), shortTextSchema, shortTextSchema, shortTextSchema]))
     .max(100_000),
+  /** By position in `packages`, whose rows earlier releases read only with four fields. */
+  sources: z
+    .array(z.tuple([shortTextSchema, shortTextSchema]).nullable())
+    .max(100_000)
+    .optional(),
   unread: z.array(z.string().max(8_192)).max(100),
 });
 
@@ -44,9 +49,16 @@ export async function encodePackages({
   unread,
 }: PackageList): Promise<EncodedPackages> {
   const rows = packages.map((one) => [one.kind, one.name, one.version, one.architecture]);
-  const text = JSON.stringify({ version: 1, distribution, packages: rows, unread });
+  const sources = packages.map(({ source }) => (source ? [source.name, source.version] : null));
+  const text = JSON.stringify({ version: 1, distribution, packages: rows, sources, unread });
   return { bytes: await promisify(gzip)(text), digest: computeDigest(text) };
 }
+
+/** Describes a list that is stored already. */
+export const toEncodedPackages = async (bytes: Uint8Array): Promise<EncodedPackages> => ({
+  bytes,
+  digest: computeDigest(await inflate(bytes)),
+});
 
 const computeDigest = (text: string): string =>
   `sha256:${createHash("sha256").update(text).digest("hex")}`;
@@ -56,9 +68,16 @@ const inflate = async (bytes: Uint8Array): Promise<string> =>
 
 async function decodePackages(bytes: Uint8Array): Promise<PackageList> {
   const stored: unknown = JSON.parse(await inflate(bytes));
-  const { distribution, packages, unread } = storedSchema.parse(stored);
-  const named = packages.map(([kind, name, version, architecture]) => {
-    return { kind, name, version, architecture };
+  const { distribution, packages, sources, unread } = storedSchema.parse(stored);
+  const named = packages.map(([kind, name, version, architecture], index) => {
+    const row = sources?.[index];
+    return {
+      kind,
+      name,
+      version,
+      architecture,
+      ...(row && { source: { name: row[0], version: row[1] } }),
+    };
   });
   return { distribution, packages: named, unread };
 }
@@ -117,7 +136,7 @@ export function createPackageLists(deps: {
       if (bytes !== undefined) return decodePackages(bytes);
       throw new AppError(
         "packages_unknown",
-        `the packages of artifact ${id} were not listed: they are read when an image is built, ` +
+        `the packages of artifact ${id} were not listed: they are read when an image or steps are built, ` +
           "and neither bundles, sandboxes nor earlier releases have such a list",
         { meta: { artifact_id: id } },
       );

@@ -13,6 +13,7 @@ import {
   type Folders,
   type Random,
 } from "../../../domain/index.ts";
+import type { EncodedPackages } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
 import type { Facts, Records } from "../records/records.ts";
 
@@ -34,6 +35,7 @@ export interface PublishedFile {
   readonly path: string;
   readonly digest: string;
   readonly manifest: ChunkManifest;
+  readonly packages?: EncodedPackages | undefined;
 }
 
 /** Begins the build keys of root filesystems that a build's steps have made. */
@@ -63,7 +65,7 @@ export async function publishFile(
 ): Promise<ArtifactRecord> {
   const { store, folders, records, facts, clock, random } = deps;
   const { artifact_id: id } = about;
-  const { manifest, digest } = file;
+  const { manifest, digest, packages } = file;
   const scratch = store.scratchPath(id);
   if (scratch !== file.path) {
     await folders.remove(scratch);
@@ -76,6 +78,7 @@ export async function publishFile(
     image_digest: "",
     artifact_digest: digest,
     options: origin,
+    ...(packages === undefined ? {} : { packages_digest: packages.digest }),
   });
   const artifact: ArtifactRecord = {
     ...(provenance === undefined ? {} : { provenance }),
@@ -99,7 +102,7 @@ export async function publishFile(
     updated_at: at,
     ...about,
   };
-  await store.publish(scratch, manifest, { artifact });
+  await store.publish(scratch, manifest, { artifact }, packages?.bytes);
   const written = await records.update("artifact", id, (current) =>
     current?.status === "READY" && current.digest === digest ? undefined : artifact,
   );

@@ -4,6 +4,8 @@
  */
 import {
   assertAllReadBuilds,
+  assertAllReadCopyOptions,
+  hasCopyOptions,
   isAccessTokenKey,
   isActiveJob,
   isOutOfScope,
@@ -91,6 +93,9 @@ export async function restoreRecords(
 ): Promise<Restored> {
   if ([...saved.job.values()].some(({ operation }) => operation === "BUILD")) {
     assertAllReadBuilds(deps.nodes.all());
+  }
+  if ([...saved.job.values()].some(({ build }) => hasCopyOptions(build))) {
+    assertAllReadCopyOptions(deps.nodes.all());
   }
   // Tokens come first, so that nothing that they protect is ever open.
   const tokens = await restoreTokens(deps, saved, isInUse);

@@ -34,12 +34,21 @@ const exists = (access: GuestAccess, path: string): Promise<boolean> =>
     () => false,
   );
 
+export interface CopyOwner {
+  readonly name: string;
+  /** The step names the owner itself, and does not take the stage's user. */
+  readonly isExplicit: boolean;
+}
+
 /** @throws AppError invalid_request when the image does not know the user */
-export async function findUser(access: GuestAccess, wanted: string): Promise<GuestUser> {
-  const user = (await access.accounts()).find(wanted);
+export async function findOwner(
+  access: GuestAccess,
+  { name, isExplicit }: CopyOwner,
+): Promise<Pick<GuestUser, "uid" | "gid">> {
+  const { uid, gid, name: known } = (await access.accounts()).find(name);
   // Container engines give a bare number to the group as well.
-  const isNumber = user.name === "" && /^\d+$/.test(wanted.trim());
-  return isNumber ? { ...user, gid: user.uid } : user;
+  const isNumber = (isExplicit || known === "") && /^\d+$/.test(name.trim());
+  return { uid, gid: isNumber ? uid : gid };
 }
 
 /** Copies what the image gives to new users. */
@@ -49,8 +58,12 @@ async function fillHome(
   { home, uid, gid }: GuestUser,
 ): Promise<void> {
   if (!(await exists(access, "/etc/skel"))) return;
-  const rename = (name: string) => name.replace(/^skel\/?/, "") || undefined;
-  const files = archives.change(await access.pack("/etc/skel"), { rename, owner: { uid, gid } });
+  const rename = (name: string) => name.replace(/^skel\/?/, "");
+  const files = archives.change(await access.pack("/etc/skel"), (entry) => {
+    const name = rename(entry.name);
+    const linkName = entry.kind === "hardlink" ? rename(entry.linkName) : entry.linkName;
+    return name === "" ? undefined : { ...entry, name, linkName, uid, gid };
+  });
   await access.unpack(home, files, { keepOwners: true });
 }
 

@@ -1,130 +1,214 @@
-/** Copies files into the guest of a build: from an uploaded archive, or from another guest. */
+/** Copies the files of an archive into the guest of a build. */
 import {
   AppError,
-  IgnorePatterns,
+  CopyLayout,
   absolutePath,
-  isPattern,
-  parseCopyPattern,
+  fileTimesBytes,
+  fromByteString,
+  joinPath,
+  parentPath,
   planCopy,
+  readFileTime,
+  resolveLinks,
+  slicesInTurns,
+  toByteString,
+  type ArchiveEntry,
   type Archives,
+  type Clock,
+  type CopyPlan,
+  type CopyTarget,
   type GuestAccess,
-  type GuestFile,
+  type GuestUser,
+  type IgnorePatterns,
+  type ModeChange,
 } from "../../../domain/index.ts";
-import { findUser } from "./build-user.ts";
+import { findOwner, type CopyOwner } from "./build-user.ts";
+import { GuestTree, isMounted, toGuestPath } from "./guest-tree.ts";
 
-type Source = AsyncIterable<Uint8Array>;
+/** Reads an archive from its beginning, each time. */
+type Open = () => Promise<AsyncIterable<Uint8Array>>;
 
 export interface CopyInput {
   readonly access: GuestAccess;
   readonly archives: Archives;
+  readonly clock: Pick<Clock, "now" | "sleep">;
   readonly sources: readonly string[];
   /** Absolute, perhaps with a slash at its end. */
   readonly to: string;
   /** If absent, files keep their uid and gid. */
-  readonly owner?: string;
-  readonly exclude?: IgnorePatterns;
-  readonly mode?: number;
+  readonly owner: CopyOwner | undefined;
+  readonly exclude: IgnorePatterns | undefined;
+  readonly mode: ModeChange | undefined;
 }
 
-/** Links followed on the way to a copied file. */
-const MAX_LINKS = 20;
+/** An archive, and where its entries go. */
+interface PlannedArchive {
+  readonly open: Open;
+  readonly entries: readonly ArchiveEntry[];
+  readonly plan: CopyPlan;
+  /** Folders that are not in the archive, under their new names. */
+  readonly folders?: readonly ArchiveEntry[];
+  /** Replaces the times in the archive. */
+  readonly times?: Uint8Array | undefined;
+}
 
-/** Archives have names as bytes. */
-const asBytes = (text: string): string => Buffer.from(text).toString("latin1");
-const asText = (bytes: string): string => Buffer.from(bytes, "latin1").toString();
+const ENTRIES_PER_TURN = 2_000;
+/** Requests that the guest's agent works on at once, each in a process. */
+const PARALLEL_REQUESTS = 8;
 
-async function unpackTo(
-  { access, archives, sources, to, owner, mode, exclude }: CopyInput,
-  open: () => Promise<Source>,
-): Promise<void> {
-  const path = absolutePath("/", to);
-  const entries = await archives.list(await open());
+async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void>): Promise<void> {
+  for (let at = 0; at < items.length; at += PARALLEL_REQUESTS) {
+    await Promise.all(items.slice(at, at + PARALLEL_REQUESTS).map(work));
+  }
+}
+
+/** Follows links in the target, so that a copy writes through them, as with docker. */
+export async function findTarget({ access, to, sources, exclude }: CopyInput): Promise<CopyTarget> {
+  const tree = new GuestTree(access);
+  const real = await resolveLinks(tree, toByteString(absolutePath("/", to)));
   const isFolder =
-    to.endsWith("/") ||
-    sources.length > 1 ||
-    (await access.stat(path).then(
-      ({ type }) => type === "folder",
-      () => false,
-    ));
-  const plan = planCopy(entries, sources.map(asBytes), {
-    to: asBytes(path),
-    isFolder,
-    ...(exclude === undefined ? {} : { exclude }),
+    to.endsWith("/") || sources.length > 1 || (await tree.stat(real))?.isFolder === true;
+  return { to: `/${real}`, isFolder, exclude };
+}
+
+async function layOut(
+  { clock }: CopyInput,
+  { entries, plan, folders = [] }: PlannedArchive,
+): Promise<CopyLayout> {
+  const layout = new CopyLayout();
+  const isCopied = (name: string) => !isMounted(name);
+  for (const [at, folder] of folders.entries()) {
+    layout.add(folder, at - folders.length, [folder.name].filter(isCopied));
+  }
+  for await (const some of slicesInTurns(clock, entries.entries(), ENTRIES_PER_TURN)) {
+    for (const [at, entry] of some)
+      layout.add(entry, at, plan.targets(entry.name).filter(isCopied));
+  }
+  for await (const some of slicesInTurns(clock, layout.placements, ENTRIES_PER_TURN)) {
+    for (const [name, placement] of some) layout.schedule(name, placement);
+  }
+  return layout;
+}
+
+/**
+ * Removes each file whose name a folder of the archive takes, and each folder whose name a file
+ * takes: tar does neither. A link to a folder counts as that folder, so that /bin stays a link.
+ * Only folders that the guest and the archive have in common are read.
+ */
+async function removeConflicts(
+  { access }: CopyInput,
+  top: string,
+  { placements }: CopyLayout,
+): Promise<void> {
+  const parents = new Set([top]);
+  for (const name of placements.keys()) {
+    for (let at = parentPath(name); at !== "" && !parents.has(at); at = parentPath(at)) {
+      parents.add(at);
+    }
+  }
+  for (let level = [top]; level.length > 0;) {
+    const next: string[] = [];
+    await inParallel(level, async (folder) => {
+      for (const { name, type, target } of await access.folders.list(toGuestPath(folder))) {
+        const path = joinPath(folder, toByteString(name));
+        const kind = placements.get(path)?.kind ?? (parents.has(path) ? "directory" : undefined);
+        if (kind === undefined) continue;
+        const isFolder = type === "folder" && (kind === "directory" || target === undefined);
+        if (isFolder !== (kind === "directory")) await access.folders.remove(toGuestPath(path));
+        else if (isFolder && parents.has(path)) next.push(path);
+      }
+    });
+    level = next;
+  }
+}
+
+type Edit = (entry: ArchiveEntry, index: number, name: string) => ArchiveEntry;
+
+function createEdit(
+  { mode: change, clock }: CopyInput,
+  { times }: PlannedArchive,
+  owner: Pick<GuestUser, "uid" | "gid"> | undefined,
+): Edit {
+  const now = Math.floor(clock.now() / 1_000);
+  return ({ kind, linkName, mode, uid, gid, mtimeSeconds }, index, name) => ({
+    name,
+    kind,
+    linkName,
+    mode: change === undefined || kind === "symlink" ? mode : change(mode, kind === "directory"),
+    uid: owner?.uid ?? uid,
+    gid: owner?.gid ?? gid,
+    mtimeSeconds: times === undefined ? mtimeSeconds : (readFileTime(times, index) ?? now),
   });
-  if (typeof plan === "string") throw new AppError("build_step_failed", asText(plan));
-  const user = owner === undefined ? undefined : await findUser(access, owner);
-  const maker = user === undefined ? "" : `${user.uid}:${user.gid}`;
-  await access.folders.make(asText(plan.folder), { user: maker });
-  const turns = Math.max(0, ...entries.map(({ name }) => plan.targets(name).length));
-  for (let turn = 0; turn < turns; turn++) {
-    const rename = (name: string) => plan.targets(name)[turn];
-    const change = {
-      rename,
-      ...(user === undefined ? {} : { owner: { uid: user.uid, gid: user.gid } }),
-      ...(mode === undefined ? {} : { mode }),
-    };
-    const changed = archives.change(await open(), change);
+}
+
+/** Adds what busybox's tar leaves out: the owners of links, and the times of filled folders. */
+async function finish(
+  { access, archives }: CopyInput,
+  { entries, folders = [] }: PlannedArchive,
+  { placements, hardLinks }: CopyLayout,
+  edit: Edit,
+): Promise<void> {
+  const edited = (kind: ArchiveEntry["kind"]): ArchiveEntry[] => {
+    const found: ArchiveEntry[] = [];
+    for (const [name, { kind: own, index }] of placements) {
+      const entry = index < 0 ? folders.at(index) : entries[index];
+      if (own === kind && entry !== undefined) found.push(edit(entry, index, name));
+    }
+    return found;
+  };
+  const targets = new Map(hardLinks.map(({ name, to }) => [name, to]));
+  const links = edited("hardlink").flatMap((link) => {
+    const linkName = targets.get(link.name);
+    return linkName === undefined ? [] : [{ ...link, linkName }];
+  });
+  for (const some of [links, edited("directory")]) {
+    if (some.length > 0) await access.unpack("/", archives.write(some), { keepOwners: true });
+  }
+  const owned = edited("symlink").filter(({ uid, gid }) => uid !== 0 || gid !== 0);
+  await inParallel(owned, async (link) => {
+    // The agent takes only paths in UTF-8. Other links stay root's, which changes no access.
+    if (toByteString(fromByteString(link.name)) !== link.name) return;
+    await access.folders.setOwner(toGuestPath(link.name), link);
+  });
+}
+
+export async function unpackPlanned(input: CopyInput, archive: PlannedArchive): Promise<void> {
+  const { access, archives } = input;
+  const top = archive.plan.folder.slice(1);
+  const owner = input.owner && (await findOwner(access, input.owner));
+  const layout = await layOut(input, archive);
+  const user = owner === undefined ? "" : `${owner.uid}:${owner.gid}`;
+  const isNew = await access.folders.make(toGuestPath(top), { user });
+  if (!isNew && layout.placements.size > 0) await removeConflicts(input, top, layout);
+  const edit = createEdit(input, archive, owner);
+  for (const names of layout.passes) {
+    const changed = archives.change(await archive.open(), (entry, index) => {
+      const name = names.get(index);
+      return name === undefined ? undefined : edit(entry, index, name);
+    });
     await access.unpack("/", changed, { keepOwners: true });
   }
+  await finish(input, archive, layout, edit);
 }
 
-/** @param open reads the archive from its beginning, each time */
-export const copyUpload = (input: CopyInput, open: () => Promise<Source>): Promise<void> =>
-  unpackTo(input, open);
-
-/** Finds the paths that a pattern names. Without wildcards it names itself. */
-async function expandPattern(from: GuestAccess, source: string): Promise<string[]> {
-  let found = ["/"];
-  for (const part of absolutePath("/", source).slice(1).split("/")) {
-    if (!isPattern(part)) {
-      found = found.map((folder) => absolutePath(folder, part));
-      continue;
-    }
-    const pattern = parseCopyPattern(asBytes(part));
-    const lists = await Promise.all(found.map((folder) => from.folders.list(folder)));
-    found = lists.flat().flatMap(({ name, path }) => (pattern.test(asBytes(name)) ? [path] : []));
+/** @throws AppError build_step_failed if the times belong to another archive */
+async function readTimes(open: Open, entries: number): Promise<Uint8Array> {
+  const times = new Uint8Array(fileTimesBytes(entries));
+  let size = 0;
+  for await (const bytes of await open()) {
+    size += bytes.length;
+    if (size > times.length) break;
+    times.set(bytes, size - bytes.length);
   }
-  return found;
+  if (size === times.length) return times;
+  const what = `the upload of times must have ${times.length} bytes for ${entries} entries`;
+  throw new AppError("build_step_failed", what);
 }
 
-/** Resolves symbolic links: a link's target is copied, not the link. */
-async function followed(from: GuestAccess, path: string): Promise<GuestFile> {
-  let file = await from.stat(path);
-  for (let links = 0; file.target !== undefined; links++) {
-    if (links === MAX_LINKS) throw new AppError("build_step_failed", `${path} leads to itself`);
-    file = await from.stat(
-      absolutePath(file.path.slice(0, file.path.lastIndexOf("/")), file.target),
-    );
-  }
-  return file;
+export async function copyUpload(input: CopyInput, open: Open, openTimes?: Open): Promise<void> {
+  const entries = await input.archives.list(await open());
+  const plan = planCopy(entries, input.sources.map(toByteString), await findTarget(input));
+  if (typeof plan === "string") throw new AppError("build_step_failed", fromByteString(plan));
+  const times = openTimes && (await readTimes(openTimes, entries.length));
+  await unpackPlanned(input, { open, entries, plan, times });
 }
-
-/** Copies from another guest, of which paths are absolute. */
-export async function copyBetween(input: CopyInput, from: GuestAccess): Promise<void> {
-  const paths: string[] = [];
-  for (const source of input.sources) {
-    const found = await expandPattern(from, source);
-    if (found.length === 0) {
-      throw new AppError("build_step_failed", `there is no ${source} in the other stage`);
-    }
-    paths.push(...found);
-  }
-  const isMany = paths.length > 1 && !input.to.endsWith("/");
-  for (const path of paths) {
-    const file = await followed(from, path);
-    const name = (text: string) => absolutePath("/", text).split("/").at(-1) ?? "";
-    const to = isMany ? `${input.to}/` : input.to;
-    const isRenamed = file.type !== "folder" && name(path) !== name(file.path);
-    const isFolder = to.endsWith("/") || (isRenamed && (await isFolderAt(input.access, to)));
-    // The archive has the name of the link's target.
-    const own = isRenamed && isFolder ? absolutePath(to, name(path)) : to;
-    const sources = [path === "/" ? "." : name(file.path)];
-    await unpackTo({ ...input, sources, to: own }, () => from.pack(file.path));
-  }
-}
-
-const isFolderAt = (access: GuestAccess, path: string): Promise<boolean> =>
-  access.stat(path).then(
-    ({ type }) => type === "folder",
-    () => false,
-  );

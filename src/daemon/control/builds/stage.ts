@@ -10,19 +10,31 @@ import {
   errorText,
   expandText,
   isAppError,
+  parseModeChange,
+  toByteString,
   type Archives,
   type BuildStep,
+  type Clock,
+  type CopyStep,
+  type JobLogLine,
   type ImageConfig,
   type StepContext,
 } from "../../../domain/index.ts";
 import { BuildGuest, type GuestDeps } from "./build-guest.ts";
-import { ensureUser } from "./build-user.ts";
-import { copyBetween, copyUpload } from "./copy-files.ts";
+import { ensureUser, type CopyOwner } from "./build-user.ts";
+import { copyUpload, type CopyInput } from "./copy-files.ts";
+import { copyFromStage } from "./copy-from-stage.ts";
 import { endOthers, runCommand, type StepLog } from "./run-command.ts";
 import { keyAfter, type StepResult } from "./step-cache.ts";
 
 export interface StageDeps extends GuestDeps, StepLog {
   readonly archives: Archives;
+  readonly clock: Pick<Clock, "now" | "sleep">;
+  /** Logs a line about a step of this stage, with the fields that clients show as progress. */
+  readonly announce: (
+    message: string,
+    step: Omit<NonNullable<JobLogLine["step"]>, "stage">,
+  ) => void;
   /** Opens an upload from its beginning. @throws AppError upload_not_found */
   readonly upload: (hash: string) => Promise<AsyncIterable<Uint8Array>>;
   /** Runs every step again, ignoring the cache. */
@@ -128,7 +140,7 @@ export class Stage {
   }
 
   async #make(): Promise<StepResult> {
-    const { cache, say, force } = this.#deps;
+    const { cache, announce, force } = this.#deps;
     const { steps, base, location } = this.#input;
     const forced = force ? 0 : steps.findIndex((step) => step.force === true);
     const known = forced < 0 ? steps.length : forced;
@@ -138,7 +150,10 @@ export class Stage {
     const found = await cache.find(this.#keys.slice(0, known + 1));
     const result = found ?? (await base.boot());
     const first = found === undefined ? 0 : this.#keys.indexOf(found.key);
-    if (first > 0) say(`${location(first - 1)} and all before it are known from an earlier build`);
+    if (first > 0) {
+      const text = `${location(first - 1)} and all before it are known from an earlier build`;
+      announce(text, { index: first - 1, state: "cached" });
+    }
     return steps.slice(first).some(changesFiles) ? this.#run(result, first) : result;
   }
 
@@ -187,10 +202,11 @@ export class Stage {
   }
 
   async #announced(guest: BuildGuest, index: number, step: BuildStep): Promise<void> {
-    const { say, signal } = this.#deps;
+    const { announce, signal } = this.#deps;
     const location = this.#input.location(index);
     signal.throwIfAborted();
-    say(`${location}: ${describeStep(step).slice(0, MAX_STEP_CHARACTERS)}`);
+    const text = `${location}: ${describeStep(step).slice(0, MAX_STEP_CHARACTERS)}`;
+    announce(text, { index, state: "started" });
     try {
       await this.#step(guest, index, step);
     } catch (error) {
@@ -207,6 +223,8 @@ export class Stage {
         const user = step.user ?? context.user;
         const { words: argv, input } = step;
         const env = stepEnvironment(context);
+        // As in a container, also if the image only names the folder or a step has removed it.
+        if (context.workingDir !== "/") await access.folders.make(context.workingDir, { user: "" });
         await runCommand(
           access,
           { argv, env, user, workingDir: context.workingDir, input },
@@ -227,39 +245,38 @@ export class Stage {
   }
 
   async #copy(access: BuildGuest["access"], context: StepContext, step: CopyStep): Promise<void> {
-    const { archives, upload } = this.#deps;
+    const { archives, upload, clock } = this.#deps;
     const given = expandText(step.to, context);
-    const slash = given.endsWith("/") || given === "." || given.endsWith("/.") ? "/" : "";
-    const input = {
+    const slash = /(^|\/)\.{0,2}$/.test(given) ? "/" : "";
+    const mode = step.mode ?? step.chmod;
+    const input: CopyInput = {
       access,
       archives,
+      clock,
       sources: step.sources.map((source) => expandText(source, context)),
       to: `${absolutePath(context.workingDir, given)}${slash}`,
-      ...copyOwner(step, context),
-      ...(step.exclude === undefined ? {} : { exclude: excludedBy(step.exclude) }),
-      ...(step.mode === undefined ? {} : { mode: Number.parseInt(step.mode, 8) }),
+      owner: copyOwner(step, context),
+      exclude: step.exclude && new IgnorePatterns(step.exclude.map(toByteString)),
+      mode: mode === undefined ? undefined : parseModeChange(mode),
     };
-    const { upload: hash = "", stage } = step;
-    if (stage === undefined) return copyUpload(input, () => upload(hash));
+    const { upload: hash = "", stage, times, parents = false } = step;
+    if (stage === undefined) {
+      const openTimes = times === undefined ? undefined : () => upload(times);
+      return copyUpload(input, () => upload(hash), openTimes);
+    }
     const from = await BuildGuest.start(this.#deps, await this.#input.getStage(stage).make());
     try {
-      await copyBetween(input, from.access);
+      await copyFromStage(input, from.access, { parents });
     } finally {
       await from.end();
     }
   }
 }
 
-type CopyStep = Extract<BuildStep, { type: "copy" }>;
-
-function copyOwner({ owner, keep_owner }: CopyStep, context: StepContext): { owner?: string } {
-  if (owner !== undefined) return { owner: expandText(owner, context) };
-  return keep_owner === true ? {} : { owner: context.user };
+function copyOwner({ owner, keep_owner }: CopyStep, context: StepContext): CopyOwner | undefined {
+  if (owner !== undefined) return { name: expandText(owner, context), isExplicit: true };
+  return keep_owner === true ? undefined : { name: context.user, isExplicit: false };
 }
-
-/** Names in archives are bytes. */
-const excludedBy = (patterns: readonly string[]): IgnorePatterns =>
-  new IgnorePatterns(patterns.map((one) => Buffer.from(one).toString("latin1")));
 
 /** Prefixes the error with the step's location. */
 function withLocation(error: unknown, location: string): AppError {

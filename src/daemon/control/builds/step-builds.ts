@@ -9,6 +9,7 @@ import {
   findBuildBase,
   parseStoredBuild,
   builtConfig,
+  errorText,
   findStage,
   toGuestSpec,
   isAppError,
@@ -20,8 +21,10 @@ import {
   type ArtifactStore,
   type GuestSpec,
   type ImageConfig,
+  type JobLogLine,
   type JobPhase,
   type JobRecord,
+  type PackageList,
   type RuntimeDriver,
   type StoredArtifact,
   type StoredBuild,
@@ -33,6 +36,11 @@ import {
   scratchFor,
   type PublisherDeps,
 } from "../artifacts/publish-file.ts";
+import {
+  encodePackages,
+  toEncodedPackages,
+  type EncodedPackages,
+} from "../artifacts/package-lists.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import type { GuestMemory } from "./build-guest.ts";
@@ -40,11 +48,13 @@ import { Stage, type StageBase, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
 export interface StepBuildDeps extends PublisherDeps {
-  readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "find" | "manifest">;
+  readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "find" | "manifest" | "packages">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
   readonly cache: StepCache;
   readonly archives: Archives;
+  /** Reads an ext4 file. */
+  readonly listPackages: (path: string, signal: AbortSignal) => Promise<PackageList>;
   readonly upload: StageDeps["upload"];
   readonly space: Pick<Space, "reserve">;
   readonly memory: GuestMemory;
@@ -57,6 +67,8 @@ export interface StepBuildDeps extends PublisherDeps {
 export interface StepBuildHooks {
   readonly signal: AbortSignal;
   readonly say: (message: string, level?: "info" | "warn") => void;
+  /** Logs a line with the fields that clients show as progress. */
+  readonly announce: (message: string, step: JobLogLine["step"]) => void;
   /** Resolves when every line passed to `say` is stored. */
   readonly flush: () => Promise<void>;
   readonly enter: (phase: JobPhase, change?: Partial<JobRecord>) => Promise<unknown>;
@@ -147,6 +159,7 @@ class StepBuild {
       force,
       signal: this.#hooks.signal,
       say: (message) => this.#hooks.say(message),
+      announce: (message, step) => this.#hooks.announce(message, { stage: index, ...step }),
       flush: () => this.#hooks.flush(),
     };
     const from = findStage(stages, stage, index);
@@ -295,14 +308,31 @@ class StepBuild {
     };
     const origin = { made_from: "steps" };
     if (!("snapshot" in from)) {
-      const file = { ...from, manifest: await store.manifest(from.digest) };
+      const manifest = await store.manifest(from.digest);
+      const file = { ...from, manifest, packages: await this.#packages(from) };
       return { artifact: await publishFile(this.#deps, file, about, origin), fresh: true };
     }
     const to = await scratchFor(this.#deps, id);
     const flat = await this.#flatten(from, to);
-    const artifact = await publishFile(this.#deps, { path: to, ...flat.rootfs }, about, origin);
+    const file = { path: to, ...flat.rootfs };
+    const packages = await this.#packages(file);
+    const artifact = await publishFile(this.#deps, { ...file, packages }, about, origin);
     say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
     return { artifact, fresh: true };
+  }
+
+  /** Equal bytes share one list. A filesystem that can't be read does not fail the build. */
+  async #packages(file: { path: string; digest: string }): Promise<EncodedPackages | undefined> {
+    const { store, listPackages } = this.#deps;
+    const { signal, say } = this.#hooks;
+    try {
+      const stored = await store.packages(file.digest);
+      if (stored !== undefined) return await toEncodedPackages(stored);
+      return await encodePackages(await listPackages(file.path, signal));
+    } catch (error) {
+      say(`the packages are not listed: ${errorText(error)}`, "warn");
+      return undefined;
+    }
   }
 
   async #flatten(from: StepResult, to: string) {

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import {
   sortKeys,
+  withoutTimes,
   type BuildStep,
   type Clock,
   type DriverSnapshot,
@@ -28,7 +29,14 @@ export interface StepResult {
   readonly used_ms: number;
 }
 
+/**
+ * Raised when an equal step gives another result than before. Results of version 1 may hold files
+ * that .dockerignore excludes, so they are deleted and not only left unused.
+ */
+const VERSION = 2;
+
 const schema = z.looseObject({
+  version: z.literal(VERSION),
   id: z.string(),
   key: z.string(),
   path: z.array(z.string()),
@@ -53,7 +61,7 @@ export const sha256 = (value: unknown): string =>
 
 /** @param source key of the stage whose files the step copies */
 export function keyAfter(key: string, step: BuildStep, source?: string): string {
-  const { at: _at, force: _force, partial: _partial, ...done } = step;
+  const { at: _at, force: _force, partial: _partial, ...done } = withoutTimes(step);
   return sha256([key, sortKeys(done), source ?? ""]);
 }
 
@@ -75,7 +83,7 @@ export class StepCache {
     return [...this.#results.values()].reduce((sum, { snapshot }) => sum + snapshot.bytes, 0);
   }
 
-  /** Reads the results of earlier runs, and removes incomplete ones. */
+  /** Reads the results of earlier runs, and removes incomplete and outdated ones. */
   load(): Promise<void> {
     return (this.#loaded ??= this.#load());
   }
@@ -194,7 +202,8 @@ export class StepCache {
 
   async #store(result: StepResult): Promise<StepResult> {
     this.#results.set(result.id, result);
-    await this.#deps.folders.write(join(result.snapshot.dir, RECORD), JSON.stringify(result));
+    const text = JSON.stringify({ ...result, version: VERSION });
+    await this.#deps.folders.write(join(result.snapshot.dir, RECORD), text);
     return result;
   }
 

@@ -30,7 +30,9 @@ export function chooseKeepers(
 
 const listUploads = (job: JobRecord): string[] =>
   (parseStoredBuild(job)?.stages ?? []).flatMap(({ steps }) =>
-    steps.flatMap((step) => (step.type === "copy" ? (step.upload ?? []) : [])),
+    steps.flatMap((step) =>
+      step.type === "copy" ? [step.upload ?? [], step.times ?? []].flat() : [],
+    ),
   );
 
 export interface CopiesDeps {

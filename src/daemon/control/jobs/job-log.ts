@@ -24,7 +24,12 @@ export interface LogRange {
 }
 
 export interface JobLog {
-  append(jobId: string, level: JobLogLine["level"], message: string): void;
+  append(
+    jobId: string,
+    level: JobLogLine["level"],
+    message: string,
+    step?: JobLogLine["step"],
+  ): void;
   /** Numbers new lines after that time, even if this node's clock is behind. */
   startAt(jobId: string, milliseconds: number): void;
   read(jobId: string, options?: LogRange): Promise<JobLogLine[]>;
@@ -119,12 +124,12 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
   };
 
   return {
-    append(jobId, level, message) {
+    append(jobId, level, message, step) {
       const text = message.replaceAll(CONTROL, "").trimEnd().slice(0, LIMITS.jobLogLineBytes);
       if (text === "") return;
       const at = timestampNow(clock);
       writing = writing
-        .then(() => store(jobId, { at, level, message: text }))
+        .then(() => store(jobId, { at, level, message: text, ...(step && { step }) }))
         .catch((error: unknown) => log.warn("job log line lost", { job_id: jobId, err: error }));
     },
     startAt(jobId, milliseconds) {

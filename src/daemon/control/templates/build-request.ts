@@ -17,6 +17,8 @@ import {
   parseReservedBuild,
   storedBuild,
   timestampNow,
+  assertAllReadCopyOptions,
+  hasCopyOptions,
   type ReservedBuild,
   type BuildTemplateRequest,
   type CallContext,
@@ -139,6 +141,7 @@ export async function submitBuild(
   const job = reserved === undefined ? undefined : await deps.records.read("job", reserved);
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
+  if (hasCopyOptions(build)) assertAllReadCopyOptions(deps.nodes.all());
   const image = normalizeFromImage(toImageRequest(request, describeSource(build)));
   targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
   const jobId = reserved ?? (await reserveBuild(deps, context));

@@ -5,7 +5,9 @@ import {
   SCRATCH,
   parseStoredBuild,
   imageInfo,
+  isLoginFor,
   splitLocalImage,
+  storedBuild,
   unsupportedError,
   type ArtifactRecord,
   type CreateFromImageRequest,
@@ -22,7 +24,7 @@ import type { Builder } from "../artifacts/builder.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Records } from "../records/records.ts";
-import type { StepBuilds } from "../builds/step-builds.ts";
+import type { StepBuildHooks, StepBuilds } from "../builds/step-builds.ts";
 import type { ProgressReporter } from "./progress.ts";
 
 interface StepsDeps {
@@ -69,16 +71,8 @@ function emptyImage({ platform }: Pick<StepsDeps, "platform">): ResolvedImage {
   };
 }
 
-/** The registry that a reference names. Blank for the default one. */
-const registryHost = (reference: string): string => {
-  const [first = "", ...rest] = reference.split("/");
-  return rest.length > 0 && (/[.:]/.test(first) || first === "localhost") ? first : "";
-};
-
-/** A password is for one registry: that of the first image. */
 const isForImage = ({ stages }: StoredBuild, reference: string): boolean =>
-  registryHost(reference) ===
-  registryHost(stages.find(({ image }) => image !== undefined)?.image ?? "");
+  isLoginFor(stages.find(({ image }) => image !== undefined)?.image ?? "", reference);
 
 async function resolve(
   deps: StepsDeps,
@@ -124,13 +118,17 @@ export async function makeFromSteps(
     const found = await resolve(deps, { job, build, reference }, input);
     try {
       say(`image ${found.reference} is ${found.digest}`);
-      const image_digests = { ...build.image_digests, [reference]: found.digest };
+      // A signature may be on the index only.
+      const image_digests = {
+        ...build.image_digests,
+        [reference]: found.indexDigest ?? found.digest,
+      };
       const size = job.request?.writable_layer_size ?? "";
       const request = { source_image_ref: found.reference, writable_layer_size: size };
       const injection = await deps.planInjection(request);
       const spec = artifacts.resolveSpec(found, request, injection);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
-      await enter("PULLING", { ...named, build: { ...build, image_digests } });
+      await enter("PULLING", { ...named, build: storedBuild({ ...build, image_digests }) });
       progress.layers(found);
       const hooks = {
         signal,
@@ -145,5 +143,7 @@ export async function makeFromSteps(
   };
   const isAvailable = (artifact: ArtifactRecord | undefined) => artifacts.isAvailable(artifact);
   const flush = () => jobLog.flush();
-  return steps.make(job, { signal, say, flush, enter, image, isAvailable });
+  const announce: StepBuildHooks["announce"] = (message, step) =>
+    jobLog.append(jobId, "info", message, step);
+  return steps.make(job, { signal, say, announce, flush, enter, image, isAvailable });
 }

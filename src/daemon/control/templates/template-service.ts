@@ -5,6 +5,8 @@ import {
   normalizeFromImage,
   withCommonProbe,
   type CreateFromImageRequest,
+  type ImageInspection,
+  type InspectImageRequest,
   type JobRecord,
   type JobService,
   type TemplateService,
@@ -17,6 +19,7 @@ import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
+import type { InspectCall } from "./inspect-image.ts";
 import { previewRedo, submitRedo } from "./redo.ts";
 import { resolveTemplate, type ResolveDeps } from "./resolve.ts";
 import { createTemplateEdits } from "./tags.ts";
@@ -29,6 +32,10 @@ export interface TemplateServiceDeps extends ResolveDeps, CreateDeps, BuildReque
   readonly builds: BuildRequestDeps["builds"];
   readonly deletions: Pick<Deletions, "remove">;
   readonly collection: Pick<Collection, "whyTemplate">;
+  readonly inspectImage: (
+    request: InspectImageRequest,
+    call: InspectCall,
+  ) => Promise<ImageInspection>;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
@@ -97,6 +104,10 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     async build(request, context, job) {
       refuseWhenDraining();
       return jobs.get(await submitBuild(deps, request, context, job));
+    },
+    async inspectImage(request, context, signal) {
+      deps.checkReference(request.image);
+      return deps.inspectImage(request, { project: context.caller?.project, signal });
     },
     async reserveBuild(context, about) {
       refuseWhenDraining();

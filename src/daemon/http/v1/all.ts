@@ -12,6 +12,7 @@ import { documentRoutes } from "./document.ts";
 import { eventRoutes } from "./events.ts";
 import { gcRoutes } from "./gc.ts";
 import { healthRoutes } from "./health.ts";
+import { imageRoutes } from "./images.ts";
 import { jobRoutes } from "./jobs.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { processRoutes } from "./processes.ts";
@@ -32,6 +33,7 @@ import { webhookRoutes } from "./webhooks.ts";
 export const ROUTES: readonly Route[] = [
   ...templateRoutes,
   ...uploadRoutes,
+  ...imageRoutes,
   ...tagRoutes,
   ...jobRoutes,
   ...artifactRoutes,

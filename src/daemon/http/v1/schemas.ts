@@ -33,6 +33,8 @@ import {
   connectedSchema,
   joinSchema,
   labelTemplateSchema,
+  imageInspectionSchema,
+  inspectImageSchema,
   logLineSchema,
   nodeFactSchema,
   observedRefsSchema,
@@ -110,6 +112,8 @@ export const RollbackTag = named("RollbackTagRequest", rollbackTagSchema);
 export const Rendered = named("RenderedRequest", renderedSchema);
 export const Replica = named("Replica", replicaSchema);
 export const Job = named("Job", jobInfoSchema);
+export const InspectImage = named("InspectImageRequest", inspectImageSchema);
+export const ImageInspection = named("ImageInspection", imageInspectionSchema);
 export const JobLogEntry = named("JobLogLine", logLineSchema);
 export const Artifact = named("Artifact", artifactInfoSchema);
 const spdxText = z.string();
@@ -127,6 +131,7 @@ export const Packages = z
         SPDXID: spdxText,
         name: spdxText,
         versionInfo: spdxText,
+        sourceInfo: spdxText.optional().openapi({ description: "names the source package" }),
         externalRefs: z
           .array(z.looseObject({ referenceType: spdxText, referenceLocator: spdxText }))
           .optional(),

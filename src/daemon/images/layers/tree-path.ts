@@ -65,12 +65,15 @@ export interface LookupOptions {
   readonly onImplied?: (directory: DirectoryRef) => void;
 }
 
+/** A tree that is only searched needs no `addDirectory`. */
+type PathTree = Pick<RootfsTree, "root" | "child"> & Partial<Pick<RootfsTree, "addDirectory">>;
+
 export class TreePaths {
-  readonly #tree: RootfsTree;
+  readonly #tree: PathTree;
   readonly #limits: LayerLimits;
   readonly root: DirectoryRef;
 
-  constructor(tree: RootfsTree, limits: LayerLimits) {
+  constructor(tree: PathTree, limits: LayerLimits) {
     this.#tree = tree;
     this.#limits = limits;
     this.root = { node: tree.root, parent: undefined, name: "" };
@@ -114,7 +117,8 @@ export class TreePaths {
     if (name.length > this.#limits.nameBytes) {
       throw imageError("name_too_long", "the target of a link in the layer is too long", path);
     }
-    const node = this.#tree.addDirectory(parent.node, name, IMPLIED_DIRECTORY);
+    const node = this.#tree.addDirectory?.(parent.node, name, IMPLIED_DIRECTORY);
+    if (node === undefined) throw new TypeError("the tree is read-only");
     const directory = { node, parent, name };
     options.onImplied?.(directory);
     return directory;

@@ -17,6 +17,19 @@ export function toPackage(
   return a === "" || b === "" || isLong ? [] : [{ kind, name: a, version: b, architecture: c }];
 }
 
+/** Adds the source package, by which distributions file their advisories. */
+export const withSource = (
+  packages: readonly InstalledPackage[],
+  name: string | undefined,
+  version?: string,
+): InstalledPackage[] =>
+  packages.map((one) => {
+    const [source] = toPackage(one.kind, name ?? one.name, version ?? one.version);
+    return source === undefined
+      ? one
+      : { ...one, source: { name: source.name, version: source.version } };
+  });
+
 /** Finds the first field of that name. Lines that continue another field begin with a blank. */
 const field = (name: string) => {
   const line = new RegExp(`^${name}:[ \\t]*(.*)$`, "im");
@@ -25,6 +38,7 @@ const field = (name: string) => {
 const nameIn = field("Name");
 const versionIn = field("Version");
 const packageIn = field("Package");
+const sourceIn = field("Source");
 const statusIn = field("Status");
 const architectureIn = field("Architecture");
 
@@ -33,7 +47,15 @@ export const parseDpkg = (text: string): InstalledPackage[] =>
   text.split("\n\n").flatMap((paragraph) => {
     const isInstalled = (statusIn(paragraph) ?? " installed").endsWith(" installed");
     const [name, version] = [packageIn(paragraph), versionIn(paragraph)];
-    return isInstalled ? toPackage("deb", name, version, architectureIn(paragraph)) : [];
+    if (!isInstalled) return [];
+    // `Source: NAME (VERSION)` leaves out what equals the package's own.
+    const [, source, sourceVersion] =
+      /^([^\s(]+)(?: \(([^)]+)\))?/.exec(sourceIn(paragraph) ?? "") ?? [];
+    return withSource(
+      toPackage("deb", name, version, architectureIn(paragraph)),
+      source,
+      sourceVersion,
+    );
   });
 
 /** Reads apk's `installed`, whose fields have names of one letter. */
@@ -42,9 +64,11 @@ export const parseApk = (text: string): InstalledPackage[] => {
   let fields: Record<string, string> = {};
   for (const line of [...text.split("\n"), ""]) {
     if (line === "") {
-      found.push(...toPackage("apk", fields["P"], fields["V"], fields["A"]));
+      found.push(
+        ...withSource(toPackage("apk", fields["P"], fields["V"], fields["A"]), fields["o"]),
+      );
       fields = {};
-    } else if (/^[PVA]:/.test(line)) fields[line.charAt(0)] = line.slice(2);
+    } else if (/^[PVAo]:/.test(line)) fields[line.charAt(0)] = line.slice(2);
   }
   return found;
 };

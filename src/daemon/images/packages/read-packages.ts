@@ -7,7 +7,7 @@ import type { InstalledPackage, PackageList } from "../../../domain/core.ts";
 import { readableName } from "../image-error.ts";
 import type { LayerLimits } from "../tar/limits.ts";
 import { TreePaths } from "../layers/tree-path.ts";
-import type { RootfsTree, TreeNode } from "../rootfs-tree.ts";
+import type { ReadableTree, TreeNode } from "../rootfs-tree.ts";
 import { parseApk, parseDistribution, parseDpkg, parseNpm, parsePython } from "./databases.ts";
 import { readGoModules, type ReadPart } from "./go-binary.ts";
 import type { PackageNotes } from "../layers/package-notes.ts";
@@ -32,7 +32,7 @@ interface Source {
 }
 
 export async function readPackages(
-  tree: RootfsTree,
+  tree: ReadableTree,
   limits: LayerLimits,
   notes: Pick<PackageNotes, "find">,
 ): Promise<PackageList> {
@@ -74,7 +74,7 @@ export async function readPackages(
 }
 
 /** Finds an entry by its path, following symlinks to directories. */
-function find(tree: RootfsTree, paths: TreePaths, path: string): TreeNode | undefined {
+function find(tree: ReadableTree, paths: TreePaths, path: string): TreeNode | undefined {
   const parts = path.split("/");
   const name = parts.pop() ?? "";
   try {
@@ -86,7 +86,7 @@ function find(tree: RootfsTree, paths: TreePaths, path: string): TreeNode | unde
   }
 }
 
-async function readDistribution(tree: RootfsTree, paths: TreePaths, read: Read): Promise<string> {
+async function readDistribution(tree: ReadableTree, paths: TreePaths, read: Read): Promise<string> {
   for (const path of ["usr/lib/os-release", "etc/os-release"]) {
     const node = find(tree, paths, path);
     if (node?.kind !== "file") continue;
@@ -107,7 +107,12 @@ const DATABASES = [
 /** Databases of older and of some other distributions, and changes that rpm had not merged. */
 const UNREADABLE = ["Packages", "Packages.db", "rpmdb.sqlite-wal"];
 
-function systemSources(tree: RootfsTree, paths: TreePaths, read: Read, unread: string[]): Source[] {
+function systemSources(
+  tree: ReadableTree,
+  paths: TreePaths,
+  read: Read,
+  unread: string[],
+): Source[] {
   const nodes = new Map<TreeNode, Source>();
   for (const { path, parse } of DATABASES) {
     const node = find(tree, paths, path);
@@ -142,7 +147,7 @@ interface Folder {
 }
 
 /** Finds what is spread over the tree: packages of npm and Python, and programs written in Go. */
-function scattered(tree: RootfsTree, read: Read, notes: Pick<PackageNotes, "find">): Source[] {
+function scattered(tree: ReadableTree, read: Read, notes: Pick<PackageNotes, "find">): Source[] {
   const found: Source[] = [];
   const programs = new Set<TreeNode>();
   const head = async (node: TreeNode) => {

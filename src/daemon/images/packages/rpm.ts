@@ -1,9 +1,16 @@
 /** Reads rpm's database of installed packages, an SQLite file with one header for each package. */
 import type { InstalledPackage } from "../../../domain/core.ts";
-import { toPackage } from "./databases.ts";
+import { toPackage, withSource } from "./databases.ts";
 import { readTable } from "./sqlite-table.ts";
 
-const TAGS = { name: 1000, version: 1001, release: 1002, epoch: 1003, architecture: 1022 } as const;
+const TAGS = {
+  name: 1000,
+  version: 1001,
+  release: 1002,
+  epoch: 1003,
+  architecture: 1022,
+  source: 1044,
+} as const;
 const ENTRY_BYTES = 16;
 const INT32 = 4;
 
@@ -35,6 +42,10 @@ function packageIn(header: Buffer): InstalledPackage[] {
   if (name === "gpg-pubkey") return [];
   const epoch = values.get(TAGS.epoch);
   const version = `${values.get(TAGS.version) ?? ""}-${values.get(TAGS.release) ?? ""}`;
-  const full = epoch === undefined ? version : `${epoch}:${version}`;
-  return toPackage("rpm", name, full, values.get(TAGS.architecture));
+  const withEpoch = (text: string) => (epoch === undefined ? text : `${epoch}:${text}`);
+  const found = toPackage("rpm", name, withEpoch(version), values.get(TAGS.architecture));
+  // NAME-VERSION-RELEASE.src.rpm, of which only the name may have dashes.
+  const parts = (values.get(TAGS.source) ?? "").replace(/\.(no)?src\.rpm$/, "").split("-");
+  if (parts.length < 3) return withSource(found, undefined);
+  return withSource(found, parts.slice(0, -2).join("-"), withEpoch(parts.slice(-2).join("-")));
 }

@@ -4,7 +4,12 @@
  */
 import { z } from "zod";
 import { AppError } from "../../../domain/index.ts";
-import type { ImageConfig, LayerDescriptor, Platform } from "../../../domain/index.ts";
+import type {
+  ImageBuildSettings,
+  ImageConfig,
+  LayerDescriptor,
+  Platform,
+} from "../../../domain/index.ts";
 import { isDigest } from "./digest.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import { isForPlatform, platformMissing, platformText } from "./platform.ts";
@@ -80,6 +85,9 @@ const configSchema = z.object({
       User: z.string().nullish(),
       ExposedPorts: z.record(z.string(), z.unknown()).nullish(),
       Labels: texts,
+      // Only builds on top of the image use these, so an invalid value must not refuse the image.
+      Shell: command.catch(undefined),
+      OnBuild: strings.catch(undefined),
     })
     .nullish(),
   rootfs: z.object({
@@ -215,7 +223,7 @@ export function joinLayers(
 export function parseConfig(
   bytes: Uint8Array,
   platform: Platform,
-): { config: ImageConfig; diffIds: readonly string[] } {
+): { config: ImageConfig; buildSettings: ImageBuildSettings; diffIds: readonly string[] } {
   const value = parseDocument(configSchema, parseJson(bytes, "config"), "config");
   const architecture = value.architecture ?? "";
   const os = value.os ?? "";
@@ -234,5 +242,6 @@ export function parseConfig(
     exposed_ports: Object.keys(run?.ExposedPorts ?? {}).sort(),
     labels: run?.Labels ?? {},
   };
-  return { config, diffIds: value.rootfs.diff_ids ?? [] };
+  const buildSettings = { shell: run?.Shell ?? [], onBuild: run?.OnBuild ?? [] };
+  return { config, buildSettings, diffIds: value.rootfs.diff_ids ?? [] };
 }

@@ -183,6 +183,7 @@ async function resolveRemote(
   return {
     digest: content.digest,
     config: content.config,
+    buildSettings: content.buildSettings,
     ...(named === content.digest ? {} : { indexDigest: named }),
     reference: normalizedReference(reference),
     layers,
@@ -244,7 +245,7 @@ async function layoutImage(
 
 function localImage(
   files: FileSet,
-  { digest, config, layers }: ImageContent,
+  { digest, config, buildSettings, layers }: ImageContent,
   reference: string,
   open: (index: number, signal?: AbortSignal) => AsyncIterable<Uint8Array>,
 ): ResolvedImage {
@@ -253,6 +254,7 @@ function localImage(
     digest,
     reference,
     config,
+    buildSettings,
     layers,
     openLayer: (index, options) => counting(open(index, options?.signal), options),
     close: async () => {

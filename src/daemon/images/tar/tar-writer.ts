@@ -53,7 +53,8 @@ function headerBlock(entry: Header, type: string): Buffer {
     putNumber(block, entry.deviceMajor, 329, 8);
     putNumber(block, entry.deviceMinor, 337, 8);
   }
-  const sum = block.reduce((total, byte) => total + byte, 0);
+  let sum = 0;
+  for (let at = 0; at < BLOCK_BYTES; at++) sum += block[at] as number;
   block.write(`${sum.toString(8).padStart(6, "0")}\0 `, 148, "latin1");
   return block;
 }
@@ -73,3 +74,17 @@ export const tarHeaders = (entry: Omit<TarEntry, "xattrs" | "mtimeNanoseconds">)
   ...longText(entry.name, "L"),
   headerBlock(entry, TYPES[entry.kind]),
 ];
+
+/** Joins the parts of an archive up to a size: a write costs more than a header or a small file. */
+export function* joinPieces(parts: Iterable<Buffer>, pieceBytes: number): Generator<Buffer> {
+  let joined: Buffer[] = [];
+  let bytes = 0;
+  for (const part of parts) {
+    joined.push(part);
+    bytes += part.length;
+    if (bytes < pieceBytes) continue;
+    yield joined.length === 1 ? part : Buffer.concat(joined);
+    [joined, bytes] = [[], 0];
+  }
+  if (bytes > 0) yield Buffer.concat(joined);
+}

@@ -155,6 +155,12 @@ export class AgentClient implements GuestAccess {
     return outputOf(stream, path);
   }
 
+  async packAll(paths: readonly string[]): Promise<AsyncGenerator<Uint8Array, void>> {
+    const names = paths.map((path) => path.slice(1));
+    const stream = await this.#tool(["tar", "-c", "-f", "-", "-C", "/", "--", ...names]);
+    return outputOf(stream, paths.length === 1 ? paths.join() : `${paths.length} paths`);
+  }
+
   async stat(path: string): Promise<GuestFile> {
     const { error, bytes } = await workOn(this.#connection, "e", path);
     const [entry] = error === 0 ? readEntries(bytes, posix.dirname(path)) : [];

@@ -35,6 +35,11 @@ export class AgentFolders implements GuestFolders {
     if (error !== 0) throw fileError(from, error);
   }
 
+  async setOwner(path: string, { uid, gid }: { uid: number; gid: number }): Promise<void> {
+    const { error } = await workOn(this.#connection, "o", path, { uid, gid });
+    if (error !== 0) throw fileError(path, error);
+  }
+
   async remove(path: string): Promise<void> {
     const { error } = await workOn(this.#connection, "r", normalizePath(path));
     if (error !== 0) throw fileError(path, error);

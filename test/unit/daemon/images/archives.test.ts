@@ -43,10 +43,13 @@ test.each([["--format=gnu"], ["--format=pax"], ["--format=gnu", "--sparse"]])(
   async (...flags) => {
     const bytes = archive(...flags.filter(Boolean));
     const listed = await listArchive(splitPieces(gzipSync(bytes)));
-    expect(listed.filter(({ isFolder }) => isFolder)).toHaveLength(2);
+    expect(listed.filter(({ kind }) => kind === "directory")).toHaveLength(2);
     const rename = (name: string) => name.replace(/^a\//, "b/c/");
     const to = join(
-      await changed(bytes, { rename, owner: { uid: 123, gid: 3_000_000 }, mode: 0o640 }),
+      await changed(bytes, (entry) => {
+        const names = { name: rename(entry.name), linkName: rename(entry.linkName) };
+        return { ...entry, ...names, uid: 123, gid: 3_000_000, mode: 0o640 };
+      }),
       "b/c",
     );
     expect(readFileSync(join(to, "same.txt"), "utf8")).toBe("one\n");
@@ -58,14 +61,6 @@ test.each([["--format=gnu"], ["--format=pax"], ["--format=gnu", "--sparse"]])(
     if (process.getuid?.() === 0) expect([uid, gid]).toEqual([123, 3_000_000]);
   },
 );
-
-test("a hard link whose file is left out is refused by name", async () => {
-  const rename = (name: string) => (name.endsWith("same.txt") ? name : undefined);
-  const bytes = archive();
-  await expect(changed(bytes, { rename, owner: { uid: 0, gid: 0 } })).rejects.toThrow(
-    /a\/same.txt is a hard link to a\/one.txt, which is not copied/,
-  );
-});
 
 test("other files are refused", async () => {
   await expect(listArchive(splitPieces(Buffer.alloc(2_000, 7)))).rejects.toThrow(/cannot be read/);

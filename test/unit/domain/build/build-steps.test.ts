@@ -11,6 +11,10 @@ import {
   expandText,
   neededStages,
   planCopy,
+  assertAllReadCopyOptions,
+  hasCopyOptions,
+  parseStoredBuild,
+  storedBuild,
   type ArchiveEntry,
   type ImageConfig,
 } from "../../../../src/domain/index.ts";
@@ -82,12 +86,14 @@ describe("the configuration of the result", () => {
   });
 });
 
-const entries = (...names: string[]): ArchiveEntry[] =>
-  names.map((name) => ({ name, isFolder: name.endsWith("/") }));
+type Entry = Pick<ArchiveEntry, "name" | "kind">;
+
+const entries = (...names: string[]): Entry[] =>
+  names.map((name) => ({ name, kind: name.endsWith("/") ? "directory" : "file" }));
 
 /** Old and new names. */
 function copied(
-  files: readonly ArchiveEntry[],
+  files: readonly Entry[],
   sources: readonly string[],
   to: string,
   isFolder = to.endsWith("/"),
@@ -129,6 +135,33 @@ describe("copied files", () => {
   });
   test("entries that lead out of the archive are left out", () => {
     expect(copied(entries("../x", "a/../../y", "z"), ["."], "/to")).toEqual({ z: ["to/z"] });
+  });
+});
+
+describe("options of a copy", () => {
+  const hash = "a".repeat(64);
+  const step = { type: "copy", upload: hash, sources: ["."], to: "/" };
+  const build = (more: object) =>
+    buildTemplateSchema.parse({ stages: [{ image: "a", steps: [{ ...step, ...more }] }] });
+
+  test("times are stored outside of the steps, which the previous release must read", () => {
+    const stored = storedBuild(build({ times: hash }));
+    expect(stored.stages).toEqual(build({}).stages);
+    expect(hasCopyOptions(stored)).toBe(false);
+    const parsed = parseStoredBuild({ build: stored });
+    expect(parsed?.stages).toEqual(build({ times: hash }).stages);
+    expect(parsed && storedBuild(parsed)).toEqual(stored);
+  });
+
+  test("a symbolic mode waits for the end of an upgrade", () => {
+    expect(hasCopyOptions(storedBuild(build({ chmod: "+x" })))).toBe(true);
+    const nodes = [{ node_id: "old", record_level: 2 }];
+    expect(() => assertAllReadCopyOptions(nodes)).toThrow("not upgraded: old");
+  });
+
+  test("invalid ones are named", () => {
+    const invalid = build({ chmod: "+q", parents: true });
+    expect(() => assertBuild(invalid)).toThrow(/chmod must be.*parents needs stage/s);
   });
 });
 

@@ -1,16 +1,25 @@
 /** Dockerfiles as people write them, and the steps that they become. */
 import { describe, expect, test } from "vitest";
-import { translateDockerfile } from "../../../../../src/daemon/cli/dockerfile/translate.ts";
+import type { BaseImage } from "../../../../../src/daemon/cli/dockerfile/scope.ts";
+import {
+  listImages,
+  translateDockerfile,
+} from "../../../../../src/daemon/cli/dockerfile/translate.ts";
 import type { AppError } from "../../../../../src/domain/index.ts";
 
 const translate = (
   text: string,
-  { args = {}, target }: { args?: Record<string, string>; target?: string } = {},
+  {
+    args = {},
+    target,
+    base = {},
+  }: { args?: Record<string, string>; target?: string; base?: Partial<BaseImage> } = {},
 ) =>
   translateDockerfile(text, {
     file: "Dockerfile",
     architecture: "amd64",
     target,
+    bases: new Map([["base", { env: [], shell: [], on_build: [], ...base }]]),
     buildArgs: new Map(Object.entries(args)),
   });
 
@@ -96,7 +105,7 @@ ENTRYPOINT ["/app"]
       "10 copy ghcr.io/astral-sh/uv:0.5:/uv to /bin/",
       "11 copy build:/etc/passwd to /etc/",
     ]);
-    expect(short(text, { target: "TEST" })).toHaveLength(6);
+    expect(short(text, { target: "TEST" })).toHaveLength(7);
     expect(() => translate(text, { target: "prod" })).toThrow(
       "no stage prod: there are build, test",
     );
@@ -235,10 +244,114 @@ RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod \\
   });
 });
 
+describe("the base", () => {
+  test("image gives its variables to every instruction", () => {
+    const text = `FROM base
+COPY --from=other $TOOL/ /got/
+COPY --chmod=$MODE <<END \${TOOL##*/}.conf /etc/
+$TOOL
+END
+RUN --mount=type=cache,target=$TOOL/cache true
+LABEL tool=$TOOL
+HEALTHCHECK CMD wget http://localhost:\${PORT}$ROUTE
+EXPOSE $PORT
+ENV ROUTE=/up
+`;
+    const base = { env: ["TOOL=/opt/a=b", "PORT=8123", "MODE=600"] };
+    const plan = translate(text, { base });
+    expect(plan.stages[1]?.steps.slice(0, 3)).toMatchObject([
+      { sources: ["/opt/a=b/"] },
+      { sources: ["a=b.conf"], mode: "600", inline: [{ content: "/opt/a=b\n" }] },
+      { words: ["/bin/sh", "-c", expect.stringContaining("put 0 '/opt/a=b/cache'")] },
+    ]);
+    expect(plan).toMatchObject({
+      image_changes: { labels: { tool: "/opt/a=b" }, exposed_ports: [8123] },
+      probe: { port: 8123, path: "/up" },
+      notes: [],
+    });
+    expect(
+      translate("FROM base\nHEALTHCHECK CMD wget http://localhost:$PORT/").probe,
+    ).toBeUndefined();
+  });
+
+  test("image without PATH has docker's", () => {
+    const { labels } = translate("FROM scratch\nLABEL path=$PATH").image_changes;
+    expect(labels?.["path"]).toMatch(/^\/usr\/local\/sbin:.*:\/bin$/);
+  });
+
+  test("image gives its shell, and its triggers run first", () => {
+    const base = { shell: ["/bin/bash", "-c"], on_build: ["ENV A=1", "RUN make"] };
+    expect(translate("FROM base\nRUN own", { base }).stages[0]?.steps).toMatchObject([
+      { at: "Dockerfile:1", values: [["A", "1"]] },
+      { at: "Dockerfile:1", words: ["/bin/bash", "-c", "make"] },
+      { at: "Dockerfile:2", words: ["/bin/bash", "-c", "own"] },
+    ]);
+    expect(problems("FROM base", { base: { on_build: ["FROM x"] } })).toEqual([
+      "Dockerfile:1: ONBUILD of the base image: FROM is not possible there",
+    ]);
+  });
+
+  test("stage passes on its arguments, and its triggers to the next stage only", () => {
+    const text = `FROM base AS a
+ARG FLAVOUR='$mint'
+ONBUILD RUN <<END
+make
+END
+FROM a AS b
+COPY $FLAVOUR /
+FROM b
+`;
+    expect(short(text).slice(2)).toEqual([
+      "b: after a",
+      String.raw`6 arguments FLAVOUR=\$mint`,
+      "3 run make\n",
+      "7 files $mint to /",
+      "stage-2: after b",
+      String.raw`8 arguments FLAVOUR=\$mint`,
+    ]);
+    expect(problems(text, { target: "a" })).toEqual([
+      "Dockerfile:3: ONBUILD has no effect: no Dockerfile begins with a template",
+    ]);
+  });
+
+  test("images are listed for needed stages, also while their variables are missing", () => {
+    const text = "FROM a AS unused\nFROM b\nCOPY --from=c ${DIR:?} /\nARG A=${DIR:?}\n";
+    const options = { file: "Dockerfile", architecture: "amd64", buildArgs: new Map() };
+    expect(listImages(text, options)).toEqual([
+      { image: "c", at: "Dockerfile:3", isBase: false },
+      { image: "b", at: "Dockerfile:2", isBase: true },
+    ]);
+  });
+});
+
+test.each([
+  ["RUN cat > /a << 'END'\n$x\nEND", { words: ["/bin/sh", "-c", "cat > /a << 'END'\n$x\nEND\n"] }],
+  ["RUN <<- END\n\tx\n\tEND", { words: ["/bin/sh", "-c", "x\n"] }],
+  ["COPY << END /a\nx\nEND", { sources: [], inline: [{ name: "END", content: "x\n" }] }],
+  ["RUN echo $((1 << 4))", { words: ["/bin/sh", "-c", "echo $((1 << 4))"] }],
+  ["COPY --chmod=u=rwX,go=rX a b", { chmod: "u=rwX,go=rX" }],
+  ["ADD --chmod=0 a b", { mode: "000" }],
+  ["COPY --from=x --parents /a/**/b /", { stage: "x", parents: true }],
+  ["ARG app-version=1 build.date", { values: [["app-version", "1"]] }],
+])("%j is accepted", (text, step) => {
+  expect(translate(`FROM base\n${text}\n`).stages.at(-1)?.steps).toMatchObject([step]);
+});
+
+test("a variable may hold a list of ports", () => {
+  const { image_changes } = translate('FROM x\nARG PORTS="80 443/tcp"\nEXPOSE $PORTS 81');
+  expect(image_changes.exposed_ports).toEqual([80, 443, 81]);
+});
+
+test("another platform is refused only on a stage that is needed", () => {
+  const text = "FROM --platform=linux/arm64 x AS arm\nFROM x\n";
+  expect(problems(text)).toEqual([]);
+  expect(problems(text, { target: "arm" })).toEqual([expect.stringContaining("linux/arm64")]);
+});
+
 test("everything that can't be done is reported at once, by line", () => {
   const text = `MAINTAINER me
 FROM ubuntu
-ONBUILD RUN x
+ONBUILD FROM x
 ADD https://example.com/a.tgz /
 ADD --keep-git-dir=true https://github.com/a/b.git#main /b
 RUN --mount=type=secret,id=npm npm ci
@@ -253,7 +366,7 @@ SHELL bash
 RUN --network=none x
 RUN --security=insecure x
 FROM --platform=linux/s390x ubuntu AS later
-COPY --chmod=u+x a b
+COPY --chmod=u+q a b
 COPY --from=0 /a /b
 RUN <<EOF
 never ended

@@ -31,7 +31,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
     sandboxesDir: "/sandboxes",
     force: true,
     signal: new AbortController().signal,
-    say: () => undefined,
+    announce: () => undefined,
   };
   const base = { key: "base", image: { env: [], user: "", working_dir: "" } };
   const input = { steps: [{ type: "workdir", path: "/app" }], base, location: () => "step 1" };

@@ -1,9 +1,13 @@
 /** Tests which results of build steps are found, and which go first. */
-import { mkdtempSync, mkdirSync, readdirSync, rmSync } from "node:fs";
+import { mkdtempSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { StepCache, type StepResult } from "../../../../../src/daemon/control/builds/step-cache.ts";
+import {
+  keyAfter,
+  StepCache,
+  type StepResult,
+} from "../../../../../src/daemon/control/builds/step-cache.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import type { DriverSnapshot } from "../../../../../src/domain/index.ts";
 import { realRandom, recordingLog } from "../../../../support/http-app.ts";
@@ -53,6 +57,19 @@ test("the result of the most steps is found, also by the next daemon", async () 
   const found = await open().find(["base", "one", "two"]);
   expect(found).toMatchObject({ id: made.id, key: "one" });
   expect(await open().find(["other"])).toBeUndefined();
+});
+
+test("results of earlier releases, which may hold ignored files, are deleted", async () => {
+  const made = await keep(open(), "base");
+  writeFileSync(join(made.snapshot.dir, "step.json"), JSON.stringify(made));
+  expect(await open().find(["base"])).toBeUndefined();
+  expect(readdirSync(dir)).toEqual([]);
+});
+
+test("the times of copied files are no part of a step's key", () => {
+  const step = { type: "copy" as const, upload: "a", sources: ["."], to: "/" };
+  expect(keyAfter("base", { ...step, times: "b" })).toBe(keyAfter("base", step));
+  expect(keyAfter("base", { ...step, upload: "b" })).not.toBe(keyAfter("base", step));
 });
 
 test("the one that was not used for longest goes first, but none that a build holds", async () => {

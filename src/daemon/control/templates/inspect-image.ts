@@ -1,0 +1,55 @@
+/** Reads the configuration of an image without its layers. */
+import type {
+  ImageInspection,
+  ImageSource,
+  InspectImageRequest,
+  Platform,
+  Random,
+} from "../../../domain/index.ts";
+import type { Records } from "../records/records.ts";
+
+interface InspectDeps {
+  readonly records: Records;
+  readonly source: ImageSource;
+  readonly platform: Platform;
+  readonly random: Pick<Random, "uuid">;
+  readonly scratchDir: (id: string) => Promise<string>;
+  readonly dropScratch: (id: string) => Promise<void>;
+}
+
+export interface InspectCall {
+  readonly project: string | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** @throws AppError as `ImageSource.resolve` */
+export async function inspectImage(
+  { source, platform, random, scratchDir, dropScratch }: InspectDeps,
+  { image, registry_username: username = "", registry_password: password }: InspectImageRequest,
+  { signal }: InspectCall,
+): Promise<ImageInspection> {
+  const id = `inspect-${random.uuid()}`;
+  try {
+    const found = await source.resolve(image, {
+      platform,
+      scratchDir: await scratchDir(id),
+      ...(signal === undefined ? {} : { signal }),
+      ...(password === undefined ? {} : { credentials: { username, password } }),
+    });
+    await found.close();
+    const { config, buildSettings } = found;
+    return {
+      reference: found.reference,
+      digest: found.indexDigest ?? found.digest,
+      env: [...config.env],
+      user: config.user,
+      working_dir: config.working_dir,
+      entrypoint: [...config.entrypoint],
+      cmd: [...config.cmd],
+      shell: [...(buildSettings?.shell ?? [])],
+      on_build: [...(buildSettings?.onBuild ?? [])],
+    };
+  } finally {
+    await dropScratch(id);
+  }
+}

@@ -1,0 +1,25 @@
+/** The configuration of an image, for clients that translate Dockerfiles. */
+import { z } from "zod";
+import { shortTextSchema } from "../base/schema-fields.ts";
+
+export const inspectImageSchema = z.strictObject({
+  image: z.string().trim().min(1).max(1_024),
+  registry_username: shortTextSchema.optional(),
+  registry_password: z.string().max(4_096).optional(),
+});
+export type InspectImageRequest = z.infer<typeof inspectImageSchema>;
+
+const texts = z.array(z.string());
+
+export const imageInspectionSchema = z.object({
+  reference: z.string().describe("normalised"),
+  digest: z.string().describe("of what the reference names; for `image_digests` of a build"),
+  env: texts,
+  user: z.string(),
+  working_dir: z.string(),
+  entrypoint: texts,
+  cmd: texts,
+  shell: texts.describe("of `SHELL`; empty if the image has none"),
+  on_build: texts.describe("instructions of `ONBUILD`"),
+});
+export type ImageInspection = z.infer<typeof imageInspectionSchema>;
