@@ -11,9 +11,11 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { Row } from "../support/daemon.ts";
 import { e2bCli, installCli } from "../support/e2b-cli.ts";
 import { makeDomain, type TestDomain } from "../support/e2b-domain.ts";
+import { getTokens } from "../support/e2b-node.ts";
 import { evaluateSdk, installSdk } from "../support/e2b-sdk.ts";
 import { GuestPair } from "../support/guest-pair.ts";
-import { longCases } from "../support/long.ts";
+import { runWithHttpx } from "../support/httpx.ts";
+import { longCases, longTest } from "../support/long.ts";
 
 let domain: TestDomain;
 let pair: GuestPair;
@@ -236,6 +238,30 @@ describe.each<Mode>(["address", ...longCases(["domain"])])("by %s", (mode) => {
     ]);
   });
 });
+
+longTest(
+  "Python's httpx sends a request over HTTP/2 while a command's stream is open",
+  async () => {
+    const { id, envdToken } = await getTokens(pair.node(1), await create("domain"));
+    const script = `
+import json, ssl, struct, sys, httpx
+url, ca, sandbox, token = sys.argv[1:]
+headers = {"e2b-sandbox-id": sandbox, "x-access-token": token}
+verify = ssl.create_default_context(cadata=ca)
+client = httpx.Client(http2=True, verify=verify, base_url=url, headers=headers, trust_env=False, timeout=60)
+start = json.dumps({"process": {"cmd": "/bin/sh", "args": ["-c", "sleep 999"]}}).encode()
+frame = struct.pack(">BI", 0, len(start)) + start
+with client.stream("POST", "/process.Process/Start", content=frame, headers={"content-type": "application/connect+json"}) as stream:
+    parts = stream.iter_bytes()
+    next(parts)
+    listed = client.post("/process.Process/List", json={})
+    print(listed.http_version, len(listed.json()["processes"]))
+`;
+    expect(await runWithHttpx(script, [pair.node(1).url, domain.ca, id, envdToken])).toBe(
+      "HTTP/2 1\n",
+    );
+  },
+);
 
 it("the README's lines work as they are", async () => {
   const readme = await readFile(join(import.meta.dirname, "../../README.md"), "utf8");

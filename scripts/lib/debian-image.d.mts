@@ -1,0 +1,5 @@
+export function assembleDebianImage(
+  name: string,
+  packages: readonly string[],
+  setup?: string,
+): Promise<string>;

@@ -1,0 +1,34 @@
+// Images of Debian's unmodified packages. Each is made once, which needs root and debootstrap.
+import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
+import { existsSync, renameSync, rmSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import { openRoot } from "./debian-root.mjs";
+import { assembleOciLayout } from "./oci-layout.mjs";
+
+const SUITE = "bookworm";
+const LEFT_OUT = ["var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/locale"];
+
+/** Returns the image's reference. Its command is `sleep`; `setup` is a shell command for its root. */
+export async function assembleDebianImage(name, packages, setup = "true") {
+  const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "templatecenter");
+  const key = createHash("sha256")
+    .update([SUITE, ...packages].join())
+    .digest("hex");
+  const dir = join(cache, `${name}-${key.slice(0, 12)}`);
+  if (existsSync(dir)) return `oci:${dir}`;
+  const tree = join(cache, `${name}-root`);
+  const root = openRoot(tree, SUITE);
+  root.install(packages);
+  root.run(setup);
+  const excludes = LEFT_OUT.map((path) => `--exclude=./${path}/*`);
+  const args = ["-c", "--numeric-owner", "--xattrs", ...excludes, "-C", tree, "."];
+  const tar = execFileSync("tar", args, { maxBuffer: 2 ** 31 });
+  const config = { Cmd: ["sleep", "infinity"] };
+  rmSync(`${dir}.new`, { recursive: true, force: true });
+  await assembleOciLayout(`${dir}.new`, { layers: [{ tar, compression: "none" }], config });
+  renameSync(`${dir}.new`, dir);
+  rmSync(tree, { recursive: true });
+  return `oci:${dir}`;
+}
