@@ -22,7 +22,12 @@ let image: string;
 beforeAll(async () => {
   const packages = new Set(["base", "code-interpreter"].flatMap(packagesOf));
   image = await assembleDebianImage("examples", [...packages], "rm /etc/apt/sources.list");
-  daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--guest-network", "isolated"]);
+  daemon = await guestDaemon([
+    "--p2p-listen",
+    "/ip4/127.0.0.1/tcp/0",
+    "--guest-network",
+    "isolated",
+  ]);
   await daemon.start();
 }, BUILD_MS);
 afterAll(() => daemon.remove());
