@@ -122,7 +122,7 @@ longTest("names that look alike stay apart, and those that 0.1.0 stored are foun
   // That release stored `shop:old` as this tag.
   await daemon.request("PUT", "/v1/tags/shop-old", { template_id: "built" });
   const found = (await sdk(`
-    const mark = (text, from) => begin().fromTemplate(from).setEnvs({ MARK: "$MARK" + text });
+    const mark = (text, from) => begin().fromTemplate(from).setEnvs({ MARK: "$MARK." + text });
     const made = [
       await build(mark("a", "built:v1.0"), "shop:api"),
       await build(mark("b", "shop:api"), "My_Tool"),
@@ -139,7 +139,7 @@ longTest("names that look alike stay apart, and those that 0.1.0 stored are foun
     return { errors, marks, tags, exists };`)) as Row;
   expect(found).toEqual({
     errors: [],
-    marks: ["a", "ab", "ab", "abc", ""],
+    marks: [".a", ".a.b", ".a.b", ".a.b.c", ""],
     tags: ["api", "default", "old"],
     exists: [false, false, true, false],
   });
