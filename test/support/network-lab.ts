@@ -1,6 +1,13 @@
 /** Guests in a network namespace of the test's own, in which all that they may reach stands. */
 import { spawn, type ChildProcess } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -122,3 +129,14 @@ async function createCaller(lab: ChildProcess) {
       lab.stdin!.write(`${JSON.stringify([id, name, ...args])}\n`);
     });
 }
+
+/** Ids of the filters' processes that belong to a sandbox's folder. */
+export const findFilters = (dir: string): number[] =>
+  readdirSync("/proc").flatMap((pid) => {
+    try {
+      if (readlinkSync(`/proc/${pid}/fd/0`) !== dir) return [];
+      return readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("netfilter") ? [Number(pid)] : [];
+    } catch {
+      return [];
+    }
+  });

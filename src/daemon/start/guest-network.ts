@@ -22,7 +22,7 @@ const MARKER_TEXT = 'While this file exists, guest_network = "auto" means "inter
 /** An earlier daemon has left at least one of these, even if its catalog is lost. */
 const USED_FOLDER = ["catalog", "daemon.json"];
 
-const INTERFACES_MS = 2_000;
+const INTERFACES_MS = 5_000;
 const NAMES_MS = 60_000;
 /** The start waits this long for the addresses of members that are known by name. */
 const FIRST_LOOKUP_MS = 1_000;
@@ -78,6 +78,7 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   /** The last known addresses of each member's name. A failed lookup keeps them. */
   readonly #names = new Map<string, { addresses: readonly string[]; due: number }>();
   #network: NodeNetwork;
+  #interfaces: readonly string[] = [];
   #timer: { cancel(): void } | undefined;
   #unsubscribe: (() => void) | undefined;
 
@@ -134,12 +135,22 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
     }
   }
 
+  #readInterfaces(): readonly string[] {
+    try {
+      const all = Object.values(networkInterfaces()).flatMap((one) => one ?? []);
+      this.#interfaces = all.map(({ address }) => address);
+    } catch {
+      // No descriptor is free. The last addresses hold until the next attempt.
+    }
+    return this.#interfaces;
+  }
+
   /** @returns the members' names */
   #update(): string[] {
     const members = [...new Set(listMemberHosts(this.#deps.catalog, this.#deps.config))];
     const names = members.filter((one) => one !== "" && isIP(one) === 0);
     const all = [
-      ...Object.values(networkInterfaces()).flatMap((one = []) => one.map((it) => it.address)),
+      ...this.#readInterfaces(),
       ...members.filter((one) => isIP(one) !== 0),
       ...names.flatMap((name) => this.#names.get(name)?.addresses ?? []),
     ];

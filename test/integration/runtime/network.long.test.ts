@@ -1,9 +1,9 @@
 /** Real guests with network rules, in a namespace with servers that the test has set up. */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { waitFor } from "../../support/daemon.ts";
-import { openNetworkLab, type NetworkLab } from "../../support/network-lab.ts";
+import { findFilters, openNetworkLab, type NetworkLab } from "../../support/network-lab.ts";
 
 let lab: NetworkLab;
 const started = new Set<string>();
@@ -32,16 +32,7 @@ const canPing = async (id: string, host: string) =>
   (await lab.run(id, `busybox ping -c 1 -W 2 ${host}`)).code === 0;
 const SERVERS = ["198.51.100.7", "198.51.100.8", "203.0.113.9"];
 
-/** Ids of the filters' processes that work in a sandbox's folder. */
-const filtersOf = (id: string): number[] =>
-  readdirSync("/proc").flatMap((pid) => {
-    try {
-      if (readlinkSync(`/proc/${pid}/cwd`) !== join(lab.dir, "sandboxes", id)) return [];
-      return readFileSync(`/proc/${pid}/comm`, "utf8").startsWith("netfilter") ? [Number(pid)] : [];
-    } catch {
-      return [];
-    }
-  });
+const filtersOf = (id: string): number[] => findFilters(join(lab.dir, "sandboxes", id));
 
 describe("a guest", () => {
   test("without rules reaches everything but the host ports of sandboxes", async () => {

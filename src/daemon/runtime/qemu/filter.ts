@@ -62,6 +62,7 @@ export class VmFilter {
    */
   async change(dir: string, policy: NetworkPolicy, ports: readonly string[]): Promise<void> {
     const rules = formatPolicy(policy);
+    if (this.isMissing) await this.connect(dir);
     if ((await this.#connection?.send(rules).catch(() => undefined)) !== undefined) return;
     if (!(await canHaveFilter(this.#qmp))) {
       this.#isUnsupported = true;

@@ -353,6 +353,8 @@ export class VmDriver implements RuntimeDriver {
   /** A guest without a responding agent has no log that could take the message. */
   #logRefusals(sandboxId: string, vm: Vm): void {
     vm.onRefusal((message) => {
+      // Connecting would adopt a VM that is being stopped.
+      if (this.#connectedVm(sandboxId) !== vm) return;
       this.#connect(sandboxId)
         .then((connection) => writeKernelLog(connection, message))
         .catch(ignore);

@@ -125,7 +125,13 @@ static void meet(const int *listeners) {
   close(0);
 }
 
+/* The process that works in a guest's folder is its QEMU. Descriptor 0 shows whose filter this is. */
+static void leave_folder(void) {
+  if (open(".", O_PATH) != 0 || chdir("/")) _exit(3);
+}
+
 static void serve(int listener) {
+  leave_folder();
   open_host_ports();
   confine();
   for (int is_waiting = 0, delay = -1;;) {

@@ -4,7 +4,7 @@
 #include <string.h>
 
 enum { ARP = 0x0806, IPV4 = 0x0800, IPV6 = 0x86dd, ETHERNET_BYTES = 14 };
-enum { DNS = 53, DHCP = 67, MAX_FORWARDS = 256 };
+enum { ECHO = 8, ECHO_V6 = 128, DNS = 53, DHCP = 67, MAX_FORWARDS = 256 };
 /* Messages by which IPv6 neighbours find each other; QEMU answers them itself. */
 enum { ROUTER_SOLICITATION = 133, NEIGHBOUR_ADVERTISEMENT = 136 };
 
@@ -111,7 +111,9 @@ static int judge(const struct packet *one) {
 static int is_worth_reporting(const struct packet *one, int verdict) {
   int is_multicast = memcmp(one->to, prefix_v4, 12) ? one->to[0] == 0xff : one->to[12] >= 224;
   if (verdict == PORT_CLOSED || is_multicast || one->is_part) return 0;
-  return one->protocol != TCP || !(one->load[13] & RST);
+  if (one->protocol == TCP) return is_begin(one);
+  if (one->protocol == ICMP) return one->load[0] == ECHO;
+  return one->protocol != ICMPV6 || one->load[0] == ECHO_V6;
 }
 
 static int is_name_server(const uint8_t *address) {
