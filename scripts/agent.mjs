@@ -1,14 +1,8 @@
-// Compiles the guest's agent and the network filter after a change of their sources:
-// node scripts/agent.mjs
-import {
-  LISTEN_SHIM,
-  compileListenShim,
-  AGENT,
-  NETFILTER,
-  compileAgent,
-  compileNetfilter,
-} from "./lib/agent.mjs";
+// Compiles the programs and libraries in C after a change of their sources: node scripts/agent.mjs
+import * as c from "./lib/agent.mjs";
 
-compileAgent(AGENT);
-compileNetfilter(NETFILTER);
-compileListenShim(LISTEN_SHIM);
+c.compileAgent(c.AGENT);
+c.compileNetfilter(c.NETFILTER);
+c.compileLauncher(c.LAUNCHER);
+c.compileOpenShim(c.OPEN_SHIM);
+c.compileListenShim(c.LISTEN_SHIM);

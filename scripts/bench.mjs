@@ -14,6 +14,7 @@ const parts = {
   start: async () => (await import("./bench/start.mjs")).benchStart(),
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
+  neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
   e2b: async () => (await import("./bench/e2b.mjs")).benchE2b(),
   builds: async () => (await import("./bench/builds.mjs")).benchBuilds(),
   cluster: async () => (await import("./bench/cluster.mjs")).benchCluster(),

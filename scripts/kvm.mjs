@@ -1,12 +1,13 @@
-// Tests every operation of the QEMU driver with KVM, also on machines without it: QEMU's emulated
-// AMD processor has virtualization, so a Debian 13 host in QEMU gets a working /dev/kvm.
-// node scripts/kvm.mjs: takes about 4 minutes, and 3 more the first time. Needs root, debootstrap
-// and QEMU.
+// Tests the QEMU driver with KVM and cgroup v2, also on machines without them: QEMU's emulated AMD
+// processor has virtualization, so a Debian 13 host in QEMU gets a working /dev/kvm.
+// node scripts/kvm.mjs [PART...]: all parts, or some of those listed below. Each takes some minutes,
+// and the first run 3 more. Needs root, debootstrap and QEMU.
 import { execFileSync, spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { PASSED } from "./kvm/host.mjs";
 import { openRoot } from "./lib/debian-root.mjs";
 import { assembleDemoImage } from "./lib/demo-image.mjs";
 
@@ -14,10 +15,16 @@ const source = dirname(dirname(fileURLToPath(import.meta.url)));
 const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "templatecenter/hosts");
 const dir = join(cache, "kvm");
 const PACKAGES =
-  "nodejs qemu-system-x86 e2fsprogs busybox-static kmod linux-image-cloud-amd64 initramfs-tools";
-/** Printed inside as the last line when all operations were right. */
-const PASSED = "kvm: every operation passed";
-const LIMIT_MS = 15 * 60_000;
+  "nodejs qemu-system-x86 e2fsprogs busybox-static kmod linux-image-cloud-amd64 initramfs-tools " +
+  "systemd dbus";
+/** The host boots once for each part, with these kernel arguments. */
+const PARTS = {
+  /** Every operation of the driver, as a user without privileges. */
+  operations: "init=/opt/scripts/kvm/init.sh",
+  /** The cgroups of sandboxes under the systemd unit. */
+  isolation: "init=/usr/lib/systemd/systemd systemd.unit=isolation.service systemd.show_status=0",
+};
+const LIMIT_MS = 20 * 60_000;
 
 const run = (program, args, cwd = source) =>
   execFileSync(program, args, { cwd, stdio: ["ignore", 2, 2] });
@@ -39,9 +46,17 @@ async function makeDisk(work) {
   install(join(dir, "opt/templatecenter"), work);
   rmSync(join(dir, "opt/image"), { recursive: true, force: true });
   await assembleDemoImage(join(dir, "opt/image"));
-  for (const name of ["init.sh", "operations.mjs"]) {
-    cpSync(join(source, "scripts/kvm", name), join(dir, "opt", name));
-  }
+  cpSync(join(source, "scripts"), join(dir, "opt/scripts"), { recursive: true });
+  const unit = "isolation.service";
+  cpSync(join(source, "scripts/kvm", unit), join(dir, "etc/systemd/system", unit));
+  run(process.execPath, [
+    "dist/daemon/main.js",
+    "guest",
+    "install",
+    "--dir",
+    join(dir, "opt/guest"),
+  ]);
+  root.run("chmod -R a+rX /opt");
   const copy = join(work, "root");
   mkdirSync(copy);
   // Without the package lists, apt knows no kernel: the guest's kernel is then the host's own.
@@ -54,8 +69,8 @@ async function makeDisk(work) {
   return disk;
 }
 
-/** Boots the host, prints its console, and reports whether all operations were right. */
-function boot(disk) {
+/** Boots the host, prints its console, and reports whether the part passed. */
+function boot(disk, part) {
   const boot = readdirSync(join(dir, "boot"));
   const file = (start) =>
     join(
@@ -69,10 +84,10 @@ function boot(disk) {
   const kernel = ["-kernel", file("vmlinuz-"), "-initrd", file("initrd.img-")];
   const line =
     "console=ttyS0 panic=1 loglevel=4 tsc_early_khz=2000000 mitigations=off " +
-    "root=/dev/vda rw init=/opt/init.sh";
+    `root=/dev/vda rw ${PARTS[part]}`;
   // One processor: with more, the emulation of virtualization sometimes hangs.
   const rest = ["-smp", "1", "-m", "3000M", "-append", line, "-serial", "stdio"];
-  const drive = ["-drive", `file=${disk.replaceAll(",", ",,")},if=virtio,format=raw`];
+  const drive = ["-drive", `file=${disk.replaceAll(",", ",,")},if=virtio,format=raw,snapshot=on`];
   const args = [...machine, ...cpu, ...kernel, ...rest, ...drive];
   const vm = spawn("qemu-system-x86_64", args, { stdio: ["ignore", "pipe", "inherit"] });
   const limit = setTimeout(() => {
@@ -93,9 +108,18 @@ function boot(disk) {
   });
 }
 
+const wanted = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(PARTS);
+const unknown = wanted.filter((name) => !Object.hasOwn(PARTS, name));
+if (unknown.length > 0) {
+  console.error(`unknown: ${unknown.join(", ")}; there are: ${Object.keys(PARTS).join(", ")}`);
+  process.exit(2);
+}
 const work = mkdtempSync(join(tmpdir(), "templatecenter-kvm-"));
 try {
-  process.exitCode = (await boot(await makeDisk(work))) ? 0 : 1;
+  const disk = await makeDisk(work);
+  for (const part of wanted) {
+    if (!(await boot(disk, part))) process.exitCode = 1;
+  }
 } finally {
   rmSync(work, { recursive: true, force: true });
 }

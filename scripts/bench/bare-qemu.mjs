@@ -39,7 +39,11 @@ async function load(channel) {
  * disk, so that only QEMU's own work is left for `start`.
  */
 export function bareQemu(pid, work) {
-  const [program, ...args] = readFileSync(`/proc/${pid}/cmdline`, "utf8").split("\0").slice(0, -1);
+  const [program, ...args] = readFileSync(`/proc/${pid}/cmdline`, "utf8")
+    .split("\0")
+    .slice(0, -1)
+    // Without the launcher, QEMU creates its listeners itself.
+    .map((arg) => arg.replace(/,fd=(\d+),server=on/, ",path=$1.sock,server=on"));
   const snapshot = dirname(JSON.parse(args[args.indexOf("-object") + 1])["mem-path"]);
   const overlay = join(work, "empty.qcow2");
   const backing = ["-F", "qcow2", "-b", join(snapshot, "disk.qcow2")];

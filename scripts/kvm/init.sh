@@ -16,6 +16,6 @@ modprobe kvm_amd
 chmod 666 /dev/kvm
 echo 1 >/proc/sys/kernel/yama/ptrace_scope
 chmod 644 /boot/vmlinuz-*
-su fleet -c 'cd && node /opt/operations.mjs'
+su fleet -c 'cd && node /opt/scripts/kvm/operations.mjs'
 sync
 exec busybox poweroff -f

@@ -1,45 +1,29 @@
 // Uses every operation of the QEMU driver with KVM through the product's CLI and API. Runs inside
 // the emulated host (see kvm.mjs).
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { createWriteStream, existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
+import * as host from "./host.mjs";
 
-const execute = promisify(execFile);
-const PROGRAM = "/opt/templatecenter/node_modules/.bin/templatecenter";
+const { PROGRAM, callApi, done, end, page, snapshot, start } = host;
 const DATA = join(homedir(), "data");
-const URL = "http://127.0.0.1:7330";
 let daemon;
-let began = performance.now();
 
-function done(what) {
-  const seconds = ((performance.now() - began) / 1_000).toFixed(1);
-  console.log(`kvm: ${what} (${seconds} s)`);
-  began = performance.now();
-}
-
-async function cli(...args) {
-  const { stdout } = await execute(PROGRAM, [...args, "--data-dir", DATA]);
-  return stdout;
-}
+const cli = (...args) => host.output(PROGRAM, ...args, "--data-dir", DATA);
 
 async function startDaemon() {
   const args = ["daemon", "--data-dir", DATA, "--driver", "qemu", "--kvm-trial-timeout", "120s"];
-  args.push("--storage-thresholds", "100,100,100");
+  args.push("--storage-thresholds", "100,100,100", "--session-term", "120");
   daemon = spawn(PROGRAM, args, { stdio: ["ignore", "pipe", "pipe"] });
   const log = createWriteStream("/tmp/daemon.log", { flags: "a" });
   for (const stream of [daemon.stdout, daemon.stderr]) stream.pipe(log, { end: false });
-  for (let tries = 0; ; tries++) {
+  await host.waitFor("the daemon", () => {
     assert.equal(daemon.exitCode, null, "the daemon has ended");
-    assert.ok(tries < 600, "the daemon is not ready");
-    const signal = AbortSignal.timeout(10_000);
-    const response = await fetch(`${URL}/readyz`, { signal }).catch(() => undefined);
-    if (response?.ok) return;
-    await sleep(500);
-  }
+    return host.isReady();
+  });
 }
 
 async function stopDaemon() {
@@ -47,34 +31,6 @@ async function stopDaemon() {
   daemon.kill("SIGTERM");
   assert.equal(await ended, 0);
 }
-
-async function callApi(method, path, body) {
-  const headers = { "content-type": "application/json" };
-  const options = body === undefined ? {} : { headers, body: JSON.stringify(body) };
-  const response = await fetch(URL + path, { method, ...options });
-  const text = await response.text();
-  assert.ok(response.ok, `${method} ${path}: ${text}`);
-  return text === "" ? undefined : JSON.parse(text);
-}
-
-/** Returns the response of the guest's web server. */
-async function page(sandbox, path) {
-  const { host, port } = sandbox.ports["8080"];
-  for (let tries = 0; ; tries++) {
-    const signal = AbortSignal.timeout(20_000);
-    const response = await fetch(`http://${host}:${port}${path}`, { signal }).catch(
-      (error) => error,
-    );
-    if (response.ok) return (await response.text()).trim();
-    if (tries > 40) throw new Error(`no response from ${path}`, { cause: response });
-    await sleep(250);
-  }
-}
-const start = (template_id, sandbox_id) =>
-  callApi("POST", "/v1/sandboxes", { template_id, sandbox_id });
-const end = (sandbox_id) => callApi("DELETE", `/v1/sandboxes/${sandbox_id}`);
-const snapshot = async (sandbox_id) =>
-  (await callApi("POST", `/v1/sandboxes/${sandbox_id}/snapshots`, {})).snapshot_id;
 
 async function operations() {
   console.log(await cli("guest", "install"));
@@ -142,7 +98,7 @@ async function operations() {
 
 try {
   await operations();
-  console.log("kvm: every operation passed");
+  console.log(host.PASSED);
 } catch (error) {
   console.log(error);
   if (existsSync("/tmp/daemon.log"))

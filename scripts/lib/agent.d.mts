@@ -6,3 +6,7 @@ export const NETFILTER: string;
 export function compileNetfilter(to: string): void;
 export const LISTEN_SHIM: string;
 export function compileListenShim(to: string): void;
+export const LAUNCHER: string;
+export function compileLauncher(to: string): void;
+export const OPEN_SHIM: string;
+export function compileOpenShim(to: string): void;

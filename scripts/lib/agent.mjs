@@ -27,6 +27,13 @@ export const compileNetfilter = (to) => compile("guest/netfilter", to);
 export const compileListenShim = (to) =>
   compile("guest/listen-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
 
+/** The compiled program through which QEMU is started, and the library that it preloads. */
+export const LAUNCHER = join(runtime, "assets/launcher-x86-64");
+export const OPEN_SHIM = join(runtime, "assets/open-shim-x86-64.so");
+export const compileLauncher = (to) => compile("guest/launcher", to);
+export const compileOpenShim = (to) =>
+  compile("guest/open-shim", to, ["-shared", "-fPIC", "-nostdlib"]);
+
 function compile(name, to, kind = ["-static"]) {
   const folder = join(runtime, name);
   const sources = readdirSync(folder).filter((name) => name.endsWith(".c"));

@@ -75,7 +75,8 @@ describe("a sandbox that pauses when its time is over", () => {
 
 describe("a sandbox whose VM ended while no daemon ran", () => {
   it("gives its files to cp, and start boots it from its disk", async () => {
-    await cli("run", template_id, "--id", "kept", "--name", "work", "--timeout", "1h");
+    const flags = ["--name", "work", "--timeout", "1h", "--disk-rate", "200MiB"];
+    await cli("run", template_id, "--id", "kept", ...flags);
     const write = "mkdir /work && echo result > /work/file && busybox sync";
     await cli("exec", "work", "--", "sh", "-c", `${write} && echo before > /proc/1/fd/1`);
     await waitFor("its log", async () => (await cli("logs", "work")).includes("before"));
@@ -95,6 +96,7 @@ describe("a sandbox whose VM ended while no daemon ran", () => {
     const after = await get("kept");
     expect(after).toMatchObject({ status: "RUNNING", name: "work", timeout_s: 3_600 });
     expect(after).not.toHaveProperty("end");
+    expect(after["limits"]).toEqual({ disk_bytes_per_s: 200 * 1_048_576 });
     await fetchSandbox(after, "/health");
     const shown = "cat /work/file /proc/sys/kernel/hostname; echo after > /proc/1/fd/1";
     expect(await cli("exec", "work", "--", "sh", "-c", shown)).toBe("result\nkept\n");

@@ -201,6 +201,13 @@ export const configSchema = z.strictObject({
       "CPU model of guests; snapshots can move between different hosts with the same model; " +
         "a change makes existing templates stale",
     ),
+  cgroups: z
+    .enum(["auto", "on", "off"])
+    .default("auto")
+    .describe(
+      "whether each VM gets a cgroup below the daemon's; auto: if that is delegated to the " +
+        "daemon's user; on: also for root and in containers; see docs/isolation.md",
+    ),
   kvm_trial_timeout: duration("10s or 1m", 1)
     .default("10s")
     .describe("time in which a trial guest must boot with KVM; busy or nested hosts may need more"),

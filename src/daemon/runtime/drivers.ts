@@ -23,9 +23,12 @@ import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
 import { findQemu } from "./qemu/host.ts";
 import { QemuHypervisor } from "./qemu/hypervisor.ts";
+import { probeKernel } from "./qemu/launcher.ts";
 import { TRIAL_FILE } from "./qemu/trial.ts";
 import { findVms } from "./qemu/vm-process.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";
+import type { CgroupMode } from "./vm/cgroup-tree.ts";
+import { VmCgroups } from "./vm/cgroups.ts";
 import { VmDriver } from "./vm/driver.ts";
 import { endProcess } from "./vm/process-id.ts";
 import { findDriver, foldersIn } from "./vm/sandbox-folders.ts";
@@ -43,6 +46,8 @@ export interface DriverOptions {
   readonly cpu: string;
   /** What QEMU's guests may reach at most. Absent when the node denies nothing. */
   readonly nodeNetwork?: NodeNetworkSource;
+  /** Whether the VMs of the qemu driver get cgroups; not by default. */
+  readonly cgroups?: CgroupMode;
   /** The data directory, which also stores the result of QEMU's trial boot. */
   readonly stateDir: string;
   readonly sandboxesDir: string;
@@ -114,7 +119,14 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
     }
     const { last } = options;
     const known = last?.driver === "qemu" ? { lastVersions: last.versions } : {};
-    const qemu = new QemuHypervisor({ ...options, ...known }, found);
+    const [cgroups, kernel] = await Promise.all([
+      VmCgroups.open(options.cgroups ?? "off", options),
+      probeKernel().catch((error: unknown) => {
+        options.log.error("the launcher of QEMU cannot be run", { err: error });
+        return { landlock: 0, seccomp: false };
+      }),
+    ]);
+    const qemu = new QemuHypervisor({ ...options, ...known, cgroups, kernel }, found);
     return { driver: new VmDriver(options, qemu), detail: qemu.detail, failure: qemu.failure };
   }
   const why = errorText(found);

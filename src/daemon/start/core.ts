@@ -10,6 +10,7 @@ import { trimJobs } from "../control/jobs/job-list.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import type { Work } from "./builds.ts";
+import { isolatesGuests } from "./guest-network.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import { createControl, type Control } from "./services.ts";
@@ -59,6 +60,8 @@ export function createCore(
     driver: runtime.driver,
     driverDetail: runtime.detail,
     ...(runtime.failure === undefined ? {} : { driverFailure: runtime.failure }),
+    isApiExposed: () =>
+      config.api_token_file === "" && !state.accessTokens.isRequired() && !isolatesGuests(config),
     clock,
     log,
     meter,

@@ -106,6 +106,7 @@ export async function openRuntime(
     guestDir: config.guest_dir,
     trialMs: config.kvm_trial_timeout_ms,
     cpu: config.guest_cpu,
+    cgroups: config.cgroups,
     stateDir: config.data_dir,
     sandboxesDir,
     templatesDir,

@@ -3,10 +3,12 @@
  * snapshot. The daemon's needs define it; the drivers in daemon/runtime implement it.
  */
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
+import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
 import type { GuestAccess, GuestFiles, LogPart } from "./guest-access.ts";
 import type { SandboxEnd } from "./end-reason.ts";
+import type { SandboxLimits } from "./sandbox-limits.ts";
 import type { DriverUse, GuestTraffic } from "./sandbox-stats.ts";
 
 export interface DriverProbe {
@@ -28,6 +30,7 @@ export interface GuestSpec {
   readonly user?: string;
   readonly cpuMillis: number;
   readonly memoryMib: number;
+  readonly limits?: SandboxLimits;
   readonly exposedPorts: readonly number[];
   readonly probe?: GuestProbe;
   /** Runs while a template boots, and goes on in its sandboxes. The main process then idles. */
@@ -145,6 +148,8 @@ export interface RuntimeDriver {
   readonly capabilities: DriverCapabilities;
   probe(options?: { signal?: AbortSignal }): Promise<DriverProbe>;
   versions(): Promise<ComponentVersions>;
+  /** What this host enforces on VMs. Only a driver that starts them itself has this. */
+  isolation?(): HostIsolation;
   /**
    * Boots the template once on a copy-on-write disk, waits for the readiness probe, snapshots
    * memory, device state and disk into `dir`, and ends the VM. Creates `dir`, and removes it on

@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { auditHeadSchema } from "../access/audit.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
+import { hostIsolationSchema } from "./isolation.ts";
 import { storageSchema } from "./storage-status.ts";
 
 export const nodeFactSchema = z.looseObject({
@@ -29,6 +30,7 @@ export const nodeFactSchema = z.looseObject({
   driver_error: textSchema
     .optional()
     .describe("why the driver does not respond; absent while it does"),
+  isolation: hostIsolationSchema.optional().describe("what it enforces on its VMs"),
   guest_image_version: shortTextSchema,
   agent_version: shortTextSchema,
   guest_versions: z

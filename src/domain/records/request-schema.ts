@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
 import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
+import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 
@@ -60,6 +61,7 @@ export const sandboxRequestSchema = z.looseObject({
   annotations: stringMapSchema.optional(),
   labels: stringMapSchema.optional(),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
+  limits: sandboxLimitsSchema.loose().optional(),
   volumes: z.array(z.looseObject({ name: shortTextSchema })).optional(),
   containers: z.array(containerSchema.nullable()).optional(),
   cube_network_config: networkConfigSchema.optional(),

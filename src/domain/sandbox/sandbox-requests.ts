@@ -10,6 +10,7 @@ import {
 } from "./sandbox.ts";
 import { environmentSchema } from "../guest/process-requests.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
+import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { volumeMountsSchema } from "../guest/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
@@ -79,6 +80,9 @@ export const runSandboxSchema = z.strictObject({
   public_ports: publicPorts.optional(),
   ...portFields,
   volumes: volumeMountsSchema.optional(),
+  limits: sandboxLimitsSchema
+    .optional()
+    .describe("hard limits, which its forks, snapshots and commits keep; default: none"),
   node: z
     .string()
     .min(1)

@@ -6,6 +6,7 @@ import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { defineMachine } from "../base/state-machine.ts";
 import { traceIdSchema } from "../base/tracing.ts";
+import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
 import { volumeMountSchema } from "../guest/volume.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
@@ -139,6 +140,7 @@ export const sandboxSchema = z.looseObject({
     .optional()
     .describe("X-Access-Token of envd's protocol at port 49983; for callers who may work in it"),
   cpu_count: z.number().int().optional(),
+  limits: sandboxLimitsSchema.loose().optional().describe("its hard limits"),
   memory_mib: z.number().int().optional(),
   clock_offset_ms: z
     .number()

@@ -160,6 +160,7 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     ...userField(container.security_context?.["user"]),
     cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,
     memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
+    ...(request.limits === undefined ? {} : { limits: request.limits }),
     ...toGuestNetwork(request.cube_network_config, isolate, request.inherited_network),
     ...(container.start === undefined ? {} : { start: container.start }),
     exposedPorts: [...new Set([...ports, ...(probe === undefined ? [] : [probe.port])])],
@@ -182,6 +183,13 @@ const userField = (user: unknown): { user?: string } =>
   (typeof user === "string" && user !== "") || typeof user === "number"
     ? { user: String(user) }
     : {};
+
+/** Sets hard limits. Those that are not given stay as the request has them. */
+export const withLimits = (
+  request: SandboxRequest,
+  limits: SandboxRequest["limits"],
+): SandboxRequest =>
+  limits === undefined ? request : { ...request, limits: { ...request.limits, ...limits } };
 
 /** Adds variables to the environment; of equal names the last one counts. */
 export function withEnvironment(

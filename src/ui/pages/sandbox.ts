@@ -1,5 +1,10 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
-import { formatNetworkRules, type SandboxInfo, type SandboxStats } from "../../domain/index.ts";
+import {
+  formatLimits,
+  formatNetworkRules,
+  type SandboxInfo,
+  type SandboxStats,
+} from "../../domain/index.ts";
 import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
@@ -193,6 +198,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
         ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
         ["Size", box.cpu_count === undefined ? undefined : `${box.cpu_count} CPU${memory}`],
+        ["Limits", formatLimits(box.limits)],
         ["Network rules", formatNetworkRules(box.network)],
         [
           "Inherited rules",

@@ -49,7 +49,7 @@ test("QEMU's monitor gives the same written pages as its process", async () => {
 
   const direct = await save(await ProcessMemory.open(pid!, pages), written);
   expect(await save(new MonitorMemory(qmp, vmDir, pages), written)).toEqual(direct);
-  expect(existsSync(join(vmDir, "memory-saved"))).toBe(false);
+  expect(existsSync(join(vmDir, "scratch/memory"))).toBe(false);
   await pages.close();
   qmp.close();
 });

@@ -27,6 +27,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--driver <driver>", "what runs sandboxes: auto, qemu, rootfs (runs none) or exec"],
   ["--exec-driver <path>", "executable of the exec driver"],
   ["--guest-dir <dir>", "folder of the guest kernel and initramfs"],
+  ["--cgroups <mode>", "whether each VM gets a cgroup: auto (default), on or off"],
   ["--guest-cpu <model>", "CPU model of guests, as QEMU names it (default max)"],
   ["--guest-network <mode>", "internet, open, isolated or auto (internet in new data folders)"],
   ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],

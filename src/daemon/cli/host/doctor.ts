@@ -27,6 +27,7 @@ import type {
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import { isolationFindings } from "./isolation-findings.ts";
 
 export interface Finding {
   readonly check: string;
@@ -108,6 +109,7 @@ async function hostFindings(client: Client): Promise<Finding[]> {
   return [
     { check: "daemon", result: "ok", detail: `${node.node_id}, version ${node.version}` },
     driverFinding(node),
+    ...isolationFindings(node.isolation),
     {
       check: "disk",
       result: disk,

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { AppError, endText } from "../../../domain/core.ts";
+import { AppError, endText, formatLimits } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
 import { pair } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -13,6 +13,7 @@ import {
   sandboxPath,
   type LifecycleFlags,
 } from "./sandbox-lifecycle.ts";
+import { addLimitFlags, toLimits, type LimitFlags } from "./sandbox-limits.ts";
 import {
   addNetworkFlags,
   networkRows,
@@ -101,7 +102,7 @@ function registerList(group: Command, context: CliContext): void {
     );
 }
 
-interface RunFlags extends NetworkFlags, LifecycleFlags {
+interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags {
   id?: string;
   templateId?: string;
   label?: string[];
@@ -116,7 +117,9 @@ interface RunFlags extends NetworkFlags, LifecycleFlags {
 }
 
 function registerRun(group: Command, context: CliContext): void {
-  addNetworkFlags(addLifecycleFlags(withEnvFile(withLabelFile(withJson(group.command("run"))))))
+  addNetworkFlags(
+    addLifecycleFlags(withEnvFile(withLabelFile(addLimitFlags(withJson(group.command("run")))))),
+  )
     .description("start a sandbox from a template's snapshot")
     .argument("[template]", "template id or name")
     .option("--template-id <id>", "the template, as an option")
@@ -147,6 +150,7 @@ function registerRun(group: Command, context: CliContext): void {
           labels: await readLabels(flags),
           public_ports: flags.publicPorts,
           volumes: flags.volume,
+          limits: toLimits(flags),
           node: flags.node,
           node_labels: await readLabels({ label: flags.nodeLabel }),
           ...lifecycleFields(flags),
@@ -177,6 +181,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["ports", portsText(one)],
     ["public_ports", one.public_ports],
     ["volumes", mountsText(one.volumes)],
+    ["limits", formatLimits(one.limits) || undefined],
     ...networkRows(one),
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
   ]);

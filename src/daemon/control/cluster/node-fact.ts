@@ -25,6 +25,8 @@ export interface NodeFactDeps {
   readonly driverDetail: () => string;
   /** Reason why the driver does not respond, or undefined. */
   readonly driverFailure?: () => string | undefined;
+  /** Whether guests have a network while the API on TCP needs no token. */
+  readonly isApiExposed?: () => boolean;
   readonly clock: Clock;
   readonly log: Log;
   readonly meter: Pick<DiskMeter, "measure">;
@@ -79,6 +81,8 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     const { extra, ...versions } = await deps.driver.versions();
     const last = facts.get("node", facts.nodeId);
     const driver_error = deps.driverFailure?.();
+    const isolation = deps.driver.isolation?.();
+    const exposed = deps.isApiExposed?.() === true ? { reaches_open_api: true } : {};
     const p2p_addresses = [...deps.unpublishedAddresses()];
     const end = deps.certificateEnd?.();
     const audit_head = await deps.auditHead();
@@ -96,6 +100,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       driver_capabilities: formatCapabilities(deps.driver.capabilities),
       driver_detail: deps.driverDetail(),
       ...(driver_error === undefined ? {} : { driver_error }),
+      ...(isolation === undefined ? {} : { isolation: { ...isolation, ...exposed } }),
       ...versions,
       versions_extra: { ...extra },
       ...(deps.resnapshotIntervalMs > 0

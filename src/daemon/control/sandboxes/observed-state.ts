@@ -57,6 +57,7 @@ export function starting(
     ...(https_ports === undefined ? {} : { https_ports }),
     cpu_count: Math.max(1, Math.ceil(cpuMillis / 1_000)),
     memory_mib: memoryMib,
+    ...(effective.limits === undefined ? {} : { limits: effective.limits }),
     ...(request.volumes === undefined ? {} : { volumes: request.volumes }),
   };
 }

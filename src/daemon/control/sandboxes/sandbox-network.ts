@@ -2,6 +2,7 @@
 import {
   assertCapability,
   toGuestSpec,
+  limitsWarning,
   networkWarning,
   type Log,
   type RuntimeDriver,
@@ -15,12 +16,17 @@ export interface NetworkDeps {
   readonly isolateGuests: boolean;
 }
 
-/** Describes the network in a sandbox's view. */
+/** Describes the network in a sandbox's view, and what this node does not enforce. */
 export function networkFacts(
-  { cube_network_config: network, inherited_network = [] }: SandboxRequest,
+  { cube_network_config: network, inherited_network = [], limits }: SandboxRequest,
   { driver, isolateGuests }: NetworkDeps,
 ): Pick<SandboxInfo, "network" | "inherited_network" | "warning"> {
-  const warning = networkWarning(network, driver, isolateGuests);
+  const warning = [
+    networkWarning(network, driver, isolateGuests),
+    limitsWarning(limits, driver.name, driver.isolation?.()),
+  ]
+    .filter((text) => text !== "")
+    .join("; ");
   return {
     ...(network === undefined ? {} : { network }),
     ...(inherited_network.length === 0 ? {} : { inherited_network }),

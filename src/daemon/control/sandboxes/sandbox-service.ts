@@ -8,6 +8,7 @@ import {
   labelProblems,
   selectSandboxes,
   withEnvironment,
+  withLimits,
   withStartNetwork,
   projectField,
   findSandbox,
@@ -78,7 +79,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         request,
         templateId: chosen.template_id,
         effective: withStartNetwork(
-          withEnvironment(chosen.request, request.env),
+          withLimits(withEnvironment(chosen.request, request.env), request.limits),
           network,
           context.caller,
         ),

@@ -8,8 +8,8 @@ import { connectUnix } from "../agent/unix-socket.ts";
 import type { Qmp } from "./qmp.ts";
 
 /**
- * Opens another connection to the agent's port, because the one inherited by QEMU ended with its
- * daemon.
+ * Opens another connection to the agent's port. VMs of earlier releases do not listen from their
+ * start: they inherited a connection, which ended with its daemon.
  */
 export async function connectAgent(qmp: Pick<Qmp, "execute">, vmDir: string): Promise<Duplex> {
   const path = join(vmDir, VM_FILES.agent);

@@ -17,7 +17,11 @@ export const VM_FILES = {
   memory: "memory",
   disk: "disk.qcow2",
   layer: "layer.qcow2",
-  devices: "devices",
+  /** The only folder in which QEMU may create files, and open those that come after its start. */
+  scratch: "scratch",
+  /** QEMU's name for `layer`: a second link to that file. */
+  layerLink: "scratch/layer.qcow2",
+  devices: "scratch/devices",
   state: "state",
   log: "qemu.log",
   qmp: "qmp.sock",
@@ -35,7 +39,7 @@ export const BACKING_FILES = {
 } as const;
 
 /** File descriptors that QEMU inherits, after the three standard ones. */
-export const VM_FDS = { state: 3, qmp: 4, agent: 5, console: 6 } as const;
+export const VM_FDS = { state: 3, qmp: 4, console: 5, qmpListener: 7, agentListener: 8 } as const;
 
 /** Minimum for a kernel to unpack itself and its initial root. */
 const MIN_MEMORY_MIB = 128;
@@ -79,7 +83,7 @@ export interface VmOptions extends VmNetwork {
  * Most memory that an emulated guest's translated code takes on the host. QEMU empties a full cache
  * and translates again. Its default is 1 GiB for each VM.
  */
-const CODE_CACHE_MIB = 256;
+export const CODE_CACHE_MIB = 256;
 
 /**
  * `microvm` has few devices and firmware that starts in milliseconds. The kernel's clock needs PIT
@@ -125,7 +129,8 @@ function toBackingNode([top, ...below]: readonly DiskLayer[]): unknown {
   return {
     driver: top.format,
     "read-only": true,
-    file: { driver: "file", filename: top.path },
+    // Nobody writes to it. With locks, one QEMU could keep all others from opening it.
+    file: { driver: "file", filename: top.path, locking: "off" },
     ...(top.format === "raw" ? {} : { backing: toBackingNode(below) }),
   };
 }
@@ -156,11 +161,12 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-object", JSON.stringify(memory), "-blockdev", JSON.stringify(disk)],
     // The first control channel ends with the daemon. The second one is for the next daemon.
     ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
-    ...["-qmp", `unix:${VM_FILES.qmp},server=on,wait=off`],
+    ...["-chardev", `socket,id=next,fd=${VM_FDS.qmpListener},server=on,wait=off`],
+    ...["-qmp", "chardev:next"],
     ...["-device", `virtio-blk-device,drive=${DISK_NODE}`],
     ...networkArguments(vm),
     ...["-device", "virtio-rng-device", "-device", "virtio-serial-device"],
-    ...["-chardev", `socket,id=agent,fd=${VM_FDS.agent}`],
+    ...["-chardev", `socket,id=agent,fd=${VM_FDS.agentListener},server=on,wait=off`],
     ...["-device", `virtserialport,chardev=agent,name=${AGENT_PORT}`],
     ...driveArguments(vm.machine.volumeDrives, vm.volumes ?? []),
     ...(vm.start !== "incoming"

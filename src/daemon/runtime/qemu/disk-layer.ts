@@ -3,7 +3,7 @@
  * disk below it no longer changes and can be copied. Afterwards the layer is merged down, so that
  * repeated snapshots never deepen a sandbox's disk.
  */
-import { rm } from "node:fs/promises";
+import { link, mkdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../../domain/index.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
@@ -23,12 +23,15 @@ const POLL_MS = 5;
 export async function prepareLayer(qmp: Qmp, vmDir: string, diskBytes: number): Promise<void> {
   const backing = { path: VM_FILES.disk, format: "qcow2" } as const;
   await writeOverlay(join(vmDir, VM_FILES.layer), diskBytes, backing);
+  // VMs of earlier releases have no such folder.
+  await mkdir(join(vmDir, VM_FILES.scratch), { recursive: true, mode: 0o750 });
+  await link(join(vmDir, VM_FILES.layer), join(vmDir, VM_FILES.layerLink));
   await qmp.execute("blockdev-add", {
     driver: "qcow2",
     "node-name": LAYER_NODE,
     discard: "unmap",
     cache: { direct: false, "no-flush": true },
-    file: { driver: "file", filename: VM_FILES.layer },
+    file: { driver: "file", filename: VM_FILES.layerLink },
     backing: null,
   });
 }
@@ -51,7 +54,9 @@ export async function foldLayer(qmp: Qmp, vmDir: string, clock: Clock): Promise<
     if (await isOn(qmp)) await fold(qmp);
     await qmp.execute("blockdev-del", { "node-name": LAYER_NODE });
   }
-  await rm(join(vmDir, VM_FILES.layer), { force: true });
+  for (const name of [VM_FILES.layer, VM_FILES.layerLink]) {
+    await rm(join(vmDir, name), { force: true });
+  }
 }
 
 async function isOn(qmp: Qmp): Promise<boolean> {

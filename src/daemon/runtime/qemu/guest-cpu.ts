@@ -37,7 +37,8 @@ export async function queryGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): P
     ...["-S", "-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
   ];
   try {
-    const vm = await spawnVm(program, args, dir, "ignore");
+    const access = { usesKvm: accelerator === "kvm" };
+    const vm = await spawnVm({ command: [program, args], cwd: dir, access });
     try {
       const options = signal === undefined ? {} : { signal };
       const qmp = new Qmp(vm.qmp, clock);
@@ -48,7 +49,7 @@ export async function queryGuestCpu(deps: GuestCpuDeps, signal?: AbortSignal): P
       return describeCpu(cpu, props);
     } finally {
       await endProcess(vm.id, clock);
-      for (const channel of [vm.console, vm.qmp, vm.agent]) channel.destroy();
+      for (const channel of [vm.console, vm.qmp]) channel.destroy();
     }
   } finally {
     await rm(dir, { recursive: true, force: true });

@@ -7,11 +7,13 @@ import {
   type ComponentVersions,
   type DriverProbe,
   type NodeNetworkSource,
+  type HostIsolation,
   type ReadManifest,
 } from "../../../domain/index.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { NodeRules } from "../network/node-rules.ts";
+import type { VmCgroups } from "../vm/cgroups.ts";
 import type {
   BootConfig,
   FoundVm,
@@ -19,24 +21,29 @@ import type {
   RestoreConfig,
   Vm,
   VmLauncher,
+  VmProcess,
 } from "../vm/hypervisor.ts";
+import { toResources } from "./access.ts";
 import { createBootDisk } from "./boot-disk.ts";
-import { VM_FILES, toMachineConfig, type VmOptions } from "./command.ts";
+import { VM_FILES, toMachineConfig } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import { QemuHost, type FoundQemu, type HostDeps } from "./host.ts";
-import { startMachine, withQemuLog } from "./machine.ts";
+import type { KernelSupport } from "./launcher.ts";
+import { startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
 import { toVmNetwork } from "./network.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
 import type { Chosen } from "./trial.ts";
-import { findVms, type Spawned } from "./vm-process.ts";
+import { findVms } from "./vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
 
 export interface QemuDeps extends HostDeps {
   readonly readManifest: ReadManifest;
   readonly nodeNetwork?: NodeNetworkSource;
+  readonly cgroups: VmCgroups;
+  readonly kernel: KernelSupport;
 }
 
 interface Program {
@@ -70,6 +77,7 @@ export class QemuHypervisor implements Hypervisor {
   probe = (): Promise<DriverProbe> => this.#host.probe();
   versions = (): Promise<ComponentVersions> => this.#host.versions();
   assets = (): Promise<GuestAssets> => this.#host.assets();
+  isolation = (): HostIsolation => ({ ...this.#deps.kernel, ...this.#deps.cgroups.status() });
 
   snapshotVersions(booted: ComponentVersions): ComponentVersions {
     // This name depended on the host's kernel. The host records it again if it has no better name.
@@ -90,10 +98,14 @@ export class QemuHypervisor implements Hypervisor {
     const { guest, assets } = config;
     const { clock, cpu } = this.#deps;
     const below = await createBootDisk(config, join(dir, VM_FILES.disk), signal);
-    const options: VmOptions = {
+    const machine = toMachineConfig(guest, cpu);
+    // Without hard limits, under which the boot could miss its deadlines.
+    const resources = toResources(chosen.accelerator, machine, { cpuMillis: guest.cpuMillis });
+    const options: MachineOptions = {
       name: `boot-${config.templateId}`,
       accelerator: chosen.accelerator,
-      machine: toMachineConfig(guest, cpu),
+      machine,
+      cgroup: this.#deps.cgroups.reserve(resources),
       ...toVmNetwork(guest, this.#nodeRules.text),
       memory: { path: VM_FILES.memory, share: true },
       diskPath: VM_FILES.disk,
@@ -111,10 +123,13 @@ export class QemuHypervisor implements Hypervisor {
     const { clock } = this.#deps;
     const backing = { path: join(snapshot.dir, VM_FILES.disk), format: "qcow2" } as const;
     await writeOverlay(join(dir, VM_FILES.disk), record.diskBytes, backing);
-    const options: VmOptions = {
+    const resources = toResources(chosen.accelerator, record.machine, config.resources);
+    const options: MachineOptions = {
       name: snapshot.templateId,
       accelerator: chosen.accelerator,
       machine: record.machine,
+      cgroup: this.#deps.cgroups.reserve(resources),
+      limits: config.resources.limits,
       ...toVmNetwork(config.network, this.#nodeRules.text),
       memory: { path: join(snapshot.dir, VM_FILES.memory), share: false },
       diskPath: VM_FILES.disk,
@@ -132,6 +147,7 @@ export class QemuHypervisor implements Hypervisor {
   async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {
     const { clock } = this.#deps;
     const qmp = await Qmp.open(join(vm.dir, VM_FILES.qmp), clock, { signal });
+    qmp.closed.addEventListener("abort", () => this.#deps.cgroups.sweepSoon());
     return new QemuVm(vm, qmp, await this.#connectFilter({ qmp, dir: vm.dir }), clock);
   }
 
@@ -142,7 +158,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   /** Protects a process from `reap` until it exits. */
-  #own({ id, exited }: Spawned): void {
+  #own({ id, exited }: VmProcess): void {
     this.#ownPids.add(id.pid);
     void exited.then(() => this.#ownPids.delete(id.pid));
   }
@@ -158,8 +174,9 @@ export class QemuHypervisor implements Hypervisor {
   async #replayDeps(): Promise<ReplayDeps> {
     const { program, chosen } = await this.#host.chosen();
     const assets = await this.#host.assets();
-    const onProcess = (spawned: Spawned) => this.#own(spawned);
-    return { program, chosen, assets, clock: this.#deps.clock, onProcess };
+    const onProcess = (process: VmProcess) => this.#own(process);
+    const { clock, cgroups } = this.#deps;
+    return { program, chosen, assets, clock, cgroups, onProcess };
   }
 
   flatten: Hypervisor["flatten"] = async ({ snapshot, to, keep }, signal) => {
@@ -173,6 +190,7 @@ export class QemuHypervisor implements Hypervisor {
 
   async close(reason: Error): Promise<void> {
     this.#closing.abort(reason);
+    this.#deps.cgroups.close();
     await this.#host.settled();
   }
 }

@@ -1,14 +1,18 @@
 /** Starts QEMU in a VM's folder, forwards ports, and loads and saves the state of devices. */
 import { once } from "node:events";
 import { createWriteStream } from "node:fs";
-import { open, readFile, type FileHandle } from "node:fs/promises";
+import { open, readFile, writeFile, type FileHandle } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { AppError, type Clock } from "../../../domain/index.ts";
-import type { PortMap } from "../vm/hypervisor.ts";
+import { AppError, type Clock, type SandboxLimits } from "../../../domain/index.ts";
+import { connectUnix } from "../agent/unix-socket.ts";
+import type { VmCgroup } from "../vm/cgroups.ts";
+import type { PortMap, VmProcess } from "../vm/hypervisor.ts";
 import { endProcess } from "../vm/process-id.ts";
+import { toAccess } from "./access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
+import { limitDisks } from "./disk-limits.ts";
 import { withFilter } from "./network.ts";
 import { Qmp } from "./qmp.ts";
 import { spawnVm, type Spawned } from "./vm-process.ts";
@@ -18,8 +22,13 @@ const MIGRATE_TIMEOUT_MS = 60_000;
 
 export interface Machine {
   readonly dir: string;
-  readonly process: Spawned;
+  readonly process: VmProcess;
   readonly qmp: Qmp;
+}
+
+export interface MachineOptions extends VmOptions {
+  readonly cgroup: VmCgroup | undefined;
+  readonly limits?: SandboxLimits | undefined;
 }
 
 /** The end of QEMU's own error output, without warnings about its options. */
@@ -52,7 +61,7 @@ export async function withQemuLog(
  */
 export async function startMachine(
   program: string,
-  vm: VmOptions,
+  vm: MachineOptions,
   dir: string,
   statePath: string | undefined,
   clock: Clock,
@@ -62,8 +71,16 @@ export async function startMachine(
   let started: Spawned | undefined;
   try {
     if (statePath !== undefined) state = await open(statePath, "r");
-    const command = await withFilter([program, vmArguments(vm)], dir, vm.rules);
-    started = await spawnVm(...command, dir, state?.fd ?? "ignore");
+    // QEMU may not create the file, but gives it its size.
+    if (vm.memory.share) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
+    started = await spawnVm({
+      command: [program, vmArguments(vm)],
+      cwd: dir,
+      access: toAccess(vm, statePath),
+      cgroup: vm.cgroup,
+      withHelpers: (command) => withFilter(command, dir, vm.rules),
+      stateFd: state?.fd,
+    });
     const qmp = new Qmp(started.qmp, clock);
     await Promise.all([
       qmp.execute("qmp_capabilities", {}, signal === undefined ? {} : { signal }),
@@ -75,8 +92,11 @@ export async function startMachine(
         })),
       }),
     ]);
-    return { dir, process: started, qmp };
+    await limitDisks(qmp, vm.limits);
+    const agent = await connectUnix(join(dir, VM_FILES.agent));
+    return { dir, process: { ...started, agent }, qmp };
   } catch (cause) {
+    vm.cgroup?.release();
     if (started !== undefined) await endProcess(started.id, clock);
     if (signal?.aborted === true) throw signal.reason;
     throw await withQemuLog("guest_boot_failed", dir, "QEMU did not start", cause);
@@ -195,7 +215,8 @@ export async function saveState(qmp: Qmp, dir: string, signal: AbortSignal): Pro
     await qmp.execute("stop");
     const saved = migrationEnd(qmp, options);
     receiver = await receiveState(dir);
-    await qmp.execute("migrate", { uri: `unix:${VM_FILES.incoming}` });
+    await qmp.passConnection("state", dir, VM_FILES.incoming);
+    await qmp.execute("migrate", { uri: "fd:state" });
     if (!(await saved)) throw new Error("QEMU's migration failed");
     await receiver.written;
   } catch (cause) {

@@ -6,12 +6,13 @@
  */
 import { mkdir, open, rm, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
+import { VM_FILES } from "./command.ts";
 import type { MemoryReader } from "./guest-memory.ts";
 import type { Qmp } from "./qmp.ts";
 import type { Run, WrittenPages } from "./written-pages.ts";
 
 /** Folder for saved memory in the VM's own folder, which is QEMU's working directory. */
-const SAVED = "memory-saved";
+const SAVED = `${VM_FILES.scratch}/memory`;
 /** Runs with smaller gaps are saved by one command, which takes longer than copying the gap. */
 const GAP_BYTES = 262_144;
 const PART_BYTES = 1_048_576;
@@ -40,7 +41,7 @@ export class MonitorMemory implements MemoryReader {
 
   async prepare(): Promise<void> {
     await this.close();
-    await mkdir(this.#folder, { mode: 0o700 });
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 });
     const first = await this.#findOffset(0);
     if (first !== 0) throw new Error("the guest's memory does not begin as expected");
     this.#split = (await this.#findOffset(UPPER)) ?? Number.POSITIVE_INFINITY;

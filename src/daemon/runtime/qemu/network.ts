@@ -120,7 +120,7 @@ export async function addFilter(qmp: Qmp, dir: string, text: string): Promise<vo
     await Promise.race([ready, ended]);
     ended.catch(() => undefined);
     child.unref();
-    await connectFilter(qmp);
+    await connectFilter(qmp, dir);
   } finally {
     // Ends the filter unless QEMU is connected.
     stdin.destroy();
@@ -128,7 +128,7 @@ export async function addFilter(qmp: Qmp, dir: string, text: string): Promise<vo
   }
 }
 
-async function connectFilter(qmp: Qmp): Promise<void> {
+async function connectFilter(qmp: Qmp, dir: string): Promise<void> {
   // QEMU queues a packet that no port of the hub can take, and the card sends nothing more until
   // that queue is flushed, which a new port does not do. A failed attempt may have left this port.
   const discard = { type: "hubport", id: DISCARD, hubid: 0 };
@@ -137,23 +137,16 @@ async function connectFilter(qmp: Qmp): Promise<void> {
   for (const id of [WIRE, ...ENDS.flatMap((end) => [hubPort(end.id), end.id])]) {
     await qmp.execute("netdev_del", { id }).catch(() => undefined);
   }
-  const connected = ENDS.map(({ id }) =>
-    qmp.waitFor(
-      ({ event, data }) => event === "NETDEV_STREAM_CONNECTED" && data["netdev-id"] === id,
-    ),
-  );
-  // Their failure matters only where it is awaited, because a command may fail first.
-  for (const one of connected) one.catch(() => undefined);
   const addPort = (id: string, hubid: number, netdev: string) =>
     qmp.execute("netdev_add", { type: "hubport", id, hubid, netdev });
   // Before the filter's ends, because the queue of this hub would stop the filter likewise.
   await addPort(WIRE, 1, "net");
   for (const [hub, { id, socket }] of ENDS.entries()) {
-    const addr = { type: "unix", path: socket };
-    await qmp.execute("netdev_add", { type: "stream", id, server: false, addr });
+    await qmp.passConnection(id, dir, socket);
+    // Has the frames of `stream`, which does not find a descriptor by its name in all versions.
+    await qmp.execute("netdev_add", { type: "socket", id, fd: id });
     await addPort(hubPort(id), hub, id);
   }
-  await Promise.all(connected);
   await qmp.execute("netdev_del", { id: DISCARD });
 }
 

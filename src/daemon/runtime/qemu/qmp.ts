@@ -6,6 +6,7 @@ import type { Duplex } from "node:stream";
 import { z } from "zod";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
+import { sendConnection } from "./launcher.ts";
 
 export interface QmpEvent {
   readonly event: string;
@@ -93,6 +94,16 @@ export class Qmp {
     const args = { "command-line": line };
     const response = await this.execute("human-monitor-command", args, options);
     return typeof response === "string" ? response.trim() : "";
+  }
+
+  /**
+   * Gives QEMU a connection to a Unix socket in `dir`, which it cannot make itself. Later commands
+   * name the descriptor by `fdname`. Calls must not overlap.
+   */
+  async passConnection(fdname: string, dir: string, socket: string): Promise<void> {
+    this.#closed.signal.throwIfAborted();
+    await sendConnection(this.#stream, dir, socket);
+    await this.execute("getfd", { fdname });
   }
 
   /** Resolves with the first matching event. Call this before triggering the event. */

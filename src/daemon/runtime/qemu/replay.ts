@@ -11,19 +11,22 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { GUEST_MODULES } from "../guest/guest-init.ts";
 import { applyOverlay } from "../disk/qcow2-merge.ts";
 import { writeOverlay } from "../disk/qcow2.ts";
+import type { VmCgroups } from "../vm/cgroups.ts";
+import type { VmProcess } from "../vm/hypervisor.ts";
+import { toResources } from "./access.ts";
 import { VM_FILES } from "./command.ts";
 import { readConsole } from "../vm/console.ts";
 import { killMachine, startMachine } from "./machine.ts";
 import type { Chosen } from "./trial.ts";
-import type { Spawned } from "./vm-process.ts";
 
 export interface ReplayDeps {
   readonly program: string;
   readonly chosen: Chosen;
   readonly assets: GuestAssets;
   readonly clock: Clock;
+  readonly cgroups: VmCgroups;
   /** Called when the process starts, so that it is not mistaken for a leftover. */
-  readonly onProcess: (spawned: Spawned) => void;
+  readonly onProcess: (process: VmProcess) => void;
 }
 
 const REPLAY_MS = 120_000;
@@ -92,6 +95,7 @@ export async function replayJournal(
       name: "replay",
       accelerator: chosen.accelerator,
       machine: MACHINE,
+      cgroup: deps.cgroups.reserve(toResources(chosen.accelerator, MACHINE, { cpuMillis: 1_000 })),
       isolated: true,
       rules: undefined,
       memory: { path: VM_FILES.memory, share: true },

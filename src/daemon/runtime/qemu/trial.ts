@@ -173,10 +173,11 @@ async function boot(
     ...["-append", kernelCommandLine(accelerator, undefined, ...more)],
     ...["-chardev", `socket,id=console,fd=${VM_FDS.console}`, "-serial", "chardev:console"],
   ];
+  const access = { read: [assets.kernel, assets.initramfs], usesKvm: accelerator === "kvm" };
   let matched: string | undefined;
   try {
     signal.throwIfAborted();
-    const vm = await spawnVm(program, args, dir, "ignore");
+    const vm = await spawnVm({ command: [program, args], cwd: dir, access });
     readConsole(vm.console, (line) => {
       const matches = wanted.some((one) =>
         typeof one === "string" ? line.includes(one) : one.test(line),
@@ -189,7 +190,7 @@ async function boot(
     }
     const ended = !vm.alive();
     await endProcess(vm.id, clock);
-    for (const channel of [vm.console, vm.qmp, vm.agent]) channel.destroy();
+    for (const channel of [vm.console, vm.qmp]) channel.destroy();
     signal.throwIfAborted();
     const [log = ""] = (await readFile(join(dir, VM_FILES.log), "utf8")).split("\n");
     return { matched, ended, log: log.trim().slice(0, 200) };

@@ -14,6 +14,7 @@ import type {
   SaveOptions,
   SaveTimings,
   Vm,
+  VmProcess,
   VmStatus,
 } from "../vm/hypervisor.ts";
 import { roundTiming } from "../vm/snapshot-folders.ts";
@@ -35,7 +36,6 @@ import {
 } from "./machine.ts";
 import { CONTROL_SOCKET } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
-import type { Spawned } from "./vm-process.ts";
 import { driveName } from "./volume-drives.ts";
 
 const MEBIBYTE = 1_048_576;
@@ -142,7 +142,7 @@ export class QemuVm implements Vm {
 }
 
 export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
-  readonly process: Spawned;
+  readonly process: VmProcess;
   readonly machine: MachineConfig;
   readonly driveSerials: readonly string[];
 
@@ -170,7 +170,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   async removeRuntimeFiles(): Promise<void> {
-    for (const name of [VM_FILES.qmp, VM_FILES.incoming, CONTROL_SOCKET]) {
+    for (const name of [VM_FILES.qmp, VM_FILES.agent, VM_FILES.incoming, CONTROL_SOCKET]) {
       await rm(join(this.dir, name), { force: true });
     }
   }

@@ -121,6 +121,7 @@ export class VmDriver implements RuntimeDriver {
 
   probe: RuntimeDriver["probe"] = () => this.#hypervisor.probe();
   versions: RuntimeDriver["versions"] = () => this.#hypervisor.versions();
+  isolation = () => this.#hypervisor.isolation();
 
   makeSnapshot: RuntimeDriver["makeSnapshot"] = async (input, options = {}) => {
     const { clock, random } = this.#deps;
@@ -191,7 +192,8 @@ export class VmDriver implements RuntimeDriver {
     volumes = [],
   }: Pick<RestoreInput, "snapshot" | "guest" | "volumes">): Promise<RestoreConfig> {
     const record = await this.#record(snapshot);
-    return { snapshot, record, network: guest, guestPorts: guest.exposedPorts, volumes };
+    const guestPorts = guest.exposedPorts;
+    return { snapshot, record, network: guest, resources: guest, guestPorts, volumes };
   }
 
   /** @throws AppError driver_unavailable */

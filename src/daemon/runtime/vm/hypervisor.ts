@@ -12,6 +12,7 @@ import type {
   DriverVolume,
   GuestSpec,
   GuestTraffic,
+  HostIsolation,
   RuntimeDriver,
 } from "../../../domain/index.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
@@ -73,6 +74,7 @@ export interface Hypervisor {
   readonly format: VmFormat;
   probe(): Promise<DriverProbe>;
   versions(): Promise<ComponentVersions>;
+  isolation(): HostIsolation;
   /** Adds what a new snapshot depends on here to the versions that its guest was booted with. */
   snapshotVersions(booted: ComponentVersions): ComponentVersions;
   /** @throws AppError guest_assets_missing */
@@ -134,6 +136,7 @@ export interface RestoreConfig {
   readonly snapshot: DriverSnapshot;
   readonly record: SnapshotRecord;
   readonly network: NetworkPolicy;
+  readonly resources: Pick<GuestSpec, "cpuMillis" | "limits">;
   /** Forwarded from free ports of the host. */
   readonly guestPorts: readonly number[];
   /** At most as many as the machine has drives for them. */
@@ -225,7 +228,7 @@ export interface VmProcess {
   readonly id: ProcessId;
   readonly alive: () => boolean;
   readonly exited: Promise<void>;
-  /** The host's ends of the channels that the process has inherited. */
+  /** The host's ends of the channels to the guest's agent and console. */
   readonly agent: Duplex;
   readonly console: Duplex;
 }

@@ -136,6 +136,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     },
     record: toSnapshotRecord(record.origin),
     network: guest,
+    resources: guest,
     guestPorts: [],
     volumes: volumesFrom(dirs.own, record.sandbox.volumes),
   };
@@ -156,6 +157,8 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     const origin = await fillFolder(deps, config, dirs.next);
     const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
     await writeVmRecord(dirs.next, { process: id, sandbox, origin });
+    // The earlier folder goes next, and after a power cut the disk is of no use without the record.
+    await flush(join(dirs.next, VM_RECORD));
     await swapAndResume(resume, vm, sandbox);
     vm.dir = dirs.own;
     const running_ms = roundTiming(deps.clock.monotonic() - began);

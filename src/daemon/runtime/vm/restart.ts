@@ -4,16 +4,14 @@
  * other, and a failure at any point leaves its disk as it was.
  */
 import { rm } from "node:fs/promises";
-import { join } from "node:path";
 import { AppError, errorText, isAppError, type GuestSpec } from "../../../domain/index.ts";
 import { continueCommandLog } from "../agent/command-log.ts";
 import { resumeFrom, type Resume } from "./pause.ts";
 import type { Replacement } from "./rollback.ts";
-import { flush } from "./snapshot-folders.ts";
 import { readSnapshot } from "./snapshot.ts";
 import { toIdleGuest, type StoppedDisk } from "./stopped-disk.ts";
 import { bootTemplate } from "./template-boot.ts";
-import { VM_RECORD, type VmRecord } from "./vm-folder.ts";
+import type { VmRecord } from "./vm-folder.ts";
 
 export interface Restart extends Omit<Resume, "record"> {
   readonly disk: StoppedDisk;
@@ -35,7 +33,7 @@ const ignore = (): void => undefined;
  * @throws AppError restore_failed, or the signal's reason; the sandbox is still stopped then
  */
 export async function restartGuest(restart: Restart): Promise<Restarted> {
-  const { deps, disk, bootDir, dirs, volumes } = restart;
+  const { deps, disk, bootDir, volumes } = restart;
   const began = deps.clock.monotonic();
   try {
     const snapshot = await bootDisk(restart);
@@ -55,13 +53,6 @@ export async function restartGuest(restart: Restart): Promise<Restarted> {
         prepareFolder: continueCommandLog,
       },
     );
-    // The earlier folder goes next, and without its record the new folder's disk cannot be used.
-    await flush(join(dirs.own, VM_RECORD))
-      .then(() => flush(dirs.own))
-      .catch((error: unknown) => {
-        const fields = { sandbox_id: rest.sandboxId, err: error };
-        deps.log.warn("a started sandbox may not survive a power cut", fields);
-      });
     const timings = { ...resumed.sandbox.timings, boot_ms };
     return { ...resumed, sandbox: { ...resumed.sandbox, timings }, drives: machine.volumeDrives };
   } finally {

@@ -1,6 +1,6 @@
 /**
  * Keeps VMs ready for a snapshot's state, so that a restore need not start a process. There is one
- * group for each snapshot, set of guest ports and network policy. VMs that are taken are replaced
+ * group for each snapshot, set of guest ports, network policy and limits. VMs that are taken are replaced
  * in the background.
  */
 import { rm } from "node:fs/promises";
@@ -26,7 +26,8 @@ interface Group {
 
 const groupKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
   const ports = [...guest.exposedPorts].sort((a, b) => a - b);
-  return JSON.stringify([snapshot.dir, ports, guest.isolated === true, guest.network]);
+  const { isolated = false, network, cpuMillis, limits } = guest;
+  return JSON.stringify([snapshot.dir, ports, isolated, network, cpuMillis, limits]);
 };
 
 export class WarmPool {

@@ -1,0 +1,59 @@
+// What the parts that run inside the emulated host share (see kvm.mjs).
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+export const PROGRAM = "/opt/templatecenter/node_modules/.bin/templatecenter";
+export const URL = "http://127.0.0.1:7330";
+/** Printed as the last line when everything in a part was right. */
+export const PASSED = "kvm: the part passed";
+
+export const output = async (program, ...args) => (await promisify(execFile)(program, args)).stdout;
+
+let began = performance.now();
+
+export function done(what) {
+  const seconds = ((performance.now() - began) / 1_000).toFixed(1);
+  console.log(`kvm: ${what} (${seconds} s)`);
+  began = performance.now();
+}
+
+export async function callApi(method, path, body) {
+  const headers = { "content-type": "application/json" };
+  const options = body === undefined ? {} : { headers, body: JSON.stringify(body) };
+  const response = await fetch(URL + path, { method, ...options });
+  const text = await response.text();
+  assert.ok(response.ok, `${method} ${path}: ${text}`);
+  return text === "" ? undefined : JSON.parse(text);
+}
+
+/** Waits up to 5 minutes until `check` returns something true. */
+export async function waitFor(what, check) {
+  for (const until = performance.now() + 300_000; performance.now() < until; await sleep(500)) {
+    const result = await check();
+    if (result) return result;
+  }
+  throw new Error(`waited in vain for ${what}`);
+}
+
+export async function isReady() {
+  const signal = AbortSignal.timeout(10_000);
+  return (await fetch(`${URL}/readyz`, { signal }).catch(() => undefined))?.ok;
+}
+
+/** Returns the response of the guest's web server. */
+export async function page(sandbox, path) {
+  const { host, port } = sandbox.ports["8080"];
+  return waitFor(`a response from ${path}`, async () => {
+    const signal = AbortSignal.timeout(20_000);
+    const response = await fetch(`http://${host}:${port}${path}`, { signal }).catch(() => ({}));
+    return response.ok && (await response.text()).trim();
+  });
+}
+
+export const start = (template_id, sandbox_id, more = {}) =>
+  callApi("POST", "/v1/sandboxes", { template_id, sandbox_id, ...more });
+export const end = (sandbox_id) => callApi("DELETE", `/v1/sandboxes/${sandbox_id}`);
+export const snapshot = async (sandbox_id) =>
+  (await callApi("POST", `/v1/sandboxes/${sandbox_id}/snapshots`, {})).snapshot_id;

@@ -1,0 +1,64 @@
+/** The findings of `doctor` about what keeps this node's VMs apart. */
+import type { HostIsolation } from "../../../domain/index.ts";
+import type { Finding } from "./doctor.ts";
+
+/** What is not enforced without each controller. */
+const ENFORCED_BY = {
+  cpu: "processor weights and --cpu-limit",
+  io: "disk weights",
+  memory: "the memory limit of QEMU",
+  pids: "the process limit of QEMU",
+} as const;
+
+/** None for a driver that runs no VMs of its own. */
+export const isolationFindings = (isolation: HostIsolation | undefined): Finding[] =>
+  isolation === undefined ? [] : [confinementFinding(isolation), cgroupFinding(isolation)];
+
+function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolation): Finding {
+  const check = "confinement";
+  if (landlock > 0 && seccomp && reaches_open_api === true) {
+    return {
+      check,
+      result: "warn",
+      detail:
+        "each QEMU is confined, but a guest that escapes can use the API, which needs no token",
+      fix: "set api_token_file, or run `templatecenter token create`; see docs/isolation.md",
+    };
+  }
+  if (landlock > 0 && seccomp) {
+    return {
+      check,
+      result: "ok",
+      detail: `each QEMU is confined by Landlock ${landlock} and seccomp`,
+    };
+  }
+  const reach = [
+    ...(landlock > 0 ? [] : ["all files of the daemon's user (no Landlock)"]),
+    ...(seccomp ? [] : ["the admin socket and other sandboxes (no seccomp filters)"]),
+  ];
+  return {
+    check,
+    result: "warn",
+    detail: `a guest that escapes QEMU reaches ${reach.join(" and ")}`,
+    fix:
+      "use Linux 5.13 or later with landlock in /sys/kernel/security/lsm, and let the unit or " +
+      "the container allow the system calls landlock_* and seccomp; see docs/isolation.md",
+  };
+}
+
+function cgroupFinding({ cgroup_controllers: have, cgroup_problem }: HostIsolation): Finding {
+  const check = "cgroups";
+  const missing = Object.entries(ENFORCED_BY).filter(([name]) => !have.includes(name));
+  if (missing.length === 0) {
+    return { check, result: "ok", detail: `each VM has a cgroup with ${have.join(", ")}` };
+  }
+  const why = cgroup_problem ?? `not delegated: ${missing.map(([name]) => name).join(", ")}`;
+  return {
+    check,
+    result: "warn",
+    detail: `${why}; not enforced: ${missing.map(([, what]) => what).join(", ")}`,
+    fix:
+      "on a host with cgroup v2, run the daemon with this release's systemd unit, or in a cgroup " +
+      "of its own with cgroups = on; see docs/isolation.md",
+  };
+}

@@ -1,0 +1,31 @@
+/* The program through which every QEMU is started. See main.c for its commands. */
+#define _GNU_SOURCE
+#include <stddef.h>
+#include <stdint.h>
+
+/* Prints the cause in errno, and exits. */
+_Noreturn void fail(const char *what);
+
+/* Moves a descriptor out of the way of those that QEMU inherits. Passes a failure on. */
+int spare(int fd);
+
+/* cgroup.c */
+void enter_cgroup(const char *dir, char **settings, int count);
+
+/* files.c: rules are collected first, and take effect together. */
+enum use { SYSTEM, READ, WRITE, SCRATCH };
+/* Returns the version of the kernel's Landlock, or 0 without it. */
+int landlock_version(void);
+/* A SYSTEM path may be missing. */
+void allow_path(const char *path, enum use use);
+void restrict_files(void);
+
+/* calls.c */
+int has_seccomp(void);
+void restrict_calls(int is_offline, int are_signals_scoped);
+
+/* sockets.c */
+int listen_at(const char *name);
+void send_connection(const char *name, int channel);
+
+enum { LANDLOCK_WITH_SCOPES = 6 };

@@ -1,0 +1,55 @@
+/*
+ * A library that is preloaded into QEMU, so that it works with the few rights that the launcher
+ * leaves it. The library enforces nothing. It names no C library, so it fits that of every host.
+ */
+#define _GNU_SOURCE
+#include "open-shim.h"
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#undef open64
+#undef fopen64
+#define TEXT(number) #number
+#define DESCRIPTOR_PATH(number) "/proc/self/fd/" TEXT(number)
+
+/*
+ * QEMU opens a memory file for writing even if it maps the file copy-on-write, and before 8.2 it
+ * has no option against that. All sandboxes of a template share this file.
+ */
+static int open_file(const char *path, int flags, int mode) {
+  const char *private = getenv(PRIVATE_FILE_VARIABLE);
+  if (private && !strcmp(path, private)) flags &= ~(O_WRONLY | O_RDWR | O_CREAT);
+  return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
+}
+
+int open(const char *path, int flags, ...) {
+  va_list more;
+  va_start(more, flags);
+  int mode = flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE ? va_arg(more, int) : 0;
+  va_end(more);
+  return open_file(path, flags, mode);
+}
+
+int __open_2(const char *path, int flags) { return open_file(path, flags, 0); }
+
+/*
+ * The right to read the list of name servers belongs to the file that existed at the start. When a
+ * DHCP client has replaced that file, the user-mode network continues with the earlier list.
+ */
+FILE *fopen(const char *restrict path, const char *restrict mode) {
+  FILE *(*real)(const char *, const char *) = dlsym(RTLD_NEXT, "fopen");
+  FILE *file = real(path, mode);
+  if (file || errno != EACCES || strcmp(path, RESOLVER_FILE)) return file;
+  return real(DESCRIPTOR_PATH(RESOLVER_FD), mode);
+}
+
+int open64(const char *, int, ...) __attribute__((alias("open")));
+int __open64_2(const char *, int) __attribute__((alias("__open_2")));
+FILE *fopen64(const char *restrict, const char *restrict) __attribute__((alias("fopen")));

@@ -1,0 +1,42 @@
+/** What the QEMU of one VM needs from its host, and so all that it gets. */
+import type { GuestSpec } from "../../../domain/index.ts";
+import type { VmResources } from "../vm/cgroup-settings.ts";
+import type { MachineConfig } from "../vm/hypervisor.ts";
+import { CODE_CACHE_MIB, VM_FILES, type Accelerator, type VmOptions } from "./command.ts";
+import type { Access } from "./launcher.ts";
+
+/**
+ * The VM's folder as a whole is not included: it has links to files that other sandboxes share, and
+ * the record in which the daemon trusts.
+ * @param statePath the state file, for a restore
+ */
+export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
+  const { memory, start, volumes = [] } = vm;
+  const volumePaths = (readOnly: boolean) =>
+    volumes.filter((volume) => volume.readOnly === readOnly).map(({ path }) => path);
+  return {
+    read: [
+      ...vm.below.map(({ path }) => path),
+      ...volumePaths(true),
+      ...(start === "incoming" ? [] : [start.boot.kernel, start.boot.initrd]),
+      ...(statePath === undefined ? [] : [statePath]),
+    ],
+    write: [vm.diskPath, ...volumePaths(false), ...(memory.share ? [memory.path] : [])],
+    // Only a restored VM is saved while it runs.
+    ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
+    listen: [VM_FILES.qmp, VM_FILES.agent],
+    usesKvm: vm.accelerator === "kvm",
+    isOnline: !vm.isolated,
+  };
+}
+
+export const toResources = (
+  accelerator: Accelerator,
+  { memoryMib, cpus }: MachineConfig,
+  guest: Pick<GuestSpec, "cpuMillis" | "limits">,
+): VmResources => ({
+  cpuMillis: guest.cpuMillis,
+  ...(guest.limits === undefined ? {} : { limits: guest.limits }),
+  memoryMib: memoryMib + (accelerator === "tcg" ? CODE_CACHE_MIB : 0),
+  cpus,
+});

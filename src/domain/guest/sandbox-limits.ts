@@ -1,0 +1,27 @@
+/** Optional hard limits of a sandbox. Without them it gets whatever its neighbours leave idle. */
+import { z } from "zod";
+
+export const sandboxLimitsSchema = z.strictObject({
+  cpu_millis: z
+    .number()
+    .int()
+    .min(100)
+    .max(1_024_000)
+    .optional()
+    .describe("processor time; 1000 is one processor. Needs cgroups on the node"),
+  disk_bytes_per_s: z
+    .number()
+    .int()
+    .min(65_536)
+    .max(2 ** 40)
+    .optional()
+    .describe("bytes read and written in a second, on its disk and its volumes together"),
+  disk_iops: z
+    .number()
+    .int()
+    .min(10)
+    .max(10_000_000)
+    .optional()
+    .describe("read and write requests in a second, on its disk and its volumes together"),
+});
+export type SandboxLimits = z.infer<typeof sandboxLimitsSchema>;

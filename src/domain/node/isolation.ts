@@ -1,0 +1,20 @@
+/** What a node can enforce on its VMs, which depends on its kernel and its service manager. */
+import { z } from "zod";
+
+/** The controllers that the cgroups of VMs use. */
+export const CGROUP_CONTROLLERS = ["cpu", "io", "memory", "pids"] as const;
+
+export const hostIsolationSchema = z.looseObject({
+  landlock: z.number().int().describe("version of Landlock, which limits a VM's files; 0: none"),
+  seccomp: z.boolean().describe("whether a VM's sockets, signals and system calls are limited"),
+  cgroup_controllers: z
+    .array(z.string().max(64))
+    .max(16)
+    .describe("those that apply to each VM: cpu, io, memory, pids"),
+  reaches_open_api: z
+    .boolean()
+    .optional()
+    .describe("its VMs' processes may connect by TCP, and its API needs no token there"),
+  cgroup_problem: z.string().max(4_096).optional().describe("why VMs get no cgroups"),
+});
+export type HostIsolation = z.infer<typeof hostIsolationSchema>;

@@ -1,0 +1,197 @@
+/**
+ * What a program can reach when it is launched as a sandbox's QEMU is. Its targets are files,
+ * servers and a process of the test's own.
+ */
+import { execFileSync, spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import * as fs from "node:fs";
+import { createServer, type AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
+import { getSystemErrorName } from "node:util";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import * as c from "../../../scripts/lib/agent.mjs";
+import { realClock } from "../../../src/daemon/host/effects/clock.ts";
+import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
+import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
+import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/launcher.ts";
+import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
+import { endProcess } from "../../../src/daemon/runtime/vm/process-id.ts";
+import { longTest } from "../../support/long.ts";
+
+const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));
+const at = (path: string) => join(root, path);
+const PROBE = at("qemu/bin/probe");
+const SHARED = ["template/memory", "template/disk.qcow2", "template/state", "rootfs", "to-read"];
+const FOREIGN = ["secret", "other/disk.qcow2"];
+const servers = { admin: createServer(), neighbour: createServer(), tcp: createServer() };
+let connections = 0;
+let bystander: ChildProcess;
+
+beforeAll(async () => {
+  for (const path of [...SHARED, ...FOREIGN, "to-write"].map(at)) {
+    fs.mkdirSync(dirname(path), { recursive: true });
+    fs.writeFileSync(path, "content");
+  }
+  fs.mkdirSync(dirname(PROBE), { recursive: true });
+  const source = join(import.meta.dirname, "../../fixtures/confinement/probe.c");
+  execFileSync("musl-gcc", ["-static", "-o", PROBE, source]);
+  servers.admin.listen(at("admin.sock"));
+  servers.neighbour.listen(at("other/qmp.sock"));
+  servers.tcp.listen(0, "127.0.0.1");
+  for (const server of Object.values(servers)) {
+    server.on("connection", (socket) => (connections++, socket.destroy()));
+    if (!server.listening) await once(server, "listening");
+  }
+  bystander = spawn("sleep", ["600"], { stdio: "ignore" });
+});
+afterAll(() => {
+  bystander.kill();
+  for (const server of Object.values(servers)) server.close();
+  fs.rmSync(root, { recursive: true });
+});
+
+/** @returns a function that has the probe try actions, and gives each result by its action */
+async function launch({ isolated = true, hasLandlock = true } = {}) {
+  const cwd = fs.mkdtempSync(at("vm-"));
+  for (const name of ["disk.qcow2", "vm.json"]) fs.writeFileSync(join(cwd, name), "own");
+  fs.linkSync(at("template/memory"), join(cwd, "origin-memory"));
+  const vm: VmOptions = {
+    name: "probe",
+    accelerator: "tcg",
+    machine: { memoryMib: 128, cpus: 1, cpu: "max", volumeDrives: [] },
+    memory: { path: at("template/memory"), share: false },
+    diskPath: "disk.qcow2",
+    below: [
+      { path: at("template/disk.qcow2"), format: "qcow2" },
+      { path: at("rootfs"), format: "raw" },
+    ],
+    volumes: [
+      { name: "a", path: at("to-read"), mountPath: "/a", readOnly: true },
+      { name: "b", path: at("to-write"), mountPath: "/b", readOnly: false },
+    ],
+    guestPorts: [],
+    isolated,
+    rules: undefined,
+    start: "incoming",
+  };
+  const probe = await spawnVm({
+    command: [PROBE, []],
+    cwd,
+    access: toAccess(vm, at("template/state")),
+    withHelpers: async ([program, args]) =>
+      hasLandlock ? [program, args] : [PROBE, [program, ...args]],
+  });
+  onTestFinished(() => endProcess(probe.id, realClock));
+  const lines = createInterface({ input: probe.qmp })[Symbol.asyncIterator]();
+  const attempt = async (...actions: string[]) => {
+    const results: Record<string, string> = {};
+    for (const action of actions) {
+      probe.qmp.write(`${action}\n`);
+      const line = await lines.next();
+      if (line.done === true) throw new Error(fs.readFileSync(join(cwd, "qemu.log"), "utf8"));
+      results[action] = line.value === "0" ? "ok" : getSystemErrorName(-Number(line.value));
+    }
+    return results;
+  };
+  const expectAll = async (result: string, ...actions: string[]) =>
+    expect(await attempt(...actions)).toEqual(
+      Object.fromEntries(actions.map((action) => [action, result])),
+    );
+  return { cwd, pid: probe.id.pid, attempt, expectAll };
+}
+
+const each = (action: string, paths: string[]) => paths.map((path) => `${action} ${at(path)}`);
+const port = () => (servers.tcp.address() as AddressInfo).port;
+
+longTest("the programs in the repository are those that their sources give", () => {
+  const programs = [
+    [c.compileLauncher, c.LAUNCHER],
+    [c.compileOpenShim, c.OPEN_SHIM],
+  ] as const;
+  for (const [compile, shipped] of programs) {
+    compile(at("compiled"));
+    const isSame = fs.readFileSync(at("compiled")).equals(fs.readFileSync(shipped));
+    expect(isSame || c.compilerVersion() !== c.AGENT_COMPILER, shipped).toBe(true);
+  }
+});
+
+describe("with Landlock", () => {
+  beforeAll(async () => {
+    expect((await probeKernel()).landlock, "this kernel's Landlock").toBeGreaterThan(0);
+  });
+
+  test("it writes only its disk, its volume and its scratch folder, also after a rename", async () => {
+    const { cwd, expectAll } = await launch();
+    await expectAll("ok", ...each("read", SHARED), ...each("map-private", ["template/memory"]));
+    fs.renameSync(cwd, `${cwd}-renamed`);
+    await expectAll("ok", "write disk.qcow2", ...each("write", ["to-write"]), "create scratch/new");
+    await expectAll("EACCES", ...each("write", SHARED), ...each("truncate", SHARED));
+    await expectAll("EACCES", ...each("map-shared", ["template/memory"]), "write origin-memory");
+    await expectAll("EACCES", "write vm.json", "create paused", ...each("create", ["new"]));
+    await expectAll("EPERM", "link origin-memory", "symlink ../vm.json", "chmod origin-memory");
+    for (const path of SHARED) expect(fs.readFileSync(at(path), "utf8")).toBe("content");
+  });
+
+  test("it reads neither the daemon's files, nor other sandboxes, nor other processes", async () => {
+    const { expectAll } = await launch();
+    await expectAll("EACCES", ...each("read", [...FOREIGN, "."]), "read vm.json");
+    await expectAll(
+      "EACCES",
+      ...["environ", "mem"].map((one) => `read /proc/${bystander.pid}/${one}`),
+    );
+  });
+
+  test("it still reads its name servers when their file is replaced", async () => {
+    const [launcher, args] = await withConfinement(
+      ["sed", ["-u", "", "-", "/etc/resolv.conf"]],
+      {},
+    );
+    const own = 'mount -t tmpfs etc /etc && echo first > /etc/resolv.conf && exec "$@"';
+    const child = spawn("unshare", ["--mount", "sh", "-c", own, "sh", launcher, ...args]);
+    child.stdin.write("confined\n");
+    await once(child.stdout, "readable");
+    const etc = `/proc/${child.pid}/root/etc`;
+    expect(fs.readdirSync(etc)).toEqual(["resolv.conf"]);
+    fs.writeFileSync(join(etc, "new"), "second\n");
+    fs.renameSync(join(etc, "new"), join(etc, "resolv.conf"));
+    child.stdin.end();
+    expect(await text(child.stdout)).toBe("confined\nfirst\n");
+  });
+});
+
+describe.each([
+  { kernel: "this kernel", hasLandlock: true },
+  { kernel: "a kernel without Landlock", hasLandlock: false },
+])("on $kernel", ({ hasLandlock }) => {
+  test("it has no privileges, and reaches no socket and no other process", async () => {
+    const before = connections;
+    const { pid, attempt, expectAll } = await launch({ hasLandlock });
+    const sockets = ["admin.sock", "other/qmp.sock"];
+    await expectAll("EPERM", ...each("unix", sockets), "unix-datagram");
+    await expectAll("EPERM", ...["tcp", "tcp-fast-open", "udp"].map((one) => `${one} ${port()}`));
+    const onOthers = ["signal", "signal-thread", "own-descriptor", "trace", "limit"];
+    await expectAll("EPERM", ...onOthers.map((one) => `${one} ${bystander.pid}`), "fork");
+    await expectAll("ENOSYS", "io-uring");
+    await expectAll("ok", "signal-self");
+    await attempt(...each("remove", FOREIGN), ...each("chmod", FOREIGN));
+    for (const path of FOREIGN) expect(fs.statSync(at(path)).mode & 0o400).toBe(0o400);
+    const status = fs.readFileSync(`/proc/${pid}/status`, "utf8");
+    expect(status).toMatch(/^CapPrm:\s+0+\nCapEff:\s+0+$/m);
+    expect(status).toMatch(/^NoNewPrivs:\s+1$/m);
+    await expectAll(hasLandlock ? "EACCES" : "ok", ...each("read", ["secret"]));
+    expect([connections, bystander.signalCode]).toEqual([before, null]);
+  });
+
+  test("with a network it connects by TCP, but still to no Unix socket", async () => {
+    const before = connections;
+    const { attempt, expectAll } = await launch({ hasLandlock, isolated: false });
+    const ways = ["unix", "unix-by-listener", "unix-by-pair"];
+    const results = await attempt(...ways.flatMap((way) => each(way, ["admin.sock"])));
+    expect(Object.values(results)).not.toContain("ok");
+    await expectAll("ok", `tcp ${port()}`);
+    await expect.poll(() => connections).toBe(before + 1);
+  });
+});
