@@ -53,6 +53,8 @@ echo 1048576 > /proc/sys/fs/inotify/max_user_watches
 echo 8192 > /proc/sys/fs/inotify/max_user_instances
 echo 65536 > /proc/sys/fs/inotify/max_queued_events
 echo 1048576 > /proc/sys/fs/file-max
+# By default no program may reserve more than there is memory, which V8 does even on a small guest.
+echo 1 > /proc/sys/vm/overcommit_memory
 # Regular work that would wake an idle guest, and its host, several times a second.
 echo 0 > /proc/sys/vm/compaction_proactiveness
 echo 3600 > /proc/sys/vm/stat_interval
