@@ -98,10 +98,10 @@ const AGENT_PARSERS: Parsers = {
       ),
   },
   usage: {
-    samples: ["MemTotal:  900 kB\nMemFree: 100 kB\n  eth0: 1 2 3 4 5 6 7 8 9\n lo: 1\n"],
+    samples: ["MemTotal:  900 kB\nMemFree: 100 kB\n", "1428\n"],
     async read({ bytes }) {
       const use = await overConnection(
-        [WELCOME, ...[1, 2, 3].map((id) => whole(id, bytes))],
+        [WELCOME, ...[1, 2, 3, 4].map((id) => whole(id, bytes))],
         measureGuest,
       );
       assert.ok(Object.values(use).every((value) => Number.isFinite(value) && value >= 0));

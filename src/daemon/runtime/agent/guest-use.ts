@@ -19,24 +19,16 @@ function parseMemory(meminfo: string) {
   };
 }
 
-const parseCount = (text: string): number => (/^\d{1,20}$/.test(text) ? Number(text) : 0);
+const parseCount = (text: string): number => (/^\d{1,20}\n?$/.test(text) ? Number(text) : 0);
 
-/** Adds up the interfaces' lines, `eth0: received 7 numbers sent …`, except the loopback's. */
-function parseNetwork(devices: string): { receivedBytes: number; sentBytes: number } {
-  let [receivedBytes, sentBytes] = [0, 0];
-  for (const [, name, numbers = ""] of devices.matchAll(/^ *([^\s:]+):(.*)$/gm)) {
-    if (name === "lo") continue;
-    const all = numbers.trim().split(/\s+/).map(parseCount);
-    receivedBytes += all[0] ?? 0;
-    sentBytes += all[8] ?? 0;
-  }
-  return { receivedBytes, sentBytes };
-}
+/** Of the guest's own card only: bridges of containers would count their traffic again. */
+const NETWORK_COUNTERS = "/sys/class/net/eth0/statistics";
 
 export async function measureGuest(connection: AgentConnection): Promise<GuestUse> {
-  const [meminfo, devices, { bytes: disk }] = await Promise.all([
+  const [meminfo, received, sent, { bytes: disk }] = await Promise.all([
     readText(connection, "/proc/meminfo"),
-    readText(connection, "/proc/net/dev"),
+    readText(connection, `${NETWORK_COUNTERS}/rx_bytes`),
+    readText(connection, `${NETWORK_COUNTERS}/tx_bytes`),
     workOn(connection, "d", "/"),
   ]);
   const blocks = (at: number): number =>
@@ -45,6 +37,7 @@ export async function measureGuest(connection: AgentConnection): Promise<GuestUs
     ...parseMemory(meminfo),
     diskTotalBytes: blocks(0),
     diskUsedBytes: Math.max(0, blocks(0) - blocks(8)),
-    ...parseNetwork(devices),
+    receivedBytes: parseCount(received),
+    sentBytes: parseCount(sent),
   };
 }
