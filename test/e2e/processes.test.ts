@@ -158,6 +158,37 @@ describe.each(NODES)("a sandbox, from %s", (which) => {
   });
 });
 
+const inOne = (script: string) => cli(a, ["sandbox", "exec", "one", "sh", "-c", script]);
+
+it("a sandbox has user namespaces, cgroups, and kernel modules on demand", async () => {
+  const found = await inOne(`set -e; cd /dev/shm; busybox mkdir l u w m; echo below > l/file
+    busybox grep -c ^overlay /proc/modules || :
+    busybox mount -t overlay -o lowerdir=l,upperdir=u,workdir=w overlay m
+    busybox unshare --user cat m/file /sys/fs/cgroup/cgroup.controllers`);
+  expect(found).toMatchObject({ code: 0, stdout: expect.stringMatching(/^0\nbelow\n.*memory/) });
+});
+
+it("the gateway reaches a server that listens only on the guest's own address", async () => {
+  await inOne("echo own > /tmp/index.html; busybox httpd -p 10.0.2.15:9003 -h /tmp");
+  expect(await fetchPort(a, { host: "9003-one.localhost" })).toEqual({
+    status: 200,
+    text: "own\n",
+  });
+  const stats = await a.get("/v1/sandboxes/one/stats");
+  expect(stats["network_sent_bytes"]).toBeGreaterThan(0);
+});
+
+it("an exec at another node goes on after a pause", async () => {
+  const script = "echo before; : > /tmp/begun; until [ -e /tmp/go ]; do busybox sleep 0.1; done";
+  const running = cli(b, ["sandbox", "exec", "one", "sh", "-c", `${script}; echo after; exit 4`]);
+  const files = "/v1/sandboxes/one/files/info?path=/tmp/begun";
+  await waitFor("the command", async () => (await a.request("GET", files)).status === 200);
+  expect((await a.request("POST", "/v1/sandboxes/one/pause")).status).toBe(200);
+  expect((await a.request("POST", "/v1/sandboxes/one/resume", {})).status).toBe(201);
+  await inOne(": > /tmp/go");
+  expect(await running).toEqual({ code: 4, stdout: "before\nafter\n", stderr: "" });
+});
+
 it("a sandbox with a malformed name is unknown", async () => {
   expect((await a.request("GET", "/v1/sandboxes/%zz")).status).toBe(404);
 });

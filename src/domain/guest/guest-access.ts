@@ -56,8 +56,9 @@ export interface GuestProcess {
   /**
    * Adds a reader of what it writes from now on. The slowest reader sets the pace of the process,
    * but not of others.
+   * @param options.untilPause the reader fails when the sandbox is paused, instead of waiting
    */
-  output(): OutputReader;
+  output(options?: { readonly untilPause?: boolean }): OutputReader;
   /** Resolves when the guest can accept more. False when the process has exited. */
   write(input: Uint8Array): Promise<boolean>;
   endInput(): void;

@@ -41,6 +41,8 @@ test("a clock that is wrong is put right, whichever way", async () => {
   const agents = new AgentConnections(folder, {
     clock: realClock,
     random: realRandom,
+    log: on.log,
+    isBusy: () => false,
     openChannel,
   });
   const { connection } = await agents.get("late");

@@ -51,7 +51,8 @@ function toEndEvent({ code, signal }: ProcessEnd): object {
 /** Sends what the process writes from now on, as fast as the client reads. */
 async function follow(known: KnownProcess, stream: MessageStream): Promise<void> {
   const { process, note, end } = known;
-  const output = process.output();
+  // E2B's clients expect a pause to end the stream, and connect to the process again.
+  const output = process.output({ untilPause: true });
   stream.gone.addEventListener("abort", () => output.leave(), { once: true });
   await stream.send({ event: { start: { pid: process.pid } } });
   try {

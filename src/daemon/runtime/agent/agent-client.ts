@@ -22,7 +22,7 @@ import { REQUEST } from "./frames.ts";
 import { readAccounts } from "./guest-accounts.ts";
 import { AgentFolders } from "./guest-files.ts";
 import { makeFolder, startCommand, resolveUser, workOn } from "./guest-commands.ts";
-import type { Found, AgentConnection } from "./agent-connection.ts";
+import { IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
 import { GuestError, type StreamEnd, type GuestStream } from "./guest-stream.ts";
 import { noteFor, readNote, type Note } from "./process-note.ts";
@@ -31,8 +31,6 @@ import { SharedOutput } from "./shared-output.ts";
 const { ENOENT, ENOTDIR } = constants.errno;
 const FOR_WRITING = 1;
 const FILE_MODE = 0o644;
-/** Flag of the sandbox's own command, which is not among its `processes`. */
-const IS_MAIN = 4;
 /** Kept for the message when an archive cannot be unpacked. */
 const ERROR_BYTES = 2_000;
 
@@ -70,8 +68,8 @@ class AgentProcess implements GuestProcess {
     return this.#stream.isOver;
   }
 
-  output(): OutputReader {
-    return this.#output.read();
+  output({ untilPause = false } = {}): OutputReader {
+    return this.#output.read(untilPause);
   }
 
   write(input: Uint8Array): Promise<boolean> {

@@ -22,6 +22,10 @@ const MAX_STREAMS = 900;
 const LOG_BYTES = 1_048_576;
 /** Frames that are handled before other guests get their turn. */
 const FRAMES_PER_TURN = 2_000;
+/** A pause waits no longer than this for the agent, or for the end of its channel. */
+const HOLD_MS = 5_000;
+/** Flag of the sandbox's own command among the processes that were found. */
+export const IS_MAIN = 4;
 
 export interface AgentConnectionDeps {
   readonly clock: Clock;
@@ -51,8 +55,8 @@ export interface GuestIdentity {
 }
 
 export class AgentConnection implements Sender {
-  readonly #channel: Duplex;
-  readonly #deps: AgentConnectionDeps;
+  #channel: Duplex;
+  #deps: AgentConnectionDeps;
   readonly #streams = new Map<number, GuestStream>();
   readonly #found: Found[] = [];
   readonly #session: Buffer;
@@ -62,6 +66,11 @@ export class AgentConnection implements Sender {
   /** Bytes that the guest has sent and received since `takeTraffic`. */
   #traffic = { sentBytes: 0, receivedBytes: 0 };
   #isOpen = true;
+  #isReady = false;
+  #receivedBytes = 0;
+  #main: GuestStream | undefined;
+  /** Frames that wait for the end of a pause. Undefined at other times. */
+  #held: Buffer[] | undefined;
   /** Responses that the handshake still expects. Undefined once anything else has been sent. */
   #handshakeResponses: number | undefined;
   /** Resolves with the running processes when the agent has responded. Rejects when it is gone. */
@@ -70,7 +79,7 @@ export class AgentConnection implements Sender {
   readonly closed: Promise<void>;
   #onClosed!: () => void;
   /** Resolves when the guest has its new time, entropy and names. */
-  readonly renewed: Promise<void>;
+  renewed: Promise<void>;
   #onRenewed!: () => void;
   #onReady!: (found: readonly Found[]) => void;
   #onLost!: (error: Error) => void;
@@ -94,18 +103,112 @@ export class AgentConnection implements Sender {
     this.ready.catch(() => undefined);
     this.closed = new Promise((resolve) => (this.#onClosed = resolve));
     this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
-    channel.on("data", (bytes: Buffer) => this.#read(bytes));
-    channel.on("error", (error: Error) => this.close(error));
-    channel.on("close", () => this.close());
-    if (channel.destroyed) this.close(channel.errored ?? undefined);
-    else channel.write(MARK);
+    this.#listen(channel);
+    if (this.#isOpen) channel.write(MARK);
     this.send(REQUEST.hello, 0, encode(this.#session, BigInt(logFrom)));
     if (identity !== undefined) this.renew(identity);
     this.#handshakeResponses = identity === undefined ? 1 : 2;
   }
 
+  #listen(channel: Duplex): void {
+    const onEnd = (error?: Error) => {
+      if (channel === this.#channel && this.#held === undefined) this.close(error);
+    };
+    channel.on("data", (bytes: Buffer) => this.#read(bytes));
+    channel.on("error", onEnd);
+    channel.on("close", () => onEnd());
+    if (channel.destroyed) onEnd(channel.errored ?? undefined);
+  }
+
   get isOpen(): boolean {
     return this.#isOpen;
+  }
+
+  get isReady(): boolean {
+    return this.#isReady;
+  }
+
+  get receivedBytes(): number {
+    return this.#receivedBytes;
+  }
+
+  /** Whether somebody waits for the guest, other than for the exit of the sandbox's command. */
+  get isAwaited(): boolean {
+    return this.#isOpen && (!this.#isReady || this.#awaited().length > 0);
+  }
+
+  #awaited(): GuestStream[] {
+    return [...this.#streams.values()].filter((one) => one.isAwaited && one !== this.#main);
+  }
+
+  /** Makes the agent send something, unless it still owes the response to the handshake. */
+  ping(): void {
+    if (this.#isReady) this.send(REQUEST.clock, 0, Buffer.alloc(0));
+  }
+
+  get isHeld(): boolean {
+    return this.#isOpen && this.#held !== undefined;
+  }
+
+  /**
+   * Prepares a pause that the readers of processes survive: holds back all further frames, and waits
+   * until the agent has the earlier ones, because those still in the channel would end with the VM.
+   * Does nothing without such readers, or when the agent does not respond.
+   */
+  async hold(): Promise<void> {
+    if (!this.#isReady || !this.#awaited().some(({ isProcess }) => isProcess)) return;
+    if (this.#streams.size >= MAX_STREAMS) return;
+    const { started } = this.open(REQUEST.clock);
+    this.#held = [];
+    if (!(await this.#succeedsInTime(started))) this.release();
+  }
+
+  /** Sends what was held back. Call it when the pause has failed. */
+  release(): void {
+    const held = this.#held;
+    if (held === undefined) return;
+    this.#held = undefined;
+    if (this.#channel.destroyed) this.close();
+    else if (held.length > 0) this.#channel.write(Buffer.concat(held));
+  }
+
+  /** Reads the rest of a paused guest's channel after the end of its VM. Only processes remain. */
+  async park(): Promise<void> {
+    const channel = this.#channel;
+    const ended = new Promise((resolve) => channel.once("close", resolve));
+    if (!channel.destroyed && !(await this.#succeedsInTime(ended))) this.close();
+    for (const stream of this.#streams.values()) {
+      if (stream.isProcess) stream.onPause?.(lost());
+      else stream.drop(lost());
+    }
+  }
+
+  /**
+   * Continues a parked connection over the channel of the guest's new VM. There is no handshake:
+   * for the agent, its host has never left.
+   */
+  resume(channel: Duplex, onLog: AgentConnectionDeps["onLog"], identity: GuestIdentity): void {
+    const held = this.#held ?? [];
+    this.#channel = channel;
+    this.#deps = { ...this.#deps, onLog };
+    this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
+    this.#held = [];
+    this.renew(identity);
+    this.#held = [...this.#held, ...held];
+    this.#listen(channel);
+    this.release();
+  }
+
+  #succeedsInTime(awaited: Promise<unknown>): Promise<boolean> {
+    return new Promise((resolve) => {
+      const timer = this.#deps.clock.after(HOLD_MS, () => resolve(false));
+      awaited
+        .finally(() => timer.cancel())
+        .then(
+          () => resolve(true),
+          () => resolve(false),
+        );
+    });
   }
 
   send(type: number, stream: number, payload: Uint8Array): void {
@@ -118,6 +221,10 @@ export class AgentConnection implements Sender {
     }
     this.#handshakeResponses = undefined;
     this.#traffic.receivedBytes += payload.length;
+    if (this.#held !== undefined) {
+      this.#held.push(encode(payload.length, type, stream, payload));
+      return;
+    }
     this.#channel.cork();
     this.#channel.write(encode(payload.length, type, stream));
     this.#channel.write(payload);
@@ -125,15 +232,16 @@ export class AgentConnection implements Sender {
   }
 
   drained(): Promise<void> {
-    if (!this.#isOpen || !this.#channel.writableNeedDrain) return Promise.resolve();
+    const channel = this.#channel;
+    if (!this.#isOpen || channel.destroyed || !channel.writableNeedDrain) return Promise.resolve();
     return new Promise((resolve) => {
       const done = () => {
-        this.#channel.off("drain", done);
-        this.#channel.off("close", done);
+        channel.off("drain", done);
+        channel.off("close", done);
         resolve();
       };
-      this.#channel.on("drain", done);
-      this.#channel.on("close", done);
+      channel.on("drain", done);
+      channel.on("close", done);
     });
   }
 
@@ -158,11 +266,16 @@ export class AgentConnection implements Sender {
   /** Opens a stream with its first frame. @throws AppError when too many are open */
   open(type: number, ...payload: readonly Part[]): GuestStream {
     if (!this.#isOpen) throw lost();
+    if (this.isHeld) throw new AppError("sandbox_unavailable", "the sandbox is being paused");
     if (this.#streams.size >= MAX_STREAMS) {
       throw new AppError("too_many_requests", "the sandbox has too many open streams");
     }
     while (this.#streams.has(this.#next)) this.#next++;
-    const stream = new GuestStream(this.#next++, this);
+    const stream = new GuestStream(
+      this.#next++,
+      this,
+      type === REQUEST.start ? "started" : "other",
+    );
     const bytes = encode(...payload);
     this.#streams.set(stream.id, stream);
     try {
@@ -192,10 +305,11 @@ export class AgentConnection implements Sender {
     this.send(REQUEST.adjust, 0, encode(nanoseconds, isStep ? 1 : 0));
   }
 
+  /** @param cause an AppError is what the streams fail with */
   close(cause?: Error): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    const error = lost(cause);
+    const error = cause instanceof AppError ? cause : lost(cause);
     this.#onLost(error);
     for (const stream of this.#streams.values()) stream.fail(error);
     this.#streams.clear();
@@ -211,6 +325,7 @@ export class AgentConnection implements Sender {
 
   #read(bytes: Buffer): void {
     this.#traffic.sentBytes += bytes.length;
+    this.#receivedBytes += bytes.length;
     try {
       let handled = 0;
       for (const frame of this.#reader.read(bytes)) {
@@ -234,6 +349,7 @@ export class AgentConnection implements Sender {
     if (type === RESPONSE.process) this.#find(frame);
     else if (type === RESPONSE.listed) {
       this.#advanceHandshake();
+      this.#isReady = true;
       this.#onReady(this.#found);
     } else if (type === RESPONSE.done && id === 0) {
       this.#advanceHandshake();
@@ -253,7 +369,7 @@ export class AgentConnection implements Sender {
 
   /**
    * Repeats the mark after the handshake. The first mark can overtake the guest kernel's notice
-   * that the port is open. The agent then reads an end of file, takes the host for absent until the
+   * that the port is open. An earlier agent then reads an end of file, takes the host for absent until the
    * next mark, and sends neither its log nor its command's exit. The agent drops unread frames
    * before a mark, so the mark is only safe while no request is under way.
    */
@@ -283,7 +399,8 @@ export class AgentConnection implements Sender {
     // The agent may still have streams of previous daemons that it does not list: ended processes
     // whose output a program in the background keeps open. So the numbers begin anywhere.
     if (this.#found.length === 0) this.#next = 1 + (this.#session.readUInt32LE(0) >>> 1);
-    const stream = new GuestStream(id, this);
+    const stream = new GuestStream(id, this, "found");
+    if ((numberAt(payload, 4) & IS_MAIN) !== 0) this.#main = stream;
     this.#streams.get(id)?.fail(unfit());
     this.#streams.set(id, stream);
     const note = Buffer.from(payload.subarray(8));

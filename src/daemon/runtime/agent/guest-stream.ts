@@ -33,6 +33,10 @@ export interface Sender {
 
 export class GuestStream {
   readonly id: number;
+  readonly isProcess: boolean;
+  /** Called when the guest was paused, and this stream goes on afterwards. */
+  onPause: ((error: Error) => void) | undefined;
+  #isAwaited: boolean;
   readonly #connection: Sender;
   readonly #queue: Output[] = [];
   #granted = 0;
@@ -50,8 +54,11 @@ export class GuestStream {
   #onStarted!: (payload: Buffer) => void;
   #onRefused!: (error: Error) => void;
 
-  constructor(id: number, connection: Sender) {
+  /** @param kind a process is `started` by this connection, or `found` running */
+  constructor(id: number, connection: Sender, kind: "started" | "found" | "other") {
     this.id = id;
+    this.isProcess = kind !== "other";
+    this.#isAwaited = kind !== "found";
     this.#connection = connection;
     this.started = new Promise((resolve, reject) => {
       this.#onStarted = resolve;
@@ -63,6 +70,11 @@ export class GuestStream {
 
   get isOver(): boolean {
     return this.#end !== undefined || this.#failure !== undefined;
+  }
+
+  /** False for a process that nobody reads. */
+  get isAwaited(): boolean {
+    return this.#isAwaited;
   }
 
   /** Handles a frame. Returns true when it was the stream's last one. */
@@ -211,19 +223,22 @@ export class GuestStream {
   }
 
   /** Ends a file, socket or watch. The agent does not report the end of a dropped stream. */
-  drop(): void {
+  drop(reason: Error = new GuestError(0)): void {
     if (this.isOver) return;
     this.forget();
     this.#connection.remove(this.id);
-    this.fail(new GuestError(0));
+    this.fail(reason);
   }
 
   /** Throws further output away. A process continues, everything else ends: use `drop` there. */
   forget(): void {
+    this.#isAwaited = false;
     if (!this.isOver) this.#connection.send(REQUEST.forget, this.id, Buffer.alloc(0));
   }
 
   control(type: number, ...numbers: readonly number[]): void {
+    // Any credit makes the agent send output again.
+    if (type === REQUEST.credit) this.#isAwaited = true;
     if (!this.isOver) this.#connection.send(type, this.id, encode(...numbers));
   }
 

@@ -71,21 +71,30 @@ class Reader implements OutputReader {
 export class SharedOutput {
   readonly #stream: GuestStream;
   readonly #readers = new Set<Reader>();
+  readonly #untilPause = new WeakSet<Reader>();
   #isReading = false;
   /** Reports to a reader how the process has ended. */
   #reportExit: ((reader: Reader) => void) | undefined;
 
   constructor(stream: GuestStream) {
     this.#stream = stream;
+    stream.onPause = (error) => {
+      for (const reader of this.#readers) {
+        if (!this.#untilPause.has(reader)) continue;
+        reader.fail(error);
+        this.#leave(reader);
+      }
+    };
   }
 
-  read(): OutputReader {
+  read(untilPause = false): OutputReader {
     const reader = new Reader((one) => this.#leave(one));
     if (this.#reportExit !== undefined) {
       this.#reportExit(reader);
       return reader;
     }
     this.#readers.add(reader);
+    if (untilPause) this.#untilPause.add(reader);
     if (!this.#isReading) void this.#pass();
     // The agent sends output again. It still has the credit that it had.
     else if (this.#readers.size === 1) this.#stream.control(REQUEST.credit, 0);

@@ -9,6 +9,7 @@ import {
   type Clock,
   type GuestAccess,
   type GuestTraffic,
+  type Log,
   type LogPart,
   type Random,
 } from "../../../domain/index.ts";
@@ -16,6 +17,7 @@ import { supportsConnections } from "../guest/guest-agent.ts";
 import { CommandLog, readCommandLog } from "../agent/command-log.ts";
 import { AgentConnection } from "../agent/agent-connection.ts";
 import { AgentClient } from "../agent/agent-client.ts";
+import { AgentWatchdog, unresponsiveError } from "./agent-watchdog.ts";
 import type { ConnectedAgent } from "./initialization.ts";
 import { readVmRecord } from "./vm-folder.ts";
 
@@ -27,6 +29,9 @@ export interface ConnectionDeps {
   readonly random: Random;
   /** Opens a new channel to the sandbox's agent. */
   readonly openChannel: (sandboxId: string) => Promise<Duplex>;
+  readonly log: Log;
+  /** Whether an operation may have suspended the guest on purpose. */
+  readonly isBusy: (sandboxId: string) => boolean;
   /** Called with each new connection. */
   readonly onConnected?: (sandboxId: string, agent: ConnectedAgent) => void;
 }
@@ -36,10 +41,62 @@ export class AgentConnections {
   readonly #deps: ConnectionDeps;
   readonly #agents = new Map<string, Promise<ConnectedAgent>>();
   readonly #guests = new WeakMap<AgentConnection, Promise<AgentClient>>();
+  /** Connections of paused sandboxes whose commands have readers. */
+  readonly #parked = new Map<string, AgentConnection>();
+  readonly #watchdog: AgentWatchdog;
 
   constructor(folder: (sandboxId: string) => string, deps: ConnectionDeps) {
     this.#folder = folder;
     this.#deps = deps;
+    this.#watchdog = new AgentWatchdog({ ...deps, onChange: this.#onResponsiveness });
+  }
+
+  readonly #onResponsiveness = (id: string, connection: AgentConnection, responds: boolean) => {
+    const fields = { sandbox_id: id };
+    if (responds) return this.#deps.log.info("a sandbox's guest responds again", fields);
+    this.#deps.log.warn("a sandbox's guest does not respond", fields);
+    // Without a handshake no request is under way, and the guest may still need its identity.
+    if (!connection.isReady) return;
+    connection.close(unresponsiveError(id));
+    // The new connection's handshake is answered when the guest recovers.
+    this.get(id).catch(() => undefined);
+  };
+
+  /** Why the sandbox's guest cannot be used. Undefined while it responds. */
+  note = (sandboxId: string): string | undefined => this.#watchdog.note(sandboxId);
+
+  /** Prepares the connection for a pause. The returned function undoes that if the pause fails. */
+  async hold(sandboxId: string): Promise<() => void> {
+    const { connection } = (await this.#agents.get(sandboxId)?.catch(() => undefined)) ?? {};
+    await connection?.hold();
+    return () => connection?.release();
+  }
+
+  /** Ends the VM of a paused sandbox by `endVm`. A connection that is held stays for `unpark`. */
+  async park(sandboxId: string, endVm: () => Promise<void>): Promise<void> {
+    const agent = await this.#agents.get(sandboxId)?.catch(() => undefined);
+    if (agent?.connection.isHeld !== true) {
+      await this.close(sandboxId);
+      return endVm();
+    }
+    this.#agents.delete(sandboxId);
+    this.#watchdog.forget(sandboxId);
+    this.#parked.set(sandboxId, agent.connection);
+    await endVm();
+    await agent.connection.park();
+    await (await agent.log.catch(() => undefined))?.close();
+  }
+
+  /** Hands over the connection of a paused sandbox. The caller resumes or closes it. */
+  unpark(sandboxId: string): AgentConnection | undefined {
+    const connection = this.#parked.get(sandboxId);
+    this.#parked.delete(sandboxId);
+    return connection?.isOpen === true ? connection : undefined;
+  }
+
+  #onConnected(sandboxId: string, agent: ConnectedAgent): void {
+    this.#watchdog.watch(sandboxId, agent.connection);
+    this.#deps.onConnected?.(sandboxId, agent);
   }
 
   /** Uses a connection from now on. Absent for an agent before 1.2. */
@@ -47,11 +104,17 @@ export class AgentConnections {
     void this.close(sandboxId);
     if (agent === undefined) return;
     this.#agents.set(sandboxId, Promise.resolve(agent));
-    this.#deps.onConnected?.(sandboxId, agent);
+    this.#onConnected(sandboxId, agent);
   }
 
   /** Ends the connection; the guest's processes continue. */
-  async close(sandboxId: string): Promise<void> {
+  close(sandboxId: string): Promise<void> {
+    this.unpark(sandboxId)?.close();
+    this.#watchdog.forget(sandboxId);
+    return this.#disconnect(sandboxId);
+  }
+
+  async #disconnect(sandboxId: string): Promise<void> {
     const agent = this.#agents.get(sandboxId);
     this.#agents.delete(sandboxId);
     const { connection, log } = (await agent?.catch(() => undefined)) ?? {};
@@ -69,7 +132,8 @@ export class AgentConnections {
   }
 
   async closeAll(): Promise<void> {
-    await Promise.all([...this.#agents.keys()].map((sandboxId) => this.close(sandboxId)));
+    const ids = [...this.#agents.keys(), ...this.#parked.keys(), ...this.#watchdog.ids()];
+    await Promise.all([...new Set(ids)].map((sandboxId) => this.close(sandboxId)));
   }
 
   /**
@@ -79,7 +143,7 @@ export class AgentConnections {
   async get(sandboxId: string): Promise<ConnectedAgent> {
     const known = await this.#agents.get(sandboxId)?.catch(() => undefined);
     if (known?.connection.isOpen === true) return known;
-    if (known !== undefined) await this.close(sandboxId);
+    if (known !== undefined) await this.#disconnect(sandboxId);
     const isWanted = (): boolean => this.#agents.get(sandboxId) === opening;
     const opening = this.#agents.get(sandboxId) ?? this.#open(sandboxId, isWanted);
     this.#agents.set(sandboxId, opening);
@@ -88,6 +152,19 @@ export class AgentConnections {
     });
     const agent = await opening;
     await this.#within(agent.connection.ready, sandboxId);
+    return agent;
+  }
+
+  /** Like `get`, but waits for no guest that is known not to respond. */
+  async getResponsive(sandboxId: string): Promise<ConnectedAgent> {
+    const getting = this.get(sandboxId);
+    if (this.note(sandboxId) !== undefined) {
+      // The attempt goes on, because only a connection can find out that the guest has recovered.
+      getting.catch(() => undefined);
+      throw unresponsiveError(sandboxId);
+    }
+    const agent = await getting;
+    await this.#watchdog.awaitHandshake(sandboxId, agent.connection);
     return agent;
   }
 
@@ -102,7 +179,7 @@ export class AgentConnections {
   }
 
   async guest(sandboxId: string): Promise<GuestAccess> {
-    const { connection } = await this.get(sandboxId);
+    const { connection } = await this.getResponsive(sandboxId);
     const known = this.#guests.get(connection);
     if (known !== undefined) return known;
     const guest = AgentClient.of(connection);
@@ -158,7 +235,7 @@ export class AgentConnections {
     const connection = new AgentConnection(channel, { clock, random, onLog }, log.guestEnd);
     void connection.closed.then(() => log.close());
     const agent = { connection, log: Promise.resolve(log) };
-    this.#deps.onConnected?.(sandboxId, agent);
+    if (isWanted()) this.#onConnected(sandboxId, agent);
     return agent;
   }
 }

@@ -106,6 +106,8 @@ export class VmDriver implements RuntimeDriver {
     this.#agents = new AgentConnections(this.#sandboxes.folder, {
       clock,
       random,
+      log,
+      isBusy: this.#sandboxes.isBusy,
       openChannel: (id) => this.#sandboxes.withVm(id, (vm) => vm.connectAgent()),
       onConnected: (id, agent) => this.#exits.listenTo(id, agent),
     });
@@ -165,7 +167,7 @@ export class VmDriver implements RuntimeDriver {
   }
 
   async #connect(sandboxId: string) {
-    return (await this.#agents.get(sandboxId)).connection;
+    return (await this.#agents.getResponsive(sandboxId)).connection;
   }
 
   async removeSnapshot(snapshot: DriverSnapshot): Promise<void> {
@@ -368,12 +370,12 @@ export class VmDriver implements RuntimeDriver {
     const running = this.#sandboxes;
     return running.withLock(sandboxId, this.#until(signal), async (control) => {
       const began = clock.monotonic();
-      await (isDiskOnly ? pauseDisk : pauseGuest)(this.#live(control));
+      if (isDiskOnly) await pauseDisk(this.#live(control));
+      else await pauseGuest(this.#live(control), () => this.#agents.hold(sandboxId));
       // The VM exits now; do not report the sandbox as stopped.
       this.#exits.forget(sandboxId);
-      await this.#agents.close(sandboxId);
       const own = running.get(sandboxId)?.own;
-      await endProcess(control.record.process, clock);
+      await this.#agents.park(sandboxId, () => endProcess(control.record.process, clock));
       own?.close();
       running.delete(sandboxId);
       const dir = running.folder(sandboxId);
@@ -400,7 +402,8 @@ export class VmDriver implements RuntimeDriver {
         return this.#withFolders([dirs.next, dirs.gone], async () => {
           const deps = await this.#restoreDeps();
           const onSwitch = (sandbox: DriverSandbox) => running.switching(sandbox);
-          const resumed = await resumeGuest({ deps, record, guest, dirs, signal, onSwitch });
+          const resume = { deps, record, guest, dirs, signal, onSwitch };
+          const resumed = await resumeGuest(resume, this.#agents.unpark(sandboxId));
           this.#register(sandboxId, resumed);
           await rm(dirs.gone, { recursive: true, force: true }).catch((error: unknown) => {
             const fields = { sandbox_id: sandboxId, err: error };
@@ -515,7 +518,12 @@ export class VmDriver implements RuntimeDriver {
     await rm(dir, { recursive: true, force: true });
   };
 
-  list: RuntimeDriver["list"] = () => this.#sandboxes.list();
+  list: RuntimeDriver["list"] = async () =>
+    (await this.#sandboxes.list()).map((sandbox) => {
+      const note = sandbox.note ?? this.#agents.note(sandbox.sandboxId);
+      return note === undefined ? sandbox : { ...sandbox, note };
+    });
+
   paused: RuntimeDriver["paused"] = () => this.#sandboxes.paused();
   ended: RuntimeDriver["ended"] = () => this.#sandboxes.ended();
 

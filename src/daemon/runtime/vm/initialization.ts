@@ -38,11 +38,13 @@ export interface Initialization {
  * Writes the message before the guest resumes, so that the agent is among the first programs to
  * run. The restore does not wait for the response, because the guest's own programs run meanwhile
  * anyway.
+ * @param parked the connection that the guest had when it was paused, if that goes on
  */
 export function initializeGuest(
   vm: OwnVm,
   { sandboxId, agentVersion }: { readonly sandboxId: string; readonly agentVersion: string },
   deps: { readonly clock: Clock; readonly random: Random },
+  parked?: AgentConnection,
 ): Initialization {
   const { clock, random } = deps;
   const { agent: channel } = vm.process;
@@ -54,12 +56,9 @@ export function initializeGuest(
   const log = CommandLog.open(vm.dir);
   log.catch(() => undefined);
   const onLog = async (position: number, bytes: Buffer) => (await log).append(position, bytes);
-  const connection = new AgentConnection(
-    channel,
-    { clock, random, onLog },
-    0,
-    createIdentity(sandboxId, deps),
-  );
+  const identity = createIdentity(sandboxId, deps);
+  parked?.resume(channel, onLog, identity);
+  const connection = parked ?? new AgentConnection(channel, { clock, random, onLog }, 0, identity);
   void connection.closed.then(async () => (await log).close()).catch(() => undefined);
   const confirmed = new Promise<boolean>((resolve) => {
     const timer = clock.after(CONFIRM_TIMEOUT_MS, () => resolve(false));

@@ -74,11 +74,19 @@ export async function snapshotLive(
   }
 }
 
+interface SaveOptions {
+  readonly to: string;
+  readonly sync: boolean;
+  readonly staySuspended: boolean;
+  /** Called after the guest has flushed. */
+  readonly beforeSuspend?: () => Promise<void>;
+}
+
 /** Saves memory, devices and disk as of one moment into the folder `to`. */
 export async function saveVm(
   live: LiveSandbox,
   backing: BackingSnapshot,
-  { to, sync, staySuspended }: { to: string; sync: boolean; staySuspended: boolean },
+  { to, sync, staySuspended, beforeSuspend }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
   let unsynced = "";
   const timings = await live.vm.save({
@@ -87,6 +95,7 @@ export async function saveVm(
     staySuspended,
     async beforeSuspend() {
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);
+      await beforeSuspend?.();
     },
     signal: live.signal,
     onStep: live.onStep,

@@ -7,6 +7,7 @@
 import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, type DriverSandbox, type GuestSpec } from "../../../domain/index.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
 import { volumesFrom } from "./data-paths.ts";
 import type { PreparedVm, RestoreConfig } from "./hypervisor.ts";
 import { flushGuest, saveVm, settleDisk, type LiveSandbox } from "./live-snapshot.ts";
@@ -30,9 +31,13 @@ import {
 
 /**
  * When this resolves, the state is complete and the guest is suspended. After a failure it runs on.
+ * @param hold called just before the guest is suspended; its result is called after a failure
  * @throws AppError snapshot_failed, or the signal's reason
  */
-export async function pauseGuest(live: LiveSandbox): Promise<void> {
+export async function pauseGuest(
+  live: LiveSandbox,
+  hold: () => Promise<() => void>,
+): Promise<void> {
   const { record, vm, signal, log } = live;
   const { sandboxId } = record.sandbox;
   const { origin: backing } = record;
@@ -43,16 +48,19 @@ export async function pauseGuest(live: LiveSandbox): Promise<void> {
   const work = workFolder(dir);
   // Its volumes must have everything that was written, even if it is never resumed.
   const sync = (record.sandbox.volumes ?? []).length > 0;
+  let release: (() => void) | undefined;
+  const beforeSuspend = async () => void (release = await hold());
   try {
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
     signal.throwIfAborted();
-    await saveVm(live, backing, { to: work, sync, staySuspended: true });
+    await saveVm(live, backing, { to: work, sync, staySuspended: true, beforeSuspend });
     await completeSnapshot(live.hypervisor.format, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
     await rename(work, dir);
   } catch (cause) {
     await rm(work, { recursive: true, force: true }).catch(() => undefined);
+    release?.();
     await vm.resume();
     await settleDisk(live);
     if (signal.aborted) throw signal.reason;
@@ -103,12 +111,17 @@ export interface Resume {
 
 /**
  * Leaves the paused state in `dirs.gone`, for the caller to remove.
+ * @param parked the connection from before the pause, which is closed after a failure
  * @throws AppError restore_failed, or the signal's reason; the sandbox is still paused then
  */
-export const resumeGuest = (resume: Resume): Promise<Replacement> =>
+export const resumeGuest = (resume: Resume, parked?: AgentConnection): Promise<Replacement> =>
   resumeFrom(resume, {
     dir: join(resume.dirs.own, PAUSED),
     failure: "could not be resumed, and is still paused",
+    parked,
+  }).catch((error: unknown) => {
+    parked?.close();
+    throw error;
   });
 
 interface SavedState {
@@ -116,6 +129,8 @@ interface SavedState {
   readonly dir: string;
   /** Completes "sandbox ID …" in the message of a failure. */
   readonly failure: string;
+  /** The connection that the guest had when the state was saved. */
+  readonly parked?: AgentConnection | undefined;
   /** Called with the new VM's folder, when that has the sandbox's log. */
   readonly prepareFolder?: (dir: string) => Promise<void>;
 }
@@ -149,7 +164,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     await state.prepareFolder?.(dirs.next);
     signal.throwIfAborted();
     vm = await deps.launcher.prepare(config, dirs.next);
-    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId);
+    const initialization = initializeFrom(deps, vm, config.snapshot, sandboxId, state.parked);
     await vm.load();
     signal.throwIfAborted();
     const ports = await vm.claimPorts(guest.exposedPorts, record.sandbox.ports);

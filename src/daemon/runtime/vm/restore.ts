@@ -2,6 +2,7 @@
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, DriverSnapshot, Log, Random, RuntimeDriver } from "../../../domain/index.ts";
+import type { AgentConnection } from "../agent/agent-connection.ts";
 import type { Hypervisor, PreparedVm, RestoreConfig, VmLauncher } from "./hypervisor.ts";
 import { initializeGuest, type Initialization } from "./initialization.ts";
 import { alreadyExists, markSandboxFolder } from "./sandbox-folders.ts";
@@ -173,4 +174,6 @@ export const initializeFrom = (
   vm: PreparedVm,
   { versions }: DriverSnapshot,
   sandboxId: string,
-): Initialization => initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps);
+  parked?: AgentConnection,
+): Initialization =>
+  initializeGuest(vm, { sandboxId, agentVersion: versions.agent_version }, deps, parked);

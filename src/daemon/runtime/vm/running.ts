@@ -121,6 +121,8 @@ export class RunningSandboxes {
 
   /** Ids of the sandboxes that this process has started or found. */
   known = (): string[] => [...this.#running.keys()];
+  /** Whether an operation on the sandbox is under way. */
+  isBusy = (sandboxId: string): boolean => this.#lock.isBusy(sandboxId);
   get = (sandboxId: string): Running | undefined => this.#running.get(sandboxId);
 
   set(sandboxId: string, own: OwnVm): void {

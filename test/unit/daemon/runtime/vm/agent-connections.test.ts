@@ -9,6 +9,7 @@ import { CommandLog } from "../../../../../src/daemon/runtime/agent/command-log.
 import { AgentConnections } from "../../../../../src/daemon/runtime/vm/agent-connections.ts";
 import { writeVmRecord } from "../../../../../src/daemon/runtime/vm/vm-folder.ts";
 import { realClock } from "../../../../support/real-clock.ts";
+import { recordingLog } from "../../../../support/source-ports.ts";
 
 test("a reconnection that a rollback overtakes opens no channel to the new VM", async () => {
   const dir = mkdtempSync(join(tmpdir(), "tc-agents-"));
@@ -20,7 +21,7 @@ test("a reconnection that a rollback overtakes opens no channel to the new VM", 
     sandbox: { sandboxId: "one", templateId: "tpl", pid: 1, ports: {}, timings: {} },
     origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
   });
-  const deps = { clock: realClock, random: realRandom };
+  const deps = { clock: realClock, random: realRandom, log: recordingLog(), isBusy: () => false };
   const connection = new AgentConnection(new PassThrough(), { ...deps, onLog: () => undefined });
   const replacement = { connection, log: CommandLog.open(dir) };
   const folder = () => {
