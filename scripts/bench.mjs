@@ -15,6 +15,7 @@ const parts = {
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
+  guest: async () => (await import("./bench/guest.mjs")).benchGuest(),
   e2b: async () => (await import("./bench/e2b.mjs")).benchE2b(),
   builds: async () => (await import("./bench/builds.mjs")).benchBuilds(),
   cluster: async () => (await import("./bench/cluster.mjs")).benchCluster(),

@@ -44,6 +44,7 @@ const TEST = {
   "python3-pip-whl": "/usr/share/python-wheels",
   zsh: "/bin/zsh",
   fish: "/usr/bin/fish",
+  debootstrap: "/usr/sbin/debootstrap",
 };
 const PACKAGES = {
   build: {},
@@ -58,7 +59,6 @@ const PACKAGES = {
   hosts: { ...DEMO, debootstrap: "/usr/sbin/debootstrap" },
   bench: {
     ...TEST,
-    debootstrap: "/usr/sbin/debootstrap",
     wrk: "/usr/bin/wrk",
     serf: "/usr/bin/serf",
     "etcd-server": "/usr/bin/etcd",
