@@ -4,7 +4,13 @@
  */
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { ENVD_PORT, type Clock, type GuestAccess, type Services } from "../../../domain/index.ts";
+import {
+  ENVD_PORT,
+  isAppError,
+  type Clock,
+  type GuestAccess,
+  type Services,
+} from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { GuestDuplex } from "../gateway/duplex.ts";
 import { sendError } from "../gateway/error-response.ts";
@@ -60,7 +66,10 @@ export function withInsideEnvd(deps: InsideDeps): SandboxGuests {
       if (served.has(access)) return access;
       served.add(access);
       // Ends with the connection to the agent, or at once if a program of the guest has the port.
-      acceptAll(deps, sandboxId, access).catch(() => undefined);
+      acceptAll(deps, sandboxId, access).catch((error: unknown) => {
+        // A pause also ends it, although the same access may go on after the resume.
+        if (isAppError(error, "sandbox_unavailable")) served.delete(access);
+      });
       return access;
     },
   };

@@ -271,11 +271,10 @@ export class AgentConnection implements Sender {
       throw new AppError("too_many_requests", "the sandbox has too many open streams");
     }
     while (this.#streams.has(this.#next)) this.#next++;
-    const stream = new GuestStream(
-      this.#next++,
-      this,
-      type === REQUEST.start ? "started" : "other",
-    );
+    const stream = new GuestStream(this.#next++, this, {
+      isProcess: type === REQUEST.start,
+      isAwaited: type !== REQUEST.accept,
+    });
     const bytes = encode(...payload);
     this.#streams.set(stream.id, stream);
     try {
@@ -399,7 +398,7 @@ export class AgentConnection implements Sender {
     // The agent may still have streams of previous daemons that it does not list: ended processes
     // whose output a program in the background keeps open. So the numbers begin anywhere.
     if (this.#found.length === 0) this.#next = 1 + (this.#session.readUInt32LE(0) >>> 1);
-    const stream = new GuestStream(id, this, "found");
+    const stream = new GuestStream(id, this, { isProcess: true, isAwaited: false });
     if ((numberAt(payload, 4) & IS_MAIN) !== 0) this.#main = stream;
     this.#streams.get(id)?.fail(unfit());
     this.#streams.set(id, stream);

@@ -54,11 +54,10 @@ export class GuestStream {
   #onStarted!: (payload: Buffer) => void;
   #onRefused!: (error: Error) => void;
 
-  /** @param kind a process is `started` by this connection, or `found` running */
-  constructor(id: number, connection: Sender, kind: "started" | "found" | "other") {
+  constructor(id: number, connection: Sender, kind: { isProcess: boolean; isAwaited: boolean }) {
     this.id = id;
-    this.isProcess = kind !== "other";
-    this.#isAwaited = kind !== "found";
+    this.isProcess = kind.isProcess;
+    this.#isAwaited = kind.isAwaited;
     this.#connection = connection;
     this.started = new Promise((resolve, reject) => {
       this.#onStarted = resolve;
@@ -72,7 +71,7 @@ export class GuestStream {
     return this.#end !== undefined || this.#failure !== undefined;
   }
 
-  /** False for a process that nobody reads. */
+  /** False for a process that nobody reads, and for a listener without a connection. */
   get isAwaited(): boolean {
     return this.#isAwaited;
   }
