@@ -28,6 +28,7 @@ const parts = {
   scale: async () => (await import("./bench/scale.mjs")).benchScale(),
   lists: async () => (await import("./bench/lists.mjs")).benchLists(),
   inventory: async () => (await import("./bench/lists.mjs")).benchSandboxList(),
+  placement: async () => (await import("./bench/placement.mjs")).benchPlacement(),
   overload: async () => (await import("./bench/overload.mjs")).benchOverload(),
   backup: async () => (await import("./bench/backup.mjs")).benchBackup(),
   service: async () => (await import("./bench/service.mjs")).benchService(),

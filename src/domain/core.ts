@@ -34,6 +34,7 @@ export * from "./template/replica.ts";
 export * from "./access/ownership.ts";
 export * from "./access/roles.ts";
 export * from "./access/usage-csv.ts";
+export * from "./sandbox/node-contents-text.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./node/disk-holders.ts";
 export * from "./node/storage-state.ts";

@@ -80,7 +80,9 @@ it("are refused for an exec node, whose snapshot is FAILED when the node is remo
   const job = await Promise.race([waitFor("the snapshot to begin", findRunningJob), early]);
   expect(job["phase"]).toBe("SNAPSHOTTING");
   await cluster.node(index).kill();
-  const removed = await cluster.node(0).request("DELETE", `/v1/nodes/${gone}`);
+  const removed = await cluster
+    .node(0)
+    .request("DELETE", `/v1/nodes/${gone}?accept_data_loss=true`);
   expect(removed.status, JSON.stringify(removed.body)).toBeLessThan(300);
   const reason = `${gone}, which had to carry it out, was removed from the cluster`;
   expect(await cluster.node(1).ended(String(job["job_id"]))).toMatchObject({

@@ -21,7 +21,7 @@ const node = (index: number) => cluster.node(index);
 /** Builds a template, runs a sandbox of it on that node, and returns the id of its snapshot. */
 async function freezeAt(index: number, sandbox_id: string): Promise<string> {
   const { template_id } = await own.build(index, "small");
-  const ready = () => node(index).request("POST", "/v1/sandboxes", { template_id, sandbox_id });
+  const ready = () => own.start(index, template_id, sandbox_id);
   await waitFor("a sandbox", async () => (await ready()).status === 201);
   const path = `/v1/sandboxes/${sandbox_id}/snapshots`;
   const { status, body } = await node(index).request("POST", path, { display_name: "kept" });

@@ -83,7 +83,9 @@ it("replaces a lost disk, and gets the snapshot that only it had from a backup",
 it("works on without a minority, and replaces it", async () => {
   await Promise.all([d.remove(), e.remove()]);
   await change(a, "PUT", "/v1/tags/meanwhile", { template_id: web });
-  for (const NODE of ["d", "e"]) await documented(a, "cluster remove NODE", { NODE });
+  await documented(a, "cluster remove NODE", { NODE: "d" });
+  // The cluster knows of the sandbox that ran there.
+  await documented(a, "cluster remove NODE --accept-data-loss", { NODE: "e" });
   [d, e] = await Promise.all([start("d"), start("f")]);
   await grow([a, b, c], [d, e]);
   for (const node of [d, e]) await runs(node, "meanwhile");

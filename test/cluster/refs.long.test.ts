@@ -40,7 +40,9 @@ it("reports the node that does not respond; its refs disappear when it is remove
   expect(found["unanswered"]).toMatchObject([{ node_id: "node-1" }]);
   const inUse = await cluster.node(0).request("DELETE", `/v1/templates/${templateId}`);
   expect(inUse.body).toMatchObject({ code: "template_in_use" });
-  const removed = await cluster.node(0).request("DELETE", "/v1/nodes/node-1");
+  const refused = await cluster.node(0).request("DELETE", "/v1/nodes/node-1");
+  expect(refused.body["detail"]).toContain("does not respond, and last had 1 sandbox");
+  const removed = await cluster.node(0).request("DELETE", "/v1/nodes/node-1?accept_data_loss=true");
   expect(removed.status).toBeLessThan(300);
   await waitFor(
     "the template to be deleted",

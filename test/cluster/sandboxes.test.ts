@@ -9,7 +9,7 @@ let own: TemplateCluster;
 let cluster: TestCluster;
 
 beforeAll(async () => {
-  own = await TemplateCluster.make(["--artifact-grace", "1s"]);
+  own = await TemplateCluster.make(["--artifact-grace", "1s", "--node-labels", "zone=a"]);
   ({ cluster } = own);
   await own.makeImage("small");
 });
@@ -273,5 +273,98 @@ describe("a template made from a sandbox", () => {
       const all = await cluster.node(1).items("/v1/artifacts");
       return !all.some((one) => String(one["artifact_id"]).startsWith(id));
     });
+  });
+});
+
+describe("the scheduler", () => {
+  let template_id: string;
+  beforeAll(async () => {
+    template_id = await template();
+  });
+  const start = async (index: number, more: Row = {}): Promise<Row> =>
+    (await cluster.node(index).request("POST", "/v1/sandboxes", { template_id, ...more })).body;
+  const lines = (text: string): Row[] =>
+    text
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line) as Row);
+
+  it("prefers the node that is asked, unless the request names a node or labels", async () => {
+    expect(await start(0)).toMatchObject({ node_id: "node-0" });
+    expect(await start(0, { node: "node-2" })).toMatchObject({
+      node_id: "node-2",
+      started_by: "socket",
+    });
+    expect(await start(0, { node: "node-9" })).toMatchObject({ code: "node_not_found" });
+    expect(await start(0, { node_labels: { zone: "a" } })).toMatchObject({ node_id: "node-0" });
+    const nowhere = await start(0, { node: "any", node_labels: { zone: "b" } });
+    expect(nowhere["detail"]).toContain("node node-1 lacks the label zone=b");
+  });
+
+  it("spreads a batch, reports each sandbox, and audits it by its id", async () => {
+    const run = ["sandbox", "run", template_id, "--name", "many", "--json", "--count"];
+    const events = lines((await cluster.node(0).cli([...run, "12"])).stdout);
+    expect(events.pop()).toEqual({ done: { started: 12, failed: 0 } });
+    const sandboxes = events.map(({ sandbox }) => sandbox as Row);
+    expect(sandboxes.map(({ name }) => name)).toEqual(
+      events.map(({ index }) => `many-${String(index)}`),
+    );
+    expect(new Set(sandboxes.map(({ node_id }) => node_id)).size).toBeGreaterThan(1);
+
+    const again = await cluster.node(0).cli([...run, "13"]);
+    expect(lines(again.stdout).pop()).toEqual({ done: { started: 1, failed: 12 } });
+    expect([again.code, again.stderr]).toEqual([4, expect.stringContaining("12 of 13 sandboxes")]);
+    const none = { template_id, count: 3, node: "node-9" };
+    expect((await cluster.node(0).request("POST", "/v1/sandbox-batches", none)).status).toBe(404);
+
+    const { sandbox_id, name } = sandboxes[0] as Row;
+    await own.stop(2, String(name));
+    expect(await cluster.node(1).items(`/v1/audit?subject=${String(sandbox_id)}`)).toMatchObject([
+      { action: "DELETE /v1/sandboxes/{id}", subject: sandbox_id, details: { name } },
+      { action: "POST /v1/sandbox-batches", subject: sandbox_id },
+    ]);
+  });
+
+  it("gives a drained node nothing new, and says what remains until it is empty", async () => {
+    const { sandbox_id: id } = await start(2, { name: "last" });
+    const drain = (...flags: string[]) =>
+      cluster.node(0).cli(["cluster", "drain", "node-2", ...flags]);
+    const { code, stdout } = await drain("--wait", "--timeout", "0");
+    expect(stdout).toMatch(/^node-2 is drained\nnode-2 still has \d+ sandboxes:\n/);
+    expect(stdout).toMatch(new RegExp(`${String(id)} +last +RUNNING +- +socket`));
+    expect(code).toBe(7);
+
+    const others = expect.stringMatching(/node-[01]/) as string;
+    expect(await start(2)).toMatchObject({ node_id: others });
+    const resolved = await cluster.node(2).request("POST", "/v1/resolve", { template_id });
+    expect(resolved.body).toMatchObject({ node_id: others });
+    const refusal = {
+      code: "no_capacity",
+      detail: expect.stringContaining("node-2 is drained") as string,
+    };
+    for (const index of [0, 2])
+      expect(await start(index, { node: "node-2" })).toMatchObject(refusal);
+    const fork = await cluster.node(0).request("POST", "/v1/sandboxes/last/fork", {});
+    expect(fork.body).toMatchObject(refusal);
+
+    for (const [index, method, path] of [
+      [0, "DELETE", "/v1/nodes/node-2"],
+      [2, "POST", "/v1/cluster/leave"],
+    ] as const) {
+      const { body } = await cluster.node(index).request(method, path);
+      expect(body["code"]).toBe("data_would_be_lost");
+      expect(body["sandboxes"]).toContainEqual(expect.objectContaining({ sandbox_id: id }));
+    }
+
+    const waiting = drain("--wait");
+    for (const one of await cluster.node(2).items("/v1/sandboxes")) {
+      await own.stop(2, String(one["sandbox_id"]));
+    }
+    expect(await waiting).toMatchObject({
+      code: 0,
+      stdout: expect.stringMatching(/node-2 is empty\n$/) as string,
+    });
+    await cluster.node(0).request("POST", "/v1/nodes/node-2/drain", { drained: false });
+    expect(await start(2)).toMatchObject({ node_id: "node-2" });
   });
 });

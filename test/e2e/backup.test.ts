@@ -122,7 +122,7 @@ it("restores a whole new cluster without the registry", async () => {
   // A merge says what to do about a template whose only node is gone.
   await site.build(b, { distribution_scope: ["a"] });
   await documented(b, "backup FILE", file("limited"));
-  await documented(b, "cluster remove NODE", { NODE: "a" });
+  await documented(b, "cluster remove NODE --accept-data-loss", { NODE: "a" });
   const { stdout } = await documented(b, "restore FILE --merge", file("limited"), 1);
   expect(stdout).toContain("it is limited to a, which the cluster lacks");
 });

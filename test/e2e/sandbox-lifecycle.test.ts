@@ -52,6 +52,13 @@ describe("a sandbox that pauses when its time is over", () => {
     await until("one", "PAUSED");
     expect(await processesBelow(join(daemon.dataDir, "sandboxes"))).toEqual([]);
     expect(await cli("list", "--status", "paused")).toContain("nap");
+    expect(await cli("timeout", "nap", "2h")).toBe(
+      "nap is paused, and is paused again 7200 s after it is resumed\n",
+    );
+    expect(await cli("info", "nap")).toMatch(
+      /^timeout: 7200 s after it is resumed\nstarted_by: socket$/m,
+    );
+    expect(await cli("list")).toMatch(/ STARTED_BY\n.* socket\n/);
     await daemon.kill();
     await daemon.start();
     expect(await get("nap")).toMatchObject({ status: "PAUSED", labels: {} });

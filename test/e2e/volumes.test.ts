@@ -96,6 +96,22 @@ describe("a volume", () => {
     expect(gone).toMatchObject({ status: 404, body: { code: "volume_not_found" } });
   });
 
+  it("is not created on a drained node, which names those that it has", async () => {
+    await a.request("POST", "/v1/volumes", { name: "kept", node: "b" });
+    await a.request("POST", "/v1/nodes/b/drain", {});
+    const created = await b.request("POST", "/v1/volumes", { name: "moved" });
+    expect(created).toMatchObject({ status: 201, body: { node_id: "a" } });
+    const refused = await a.request("POST", "/v1/volumes", { name: "no", node: "b" });
+    expect(refused.body["detail"]).toBe("node b is drained, and takes no new volumes");
+    const removal = await a.request("DELETE", "/v1/nodes/b");
+    expect(removal.body["detail"]).toMatch(/^b has 1 volume: volume kept\. /);
+    expect(await a.items("/v1/audit?subject=moved")).toMatchObject([
+      { action: "POST /v1/volumes" },
+    ]);
+    await a.request("POST", "/v1/nodes/b/drain", { drained: false });
+    for (const name of ["kept", "moved"]) await a.request("DELETE", `/v1/volumes/${name}`);
+  });
+
   longTest("keeps its name while its node is down, and a duplicate is refused", async () => {
     await cli("volume", "create", "kept", "--size", "16m");
     await a.kill();

@@ -196,6 +196,22 @@ export const MUTANTS = [
     seeds: 60,
   },
   {
+    name: "a drained node leaves it to the schedulers to avoid it",
+    file: "src/daemon/control/scheduler/local-starts.ts",
+    find: "if (isDrained()) {",
+    replace: "if (false) {",
+    scenario: "scheduling",
+    seeds: 20,
+  },
+  {
+    name: "a start whose response is lost is tried on another node",
+    file: "src/daemon/control/scheduler/scheduler-rpc.ts",
+    find: 'if (!isAppError(cause, "peer_unreachable")) throw cause;',
+    replace: "if (isAppError(cause)) throw cause;",
+    scenario: "scheduling",
+    seeds: 40,
+  },
+  {
     name: "a deletion does not look at refs",
     file: "src/daemon/control/templates/deletions.ts",
     find: "    if (count > 0) throw stillInUse(template, count, users);\n",

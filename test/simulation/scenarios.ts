@@ -5,6 +5,7 @@ import { putCopiesBack } from "./copies.ts";
 import { disasters } from "./daemon/disasters.ts";
 import { identity } from "./daemon/identity.ts";
 import { operations } from "./daemon/operations.ts";
+import { scheduling } from "./daemon/scheduling.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
   NAMES,
@@ -477,6 +478,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   spread,
   purge,
   operations,
+  scheduling,
   disasters: { ...operations, start: disasters },
   identity,
 };

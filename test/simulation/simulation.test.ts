@@ -20,6 +20,13 @@ describe("the simulation", () => {
     expect(totals["crashes"]).toBeGreaterThan(0);
   });
 
+  longTest("starts no sandbox twice, and none on a node that is drained", async () => {
+    const { found, totals } = await runSeeds("scheduling", 1, 4);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    expect(totals["started on another node"]).toBeGreaterThan(0);
+    expect(totals["drains confirmed"]).toBeGreaterThan(0);
+  });
+
   longTest(
     "loses no snapshot while folders move, are mounted late and cannot be read",
     async () => {

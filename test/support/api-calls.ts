@@ -54,6 +54,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/debug", 200, { query: { guest_output: false } }),
   get("/v1/nodes/self", 200),
   get("/v1/nodes/{id}", 200, { path: { id: "b" } }),
+  get("/v1/nodes/{id}/contents", 200, { path: { id: "b" } }),
   get("/v1/storage", 200, { query: { refresh: true } }),
 
   post("/v1/templates/from-image", 200, {
@@ -203,6 +204,9 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   }),
   remove("/v1/sandboxes/{id}", 204, { path: { id: "sb-two" } }),
   remove("/v1/volumes/{name}", 204, { path: { name: "data" } }),
+
+  post("/v1/sandbox-batches", 200, { body: { template_id: "web", count: 1, name: "batch" } }),
+  remove("/v1/sandboxes/{id}", 204, { path: { id: "batch-1" } }),
 
   get("/v1/runtime-refs", 200, { query: { sandbox_id: "sb-one" } }),
   post("/v1/runtime-refs", 201, { body: { snapshot_id: "$template", sandbox_id: "other" } }),

@@ -737,6 +737,14 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
     },
     cluster: {
       onlyCopies: () => service.onlyCopies,
+      contents: async (node_id) => ({
+        node_id,
+        drained: true,
+        responds: true,
+        pending: 0,
+        sandboxes: service.sandboxes.filter((one) => one.node_id === node_id),
+        volumes: [],
+      }),
       view: () => service.cluster,
       refusedMessages: () => [aRefusedMessage()],
       async createJoinToken(request, context) {

@@ -39,7 +39,10 @@ export async function change(node: TestDaemon, method: string, path: string, bod
 export async function runs(node: TestDaemon, template_id: string): Promise<string> {
   let last: Row = {};
   await waitFor(`a sandbox of ${template_id}`, async () => {
-    const { status, body } = await node.request("POST", "/v1/sandboxes", { template_id });
+    const { status, body } = await node.request("POST", "/v1/sandboxes", {
+      template_id,
+      node: "self",
+    });
     last = body;
     return status === 201;
   }).catch((cause: unknown) => Promise.reject(new Error(JSON.stringify(last), { cause })));

@@ -8,6 +8,7 @@ import { createHolderMeter } from "../control/disk/holders.ts";
 import { volumeHolding } from "../control/quotas/holdings.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
 import { isInSync } from "../control/records/agreement.ts";
+import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import type { Work } from "./builds.ts";
 import { isolatesGuests } from "./guest-network.ts";
@@ -90,6 +91,7 @@ export function createCore(
     async recover() {
       await state.accessTokens.load();
       await cluster.start();
+      logRename(state.catalog, state.nodes, log);
       await recoverArtifacts(work.artifacts, log);
       await runtime.sandboxes.recover();
       startCounting(deps, state, runtime);

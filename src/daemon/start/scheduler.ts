@@ -5,12 +5,15 @@ import {
   qualifiedName,
   type SandboxService,
   type TemplateService,
+  type VolumeService,
 } from "../../domain/index.ts";
 import type { LocalSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import { traceSandboxes, type AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { Candidates } from "../control/scheduler/candidates.ts";
 import { Loads } from "../control/scheduler/loads.ts";
 import { LocalStarts, type HostLoad } from "../control/scheduler/local-starts.ts";
+import { createReadContents, type ReadContents } from "../control/scheduler/node-contents.ts";
+import { placeVolume } from "../control/scheduler/place-volume.ts";
 import { createSchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { templateNames } from "../control/templates/template-names.ts";
@@ -30,12 +33,14 @@ interface SchedulingDeps {
 
 export interface Scheduling {
   readonly sandboxes: SandboxService;
+  readonly volumes: VolumeService;
+  readonly contents: ReadContents;
   readonly awaitResponse: AwaitResponse | undefined;
 }
 
 export function createScheduling(
   { clock, random, log, tracer }: DaemonDeps,
-  { catalog, cluster, nodes }: State,
+  { catalog, cluster, nodes, inventory }: State,
   runtime: Runtime,
   { local: untraced, templates, host, refuseWhenDraining }: SchedulingDeps,
 ): Scheduling {
@@ -45,6 +50,8 @@ export function createScheduling(
   const starts = new LocalStarts({
     nodeId,
     local,
+    volumes: runtime.volumeService,
+    refuseWhenDraining,
     sandboxes: runtime.sandboxes,
     memory: runtime.memory,
     host,
@@ -95,5 +102,14 @@ export function createScheduling(
     fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
     onMonitoredStart: (listener) => starts.onMonitoredStart(listener),
   };
-  return { sandboxes, awaitResponse };
+  const volumes: VolumeService = {
+    ...runtime.volumeService,
+    async create(request, context) {
+      refuseWhenDraining();
+      return placeVolume({ nodes, createOn: rpc.createVolume }, request, context);
+    },
+  };
+  const { listLocal } = local;
+  const contents = createReadContents({ transport, members, nodes, inventory, listLocal, starts });
+  return { sandboxes, volumes, contents, awaitResponse };
 }

@@ -86,7 +86,7 @@ const createResnapshot = (
 const createCluster = (
   { config, clock, random, log }: DaemonDeps,
   { catalog, records, nodes, cluster, membership }: State,
-  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view">,
+  actions: Pick<ClusterServiceDeps, "connect" | "restart" | "view" | "contents">,
 ) =>
   createClusterService({
     catalog,
@@ -263,19 +263,13 @@ export function createControl(
     ),
     snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, clusterRefs, filterId }),
     sandboxes: scheduling.sandboxes,
-    volumes: {
-      ...volumeService,
-      async create(request, context) {
-        refuseWhenDraining();
-        return volumeService.create(request, context);
-      },
-    },
+    volumes: scheduling.volumes,
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
     storage,
     nodes: nodeService,
-    cluster: createCluster(deps, state, { connect, restart, view }),
+    cluster: createCluster(deps, state, { connect, restart, view, contents: scheduling.contents }),
     accessTokens,
     projects: state.projects,
     usage: usage.service,

@@ -17,7 +17,9 @@ export const auditEntrySchema = z.looseObject({
   details: z
     .record(z.string(), z.unknown())
     .optional()
-    .describe("from: address of the caller; via: node that passed the request on; …"),
+    .describe(
+      "from: address of the caller; via: node that passed the request on; name: the subject as it was typed; …",
+    ),
 });
 export type AuditEntry = z.infer<typeof auditEntrySchema>;
 
@@ -82,9 +84,12 @@ export const auditReportSchema = z.object({
 export type AuditReport = z.infer<typeof auditReportSchema>;
 
 export const matchesAudit = (
-  row: Pick<AuditEntry, "at" | "actor" | "action" | "subject" | "result">,
+  row: Pick<AuditEntry, "at" | "actor" | "action" | "subject" | "result"> & {
+    readonly details?: { readonly name?: unknown } | undefined;
+  },
   filter: AuditFilter,
 ): boolean => {
+  const name = row.details?.name;
   const has = (text: string, wanted: string | undefined) =>
     wanted === undefined || text.toLowerCase().includes(wanted.toLowerCase());
   return (
@@ -92,7 +97,7 @@ export const matchesAudit = (
     (filter.until === undefined || row.at < filter.until) &&
     has(row.actor, filter.actor) &&
     has(row.action, filter.action) &&
-    has(row.subject, filter.subject) &&
+    (has(row.subject, filter.subject) || (typeof name === "string" && has(name, filter.subject))) &&
     has(row.result, filter.result)
   );
 };

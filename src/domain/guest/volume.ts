@@ -28,7 +28,7 @@ const mountPathSchema = z
   .refine(isMountPath, "must be an absolute folder such as /data, outside of /proc, /sys and /dev");
 
 export const volumeMountSchema = z.strictObject({
-  name: nameSchema.describe("name of a volume of this node"),
+  name: nameSchema.describe("name of a volume"),
   path: mountPathSchema.describe("folder in which the sandbox sees it; created if necessary"),
   read_only: z
     .boolean()
@@ -44,7 +44,9 @@ export const volumeMountsSchema = z
   .max(8)
   .refine((all) => isUnique(all.map(({ name }) => name)), "names a volume twice")
   .refine((all) => isUnique(all.map(({ path }) => path)), "uses a folder twice")
-  .describe("volumes of this node; one sandbox can have a volume to write, or many to read");
+  .describe(
+    "volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read",
+  );
 
 export const createVolumeSchema = z.strictObject({
   name: nameSchema,
@@ -55,6 +57,15 @@ export const createVolumeSchema = z.strictObject({
     .max(VOLUME_BYTES.max)
     .optional()
     .describe("maximum size, 10 GiB by default; it takes space only as it is filled"),
+  node: z
+    .string()
+    .min(1)
+    .max(256)
+    .optional()
+    .describe(
+      "id of its node, or self; any: the node with the most free disk space. Default: the node " +
+        "that gets the request, or another one if that node takes no volumes",
+    ),
 });
 export type CreateVolumeRequest = z.infer<typeof createVolumeSchema>;
 

@@ -9,6 +9,7 @@ import type {
   JoinRequest,
   RefusedMessage,
 } from "../cluster/cluster.ts";
+import type { NodeContents } from "../sandbox/node-contents.ts";
 import type { OnlyCopy } from "../template/removal.ts";
 
 export interface ClusterService {
@@ -18,6 +19,12 @@ export interface ClusterService {
    * Data that only that node has and that cannot be rebuilt: the cluster loses it with the node.
    */
   onlyCopies(nodeId: string): readonly OnlyCopy[];
+  /**
+   * The sandboxes and volumes of a node, which the cluster loses with it too.
+   * @param nodeId or `self`
+   * @throws AppError node_not_found
+   */
+  contents(nodeId: string): Promise<NodeContents>;
   /** The last malformed messages that this node refused, newest first. */
   refusedMessages(): readonly RefusedMessage[];
   /** Turns a standalone node into a cluster of one first. @throws AppError no_quorum */
@@ -59,6 +66,9 @@ export interface ClusterService {
     options: { accept_data_loss?: boolean },
     context: CallContext,
   ): Promise<void>;
-  /** @throws AppError node_not_found, no_quorum */
+  /**
+   * Resolves when the node knows of it, unless it does not respond.
+   * @throws AppError node_not_found, no_quorum
+   */
   drainNode(nodeId: string, drained: boolean, context: CallContext): Promise<void>;
 }

@@ -8,7 +8,7 @@ export interface VolumeService {
   /** A volume of any node. @throws AppError volume_not_found */
   get(name: string): Promise<VolumeInfo>;
   /**
-   * Creates an empty volume on this node.
+   * Creates an empty volume, on this node unless it is drained or the request names another.
    * @throws AppError volume_already_exists, storage_not_writable, driver_unsupported
    */
   create(request: CreateVolumeRequest, context: CallContext): Promise<VolumeInfo>;

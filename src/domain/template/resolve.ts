@@ -6,6 +6,7 @@ import { effectiveCompat } from "../guest/compat.ts";
 import { AppError } from "../base/errors.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
+import { replicaState } from "./replica.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 
 export interface ResolveInput {
@@ -87,6 +88,37 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
     `template ${template.template_id} has no ready replica${where}`,
     { meta: { template_id: template.template_id, status: template.status } },
   );
+}
+
+/**
+ * Explains a missing replica that is on its way, or that belongs to this node's former name.
+ * @param formerName of this node, if it is in no cluster and was renamed
+ */
+export function whyNoReplica(
+  { template, replicas, nodes, selfId, preferredNodeId }: ResolveInput,
+  formerName: string | undefined,
+): { readonly reason: string; readonly hint: string } | undefined {
+  if (template.kind !== "template" || template.status === "FAILED") return undefined;
+  const hint = "try again when the guest has booted";
+  const own = replicas.find(({ node_id }) => node_id === selfId);
+  const former = replicas.find(({ node_id }) => node_id === formerName);
+  if (former !== undefined && (own === undefined || replicaState(own) === "MAKING")) {
+    const renamed = `this node was renamed from ${former.node_id} to ${selfId}`;
+    const scope = template.distribution_scope ?? [];
+    if (own !== undefined || inScope({ node_id: selfId, node_ip: former.node_ip }, scope)) {
+      return { reason: `${renamed}, so its templates are booting again`, hint };
+    }
+    return {
+      reason: `${renamed}, and the template is limited to ${scope.join(", ")}`,
+      hint: `start the daemon with --node-id ${former.node_id}, or redo the template on ${selfId}`,
+    };
+  }
+  const booting = replicas
+    .filter((one) => replicaState(one) === "MAKING" && nodes.get(one.node_id)?.healthy === true)
+    .map(({ node_id }) => node_id)
+    .filter((id) => !preferredNodeId || id === preferredNodeId);
+  if (booting.length === 0) return undefined;
+  return { reason: `it is being prepared on ${booting.sort().join(", ")}`, hint };
 }
 
 /**

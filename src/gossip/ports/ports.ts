@@ -59,6 +59,8 @@ export type Protocol =
   | "quotas"
   /** What projects have consumed on a node. */
   | "usage"
+  /** The sandboxes and volumes of a node that is drained or removed. */
+  | "contents"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

@@ -20,7 +20,9 @@ export function endsIn(box: SandboxInfo, now: number): string {
   if (hasEnded(box) || box.unreachable === true) return "";
   const end = parseTime(box.end_at);
   if (end !== undefined) return `in ${formatDuration(Math.max(0, end - now))}`;
-  return box.status === "PAUSED" ? "paused" : "no end";
+  if (box.status !== "PAUSED") return "no end";
+  if (box.timeout_s === undefined) return "paused";
+  return `${formatDuration(box.timeout_s * 1_000)} after its resume`;
 }
 
 /** Summarises the sandbox's state, with the reason of its end. */

@@ -7,13 +7,13 @@ import { html, join, nothing, type Html } from "../frame/html.ts";
 const text = (value: unknown): string => (typeof value === "string" ? value : "");
 
 const row = (entry: AuditEntry, now: number): Html => {
-  const { from, via, object, repeated } = entry.details ?? {};
+  const { from, via, name, object, repeated } = entry.details ?? {};
   const times = typeof repeated === "number" ? ` (${repeated} more times)` : "";
   return html`<tr>
     <td class="num">${timeAgo(entry.at, now)}</td>
     <td>${entry.actor}</td>
     <td><code>${entry.action}</code></td>
-    <td>${entry.subject} <span class="sub">${text(object)}</span></td>
+    <td>${entry.subject} <span class="sub">${text(name)} ${text(object)}</span></td>
     <td>${entry.result}${times}</td>
     <td>${text(from)}</td>
     <td>${entry.node_id}${text(via) === "" ? "" : ` via ${text(via)}`}</td>
@@ -24,7 +24,7 @@ const FIELDS = [
   ["since", "Since", "2h, 7d or a date"],
   ["actor", "Who", "token:ci"],
   ["action", "Action", "DELETE"],
-  ["subject", "What", "an id"],
+  ["subject", "What", "an id or name"],
   ["node", "Node", "a name"],
 ] as const;
 

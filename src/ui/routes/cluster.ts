@@ -1,6 +1,13 @@
 /** Forms of the cluster page: join tokens, removing and draining members. */
 import type { Hono } from "hono";
-import { createTokenSchema, isAppError, isReadyOnlyAt, removalCost } from "../../domain/index.ts";
+import {
+  contentsSummary,
+  createTokenSchema,
+  hasContents,
+  isAppError,
+  isReadyOnlyAt,
+  removalCost,
+} from "../../domain/index.ts";
 import type { CreatedToken, TemplateInfo } from "../../domain/index.ts";
 import { act, actOrAgain, showConfirmation, callContext, readForm, withNotice } from "./actions.ts";
 import { removalEffects, tokenState } from "../models/cluster.ts";
@@ -127,15 +134,19 @@ function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     const view = services.cluster.view();
     const cost = removalCost(id, view, await readyOnlyAt(ui, id), services.artifacts.swarms());
     const copies = services.cluster.onlyCopies(id);
+    const isMember = view.members.some(({ node_id }) => node_id === id);
+    const contents = isMember
+      ? await services.cluster.contents(id)
+      : { sandboxes: [], volumes: [] };
     const what: Confirmation = {
       title: `Remove ${id} from the cluster?`,
       effects: removalEffects(id, view, cost),
       action: `/ui/cluster/members/${encodeURIComponent(id)}/remove`,
       verb: "Remove node",
       kind: "danger",
-      command: commandLines.remove(id, copies.length > 0),
+      command: commandLines.remove(id, copies.length > 0 || hasContents(contents)),
       back: "/ui/cluster",
-      fields: lossFields(id, copies),
+      fields: lossFields(id, copies, contents),
       ...(cost.blocked === "" ? {} : { blocked: cost.blocked }),
       ...(problem === undefined ? {} : { problem }),
     };
@@ -162,16 +173,17 @@ function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 function registerDrain(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   for (const drained of [true, false]) {
     const verb = drained ? "drain" : "undrain";
-    app.get(`/nodes/:id/${verb}`, (c) => {
+    app.get(`/nodes/:id/${verb}`, async (c) => {
       const node = ui.services.nodes.get(c.req.param("id"));
+      const remains = contentsSummary(await ui.services.cluster.contents(node.node_id));
       return showConfirmation(ui, c, "cluster", {
         title: drained ? `Drain ${node.node_id}?` : `End the drain of ${node.node_id}?`,
         effects: drained
           ? [
               "Other nodes take over its jobs, and it gets no new templates, sandboxes or volumes.",
-              "Its templates and volumes stay, and its sandboxes continue.",
+              `It has ${remains}. Sandboxes continue, and volumes and templates stay.`,
             ]
-          : ["It takes jobs again, and gets the templates that it lacks."],
+          : ["It takes jobs, sandboxes and volumes again, and gets the templates that it lacks."],
         action: `/ui/nodes/${node.node_id}/${verb}`,
         verb: drained ? "Drain node" : "End drain",
         kind: drained ? "danger" : "primary",

@@ -189,7 +189,10 @@ const run: Operation = async (operationContext) => {
     { timeout_s: 5 },
     { timeout_s: 5, on_timeout: "pause", auto_resume: true } as const,
   ]);
-  await services.sandboxes.run({ template_id: template.template_id, ...incarnation }, context);
+  await services.sandboxes.run(
+    { template_id: template.template_id, node: "self", ...incarnation },
+    context,
+  );
   sim.world.count("sandboxes started");
 };
 
@@ -305,7 +308,7 @@ const WEIGHTS = OPERATIONS.flatMap(([weight, operation]) =>
 );
 
 /** Every error response has a reason that lets the caller react. */
-function judge(sim: Simulation, error: unknown): void {
+export function judge(sim: Simulation, error: unknown): void {
   if (isAppError(error) && error.code !== "internal") {
     sim.world.count(`refused: ${error.code}`);
     return;

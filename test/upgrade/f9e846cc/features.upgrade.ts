@@ -58,6 +58,18 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await succeeds(owner, "restore", backup, "--check");
     await must(entry, "DELETE", path);
     await receiver.until(sandbox_id, "sandbox.deleted");
+
+    // Only the other version has the template, so the start has to cross over.
+    const started = await must(entry, "POST", "/e2b/sandboxes", { templateID: template_id });
+    expect(started).toMatchObject({ clientID: node_id, envdAccessToken: expect.any(String) });
+    if (owner === old) {
+      const { stderr } = await entry.cli(["cluster", "remove", node_id]);
+      expect(stderr).toContain(`n0 has 1 sandbox: sandbox ${String(started["sandboxID"])}`);
+      const placed = await must(entry, "POST", "/v1/sandboxes", { template_id, name: "far" });
+      expect(placed).toMatchObject({ node_id, name: "far" });
+      await must(entry, "DELETE", "/v1/sandboxes/far");
+    }
+    await must(entry, "DELETE", `/e2b/sandboxes/${String(started["sandboxID"])}`);
   }
 
   // Tokens are an obstacle only for a downgrade to b0686d1.

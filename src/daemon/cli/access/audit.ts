@@ -31,11 +31,12 @@ const formatValue = (value: unknown): string =>
   typeof value === "string" || typeof value === "number" ? String(value) : "";
 
 function cells({ at, node_id, actor, action, subject, result, details = {} }: AuditEntry) {
-  const { from, via, object, repeated } = details;
+  const { from, via, name, object, repeated } = details;
   const where =
     formatValue(via) === "" ? formatValue(from) : `${formatValue(from)} via ${formatValue(via)}`;
   const times = formatValue(repeated) === "" ? "" : ` (${formatValue(repeated)} more times)`;
-  const what = [subject, formatValue(object)].filter((part) => part !== "").join(" ");
+  const typed = formatValue(name) === "" ? "" : `(${formatValue(name)})`;
+  const what = [subject, typed, formatValue(object)].filter((part) => part !== "").join(" ");
   return [at, node_id, actor, where, action, what, result + times];
 }
 

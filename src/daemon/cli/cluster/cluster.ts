@@ -9,6 +9,7 @@ import type {
   SwarmView,
 } from "../../../domain/index.ts";
 import { leadersText, reachText, statusText, swarmsText } from "./cluster-text.ts";
+import { registerDrain } from "./drain.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
@@ -210,7 +211,7 @@ function registerNodes(group: Command, context: CliContext): void {
     )
     .option(
       ACCEPT,
-      "even if a snapshot or template is lost that only this node has and no image can rebuild",
+      "even if the cluster loses sandboxes, volumes, or snapshots and templates that only this node has",
     )
     .action(async (flags: { force?: boolean; acceptDataLoss?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
@@ -225,7 +226,7 @@ function registerNodes(group: Command, context: CliContext): void {
     .argument("<node>", "node id")
     .option(
       ACCEPT,
-      "even if a snapshot or template is lost that only it has and no image can rebuild",
+      "even if the cluster loses sandboxes, volumes, or snapshots and templates that only it has",
     )
     .action(async (id: string, flags: { acceptDataLoss?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
@@ -234,21 +235,5 @@ function registerNodes(group: Command, context: CliContext): void {
         io.out(`${id} is no longer a member\n`);
       }),
     );
-  for (const drained of [true, false]) {
-    group
-      .command(drained ? "drain" : "undrain")
-      .description(
-        drained ? "give a node no new templates and no leadership, for maintenance" : "end a drain",
-      )
-      .argument("[node]", "node id", "self")
-      .action(async (given: string, _flags: unknown, command: Command) =>
-        context.withClient(command, async (client) => {
-          const { node_id: self } = (await client.json("/v1/nodes/self")) as { node_id: string };
-          const id = given === "self" ? self : given;
-          const path = `/v1/nodes/${encodeURIComponent(id)}/drain`;
-          await client.json(path, { method: "POST", body: { drained } });
-          io.out(drained ? `${id} is drained\n` : `${id} is no longer drained\n`);
-        }),
-      );
-  }
+  registerDrain(group, context);
 }

@@ -9,6 +9,7 @@ import type { Client } from "../kit/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { pair } from "../kit/create-options.ts";
 import { ExitCode, type CliIo } from "../kit/io.ts";
+import { readJsonLines } from "../kit/json-lines.ts";
 import { readVariables, withEnvFile } from "../kit/pair-files.ts";
 
 interface ExecFlags {
@@ -79,7 +80,7 @@ async function exec(
   const response = await client.open(path, { method: "POST", body, silenceMs: 0 });
   const leave: (() => void)[] = [];
   try {
-    for await (const event of readEvents(response)) {
+    for await (const event of readJsonLines<ProcessEvent>(response)) {
       if (event.started !== undefined) {
         leave.push(...attach(io, client, `${path}/${event.started.pid}`, flags));
       }
@@ -130,13 +131,4 @@ function attach(io: CliIo, client: Client, path: string, flags: ExecFlags): (() 
     leave.push(() => input.destroy());
   }
   return leave;
-}
-
-async function* readEvents(response: AsyncIterable<unknown>): AsyncGenerator<ProcessEvent> {
-  let rest = "";
-  for await (const bytes of response) {
-    const lines = (rest + String(bytes)).split("\n");
-    rest = lines.pop() ?? "";
-    for (const line of lines) yield JSON.parse(line) as ProcessEvent;
-  }
 }

@@ -35,6 +35,18 @@ export const lifecycleFields = ({ name, timeout, onTimeout, autoResume }: Lifecy
   auto_resume: autoResume,
 });
 
+/** The time of a paused sandbox stands still. */
+export const timeoutAfterResume = ({ status, timeout_s }: SandboxInfo): string | undefined =>
+  status === "PAUSED" && timeout_s !== undefined ? `${timeout_s} s after it is resumed` : undefined;
+
+function timeoutText(one: SandboxInfo): string {
+  const pauses = one.on_timeout === "pause";
+  if (one.end_at !== undefined) return `${pauses ? "is paused" : "ends"} at ${one.end_at}`;
+  const later = timeoutAfterResume(one);
+  if (later === undefined) return "has no end";
+  return `is paused, and ${pauses ? "is paused again" : "ends"} ${later}`;
+}
+
 export const sandboxPath = (id: string, ...more: string[]): string =>
   ["/v1/sandboxes", encodeURIComponent(id), ...more].join("/");
 
@@ -54,8 +66,8 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     .action(async (id: string, timeout_s: number | null, _flags: unknown, command: Command) => {
       await context.withClient(command, async (client) => {
         const call = { method: "PUT", body: { timeout_s } } as const;
-        const { end_at } = (await client.json(sandboxPath(id, "timeout"), call)) as SandboxInfo;
-        io.out(end_at === undefined ? `${id} has no end\n` : `${id} ends at ${end_at}\n`);
+        const one = (await client.json(sandboxPath(id, "timeout"), call)) as SandboxInfo;
+        io.out(`${id} ${timeoutText(one)}\n`);
       });
     });
   group

@@ -1,8 +1,9 @@
 import type { Command } from "commander";
 import { AppError, endText, formatLimits } from "../../../domain/core.ts";
 import type { SandboxInfo, SandboxPage, VolumeMount } from "../../../domain/index.ts";
-import { pair } from "../kit/create-options.ts";
+import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { runBatch } from "./sandbox-batch.ts";
 import { registerCopy } from "./sandbox-copy.ts";
 import { readLabels, readVariables, withEnvFile, withLabelFile } from "../kit/pair-files.ts";
 import { registerExec } from "./sandbox-exec.ts";
@@ -11,6 +12,7 @@ import {
   lifecycleFields,
   registerLifecycle,
   sandboxPath,
+  timeoutAfterResume,
   type LifecycleFlags,
 } from "./sandbox-lifecycle.ts";
 import { addLimitFlags, toLimits, type LimitFlags } from "./sandbox-limits.ts";
@@ -28,6 +30,7 @@ import { mountsText, volumeMount } from "./volume.ts";
 const EXAMPLES = `
 Examples:
   templatecenter sandbox run web
+  templatecenter sandbox run web --count 20 --timeout 10m
   templatecenter sandbox list
   templatecenter sandbox exec -it sb-0123456789abcdef01234567 -- sh
   templatecenter sandbox logs -f sb-0123456789abcdef01234567
@@ -111,6 +114,7 @@ interface RunFlags extends LimitFlags, NetworkFlags, LifecycleFlags {
   envFile?: string[];
   publicPorts?: boolean;
   volume?: VolumeMount[];
+  count?: number;
   node?: string;
   nodeLabel?: string[];
   json?: boolean;
@@ -123,6 +127,11 @@ function registerRun(group: Command, context: CliContext): void {
     .description("start a sandbox from a template's snapshot")
     .argument("[template]", "template id or name")
     .option("--template-id <id>", "the template, as an option")
+    .option(
+      "-n, --count <number>",
+      "start this many over the cluster, and print each id; with --name: NAME-1, NAME-2, …",
+      positive,
+    )
     .option("--id <id>", "id of the sandbox (default: a new one)")
     .option("--label <key=value>", "label (repeat)", pair)
     .option("-e, --env <key=value>", "variable for commands in it (repeat)", pair)
@@ -155,8 +164,10 @@ function registerRun(group: Command, context: CliContext): void {
           node_labels: await readLabels({ label: flags.nodeLabel }),
           ...lifecycleFields(flags),
         };
+        const { count, json: isJson = false } = flags;
+        if (count !== undefined) return runBatch(context.io, client, { ...body, count }, isJson);
         const made = (await client.json("/v1/sandboxes", { method: "POST", body })) as SandboxInfo;
-        context.io.out(flags.json === true ? json(made) : sandboxText(made));
+        context.io.out(isJson ? json(made) : sandboxText(made));
       }),
     );
 }
@@ -176,6 +187,8 @@ const sandboxText = (one: SandboxInfo): string =>
     ["note", one.note],
     ["end", one.end && `${endText(one.end)}, at ${one.end.at}`],
     ["end_at", one.end_at],
+    ["timeout", timeoutAfterResume(one)],
+    ["started_by", one.started_by],
     ["pid", one.pid],
     ["trace_id", one.trace_id],
     ["ports", portsText(one)],
@@ -203,6 +216,7 @@ function sandboxTable(items: readonly SandboxInfo[]): string {
         "NODE_ID",
         "PORTS",
         "CREATED_AT",
+        "STARTED_BY",
       ],
       ...(hasNotes ? ["NOTE"] : []),
     ],
@@ -214,6 +228,7 @@ function sandboxTable(items: readonly SandboxInfo[]): string {
       one.node_id,
       portsText(one),
       one.created_at,
+      one.started_by ?? "",
       ...(hasNotes ? [sandboxNote(one) ?? ""] : []),
     ]),
   );

@@ -64,15 +64,24 @@ export function registerVolume(program: Command, context: CliContext): void {
     .description("folders of a node that outlive sandboxes")
     .addHelpText("beforeAll", EXAMPLES);
   withJson(group.command("create"))
-    .description("create an empty volume on this node")
+    .description("create an empty volume")
     .argument("<name>", "lower-case letters, digits and dashes")
     .option("--size <size>", "capacity (default: 10GiB)", size)
-    .action(async (name: string, flags: { size?: number; json?: boolean }, command: Command) =>
-      context.withClient(command, async (client) => {
-        const body = { name, size_bytes: flags.size };
-        const made = (await client.json("/v1/volumes", { method: "POST", body })) as VolumeInfo;
-        io.out(flags.json === true ? json(made) : volumeText(made));
-      }),
+    .option(
+      "--node <name>",
+      "its node; any: the node with the most free space (default: this node if it can)",
+    )
+    .action(
+      async (
+        name: string,
+        flags: { size?: number; node?: string; json?: boolean },
+        command: Command,
+      ) =>
+        context.withClient(command, async (client) => {
+          const body = { name, size_bytes: flags.size, node: flags.node };
+          const made = (await client.json("/v1/volumes", { method: "POST", body })) as VolumeInfo;
+          io.out(flags.json === true ? json(made) : volumeText(made));
+        }),
     );
   withJson(group.command("list").alias("ls"))
     .description("list the volumes of all nodes")

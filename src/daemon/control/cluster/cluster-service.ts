@@ -7,6 +7,8 @@ import { createHash } from "node:crypto";
 import {
   AppError,
   assertNothingLost,
+  assertRemovable,
+  hasContents,
   isActiveJob,
   isAppError,
   KeyedLock,
@@ -18,6 +20,7 @@ import {
   type Connected,
   type JoinRequest,
   type Log,
+  type NodeContents,
   type OnlyCopy,
   type Random,
 } from "../../../domain/index.ts";
@@ -40,6 +43,8 @@ export interface ClusterServiceDeps {
   readonly records: Records;
   /** Lists what only that member has and nobody can make again. */
   readonly onlyCopies: (nodeId: string) => readonly OnlyCopy[];
+  /** @throws AppError node_not_found */
+  readonly contents: (nodeId: string) => Promise<NodeContents>;
   readonly cluster: Cluster;
   readonly clock: Clock;
   readonly random: Random;
@@ -58,6 +63,7 @@ export interface ClusterServiceDeps {
 }
 
 const CONNECT_TIMEOUT_MS = 10_000;
+const DRAIN_KNOWN = { waitMs: 3_000, pollMs: 50 } as const;
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -179,15 +185,18 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
     const file = await readClusterFile(dataDir);
     if (file === undefined) throw new AppError("not_clustered", `${nodeId} is in no cluster`);
     const hasOthers = cluster.members.others().length > 0;
-    const copies = hasOthers && accept_data_loss !== true ? deps.onlyCopies(nodeId) : [];
+    const isChecked = hasOthers && accept_data_loss !== true;
+    const copies = isChecked ? deps.onlyCopies(nodeId) : [];
+    const contents = await deps.contents(nodeId);
+    const isLoss = copies.length > 0 || (isChecked && hasContents(contents));
     // Without a quorum, or if the node was removed and may not know it, it keeps everything.
-    if (copies.length > 0 && deps.view().quorum.available && !(await wasRemoved())) {
-      assertNothingLost(nodeId, copies);
+    if (isLoss && deps.view().quorum.available && !(await wasRemoved())) {
+      assertRemovable(contents, copies);
     }
     // A leadership that can't be handed over ends with this node's session.
     await cluster.leadership.releaseAll().catch(() => undefined);
     // Data that only this node has stays with it.
-    let state: "leaving" | "surviving" = hasOthers && copies.length === 0 ? "leaving" : "surviving";
+    let state: "leaving" | "surviving" = hasOthers && !isLoss ? "leaving" : "surviving";
     let salvage: Salvage | undefined;
     try {
       if (hasOthers) await cluster.admission.leave();
@@ -230,9 +239,20 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
     return { node_id };
   };
 
+  /** The node starts sandboxes until it has heard of its drain, and refuses them until the end. */
+  const untilKnown = async (wanted: string, drained: boolean): Promise<void> => {
+    const deadline = deps.clock.monotonic() + DRAIN_KNOWN.waitMs;
+    while (deps.clock.monotonic() < deadline) {
+      const contents = await deps.contents(wanted);
+      if (!contents.responds || contents.drained === drained) return;
+      await deps.clock.sleep(DRAIN_KNOWN.pollMs);
+    }
+  };
+
   return {
     view: deps.view,
     onlyCopies: deps.onlyCopies,
+    contents: (wanted) => deps.contents(wanted === "self" ? nodeId : wanted),
     refusedMessages: () => refusedMessages(cluster),
     connectMember: ({ address }) => connectMember(address),
     createJoinToken: (request) =>
@@ -258,13 +278,16 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
       if (wanted === nodeId) {
         throw new AppError("invalid_request", `${nodeId} is this node: let it leave instead`);
       }
-      if (accept_data_loss !== true) assertNothingLost(wanted, deps.onlyCopies(wanted));
+      if (accept_data_loss !== true) {
+        assertRemovable(await deps.contents(wanted), deps.onlyCopies(wanted));
+      }
       await cluster.admission.removeMember(wanted);
     },
     async drainNode(wanted, drained) {
       assertClustered();
       await cluster.admission.setDrained(wanted, drained);
       if (wanted === nodeId && drained) await cluster.leadership.releaseAll();
+      await untilKnown(wanted, drained);
     },
   };
 }

@@ -69,7 +69,7 @@ export class Candidates {
     return this.nodeIds().flatMap((nodeId) => this.describe(nodeId, templateId) ?? []);
   }
 
-  /** Call this when a node has failed or refused a start. */
+  /** Call this when a node is full or silent, or has failed a start. */
   avoid(nodeId: string): void {
     this.#avoided.set(nodeId, this.#deps.clock.monotonic() + AVOID_MS);
   }

@@ -1,11 +1,14 @@
-/** Starts sandboxes on this node for any scheduler of the cluster, and reports this node's load. */
+/** Starts sandboxes and creates volumes here for any node's scheduler, and reports the load. */
 import {
   AppError,
   type CallContext,
+  type CreateVolumeRequest,
   type NodeLoad,
   type RunSandboxRequest,
   type SandboxInfo,
   type StartOptions,
+  type VolumeInfo,
+  type VolumeService,
 } from "../../../domain/index.ts";
 import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
 import type { LocalSandboxService } from "../sandboxes/sandbox-service.ts";
@@ -20,7 +23,10 @@ export interface HostLoad {
 
 export interface LocalStartDeps {
   readonly nodeId: string;
-  readonly local: Pick<LocalSandboxService, "run" | "fork" | "listLocal">;
+  readonly local: Pick<LocalSandboxService, "run" | "listLocal">;
+  readonly volumes: Pick<VolumeService, "create">;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
   readonly sandboxes: Pick<Sandboxes, "tokens">;
   readonly memory: Pick<MemoryAdmission, "free" | "expectedBytes">;
   readonly host: HostLoad;
@@ -44,10 +50,11 @@ export class LocalStarts {
   /**
    * Runs work that adds sandboxes or volumes to this node. The scheduling node may not have heard of
    * a drain yet, so this node has the last word.
-   * @throws AppError no_capacity, after which members of earlier releases try another node, too
+   * @throws AppError daemon_draining; no_capacity, after which members of earlier releases try another node, too
    */
   async admit<T>(what: "sandboxes" | "volumes", work: () => Promise<T>): Promise<T> {
-    const { nodeId, isDrained } = this.#deps;
+    const { nodeId, isDrained, refuseWhenDraining } = this.#deps;
+    refuseWhenDraining();
     if (isDrained()) {
       throw new AppError("no_capacity", `node ${nodeId} is drained, and takes no new ${what}`);
     }
@@ -71,6 +78,11 @@ export class LocalStarts {
     if (withTokens !== true) return sandbox;
     const { envd, traffic } = await sandboxes.tokens(sandbox.sandbox_id, context.caller ?? context);
     return { ...sandbox, envd_token: envd, traffic_token: traffic };
+  }
+
+  /** @throws AppError as `admit` and `VolumeService.create` */
+  createVolume(request: CreateVolumeRequest, context: CallContext): Promise<VolumeInfo> {
+    return this.admit("volumes", () => this.#deps.volumes.create(request, context));
   }
 
   onMonitoredStart(listener: (sandbox: SandboxInfo) => void): void {

@@ -3,18 +3,22 @@ import { z } from "zod";
 import {
   AppError,
   ROLES,
+  createVolumeSchema,
   isAppError,
   isErrorCode,
   nodeLoadSchema,
   runSandboxSchema,
   sandboxSchema,
+  volumeSchema,
   type CallContext,
+  type CreateVolumeRequest,
   type NodeLoad,
   type Random,
   type RunSandboxRequest,
   type SandboxInfo,
   type StartOptions,
   type Tracer,
+  type VolumeInfo,
 } from "../../../domain/index.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
@@ -61,7 +65,7 @@ export const schedulerProtocol = defineProtocol({
 /** A protocol of its own: a stream serves only so many requests at once, and starts take long. */
 export const startProtocol = defineProtocol({
   id: "start",
-  subject: "a request to start a sandbox",
+  subject: "a request for a sandbox or volume",
   methods: {
     sandbox: {
       request: z.object({
@@ -72,6 +76,11 @@ export const startProtocol = defineProtocol({
         monitored: z.boolean().optional(),
       }),
       response: z.looseObject({ sandbox: sandboxSchema.optional(), error: errorSchema.optional() }),
+      timeoutMs: START_TIMEOUT_MS,
+    },
+    volume: {
+      request: z.object({ request: createVolumeSchema, context: contextSchema }),
+      response: z.looseObject({ volume: volumeSchema.optional(), error: errorSchema.optional() }),
       timeoutMs: START_TIMEOUT_MS,
     },
   },
@@ -89,6 +98,12 @@ export interface SchedulerRpc {
   readonly load: (nodeId: string, templateId: string) => Promise<NodeLoad>;
   /** @throws AppError as `LocalStarts.start`; wire_invalid if the sandbox may have been started */
   readonly start: StartOnNode;
+  /** @throws AppError as `LocalStarts.createVolume`; wire_invalid if it may have been created */
+  readonly createVolume: (
+    nodeId: string,
+    request: CreateVolumeRequest,
+    context: CallContext,
+  ) => Promise<VolumeInfo>;
 }
 
 export interface SchedulerRpcDeps extends RpcDeps {
@@ -152,6 +167,11 @@ function serve({ transport, starts, tracer }: SchedulerRpcDeps): void {
         running.delete(start_id);
       }
     },
+    volume: ({ request, context }) =>
+      starts.createVolume(request, toContext(context)).then(
+        (volume) => ({ volume }),
+        (error: unknown) => ({ error: encodeError(error) }),
+      ),
   });
 }
 
@@ -210,5 +230,14 @@ export function createSchedulerRpc(deps: SchedulerRpcDeps): SchedulerRpc {
         : client.call(nodeId, "load", { template_id }),
     start: (nodeId, ...input) =>
       nodeId === members.self ? starts.start(...input) : startThere(nodeId, ...input),
+    async createVolume(nodeId, request, context) {
+      if (nodeId === members.self) return starts.createVolume(request, context);
+      const body = { request, context: encodeContext(context) };
+      const { volume, error } = await whileUp(nodeId, "created the volume", (signal) =>
+        startClient.call(nodeId, "volume", body, { signal }),
+      );
+      if (volume === undefined) throw decodeError(nodeId, error);
+      return volume;
+    },
   };
 }

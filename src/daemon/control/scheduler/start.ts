@@ -193,7 +193,9 @@ export class Scheduler {
       const current = reports.current();
       for (const [nodeId, error] of reports.errors) refusals.set(nodeId, error);
       for (const [nodeId, load] of current) {
-        if (!hasMemory(load)) refusals.set(nodeId, noMemoryError(nodeId, load));
+        if (hasMemory(load)) continue;
+        refusals.set(nodeId, noMemoryError(nodeId, load));
+        candidates.avoid(nodeId);
       }
       const best = leastLoaded(current);
       const chosen = sample.find(({ nodeId }) => nodeId === best);

@@ -3,14 +3,19 @@ import {
   AppError,
   CLUSTER,
   chooseReplica,
+  isAppError,
   mergeRequest,
+  whyNoReplica,
   type Catalog,
   type Clock,
+  type ReplicaStatus,
+  type ResolveInput,
   type ResolveResult,
   type SandboxRequest,
   type TemplateService,
 } from "../../../domain/index.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
+import { findFormerName } from "../records/former-name.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
@@ -21,6 +26,19 @@ export interface ResolveDeps {
   readonly templates: Pick<TemplateService, "get">;
   readonly clock: Clock;
   readonly onResolveStage: (stage: string, milliseconds: number) => void;
+}
+
+/** Adds to a missing replica that it is on its way. */
+function chooseOrExplain({ catalog, nodes }: ResolveDeps, input: ResolveInput): ReplicaStatus {
+  try {
+    return chooseReplica(input);
+  } catch (error) {
+    if (!isAppError(error, "template_has_no_ready_replica")) throw error;
+    const why = whyNoReplica(input, findFormerName(catalog, nodes));
+    if (why === undefined) throw error;
+    const meta = { ...error.meta, hint: why.hint };
+    throw new AppError(error.code, `${error.message}: ${why.reason}`, { meta });
+  }
 }
 
 export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): ResolveResult {
@@ -52,7 +70,7 @@ export function resolveTemplate(deps: ResolveDeps, request: SandboxRequest): Res
     const node = deps.nodes.get(value.node_id);
     if (node !== undefined) nodes.set(node.node_id, node);
   }
-  const replica = chooseReplica({
+  const replica = chooseOrExplain(deps, {
     template,
     replicas: all,
     nodes,

@@ -4,6 +4,7 @@ import type { TemplateCompatRow } from "../../../domain/index.ts";
 import { AppError } from "../../../domain/index.ts";
 import { callContext } from "../v1/templates.ts";
 import { matrixPages, wholeList } from "../kit/whole-list.ts";
+import { setSubject } from "../middleware/audit-subject.ts";
 import { readCubeBody, required } from "./body.ts";
 import { envelopeResponse, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
@@ -67,7 +68,7 @@ const change: CubeRoute = {
     const { action, template_id, node_ids, all_nodes } = body;
     if (action === "adopt_baseline") {
       const id = required(template_id, "template_id");
-      c.set("subject", id);
+      setSubject(deps, c, { noun: "templates", text: id });
       const { updated } = await deps.services.compat.adoptBaseline(id, callContext(c));
       return envelopeResponse(c, { updated });
     }

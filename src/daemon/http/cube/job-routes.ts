@@ -8,6 +8,7 @@ import {
 } from "../../../domain/index.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
+import { setSubject } from "../middleware/audit-subject.ts";
 import { readCubeBody, queryParam, required } from "./body.ts";
 import { envelopeResponse } from "./envelope.ts";
 import { fields } from "./fields.ts";
@@ -67,7 +68,7 @@ const redo: CubeRoute = {
     const { template_id, ...request } = await readCubeBody(deps, c, redoFields, schema);
     required(request.request_id, "requestID");
     const id = required(template_id, "template_id");
-    c.set("subject", id);
+    setSubject(deps, c, { noun: "templates", text: id });
     const job = await deps.services.templates.redo(id, request, callContext(c));
     return envelopeResponse(c, { job: jobView(deps, job) });
   },

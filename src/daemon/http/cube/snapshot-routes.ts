@@ -14,6 +14,7 @@ import { invalidField } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
+import { setSubject } from "../middleware/audit-subject.ts";
 import { readCubeBody, isOn, queryParam, required } from "./body.ts";
 import { envelopeResponse } from "./envelope.ts";
 import { fields } from "./fields.ts";
@@ -76,7 +77,7 @@ const create: CubeRoute = {
     const { sandbox_id, ...request } = await readCubeBody(deps, c, createFields, schema);
     required(request.request_id, "request_id");
     const id = required(sandbox_id, "sandbox_id");
-    c.set("subject", id);
+    setSubject(deps, c, { noun: "sandboxes", text: id });
     const operation = await deps.services.snapshots.create(id, request, abortableContext(c));
     const snapshot = snapshotView(deps.services.snapshots.get(operation.snapshot_id));
     return envelopeResponse(c, { snapshot, operation: operationView(operation) });
@@ -222,7 +223,7 @@ const rollback = (path: string): CubeRoute => ({
       throw invalidField("/sandbox_id", "in path does not match request body");
     }
     const id = required(inPath || body.sandbox_id, "sandbox_id");
-    c.set("subject", id);
+    setSubject(deps, c, { noun: "sandboxes", text: id });
     const request = rollbackSchema.parse({
       request_id: required(body.request_id, "request_id"),
       snapshot_id: required(body.snapshot_id, "snapshot_id"),

@@ -5,6 +5,7 @@ import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { collect, readPages, wholeList } from "../kit/whole-list.ts";
+import { setSubject } from "../middleware/audit-subject.ts";
 import { readCubeBody, isOn, queryParam, required } from "./body.ts";
 import { envelopeResponse, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
@@ -83,7 +84,7 @@ const remove: CubeRoute = {
   async handle(deps, c) {
     const { template_id, force } = await readCubeBody(deps, c, deletionFields, deletion);
     const id = required(template_id ?? queryParam(c, "template_id"), "template_id");
-    c.set("subject", id);
+    setSubject(deps, c, { noun: "templates", text: id });
     return envelopeResponse(c, await deps.services.templates.delete(id, { force }, callContext(c)));
   },
 };

@@ -58,6 +58,8 @@ export interface AuditRow {
     /** Node that has forwarded the request. */
     readonly via?: string;
     readonly token_id?: string;
+    /** What the request called the subject, if that was not its id. */
+    readonly name?: string;
     /** The file, or the program that was run. */
     readonly object?: string;
     /** Number of equal rejections that have no row of their own. */
@@ -198,6 +200,8 @@ export interface AppEnv {
     object: string;
     /** Id of what the request is about, for the audit row, if its path does not name it. */
     subject: string;
+    /** What the request's body called the subject. */
+    subjectName: string;
     /** The request's id as its client has written it, for the response. */
     givenId: string;
     /** Node that has forwarded the request. */

@@ -11,6 +11,7 @@ import { accessLog, logFailure } from "../middleware/access-log.ts";
 import { createGetPath, isForE2b, unknownRouteResponse, registerE2b } from "../e2b/e2b.ts";
 import { e2bErrorResponse } from "../e2b/error-response.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
+import { noteSubject } from "../middleware/audit-subject.ts";
 import { audit } from "../middleware/audit.ts";
 import { authenticate } from "../middleware/auth.ts";
 import { bodyLimit } from "../middleware/body-limit.ts";
@@ -86,12 +87,13 @@ export function createApp(given: AppDeps): HttpApp {
     accessLog(log, clock),
     measure(metrics, clock),
     secureHeaders,
-    audit(deps.audit, log, clock),
+    audit(deps),
     hostMiddleware(checkHost),
     sameOrigin,
     authenticate(identify, deps.services),
     endWithToken(createRevocations(deps.auth, clock)),
     relayToNode(deps),
+    noteSubject(deps),
     bodyLimit,
   );
   app.use("/v1/*", preferWait(deps.services, clock, streams), idempotency(deps.idempotency));

@@ -21,6 +21,7 @@ import { resolveRoute } from "./resolve.ts";
 import { runtimeRefRoutes } from "./runtime-refs.ts";
 import { retentionRoutes } from "./retention.ts";
 import { snapshotRoutes } from "./snapshots.ts";
+import { sandboxBatchRoutes } from "./sandbox-batches.ts";
 import { sandboxRoutes } from "./sandboxes.ts";
 import { storageRoutes } from "./storage.ts";
 import { tagRoutes } from "./tags.ts";
@@ -44,6 +45,7 @@ export const ROUTES: readonly Route[] = [
   ...compatRoutes,
   resolveRoute,
   ...sandboxRoutes,
+  ...sandboxBatchRoutes,
   ...processRoutes,
   ...volumeRoutes,
   ...runtimeRefRoutes,

@@ -26,7 +26,7 @@ const search = route(
       until: time.describe("the same"),
       actor: text.describe("part of the caller's name"),
       action: text.describe("part of the action, such as DELETE or /v1/templates"),
-      subject: text.describe("part of the id of what was changed"),
+      subject: text.describe("part of the id of what was changed, or of the name that was typed"),
       result: text.describe("part of the result: ok or an error code"),
       node,
       limit: count(1, LIMITS.auditPage).optional(),

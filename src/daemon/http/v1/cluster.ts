@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { nodeContentsSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
 import {
@@ -11,6 +12,7 @@ import {
   RefusedMessageView,
   Swarm,
   listSchema,
+  named,
 } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
@@ -19,7 +21,8 @@ const tag = "cluster";
 const acceptDataLoss = flag
   .optional()
   .describe(
-    "continue even if only that node has some snapshots, or templates that no image can make again",
+    "continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a " +
+      "template that no image can make again",
   );
 const gone = () => new Response(null, { status: 204 });
 
@@ -170,7 +173,8 @@ const drain = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "Drain a node: it leads no jobs and gets no new templates. Or end the draining",
+    summary:
+      "Drain a node: it leads no jobs and gets no new templates, sandboxes or volumes. Or end the draining",
     tag,
     body: z.strictObject({ drained: z.boolean().default(true) }),
     responses: { 204: { description: "the node's new state is in effect" } },
@@ -179,6 +183,22 @@ const drain = route(
     await services.cluster.drainNode(param(c), body.drained, callContext(c));
     return gone();
   },
+);
+
+const contents = route(
+  {
+    method: "get",
+    path: "/v1/nodes/{id}/contents",
+    role: "read",
+    target: "local",
+    ownership: "none",
+    summary: "The sandboxes and volumes of a node, also of one that is down",
+    tag,
+    responses: {
+      200: { description: "oldest first", schema: named("NodeContents", nodeContentsSchema) },
+    },
+  },
+  async ({ services }, c) => json(await services.cluster.contents(param(c))),
 );
 
 const swarms = route(
@@ -219,6 +239,7 @@ export const clusterRoutes: readonly Route[] = [
   leave,
   remove,
   drain,
+  contents,
   swarms,
   artifactSwarm,
 ];

@@ -14,13 +14,16 @@ const create = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Create an empty volume on this node",
+    summary: "Create an empty volume: on this node if it can, unless `node` says otherwise",
     tag,
     body: CreateVolume,
     responses: { 201: { description: "the volume", schema: Volume } },
   },
-  async ({ services }, c, { body }) =>
-    json(await services.volumes.create(body, callContext(c)), 201),
+  async ({ services }, c, { body }) => {
+    c.set("subject", body.name);
+    const volume = await services.volumes.create(body, callContext(c));
+    return json(volume, 201, { location: `/v1/volumes/${body.name}` });
+  },
 );
 
 const list = route(

@@ -5,6 +5,7 @@ import {
   chooseReplica,
   mergeRequest,
   statusFromReplicas,
+  whyNoReplica,
   type NodeFact,
   type ReplicaStatus,
   type SandboxRequest,
@@ -70,7 +71,37 @@ const rejection = (work: () => unknown): AppError => {
   throw new Error("was not refused");
 };
 
+describe("a missing replica", () => {
+  const booting = { status: "FAILED", phase: "SNAPSHOTTING" } as const;
+  const why = (replicas: ReplicaStatus[], formerName?: string) => {
+    const nodes = new Map(["a", "b"].map((id) => [id, node(id)]));
+    const input = {
+      template: { ...template, kind: "template" as const },
+      replicas,
+      nodes,
+      selfId: "b",
+    };
+    return whyNoReplica(input, formerName)?.reason;
+  };
+
+  test("is explained while it is on its way, but not after it has failed", () => {
+    expect(why([replica("a", booting)])).toBe("it is being prepared on a");
+    const renamed = "this node was renamed from old to b, so its templates are booting again";
+    expect(why([replica("old")], "old")).toBe(renamed);
+    expect(why([replica("old"), replica("b", booting)], "old")).toBe(renamed);
+    const failed = replica("b", { status: "FAILED", phase: "FAILED" });
+    expect(why([replica("old"), failed], "old")).toBeUndefined();
+  });
+});
+
 describe("the selected replica", () => {
+  test("is on a drained node only if that node is preferred", () => {
+    const nodes = [node("a"), node("b", { drained: true })];
+    expect(choose([replica("a"), replica("b")], nodes)).toBe("a");
+    expect(choose([replica("b")], nodes, { preferredNodeId: "b" })).toBe("b");
+    expect(rejection(() => choose([replica("b")], nodes)).code).toBe("no_capacity");
+  });
+
   test("is this node's, otherwise that of the node with the smallest disk use", () => {
     const busy = node("c", { storage: { ...node("c").storage, usage_pct: 50 } });
     expect(choose([replica("a"), replica("b")], [node("a"), node("b")])).toBe("b");

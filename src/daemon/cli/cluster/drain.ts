@@ -1,0 +1,128 @@
+/** `cluster drain` and `cluster undrain`. */
+import type { Command } from "commander";
+import {
+  AppError,
+  contentsSummary,
+  formatBytes,
+  hasContents,
+  isEmptied,
+  runningContents,
+} from "../../../domain/core.ts";
+import type { NodeContents, NodeFact } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { ExitCode, type CliIo } from "../kit/io.ts";
+import { seconds } from "../kit/quantities.ts";
+import { json, table } from "../kit/table.ts";
+
+interface DrainFlags {
+  readonly wait?: boolean;
+  readonly runningOnly?: boolean;
+  readonly timeout?: number;
+  readonly json?: boolean;
+}
+
+const POLL_MS = 1_000;
+const TIMED_OUT = 7;
+
+const nodePath = (id: string, part: string): string =>
+  `/v1/nodes/${encodeURIComponent(id)}/${part}`;
+
+const readContents = async (client: Client, id: string): Promise<NodeContents> =>
+  (await client.json(nodePath(id, "contents"))) as NodeContents;
+
+const isDrained = async (client: Client, id: string): Promise<boolean> =>
+  ((await client.json(`/v1/nodes/${encodeURIComponent(id)}`)) as NodeFact).drained;
+
+/** Returns the node's id. */
+async function setDrained(client: Client, given: string, drained: boolean): Promise<string> {
+  const { node_id: self } = (await client.json("/v1/nodes/self")) as { node_id: string };
+  const id = given === "self" ? self : given;
+  await client.json(nodePath(id, "drain"), { method: "POST", body: { drained } });
+  return id;
+}
+
+function contentsText(contents: NodeContents): string {
+  const { node_id, responds, sandboxes, volumes } = contents;
+  const summary = contentsSummary(contents);
+  const head = responds
+    ? `${node_id} still has ${summary}`
+    : `${node_id} does not respond; when it was last heard, it had ${summary}`;
+  if (!hasContents(contents)) return responds ? "" : `${head}\n`;
+  const sandboxTable = table(
+    ["SANDBOX_ID", "NAME", "STATUS", "PROJECT", "STARTED_BY", "ENDS_AT"],
+    sandboxes.map(({ sandbox_id, name, status, project, started_by, end_at }) =>
+      [sandbox_id, name, status, project, started_by, end_at].map((cell) => cell ?? ""),
+    ),
+  );
+  const volumeTable = table(
+    ["VOLUME", "PROJECT", "SIZE"],
+    volumes.map(({ name, project = "", size_bytes }) => [name, project, formatBytes(size_bytes)]),
+  );
+  return `${head}:\n${sandboxes.length > 0 ? sandboxTable : ""}${volumes.length > 0 ? volumeTable : ""}`;
+}
+
+/** @throws ExitCode at the timeout; AppError wrong_status if somebody ends the drain */
+async function waitUntilEmpty(
+  io: CliIo,
+  client: Client,
+  first: NodeContents,
+  { runningOnly, timeout = Infinity }: DrainFlags,
+): Promise<NodeContents> {
+  const { node_id: id } = first;
+  const deadline = io.clock.monotonic() + timeout * 1_000;
+  let told = "";
+  for (let contents = first; ; contents = await readContents(client, id)) {
+    const left = runningOnly === true ? runningContents(contents) : contents;
+    if (isEmptied(left)) return contents;
+    // The node itself may not have heard of the drain yet.
+    if (!contents.drained && !(await isDrained(client, id))) {
+      throw new AppError("wrong_status", `${id} is no longer drained`);
+    }
+    const state = !left.responds
+      ? "does not respond"
+      : `has ${hasContents(left) ? contentsSummary(left) : "work under way"}`;
+    if (state !== told) io.err(`waiting: ${id} ${state}\n`);
+    told = state;
+    const leftMs = deadline - io.clock.monotonic();
+    if (leftMs <= 0) {
+      io.err(`error: ${id} ${state} after ${timeout} s; it stays drained\n`);
+      throw new ExitCode(TIMED_OUT);
+    }
+    await io.clock.sleep(Math.min(POLL_MS, leftMs));
+  }
+}
+
+export function registerDrain(group: Command, context: CliContext): void {
+  const { io } = context;
+  withJson(group.command("drain"))
+    .description(
+      "give a node no new sandboxes, volumes, templates or leadership, and list what remains on it",
+    )
+    .argument("[node]", "node id", "self")
+    .option("--wait", "wait until the node has no sandboxes and no volumes")
+    .option("--running-only", "wait only for running sandboxes: the rest survives a reboot")
+    .option("--timeout <time>", "stop waiting after this time, with exit code 7: 90s, 15m", seconds)
+    .action(async (given: string, flags: DrainFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const isJson = flags.json === true;
+        const id = await setDrained(client, given, true);
+        if (!isJson) io.out(`${id} is drained\n`);
+        const contents = await readContents(client, id);
+        if (!isJson) io.out(contentsText(contents));
+        const waits = (flags.wait ?? flags.runningOnly ?? flags.timeout) !== undefined;
+        const last = waits ? await waitUntilEmpty(io, client, contents, flags) : contents;
+        if (isJson) io.out(json(last));
+        else if (waits) io.out(`${id} ${hasContents(last) ? "runs no sandboxes" : "is empty"}\n`);
+      }),
+    );
+  group
+    .command("undrain")
+    .description("end a drain")
+    .argument("[node]", "node id", "self")
+    .action(async (given: string, _flags: unknown, command: Command) =>
+      context.withClient(command, async (client) => {
+        io.out(`${await setDrained(client, given, false)} is no longer drained\n`);
+      }),
+    );
+}

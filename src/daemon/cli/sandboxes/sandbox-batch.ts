@@ -1,0 +1,31 @@
+/** `sandbox run --count`: prints each sandbox of a batch as soon as it runs. */
+import { AppError, isErrorCode } from "../../../domain/core.ts";
+import type { BatchEvent } from "../../../domain/index.ts";
+import type { Client } from "../kit/client.ts";
+import type { CliIo } from "../kit/io.ts";
+import { readJsonLines } from "../kit/json-lines.ts";
+
+/** @throws AppError with the code of the first failure, unless all sandboxes have started */
+export async function runBatch(
+  io: CliIo,
+  client: Client,
+  body: { readonly count: number; readonly sandbox_id?: string | undefined },
+  isJson: boolean,
+): Promise<void> {
+  if (body.sandbox_id !== undefined) {
+    throw new AppError("invalid_request", "--id names one sandbox: with --count, use --name");
+  }
+  const response = await client.open("/v1/sandbox-batches", { method: "POST", body, silenceMs: 0 });
+  let failure: BatchEvent["error"];
+  for await (const event of readJsonLines<BatchEvent>(response)) {
+    const { index, sandbox, error, done } = event;
+    failure ??= error;
+    if (isJson && (index ?? done) !== undefined) io.out(`${JSON.stringify(event)}\n`);
+    if (!isJson && sandbox !== undefined) io.out(`${sandbox.sandbox_id}\n`);
+    if (done === undefined) continue;
+    if (failure === undefined) return;
+    const text = `${done.failed} of ${body.count} sandboxes did not start: ${failure.detail}`;
+    throw new AppError(isErrorCode(failure.code) ? failure.code : "internal", text);
+  }
+  throw new AppError("daemon_unreachable", "the daemon ended the response before the batch's end");
+}

@@ -1,0 +1,88 @@
+/** Finds out what is on a node: from the node itself if it responds, otherwise from the inventory. */
+import { z } from "zod";
+import {
+  AppError,
+  nodeContentsSchema,
+  type NodeContents,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+import type { Nodes } from "../records/nodes.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import { sandboxProtocol } from "../sandboxes/sandbox-rpc.ts";
+import type { LocalStarts } from "./local-starts.ts";
+
+export const contentsProtocol = defineProtocol({
+  id: "contents",
+  subject: "a request for a node's contents",
+  methods: { list: { request: z.object({}), response: nodeContentsSchema } },
+});
+
+export interface ContentsDeps extends RpcDeps {
+  readonly nodes: Pick<Nodes, "get">;
+  readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted">;
+  readonly listLocal: () => readonly SandboxInfo[];
+  readonly starts: Pick<LocalStarts, "pending">;
+}
+
+/** @throws AppError node_not_found */
+export type ReadContents = (nodeId: string) => Promise<NodeContents>;
+
+const oldestFirst = (a: { created_at: string }, b: { created_at: string }): number =>
+  a.created_at < b.created_at ? -1 : 1;
+
+export function createReadContents(deps: ContentsDeps): ReadContents {
+  const { members, nodes, inventory, starts } = deps;
+  const client = createRpcClient(deps, contentsProtocol);
+  const legacyClient = createRpcClient(deps, sandboxProtocol);
+
+  const lastKnown = (node_id: string): NodeContents => ({
+    node_id,
+    drained: members.isDrained(node_id),
+    responds: false,
+    pending: 0,
+    sandboxes: [...inventory.sandboxes(node_id)],
+    volumes: [...inventory.volumes(node_id)],
+  });
+
+  /** Reads everything in one turn, so that a start is either pending or listed. */
+  const own = (): NodeContents => {
+    if (!inventory.isStarted) {
+      throw new AppError("catalog_unavailable", `${members.self} has not found its sandboxes yet`);
+    }
+    const sandboxes = [...deps.listLocal()];
+    return { ...lastKnown(members.self), responds: true, pending: starts.pending, sandboxes };
+  };
+  serveRpc(deps.transport, contentsProtocol, { list: () => nodeContentsSchema.parse(own()) });
+
+  /** Members of earlier releases publish no inventory. */
+  const fromLegacy = async (nodeId: string): Promise<NodeContents> => {
+    const sandboxes: SandboxInfo[] = [];
+    let next_token: string | undefined;
+    do {
+      const page = await legacyClient.call(nodeId, "list", { filter: { next_token } });
+      sandboxes.push(...page.items);
+      ({ next_token } = page);
+    } while (next_token !== undefined);
+    const { volumes } = await legacyClient.call(nodeId, "volumes", {});
+    return { ...lastKnown(nodeId), responds: true, sandboxes, volumes };
+  };
+
+  const read = async (nodeId: string): Promise<NodeContents> => {
+    if (nodeId === members.self) return own();
+    if (!members.has(nodeId)) throw new AppError("node_not_found", `node ${nodeId} not found`);
+    const node = nodes.get(nodeId);
+    if (node?.healthy !== true) return lastKnown(nodeId);
+    const isLegacy = node.driver_capabilities === undefined;
+    const requested = isLegacy ? fromLegacy(nodeId) : client.call(nodeId, "list", {});
+    return requested.catch(() => lastKnown(nodeId));
+  };
+
+  return async (nodeId) => {
+    const contents = nodeContentsSchema.parse(await read(nodeId));
+    contents.sandboxes.sort(oldestFirst);
+    contents.volumes.sort(oldestFirst);
+    return contents;
+  };
+}

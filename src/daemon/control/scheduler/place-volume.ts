@@ -1,0 +1,85 @@
+/** Creates a volume on a node that takes it. The sandboxes that use it will start there. */
+import {
+  ANY_NODE,
+  AppError,
+  isAppError,
+  isWritable,
+  nodeCapabilities,
+  type CallContext,
+  type CreateVolumeRequest,
+  type ErrorCode,
+  type NodeFact,
+  type VolumeInfo,
+} from "../../../domain/index.ts";
+import type { Nodes } from "../records/nodes.ts";
+
+export interface PlaceVolumeDeps {
+  readonly nodes: Pick<Nodes, "self" | "all" | "get">;
+  readonly createOn: (
+    nodeId: string,
+    request: CreateVolumeRequest,
+    context: CallContext,
+  ) => Promise<VolumeInfo>;
+}
+
+/** Errors of a node that has created nothing, after which another node may succeed. */
+const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  "no_capacity",
+  "driver_unsupported",
+  "storage_not_writable",
+  "disk_space_low",
+  "daemon_draining",
+]);
+
+/** Members of earlier releases create volumes only for their own clients. */
+const isUpgraded = (node: NodeFact): boolean => node.driver_capabilities !== undefined;
+
+const takesVolumes = (node: NodeFact): boolean =>
+  node.healthy &&
+  !node.drained &&
+  isUpgraded(node) &&
+  isWritable(node.storage.mode) &&
+  nodeCapabilities(node).volumes;
+
+/** @throws AppError node_not_found, peer_unreachable, upgrade_incomplete */
+function assertReachable(nodeId: string, node: NodeFact | undefined): void {
+  if (node === undefined) throw new AppError("node_not_found", `node "${nodeId}" not found`);
+  if (!node.healthy) throw new AppError("peer_unreachable", `node ${nodeId} is down`);
+  if (isUpgraded(node)) return;
+  const text = `node ${nodeId} runs an earlier release: send the request to that node`;
+  throw new AppError("upgrade_incomplete", text);
+}
+
+/** Lists the nodes to try: this node unless the request says otherwise, then by free disk space. */
+function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): string[] {
+  if (wanted === "self" || wanted === nodes.self) return [nodes.self];
+  if (wanted !== undefined && wanted !== ANY_NODE) {
+    assertReachable(wanted, nodes.get(wanted));
+    return [wanted];
+  }
+  const open = nodes
+    .all()
+    .filter(takesVolumes)
+    .sort((a, b) => b.storage.free_bytes - a.storage.free_bytes)
+    .map(({ node_id }) => node_id);
+  // When no node takes it, this node's error says why.
+  return [...new Set(wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self])];
+}
+
+/** @throws AppError as `VolumeService.create` */
+export async function placeVolume(
+  deps: PlaceVolumeDeps,
+  { node, ...request }: CreateVolumeRequest,
+  context: CallContext,
+): Promise<VolumeInfo> {
+  let refusal: unknown;
+  for (const nodeId of chooseNodes(deps, node)) {
+    try {
+      return await deps.createOn(nodeId, request, context);
+    } catch (error) {
+      if (!isAppError(error) || !REFUSALS.has(error.code)) throw error;
+      refusal ??= error;
+    }
+  }
+  throw refusal;
+}

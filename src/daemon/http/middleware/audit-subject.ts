@@ -1,0 +1,83 @@
+/**
+ * Finds the id of what a request's path names. Names are reused and tags move, so only the id ties
+ * the audit rows of one object together.
+ */
+import { tryDecodeURIComponent } from "hono/utils/url";
+import { isAppError, isSandboxId, type Services } from "../../../domain/index.ts";
+import { findTemplate } from "../e2b/templates.ts";
+import type { AppContext, AppMiddleware, RouteDeps } from "../kit/ports.ts";
+import { isChange, routePolicy } from "../kit/route-table.ts";
+import { routePattern } from "./metrics.ts";
+
+export type SubjectDeps = Pick<RouteDeps, "servicesFor">;
+
+interface NamedInPath {
+  /** The segment before it, such as `sandboxes`. */
+  readonly noun: string;
+  readonly text: string;
+}
+
+/** Id or name in the path. A rejected request has no parameters, because no handler has seen it. */
+export function namedInPath(c: AppContext): NamedInPath | undefined {
+  const pattern = routePattern(c).split("/");
+  const at = pattern.findIndex((part) => part === "{id}" || part === "{name}");
+  if (at < 0) return undefined;
+  // The pattern lacks the version in paths of E2B's API.
+  const hasVersion = /^\/e2b\/v\d\//.test(c.req.path);
+  const text = c.req.path.split("/")[hasVersion ? at + 1 : at];
+  return text ? { noun: pattern[at - 1] ?? "", text: tryDecodeURIComponent(text) } : undefined;
+}
+
+function findId(
+  services: Services,
+  { noun, text }: NamedInPath,
+  isE2b: boolean,
+): string | undefined {
+  switch (noun) {
+    case "sandboxes":
+      return isSandboxId(text) ? text : services.sandboxes.get(text, { all: true }).sandbox_id;
+    case "templates":
+    case "snapshots":
+      return (isE2b ? findTemplate(services, text) : services.templates.get(text)).template_id;
+    case "tokens":
+      return services.accessTokens.list().items.find(({ name }) => name === text)?.token_id;
+    case "nodes":
+      return services.nodes.get(text).node_id;
+    default:
+      return undefined;
+  }
+}
+
+/** Undefined if the path names nothing that the caller can see. */
+export function findSubjectId(
+  { servicesFor }: SubjectDeps,
+  c: AppContext,
+  named = namedInPath(c),
+): string | undefined {
+  if (named === undefined) return undefined;
+  // Trusted, because only the id is read. The caller decides which project's name is meant.
+  const viewer = { trusted: true, caller: c.get("caller") };
+  try {
+    return findId(servicesFor(viewer), named, c.req.path.startsWith("/e2b/"));
+  } catch (error) {
+    if (isAppError(error)) return undefined;
+    throw error;
+  }
+}
+
+/** For a handler whose request names the subject in its body. Call this before the change. */
+export function setSubject(deps: SubjectDeps, c: AppContext, named: NamedInPath): void {
+  c.set("subject", findSubjectId(deps, c, named) ?? named.text);
+  c.set("subjectName", named.text);
+}
+
+/** Runs before the handler, after which the object may be gone, or have another name. */
+export const noteSubject =
+  (deps: SubjectDeps): AppMiddleware =>
+  (c, next) => {
+    // The page signs its visitor in later.
+    const isAudited = isChange(c.req.method) || routePolicy(c).inside !== undefined;
+    const id = isAudited && !c.req.path.startsWith("/ui/") ? findSubjectId(deps, c) : undefined;
+    if (id !== undefined) c.set("subject", id);
+    return next();
+  };
