@@ -35,7 +35,7 @@ export interface PlacementNeeds {
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
   readonly nodeId?: string | undefined;
-  /** Members of an earlier release would drop a part of the request. */
+  /** Members of an earlier release would refuse the request, or drop its project. */
   readonly needsThisRelease: boolean;
 }
 

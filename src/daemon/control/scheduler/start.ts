@@ -84,6 +84,17 @@ const CHOICES = 2;
 /** When none of them has memory, the cluster is nearly full, and the next sample is larger. */
 const SAMPLE_GROWTH = 4;
 
+/** Members of f9e846cc refuse a start that has any other field. */
+const LEGACY_FIELDS: ReadonlySet<string> = new Set([
+  ...["template_id", "sandbox_id", "name", "labels", "env", "network", "public_ports", "volumes"],
+  ...["timeout_s", "on_timeout", "auto_resume"],
+]);
+
+const hasNewFields = (request: RunSandboxRequest): boolean =>
+  Object.entries(request).some(
+    ([field, value]) => value !== undefined && !LEGACY_FIELDS.has(field),
+  );
+
 const hasCode = (error: unknown, codes: ReadonlySet<ErrorCode>): error is AppError =>
   isAppError(error) && codes.has(error.code);
 
@@ -124,6 +135,7 @@ export class Scheduler {
         // Earlier releases would let the role use replace the template's network rules.
         needsThisRelease:
           context.caller?.project !== undefined ||
+          hasNewFields(request) ||
           (context.caller?.role === "use" && request.network !== undefined),
       },
       prefersThisNode: nodeId === undefined ? node === undefined : nodeId === self,

@@ -107,9 +107,10 @@ describe("a start", () => {
     }
   });
 
-  it("reaches a member of an earlier release through its API, but not for a project", async () => {
+  it("reaches a member of an earlier release through its API, but not with what that lacks", async () => {
     const { run } = await simulateScheduler([{ lacksReplica: true }, legacy]);
     expect(await run()).toMatchObject({ node_id: "n1", note: "http" });
+    await expect(run({ node: "any", https_ports: [443] })).rejects.toThrow("an earlier release");
     const caller = { actor: "token:a", project: "acme" };
     await expect(run(undefined, {}, { caller })).rejects.toMatchObject({
       code: "upgrade_incomplete",
