@@ -204,6 +204,14 @@ export const MUTANTS = [
     seeds: 20,
   },
   {
+    name: "a start that arrives twice is carried out twice",
+    file: "src/daemon/control/scheduler/scheduler-rpc.ts",
+    find: "if (repeated !== undefined) return repeated.response;",
+    replace: "",
+    scenario: "scheduling",
+    seeds: 40,
+  },
+  {
     name: "a start whose response is lost is tried on another node",
     file: "src/daemon/control/scheduler/scheduler-rpc.ts",
     find: 'if (!isAppError(cause, "peer_unreachable")) throw cause;',

@@ -61,6 +61,7 @@ export function createScheduling(
     transport,
     members,
     starts,
+    clock,
     random,
     tracer,
     onNodeLost: (wanted, listener) =>

@@ -46,10 +46,11 @@ interface Filter {
   readonly reason: (node: Candidate, needs: PlacementNeeds) => string;
 }
 
-const missingLabels = ({ labels }: Candidate, needs: PlacementNeeds): string[] =>
-  Object.entries(needs.labels)
-    .filter(([key, value]) => !Object.hasOwn(labels, key) || labels[key] !== value)
-    .map(([key, value]) => `${key}=${value}`);
+/** Runs for each node of the cluster, so it allocates nothing. */
+function missingLabel({ labels }: Candidate, needs: PlacementNeeds): string | undefined {
+  for (const key in needs.labels) if (labels[key] !== needs.labels[key]) return key;
+  return undefined;
+}
 
 const missingCapability = (node: Candidate, needs: PlacementNeeds) =>
   needs.capabilities.find((name) => !node.capabilities[name]);
@@ -57,9 +58,12 @@ const missingCapability = (node: Candidate, needs: PlacementNeeds) =>
 /** Lasting obstacles come first, so the node that fails last says whether a retry can help. */
 const FILTERS: readonly Filter[] = [
   {
-    passes: (node, needs) => missingLabels(node, needs).length === 0,
+    passes: (node, needs) => missingLabel(node, needs) === undefined,
     code: "node_not_found",
-    reason: (node, needs) => `lacks the label ${missingLabels(node, needs).join(" and ")}`,
+    reason(node, needs) {
+      const key = missingLabel(node, needs) ?? "";
+      return `lacks the label ${key}=${needs.labels[key] ?? ""}`;
+    },
   },
   {
     passes: (node, needs) => missingCapability(node, needs) === undefined,
@@ -130,7 +134,7 @@ export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleI
     const node = describe(left[at] ?? "");
     left[at] = left.at(-1) ?? "";
     left.pop();
-    if (node === undefined || !fitsNode(node, needs) || tier(node) > bestTier) continue;
+    if (node === undefined || tier(node) > bestTier || !fitsNode(node, needs)) continue;
     if (tier(node) < bestTier) [sample, bestTier] = [[], tier(node)];
     if (sample.length < count) sample.push(node);
   }

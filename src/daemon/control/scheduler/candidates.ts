@@ -9,6 +9,7 @@ import {
   type Clock,
   type DriverCapabilities,
   type NodeFact,
+  type ReplicaStatus,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 
@@ -30,6 +31,8 @@ const NO_LABELS = {};
 export class Candidates {
   readonly #deps: CandidateDeps;
   readonly #capabilities = new WeakMap<NodeFact, DriverCapabilities>();
+  /** Values of the catalog never change, so a verdict holds for as long as both facts do. */
+  readonly #verdicts = new WeakMap<NodeFact, WeakMap<ReplicaStatus, "ready" | "stale">>();
   /** Monotonic time until which a node comes last. */
   readonly #avoided = new Map<string, number>();
 
@@ -48,15 +51,13 @@ export class Candidates {
     const fact = catalog.get(nodeId, "node", nodeId)?.value;
     if (fact === undefined) return undefined;
     const replica = catalog.get(nodeId, "replica", templateId)?.value;
-    const isReady = replica?.status === "READY";
-    const isStale = isReady && effectiveCompat(replica, showGuestVersions(fact)) === "STALE";
     return {
       nodeId,
       isHealthy: fact.healthy && liveness.isUp(nodeId),
       isDrained: fact.drained || members.isDrained(nodeId),
       labels: fact.labels ?? NO_LABELS,
       capabilities: this.#capabilitiesOf(fact),
-      replica: isStale ? "stale" : isReady ? "ready" : "none",
+      replica: replica?.status === "READY" ? this.#judge(replica, fact) : "none",
       isLegacy: fact.driver_capabilities === undefined,
       isTroubled:
         fact.driver_error !== undefined ||
@@ -82,9 +83,21 @@ export class Candidates {
     return false;
   }
 
+  #judge(replica: ReplicaStatus, fact: NodeFact): "ready" | "stale" {
+    const verdicts = this.#verdicts.get(fact);
+    const known = verdicts?.get(replica);
+    if (known !== undefined) return known;
+    const verdict =
+      effectiveCompat(replica, showGuestVersions(fact)) === "STALE" ? "stale" : "ready";
+    this.#verdicts.set(fact, (verdicts ?? new WeakMap()).set(replica, verdict));
+    return verdict;
+  }
+
   #capabilitiesOf(fact: NodeFact): DriverCapabilities {
-    const known = this.#capabilities.get(fact) ?? nodeCapabilities(fact);
-    this.#capabilities.set(fact, known);
-    return known;
+    const known = this.#capabilities.get(fact);
+    if (known !== undefined) return known;
+    const capabilities = nodeCapabilities(fact);
+    this.#capabilities.set(fact, capabilities);
+    return capabilities;
   }
 }

@@ -11,6 +11,7 @@ import {
   sandboxSchema,
   volumeSchema,
   type CallContext,
+  type Clock,
   type CreateVolumeRequest,
   type NodeLoad,
   type Random,
@@ -110,6 +111,7 @@ export interface SchedulerRpcDeps extends RpcDeps {
   readonly starts: LocalStarts;
   /** Calls back when the node is found dead or is removed. Returns a function that ends the watch. */
   readonly onNodeLost: (nodeId: string, listener: () => void) => () => void;
+  readonly clock: Pick<Clock, "after">;
   readonly random: Random;
   readonly tracer?: Tracer | undefined;
 }
@@ -143,29 +145,37 @@ function inTrace<T>(
   return tracer.within(context, work).finally(() => tracer.record(context, span));
 }
 
-function serve({ transport, starts, tracer }: SchedulerRpcDeps): void {
-  const running = new Map<string, AbortController>();
+/** A request that arrives again within this time after its end gets the first response. */
+const REMEMBERED_MS = 60_000;
+
+type StartResponse = { sandbox: SandboxInfo } | { error: z.input<typeof errorSchema> };
+
+function serve({ transport, starts, tracer, clock }: SchedulerRpcDeps): void {
+  const known = new Map<string, { abort: AbortController; response: Promise<StartResponse> }>();
   serveRpc(transport, schedulerProtocol, {
     load: ({ template_id }) => starts.load(template_id),
     cancel({ start_id }) {
-      running.get(start_id)?.abort(new AppError("job_cancelled", "the start was cancelled"));
+      known.get(start_id)?.abort.abort(new AppError("job_cancelled", "the start was cancelled"));
       return {};
     },
   });
   serveRpc(transport, startProtocol, {
-    async sandbox({ start_id, request, context, with_tokens = false, monitored = false }) {
+    sandbox({ start_id, request, context, with_tokens = false, monitored = false }) {
+      const repeated = known.get(start_id);
+      if (repeated !== undefined) return repeated.response;
       const abort = new AbortController();
-      running.set(start_id, abort);
       const own = { ...toContext(context), signal: abort.signal };
       const options = { withTokens: with_tokens, isMonitored: monitored };
-      try {
-        const start = () => starts.start(request, own, options);
-        return { sandbox: await inTrace(tracer, context.traceparent, start) };
-      } catch (error) {
-        return { error: encodeError(error) };
-      } finally {
-        running.delete(start_id);
-      }
+      const response = inTrace(tracer, context.traceparent, () =>
+        starts.start(request, own, options),
+      )
+        .then(
+          (sandbox) => ({ sandbox }),
+          (error: unknown) => ({ error: encodeError(error) }),
+        )
+        .finally(() => clock.after(REMEMBERED_MS, () => known.delete(start_id)));
+      known.set(start_id, { abort, response });
+      return response;
     },
     volume: ({ request, context }) =>
       starts.createVolume(request, toContext(context)).then(
