@@ -1,7 +1,7 @@
 // Tests the QEMU driver with KVM and cgroup v2, also on machines without them: QEMU's emulated AMD
 // processor has virtualization, so a Debian 13 host in QEMU gets a working /dev/kvm.
-// node scripts/kvm.mjs [PART...]: all parts, or some of those listed below. Each takes some minutes,
-// and the first run 3 more. Needs root, debootstrap and QEMU.
+// node scripts/kvm.mjs [PART...]: all parts, or some of those listed below. Each takes some
+// minutes, and the first run 3 more. Needs root, debootstrap and QEMU.
 import { execFileSync, spawn } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";

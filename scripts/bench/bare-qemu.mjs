@@ -40,10 +40,13 @@ async function load(channel) {
  */
 export function bareQemu(pid, work) {
   const [program, ...args] = readFileSync(`/proc/${pid}/cmdline`, "utf8")
-    .split("\0")
-    .slice(0, -1)
+    // Without the filter, the user-mode network is on the card's hub.
+    .replace(/-netdev\0[^\0]*id=filter-[^\0]*\0/g, "")
+    .replace("hubid=1,netdev=net", "hubid=0,netdev=net")
     // Without the launcher, QEMU creates its listeners itself.
-    .map((arg) => arg.replace(/,fd=(\d+),server=on/, ",path=$1.sock,server=on"));
+    .replace(/,fd=(\d+),server=on/g, ",path=$1.sock,server=on")
+    .split("\0")
+    .slice(0, -1);
   const snapshot = dirname(JSON.parse(args[args.indexOf("-object") + 1])["mem-path"]);
   const overlay = join(work, "empty.qcow2");
   const backing = ["-F", "qcow2", "-b", join(snapshot, "disk.qcow2")];

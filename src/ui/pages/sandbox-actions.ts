@@ -1,6 +1,6 @@
 /**
- * The actions on a sandbox: stop, pause, resume, start, change its end, and copy it. Each is described
- * only here; its link, form, routes, role and notice follow from the entry.
+ * The actions on a sandbox: stop, pause, resume, start, change its end, and copy it. Each is
+ * described only here; its link, form, routes, role and notice follow from the entry.
  */
 import { AppError, MAX_FORKS } from "../../domain/index.ts";
 import type { ForkedSandbox, Role, SandboxInfo } from "../../domain/index.ts";

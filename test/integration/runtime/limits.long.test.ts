@@ -44,7 +44,7 @@ test("a limit slows a guest's writes, also after a pause and a snapshot", async 
   for (const { inserted } of drives) {
     expect(inserted).toMatchObject({ bps: limits.disk_bytes_per_s, iops: 500, group: "sandbox" });
   }
-  // A lower bound, which no slow machine can break: 8 MiB, of which the last request is not delayed.
+  // A lower bound, which no slow machine can break. The last request of the 8 MiB is not delayed.
   const { host, port } = sandbox.ports["80"]!;
   await fetchGuest(sandbox, "/note");
   const began = performance.now();

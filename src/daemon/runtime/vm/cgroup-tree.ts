@@ -1,5 +1,5 @@
 /**
- * Sets up the cgroup that was delegated to the daemon (Linux Documentation/admin-guide/cgroup-v2.rst).
+ * Sets up the cgroup that was delegated to the daemon (Linux admin-guide/cgroup-v2.rst).
  * A cgroup that distributes resources may have no processes of its own, so it gets two children:
  * `daemon` for the processes that are there, and `vms` with a cgroup for each VM.
  */

@@ -19,7 +19,7 @@ export interface StoppedDisk {
   readonly overlays: readonly string[];
 }
 
-/** @throws AppError sandbox_not_found unless the sandbox is stopped or paused; sandbox_unavailable */
+/** @throws AppError sandbox_not_found unless it is stopped or paused; sandbox_unavailable */
 export async function findStoppedDisk(
   hypervisor: Pick<Hypervisor, "find" | "format">,
   sandboxId: string,

@@ -1,7 +1,7 @@
 /**
  * Keeps VMs ready for a snapshot's state, so that a restore need not start a process. There is one
- * group for each snapshot, set of guest ports, network policy and limits. VMs that are taken are replaced
- * in the background.
+ * group for each snapshot, set of guest ports, network policy and limits. VMs that are taken are
+ * replaced in the background.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
