@@ -2,6 +2,7 @@ export * from "./access/access-token.ts";
 export * from "./access/audit.ts";
 export type * from "./access/call-context.ts";
 export * from "./access/ownership.ts";
+export * from "./access/project-reach.ts";
 export * from "./access/project.ts";
 export * from "./access/quota.ts";
 export * from "./access/usage.ts";

@@ -98,6 +98,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/templates/{id}/kind", 200, { path: web }),
   get("/v1/templates/{id}/why", 200, { path: web }),
   put("/v1/templates/{id}/labels", 200, { path: web, body: { labels: { team: "a", old: null } } }),
+  put("/v1/templates/{id}/sharing", 200, { path: web, body: { shared: true } }),
   put("/v1/templates/{id}/protection", 200, { path: web, body: { protected: false } }),
   post("/v1/templates/{id}/compat/adopt", 200, { path: web }),
   get("/v1/jobs", 200, { query: { limit: 5, template_id: "web" } }),
@@ -270,6 +271,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/projects", 200),
   get("/v1/projects/{name}/quota", 200, { path: { name: "acme" } }),
   get("/v1/usage", 200, { query: { period: "day" } }),
+  remove("/v1/projects/{name}", 204, { path: { name: "acme" } }),
   post("/v1/tokens", 201, { body: { role: "admin", name: "first" }, keep: { access: "token" } }),
   // Since the first token, every request needs one.
   get("/v1/tokens", 200, { headers: KEY }),

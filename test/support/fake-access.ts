@@ -97,6 +97,9 @@ export const fakeProjects = (
     enter("createProject", request, context);
     return { ...aProject(request.name), ...request };
   },
+  async delete(name, context) {
+    enter("deleteProject", name, context);
+  },
   async change(name, request, context) {
     enter("changeProject", { name, ...request }, context);
     return { ...aProject(name), ...request };

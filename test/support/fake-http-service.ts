@@ -14,6 +14,7 @@ import {
   renderRequest,
   chooseResumePhase,
   selectSandboxes,
+  findSandbox,
   type ArtifactInfo,
   type ArtifactWhy,
   type BundleManifest,
@@ -460,6 +461,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       replicas: (id) => template(id).replicas,
       previewRedo: (id, request) => aRedoPreview(template(id), request),
       givenValues: () => [],
+      showsValues: () => true,
       explain: async (id) => aTemplateWhy(template(id)),
       resolveRevision: () => ++revision,
       async build(request, context) {
@@ -625,7 +627,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       get: (id) =>
         byId(
           service.sandboxes,
-          (one) => one.sandbox_id === id,
+          (one) => one === findSandbox(service.sandboxes, id),
           () => new AppError("sandbox_not_found", `sandbox ${id} not found`),
         ),
       async run(request, context) {

@@ -57,7 +57,7 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
       tags.delete(name);
     },
   };
-  const edits: Pick<TemplateService, "rename" | "label" | "protect"> = {
+  const edits: Pick<TemplateService, "rename" | "label" | "protect" | "share"> = {
     async rename(id, name, context) {
       enter("renameTemplate", { id, name }, context);
       return edit(id, { display_name: name });
@@ -65,6 +65,10 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
     async label(id, request, context) {
       enter("labelTemplate", { id, ...request }, context);
       return edit(id, { labels: relabel(template(id).labels, request) });
+    },
+    async share(id, shared, context) {
+      enter("shareTemplate", { id, shared }, context);
+      return edit(id, { shared });
     },
     async protect(id, isProtected, context) {
       enter("protectTemplate", { id, isProtected }, context);

@@ -1,6 +1,9 @@
-/** Metrics of webhooks. Their names are labels, because there are only a few. */
+/**
+ * Metrics of webhooks. The names of the operator's are labels, because there are only a few. Those of
+ * projects share one label, because everybody may read metrics.
+ */
 import { Counter, Gauge, type Registry } from "prom-client";
-import type { Clock, WebhookProgress } from "../../domain/index.ts";
+import { groupBy, splitName, type Clock, type WebhookProgress } from "../../domain/index.ts";
 
 type Backlog = WebhookProgress & { readonly webhook: string; readonly scope: string };
 
@@ -10,6 +13,9 @@ export interface WebhookMetrics {
   /** Sets the source of the pending events. */
   watch(backlog: () => readonly Backlog[], clock: Pick<Clock, "now">): void;
 }
+
+const toLabel = (name: string): string =>
+  splitName(name).project === undefined ? name : "(projects)";
 
 export function countWebhooks(registry: Registry, prefix: string): WebhookMetrics {
   const registers = [registry];
@@ -24,11 +30,11 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
       collect() {
         // A series must begin at 0, or its first increase goes unseen.
         for (const { webhook } of backlog()) {
-          for (const value of values) this.inc({ webhook, [label]: value }, 0);
+          for (const value of values) this.inc({ webhook: toLabel(webhook), [label]: value }, 0);
         }
       },
     });
-  const gauge = (name: string, help: string, read: (one: Backlog) => number) =>
+  const gauge = (name: string, help: string, read: (all: readonly Backlog[]) => number) =>
     new Gauge({
       name: prefix + name,
       help,
@@ -36,7 +42,11 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
       registers,
       collect() {
         this.reset();
-        for (const one of backlog()) this.labels(one.webhook, one.scope).set(read(one));
+        for (const [scope, ofScope] of groupBy(backlog(), (one) => one.scope)) {
+          for (const [webhook, all] of groupBy(ofScope, (one) => toLabel(one.webhook))) {
+            this.labels(webhook, scope).set(read(all));
+          }
+        }
       },
     });
   const attempts = counter(
@@ -54,16 +64,18 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
   gauge(
     "webhook_pending_events",
     'Events that wait: of sandboxes with scope="node"; scope="cluster" is equal on all nodes',
-    ({ pending }) => pending,
+    (all) => all.reduce((sum, { pending }) => sum + pending, 0),
   );
   gauge(
     "webhook_oldest_pending_seconds",
     "Age of the oldest event that waits; 0 without one",
-    ({ oldest_pending_at: at }) => (at ? Math.max(0, now() - Date.parse(at)) / 1_000 : 0),
+    (all) =>
+      Math.max(0, ...all.map(({ oldest_pending_at: at }) => (at ? now() - Date.parse(at) : 0))) /
+      1_000,
   );
   return {
-    attempted: (webhook, result) => attempts.inc({ webhook, result }),
-    dropped: (webhook, reason) => dropped.inc({ webhook, reason }),
+    attempted: (webhook, result) => attempts.inc({ webhook: toLabel(webhook), result }),
+    dropped: (webhook, reason) => dropped.inc({ webhook: toLabel(webhook), reason }),
     watch(source, clock) {
       backlog = source;
       now = () => clock.now();

@@ -35,7 +35,7 @@ import { createPageSessions } from "../http/page/page-sessions.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
 import { every } from "./core.ts";
-import { createServicesFor } from "../http/middleware/redaction.ts";
+import { createServicesFor } from "../http/scope/views.ts";
 import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";

@@ -6,6 +6,7 @@ import {
   type Services,
   type TemplateService,
 } from "../../domain/index.ts";
+import { deleteProject } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
 import {
@@ -271,7 +272,7 @@ export function createControl(
     nodes: nodeService,
     cluster: createCluster(deps, state, { connect, restart, view, contents: scheduling.contents }),
     accessTokens,
-    projects: state.projects,
+    projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
     usage: usage.service,
     audit: auditTrail,
     events: hub,

@@ -35,6 +35,7 @@ import { Volumes } from "../control/volumes/volume-store.ts";
 import { createVolumeImages } from "../images/volume-image.ts";
 import { createStorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
+import { createFindAudience } from "../control/records/event-owners.ts";
 import { createEventHub, publishEntries, type EventHub } from "../control/records/events.ts";
 import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
@@ -271,7 +272,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const { pins = noPins, mounts = noMounts, preexisting } = host;
   const { buildCache = { bytes: () => 0 } } = host;
   const { volumes = new Volumes({ folders, dir: dirs.volumes, clock, log }) } = host;
-  const hub = createEventHub(clock, random);
+  const hub = createEventHub(clock, random, createFindAudience(catalog));
   const unsubscribe = publishEntries(catalog, hub);
   opened.push(async () => unsubscribe());
   const facts = createFacts(catalog, clock, config.node_id);

@@ -3,8 +3,16 @@
  * checks certificates, and keeps nothing of a response but its status and `Retry-After`.
  */
 import type { SecureContext } from "node:tls";
-import { WEBHOOK_LIMITS, errorText, type Clock, type Log } from "../../domain/index.ts";
+import {
+  WEBHOOK_LIMITS,
+  errorText,
+  isAppError,
+  type Clock,
+  type Log,
+  type ProjectReach,
+} from "../../domain/index.ts";
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
+import { guardServer } from "../images/source/address-guard.ts";
 import { CERTIFICATE_ERRORS, NO_TLS_ERRORS, errorCode } from "../images/source/http.ts";
 import { createRoute } from "../images/source/proxy-route.ts";
 import { trustPaths } from "../images/source/search-paths.ts";
@@ -15,9 +23,11 @@ import { TrustStore } from "../images/source/trust.ts";
 const { responseMs } = WEBHOOK_LIMITS;
 const ERROR_CHARACTERS = 200;
 
+type Route = ReturnType<typeof createRoute>;
+
 export interface WebhookClient {
-  /** Never rejects. */
-  post(request: Post): Promise<PostResult>;
+  /** Never rejects. @param reach limits the receiver's address */
+  post(request: Post, reach?: ProjectReach): Promise<PostResult>;
   close(): Promise<void>;
 }
 
@@ -31,6 +41,7 @@ export interface WebhookClientDeps {
 }
 
 function describeFailure(error: unknown): PostResult {
+  if (isAppError(error, "address_not_allowed")) return { error: error.message };
   const code = errorCode(error);
   if (NO_TLS_ERRORS.test(code)) return { error: "the receiver does not use TLS: try http://" };
   if (CERTIFICATE_ERRORS.test(code)) {
@@ -45,20 +56,34 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
   const { caFile, environment, version, clock, log } = deps;
   // The folders of single registries hold client certificates, which are not meant for receivers.
   const trust = new TrustStore({ ...trustPaths(environment, caFile), hostDirs: [] }, log);
-  const routes = new Map<SecureContext | undefined, ReturnType<typeof createRoute>>();
+  /** By the addresses that a connection may have, because connections are reused. */
+  const pools = new Map<string, Map<SecureContext | undefined, Route>>();
 
-  const agentFor = async ({ protocol, host }: URL) => {
+  const agentFor = async (url: URL, reach: ProjectReach | undefined) => {
+    const { protocol, host } = url;
+    const proxies = readProxies(environment);
+    const lookup = await guardServer(reach, url, proxies !== undefined);
+    const poolKey =
+      lookup === undefined ? "" : JSON.stringify([reach?.name, reach?.private_addresses]);
+    const routes = pools.get(poolKey) ?? new Map<SecureContext | undefined, Route>();
+    pools.set(poolKey, routes);
     const secureContext = protocol === "https:" ? await trust.contextFor(host) : undefined;
-    const connect = { timeout: responseMs, ...(secureContext && { secureContext }) };
-    const route =
-      routes.get(secureContext) ??
-      createRoute({ connect, allowH2: false }, readProxies(environment));
+    const connect = {
+      timeout: responseMs,
+      ...(secureContext && { secureContext }),
+      ...(lookup && { lookup }),
+    };
+    const route = routes.get(secureContext) ?? createRoute({ connect, allowH2: false }, proxies);
     routes.set(secureContext, route);
     return route(protocol);
   };
-  const send = async ({ url, headers, body }: Post, signal: AbortSignal): Promise<PostResult> => {
+  const send = async (
+    { url, headers, body }: Post,
+    reach: ProjectReach | undefined,
+    signal: AbortSignal,
+  ): Promise<PostResult> => {
     const to = new URL(url);
-    const agent = await agentFor(to);
+    const agent = await agentFor(to, reach);
     const response = await agent.request({
       origin: to.origin,
       path: to.pathname + to.search,
@@ -77,7 +102,7 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
     return { error, retryAfterMs: parseRetryAfter(retryAfter, clock.now()) };
   };
   return {
-    post: (request) =>
+    post: (request, reach) =>
       new Promise((resolve) => {
         const late = new AbortController();
         // Resolves by itself, because a request ignores its signal until it is connected.
@@ -85,13 +110,14 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
           resolve({ error: `no response within ${responseMs / 1_000} s` });
           late.abort();
         });
-        void send(request, late.signal)
+        void send(request, reach, late.signal)
           .catch(describeFailure)
           .then(resolve)
           .finally(() => timer.cancel());
       }),
     async close() {
-      const agents = [...routes.values()].flatMap((route) => [route("http:"), route("https:")]);
+      const routes = [...pools.values()].flatMap((pool) => [...pool.values()]);
+      const agents = routes.flatMap((route) => [route("http:"), route("https:")]);
       await Promise.allSettled([...new Set(agents)].map((agent) => agent.destroy()));
     },
   };

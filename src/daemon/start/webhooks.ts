@@ -1,6 +1,7 @@
 /** Joins the webhooks to this node's state, its metrics and the network. */
 import { errorText, type WebhookService } from "../../domain/index.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
+import { findReach } from "../control/records/project-reach.ts";
 import { startWebhooks } from "../control/webhooks/webhooks.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
@@ -36,7 +37,7 @@ export async function openWebhooks(
         const { createWebhookClient } = await import("./webhook-client.ts");
         const caFile = config.registry_ca_file;
         client ??= createWebhookClient({ caFile, environment: process.env, version, clock, log });
-        return await client.post(request);
+        return await client.post(request, findReach(records, request));
       } catch (error) {
         return { error: errorText(error) };
       }

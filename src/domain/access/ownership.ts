@@ -30,3 +30,50 @@ export const hasName = (object: Owned & { readonly name?: string }, qualified: s
 /** Reports whether the caller may learn that the object exists. Operators see all projects. */
 export const maySee = (caller: Owned | undefined, object: Owned): boolean =>
   caller?.project === undefined || caller.project === object.project;
+
+/** Returns the name as the project's own callers write it. */
+export function nameWithin(project: string | undefined, qualified: string): string {
+  const parts = splitName(qualified);
+  return parts.project === project ? parts.name : qualified;
+}
+
+/**
+ * Returns the form in which services find what a caller of the project has named, and nothing of
+ * another project. Ids of sandboxes count as names.
+ */
+export const ownReference = (project: string | undefined, name: string): string =>
+  qualifiedName(project, nameWithin(project, name));
+
+/** A template or a snapshot. */
+export interface Shareable extends Owned {
+  readonly kind: "template" | "snapshot";
+  readonly shared?: boolean | undefined;
+}
+
+/** Like `projectField`, for `shared`. */
+export const sharingField = (
+  template: Pick<Shareable, "shared"> | undefined,
+): { shared?: boolean } => (template?.shared === undefined ? {} : { shared: template.shared });
+
+/** Reports whether all projects may run it. The operator's templates are shared by default. */
+export const isShared = ({ kind, project, shared }: Shareable): boolean =>
+  kind === "template" && (shared ?? project === undefined);
+
+/** Reports whether the caller may learn that the template or snapshot exists. */
+export const maySeeTemplate = (caller: Owned | undefined, template: Shareable): boolean =>
+  maySee(caller, template) || isShared(template);
+
+interface Described extends Owned {
+  readonly display_name?: string | undefined;
+}
+
+/**
+ * Returns a shared template as a project sees it that does not own it: with the name by which that
+ * project finds it, and without the ids of what it was made from.
+ */
+export function templateSeenBy<T extends Described>(project: string | undefined, template: T): T {
+  if (maySee({ project }, template)) return template;
+  const { display_name: name = "" } = template;
+  const display_name = name === "" ? "" : qualifiedName(template.project, name);
+  return { ...template, display_name, origin_sandbox_id: "", parent_id: "" };
+}

@@ -1,5 +1,6 @@
 /** Projects: the customers of a cluster. Each is a record that every node has. */
 import { z } from "zod";
+import { parseNetwork } from "../base/networks.ts";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { quotaSchema } from "./quota.ts";
@@ -11,6 +12,14 @@ export const projectNameSchema = z
 /** The field `project` of everything that a project can own. */
 export const ownerSchema = shortTextSchema.optional().describe("the project that owns it");
 
+const SERVER = /^(?:[a-z0-9][a-z0-9.-]*|\[[0-9a-f:.]+\])(?::\d{1,5})?$/i;
+
+const serverSchema = shortTextSchema.regex(SERVER, "must be HOST or HOST:PORT");
+const addressSchema = shortTextSchema.refine(
+  (text) => SERVER.test(text) || parseNetwork(text) !== undefined,
+  "must be HOST, HOST:PORT or a network such as 10.0.0.0/8",
+);
+
 /** What the operator sets for a project. A change replaces the fields that it has. */
 const settingsSchema = z.strictObject({
   ...quotaSchema.shape,
@@ -20,13 +29,18 @@ const settingsSchema = z.strictObject({
     .optional()
     .describe("folders of the hosts below which its tokens may name images; default: none"),
   private_addresses: z
-    .array(shortTextSchema)
+    .array(addressSchema)
     .max(64)
     .optional()
     .describe(
       "loopback and private addresses that its registries and webhooks may have: " +
         "HOST, HOST:PORT or CIDR; default: none",
     ),
+  registry_logins: z
+    .array(serverSchema)
+    .max(64)
+    .optional()
+    .describe("registries for which its pulls use the nodes' saved logins; default: none"),
 });
 
 export const projectSchema = z.looseObject({

@@ -1,6 +1,6 @@
 /** Roles of callers, and the rules that need no schema. */
 import { AppError } from "../base/errors.ts";
-import { maySee, type Owned } from "./ownership.ts";
+import { isShared, maySee, nameWithin, type Owned, type Shareable } from "./ownership.ts";
 
 /** Each role includes those before it. */
 export const ROLES = ["read", "use", "write", "admin"] as const;
@@ -53,17 +53,36 @@ export function matchesPattern(pattern: string, text: string): boolean {
   return at <= text.length - last.length && text.endsWith(last);
 }
 
-/**
- * @param listNames gives all names of the template: its id, display name and tags
- * @throws AppError forbidden
- */
-export function assertMayRun(caller: Caller | undefined, listNames: () => readonly string[]): void {
+/** A template or snapshot with all its names: its id, display name and tags. */
+export interface NamedTemplate extends Shareable {
+  /** In the form of `qualifiedName`, the id first. */
+  readonly names: readonly string[];
+}
+
+/** A token with the role `use` and no project is a customer's too, and runs no project's own. */
+const mayRunOwner = (caller: Caller, template: Shareable): boolean =>
+  template.project === caller.project || isShared(template);
+
+/** Reports whether a caller with the role `use` may run the template. */
+export function mayRun(caller: Caller, template: NamedTemplate): boolean {
+  const { templates: patterns = [], project } = caller;
+  const names = template.names.map((name) => nameWithin(project, name));
+  const isListed = names.some((name) => patterns.some((one) => matchesPattern(one, name)));
+  return isListed && mayRunOwner(caller, template);
+}
+
+/** @throws AppError forbidden */
+export function assertMayRun(caller: Caller | undefined, find: () => NamedTemplate): void {
   if (caller?.role !== "use") return;
+  const template = find();
+  if (mayRun(caller, template)) return;
+  const [id = "this one"] = template.names;
+  if (!mayRunOwner(caller, template)) {
+    throw new AppError("forbidden", `${id} belongs to a project, and ${caller.actor} does not`);
+  }
   const patterns = caller.templates ?? [];
-  const names = listNames();
-  if (names.some((name) => patterns.some((pattern) => matchesPattern(pattern, name)))) return;
   const mine = patterns.length === 0 ? "no template" : patterns.join(", ");
-  throw new AppError("forbidden", `${caller.actor} may run ${mine}, not ${names[0] ?? "this one"}`);
+  throw new AppError("forbidden", `${caller.actor} may run ${mine}, not ${id}`);
 }
 
 type Started = Owned & { readonly token_id?: string };

@@ -38,6 +38,8 @@ export const eventSchema = z.object({
     "tag",
   ]),
   subject: z.string(),
+  project: z.string().optional().describe("the project that owns the subject"),
+  shared: z.boolean().optional().describe("the subject is a template that all projects may run"),
   node_id: z.string().optional().describe("for a sandbox of another node: that node"),
   data: z.record(z.string(), z.unknown()),
 });

@@ -1,4 +1,5 @@
 /** Ports that read OCI images and build root filesystems from them. */
+import type { ProjectReach } from "../access/project-reach.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { PackageList } from "./packages.ts";
 import type { GuestStart } from "../guest/runtime-driver.ts";
@@ -78,7 +79,8 @@ export interface ImageSource {
    * `docker-archive:FILE`.
    * @throws AppError invalid_image_reference, image_not_found, image_platform_missing,
    *   registry_unauthorized, registry_unavailable, image_digest_mismatch, image_refused,
-   *   image_not_allowed, image_digest_required, image_unsigned, image_signature_invalid
+   *   image_not_allowed, image_digest_required, image_unsigned, image_signature_invalid,
+   *   address_not_allowed
    */
   resolve(
     reference: string,
@@ -90,6 +92,8 @@ export interface ImageSource {
       signal?: AbortSignal;
       /** Digest of an index that lists the image. Its signature counts for the image too. */
       listedBy?: string;
+      /** Limits paths, addresses and saved logins. Absent for the operator's images. */
+      reach?: ProjectReach | undefined;
     },
   ): Promise<ResolvedImage>;
 }

@@ -1,4 +1,5 @@
 /** Finds failed templates and snapshots, and those of them that a later build has superseded. */
+import { qualifiedName } from "../access/ownership.ts";
 import type { TemplateInfo } from "../records/template-schema.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import type { Attention } from "../records/responses.ts";
@@ -11,6 +12,7 @@ export type Build = Pick<
   | "kind"
   | "status"
   | "display_name"
+  | "project"
   | "image_info"
   | "origin_sandbox_id"
   | "created_at"
@@ -29,8 +31,8 @@ function buildKeys(build: Build): readonly string[] {
   const { kind, display_name: name, image_info: image, origin_sandbox_id: sandbox } = build;
   if (kind === "snapshot") return [`snapshot ${sandbox} ${name}`];
   const [reference = ""] = image.split("@");
-  const ofImage = `image ${reference}`;
-  return name === "" ? [ofImage] : [`name ${name}`, ofImage];
+  const ofImage = qualifiedName(build.project, `image ${reference}`);
+  return name === "" ? [ofImage] : [qualifiedName(build.project, `name ${name}`), ofImage];
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Schemas of a job's record, of its progress fact, and of its API view. */
 import { z } from "zod";
+import { ownerSchema } from "../access/project.ts";
 import { JOB_OPERATIONS, JOB_PHASES, JOB_STATUSES } from "./job.ts";
 import { spanContextSchema, traceIdSchema } from "../base/tracing.ts";
 import { textSchema, shortTextSchema, timestampSchema } from "../base/schema-fields.ts";
@@ -9,6 +10,7 @@ export const jobRecordSchema = z.looseObject({
   job_id: shortTextSchema,
   template_id: shortTextSchema,
   request_id: shortTextSchema,
+  project: ownerSchema,
   resource_type: z.enum(["template", "snapshot"]),
   resource_id: shortTextSchema,
   attempt_no: z.number().int().positive(),

@@ -1,5 +1,6 @@
 /** Schemas of a template's record, of its replica facts, and of their API views. */
 import { z } from "zod";
+import { ownerSchema } from "../access/project.ts";
 import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
 import { frozenSchema } from "../guest/frozen.ts";
 import { retentionNoticeSchema } from "./retention-notice.ts";
@@ -79,6 +80,11 @@ export const templateRecordSchema = z.looseObject({
   kind: z.enum(["template", "snapshot"]),
   status: z.enum(TEMPLATE_STATUSES),
   display_name: shortTextSchema.optional(),
+  project: ownerSchema,
+  /** All projects may run it. Read it with `isShared`, because the default depends on the owner. */
+  shared: z.boolean().optional(),
+  /** Snapshots only: the access token that started the sandbox. */
+  origin_token_id: shortTextSchema.optional(),
   labels: stringMapSchema.optional(),
   origin_sandbox_id: shortTextSchema.optional(),
   origin_node_id: shortTextSchema.optional(),
@@ -130,6 +136,11 @@ export const templateInfoSchema = z.object({
   status: z.string(),
   kind: z.enum(["template", "snapshot"]),
   display_name: z.string(),
+  project: ownerSchema,
+  shared: z
+    .boolean()
+    .optional()
+    .describe("all projects may run it; default: only if it is a template without a project"),
   labels: stringMapSchema,
   protected: z.boolean(),
   last_error: z.string(),

@@ -3,6 +3,8 @@
  * own node carries out operations on it, as jobs. Pure.
  */
 import { z } from "zod";
+import { projectField } from "../access/ownership.ts";
+import { ownerSchema } from "../access/project.ts";
 import { groupBy } from "../base/groups.ts";
 import { AppError } from "../base/errors.ts";
 import { JOB_STATUSES, isActiveJob } from "../records/job.ts";
@@ -40,6 +42,8 @@ export const snapshotInfoSchema = z.object({
   version: text,
   status: text,
   display_name: text,
+  project: ownerSchema,
+  origin_token_id: text.optional().describe("access token that started the sandbox"),
   origin_sandbox_id: text,
   origin_node_id: text,
   /** The snapshot or template that the sandbox ran on when it was frozen. */
@@ -94,6 +98,7 @@ export interface SnapshotFilter {
   readonly snapshot_id?: string;
   readonly sandbox_id?: string;
   readonly name?: string;
+  readonly project?: string;
   readonly status?: string;
   readonly limit?: number;
   readonly next_token?: string;
@@ -139,6 +144,8 @@ export function snapshotInfo(
     version: record.version,
     status: record.status,
     display_name: record.display_name ?? "",
+    ...projectField(record),
+    ...(record.origin_token_id === undefined ? {} : { origin_token_id: record.origin_token_id }),
     origin_sandbox_id: record.origin_sandbox_id ?? "",
     origin_node_id: record.origin_node_id ?? "",
     parent_id: record.parent_id ?? "",
@@ -173,6 +180,7 @@ export function snapshotFilter(filter: SnapshotFilter): (record: TemplateRecord)
     same(filter.snapshot_id, record.template_id) &&
     same(filter.sandbox_id, record.origin_sandbox_id) &&
     same(filter.name, record.display_name) &&
+    same(filter.project, record.project) &&
     (status === undefined ? record.status !== "DELETING" : record.status === status);
 }
 

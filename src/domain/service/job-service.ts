@@ -5,7 +5,9 @@ import type { JobLogPage, Page, PageRequest } from "../records/responses.ts";
 
 export interface JobService {
   /** Newest first. A template is named by id, tag or name. */
-  list(filter?: PageRequest & { status?: string; template_id?: string }): Page<JobInfo>;
+  list(
+    filter?: PageRequest & { status?: string; template_id?: string; project?: string },
+  ): Page<JobInfo>;
   /** @throws AppError job_not_found */
   get(id: string): JobInfo;
   /**

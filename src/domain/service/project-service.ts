@@ -11,4 +11,9 @@ export interface ProjectService {
   create(request: CreateProjectRequest, context: CallContext): Promise<Project>;
   /** @throws AppError project_not_found, invalid_request, no_quorum */
   change(name: string, request: ChangeProjectRequest, context: CallContext): Promise<Project>;
+  /**
+   * Deletes a project that owns nothing. Its name can't be used again.
+   * @throws AppError project_not_found, project_in_use, no_quorum
+   */
+  delete(name: string, context: CallContext): Promise<void>;
 }

@@ -25,9 +25,10 @@ export interface SnapshotService {
   readyNodes(id: string): readonly string[];
   /**
    * The family tree of a snapshot or template, or every tree that has a snapshot; parents first.
+   * @param project leaves out what this project may not see
    * @throws AppError template_not_found
    */
-  lineage(id?: string): readonly LineageEntry[];
+  lineage(id?: string, project?: string): readonly LineageEntry[];
   /** @throws AppError snapshot_operation_not_found */
   operation(id: string): SnapshotOperation;
   /**

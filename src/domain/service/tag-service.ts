@@ -4,7 +4,7 @@ import type { Page, PageRequest } from "../records/responses.ts";
 import type { PromoteTagRequest, RollbackTagRequest, TagRecord } from "../records/tag.ts";
 
 export interface TagService {
-  /** Ordered by name. */
+  /** Ordered by name. The tag of a project is named `PROJECT/NAME`, here and in all requests. */
   list(page?: PageRequest): Page<TagRecord>;
   /** @throws AppError tag_not_found */
   get(name: string): TagRecord;

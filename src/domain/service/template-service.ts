@@ -1,5 +1,6 @@
 /** Creates, changes and deletes templates, and chooses their replicas. */
 import type { CallContext } from "../access/call-context.ts";
+import type { Caller } from "../access/roles.ts";
 import type { LabelTemplateRequest } from "../base/labels.ts";
 import type { ReservedBuild } from "../build/build-request.ts";
 import type { ImageInspection, InspectImageRequest } from "../image/image-inspection.ts";
@@ -25,6 +26,11 @@ export interface TemplateService {
       label?: string;
       /** Snapshots of sandboxes are stored as templates. Without a kind, the list has both. */
       kind?: TemplateInfo["kind"];
+      /** Only those that this project owns. */
+      project?: string;
+      /** Only those that this project owns, and the shared ones. */
+      visible_to?: string;
+      artifact_id?: string;
     },
   ): Page<TemplateInfo>;
   /** Looks for an id, then a tag, then a display name. @throws AppError template_not_found */
@@ -36,6 +42,11 @@ export interface TemplateService {
    * build failed. They are redacted for callers that may not see them.
    */
   givenValues(id: string): readonly string[];
+  /**
+   * Reports whether a caller with the role `use` may see these values: those of templates that it
+   * may run, and of the snapshots of its sandboxes.
+   */
+  showsValues(idOrName: string, caller: Caller): boolean;
   /**
    * Shows the request that a sandbox would be started with, without starting it.
    * @throws AppError template_not_found
@@ -118,4 +129,10 @@ export interface TemplateService {
    * @throws AppError template_not_found, template_attempt_in_progress, no_quorum
    */
   protect(id: string, isProtected: boolean, context: CallContext): Promise<TemplateInfo>;
+  /**
+   * Lets all projects run the template, or takes that back. Their running sandboxes continue.
+   * @throws AppError template_not_found, invalid_request for a snapshot,
+   *   template_attempt_in_progress, no_quorum
+   */
+  share(id: string, isShared: boolean, context: CallContext): Promise<TemplateInfo>;
 }

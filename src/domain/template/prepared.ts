@@ -110,7 +110,8 @@ function chooseTemplateId(
   throw new AppError("invalid_request", detail, { meta: { errors: [{ pointer, detail }] } });
 }
 
-function findArtifactId({ annotations, containers }: CreateTemplateRequest): string {
+/** Returns the id of the root filesystem that the request names. Blank if there is none. */
+export function findArtifactId({ annotations, containers }: CreateTemplateRequest): string {
   const image = containers?.find((one) => one !== null)?.image;
   const named = [
     image?.annotations?.[ANNOTATIONS.artifactId],

@@ -28,11 +28,14 @@ const QUOTING = new Set([
 const LEAST_LENGTH_IN_TEXTS = 6;
 
 interface Rules {
-  /** Replaces a value that is always redacted. */
-  readonly value: (text: string) => string;
-  /** Replaces a text about that template that may quote a value. */
-  readonly text: (text: string, templateId: string) => string;
+  /** Replaces a value. */
+  readonly value: (text: string, about: Templates) => string;
+  /** Replaces a text that may quote a value. */
+  readonly text: (text: string, about: Templates) => string;
 }
+
+/** Ids of the templates that the objects around a value name, outermost first. */
+type Templates = readonly string[];
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -45,39 +48,41 @@ const mapFields = (fields: Fields, change: (value: unknown, name: string) => unk
   Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, change(value, name)]));
 
 /** Replaces every text in the value. */
-function whole(value: unknown, rules: Rules): unknown {
-  if (typeof value === "string") return rules.value(value);
-  if (Array.isArray(value)) return value.map((one) => whole(one, rules));
-  return isFields(value) ? mapFields(value, (one) => whole(one, rules)) : value;
+function whole(value: unknown, rules: Rules, about: Templates): unknown {
+  if (typeof value === "string") return rules.value(value, about);
+  if (Array.isArray(value)) return value.map((one) => whole(one, rules, about));
+  return isFields(value) ? mapFields(value, (one) => whole(one, rules, about)) : value;
 }
 
 /** An environment is a list of `NAME=value` or of `{key, value}`, or an object. */
-function environment(value: unknown, rules: Rules): unknown {
-  if (!Array.isArray(value)) return whole(value, rules);
+function environment(value: unknown, rules: Rules, about: Templates): unknown {
+  if (!Array.isArray(value)) return whole(value, rules, about);
   return value.map((one: unknown) => {
-    if (isFields(one)) return { ...one, value: whole(one["value"], rules) };
+    if (isFields(one)) return { ...one, value: whole(one["value"], rules, about) };
     if (typeof one !== "string" || !one.includes("=")) return one;
     const at = one.indexOf("=") + 1;
-    return one.slice(0, at) + rules.value(one.slice(at));
+    return one.slice(0, at) + rules.value(one.slice(at), about);
   });
 }
 
-function field(name: string, value: unknown, rules: Rules, templateId: string): unknown {
-  if (name === "env" || name === "envs") return environment(value, rules);
+function field(name: string, value: unknown, rules: Rules, about: Templates): unknown {
+  if (name === "env" || name === "envs") return environment(value, rules, about);
   if (name === "annotations" && isFields(value)) {
-    return mapFields(value, (one, key) => (OWN_ANNOTATIONS.has(key) ? one : whole(one, rules)));
+    return mapFields(value, (one, key) =>
+      OWN_ANNOTATIONS.has(key) ? one : whole(one, rules, about),
+    );
   }
-  if (SECRET_NAME.test(name) && !NO_SECRETS.has(name)) return whole(value, rules);
-  return walk(value, rules, templateId, QUOTING.has(name));
+  if (SECRET_NAME.test(name) && !NO_SECRETS.has(name)) return whole(value, rules, about);
+  return walk(value, rules, about, QUOTING.has(name));
 }
 
-function walk(value: unknown, rules: Rules, templateId: string, mayQuote = true): unknown {
-  if (typeof value === "string") return mayQuote ? rules.text(value, templateId) : value;
-  if (Array.isArray(value)) return value.map((one) => walk(one, rules, templateId, mayQuote));
+function walk(value: unknown, rules: Rules, about: Templates, mayQuote = true): unknown {
+  if (typeof value === "string") return mayQuote ? rules.text(value, about) : value;
+  if (Array.isArray(value)) return value.map((one) => walk(one, rules, about, mayQuote));
   if (!isFields(value)) return value;
   const { template_id = value["snapshot_id"] ?? value["subject"] } = value;
-  const id = typeof template_id === "string" ? template_id : templateId;
-  return mapFields(value, (one, name) => field(name, one, rules, id));
+  const inner = typeof template_id === "string" ? [...about, template_id] : about;
+  return mapFields(value, (one, name) => field(name, one, rules, inner));
 }
 
 /** Lists the values that `redactValues` redacts. */
@@ -87,7 +92,7 @@ export function valuesIn(value: unknown): string[] {
     found.add(text);
     return text;
   };
-  walk(value, { value: note, text: (text) => text }, "");
+  walk(value, { value: note, text: (text) => text }, []);
   return [...found];
 }
 
@@ -96,11 +101,13 @@ export function valuesIn(value: unknown): string[] {
  * @param listValues lists a template's values. They are also removed from texts about it, such as
  * the last lines of a guest's console in an error message.
  * @param templateId the template that the value is about, unless a part of it names another
+ * @param showsValues reports whether a template's values may stay
  */
 export function redactValues<T>(
   value: T,
   listValues: (templateId: string) => readonly string[] = () => [],
   templateId = "",
+  showsValues: (templateId: string) => boolean = () => false,
 ): T {
   const known = new Map<string, readonly string[]>();
   const longValues = (id: string): readonly string[] => {
@@ -113,9 +120,18 @@ export function redactValues<T>(
     known.set(id, values);
     return values;
   };
-  const text = (given: string, id: string): string =>
-    id === "" || given.length < LEAST_LENGTH_IN_TEXTS
-      ? given
-      : longValues(id).reduce((rest, one) => rest.replaceAll(one, REDACTED), given);
-  return walk(value, { value: () => REDACTED, text }, templateId) as T;
+  const decided = new Map<string, boolean>();
+  const shows = (id: string): boolean => {
+    if (!decided.has(id)) decided.set(id, showsValues(id));
+    return decided.get(id) === true;
+  };
+  // All of them, because the request of a snapshot may name the template that its sandbox ran.
+  const isShown = (about: Templates): boolean => about.length > 0 && about.every(shows);
+  const text = (given: string, about: Templates): string => {
+    const id = about.at(-1) ?? "";
+    if (id === "" || given.length < LEAST_LENGTH_IN_TEXTS || isShown(about)) return given;
+    return longValues(id).reduce((rest, one) => rest.replaceAll(one, REDACTED), given);
+  };
+  const rules: Rules = { value: (given, about) => (isShown(about) ? given : REDACTED), text };
+  return walk(value, rules, templateId === "" ? [] : [templateId]) as T;
 }

@@ -3,6 +3,7 @@
  * those unused for long. Pure. The deletion itself still checks everything that protects a
  * template.
  */
+import { qualifiedName } from "../access/ownership.ts";
 import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -137,9 +138,15 @@ function lastUse(
     : Math.max(...(times as number[]));
 }
 
-/** A display name and an image are different lines, even when they are spelled alike. */
+/**
+ * A display name and an image are different lines, even when they are spelled alike. Each project
+ * has its own lines.
+ */
 export const lineKey = (template: TemplateRecord): string =>
-  `${template.display_name ? "name" : "image"} ${templateLine(template)}`;
+  qualifiedName(
+    template.project,
+    `${template.display_name ? "name" : "image"} ${templateLine(template)}`,
+  );
 
 /** By `lineKey`: creation time of the last template to keep. Older ones are superseded. */
 export type LineLimits = ReadonlyMap<string, string>;

@@ -40,7 +40,7 @@ export function observeTemplate(record: TemplateRecord | undefined, version: num
     status: awaitsRestore(record) ? "PENDING" : (before ?? record.status),
     protected: record.protected === true,
     ...pick(record, ["kind", "display_name", "image_info", "artifact_id", "job_id", "created_at"]),
-    ...pick(record, ["parent_id", "origin_sandbox_id", "origin_node_id"]),
+    ...pick(record, ["parent_id", "origin_sandbox_id", "origin_node_id", "project", "shared"]),
     ...labelFields(record.labels),
   };
   return { of: "template", version, data };
@@ -54,7 +54,7 @@ export function observeBuild(job: JobRecord): Observation | undefined {
   if (job.resource_type !== "template" || isActiveJob(job)) return undefined;
   const data = {
     ...pick(job, ["template_id", "job_id", "operation", "status", "phase", "error_code"]),
-    ...pick({ ...job.request, ...job }, ["display_name", "created_at", "ended_at"]),
+    ...pick({ ...job.request, ...job }, ["display_name", "created_at", "ended_at", "project"]),
   };
   return { of: "build", jobId: job.job_id, data };
 }
@@ -63,7 +63,14 @@ export function observeSandbox(info: Partial<SandboxInfo>): Observation {
   const { end, labels } = info;
   const data = {
     ...pick(info, ["sandbox_id", "name", "status", "node_id", "template_id", "snapshot_id"]),
-    ...pick(info, ["forked_from", "cpu_count", "memory_mib", "created_at", "rolled_back_at"]),
+    ...pick(info, [
+      "forked_from",
+      "cpu_count",
+      "memory_mib",
+      "created_at",
+      "rolled_back_at",
+      "project",
+    ]),
     ...(labels === undefined ? {} : labelFields(labels)),
     ...(end === undefined ? {} : { end: pick(end, ["reason", "exit_code", "signal", "at"]) }),
   };
@@ -87,7 +94,9 @@ function templateEvents(before: EventData | undefined, now: EventData): WebhookE
     return outcome === undefined ? [`${kind}.created`] : [`${kind}.created`, `${kind}.${outcome}`];
   }
   if (differ(before, now, "status")) return [`${kind}.${outcome ?? "updated"}`];
-  return differ(before, now, "display_name", "labels", "protected") ? [`${kind}.updated`] : [];
+  return differ(before, now, "display_name", "labels", "protected", "shared")
+    ? [`${kind}.updated`]
+    : [];
 }
 
 const SANDBOX_EVENTS = new Map<unknown, WebhookEventType>([

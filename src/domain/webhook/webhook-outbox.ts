@@ -6,7 +6,7 @@
 import { z } from "zod";
 import { backoffMs } from "../base/backoff.ts";
 import type { ClusterConfig } from "../cluster/cluster.ts";
-import { deriveEvents, isDeleted, type Observation } from "./webhook-events.ts";
+import { deriveEvents, isDeleted, type EventData, type Observation } from "./webhook-events.ts";
 import { WEBHOOK_LIMITS } from "./webhook.ts";
 
 const dataSchema = z.record(z.string(), z.unknown());
@@ -82,13 +82,13 @@ export function withKnown(outbox: Outbox, seen: Observation): Outbox {
 export function withObserved(
   outbox: Outbox,
   seen: Observation,
-  address: (type: string) => Pick<QueuedEvent, "id" | "timestamp" | "to">,
+  address: (type: string, data: EventData) => Pick<QueuedEvent, "id" | "timestamp" | "to">,
 ): Outbox {
   if (!isNews(outbox, seen)) return outbox;
   const data = isDeleted(seen.data) ? { ...outbox.state, ...seen.data } : seen.data;
   const added = deriveEvents(outbox.state, seen).map((type, index) => {
     const sequence = outbox.sequence + index + 1;
-    return { ...address(type), type, sequence, data, failed: {}, claims: {} };
+    return { ...address(type, data), type, sequence, data, failed: {}, claims: {} };
   });
   return {
     ...withKnown(outbox, seen),

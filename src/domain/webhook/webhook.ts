@@ -4,11 +4,14 @@
  */
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
-import type { ClusterConfig } from "../cluster/cluster.ts";
+import { maySee, projectField, type Owned } from "../access/ownership.ts";
+import { ownerSchema } from "../access/project.ts";
+import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
 import { nearest } from "../base/nearest.ts";
 import { tokenNameSchema } from "../access/access-token.ts";
 
 export const WEBHOOK_LIMITS = {
+  /** Of the operator, and of each project. */
   webhooks: 16,
   /** Attempts at one event by default. They span about a day. */
   attempts: 36,
@@ -53,8 +56,12 @@ export type WebhookEventType = (typeof WEBHOOK_EVENTS)[number];
 const FILTERS = ["*", "template.*", "snapshot.*", "sandbox.*", ...WEBHOOK_EVENTS];
 
 /** Reports whether one of the webhook's filters covers the type of event. */
-export const wantsEvent = ({ events }: Pick<Webhook, "events">, type: string): boolean =>
+const wantsEvent = ({ events }: Pick<Webhook, "events">, type: string): boolean =>
   events.some((one) => (one.endsWith("*") ? type.startsWith(one.slice(0, -1)) : one === type));
+
+/** Reports whether the webhook receives the event. A project's gets only those of the project. */
+export const receivesEvent = (webhook: Webhook, type: string, subject: Owned): boolean =>
+  wantsEvent(webhook, type) && maySee(webhook, subject);
 
 export const WEBHOOK_SECRET_PREFIX = "whsec_";
 const SECRET = /^whsec_([A-Za-z0-9+/]{4}){8,21}([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
@@ -106,7 +113,8 @@ export const createWebhookSchema = settingsSchema.extend({ name: tokenNameSchema
 export const changeWebhookSchema = settingsSchema.partial();
 
 const publicFields = {
-  name: z.string(),
+  name: z.string().describe("operators see that of a project as PROJECT/NAME"),
+  project: ownerSchema,
   events: z.array(z.string()),
   attempts: z.number().int(),
   created_at: z.string(),
@@ -127,9 +135,13 @@ const webhookSchema = z.looseObject({
 });
 export type Webhook = z.infer<typeof webhookSchema>;
 
+/** A project's webhook is in a field that earlier releases don't read: they would send it all events. */
+export const webhookRecord = (webhook: Webhook): ClusterConfig =>
+  carrierRecord({ [webhook.project === undefined ? "webhook" : "project_webhook"]: webhook });
+
 /** Returns undefined if a newer release has written something else. */
 export const parseWebhook = (record: ClusterConfig | undefined): Webhook | undefined =>
-  webhookSchema.safeParse(record?.["webhook"]).data;
+  webhookSchema.safeParse(record?.["webhook"] ?? record?.["project_webhook"]).data;
 
 export const webhookViewSchema = z.object({
   ...publicFields,
@@ -139,7 +151,8 @@ type WebhookView = z.infer<typeof webhookViewSchema>;
 
 export function webhookView(webhook: Webhook): WebhookView {
   const { name, url, events, attempts, created_at, created_by } = webhook;
-  return { name, origin: new URL(url).origin, events, attempts, created_at, created_by };
+  const { origin } = new URL(url);
+  return { name, ...projectField(webhook), origin, events, attempts, created_at, created_by };
 }
 
 export const createdWebhookSchema = webhookViewSchema.extend({
@@ -192,10 +205,13 @@ export type WebhookTest = z.infer<typeof webhookTestSchema>;
 
 /** Operations on webhooks. Those that take a name throw AppError webhook_not_found. */
 export interface WebhookService {
-  /** Shows only the latest failure of each. */
-  list(): Promise<WebhookList>;
+  /** Shows only the latest failure of each. @param project only those of this project */
+  list(project?: string): Promise<WebhookList>;
   info(name: string): Promise<WebhookInfo>;
-  /** @throws AppError webhook_name_taken, invalid_request, no_quorum */
+  /**
+   * The webhook belongs to the caller's project.
+   * @throws AppError webhook_name_taken, invalid_request, address_not_allowed, no_quorum
+   */
   create(
     request: z.infer<typeof createWebhookSchema>,
     context: CallContext,

@@ -12,6 +12,10 @@ import {
   errorText,
   isAppError,
   timestampNow,
+  RECORD_LEVEL,
+  assertAllKnowProjects,
+  isProjectKey,
+  parseProject,
   type ClusterConfig,
   type CreatedToken,
   type Entry,
@@ -42,6 +46,11 @@ const WIRE = { min: 1, max: 1 } as const;
 const JOINED_BYTES = 4 * 1024 * 1024;
 const JOIN_TIMEOUT_MS = 10_000;
 
+const hasProjects = (catalog: HelloDeps["catalog"]): boolean =>
+  [...catalog.list("cluster", { owner: CLUSTER })].some(
+    ({ id, value }) => isProjectKey(id) && parseProject(value) !== undefined,
+  );
+
 const joinSchema = z.looseObject({
   v: z.literal(1),
   type: z.literal("join"),
@@ -51,6 +60,7 @@ const joinSchema = z.looseObject({
   node_id: z.string().min(1).max(256),
   addresses: z.array(z.string().max(1_024)).max(32),
   wire: z.object({ min: z.number(), max: z.number() }),
+  record_level: z.number().optional(),
   now: z.number(),
 });
 export const requestSchema = z.discriminatedUnion("type", [joinSchema, helloSchema]);
@@ -149,6 +159,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
     checkSkew(clock.now(), body.now);
+    if (hasProjects(deps.catalog)) assertAllKnowProjects([body]);
     const applicant = {
       clusterId: body.cluster_id,
       peerId: from,
@@ -256,6 +267,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
         node_id: self.nodeId,
         addresses: addressesToPublish(self.addresses),
         wire: WIRE,
+        record_level: RECORD_LEVEL,
         now: clock.now(),
       });
       const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);

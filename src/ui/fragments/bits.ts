@@ -101,3 +101,7 @@ export const tile = (
 /** A problem that leaves a template or job usable. */
 export const warningText = ({ warning = "" }: { readonly warning?: string | undefined }): Html =>
   warning === "" ? nothing : html`<p class="attention">Warning: ${warning}</p>`;
+
+/** Names the project in a row of a list, where names of several projects may be equal. */
+export const projectNote = ({ project }: { readonly project?: string | undefined }): Html =>
+  project === undefined ? nothing : html`<span class="sub">project ${project}</span>`;

@@ -14,7 +14,7 @@ import {
   sandboxPath,
   type Visit,
 } from "../models/sandboxes.ts";
-import { confirmLink, statusMark, timeAgo } from "./bits.ts";
+import { confirmLink, projectNote, statusMark, timeAgo } from "./bits.ts";
 import { actionsHead, table } from "./tables.ts";
 
 export const portList = (box: SandboxInfo, visit: Visit): Html =>
@@ -94,7 +94,7 @@ function row(box: SandboxInfo, { getName, use, visit, now }: SandboxRows): Html 
     <td class="why">${statusMark(sandboxStatus(listedStatus(box)))}${sandboxNote(box)}</td>
     <th scope="row">
       <a class="row" href="${sandboxPath(id)}">${sandboxName(box)}</a>
-      ${box.name === undefined ? nothing : html`<span class="sub">${id}</span>`}${sandboxLabels(box)}
+      ${box.name === undefined ? nothing : html`<span class="sub">${id}</span>`}${projectNote(box)}${sandboxLabels(box)}
     </th>
     <td><a href="/ui/templates/${box.template_id}">${template}</a></td>
     <td><a href="/ui/nodes/${box.node_id}">${box.node_id}</a></td>

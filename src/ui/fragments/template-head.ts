@@ -113,6 +113,9 @@ const leaderText = (leader: LeaderView, now: number): Html =>
     ${timeAgo(leader.since, now)}`;
 
 /** Id: `template-facts-TEMPLATE`. */
+const sharingText = ({ shared }: TemplateInfo): string | undefined =>
+  shared === undefined ? undefined : shared ? "with all projects" : "no";
+
 export const templateFacts = (
   template: TemplateInfo,
   leader: LeaderView | undefined,
@@ -122,6 +125,8 @@ export const templateFacts = (
     ${facts([
       ["Template", copyable(template.template_id)],
       ...editFacts(template.template_id, template),
+      ["Project", template.project],
+      ["Shared", sharingText(template)],
       ["Image", template.image_info === "" ? undefined : copyable(template.image_info)],
       [
         "Root filesystem",

@@ -5,7 +5,7 @@ import { icon } from "../frame/icons.ts";
 import { formatSize } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
 import { replicaCounts, replicaViews, templateName } from "../models/templates.ts";
-import { statusMark, timeAgo } from "./bits.ts";
+import { projectNote, statusMark, timeAgo } from "./bits.ts";
 import { labelLinks } from "./labels.ts";
 import { progressBar } from "./job-progress.ts";
 
@@ -28,6 +28,7 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
     <th scope="row">
       <a class="row" href="/ui/templates/${template.template_id}">${templateName(template)}</a>
       ${template.display_name === "" ? nothing : html`<span class="sub">${template.template_id}</span>`}
+      ${projectNote(template)}
       ${Object.keys(template.labels).length === 0 ? nothing : labelLinks(template.labels, 3)}
     </th>
     <td>

@@ -15,6 +15,9 @@ export interface Access {
   readonly denial?: string;
 }
 
+/** Reports whether the visitor sees only one project, and no pages about the cluster. */
+export const isOfProject = ({ caller }: Access): boolean => caller?.project !== undefined;
+
 /** Accepts only addresses of the status page, so that the sign-in can't redirect elsewhere. */
 export function readNext(text: string | undefined): string {
   const next = text ?? "";

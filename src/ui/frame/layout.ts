@@ -1,7 +1,7 @@
 import { html, join, nothing, type Html } from "./html.ts";
 import { icon, sprite } from "./icons.ts";
 import type { Settings } from "./session.ts";
-import { signInUrl, type Access } from "./access.ts";
+import { isOfProject, signInUrl, type Access } from "./access.ts";
 import type { Assets } from "./assets.ts";
 import type { Tone } from "./status.ts";
 
@@ -53,6 +53,11 @@ const SECTIONS = [
   ["storage", "/ui/storage", "Storage", "s"],
 ] as const;
 
+const PROJECT_SECTIONS: readonly string[] = ["templates", "sandboxes", "snapshots", "jobs"];
+
+const listSections = (access: Access) =>
+  SECTIONS.filter(([name]) => !isOfProject(access) || PROJECT_SECTIONS.includes(name));
+
 /** Empty if the daemon needs no token. */
 function visitor({ access, here }: PageContext): Html {
   if (!access.required || (access.mayChange && access.name === undefined)) return nothing;
@@ -90,7 +95,7 @@ const header = (view: PageView, page: PageContext): Html =>
       <a class="brand" href="/ui/">${icon("mark")}<b>templatecenter</b></a>
       <nav aria-label="Main">
         ${join(
-          SECTIONS.map(([name, href, word, key]) =>
+          listSections(page.access).map(([name, href, word, key]) =>
             view.section === name
               ? html`<a href="${href}" data-key="${key}" aria-current="page">${word}</a>`
               : html`<a href="${href}" data-key="${key}">${word}</a>`,

@@ -60,6 +60,16 @@ export function findTemplate(services: Services, id: string): TemplateInfo | und
   }
 }
 
+/** Returns the leadership of the template. A project's visitors don't see the cluster. */
+export function findVisibleLeader(services: Services, template: TemplateInfo) {
+  try {
+    return findLeader(services.cluster.view(), template);
+  } catch (error) {
+    if (isAppError(error, "forbidden")) return undefined;
+    throw error;
+  }
+}
+
 /** Returns the name of a template or snapshot, blank if it has none or is gone. */
 export const nameOfTemplate =
   (services: Services) =>
@@ -195,7 +205,7 @@ function templateTopic(services: Services, id: string): Topic {
     templateHead(template, findTemplateJob(), now),
   );
   const factList = of("template-facts", (template, now) =>
-    templateFacts(template, findLeader(services.cluster.view(), template), now),
+    templateFacts(template, findVisibleLeader(services, template), now),
   );
   const swarm = of("swarm", (template) =>
     templateSwarm(template, findTemplateJob(), services.artifacts.swarms()),

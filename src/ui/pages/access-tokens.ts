@@ -45,7 +45,7 @@ const row = (token: AccessTokenView, now: number): Html => {
   return html`<tr>
     <td>${statusMark(state)}</td>
     <th scope="row">${token.name}<br /><code class="sub">${token.token_id}</code></th>
-    <td>${token.role}</td>
+    <td>${token.role}${token.project === undefined ? "" : ` in ${token.project}`}</td>
     <td>${(token.templates ?? []).join(", ")}</td>
     <td class="num">${left}</td>
     <td class="num">${used === undefined ? "not yet" : timeAgo(used, now)}</td>
@@ -81,6 +81,7 @@ export const accessTokensPage = ({ items, required }: AccessTokenList, now: numb
 export interface AccessTokenForm {
   readonly name: string;
   readonly role: string;
+  readonly project: string;
   readonly templates: string;
   readonly ttl_seconds: string;
   readonly e2b: string;
@@ -118,6 +119,11 @@ export const newAccessTokenPage = (
           ${options(ROLES.map(roleText), values.role)}
         </select>
         <span class="hint">Each role includes those above it.</span>
+      </div>
+      <div class="field">
+        <label for="a-project">Project</label>
+        <input id="a-project" name="project" value="${values.project}" spellcheck="false" />
+        <span class="hint">The token sees only what this project owns. Blank: all projects.</span>
       </div>
       <div class="field">
         <label for="a-templates">Templates</label>
@@ -159,6 +165,7 @@ export const accessTokenMadePage = (made: CreatedAccessToken, now: number): Html
         ["Token", copyable(made.token)],
         ["Name", made.name],
         ["Role", made.role],
+        ["Project", made.project],
         ["Templates", (made.templates ?? []).join(", ")],
         ["Expires", made.expires_at === undefined ? "never" : timeAgo(made.expires_at, now)],
       ])}

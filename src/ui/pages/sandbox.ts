@@ -195,6 +195,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
           "Copy of",
           box.forked_from && html`<a href="${sandboxPath(box.forked_from)}">${box.forked_from}</a>`,
         ],
+        ["Project", box.project],
         ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
         ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
         ["Size", box.cpu_count === undefined ? undefined : `${box.cpu_count} CPU${memory}`],

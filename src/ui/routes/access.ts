@@ -52,16 +52,18 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
 const readFormValues = (form: FormBody): AccessTokenForm => ({
   name: (form["name"] ?? "").trim(),
   role: form["role"] ?? "",
+  project: (form["project"] ?? "").trim(),
   templates: form["templates"] ?? "",
   ttl_seconds: form["ttl_seconds"] ?? "",
   e2b: form["e2b"] ?? "",
 });
 
-function parseRequest({ name, role, templates, ttl_seconds: ttl, e2b }: AccessTokenForm) {
+function parseRequest({ name, role, project, templates, ttl_seconds: ttl, e2b }: AccessTokenForm) {
   const patterns = templates.split(/[\s,]+/).filter((one) => one !== "");
   return createAccessTokenSchema.safeParse({
     role,
     ...(name === "" ? {} : { name }),
+    ...(project === "" ? {} : { project }),
     ...(patterns.length === 0 ? {} : { templates: patterns }),
     ...(ttl === "" ? {} : { ttl_seconds: Number(ttl) }),
     ...(e2b === "on" ? { e2b: true } : {}),
@@ -97,7 +99,10 @@ function registerCreate(app: Hono<UiEnv>, ui: Ui): void {
     try {
       token = await made.once(key, () => ui.services.accessTokens.create(data, callContext(c)));
     } catch (error) {
-      if (!isAppError(error) || !["no_quorum", "access_token_name_taken"].includes(error.code)) {
+      if (
+        !isAppError(error) ||
+        !["no_quorum", "access_token_name_taken", "project_not_found"].includes(error.code)
+      ) {
         throw error;
       }
       c.set("failure", error);

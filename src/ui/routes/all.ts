@@ -11,10 +11,10 @@ import type { JobLogPage, Services } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
 import { registerActions } from "./actions.ts";
 import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
+import { isOfProject } from "../frame/access.ts";
 import { loadAssets, type Asset, type Assets } from "../frame/assets.ts";
 import { registerBundles } from "./bundles.ts";
 import { registerClusterActions } from "./cluster.ts";
-import { findLeader } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { ROWS } from "../models/sandboxes.ts";
 import { registerCompat } from "./compat.ts";
@@ -33,7 +33,14 @@ import { overviewPage } from "../pages/overview.ts";
 import { problemPage } from "../pages/problem.ts";
 import { templatePage } from "../pages/template.ts";
 import { registerRedo } from "./redo.ts";
-import { allTags, findJob, findTemplate, nameOfJob, nameOfTemplate } from "../live/regions.ts";
+import {
+  allTags,
+  findJob,
+  findTemplate,
+  findVisibleLeader,
+  nameOfJob,
+  nameOfTemplate,
+} from "../live/regions.ts";
 import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
 import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in.ts";
@@ -65,6 +72,7 @@ const POLICY = {
 };
 
 const MAX_LOG_LINES = 500;
+const CLUSTER_TOPICS = /^(?:overview|cluster|compat)(?::|$)/;
 
 const toAssetUrls = (assets: Assets): PageContext["assetUrls"] => ({
   script: assets.script.url,
@@ -181,6 +189,7 @@ const HEADERS = {
 
 async function overview(ui: Ui, c: UiContext): Promise<Response> {
   const { services } = ui;
+  if (isOfProject(c.get("access"))) return c.redirect("/ui/sandboxes", 303);
   await services.status.caughtUp?.();
   const stream = streamUrl(ui, "overview");
   const state = services.status.overview();
@@ -348,12 +357,12 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         job,
         log,
         request: requestText(services, template.template_id),
-        leader: findLeader(services.cluster.view(), template),
+        leader: findVisibleLeader(services, template),
         lineage: findLineage(services, template.template_id),
         tags: allTags(services),
         find: (id) => findTemplate(services, id),
         swarms: services.artifacts.swarms(),
-        isStandalone: !services.cluster.view().clustered,
+        isStandalone: services.nodes.list().length < 2,
         now: clock.now(),
       }),
     });
@@ -410,6 +419,9 @@ function requestText(services: Services, id: string): string {
 
 function registerStream(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/stream", (c) => {
+    if (isOfProject(c.get("access")) && CLUSTER_TOPICS.test(c.req.query("topic") ?? "")) {
+      throw new AppError("forbidden", "this stream concerns the whole cluster");
+    }
     const body = ui.visitors.hubFor(c.get("access")).open({
       topic: c.req.query("topic") ?? "",
       session: c.get("session").id,

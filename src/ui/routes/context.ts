@@ -73,7 +73,10 @@ export interface SandboxSockets {
 export interface UiDependencies {
   readonly services: Services;
   /** Returns the services with results redacted for a visitor. If absent, nothing is redacted. */
-  readonly servicesFor?: (visitor: { readonly trusted: boolean }) => Services;
+  readonly servicesFor?: (visitor: {
+    readonly trusted: boolean;
+    readonly caller?: Caller;
+  }) => Services;
   readonly signIns: SignIns;
   readonly bundleFiles: BundleFiles;
   readonly sandboxApi: SandboxApi;

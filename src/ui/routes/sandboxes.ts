@@ -79,7 +79,7 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
           visit: readVisit(ui, c),
           now: clock.now(),
         },
-        hasOthers: services.cluster.view().clustered,
+        hasOthers: services.nodes.list().length > 1,
         ...(isMeasured || own.length === 0 ? {} : { measured: url.pathname + url.search }),
       }),
     });

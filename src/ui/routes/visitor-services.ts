@@ -1,6 +1,6 @@
 /** Gives each visitor's pages only what that visitor may see. */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { mapServices, type Services } from "../../domain/index.ts";
+import { mapServices, type Caller, type Services } from "../../domain/index.ts";
 import type { Access } from "../frame/access.ts";
 import { createStreamHub, type StreamHub } from "../live/stream.ts";
 
@@ -14,14 +14,17 @@ export interface VisitorServices {
 }
 
 type Dependencies = Parameters<typeof createStreamHub>[0] & {
-  readonly servicesFor?: (visitor: { readonly trusted: boolean }) => Services;
+  readonly servicesFor?: (visitor: {
+    readonly trusted: boolean;
+    readonly caller?: Caller;
+  }) => Services;
 };
 
 export function createVisitorServices(deps: Dependencies): VisitorServices {
   const visitor = new AsyncLocalStorage<Services>();
   const hubs = new Map<Services, StreamHub>();
-  const servicesFor = ({ mayChange }: Access): Services =>
-    deps.servicesFor?.({ trusted: mayChange }) ?? deps.services;
+  const servicesFor = ({ mayChange, caller }: Access): Services =>
+    deps.servicesFor?.({ trusted: mayChange, caller }) ?? deps.services;
   return {
     services: mapServices(deps.services, (noun, name) =>
       Reflect.get((visitor.getStore() ?? deps.services)[noun], name),
@@ -29,6 +32,12 @@ export function createVisitorServices(deps: Dependencies): VisitorServices {
     serve: (access, work) => visitor.run(servicesFor(access), work),
     hubFor(access) {
       const services = servicesFor(access);
+      for (const [other, hub] of hubs) {
+        // Visitors come and go, and each hub listens to all events.
+        if (other === services || hub.readers > 0) continue;
+        hub.close();
+        hubs.delete(other);
+      }
       const hub = hubs.get(services) ?? createStreamHub({ ...deps, services });
       hubs.set(services, hub);
       return hub;

@@ -2,7 +2,7 @@
 import { Hono } from "hono";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
-import { createServicesFor } from "../../../src/daemon/http/middleware/redaction.ts";
+import { createServicesFor } from "../../../src/daemon/http/scope/views.ts";
 import { createPageSessions } from "../../../src/daemon/http/page/page-sessions.ts";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";

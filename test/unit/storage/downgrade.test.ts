@@ -1,4 +1,5 @@
 import { expect, it } from "vitest";
+import { CLUSTER, carrierRecord, projectKey, projectRecord } from "../../../src/domain/index.ts";
 import { jsonCodec } from "../../../src/storage/codec.ts";
 import { SCHEMA_KEY, guardDowngrade, isKnownSchema } from "../../../src/storage/downgrade.ts";
 import { openCatalog } from "../../../src/storage/index.ts";
@@ -29,6 +30,18 @@ it("keeps the previous release out exactly while there are obstacles, across res
   await catalog.table("sandbox").put("a", { network: { deny_out: ["10.0.0.0/8"] } });
   expect(await schema()).toContain("1 with sandboxes with network rules:");
   await catalog.table("sandbox").put("a", { status: "RUNNING" });
+  expect(await schema()).toBe(1);
+  const project = projectRecord({
+    name: "acme",
+    created_at: "2026-01-02T03:04:05Z",
+    created_by: "",
+  });
+  const record = { owner: CLUSTER, kind: "cluster", id: projectKey("acme") } as const;
+  await catalog.merge([{ ...record, version: 1, value: project }]);
+  expect(await schema()).toContain("1 with projects:");
+  await catalog.merge([
+    { ...record, version: 2, value: carrierRecord({ deleted_project: "acme" }) },
+  ]);
   expect(await schema()).toBe(1);
   await catalog.close();
 });

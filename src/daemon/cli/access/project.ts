@@ -9,6 +9,7 @@ interface Flags extends QuotaFlags {
   readonly json?: boolean;
   readonly allowImagePath?: string[];
   readonly allowAddress?: string[];
+  readonly allowLogin?: string[];
 }
 
 const NAME = ["<name>", "its name, as `project list` shows it"] as const;
@@ -26,6 +27,11 @@ const withSettings = (command: Command): Command =>
       "loopback or private HOST, HOST:PORT or CIDR that its registries and webhooks may have; " +
         "repeat for more, or none",
       collect,
+    )
+    .option(
+      "--allow-login <registry>",
+      "registry for which its pulls use the nodes' saved logins; repeat for more, or none",
+      collect,
     );
 
 const parseList = (values: readonly string[] | undefined) =>
@@ -35,6 +41,7 @@ const toSettings = (flags: Flags) => ({
   ...toQuota(flags),
   image_paths: parseList(flags.allowImagePath),
   private_addresses: parseList(flags.allowAddress),
+  registry_logins: parseList(flags.allowLogin),
 });
 
 const formatProjects = (projects: readonly Project[]): string =>
@@ -83,6 +90,17 @@ export function registerProject(program: Command, context: CliContext): void {
         const request = { method: "PUT", body: toSettings(flags) } as const;
         const project = (await client.json(projectPath(name), request)) as Project;
         io.out(flags.json === true ? json(project) : formatProjects([project]));
+      }),
+    );
+  group
+    .command("delete")
+    .alias("rm")
+    .description("delete a project that owns nothing; its name can't be used again")
+    .argument(...NAME)
+    .action(async (name: string, _flags: unknown, command: Command) =>
+      context.withClient(command, async (client) => {
+        await client.json(projectPath(name), { method: "DELETE" });
+        io.out(`project ${name} is deleted\n`);
       }),
     );
 }

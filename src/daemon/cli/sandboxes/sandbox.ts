@@ -24,7 +24,8 @@ import {
   type NetworkFlags,
 } from "./sandbox-network.ts";
 import { registerStats } from "./sandbox-stats.ts";
-import { json, lines, table } from "../kit/table.ts";
+import { tableWithProjects } from "../kit/owner-text.ts";
+import { json, lines } from "../kit/table.ts";
 import { mountsText, volumeMount } from "./volume.ts";
 
 const EXAMPLES = `
@@ -91,6 +92,7 @@ function registerList(group: Command, context: CliContext): void {
     .option("-a, --all", "also those that were deleted within the last day, and why")
     .option("--cluster", "those of all nodes")
     .option("--node <name>", "those of that node")
+    .option("--project <name>", "only those of this project")
     .option("--label <key=value>", "only those with this label (repeat)", collect)
     .option("--status <status>", "only RUNNING, PAUSED or STOPPED ones, separated by commas")
     .action(async (flags: ListFlags, command: Command) =>
@@ -181,6 +183,7 @@ const sandboxText = (one: SandboxInfo): string =>
   lines([
     ["sandbox_id", one.sandbox_id],
     ["name", one.name],
+    ["project", one.project],
     ["template_id", one.template_id],
     ["node_id", one.node_id],
     ["status", one.status],
@@ -206,7 +209,7 @@ const sandboxNote = ({ note, end }: SandboxInfo): string | undefined =>
 function sandboxTable(items: readonly SandboxInfo[]): string {
   const hasNames = items.some(({ name }) => name !== undefined);
   const hasNotes = items.some((one) => sandboxNote(one) !== undefined);
-  return table(
+  return tableWithProjects(
     [
       ...[
         "SANDBOX_ID",
@@ -231,5 +234,6 @@ function sandboxTable(items: readonly SandboxInfo[]): string {
       one.started_by ?? "",
       ...(hasNotes ? [sandboxNote(one) ?? ""] : []),
     ]),
+    items,
   );
 }

@@ -5,6 +5,7 @@ import { registerExport } from "../templates/bundle.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { required } from "../cubemastercli/shell.ts";
 import { registerProtect } from "../templates/tag.ts";
+import { tableWithProjects } from "../kit/owner-text.ts";
 import { json, lines, table } from "../kit/table.ts";
 
 const EXAMPLES = `
@@ -115,6 +116,7 @@ function registerCreate(group: Command, context: CliContext): void {
 }
 
 interface ListFlags {
+  readonly project?: string;
   id?: string;
   sandbox?: string;
   name?: string;
@@ -130,6 +132,7 @@ function registerList(group: Command, context: CliContext): void {
     .option("--id <snapshot>", "only this one")
     .option("--sandbox <sandbox>", "only snapshots of this sandbox")
     .option("--name <name>", "only snapshots with this name")
+    .option("--project <name>", "only snapshots of this project")
     .option(
       "--status <status>",
       "only this status; snapshots that are DELETING are listed only this way",
@@ -143,6 +146,7 @@ function registerList(group: Command, context: CliContext): void {
           snapshot_id: flags.id,
           sandbox_id: flags.sandbox,
           name: flags.name,
+          project: flags.project,
           status: flags.status,
           limit: flags.limit,
           next_token: flags.nextToken,
@@ -236,7 +240,7 @@ const snapshotText = (one: SnapshotInfo): string =>
   ]);
 
 const snapshotTable = (page: Page<SnapshotInfo>): string =>
-  table(
+  tableWithProjects(
     ["SNAPSHOT_ID", "NAME", "STATUS", "SANDBOX_ID", "NODE_ID", "REFS", "CREATED_AT", "ON_DISK"],
     page.items.map((one) => [
       one.snapshot_id,
@@ -248,6 +252,7 @@ const snapshotTable = (page: Page<SnapshotInfo>): string =>
       one.created_at,
       formatBytes(one.rootfs_size_bytes_at_snapshot),
     ]),
+    page.items,
   ) + (page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`);
 
 const treeText = (entries: readonly LineageEntry[]): string =>

@@ -1,7 +1,8 @@
-/** `tag`: names that move from template to template. Also `tpl rename | label | protect`. */
+/** `tag`: names that move from template to template. Also `tpl rename | label | protect | share`. */
 import { InvalidArgumentError, type Command } from "commander";
 import type { TagRecord, TemplateInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { ownerLines } from "../kit/owner-text.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { allPages, templatePath } from "../kit/template-args.ts";
 
@@ -115,6 +116,7 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
         ["name", one.display_name],
         ["labels", labels.join(", ")],
         ["protected", one.protected ? "yes" : ""],
+        ...ownerLines(one),
       ]);
       io.out(asJson === true ? json(one) : text);
     });
@@ -143,6 +145,16 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
       },
     );
   registerProtect(group, context, "template");
+  for (const [name, shared, description] of [
+    ["share", true, "let all projects run a template and build on it"],
+    ["unshare", false, "keep a template from all projects but its own"],
+  ] as const) {
+    withJson(group.command(name).argument("<template>", "id or name"))
+      .description(description)
+      .action((id: string, flags: { json?: boolean }, command: Command) =>
+        put(command, id, "/sharing", { shared }, flags.json),
+      );
+  }
 }
 
 /** Adds `protect` and `unprotect` for templates or snapshots. */

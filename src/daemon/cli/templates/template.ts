@@ -12,6 +12,7 @@ import { networkText } from "../cubemastercli/responses.ts";
 import { collect, followJob, requireReady, withJson, type CliContext } from "../kit/context.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines } from "../kit/job.ts";
+import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
 import { diskText, json, lines, plain, table } from "../kit/table.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
@@ -92,6 +93,7 @@ interface ListFlags {
   status?: string;
   label?: string;
   text?: string;
+  project?: string;
 }
 
 function registerList(group: Command, context: CliContext): void {
@@ -101,6 +103,7 @@ function registerList(group: Command, context: CliContext): void {
     .option("--status <status>", "only templates with this status")
     .option("--label <key[=value]>", "only templates with this label")
     .option("--text <text>", "only templates with this text in their id, name or image")
+    .option("--project <name>", "only templates of this project")
     .action(async (flags: ListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { output, json: wantsJson, ...filter } = flags;
@@ -111,6 +114,7 @@ function registerList(group: Command, context: CliContext): void {
           status: filter.status,
           label: filter.label,
           text: filter.text,
+          project: filter.project,
           kind: "template",
         });
         const asJson = wantsJson === true || output === "json";
@@ -130,7 +134,7 @@ function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
     one.image_info,
     ...(wide ? [one.version, one.job_id, one.last_error, ...sizeCells(one)] : []),
   ]);
-  return table([...head, ...more], rows);
+  return tableWithProjects([...head, ...more], rows, items);
 }
 
 /** The size that sandboxes see, and what it takes on the disk. */
@@ -205,6 +209,7 @@ function templateText(one: TemplateDetail): string {
     ["artifact_digest", one.artifact_digest],
     ["labels", labels.join(", ")],
     ["protected", one.protected ? "yes" : ""],
+    ...ownerLines(one),
     ["cube_egress_ca", ca],
     [
       "cube_network_config",

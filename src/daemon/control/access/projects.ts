@@ -18,7 +18,7 @@ import {
 import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
-export interface Projects extends ProjectService {
+export interface Projects extends Omit<ProjectService, "delete"> {
   /** From memory, and cheap enough for every request. */
   find(name: string): Project | undefined;
   /**
@@ -72,11 +72,16 @@ export function createProjects({ catalog, records, nodes, clock }: ProjectDeps):
         created_at: timestampNow(clock),
         created_by: actor.slice(0, 256),
       };
+      let isProposed = false;
       await records.update("cluster", projectKey(name), (record) => {
-        if (record === undefined) return projectRecord(project);
+        if (record === undefined) {
+          isProposed = true;
+          return projectRecord(project);
+        }
         // A retried proposal finds its own earlier write.
-        if (parseProject(record)?.created_at === project.created_at) return undefined;
-        throw new AppError("project_name_taken", `there is a project ${name} already`);
+        if (isProposed && parseProject(record)?.created_at === project.created_at) return undefined;
+        const holder = parseProject(record) === undefined ? "a deleted project" : "a project";
+        throw new AppError("project_name_taken", `${name} is the name of ${holder}`);
       });
       return project;
     },

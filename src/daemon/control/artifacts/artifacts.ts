@@ -14,6 +14,7 @@ import {
   fingerprintInput,
   parseSizeBytes,
   timestampNow,
+  qualifiedName,
   type ArtifactRecord,
   type ArtifactStore,
   type InjectInputs,
@@ -27,6 +28,7 @@ import {
   type ResolvedImage,
   type RootfsBuildProgress,
   type RootfsBuilder,
+  type Owned,
 } from "../../../domain/index.ts";
 import type { Facts, Records } from "../records/records.ts";
 import type { Builder } from "./builder.ts";
@@ -65,6 +67,8 @@ export interface Artifacts {
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
+    /** A project reuses only its own artifacts: knowing a manifest must not give its layers. */
+    owner?: Owned,
   ): ArtifactSpec;
   /**
    * Returns the READY artifact of a spec, with a file on this node or on another one that is up.
@@ -402,8 +406,9 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     });
 
   return {
-    resolveSpec(image, request, injection) {
-      const fingerprint = sha256(
+    resolveSpec(image, request, injection, owner) {
+      const hash = (text: string) => sha256(qualifiedName(owner?.project, text));
+      const fingerprint = hash(
         fingerprintInput({
           source_image_digest: image.digest,
           writable_layer_size: request.writable_layer_size,
@@ -426,7 +431,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       return {
         artifactId: toArtifactId(fingerprint),
         fingerprint,
-        buildKey: sha256(JSON.stringify(bytes)),
+        buildKey: hash(JSON.stringify(bytes)),
       };
     },
     ensure,

@@ -16,6 +16,8 @@ import {
   restoredToken,
   parseWebhook,
   webhookView,
+  assertAllKnowProjects,
+  isProjectKey,
   type BackupKind,
   type BackupRecords,
   type Catalog,
@@ -97,6 +99,7 @@ export async function restoreRecords(
   if ([...saved.job.values()].some(({ build }) => hasCopyOptions(build))) {
     assertAllReadCopyOptions(deps.nodes.all());
   }
+  if ([...saved.cluster.keys()].some(isProjectKey)) assertAllKnowProjects(deps.nodes.all());
   // Tokens come first, so that nothing that they protect is ever open.
   const tokens = await restoreTokens(deps, saved, isInUse);
   const nodes = deps.nodes.all();

@@ -28,6 +28,7 @@ import {
   type RuntimeDriver,
   type StoredArtifact,
   type StoredBuild,
+  type Owned,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import {
@@ -118,11 +119,14 @@ class StepBuild {
   readonly #build: StoredBuild;
   readonly #hooks: StepBuildHooks;
   readonly #guest: GuestSpec;
+  /** Part of all keys, so that a project finds and replaces only its own results. */
+  readonly #owner: readonly string[];
   readonly #stages = new Map<number, Stage>();
   /** Root filesystems of the stages that begin with an image or a template. */
   readonly #bases = new Map<number, Base>();
 
-  constructor(deps: StepBuildDeps, build: StoredBuild, hooks: StepBuildHooks) {
+  constructor(deps: StepBuildDeps, build: StoredBuild, hooks: StepBuildHooks, { project }: Owned) {
+    this.#owner = project === undefined ? [] : [project];
     this.#deps = deps;
     this.#build = build;
     this.#hooks = hooks;
@@ -208,7 +212,7 @@ class StepBuild {
     const machineConfig = [cpuMillis, memoryMib, isolated];
     // Snapshots only fit the versions that made them, and those are known after the trial boot.
     await driver.probe({ signal });
-    const key = sha256([file.digest, machineConfig, await driver.versions()]);
+    const key = sha256([file.digest, machineConfig, await driver.versions(), ...this.#owner]);
     const boot = async (): Promise<StepResult> => {
       const { id, dir } = cache.allocate();
       const reservation = await this.#deps.space.reserve(snapshotBytes(this.#guest), "snapshot");
@@ -286,7 +290,7 @@ class StepBuild {
     const { request } = job;
     const size = request?.writable_layer_size ?? "";
     const bytes = "snapshot" in from ? from.id : from.digest;
-    const fingerprint = sha256([bytes, config, size]);
+    const fingerprint = sha256([bytes, config, size, ...this.#owner]);
     const id = toArtifactId(fingerprint);
     await enter("BUILDING_EXT4", { artifact_id: id, template_spec_fingerprint: fingerprint });
     const known = await records.update("artifact", id, (current) => {
@@ -363,6 +367,6 @@ export const createStepBuilds = (deps: StepBuildDeps): StepBuilds => ({
     const build = parseStoredBuild(job);
     if (build === undefined) throw new AppError("internal", `job ${job.job_id} has no steps`);
     assertCapability(deps.driver, requiredCapability(build));
-    return new StepBuild(deps, build, hooks).run(job);
+    return new StepBuild(deps, build, hooks, job).run(job);
   },
 });

@@ -69,15 +69,16 @@ export class Uploads {
   /**
    * Stores an upload when all of it has arrived.
    * @param isNamed the name is the client's own, and not the hash of the bytes
+   * @param storeAs name under which it is stored, instead of `hash`
    * @throws AppError invalid_request when the bytes have another hash; disk_space_low
    */
   async receive(
     hash: string,
     body: AsyncIterable<Uint8Array>,
-    { isNamed = false } = {},
+    { isNamed = false, storeAs = hash } = {},
   ): Promise<ReceivedUpload> {
     const { random, space } = this.#deps;
-    const path = this.#path(hash);
+    const path = this.#path(storeAs);
     const part = `${path}.${random.uuid()}${PART}`;
     const seen = createHash("sha256");
     let size = 0;

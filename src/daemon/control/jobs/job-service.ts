@@ -6,6 +6,7 @@ import {
   isActiveJob,
   knownStatus,
   readyNodeCount,
+  maySee,
   type ArtifactRecord,
   type Catalog,
   type JobInfo,
@@ -54,6 +55,7 @@ export function createJobService(deps: JobServiceDeps): JobService {
         jobs.from(keyOfToken(next_token)),
         (job) =>
           (status === undefined || job.status === status) &&
+          maySee(filter, job) &&
           (id === undefined || job.template_id === id),
       );
       const page = takePage(rows, pageSize(limit));

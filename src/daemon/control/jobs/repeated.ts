@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import {
   isActiveJob,
   sortKeys,
+  qualifiedName,
   type CreateFromImageRequest,
   type JobRecord,
 } from "../../../domain/index.ts";
@@ -19,14 +20,15 @@ export function deriveJobId(
   records: Pick<Records, "list">,
   stored: CreateFromImageRequest,
   requestId: string,
+  project?: string,
 ): string {
   const text = canonicalRequest(stored);
   const same = [...records.list("job")]
     .filter(({ operation, request_id }) => operation === "CREATE" && request_id === requestId)
-    .filter(({ request }) => canonicalRequest(request) === text)
+    .filter((job) => job.project === project && canonicalRequest(job.request) === text)
     .sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   const active = same.find(isActiveJob);
   if (active !== undefined) return active.job_id;
-  const parts = JSON.stringify([requestId, text, same[0]?.job_id ?? ""]);
+  const parts = JSON.stringify([qualifiedName(project, requestId), text, same[0]?.job_id ?? ""]);
   return `image-${createHash("sha256").update(parts).digest("hex").slice(0, 24)}`;
 }

@@ -12,6 +12,7 @@ import type {
   Entry,
   Random,
 } from "../../../domain/index.ts";
+import type { FindAudience } from "./event-owners.ts";
 
 export interface EventHub extends EventService {
   /** @param nodeId the node of a sandbox that is not on this one */
@@ -23,7 +24,11 @@ export interface EventHub extends EventService {
   ): void;
 }
 
-export function createEventHub(clock: Clock, random: Random): EventHub {
+export function createEventHub(
+  clock: Clock,
+  random: Random,
+  findAudience?: FindAudience,
+): EventHub {
   const boot = random.uuid().slice(0, 8);
   const ring: ChangeEvent[] = [];
   const listeners = new Set<(event: ChangeEvent) => void>();
@@ -33,6 +38,7 @@ export function createEventHub(clock: Clock, random: Random): EventHub {
       const at = timestampNow(clock);
       const event: ChangeEvent = { id: `${boot}.${++sequence}`, at, type, subject, data };
       if (nodeId !== undefined) event.node_id = nodeId;
+      Object.assign(event, findAudience?.(event));
       ring.push(event);
       if (ring.length > LIMITS.eventRing) ring.shift();
       for (const listener of listeners) listener(event);

@@ -6,6 +6,7 @@ import {
   AppError,
   RELEASE_REASONS,
   findSandbox,
+  projectField,
   type Catalog,
   type LocalWrite,
   type Log,
@@ -238,7 +239,12 @@ export class SandboxRows {
     this.#tokens.delete(sandboxId);
     if (kept !== undefined) await ended.keep(kept);
     const why = end === undefined ? {} : { end };
-    hub.publish("sandbox", sandboxId, { sandbox_id: sandboxId, deleted: true, ...why });
+    hub.publish("sandbox", sandboxId, {
+      sandbox_id: sandboxId,
+      deleted: true,
+      ...projectField(gone),
+      ...why,
+    });
   }
 
   /** Makes sure that every known sandbox has its ref, and that this daemon has no other refs. */

@@ -15,6 +15,7 @@ import {
   sandboxKeys,
   type SandboxService,
   type TemplateService,
+  type NamedTemplate,
 } from "../../../domain/index.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
@@ -24,7 +25,7 @@ import type { NodeVolumes } from "../volumes/volume-service.ts";
 export interface SandboxServiceDeps {
   readonly nodeId: string;
   /** The id, name and tags of a template. */
-  readonly templateNames: (templateId: string) => readonly string[];
+  readonly templateNames: (templateId: string) => NamedTemplate;
   readonly replicas: Pick<ReplicasWorker, "made">;
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;

@@ -12,6 +12,8 @@ import {
   assertWritable,
   newTemplateId,
   storedCommit,
+  projectField,
+  qualifiedName,
   type CallContext,
   type CommitTemplateRequest,
   type JobRecord,
@@ -76,7 +78,8 @@ function newJob(
   return pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: jobDeadlineMs },
     {
-      job_id: commitJobId(requestId),
+      job_id: commitJobId(qualifiedName(context.caller?.project, requestId)),
+      ...projectField(context.caller),
       template_id: templateId,
       request_id: requestId,
       resource_type: "template",

@@ -17,6 +17,7 @@ import {
   sortKeys,
   timestampNow,
   withArtifact,
+  projectField,
   type ArtifactRecord,
   type DriverSnapshot,
   type Frozen,
@@ -25,6 +26,7 @@ import {
   type RuntimeDriver,
   type SandboxRequest,
   type TemplateRecord,
+  type Owned,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
@@ -100,7 +102,7 @@ export async function commitSandbox(
     const warning = unsyncedWarning(frozen);
     if (warning !== "") steps.say(warning, "warn");
     const made = await publish(deps, job, { frozen, parent, base, spec, warning }, steps);
-    await define(deps, job, { ...made, parent, parentId, warning });
+    await define(deps, job, { ...made, parent, parentId, warning, owner: info });
   } finally {
     reservation.release();
     // Leftovers are removed at the next start.
@@ -229,6 +231,8 @@ async function define(
   made: Made & {
     readonly parent: TemplateRecord | undefined;
     readonly parentId: string;
+    /** The sandbox: its template stays in its project, whoever has requested the commit. */
+    readonly owner: Owned;
     readonly warning: string;
   },
 ): Promise<void> {
@@ -242,6 +246,7 @@ async function define(
     kind: "template",
     status: "PENDING",
     ...(display_name === undefined ? {} : { display_name }),
+    ...projectField(made.owner),
     labels,
     origin_sandbox_id: job.sandbox_id ?? "",
     origin_node_id: facts.nodeId,

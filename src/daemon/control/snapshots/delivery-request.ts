@@ -9,6 +9,7 @@ import {
   assertNoOther,
   assertSameRequest,
   planDelivery,
+  projectField,
   type CallContext,
   type Catalog,
   type Clock,
@@ -46,7 +47,8 @@ export async function deliverSnapshot(
   const wanted = pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: LIMITS.snapshotOperationMs },
     {
-      job_id: operationId(requestId),
+      job_id: operationId(requestId, context.caller),
+      ...projectField(context.caller),
       template_id: id,
       request_id: requestId,
       resource_type: "snapshot",

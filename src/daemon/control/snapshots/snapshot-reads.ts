@@ -8,6 +8,8 @@ import {
   snapshotFilter,
   snapshotInfo,
   snapshotOperation,
+  maySeeTemplate,
+  templateSeenBy,
   type Catalog,
   type SnapshotInfo,
   type SnapshotService,
@@ -90,11 +92,17 @@ export function createSnapshotReads({
         nodes: new Map(nodes.all().map((node) => [node.node_id, node])),
         selfId: nodes.self,
       }),
-    lineage(id) {
+    lineage(id, project) {
       if (id !== undefined && records.get("template", id) === undefined) {
         throw new AppError("template_not_found", `no template or snapshot ${JSON.stringify(id)}`);
       }
-      return lineage(records.list("template"), id);
+      const visible = [...records.list("template")].filter((one) =>
+        maySeeTemplate({ project }, one),
+      );
+      return lineage(
+        visible.map((one) => templateSeenBy(project, one)),
+        id,
+      );
     },
     operation(id) {
       const job = records.get("job", id);

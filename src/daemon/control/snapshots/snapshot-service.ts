@@ -25,7 +25,7 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
   const operations = createSnapshots(deps);
   return {
     ...reads,
-    lineage: (id) => reads.lineage(id === undefined ? undefined : filterId(id)),
+    lineage: (id, project) => reads.lineage(id === undefined ? undefined : filterId(id), project),
     async create(sandboxId, request, context) {
       refuseWhenDraining();
       return operations.create(await idOfSandbox(deps, sandboxId), request, context);

@@ -21,6 +21,8 @@ import {
   snapshotDeadline,
   snapshotOperation,
   timestampNow,
+  projectField,
+  qualifiedName,
   type CallContext,
   type Catalog,
   type Clock,
@@ -30,6 +32,7 @@ import {
   type RollbackRequest,
   type SnapshotJobOperation,
   type SnapshotOperation,
+  type Owned,
 } from "../../../domain/index.ts";
 import type { Deletions } from "../templates/deletions.ts";
 import { jobEnd } from "../jobs/job-end.ts";
@@ -93,8 +96,9 @@ export interface Snapshots {
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
 
-/** The same request id always gives the same job id, for any operation. */
-export const operationId = (requestId: string): string => `op-${sha256Hex(requestId).slice(0, 24)}`;
+/** Within a project, the same request id always gives the same job id, for any operation. */
+export const operationId = (requestId: string, caller?: Owned): string =>
+  `op-${sha256Hex(qualifiedName(caller?.project, requestId)).slice(0, 24)}`;
 
 export function createSnapshots(deps: SnapshotDeps): Snapshots {
   const { catalog, records, nodes, clock } = deps;
@@ -102,12 +106,14 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
 
   const newJob = (
     operation: SnapshotJobOperation,
-    requestId: string,
+    { request_id }: { readonly request_id?: string | undefined },
+    { requestId, caller }: CallContext,
     about: Pick<JobRecord, "resource_id" | "phase"> & Partial<JobRecord>,
   ): JobRecord => ({
-    job_id: operationId(requestId),
+    job_id: operationId(request_id ?? requestId, caller),
     template_id: about.resource_id,
-    request_id: requestId,
+    request_id: request_id ?? requestId,
+    ...projectField(caller),
     resource_type: "snapshot",
     attempt_no: 1,
     operation,
@@ -155,8 +161,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
 
   const remove: Snapshots["remove"] = async (id, request, context) => {
     const record = findSnapshot(records, id);
-    const requestId = request.request_id ?? context.requestId;
-    const job = newJob("SNAPSHOT_DELETE", requestId, {
+    const job = newJob("SNAPSHOT_DELETE", request, context, {
       resource_id: id,
       phase: "DELETING",
       sandbox_id: record.origin_sandbox_id ?? "",
@@ -186,7 +191,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
 
   return {
     create(sandboxId, request, context) {
-      const job = newJob("SNAPSHOT_CREATE", request.request_id ?? context.requestId, {
+      const job = newJob("SNAPSHOT_CREATE", request, context, {
         resource_id: newSnapshotId(deps.random),
         phase: "SNAPSHOTTING",
         sandbox_id: sandboxId,
@@ -201,7 +206,7 @@ export function createSnapshots(deps: SnapshotDeps): Snapshots {
       });
     },
     rollback(sandboxId, { snapshot_id: id, request_id }, context) {
-      const job = newJob("SNAPSHOT_ROLLBACK", request_id ?? context.requestId, {
+      const job = newJob("SNAPSHOT_ROLLBACK", { request_id }, context, {
         resource_id: id,
         phase: "ROLLBACK_PREPARING",
         sandbox_id: sandboxId,

@@ -19,6 +19,8 @@ import {
   timestampNow,
   assertAllReadCopyOptions,
   hasCopyOptions,
+  projectField,
+  maySee,
   type ReservedBuild,
   type BuildTemplateRequest,
   type CallContext,
@@ -81,6 +83,7 @@ export async function reserveBuild(
       template_id: templateId,
       resource_id: templateId,
       request_id: context.requestId,
+      ...projectField(context.caller),
       resource_type: "template",
       operation: "BUILD",
       instance_type: "cubebox",
@@ -114,6 +117,7 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
   const own = records.get("job", jobId);
   for (const job of [...records.list("job")]) {
     const isSame = job.operation === "BUILD" && job.request?.display_name === name;
+    if (job.project !== own?.project) continue;
     if (!isSame || job.job_id === jobId || !isActiveJob(job)) continue;
     if (job.created_at > (own?.created_at ?? "")) continue;
     // The newer build need not wait for the older build to end.
@@ -139,6 +143,9 @@ export async function submitBuild(
   }
   assertClusterCapability(deps.nodes.all(), requiredCapability(requested));
   const job = reserved === undefined ? undefined : await deps.records.read("job", reserved);
+  if (reserved !== undefined && (job === undefined || !maySee(context.caller, job))) {
+    throw new AppError("job_not_found", `job ${reserved} not found`);
+  }
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
   if (hasCopyOptions(build)) assertAllReadCopyOptions(deps.nodes.all());

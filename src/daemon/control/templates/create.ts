@@ -8,6 +8,7 @@ import {
   isErrorCode,
   newJobId,
   prepareRequest,
+  projectField,
   type CallContext,
   type Catalog,
   type Clock,
@@ -57,7 +58,8 @@ export async function createTemplate(
     });
   }
   targetNodes(nodes.all(), prepared.scope);
-  const job = createJob(deps, prepared, requested.request_id ?? context.requestId);
+  const requestId = requested.request_id ?? context.requestId;
+  const job = { ...createJob(deps, prepared, requestId), ...projectField(context.caller) };
   await records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   deps.builds.reconcile();

@@ -6,6 +6,7 @@ import type {
   Platform,
   Random,
 } from "../../../domain/index.ts";
+import { findReach } from "../records/project-reach.ts";
 import type { Records } from "../records/records.ts";
 
 interface InspectDeps {
@@ -24,14 +25,15 @@ export interface InspectCall {
 
 /** @throws AppError as `ImageSource.resolve` */
 export async function inspectImage(
-  { source, platform, random, scratchDir, dropScratch }: InspectDeps,
+  { records, source, platform, random, scratchDir, dropScratch }: InspectDeps,
   { image, registry_username: username = "", registry_password: password }: InspectImageRequest,
-  { signal }: InspectCall,
+  { project, signal }: InspectCall,
 ): Promise<ImageInspection> {
   const id = `inspect-${random.uuid()}`;
   try {
     const found = await source.resolve(image, {
       platform,
+      reach: findReach(records, { project }),
       scratchDir: await scratchDir(id),
       ...(signal === undefined ? {} : { signal }),
       ...(password === undefined ? {} : { credentials: { username, password } }),

@@ -6,6 +6,7 @@ import {
   AppError,
   isSameTemplate,
   portableTemplateSchema,
+  projectField,
   type ArtifactRecord,
   type JobRecord,
 } from "../../../domain/index.ts";
@@ -45,6 +46,7 @@ export async function defineImported(
       }
       return {
         ...wanted,
+        ...projectField(job),
         status: "PENDING",
         labels: wanted.labels ?? {},
         artifact_id: artifact.artifact_id,

@@ -15,6 +15,9 @@ import {
   statusFromReplicas,
   wantedGeneration,
   withAgentVersion,
+  projectField,
+  qualifiedName,
+  sharingField,
   type ArtifactRecord,
   type Catalog,
   type CreateFromImageRequest,
@@ -97,6 +100,8 @@ export async function defineTemplate(
       status: "PENDING",
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
       labels: request.labels ?? {},
+      ...projectField(job),
+      ...sharingField(current ?? findNamesake(records, job, request.display_name)),
       // This step may be repeated, and users may have labelled, renamed or protected it since.
       ...(current?.job_id === jobId ? userEdits(current) : {}),
       ...madeFrom(job, artifact),
@@ -116,6 +121,13 @@ export async function defineTemplate(
     artifact_status: "READY",
     artifact_fresh: fresh,
   });
+}
+
+/** A new build of a name is shared like the build before it, so that its users keep finding it. */
+function findNamesake(records: Records, job: JobRecord, name = ""): TemplateRecord | undefined {
+  const tag = records.get("tag", qualifiedName(job.project, name));
+  const template = records.get("template", tag?.template_id ?? "");
+  return template?.project === job.project ? template : undefined;
 }
 
 const userEdits = ({ labels, display_name, protected: isProtected }: TemplateRecord) => ({

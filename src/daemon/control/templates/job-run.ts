@@ -31,6 +31,7 @@ import type { JobLog } from "../jobs/job-log.ts";
 import { enterPhase, failJob } from "../jobs/job-record.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
+import { findReach } from "../records/project-reach.ts";
 import { ledRecords, listReplicas, type Facts, type Records } from "../records/records.ts";
 import type { StepBuilds } from "../builds/step-builds.ts";
 import { makeFromSteps } from "./job-steps.ts";
@@ -293,7 +294,7 @@ export class JobRun {
     const image = await this.#resolve(jobId, request, signal);
     try {
       const injection = await this.#deps.planInjection(request);
-      const found = artifacts.resolveSpec(image, request, injection);
+      const found = artifacts.resolveSpec(image, request, injection, records.get("job", jobId));
       const spec = recorded?.resolveSpec(found) ?? found;
       jobLog.append(jobId, "info", `image ${image.reference} is ${image.digest}`);
       await this.#enter(jobId, "PULLING", {
@@ -353,6 +354,7 @@ export class JobRun {
       platform: this.#deps.platform,
       scratchDir: await this.#deps.scratchDir(jobId),
       signal,
+      reach: findReach(this.#records, job),
       ...(credentials === undefined ? {} : { credentials }),
       ...(listedBy === undefined ? {} : { listedBy }),
     });

@@ -23,6 +23,7 @@ import {
 import type { Builder } from "../artifacts/builder.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
+import { findReach } from "../records/project-reach.ts";
 import type { Records } from "../records/records.ts";
 import type { StepBuildHooks, StepBuilds } from "../builds/step-builds.ts";
 import type { ProgressReporter } from "./progress.ts";
@@ -95,6 +96,7 @@ async function resolve(
     platform: deps.platform,
     scratchDir: await deps.scratchDir(job.job_id),
     signal,
+    reach: findReach(deps.records, job),
     ...(needsLogin && credentials !== undefined ? { credentials } : {}),
   });
 }
@@ -126,7 +128,7 @@ export async function makeFromSteps(
       const size = job.request?.writable_layer_size ?? "";
       const request = { source_image_ref: found.reference, writable_layer_size: size };
       const injection = await deps.planInjection(request);
-      const spec = artifacts.resolveSpec(found, request, injection);
+      const spec = artifacts.resolveSpec(found, request, injection, job);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
       await enter("PULLING", { ...named, build: storedBuild({ ...build, image_digests }) });
       progress.layers(found);

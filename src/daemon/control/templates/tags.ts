@@ -12,6 +12,10 @@ import {
   rollbackTag,
   tagNameSchema,
   timestampNow,
+  hasName,
+  maySeeTemplate,
+  qualifiedName,
+  splitName,
   type CallContext,
   type Catalog,
   type Clock,
@@ -23,6 +27,7 @@ import {
   type TemplateInfo,
   type TemplateRecord,
   type TemplateService,
+  type Owned,
 } from "../../../domain/index.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pageSize } from "../records/pages.ts";
@@ -85,8 +90,10 @@ export function createTagService(deps: TagDeps): TagService {
       return { items };
     },
     async promote(name, request, context) {
-      assertName(name, "/name", tagNameSchema);
+      const owner = splitName(name);
+      assertName(owner.name, "/name", tagNameSchema);
       const id = await assertServes(deps, request.template_id);
+      assertMayTag(owner, templates.get(id));
       const change = newChange(deps, name, context, request.expected_template_id);
       return write(name, (current) => promoteTag(current, id, change));
     },
@@ -108,27 +115,51 @@ export function createTagService(deps: TagDeps): TagService {
 /** Returns the part of the template service that changes a record without a job. */
 export function createTemplateEdits(
   deps: TagDeps,
-): Pick<TemplateService, "rename" | "label" | "protect"> {
+): Pick<TemplateService, "rename" | "label" | "protect" | "share"> {
   const { records, templates } = deps;
   return {
     async rename(idOrName, name, context) {
       const { template_id: id } = templates.get(idOrName);
-      const { kind, display_name: before = "" } =
-        records.get("template", id) ?? absent(records, id);
+      const {
+        kind,
+        project,
+        display_name: before = "",
+      } = records.get("template", id) ?? absent(records, id);
       // Several snapshots may have the same name.
       if (kind === "snapshot") return edit(deps, id, () => ({ display_name: name }));
-      if (name !== "") await takeName(records, id, newChange(deps, name, context));
+      if (name !== "") {
+        assertName(name, "/alias");
+        await takeName(records, id, newChange(deps, qualifiedName(project, name), context));
+      }
       const edited = await edit(deps, id, () => ({ display_name: name }));
-      if (before !== "" && before !== name && ownsName(records.get("tag", before), id)) {
-        await releaseName(records, before, now(deps));
+      const oldTag = qualifiedName(project, before);
+      if (before !== "" && before !== name && ownsName(records.get("tag", oldTag), id)) {
+        await releaseName(records, oldTag, now(deps));
       }
       return edited;
     },
     label: (idOrName, request) =>
       edit(deps, idOrName, ({ labels }) => ({ labels: relabel(labels, request) })),
     protect: (idOrName, isProtected) => edit(deps, idOrName, () => ({ protected: isProtected })),
+    share: (idOrName, shared) =>
+      edit(deps, idOrName, ({ kind, template_id: id }) => {
+        if (kind === "template") return { shared };
+        const why = "has the memory of a sandbox, and can't be shared: commit a template instead";
+        throw new AppError("invalid_request", `snapshot ${id} ${why}`);
+      }),
   };
 }
+
+/** @throws AppError invalid_request if the tag's project could not use it */
+function assertMayTag(tag: Owned, template: TemplateInfo): void {
+  if (maySeeTemplate(tag, template)) return;
+  const what = `${template.template_id} is neither shared nor a template of the project`;
+  throw new AppError("invalid_request", `${what} ${JSON.stringify(tag.project)}`);
+}
+
+/** Reports whether the record's display name is that of the tag. */
+const bearsName = ({ kind, project, display_name: name }: TemplateRecord, tag: string): boolean =>
+  kind === "template" && hasName({ project, name }, tag);
 
 /** A deleted template is only known by its id. */
 function resolveId(templates: TagDeps["templates"], idOrName: string): string {
@@ -174,16 +205,14 @@ function absent(records: Records, id: string): never {
   throw withoutRecord(records, id);
 }
 
-/** @throws AppError invalid_request, name_taken when another template has the name */
+/** @throws AppError name_taken when another template has the name */
 async function takeName(records: Records, id: string, change: TagChange): Promise<void> {
   const { name } = change;
-  assertName(name, "/alias");
   const taken = (by: string) =>
     new AppError("name_taken", `${name} is the name of ${by}`, { meta: { template_id: by } });
   // Templates from early catalogs have names without a record.
   const bearer = [...records.list("template")].find(
-    ({ kind, display_name, status }) =>
-      kind === "template" && display_name === name && /READY$/.test(status),
+    (template) => bearsName(template, name) && /READY$/.test(template.status),
   );
   const take = (current: TagRecord | undefined) => {
     const holder = current?.template_id ?? bearer?.template_id ?? id;
@@ -195,10 +224,12 @@ async function takeName(records: Records, id: string, change: TagChange): Promis
 
 /** Releases the name. Older templates of that name don't get it back. */
 async function releaseName(records: Records, name: string, at: string): Promise<void> {
-  for (const { template_id: id, kind, display_name } of [...records.list("template")]) {
-    if (kind !== "template" || display_name !== name) continue;
-    await records.update("template", id, (current) =>
-      current?.display_name === name ? { ...current, display_name: "", updated_at: at } : undefined,
+  for (const template of [...records.list("template")]) {
+    if (!bearsName(template, name)) continue;
+    await records.update("template", template.template_id, (current) =>
+      current !== undefined && bearsName(current, name)
+        ? { ...current, display_name: "", updated_at: at }
+        : undefined,
     );
   }
   await records.update("tag", name, (current) => (current ? null : undefined), FINAL);
@@ -211,19 +242,19 @@ async function releaseName(records: Records, name: string, at: string): Promise<
 export async function claimTemplateName(
   records: Records,
   job: JobRecord,
-  { template_id: id, display_name: name = "" }: TemplateRecord,
+  { template_id: id, display_name: name = "", project }: TemplateRecord,
   at: string,
 ): Promise<string> {
   if (name === "") return "";
   const change = {
-    name,
+    name: qualifiedName(project, name),
     id: job.job_id,
     actor: `job:${job.job_id}`,
     at,
     requestedAt: job.created_at,
   };
   const isRedo = job.operation === "REDO";
-  const tag = await records.update("tag", name, (current) =>
+  const tag = await records.update("tag", change.name, (current) =>
     claimName(current, id, change, isRedo),
   );
   return ownsName(tag, id) ? "" : `the name ${name} stays with ${tag?.template_id ?? ""}`;
@@ -233,7 +264,8 @@ export async function claimTemplateName(
 export async function claimTags(records: Records, job: JobRecord, at: string): Promise<void> {
   if (job.operation === "REDO") return;
   const { job_id: id, template_id: templateId } = job;
-  for (const name of parseStoredBuild(job)?.tags ?? []) {
+  for (const tag of parseStoredBuild(job)?.tags ?? []) {
+    const name = qualifiedName(job.project, tag);
     const change = { name, id, actor: `job:${id}`, at };
     await records.update("tag", name, (current) => promoteTag(current, templateId, change));
   }

@@ -9,6 +9,8 @@ import {
   TEMPLATE_STATUSES,
   knownStatus,
   labelFilter,
+  maySee,
+  maySeeTemplate,
   type Build,
   type Catalog,
   type Entry,
@@ -22,6 +24,8 @@ import { SortedIndex } from "../records/sort-order.ts";
 
 export type ListedTemplate = Build & {
   readonly labels: Readonly<Record<string, string>>;
+  readonly shared?: boolean | undefined;
+  readonly artifact_id: string;
   readonly last_error: string;
   readonly updated_at: string;
 };
@@ -80,6 +84,9 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
         kind: template.kind,
         status: template.status,
         display_name: getName(template),
+        project: template.project,
+        shared: template.shared,
+        artifact_id: template.artifact_id ?? "",
         image_info: template.image_info ?? "",
         origin_sandbox_id: template.origin_sandbox_id ?? "",
         created_at: template.created_at,
@@ -158,11 +165,18 @@ export function templateFilter(filter: {
   readonly status?: string;
   readonly text?: string;
   readonly label?: string;
+  readonly project?: string;
+  readonly visible_to?: string;
+  readonly artifact_id?: string;
 }): (info: ListedTemplate) => boolean {
   const status = knownStatus(filter.status, STATUSES);
   const wanted = filter.text?.toLowerCase();
   const label = filter.label ? labelFilter(filter.label) : undefined;
+  const viewer = { project: filter.visible_to };
   return (info) =>
+    maySee(filter, info) &&
+    maySeeTemplate(viewer, info) &&
+    (filter.artifact_id === undefined || info.artifact_id === filter.artifact_id) &&
     (filter.kind === undefined || info.kind === filter.kind) &&
     (status === undefined || info.status === status) &&
     (wanted === undefined ||

@@ -3,9 +3,11 @@ import {
   AppError,
   CLUSTER,
   ownsName,
+  qualifiedName,
   type Catalog,
   type TagRecord,
   type TemplateRecord,
+  type NamedTemplate,
 } from "../../../domain/index.ts";
 
 export const findTag = (catalog: Catalog, name: string): TagRecord | undefined =>
@@ -14,11 +16,11 @@ export const findTag = (catalog: Catalog, name: string): TagRecord | undefined =
 /** Returns the template's name, unless the name now belongs to another template. */
 export function displayName(
   catalog: Catalog,
-  { kind, status, display_name: name = "", template_id: id }: TemplateRecord,
+  { kind, status, display_name: name = "", template_id: id, project }: TemplateRecord,
 ): string {
   // A running build has not claimed its name yet.
   if (kind === "snapshot" || name === "" || status === "PENDING") return name;
-  return ownsName(findTag(catalog, name), id) ? name : "";
+  return ownsName(findTag(catalog, qualifiedName(project, name)), id) ? name : "";
 }
 
 /**
@@ -35,12 +37,16 @@ export function taggedId(catalog: Catalog, name: string): string | undefined {
   });
 }
 
-/** All names by which a template or snapshot can be started: its id, display name and tags. */
-export function templateNames(catalog: Catalog, templateId: string): string[] {
+/** Returns all names by which a template or snapshot can be started, and its owner. */
+export function templateNames(catalog: Catalog, templateId: string): NamedTemplate {
   const template = catalog.get(CLUSTER, "template", templateId)?.value;
   const name = template === undefined ? "" : displayName(catalog, template);
   const tags = [...catalog.list("tag", { owner: CLUSTER })].flatMap(({ value }) =>
     value?.template_id === templateId ? [value.name] : [],
   );
-  return [...new Set([templateId, ...(name === "" ? [] : [name]), ...tags])];
+  const { kind = "template", project, shared } = template ?? {};
+  const names = [
+    ...new Set([templateId, ...(name === "" ? [] : [qualifiedName(project, name)]), ...tags]),
+  ];
+  return { kind, project, shared, names };
 }

@@ -9,6 +9,11 @@ import {
   noticeView,
   valuesIn,
   valuesOfBuild,
+  projectField,
+  qualifiedName,
+  sharingField,
+  mayWorkIn,
+  mayRun,
   type ArtifactRecord,
   type ArtifactStore,
   type Catalog,
@@ -23,7 +28,7 @@ import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { BY_AGE, keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
 import { listReplicas } from "../records/records.ts";
-import { displayName, findTag, taggedId } from "./template-names.ts";
+import { displayName, findTag, taggedId, templateNames } from "./template-names.ts";
 import {
   createTemplateList,
   templateFilter,
@@ -45,6 +50,7 @@ export interface TemplateReads extends Pick<
   | "get"
   | "storedRequest"
   | "givenValues"
+  | "showsValues"
   | "renderRequest"
   | "replicas"
   | "resolveRevision"
@@ -88,7 +94,9 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     let named: ListedTemplate | undefined;
     for (const { item } of id === "" ? [] : templates.from()) {
       if (item.template_id === id) return item;
-      if (item.kind !== "template" || item.display_name !== id) continue;
+      if (item.kind !== "template" || qualifiedName(item.project, item.display_name) !== id)
+        continue;
+      if (item.display_name === "") continue;
       if (named === undefined || (named.status !== "READY" && item.status === "READY"))
         named = item;
     }
@@ -137,6 +145,13 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       const ofSteps = templates.listJobs(id).flatMap(valuesOfBuild);
       return [...valuesIn([record.template(id)?.request, requested]), ...ofSteps];
     },
+    showsValues(idOrName, caller) {
+      const template = record.template(filterId(idOrName));
+      if (template === undefined) return false;
+      const { kind, template_id, project, origin_token_id: token_id } = template;
+      if (kind === "snapshot") return mayWorkIn(caller, { project, token_id });
+      return mayRun(caller, templateNames(catalog, template_id));
+    },
     renderRequest: (id, request) =>
       renderRequest({ request_id: deps.random.uuid(), ...request }, stored(id), deps),
     replicas(id) {
@@ -163,6 +178,8 @@ function templateView(
     status: template.status,
     kind: template.kind,
     display_name: template.display_name ?? "",
+    ...projectField(template),
+    ...sharingField(template),
     labels: template.labels ?? {},
     protected: template.protected ?? false,
     last_error: template.last_error,
@@ -194,6 +211,9 @@ function pseudoTemplate(job: JobRecord): TemplateInfo {
     status: job.template_status || job.status || "PENDING",
     kind: "template",
     display_name: job.request?.display_name ?? job.display_name ?? "",
+    ...projectField(job),
+    // The commit of a project's sandbox gets its owner only with its record.
+    shared: false,
     labels: job.request?.labels ?? {},
     protected: false,
     last_error: job.error_message,

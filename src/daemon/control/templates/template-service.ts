@@ -4,6 +4,7 @@ import {
   newTemplateId,
   normalizeFromImage,
   withCommonProbe,
+  projectField,
   type CreateFromImageRequest,
   type ImageInspection,
   type InspectImageRequest,
@@ -85,7 +86,10 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       const isShared = context.joins === true;
       const job = {
         ...newJob(stored, requestId),
-        ...(isShared ? { job_id: deriveJobId(records, stored, requestId) } : {}),
+        ...projectField(context.caller),
+        ...(isShared
+          ? { job_id: deriveJobId(records, stored, requestId, context.caller?.project) }
+          : {}),
       };
       if (request.registry_password !== undefined) {
         builds.keepCredentials(job.job_id, {

@@ -3,6 +3,7 @@ import { createHmac } from "node:crypto";
 import {
   WEBHOOK_SECRET_PREFIX,
   sortKeys,
+  projectField,
   type QueuedEvent,
   type Random,
   type Webhook,
@@ -30,5 +31,5 @@ export function signedPost(webhook: Webhook, subject: string, event: Event, nowM
     "webhook-timestamp": seconds,
     "webhook-signature": signatures.join(" "),
   };
-  return { url, headers, body };
+  return { url, ...projectField(webhook), headers, body };
 }

@@ -23,6 +23,8 @@ export interface Outboxes {
 
 export interface Post {
   readonly url: string;
+  /** The webhook's owner, whose settings limit the receiver's address. */
+  readonly project?: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly body: string;
 }

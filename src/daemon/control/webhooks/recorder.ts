@@ -7,9 +7,9 @@ import {
   timestampNow,
   WEBHOOK_LIMITS,
   isNews,
-  wantsEvent,
   withKnown,
   withObserved,
+  receivesEvent,
   type Observation,
   type Outbox,
 } from "../../../domain/index.ts";
@@ -93,10 +93,10 @@ export class Recorder {
     drops: Drop[],
   ): Outbox {
     const { webhooks, pending, random } = this.#deps;
-    const next = withObserved(outbox, seen, (type) => {
+    const next = withObserved(outbox, seen, (type, data) => {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
-      for (const webhook of webhooks().filter((one) => wantsEvent(one, type))) {
+      for (const webhook of webhooks().filter((one) => receivesEvent(one, type, data))) {
         const error = `${MAX_PENDING} events wait for this webhook already`;
         if (pending(webhook.webhook_id) < MAX_PENDING) to.push(webhook.webhook_id);
         else drops.push({ webhook, subject, event, attempts: 0, error });

@@ -4,13 +4,21 @@ import {
   timestampNow,
   WEBHOOK_LIMITS,
   WEBHOOK_SECRET_PREFIX,
-  carrierRecord,
   tokenNameSchema,
   parseWebhook,
   webhookView,
+  isListedServer,
+  maySee,
+  projectField,
+  qualifiedName,
+  splitName,
+  webhookRecord,
+  whyRefusedAddress,
   type Webhook,
   type WebhookService,
+  type Owned,
 } from "../../../domain/index.ts";
+import { findReach } from "../records/project-reach.ts";
 import type { Records } from "../records/records.ts";
 import { newEventId, signedPost } from "./message.ts";
 import type { WebhookDeps } from "./ports.ts";
@@ -55,7 +63,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
   const now = () => timestampNow(clock);
 
   const find = async (name: string): Promise<Webhook> => {
-    if (!tokenNameSchema.safeParse(name).success) throw notFound(name);
+    if (!tokenNameSchema.safeParse(splitName(name).name).success) throw notFound(name);
     const found =
       webhooks().find((one) => one.name === name) ??
       // Another node may have created it a moment ago.
@@ -67,8 +75,21 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
     if (wantsTemplates({ events }) && !templates.isWatching) await templates.notePresent();
   };
 
+  /** Refuses early what is certain. Names are checked at each delivery. */
+  const assertMayCall = (owner: Owned | undefined, url: string): void => {
+    const reach = findReach(records, owner);
+    const server = new URL(url);
+    if (reach === undefined || isListedServer(reach, server)) return;
+    const why = whyRefusedAddress(reach, server.hostname);
+    if (why !== undefined) throw new AppError("address_not_allowed", `the receiver ${why}`);
+  };
+
   return {
-    list: () => progress(webhooks(), 1),
+    list: (project) =>
+      progress(
+        webhooks().filter((one) => maySee({ project }, one)),
+        1,
+      ),
     async info(name) {
       const { items, unanswered } = await progress(
         [await find(name)],
@@ -79,9 +100,13 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       return { ...item, unanswered };
     },
     async create(request, context) {
-      const { name, url, events = ["*"], attempts = WEBHOOK_LIMITS.attempts } = request;
-      if (webhooks().length >= WEBHOOK_LIMITS.webhooks) {
-        const text = `there are ${webhooks().length} webhooks, which is the limit: remove one`;
+      const { url, events = ["*"], attempts = WEBHOOK_LIMITS.attempts } = request;
+      const project = context.caller?.project;
+      const name = qualifiedName(project, request.name);
+      assertMayCall({ project }, url);
+      const count = webhooks().filter((one) => one.project === project).length;
+      if (count >= WEBHOOK_LIMITS.webhooks) {
+        const text = `there are ${count} webhooks, which is the limit: remove one`;
         throw new AppError("invalid_request", text);
       }
       await prepareFor(events);
@@ -90,6 +115,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       const webhook: Webhook = {
         webhook_id: Buffer.from(random.bytes(6)).toString("hex"),
         name,
+        ...projectField({ project }),
         secret,
         url,
         events,
@@ -99,7 +125,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
         created_by: context.actor.slice(0, 256),
       };
       const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) =>
-        record === undefined ? carrierRecord({ webhook }) : undefined,
+        record === undefined ? webhookRecord(webhook) : undefined,
       );
       if (parseWebhook(written)?.webhook_id !== webhook.webhook_id) {
         throw new AppError("webhook_name_taken", `there is a webhook ${name} already`);
@@ -107,11 +133,12 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       return { ...webhookView(webhook), ...(request.secret === undefined ? { secret } : {}) };
     },
     async change(name, request) {
-      await find(name);
+      const owner = await find(name);
+      if (request.url !== undefined) assertMayCall(owner, request.url);
       await prepareFor(request.events ?? []);
       const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) => {
         const before = parseWebhook(record);
-        return before && carrierRecord({ webhook: changed(before, request, clock.now()) });
+        return before && webhookRecord(changed(before, request, clock.now()));
       });
       const webhook = parseWebhook(written);
       if (webhook === undefined) throw notFound(name);

@@ -13,7 +13,6 @@ export type CubeRoute = RouteDefinition &
 export function register(app: Hono<AppEnv>, route: CubeRoute, deps: RouteDeps): void {
   addRoute(app, route, (c) => {
     keepRequestId(deps, c, c.req.query("request_id") ?? c.req.query("requestID"));
-    const services = deps.servicesFor({ trusted: c.get("trusted") });
-    return route.handle({ ...deps, services }, c);
+    return route.handle(deps.scope(deps, c), c);
   });
 }

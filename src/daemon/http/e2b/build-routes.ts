@@ -13,6 +13,7 @@ import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { requireUploads } from "../v1/uploads.ts";
+import { projectUploadName } from "../scope/project-uploads.ts";
 import { streamBody } from "../kit/upload.ts";
 import { readE2bBody } from "./body.ts";
 import {
@@ -120,7 +121,9 @@ const files: E2bRoute = {
     const upload = toUploadName(param(c, "hash"));
     const present = await requireUploads(deps).has(upload);
     const node = encodeURIComponent(deps.services.nodeId);
-    const url = `${requestOrigin(c)}/e2b/uploads/${node}?permit=${deps.permits.give(upload)}`;
+    // The upload comes without a token, so the permit has to carry the project.
+    const permit = deps.permits.give(projectUploadName(c.get("caller").project, upload));
+    const url = `${requestOrigin(c)}/e2b/uploads/${node}?permit=${permit}`;
     return json({ present, url }, 201);
   },
 };
@@ -135,7 +138,7 @@ const upload: E2bRoute = {
   upload: { type: "application/x-tar" },
   async handle(deps, c) {
     const name = deps.permits.take(c.req.query("permit") ?? "");
-    await requireUploads(deps).receive(name, streamBody(c), { isNamed: true });
+    await requireUploads(deps).receive(name, streamBody(c), { isNamed: true, storeAs: name });
     return json({});
   },
 };

@@ -24,10 +24,7 @@ export type E2bRoute = RouteDefinition & {
 };
 
 export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): void {
-  const handle = (c: AppContext) => {
-    const services = deps.servicesFor({ trusted: c.get("trusted") });
-    return route.handle({ ...deps, services }, c);
-  };
+  const handle = (c: AppContext) => route.handle(deps.scope(deps, c), c);
   addRoute(app, route, handle, [E2B_BASE, `${E2B_BASE}/:version{v[0-9]}`]);
 }
 

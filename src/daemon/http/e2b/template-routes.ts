@@ -145,18 +145,17 @@ const remove: E2bRoute = {
   },
 };
 
-/** There are no teams: the cluster counts as a single team. */
+/** A project is a team. For other callers the cluster counts as a single team. */
 const teams: E2bRoute = {
   method: "get",
   path: "/teams",
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ services }) => {
-    const { cluster_id } = services.cluster.view();
-    return json([
-      { teamID: cluster_id || "default", name: "default", apiKey: "", isDefault: true },
-    ]);
+  handle: ({ services }, c) => {
+    const { project } = c.get("caller");
+    const teamID = project ?? (services.cluster.view().cluster_id || "default");
+    return json([{ teamID, name: project ?? "default", apiKey: "", isDefault: true }]);
   },
 };
 

@@ -5,7 +5,16 @@
 import { ServerResponse, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { AppError, ENVD_PORT, reaches, type Log, type SandboxInfo } from "../../../domain/index.ts";
+import {
+  AppError,
+  ENVD_PORT,
+  reaches,
+  isSandboxId,
+  ownReference,
+  type Log,
+  type SandboxInfo,
+  type Caller,
+} from "../../../domain/index.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import type { Revocations } from "../kit/revocations.ts";
@@ -103,6 +112,17 @@ type Reached =
   | { readonly connection: Duplex; readonly headers: OutgoingHttpHeaders }
   | { readonly sandbox: SandboxInfo; readonly from: string };
 
+/**
+ * Names belong to the caller's project. An id means the same for everybody, because the ports may be
+ * public, or opened by the sandbox's own tokens.
+ */
+function toReference({ project, role }: Caller, idOrName: string): string {
+  if (isSandboxId(idOrName)) return idOrName;
+  if (project !== undefined) return ownReference(project, idOrName);
+  // Without a token nobody may try out the names of a project.
+  return reaches(role, "use") ? idOrName : idOrName.replaceAll("/", "%2F");
+}
+
 /** @throws AppError as `SandboxPorts`; unauthorized, forbidden, too_many_requests */
 function createReach(deps: GatewayDeps) {
   const ports = new SandboxPorts(deps);
@@ -110,8 +130,9 @@ function createReach(deps: GatewayDeps) {
     incoming: IncomingMessage,
     { target, door: listener }: Destination,
   ): Promise<Reached> => {
-    const { sandboxId, port } = target;
+    const { port } = target;
     const admitted = deps.admit(incoming, listener);
+    const sandboxId = toReference(admitted.caller, target.sandboxId);
     const location = await ports.find(sandboxId, listener !== "member").catch((error: unknown) => {
       // Only E2B's clients need to know that a sandbox is gone before they have shown a token.
       const isOwn = incoming.headers[SANDBOX_HEADER] !== undefined && listener !== "member";

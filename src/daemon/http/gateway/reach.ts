@@ -1,7 +1,13 @@
 /** Connects to ports of sandboxes, on this node or through the one that has the sandbox. */
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
-import { AppError, isAppError, type Clock, type SandboxInfo } from "../../../domain/index.ts";
+import {
+  AppError,
+  isAppError,
+  findSandbox,
+  type Clock,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
 import type { AppDeps } from "../kit/ports.ts";
 import { GuestDuplex } from "./duplex.ts";
 
@@ -49,11 +55,8 @@ export class SandboxPorts {
    */
   async find(sandboxId: string, canRelay: boolean): Promise<SandboxLocation> {
     const here = this.#deps.services.sandboxes.listLocal();
-    const own = here.find(
-      ({ sandbox_id: id, name, status }) =>
-        (id === sandboxId || name === sandboxId) && status !== "STOPPED",
-    );
-    if (own !== undefined) {
+    const own = findSandbox(here, sandboxId);
+    if (own !== undefined && own.status !== "STOPPED") {
       // Refuses the traffic if a partition has left a duplicate.
       if (canRelay) await this.#deps.relay?.findNode(sandboxId);
       return { sandbox: own };

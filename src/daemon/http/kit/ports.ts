@@ -165,10 +165,17 @@ export interface AppDeps {
   readonly allowedHosts: readonly string[];
 }
 
+/** Returns the services as a caller may see them. */
+export type ServicesFor = (viewer: {
+  readonly trusted: boolean;
+  readonly caller?: Caller | undefined;
+}) => Services;
+
 /** Passed to handlers: the dependencies, and the streams that end with the server. */
 export interface RouteDeps extends AppDeps {
-  /** Returns the services as a caller may see their results. */
-  readonly servicesFor: (caller: { readonly trusted: boolean }) => Services;
+  readonly servicesFor: ServicesFor;
+  /** Returns the dependencies for a request's handler, limited to what its caller may see. */
+  readonly scope: <Deps extends RouteDeps>(deps: Deps, c: AppContext) => Deps;
   readonly streams: EventStreams;
   /** The text of openapi.json. */
   readonly document: () => string;
@@ -192,6 +199,8 @@ export interface AppEnv {
     caller: Caller;
     /** True over the unix socket, or with a token that allows changes. */
     trusted: boolean;
+    /** Id of the sandbox in the path, if the caller was checked against that sandbox. */
+    sandboxId: string | undefined;
     /** Address of the caller, or `unix`. */
     from: string;
     /** The handler's error, for the audit row. */

@@ -6,7 +6,7 @@ import type { Hono, Next } from "hono";
 import { matchedRoutes } from "hono/route";
 import type { RouterRoute } from "hono/types";
 import { tryDecodeURIComponent } from "hono/utils/url";
-import type { Role } from "../../../domain/index.ts";
+import { ownReference, type Role } from "../../../domain/index.ts";
 import type { AppContext, AppEnv } from "./ports.ts";
 
 /** `open`: needs no role, because the route shows nothing or checks a secret of its own. */
@@ -24,7 +24,7 @@ type Target = "local" | "sandbox" | "volume" | "node" | "artifact";
 
 /**
  * With `ownership: "sandbox"`, a caller with the role `use` must have started the sandbox `{id}`.
- * Only the sandbox's node can check that. A route that this role needs for a sandbox can't opt out.
+ * A project's token reaches only the project's sandboxes with either value. Only the sandbox's node can check that. A route that this role needs for a sandbox can't opt out.
  */
 type Access =
   | { readonly role: RequiredRole; readonly target: "sandbox"; readonly ownership: "sandbox" }
@@ -56,6 +56,8 @@ interface Handling {
    * memory, which cost about as much as a rejection.
    */
   readonly queue?: "none" | "sandbox" | "metrics";
+  /** The role that suffices for a project's token, which reaches only what the project owns. */
+  readonly projectRole?: Role;
   /** Ignores Idempotency-Key, for requests or responses with a secret that must not be stored. */
   readonly replayable?: false;
 }
@@ -130,12 +132,17 @@ function selectPolicy(method: string, matches: readonly RouterRoute[]): RoutePol
 export const routePolicy = (c: AppContext): RoutePolicy =>
   selectPolicy(c.req.method, matchedRoutes(c));
 
-/** Returns the path parameter that names the route's target, decoded as for the handler. */
+/**
+ * Returns the path parameter that names the route's target, decoded as for the handler. Names of
+ * sandboxes and volumes are qualified by the caller's project.
+ */
 export function targetParam(c: AppContext): string {
   // In middleware, `c.req.param` has only the parameters of the middleware's own path.
   const parts = matchedRoutes(c).find(isEndpoint)?.path.split("/") ?? [];
-  const index = parts.indexOf(`:${PATH_PARAMETERS[routePolicy(c).target] ?? ""}`);
-  return tryDecodeURIComponent(c.req.path.split("/")[index] ?? "");
+  const { target } = routePolicy(c);
+  const index = parts.indexOf(`:${PATH_PARAMETERS[target] ?? ""}`);
+  const text = tryDecodeURIComponent(c.req.path.split("/")[index] ?? "");
+  return target === "node" ? text : ownReference(c.get("caller")?.project, text);
 }
 
 export type FindPolicy = (method: string, path: string) => RoutePolicy;

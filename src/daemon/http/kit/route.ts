@@ -59,8 +59,7 @@ export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.
     spec: { ...spec, query },
     register(app, deps) {
       addRoute(app, spec, async (c) => {
-        const services = deps.servicesFor({ trusted: c.get("trusted") });
-        return handle({ ...deps, services }, c, {
+        return handle(deps.scope(deps, c), c, {
           query: readQuery(c, query) as output<Q>,
           body: (body === undefined
             ? undefined
@@ -71,8 +70,12 @@ export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.
   };
 }
 
-/** Returns a path parameter, which always exists if the route matches. */
-export const param = (c: AppContext, name = "id"): string => c.req.param(name) ?? "";
+/**
+ * Returns a path parameter, which always exists if the route matches. A sandbox whose owner was
+ * checked is given by its id.
+ */
+export const param = (c: AppContext, name = "id"): string =>
+  (name === "id" ? c.get("sandboxId") : undefined) ?? c.req.param(name) ?? "";
 
 /** Accepts `true` or `1`, and `false` or `0`. In openapi.json it is a boolean. */
 export const flag = z

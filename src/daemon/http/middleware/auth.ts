@@ -4,12 +4,11 @@
  * forwards.
  */
 import { timingSafeEqual } from "node:crypto";
-import { AppError, assertMayWorkIn, reaches, type Caller } from "../../../domain/index.ts";
+import { AppError, reaches, type Caller } from "../../../domain/index.ts";
 import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
-import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
-import { findLocalSandbox } from "../kit/local-sandbox.ts";
+import { isChange, routePolicy } from "../kit/route-table.ts";
 import { listenerKind, callerAddress } from "../kit/ports.ts";
-import type { AppContext, AppDeps, AppMiddleware, AuthConfig, ListenerKind } from "../kit/ports.ts";
+import type { AppContext, AppMiddleware, AuthConfig, ListenerKind } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
 
 export type Identify = (
@@ -35,7 +34,8 @@ function needsToken(c: AppContext): AppError {
 
 /** @throws AppError unauthorized without a token, forbidden with one whose role is too small */
 function assertRole(c: AppContext, caller: Caller): void {
-  const need = routePolicy(c).role;
+  const { role, projectRole = role } = routePolicy(c);
+  const need = caller.project === undefined ? role : projectRole;
   if (need === "open" || reaches(caller.role, need)) return;
   if (caller.actor === "anonymous") throw needsToken(c);
   throw new AppError(
@@ -50,7 +50,7 @@ function assertRole(c: AppContext, caller: Caller): void {
  * @throws AppError unauthorized, forbidden, too_many_requests
  */
 export const authenticate =
-  (identify: Identify, services: Pick<AppDeps["services"], "sandboxes">): AppMiddleware =>
+  (identify: Identify): AppMiddleware =>
   async (c, next) => {
     c.set("actor", "anonymous");
     c.set("from", callerAddress(c));
@@ -66,11 +66,6 @@ export const authenticate =
     c.set("caller", caller);
     c.set("trusted", isTrusted(caller));
     assertRole(c, caller);
-    if (caller.role === "use" && routePolicy(c).ownership === "sandbox") {
-      // A sandbox of another node is checked there.
-      const sandbox = findLocalSandbox(services, targetParam(c));
-      if (sandbox !== undefined) assertMayWorkIn(caller, sandbox);
-    }
     await next();
   };
 

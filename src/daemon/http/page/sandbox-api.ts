@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
-import type { Caller, Services } from "../../../domain/index.ts";
+import { ownReference, type Caller, type Services } from "../../../domain/index.ts";
 import { memberHeaders, requestMember } from "../forward/client.ts";
 import type { Bindings, SandboxRelay } from "../kit/ports.ts";
 
@@ -46,7 +46,7 @@ export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): Sa
       const onBehalfOf = { caller, from, via: services.nodeId };
       const headers: Record<string, string> =
         body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
-      const node = await relay?.findNode(id);
+      const node = await relay?.findNode(ownReference(caller.project, id));
       if (node !== undefined && relay !== undefined) {
         const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };
         return toWebResponse(await requestMember(relay, node, remote));

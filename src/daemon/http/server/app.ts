@@ -19,6 +19,7 @@ import { createHostCheck, hostMiddleware } from "../middleware/host.ts";
 import { idempotency } from "../middleware/idempotency.ts";
 import { createHttpMetrics, measure, routePattern } from "../middleware/metrics.ts";
 import { sameOrigin } from "../middleware/origin.ts";
+import { checkOwnership } from "../middleware/ownership.ts";
 import { preferWait } from "../middleware/prefer-wait.ts";
 import { relayToNode } from "../forward/relay.ts";
 import { requestId } from "../middleware/request-id.ts";
@@ -47,7 +48,7 @@ import {
 } from "../kit/route-table.ts";
 import { ROUTES } from "../v1/all.ts";
 import { createResolve, isResolve, findAuthError } from "../v1/resolve.ts";
-import { createServicesFor } from "../middleware/redaction.ts";
+import { createServicesFor, scopeDeps } from "../scope/views.ts";
 import { createEventStreams } from "../kit/streams.ts";
 
 export interface HttpApp {
@@ -65,7 +66,7 @@ export function createApp(given: AppDeps): HttpApp {
   const servicesFor = createServicesFor(given.services, given.auth);
   let text: string | undefined;
   const document = () => (text ??= JSON.stringify(openApiDocument(given.version)));
-  const deps: RouteDeps = { ...given, streams, servicesFor, document };
+  const deps: RouteDeps = { ...given, streams, servicesFor, scope: scopeDeps, document };
   const { clock, log } = deps;
   const metrics = createHttpMetrics(deps.metrics, () => streams.size());
   const checkHost = createHostCheck(deps.allowedHosts);
@@ -90,10 +91,11 @@ export function createApp(given: AppDeps): HttpApp {
     audit(deps),
     hostMiddleware(checkHost),
     sameOrigin,
-    authenticate(identify, deps.services),
+    authenticate(identify),
     endWithToken(createRevocations(deps.auth, clock)),
     relayToNode(deps),
     noteSubject(deps),
+    checkOwnership(deps),
     bodyLimit,
   );
   app.use("/v1/*", preferWait(deps.services, clock, streams), idempotency(deps.idempotency));

@@ -60,4 +60,19 @@ const change = route(
     json(await services.projects.change(param(c, "name"), body, callContext(c))),
 );
 
-export const projectRoutes: readonly Route[] = [list, info, create, change];
+const remove = route(
+  {
+    ...common,
+    method: "delete",
+    path: "/v1/projects/{name}",
+    role: "admin",
+    summary: "Delete a project that owns nothing. Its name can't be used again",
+    responses: { 204: { description: "the project is deleted" } },
+  },
+  async ({ services }, c) => {
+    await services.projects.delete(param(c, "name"), callContext(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
+export const projectRoutes: readonly Route[] = [list, info, create, change, remove];

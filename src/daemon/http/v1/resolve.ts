@@ -2,7 +2,7 @@
  * Serves resolve requests, which precede every sandbox start, as fast as possible: it bypasses the
  * middleware chain, makes the same checks with plain calls, and writes the headers once.
  */
-import { AppError } from "../../../domain/index.ts";
+import { AppError, type Services } from "../../../domain/index.ts";
 import { problem } from "../kit/response.ts";
 import {
   checkDeclaredLength,
@@ -21,7 +21,6 @@ import type { Bindings, RouteDeps } from "../kit/ports.ts";
 import { noQuery, type Route } from "../kit/route.ts";
 import { addRoute } from "../kit/route-table.ts";
 import { Resolved, SandboxRequestBody } from "./schemas.ts";
-import { redactResolved, maySeeValues, withoutValuesIn } from "../middleware/redaction.ts";
 
 const RESOLVE_PATH = "/v1/resolve";
 
@@ -72,30 +71,23 @@ const MAX_CACHED_REQUEST_CHARACTERS = 4_096;
  * Caches responses until a template, replica or node changes. The response depends only on the
  * request's text and the state, and a fleet sends the same requests over and over.
  */
-function createResolveCache(deps: RouteDeps): (text: string, mayKnow: boolean) => string {
-  const { services } = deps;
-  const kept = new Map<string, string>();
-  const resolveText = (text: string, mayKnow: boolean): string => {
-    const request = parseBody(text, SandboxRequestBody);
-    try {
-      const response = services.templates.resolve(request);
-      return JSON.stringify(mayKnow ? response : redactResolved(services, response, request));
-    } catch (error) {
-      throw mayKnow ? error : withoutValuesIn(services, error, request.template_id);
-    }
-  };
-  let revision = -1;
-  return (text, mayKnow) => {
-    if (services.templates.resolveRevision() !== revision) {
+function createResolveCache(deps: RouteDeps): (text: string, view: Services) => string {
+  const { templates } = deps.services;
+  /** By the caller's view of the services. */
+  const kept = new Map<Services, Map<string, string>>();
+  let [revision, size] = [-1, 0];
+  return (text, view) => {
+    if (templates.resolveRevision() !== revision) {
       kept.clear();
-      revision = services.templates.resolveRevision();
+      [revision, size] = [templates.resolveRevision(), 0];
     }
-    const key = mayKnow ? text : `hidden ${text}`;
-    const known = kept.get(key);
+    const known = kept.get(view)?.get(text);
     if (known !== undefined) return known;
-    const response = resolveText(text, mayKnow);
-    if (text.length <= MAX_CACHED_REQUEST_CHARACTERS && kept.size < MAX_CACHED_RESPONSES)
-      kept.set(key, response);
+    const response = JSON.stringify(view.templates.resolve(parseBody(text, SandboxRequestBody)));
+    if (text.length <= MAX_CACHED_REQUEST_CHARACTERS && size < MAX_CACHED_RESPONSES) {
+      kept.set(view, (kept.get(view) ?? new Map<string, string>()).set(text, response));
+      size++;
+    }
     return response;
   };
 }
@@ -146,10 +138,10 @@ export function createResolve(
       parts.checkHost(listener, header("host"));
       const from = bindings?.incoming?.socket.remoteAddress ?? "";
       const caller = parts.identify(listener, header, from);
-      const mayKnow = maySeeValues({ trusted: isTrusted(caller) }, deps.auth);
+      const view = deps.servicesFor({ trusted: isTrusted(caller), caller });
       const text = await readText(request, header);
       const headers = { ...HEADERS, "x-request-id": requestId };
-      response = new Response(resolveText(text, mayKnow), { headers });
+      response = new Response(resolveText(text, view), { headers });
     } catch (error) {
       logFailure(log, error, { request_id: requestId, route: RESOLVE_PATH });
       response = problem(error, requestId, { "x-request-id": requestId });

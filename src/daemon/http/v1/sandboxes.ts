@@ -74,6 +74,7 @@ const listQuery = z.strictObject({
   label: z.string().max(4_608).optional().describe("KEY or KEY=VALUE; repeat it for more"),
   template: word.optional().describe("id of the template or snapshot that they run on"),
   name: word.optional(),
+  project: word.optional().describe("only those that this project owns"),
   started_after: z.iso.datetime({ offset: true }).optional(),
   order: z.enum(["newest", "oldest"]).optional().describe("which come first; newest by default"),
   ...pageQuery,

@@ -77,6 +77,7 @@ const list = route(
       snapshot_id: z.string().max(256).optional().describe("only the snapshot with this id or tag"),
       sandbox_id: z.string().max(256).optional().describe("only snapshots of this sandbox"),
       name: z.string().max(256).optional().describe("only snapshots with this display name"),
+      project: z.string().max(256).optional().describe("only those that this project owns"),
       status: z
         .string()
         .max(64)

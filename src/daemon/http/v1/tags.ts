@@ -147,6 +147,22 @@ const protect = route(
     json(await services.templates.protect(param(c), body.protected, callContext(c))),
 );
 
+const share = route(
+  {
+    method: "put",
+    path: "/v1/templates/{id}/sharing",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Let all projects run a template, or take that back",
+    tag: "templates",
+    body: z.strictObject({ shared: z.boolean() }),
+    responses: template,
+  },
+  async ({ services }, c, { body }) =>
+    json(await services.templates.share(param(c), body.shared, callContext(c))),
+);
+
 const protectSnapshot = route(
   {
     method: "put",
@@ -175,5 +191,6 @@ export const tagRoutes: readonly Route[] = [
   rename,
   label,
   protect,
+  share,
   protectSnapshot,
 ];

@@ -185,6 +185,7 @@ const list = route(
       status: statusQuery([...TEMPLATE_STATUSES, "RUNNING"]).optional(),
       label: z.string().max(512).optional().describe("KEY or KEY=VALUE"),
       text: z.string().max(256).optional().describe("part of the id, name or image"),
+      project: z.string().max(256).optional().describe("only those that this project owns"),
       kind: z.enum(["template", "snapshot"]).optional().describe("without it, both are listed"),
     }),
     responses: { 200: { description: "one page of templates", schema: pageSchema(Template) } },

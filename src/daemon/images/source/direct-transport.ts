@@ -12,9 +12,9 @@ const KEEP = { keepAlive: true, timeout: 4_000 };
 const late = (what: string, ms: number): Error =>
   Object.assign(new Error(`no ${what} within ${ms} ms`), { code: "ETIMEDOUT" });
 
-export function directTransport({ timeouts, tls }: TransportOptions): Transport {
-  const plain = new http.Agent(KEEP);
-  const secure = new https.Agent({ ...KEEP, ...tls });
+export function directTransport({ timeouts, tls, lookup }: TransportOptions): Transport {
+  const plain = new http.Agent({ ...KEEP, lookup });
+  const secure = new https.Agent({ ...KEEP, ...tls, lookup });
   return {
     async request({ url, method, headers, body, signal }) {
       signal.throwIfAborted();

@@ -2,9 +2,10 @@
  * Sends requests to registries over HTTP/1.1. Follows redirects itself, so that credentials are
  * only sent to their own host. Every wait has a time limit.
  */
-import { BlockList, isIP } from "node:net";
+import { BlockList, isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
-import { AppError } from "../../../domain/index.ts";
+import { AppError, type ProjectReach } from "../../../domain/index.ts";
+import { guardServer } from "./address-guard.ts";
 import { SOURCE_LIMITS } from "./limits.ts";
 import type { Proxies } from "./proxies.ts";
 import { TransientFailure } from "./retry.ts";
@@ -17,6 +18,8 @@ export interface HttpOptions {
   readonly insecureHosts: readonly string[];
   readonly timeouts?: Partial<HttpTimeouts> | undefined;
   readonly proxies?: Proxies | undefined;
+  /** Limits the addresses of the registry, its token server and its redirects. */
+  readonly reach?: ProjectReach | undefined;
 }
 
 export interface HttpRequest {
@@ -50,6 +53,7 @@ async function openTransport(
   options: HttpOptions,
   isChecked: boolean,
   proxies: Proxies | undefined,
+  lookup: LookupFunction | undefined,
 ): Promise<Transport> {
   const { timeouts, secureContext } = options;
   const settings: TransportOptions = {
@@ -59,6 +63,7 @@ async function openTransport(
       idleMs: timeouts?.idleMs ?? SOURCE_LIMITS.idleTimeoutMs,
     },
     tls: { rejectUnauthorized: isChecked, ...(secureContext && { secureContext }) },
+    ...(lookup && { lookup }),
   };
   return proxies === undefined
     ? (await import("./direct-transport.ts")).directTransport(settings)
@@ -128,14 +133,16 @@ export class HttpClient {
     }
   }
 
-  #transportFor({ host, protocol }: URL): Promise<Transport> {
-    const { proxies } = this.#options;
+  async #transportFor(url: URL): Promise<Transport> {
+    const { host, protocol } = url;
+    const { proxies, reach } = this.#options;
     const isChecked = !this.isInsecure(host);
     const hasProxy = Boolean(protocol === "https:" ? proxies?.https : proxies?.http);
-    const key = [isChecked, hasProxy].join();
+    const lookup = await guardServer(reach, url, hasProxy);
+    const key = [isChecked, hasProxy, lookup === undefined].join();
     const transport =
       this.#transports.get(key) ??
-      openTransport(this.#options, isChecked, hasProxy ? proxies : undefined);
+      openTransport(this.#options, isChecked, hasProxy ? proxies : undefined, lookup);
     this.#transports.set(key, transport);
     return transport;
   }

@@ -3,8 +3,11 @@ import type { Proxies } from "./proxies.ts";
 import { createRoute } from "./proxy-route.ts";
 import type { Transport, TransportOptions } from "./transport.ts";
 
-export function proxyTransport({ timeouts, tls }: TransportOptions, proxies: Proxies): Transport {
-  const connect = { timeout: timeouts.connectMs, ...tls };
+export function proxyTransport(
+  { timeouts, tls, lookup }: TransportOptions,
+  proxies: Proxies,
+): Transport {
+  const connect = { timeout: timeouts.connectMs, ...tls, ...(lookup && { lookup }) };
   const waits = { headersTimeout: timeouts.headersMs, bodyTimeout: timeouts.idleMs };
   const route = createRoute({ connect, ...waits, allowH2: false }, proxies);
   return {

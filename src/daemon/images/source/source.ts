@@ -1,7 +1,13 @@
 /** Opens images from all supported sources, as far as the node's policy allows. */
 import { realpath } from "node:fs/promises";
 import { resolve as resolvePath } from "node:path";
-import { assertImageAllowed, isAppError, keyRuleFor } from "../../../domain/index.ts";
+import {
+  AppError,
+  assertImageAllowed,
+  isAppError,
+  isBelowAny,
+  keyRuleFor,
+} from "../../../domain/index.ts";
 import type {
   Clock,
   ImagePolicy,
@@ -9,6 +15,7 @@ import type {
   LayerDescriptor,
   Log,
   Platform,
+  ProjectReach,
   Random,
   RegistryCredentials,
   ResolvedImage,
@@ -65,6 +72,7 @@ interface ResolveOptions {
   readonly scratchDir: string;
   readonly signal?: AbortSignal;
   readonly listedBy?: string;
+  readonly reach?: ProjectReach | undefined;
 }
 
 /**
@@ -81,12 +89,29 @@ export function createImageSource(input: SourceInput): ImageSource {
       try {
         if (reference.kind === "registry")
           return await resolveRemote(input, reference, options, store);
+        if (options.reach !== undefined) await assertProjectPath(options.reach, reference);
         return await resolveLocal(await allowedLocal(input, reference), options);
       } catch (error) {
         throw withLocationInMessage(error, { reference: normalizedReference(reference) });
       }
     },
   };
+}
+
+/**
+ * Checks the path as it is written first, so that the error is the same whether or not it exists.
+ * @throws AppError image_not_allowed
+ */
+async function assertProjectPath(reach: ProjectReach, reference: LocalReference): Promise<void> {
+  const folders = (reach.image_paths ?? []).map((folder) => resolvePath(folder));
+  if (isBelowAny(resolvePath(reference.path), folders)) {
+    const real = (path: string) => realpath(path).catch(() => resolvePath(path));
+    const { path } = await findLocal(reference);
+    if (isBelowAny(await real(path), await Promise.all(folders.map(real)))) return;
+  }
+  const command = `project update ${reach.name} --allow-image-path FOLDER`;
+  const why = `only an operator can let a project read images from a node's disk: ${command}`;
+  throw new AppError("image_not_allowed", why);
 }
 
 /** Checks the path with all symlinks resolved, so that no link leads out of an allowed folder. */
@@ -135,15 +160,17 @@ async function checkSignature(
 async function resolveRemote(
   { clock, random, log, options = {} }: SourceInput,
   reference: RegistryReference,
-  { platform, scratchDir, signal, credentials, listedBy }: ResolveOptions,
+  { platform, scratchDir, signal, credentials, listedBy, reach }: ResolveOptions,
   trust: TrustStore | undefined,
 ): Promise<ResolvedImage> {
   const { policy } = options;
   if (policy !== undefined) assertImageAllowed(policy, reference, normalizedReference(reference));
+  // Saved logins and client certificates are the operator's, and may open private repositories.
+  const mayLogIn = reach === undefined || reach.registry_logins?.includes(reference.host) === true;
   const secureContext =
-    reference.scheme === "http" ? undefined : await trust?.contextFor(reference.host);
+    reference.scheme === "http" ? undefined : await trust?.contextFor(reference.host, mayLogIn);
   const stop = linkedAbort(signal);
-  const paths = options.logins ?? { files: [] };
+  const paths = (mayLogIn ? options.logins : undefined) ?? { files: [] };
   const session = new RegistrySession({
     reference,
     findLogin: async () =>
@@ -156,6 +183,7 @@ async function resolveRemote(
       insecureHosts: options.insecureRegistries ?? [],
       timeouts: options.timeouts,
       proxies: options.proxies,
+      reach,
     },
     signal: stop.signal,
   });

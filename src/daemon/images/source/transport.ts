@@ -1,4 +1,5 @@
 /** Interface of the connections to registries, direct or through a proxy. */
+import type { LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
 
 export interface HttpTimeouts {
@@ -10,6 +11,8 @@ export interface HttpTimeouts {
 
 export interface TransportOptions {
   readonly timeouts: HttpTimeouts;
+  /** Resolves the names of direct connections. */
+  readonly lookup?: LookupFunction;
   readonly tls: { readonly rejectUnauthorized: boolean; readonly secureContext?: SecureContext };
 }
 

@@ -43,14 +43,14 @@ export class TrustStore {
    * Returns undefined if the certificates of Node.js are enough.
    * @throws AppError config_invalid for the operator's file
    */
-  async contextFor(host: string): Promise<SecureContext | undefined> {
+  async contextFor(host: string, withClientPair = true): Promise<SecureContext | undefined> {
     const { caFile, systemFiles, hostDirs } = this.#paths;
     const own = caFile === undefined ? [] : await readCertificates("registry_ca_file", caFile);
     const system = await Promise.all(systemFiles.map((file) => this.#systemFile(file)));
     const folders = await Promise.all(hostDirs.map((dir) => this.#folder(join(dir, host))));
     const all = [...own, ...system.flat(), ...folders.flatMap(({ ca }) => ca)];
     const extra = [...new Set(all)];
-    const pair = folders.find((folder) => folder.pair !== undefined)?.pair;
+    const pair = folders.find((folder) => withClientPair && folder.pair !== undefined)?.pair;
     if (extra.length === 0 && pair === undefined) return undefined;
     const key = JSON.stringify([extra, pair]);
     if (this.#made?.key !== key) {

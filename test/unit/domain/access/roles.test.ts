@@ -42,15 +42,20 @@ describe("a caller with the role use", () => {
     templates: ["web", "py-*"],
   };
 
+  const named =
+    (...names: string[]) =>
+    () =>
+      ({ kind: "template", names }) as const;
+
   it("may run templates that match by any of their names", () => {
-    expect(() => assertMayRun(caller, () => ["tpl-1", "py-3"])).not.toThrow();
-    expect(() => assertMayRun(caller, () => ["tpl-1", "db"])).toThrow(
+    expect(() => assertMayRun(caller, named("tpl-1", "py-3"))).not.toThrow();
+    expect(() => assertMayRun(caller, named("tpl-1", "db"))).toThrow(
       "token:ci may run web, py-*, not tpl-1",
     );
-    expect(() => assertMayRun({ ...caller, templates: undefined }, () => ["web"])).toThrow(
+    expect(() => assertMayRun({ ...caller, templates: undefined }, named("web"))).toThrow(
       "may run no template",
     );
-    expect(() => assertMayRun({ ...caller, role: "write" }, () => ["db"])).not.toThrow();
+    expect(() => assertMayRun({ ...caller, role: "write" }, named("db"))).not.toThrow();
   });
 
   it("may work in the sandboxes that its token has started", () => {

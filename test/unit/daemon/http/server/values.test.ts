@@ -1,7 +1,7 @@
 /** Callers without a token see that there are values, but not the values themselves. */
 import { beforeAll, describe, expect, it } from "vitest";
 import type { HttpApp } from "../../../../../src/daemon/http/server/app.ts";
-import { createServicesFor } from "../../../../../src/daemon/http/middleware/redaction.ts";
+import { createServicesFor } from "../../../../../src/daemon/http/scope/views.ts";
 import {
   REDACTED,
   redactValues,

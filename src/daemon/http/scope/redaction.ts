@@ -1,6 +1,5 @@
 /**
- * Decides who sees the values of environment variables and annotations, and redacts them for all
- * others in every response, stream and page.
+ * Redacts the values of environment variables and annotations in every response, stream and page.
  */
 import {
   AppError,
@@ -10,35 +9,21 @@ import {
   type ChangeEvent,
   type Services,
   type RenderedRequest,
-  type ResolveResult,
   type SandboxRequest,
 } from "../../../domain/index.ts";
-import { mayChange } from "./auth.ts";
-import type { AuthConfig } from "../kit/ports.ts";
-
-type Caller = Parameters<typeof mayChange>[0];
-
-/** Reports whether the caller may see values. This is the only place that decides it. */
-export const maySeeValues = (caller: Caller, auth: AuthConfig): boolean => mayChange(caller, auth);
-
-export type ServicesFor = (caller: Caller) => Services;
-
-/** Returns the services as the caller may see their results. */
-export function createServicesFor(services: Services, auth: AuthConfig): ServicesFor {
-  const redacted = withoutValues(services);
-  return (caller) => (maySeeValues(caller, auth) ? services : redacted);
-}
 
 type AnyMethod = (...input: readonly unknown[]) => unknown;
 
-const createRedactor =
-  (services: Services): Hide =>
-  (value, templateId = "") =>
-    redactValues(value, (id) => services.templates.givenValues(id), templateId);
-
-/** Wraps every method, so that a new query redacts values as well. */
-function withoutValues(services: Services): Services {
-  const hide = createRedactor(services);
+/**
+ * Wraps every method, so that a new query redacts values as well.
+ * @param showsValues names the exceptions, for a caller who runs sandboxes
+ */
+export function withoutValues(
+  services: Services,
+  showsValues?: (templateId: string) => boolean,
+): Services {
+  const hide: Hide = (value, templateId = "") =>
+    redactValues(value, (id) => services.templates.givenValues(id), templateId, showsValues);
   const templateOfJob = (id: string): string => {
     try {
       return services.jobs.get(id).template_id;
@@ -53,10 +38,23 @@ function withoutValues(services: Services): Services {
   const { templates, jobs, artifacts, bundles, cluster, events } = services;
   const special: { [Noun in keyof Services]?: Partial<Services[Noun]> } = {
     templates: {
-      renderRequest: (id, request) => hideRendered(hide, templates.renderRequest(id, request)),
+      renderRequest(id, request) {
+        const rendered = templates.renderRequest(id, request);
+        return showsValues?.(id) === true
+          ? rendered
+          : hideRendered((one) => hide(one, id), rendered);
+      },
       givenValues: () => [],
-      // Its route calls `redactResolved`, which needs the values that the caller has sent.
-      resolve: (request) => templates.resolve(request),
+      resolve(request) {
+        try {
+          const result = templates.resolve(request);
+          if (showsValues?.(result.template_id) === true) return result;
+          // What the caller has sent itself stays, so that it can be used.
+          return { ...hide(result), request: hideMerged(hide, result.request, request) };
+        } catch (error) {
+          throw hideInError(hide, error, request.template_id);
+        }
+      },
     },
     jobs: { log: async (id, options) => hide(await jobs.log(id, options), templateOfJob(id)) },
     // Streams of files cannot be redacted. Their routes check the caller.
@@ -76,7 +74,7 @@ function withoutValues(services: Services): Services {
     (...input) => {
       const about = typeof input[0] === "string" ? input[0] : "";
       const reject = (error: unknown): never => {
-        throw withoutValuesIn(services, error, about);
+        throw hideInError(hide, error, about);
       };
       try {
         const result = method.apply(service, [...input]);
@@ -91,6 +89,8 @@ function withoutValues(services: Services): Services {
     const own: object = special[noun] ?? {};
     if (Object.hasOwn(own, name)) return Reflect.get(own, name);
     const member: unknown = Reflect.get(services[noun], name);
+    // They have no values, and the starts and lists of their users should not pay for the search.
+    if (noun === "sandboxes" && showsValues !== undefined) return member;
     return typeof member === "function" ? redacting(services[noun], member as AnyMethod) : member;
   });
 }
@@ -98,22 +98,11 @@ function withoutValues(services: Services): Services {
 type Hide = <T>(value: T, templateId?: string) => T;
 
 /** Returns the error without a template's values in its texts. */
-export function withoutValuesIn(services: Services, error: unknown, templateId = ""): unknown {
+function hideInError(hide: Hide, error: unknown, templateId = ""): unknown {
   if (!isAppError(error)) return error;
-  const hide = createRedactor(services);
   const message = hide(error.message, templateId);
   return new AppError(error.code, message, { meta: hide(error.meta, templateId), cause: error });
 }
-
-/** Redacts the template's values. What the caller has sent itself stays, so that it can be used. */
-export const redactResolved = (
-  services: Services,
-  result: ResolveResult,
-  sent: SandboxRequest,
-): ResolveResult => {
-  const hide = createRedactor(services);
-  return { ...hide(result), request: hideMerged(hide, result.request, sent) };
-};
 
 function hideMerged(hide: Hide, merged: SandboxRequest, sent: SandboxRequest): SandboxRequest {
   const redacted = hide(merged);

@@ -1,0 +1,16 @@
+/** Finds what the daemon may read and call in work for a project. */
+import { parseProject, projectKey, type Owned, type ProjectReach } from "../../../domain/index.ts";
+import type { Records } from "./records.ts";
+
+/**
+ * Undefined for work without a project. A project whose record has not arrived here is allowed
+ * nothing but public addresses.
+ */
+export function findReach(
+  records: Pick<Records, "get">,
+  owner: Owned | undefined,
+): ProjectReach | undefined {
+  const name = owner?.project;
+  if (name === undefined) return undefined;
+  return parseProject(records.get("cluster", projectKey(name))) ?? { name };
+}

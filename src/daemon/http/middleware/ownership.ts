@@ -1,0 +1,27 @@
+/**
+ * Decides whether a caller may use the sandbox in a route's path, whether that is running, paused,
+ * stopped or deleted. It runs after forwarding, on the node that has the sandbox.
+ */
+import { assertMayWorkIn } from "../../../domain/index.ts";
+import type { AppMiddleware, RouteDeps } from "../kit/ports.ts";
+import { routePolicy, targetParam } from "../kit/route-table.ts";
+
+/**
+ * The handler then gets the id of the sandbox that was checked, because a name may pass to another
+ * sandbox, and means another one in each project.
+ * @throws AppError sandbox_not_found, also for that of another project; forbidden
+ */
+export const checkOwnership =
+  ({ servicesFor }: Pick<RouteDeps, "servicesFor">): AppMiddleware =>
+  async (c, next) => {
+    const { target, ownership } = routePolicy(c);
+    const caller = c.get("caller");
+    const needsOwner = caller.role === "use" && ownership === "sandbox";
+    if (target === "sandbox" && (needsOwner || caller.project !== undefined)) {
+      const { sandboxes } = servicesFor({ trusted: c.get("trusted"), caller });
+      const sandbox = sandboxes.get(targetParam(c), { all: true });
+      assertMayWorkIn(caller, sandbox);
+      c.set("sandboxId", sandbox.sandbox_id);
+    }
+    await next();
+  };

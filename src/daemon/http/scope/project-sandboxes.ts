@@ -1,0 +1,52 @@
+/** Sandboxes and volumes as a project sees them. */
+import {
+  maySee,
+  type RunSandboxRequest,
+  type SandboxService,
+  type VolumeService,
+} from "../../../domain/index.ts";
+import { invalidField } from "../kit/response.ts";
+import type { ProjectScope } from "./project-scope.ts";
+
+/** @throws AppError invalid_request, template_not_found */
+function scopeRun<T extends RunSandboxRequest>(scope: ProjectScope, request: T): T {
+  // Ids are unique in the cluster, so a chosen one would show whether another project has it.
+  if (request.sandbox_id !== undefined) {
+    throw invalidField("/sandbox_id", "must be left out: a project chooses only names");
+  }
+  return { ...request, template_id: scope.templateId(request.template_id) };
+}
+
+export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
+  const { project } = scope;
+  const { sandboxes } = scope.services;
+  const own = (idOrName: string): string => scope.sandbox(idOrName).sandbox_id;
+  return {
+    listLocal: () => sandboxes.listLocal().filter((sandbox) => maySee(scope, sandbox)),
+    list: (filter) => sandboxes.list({ ...filter, project }),
+    get: (idOrName, options) => scope.sandbox(idOrName, options),
+    stats: async (id) => sandboxes.stats(own(id)),
+    run: async (request, ...rest) => sandboxes.run(scopeRun(scope, request), ...rest),
+    start: async (id, ...rest) => sandboxes.start(own(id), ...rest),
+    delete: async (id, ...rest) => sandboxes.delete(own(id), ...rest),
+    pause: async (id, ...rest) => sandboxes.pause(own(id), ...rest),
+    resume: async (id, ...rest) => sandboxes.resume(own(id), ...rest),
+    fork: async (id, ...rest) => sandboxes.fork(own(id), ...rest),
+    setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
+    setNetwork: async (id, ...rest) => sandboxes.setNetwork(own(id), ...rest),
+  };
+}
+
+export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
+  const { reference: own } = scope;
+  const { volumes } = scope.services;
+  return {
+    async list() {
+      const list = await volumes.list();
+      return { ...list, items: list.items.filter((volume) => maySee(scope, volume)) };
+    },
+    get: (name) => volumes.get(own(name)),
+    create: (request, context) => volumes.create(request, context),
+    delete: (name, context) => volumes.delete(own(name), context),
+  };
+}

@@ -1,0 +1,118 @@
+/** Templates and their artifacts as a project sees them: it changes its own, and reads shared ones. */
+import {
+  ANNOTATIONS,
+  AppError,
+  findArtifactId,
+  maySee,
+  templateSeenBy,
+  type ArtifactService,
+  type BuildTemplateRequest,
+  type CreateTemplateRequest,
+  type SandboxRequest,
+  type TemplateService,
+  type CopyStep,
+} from "../../../domain/index.ts";
+import { invalidField } from "../kit/response.ts";
+import type { ProjectScope } from "./project-scope.ts";
+import { projectUploadName } from "./project-uploads.ts";
+
+/** Reports whether a template or snapshot that the project sees has the artifact. */
+const isArtifactVisible = ({ services, project }: ProjectScope, artifact_id: string): boolean =>
+  services.templates.list({ visible_to: project, artifact_id, limit: 1 }).items.length > 0;
+
+/** @throws AppError artifact_not_found */
+function visibleArtifactId(scope: ProjectScope, id: string): string {
+  if (isArtifactVisible(scope, id)) return id;
+  throw new AppError("artifact_not_found", `artifact ${JSON.stringify(id)} not found`);
+}
+
+const scopeUploads = ({ project }: ProjectScope, step: CopyStep): CopyStep => ({
+  ...step,
+  ...(step.upload === undefined ? {} : { upload: projectUploadName(project, step.upload) }),
+  ...(step.times === undefined ? {} : { times: projectUploadName(project, step.times) }),
+});
+
+/** Replaces what the steps name by what it means for the project. */
+function scopeBuild(scope: ProjectScope, request: BuildTemplateRequest): BuildTemplateRequest {
+  const stages = request.stages.map((stage) => ({
+    ...stage,
+    ...(stage.template === undefined ? {} : { template: scope.templateId(stage.template) }),
+    steps: stage.steps.map((step) => (step.type === "copy" ? scopeUploads(scope, step) : step)),
+  }));
+  return { ...request, stages };
+}
+
+/** Ids are unique in the cluster, so a chosen one would show whether another project has it. */
+function assertWithoutId({ template_id = "", annotations }: CreateTemplateRequest): void {
+  if (`${template_id}${annotations?.[ANNOTATIONS.templateId] ?? ""}`.trim() === "") return;
+  const detail = `must be left out, also in ${ANNOTATIONS.templateId}: a project chooses only names`;
+  throw invalidField("/template_id", detail);
+}
+
+function scopeResolve(scope: ProjectScope, request: SandboxRequest): SandboxRequest {
+  const wanted = request.template_id ?? request.annotations?.[ANNOTATIONS.templateId] ?? "";
+  return wanted.trim() === "" ? request : { ...request, template_id: scope.templateId(wanted) };
+}
+
+export function projectTemplates(scope: ProjectScope): Partial<TemplateService> {
+  const { project, templateId } = scope;
+  const { templates, jobs } = scope.services;
+  const own = (idOrName: string): string => scope.ownTemplateId(idOrName);
+  return {
+    list(filter) {
+      // As a filter, another project's name selects only what that project shares.
+      const page = templates.list({ ...filter, visible_to: project });
+      return { ...page, items: page.items.map((one) => templateSeenBy(project, one)) };
+    },
+    get: (id) => scope.template(id),
+    storedRequest: (id) => templates.storedRequest(templateId(id)),
+    renderRequest: (id, request) => templates.renderRequest(templateId(id), request),
+    replicas: (id) => templates.replicas(templateId(id)),
+    resolveRevision: () => templates.resolveRevision(),
+    resolve: (request) => templates.resolve(scopeResolve(scope, request)),
+    previewRedo: (id, request) => templates.previewRedo(own(id), request),
+    async explain(idOrName) {
+      const why = await templates.explain(templateId(idOrName));
+      const sandboxes = await scope.sandboxIds();
+      const references = why.references.filter(({ kind, id }) =>
+        kind === "job" ? maySee(scope, jobs.get(id)) : sandboxes.has(id),
+      );
+      return { ...why, references };
+    },
+    async create(request, context) {
+      assertWithoutId(request);
+      const artifactId = findArtifactId(request);
+      if (artifactId !== "") visibleArtifactId(scope, artifactId);
+      return templates.create(request, context);
+    },
+    createFromImage: (request, context) => templates.createFromImage(request, context),
+    inspectImage: (...call) => templates.inspectImage(...call),
+    reserveBuild: (context, about) => templates.reserveBuild(context, about),
+    async build(request, context, reserved) {
+      // The service checks who owns a reserved job, which this node may not know yet.
+      return templates.build(scopeBuild(scope, request), context, reserved);
+    },
+    redo: async (id, request, context) => templates.redo(own(id), request, context),
+    delete: async (id, options, context) =>
+      templates.delete(own(id), options, context).catch(scope.withoutOtherUsers),
+    rename: async (id, name, context) => templates.rename(own(id), name, context),
+    label: async (id, request, context) => templates.label(own(id), request, context),
+    protect: async (id, isProtected, context) => templates.protect(own(id), isProtected, context),
+    share: async (id, isShared, context) => templates.share(own(id), isShared, context),
+  };
+}
+
+/** The bytes leave only as the export of an own template. */
+export function projectArtifacts(scope: ProjectScope): Partial<ArtifactService> {
+  const { artifacts } = scope.services;
+  const visible = (id: string): string => visibleArtifactId(scope, id);
+  return {
+    get: (id) => artifacts.get(visible(id)),
+    provenanceStatus: async (id) => artifacts.provenanceStatus(visible(id)),
+    packages: async (id) => artifacts.packages(visible(id)),
+    swarms: (id) =>
+      artifacts
+        .swarms(id === undefined ? undefined : visible(id))
+        .filter(({ artifact_id }) => isArtifactVisible(scope, artifact_id)),
+  };
+}

@@ -1,0 +1,21 @@
+/** Webhooks as a project sees them: its own, by their bare names. */
+import { qualifiedName, splitName, type WebhookService } from "../../../domain/index.ts";
+
+export function projectWebhooks(webhooks: WebhookService, project: string): WebhookService {
+  const own = (name: string): string => qualifiedName(project, name);
+  const bare = <T extends { name: string }>(one: T): T => ({
+    ...one,
+    name: splitName(one.name).name,
+  });
+  return {
+    async list() {
+      const list = await webhooks.list(project);
+      return { ...list, items: list.items.map(bare) };
+    },
+    info: async (name) => bare(await webhooks.info(own(name))),
+    create: async (request, context) => bare(await webhooks.create(request, context)),
+    change: async (name, request) => bare(await webhooks.change(own(name), request)),
+    remove: (name) => webhooks.remove(own(name)),
+    test: (name) => webhooks.test(own(name)),
+  };
+}

@@ -1,0 +1,50 @@
+/**
+ * Keeps requests that the daemon sends for a project from loopback and private addresses. A name is
+ * checked in the lookup of its connection, so that it can't change between check and use.
+ */
+import { lookup } from "node:dns";
+import { lookup as lookupAsync } from "node:dns/promises";
+import type { LookupFunction } from "node:net";
+import {
+  AppError,
+  isListedServer,
+  whyRefusedAddress,
+  type ProjectReach,
+} from "../../../domain/index.ts";
+
+function findRefusal(reach: ProjectReach, host: string, addresses: readonly string[]) {
+  const why = addresses.map((address) => whyRefusedAddress(reach, address)).find(Boolean);
+  return why === undefined ? undefined : new AppError("address_not_allowed", `${host} ${why}`);
+}
+
+const createLookup =
+  (reach: ProjectReach): LookupFunction =>
+  (hostname, options, callback) =>
+    lookup(hostname, { ...options, all: true }, (error, found = []) => {
+      const addresses = found.map(({ address }) => address);
+      const failure = error ?? findRefusal(reach, hostname, addresses);
+      const [first] = found;
+      if (failure !== undefined || first === undefined) callback(failure ?? null, []);
+      else if (options.all === true) callback(null, found);
+      else callback(null, first.address, first.family);
+    });
+
+/**
+ * Checks the URL's server, and returns the lookup that its connections must use. Undefined if any
+ * address will do: without a project, and for a server that the operator has listed.
+ * @param mayUseProxy a proxy resolves the name itself, so it is also resolved and checked here
+ * @throws AppError address_not_allowed
+ */
+export async function guardServer(
+  reach: ProjectReach | undefined,
+  url: URL,
+  mayUseProxy: boolean,
+): Promise<LookupFunction | undefined> {
+  if (reach === undefined || isListedServer(reach, url)) return undefined;
+  const { hostname } = url;
+  // Hosts behind a proxy often have no DNS for the internet.
+  const found = mayUseProxy ? await lookupAsync(hostname, { all: true }).catch(() => []) : [];
+  const refusal = findRefusal(reach, hostname, [hostname, ...found.map(({ address }) => address)]);
+  if (refusal !== undefined) throw refusal;
+  return createLookup(reach);
+}

@@ -1,0 +1,383 @@
+/** Two projects on one node with real guests: `owner` has one of everything, `other` asks for it. */
+import { createHash } from "node:crypto";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { realClock } from "../../src/daemon/host/effects/clock.ts";
+import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { createUi } from "../../src/ui/index.ts";
+import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { createFakeService } from "../support/fake-http-service.ts";
+import { FOREIGN_ROUTES, fillPath, type Placeholder } from "../support/foreign-routes.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
+import { Customer, type Answer } from "../support/projects.ts";
+import { bundleFiles, openToAll, sandboxDeps, silentLog } from "../support/ui-site.ts";
+import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
+
+/** Part of every name and value that the owner chooses. */
+const MARK = "zebra";
+const PROJECT = `${MARK}-project`;
+const SECRET = `${MARK}-password`;
+
+let daemon: TestDaemon;
+let receiver: Receiver;
+let operator: Customer, owner: Customer, other: Customer;
+let otherEvents: Awaited<ReturnType<Customer["watch"]>>;
+let ownerEvents: typeof otherEvents;
+/** The texts by which a request may name each of the owner's objects, the id first. */
+let names: Record<Placeholder, readonly string[]>;
+let ids: Record<Placeholder | "deleted", string>;
+
+async function createObjects(): Promise<void> {
+  const run = async (name: string) => {
+    const request = { template_id: "web", name, env: { KEY: SECRET }, labels: { a: SECRET } };
+    return String((await owner.json("POST", "/v1/sandboxes", request))["sandbox_id"]);
+  };
+  await owner.json("POST", "/v1/webhooks", { name: `${MARK}-hook`, url: receiver.url });
+  await owner.json("POST", "/v1/volumes", { name: `${MARK}-volume` });
+  const upload = createHash("sha256").update(SECRET).digest("hex");
+  await owner.json("PUT", `/v1/uploads/${upload}`, SECRET, { "content-type": "application/x-tar" });
+  const [sandbox, deleted] = [await run(`${MARK}-box`), await run(`${MARK}-gone`)];
+  await owner.json("DELETE", `/v1/sandboxes/${MARK}-gone`);
+  const frozen = await owner.json("POST", `/v1/sandboxes/${MARK}-box/snapshots`, {
+    display_name: `${MARK}-snapshot`,
+    request_id: "taken",
+  });
+  const job = await owner.job("/v1/templates/commit", {
+    sandbox_id: sandbox,
+    display_name: `${MARK}-app`,
+    request_id: "taken",
+  });
+  expect(job).toMatchObject({ status: "READY", project: PROJECT });
+  await owner.json("PUT", `/v1/tags/${MARK}-tag`, { template_id: "web" });
+  ids = {
+    ...{ sandbox, deleted, upload, project: PROJECT },
+    snapshot: String(frozen["snapshot_id"]),
+    operation: String(frozen["operation_id"]),
+    template: String(job["template_id"]),
+    artifact: String(job["artifact_id"]),
+    job: String(job["job_id"]),
+    ...{ volume: `${MARK}-volume`, tag: `${MARK}-tag`, webhook: `${MARK}-hook` },
+  };
+  const both = (name: string) => [name, `${PROJECT}/${name}`];
+  names = {
+    sandbox: [sandbox, ...both(`${MARK}-box`), deleted],
+    // The owner's tag points to the shared template.
+    template: [ids.template, ...both(`${MARK}-app`), `${PROJECT}/${ids.tag}`],
+    ...{ volume: both(ids.volume), tag: both(ids.tag), webhook: both(ids.webhook) },
+    ...{ snapshot: [ids.snapshot], operation: [ids.operation], job: [ids.job] },
+    ...{ artifact: [ids.artifact], upload: [upload], project: [PROJECT] },
+  };
+}
+
+beforeAll(async () => {
+  [{ daemon }, receiver] = await Promise.all([startWebDaemon(), startReceiver()]);
+  operator = await Customer.operator(daemon);
+  const private_addresses = [new URL(receiver.url).host];
+  await operator.json("POST", "/v1/projects", { name: PROJECT, private_addresses });
+  await operator.json("POST", "/v1/projects", { name: "other", private_addresses });
+  owner = await operator.issue({ role: "write", project: PROJECT, name: `${MARK}-token` });
+  other = await operator.issue({ role: "write", project: "other" });
+  await other.json("POST", "/v1/webhooks", { name: "all", url: `${receiver.url}/other` });
+  [otherEvents, ownerEvents] = [await other.watch(), await owner.watch()];
+  await createObjects();
+});
+
+afterAll(async () => {
+  receiver.close();
+  await daemon.remove();
+});
+
+/** Returns what the response has of the owner's, although the request did not name it. */
+function findLeaks(response: string, request = ""): string[] {
+  const named = Object.values(names).flat();
+  const echoed = named.filter((name) => decodeURIComponent(request).includes(name));
+  const rest = echoed
+    .flatMap((name) => [name, encodeURIComponent(name)])
+    .sort((a, b) => b.length - a.length)
+    .reduce((text, name) => text.replaceAll(name, ""), response);
+  return [MARK, ...Object.values(ids)].filter((secret) => rest.includes(secret));
+}
+
+/** A text of the same form that names nothing. */
+const unknown = (name: string): string => `${name.slice(0, -4)}0f0f`;
+
+/** Replaces the placeholders by the names of that number. */
+const substitute = (text: string, variant: number, change: (name: string) => string): string =>
+  text.replaceAll(/\$([a-z]+)/g, (_all, kind: Placeholder) =>
+    change(names[kind][variant] ?? ids[kind]),
+  );
+
+/** Numbers of the names by which the request's placeholders can be replaced. */
+function listVariants(request: string): number[] {
+  const kinds = [...request.matchAll(/\$([a-z]+)/g)].map(([, kind]) => kind as Placeholder);
+  return [...Array(Math.max(1, ...kinds.map((kind) => names[kind].length))).keys()];
+}
+
+const MEDIA_TYPES = [
+  [/uploads|import/, "application/x-tar"],
+  [/./, "application/octet-stream"],
+] as const;
+
+function toRequest(route: string, row: (typeof FOREIGN_ROUTES)[string]["requests"][number]) {
+  const [method = "", pattern = ""] = route.split(" ");
+  const query = Object.entries(row.query ?? {}).map((pair) => pair.join("="));
+  const path = fillPath(pattern, row.path) + (query.length === 0 ? "" : `?${query.join("&")}`);
+  const isText = typeof row.body === "string";
+  const body = isText ? row.body : JSON.stringify(row.body);
+  const type = isText ? MEDIA_TYPES.find(([of]) => of.test(path))?.[1] : "application/json";
+  const headers = { "x-request-id": "r-1", ...(body ? { "content-type": type ?? "" } : {}) };
+  return {
+    variants: listVariants(`${path} ${body}`),
+    with: (variant: number, change = (name: string) => name): Parameters<Customer["open"]> => [
+      method,
+      substitute(path, variant, (name) => encodeURIComponent(change(name))),
+      body && substitute(body, variant, change),
+      headers,
+    ],
+  };
+}
+
+/** CubeMaster's routes report most errors in the body of a 200. */
+const isSuccess = ({ status, text }: Answer): boolean =>
+  status < 300 && !/"ret_code":(?!200\b)/.test(text);
+
+describe("a token of another project", () => {
+  it.each(Object.entries(FOREIGN_ROUTES))("learns nothing from %s", async (route, row) => {
+    for (const given of row.requests) {
+      const request = toRequest(route, given);
+      for (const variant of request.variants) {
+        const sent = request.with(variant);
+        const answer = await other.send(...sent);
+        const context = `${sent.slice(0, 3).join(" ")}: ${answer.status} ${answer.text.slice(0, 400)}`;
+        expect(findLeaks(answer.text, sent.join(" ")), context).toEqual([]);
+        expect(isSuccess(answer), context).toBe(row.outcome === "filtered");
+        if (row.outcome === "refused") {
+          expect(answer.text, context).toMatch(/needs the role admin|concerns the whole cluster/);
+        }
+        if (row.outcome !== "hidden") continue;
+        // A qualified name is invalid in some fields, whether or not it exists.
+        if (variant === 0) expect(answer.text, context).toMatch(/not found|no node has/);
+        const missing = await other.send(...request.with(variant, unknown));
+        const withoutNames = (text: string) =>
+          text.replaceAll(/[\w/-]*(zebra|[0-9a-f]{20})[\w/-]*/g, "");
+        expect([answer.status, withoutNames(answer.text)], context).toEqual([
+          missing.status,
+          withoutNames(missing.text),
+        ]);
+      }
+      if (row.outcome !== "hidden" || !route.startsWith("GET ")) continue;
+      // The same request finds the object for its owner. HEAD saves the work of an export.
+      const [method, path] = request.with(0);
+      const own = await owner.send(path.endsWith("/export") ? "HEAD" : method, path);
+      expect(isSuccess(own), `the owner's ${path}: ${own.text}`).toBe(!given.ownerFails);
+    }
+  });
+
+  it("learns nothing from any page or form", async () => {
+    const fake = createFakeService();
+    const { routes } = createUi({
+      ...{ services: fake.services, ...sandboxDeps(fake), signIns: openToAll, bundleFiles },
+      ...{ version: "", clock: realClock, random: realRandom, log: silentLog },
+    });
+    const form = await other.open("GET", "/ui/templates/new");
+    const csrf = /name="csrf_token" value="([^"]+)"/.exec(await form.text())?.[1] ?? "";
+    const headers = {
+      accept: "text/html",
+      cookie: form.headers.get("set-cookie")?.split(";")[0] ?? "",
+      origin: daemon.url,
+      "content-type": "application/x-www-form-urlencoded",
+    };
+    const pages = routes.filter(({ method, path }) => method !== "ALL" && !path.includes("assets"));
+    expect(pages.length).toBeGreaterThan(80);
+    for (const { method, path: pattern } of pages) {
+      const filled = `/ui${fillPath(pattern)}`;
+      const isOfOwner = filled.includes("$");
+      for (const variant of listVariants(filled)) {
+        const path = substitute(filled, variant, encodeURIComponent);
+        const body = method === "GET" ? undefined : `csrf_token=${csrf}`;
+        const { status, text } = await other.send(method, path, body, headers);
+        expect(findLeaks(text, path), `${method} ${path}`).toEqual([]);
+        expect(status, `${method} ${path}`).toBeLessThan(500);
+        if (isOfOwner) expect(status, `${method} ${path}`).not.toBe(200);
+      }
+    }
+  });
+
+  it.each([8080, 49_983])("does not reach the port %d of a sandbox", async (port) => {
+    const at = (caller: Customer, sandbox: string) =>
+      daemon.fetch(daemon.url, port === 8080 ? "/health" : "/files?path=/etc/passwd", {
+        headers: {
+          "x-sandbox-id": sandbox,
+          "x-sandbox-port": String(port),
+          "x-sandbox-token": caller.token,
+        },
+      });
+    for (const name of names.sandbox) {
+      const response = await at(other, name);
+      expect(response.status, name).toBeGreaterThanOrEqual(400);
+      expect(findLeaks(await response.text(), name)).toEqual([]);
+    }
+    if (port === 8080) expect((await at(owner, `${MARK}-box`)).status).toBe(200);
+  });
+
+  it("has changed nothing of the owner's", async () => {
+    expect(await owner.shell(`${MARK}-box`, "echo $KEY")).toBe(`${SECRET}\n`);
+    expect(await owner.items("/v1/sandboxes")).toMatchObject([{ status: "RUNNING" }]);
+    expect(await owner.items("/v1/snapshots")).toMatchObject([{ protected: false }]);
+    expect(await owner.items("/v1/volumes")).toHaveLength(1);
+    expect(await owner.items("/v1/webhooks")).toMatchObject([{ name: ids.webhook, attempts: 36 }]);
+    expect(await owner.json("GET", `/v1/templates/${ids.template}`)).toMatchObject({
+      ...{ display_name: `${MARK}-app`, status: "READY", protected: false },
+    });
+    expect((await owner.send("GET", `/v1/uploads/${ids.upload}/content`)).text).toBe(SECRET);
+  });
+
+  it("gets none of the events, by stream or by webhook, that the owner gets", async () => {
+    await receiver.until(ids.deleted, "sandbox.deleted");
+    await receiver.until(ids.template, "template.build_succeeded");
+    for (const id of [ids.sandbox, ids.snapshot, ids.template, ids.job, ids.tag]) {
+      expect(ownerEvents.text()).toContain(`"subject":"${id}"`);
+    }
+    expect(ownerEvents.text()).toMatch(new RegExp(`"sandbox_id":"${ids.deleted}","deleted":true`));
+    // Its own failed builds came later than the owner's objects.
+    await waitFor("an own event", () => otherEvents.text().includes('"project":"other"'));
+    const hooks = () => receiver.requests.filter(({ path }) => path === "/other");
+    await waitFor("an own delivery", () => hooks().length > 0);
+    expect(findLeaks(otherEvents.text() + JSON.stringify(hooks()))).toEqual([]);
+  });
+});
+
+describe("a project", () => {
+  it("sees its objects on the page, and no links to the cluster", async () => {
+    const pages = {
+      "/ui/sandboxes": `${MARK}-box`,
+      [`/ui/sandboxes/${MARK}-box`]: ids.sandbox,
+      "/ui/templates": `${MARK}-app`,
+      [`/ui/templates/${MARK}-app`]: PROJECT,
+      [`/ui/templates/${MARK}-app/delete`]: `${MARK}-app`,
+      "/ui/templates/web": ids.snapshot,
+      [`/ui/snapshots/${ids.snapshot}`]: `${MARK}-snapshot`,
+      [`/ui/snapshots/${ids.snapshot}/delete`]: `${MARK}-snapshot`,
+      [`/ui/jobs/${ids.job}`]: ids.job,
+      "/ui/tags": ids.tag,
+    };
+    for (const [path, expected] of Object.entries(pages)) {
+      const { status, text } = await owner.send("GET", path, undefined, { accept: "text/html" });
+      expect([path, status, text.includes(expected)]).toEqual([path, 200, true]);
+      expect(text).not.toContain('href="/ui/cluster"');
+    }
+  });
+
+  it("has its own names, and keeps its sandboxes when its token is replaced", async () => {
+    const first = await operator.issue({ role: "use", project: "other", name: "first" });
+    const name = `${MARK}-box`;
+    await first.json("POST", "/v1/sandboxes", { template_id: "web", name, env: { KEY: "mine" } });
+    await operator.json("DELETE", "/v1/tokens/first");
+    const second = await operator.issue({ role: "use", project: "other" });
+    expect(await second.shell(name, "echo $KEY")).toBe("mine\n");
+    expect(await operator.shell(`${PROJECT}/${name}`, "echo $KEY")).toBe(`${SECRET}\n`);
+    expect(await operator.code("GET", `/v1/sandboxes/${name}`)).toBe("sandbox_not_found");
+    const chosen = { template_id: "web", sandbox_id: ids.sandbox };
+    expect(await second.code("POST", "/v1/sandboxes", chosen)).toBe("invalid_request");
+    await second.json("DELETE", `/v1/sandboxes/${name}`);
+
+    await other.json("POST", "/v1/volumes", { name: ids.volume });
+    await other.json("DELETE", `/v1/volumes/${ids.volume}`);
+    await other.json("PUT", `/v1/tags/${MARK}-app`, { template_id: "web" });
+    await other.json("DELETE", `/v1/tags/${MARK}-app`);
+    expect(await owner.code("GET", `/v1/volumes/${ids.volume}`)).toBe(200);
+    const { template_id } = await owner.json("GET", `/v1/templates/${MARK}-app`);
+    expect(template_id).toBe(ids.template);
+  });
+
+  it("runs but cannot change what is shared, until that is taken back", async () => {
+    expect(await other.code("DELETE", "/v1/templates/web")).toBe("forbidden");
+    const shared = `${PROJECT}/${MARK}-app`;
+    const path = `/v1/templates/${encodeURIComponent(shared)}`;
+    expect((await daemon.cli(["tpl", "share", shared])).stdout).toContain("shared: yes");
+    expect(await other.json("GET", path)).toMatchObject({
+      ...{ display_name: shared, origin_sandbox_id: "", parent_id: "" },
+    });
+    const { sandbox_id } = await other.json("POST", "/v1/sandboxes", { template_id: shared });
+    expect(await other.code("PUT", `${path}/sharing`, { shared: false })).toBe("forbidden");
+    const inUse = await owner.send("DELETE", path);
+    expect(inUse.text).toContain("outside of the project");
+    expect(inUse.text + (await owner.send("GET", `${path}/why`)).text).not.toContain(sandbox_id);
+
+    await owner.json("PUT", `${path}/sharing`, { shared: false });
+    expect(await other.code("GET", path)).toBe("template_not_found");
+    expect(await other.shell(String(sandbox_id), "echo still")).toBe("still\n");
+    await other.json("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
+    const snapshot = `/v1/templates/${ids.snapshot}/sharing`;
+    expect(await owner.code("PUT", snapshot, { shared: true })).toBe("invalid_request");
+  });
+});
+
+describe("tokens with the role use and no project", () => {
+  const VALUE = "value-of-bob";
+  let alice: Customer, bob: Customer;
+  let [box, snapshot, events] = ["", "", ""];
+
+  beforeAll(async () => {
+    alice = await operator.issue({ role: "use" });
+    bob = await operator.issue({ role: "use" });
+    const stream = await alice.watch();
+    const request = { template_id: "web", name: "bob", env: { KEY: VALUE } };
+    box = String((await bob.json("POST", "/v1/sandboxes", request))["sandbox_id"]);
+    const done = await operator.json("POST", "/v1/sandboxes/bob/snapshots", {});
+    snapshot = String(done["snapshot_id"]);
+    await bob.json("DELETE", "/v1/sandboxes/bob");
+    await waitFor("the deletion", () => stream.text().includes(`"${box}","deleted":true`));
+    events = stream.text();
+    await stream.close();
+  });
+
+  it("read the log of a deleted sandbox only if they started it", async () => {
+    for (const name of [box, "bob"]) {
+      expect(await alice.code("GET", `/v1/sandboxes/${name}/log`)).toBe("forbidden");
+      expect(await bob.code("GET", `/v1/sandboxes/${name}/log`)).toBe(200);
+    }
+    expect(await bob.code("GET", `/v1/sandboxes/${ids.deleted}/log`)).toBe("forbidden");
+    expect(await owner.code("GET", `/v1/sandboxes/${MARK}-gone/log`)).toBe(200);
+  });
+
+  it("see values only of their own snapshots and of templates that they may run", async () => {
+    const readAll = async (caller: Customer, id: string): Promise<string[]> => {
+      const preview = { annotations: { "cube.master.appsnapshot.template.id": id } };
+      const answers = await Promise.all([
+        caller.send("GET", `/v1/templates/${id}/request`),
+        caller.send("GET", `/v1/templates/${id}?include_request=true`),
+        caller.send("POST", `/v1/templates/${id}/render`, {}),
+        caller.send("POST", "/v1/resolve", { template_id: id }),
+        caller.send("GET", `/cube/template?template_id=${id}&include_request=true`),
+        caller.send("POST", "/cube/sandbox/preview", preview),
+        ...(id.startsWith("snap-") ? ["/v1/snapshots", "/cube/snapshot"] : []).map((path) =>
+          caller.send("GET", `${path}/${id}?include_request=true`),
+        ),
+      ]);
+      return answers.map(({ text }) => text);
+    };
+    const expectValue = async (caller: Customer, id: string, value: string, isShown: boolean) => {
+      for (const text of await readAll(caller, id)) {
+        expect(text).toContain("KEY");
+        expect(text.includes(value), text).toBe(isShown);
+      }
+    };
+    await expectValue(bob, snapshot, VALUE, true);
+    await expectValue(alice, snapshot, VALUE, false);
+    expect(events).toContain('"key":"KEY"');
+    expect(events).not.toContain(VALUE);
+
+    const inProject = { role: "use", project: PROJECT };
+    const limited = await operator.issue({ ...inProject, templates: ["web"] });
+    const allowed = await operator.issue({ ...inProject, templates: [`${MARK}-*`] });
+    await expectValue(allowed, ids.template, SECRET, true);
+    await expectValue(limited, ids.template, SECRET, false);
+    await expectValue(alice, ids.template, SECRET, false);
+  });
+
+  it("do not run what a project has not shared", async () => {
+    for (const template_id of [ids.template, ids.snapshot]) {
+      expect(await alice.code("POST", "/v1/sandboxes", { template_id })).toBe("forbidden");
+    }
+  });
+});

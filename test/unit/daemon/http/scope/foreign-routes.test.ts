@@ -1,0 +1,38 @@
+import { expect, it } from "vitest";
+import { CUBE_ROUTES } from "../../../../../src/daemon/http/cube/cube.ts";
+import { E2B_ROUTES } from "../../../../../src/daemon/http/e2b/e2b.ts";
+import { createProjectServices } from "../../../../../src/daemon/http/scope/project-services.ts";
+import { ROUTES } from "../../../../../src/daemon/http/v1/all.ts";
+import { createFakeService } from "../../../../support/fake-http-service.ts";
+import { FOREIGN_ROUTES } from "../../../../support/foreign-routes.ts";
+
+const HOW_TO_ADD = `Each route needs a row in test/support/foreign-routes.ts, which says what a token of one project
+gets when it asks for another project's objects:
+  "POST /v1/sandboxes/{id}/example": hidden(json({ a: "valid body" })),   as if it did not exist
+  "GET /v1/examples": filtered(),                                         succeeds, without them
+  "POST /v1/cluster/example": refused(),                                  403: for operators only
+A project's token gets 403 from every service method that src/daemon/http/scope/ does not offer: add
+yours there if projects need it. test/e2e/projects.test.ts sends the rows. Routes without a row`;
+
+const served = [
+  ...ROUTES.map(({ spec }) => spec),
+  ...E2B_ROUTES.map((route) => ({ ...route, path: `/e2b${route.path}` })),
+  ...CUBE_ROUTES,
+].map(({ method, path }) => `${method.toUpperCase()} ${path}`);
+
+it("has a row for every route of every dialect", () => {
+  const missing = served.filter((route) => !Object.hasOwn(FOREIGN_ROUTES, route));
+  expect(missing, HOW_TO_ADD).toEqual([]);
+});
+
+it("has no row for a route that is gone", () => {
+  expect(Object.keys(FOREIGN_ROUTES).filter((route) => !served.includes(route))).toEqual([]);
+});
+
+it("refuses a project every service and method that nobody has scoped", () => {
+  const { services } = createFakeService();
+  const later = { secrets: { list: () => [] }, tags: { ...services.tags, dump: () => [] } };
+  const view = createProjectServices({ ...services, ...later }, "acme") as unknown as typeof later;
+  expect(() => view.secrets.list()).toThrow(/belongs to the project acme/);
+  expect(() => view.tags.dump()).toThrow(/belongs to the project acme/);
+});
