@@ -128,7 +128,7 @@ export function planSelections(
         const inside = clean.slice(at === 0 ? 0 : at + 1);
         for (const one of bySource.get(clean.slice(0, at)) ?? []) {
           const path = joinPath(one.name, inside);
-          // The target folder itself is made before, so that one that exists keeps its owner and mode.
+          // The target folder is made before, so that an existing one keeps its owner and mode.
           if (path === "" || (inside !== "" && !one.isFolder) || exclude.ignores(path)) continue;
           found.add(isInto ? joinPath(root, path) : root);
         }

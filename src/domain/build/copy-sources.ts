@@ -128,7 +128,7 @@ async function matchChildren(
 /**
  * Finds the files and folders that a source names. Links are followed, and a dangling link matches
  * nothing.
- * @param options.parents `**` matches any number of folders, and a link that is matched stays a link
+ * @param options.parents `**` matches any number of folders, and a matched link stays a link
  * @throws Error for a loop of links
  */
 export async function findSources(

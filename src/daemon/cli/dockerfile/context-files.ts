@@ -1,7 +1,7 @@
 /**
- * The files of a build's context, without those that .dockerignore excludes. Paths are byte strings,
- * so that names which are not UTF-8 are copied too. Reading is synchronous, which is several times
- * faster for many small files.
+ * The files of a build's context, without those that .dockerignore excludes. Paths are byte
+ * strings, so that names which are not UTF-8 are copied too. Reading is synchronous, which is
+ * several times faster for many small files.
  */
 import { existsSync, lstatSync, readdirSync, readlinkSync } from "node:fs";
 import { lstat, realpath } from "node:fs/promises";

@@ -96,8 +96,8 @@ put() {
 }
 `;
 /**
- * Arguments: number, target, and the name under which a cache is kept. The step may have removed the
- * target, which a real mount would have prevented. Empty folders that `put` has made are removed.
+ * Arguments: number, target, and the name under which a cache is kept. The step may have removed
+ * the target, which a real mount prevents. Empty folders that `put` has made are removed.
  */
 const TAKE = `
 take() {

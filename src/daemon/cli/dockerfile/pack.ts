@@ -85,7 +85,7 @@ class CopyPacker {
     }
     for (const { name, content } of inline)
       addFile(this.#tree, toByteString(name), inlineFile(content));
-    // Without any source, the step only creates its target. Patterns without a match create nothing.
+    // Without sources, the step only creates its target. Patterns without a match create nothing.
     const needsStep =
       this.packed.steps.length === 0 && (matches.length > 0 || sources.length === 0);
     const isOneFile = matches.length + inline.length === 1 && !parents && !matches[0]?.isFolder;

@@ -57,8 +57,8 @@ export function translateDockerfile(text: string, options: TranslateOptions): Bu
 }
 
 /**
- * Lists the images of the needed stages, in the order of the request. Problems of the Dockerfile are
- * not reported: some only exist while a configuration is unknown.
+ * Lists the images of the needed stages, in the order of the request. Problems of the Dockerfile
+ * are not reported: some only exist while a configuration is unknown.
  */
 export function listImages(
   text: string,

@@ -23,7 +23,7 @@ const MAX_PATHS_BYTES = 16_000;
 
 interface Selected {
   readonly selections: CopySelection[];
-  /** The folders that `parents` keeps above the selections: their paths in the stage, by new name. */
+  /** Folders that `parents` keeps above the selections: their paths in the stage, by new name. */
   readonly folders: Map<string, string>;
 }
 
@@ -51,7 +51,7 @@ async function select(
   return selected;
 }
 
-/** Groups the paths to pack, without those inside another path. The root is packed by its entries. */
+/** Groups the paths to pack, without those inside others. The root is packed by its entries. */
 async function groupPaths(
   tree: GuestTree,
   selections: readonly CopySelection[],
