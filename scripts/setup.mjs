@@ -25,6 +25,7 @@ const TEST = {
   "qemu-utils": "/usr/bin/qemu-img",
   umoci: "/usr/bin/umoci",
   skopeo: "/usr/bin/skopeo",
+  buildah: "/usr/bin/buildah",
   "docker-registry": "/usr/bin/docker-registry",
   "chromium-headless-shell": "/usr/bin/chromium-headless-shell",
   "systemd-container": "/usr/bin/systemd-nspawn",

@@ -21,6 +21,8 @@ export interface Layer {
   mediaType?: string;
 }
 export interface Image {
+  /** An entry for each layer. buildah needs it to build several stages on the image. */
+  readonly history?: readonly object[];
   layers: Layer[];
   config?: Record<string, unknown>;
   architecture?: string;

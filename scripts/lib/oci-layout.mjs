@@ -194,6 +194,7 @@ export async function writeImage(dir, image) {
     ...platform,
     config: image.config ?? {},
     rootfs: { type: "layers", diff_ids: diffIds },
+    history: image.history,
   };
   const config = await writeBlob(dir, json(configDocument), media.config);
   const document = { schemaVersion: 2, mediaType: media.manifest, config, layers };

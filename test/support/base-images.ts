@@ -54,6 +54,10 @@ export async function makeBaseImage(
     maxBuffer: 2 ** 30,
   });
   const config = { Cmd: ["/bin/sh"], Env: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], ...own };
-  await assembleOciLayout(join(dir, name), { layers: [{ tar, compression: "none" }], config });
+  await assembleOciLayout(join(dir, name), {
+    layers: [{ tar, compression: "none" }],
+    config,
+    history: [{ created: "1970-01-01T00:00:00Z" }],
+  });
   return `oci:${join(dir, name)}`;
 }
