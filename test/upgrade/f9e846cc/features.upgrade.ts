@@ -25,10 +25,13 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     [old, upgraded, "n1"],
     [upgraded, old, "n0"],
   ] as const;
+  /** By node. */
+  const templates = new Map<string, string>();
   for (const [entry, owner, node_id] of directions) {
     const request = { ...(await fleet.request(node_id)), distribution_scope: [node_id] };
     const job = await entry.submit(request);
     const template_id = await finished(entry, job);
+    templates.set(node_id, template_id);
     await receiver.until(template_id, "template.build_succeeded");
     await fleet.agree();
     expect(await entry.log(job.job_id)).toEqual(await owner.log(job.job_id));
@@ -38,6 +41,11 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await must(owner, "POST", "/v1/sandboxes", { template_id, sandbox_id });
     expect(await entry.get(path)).toMatchObject({ node_id, status: "RUNNING" });
     expect(await entry.items("/v1/sandboxes?cluster=true")).toMatchObject([{ sandbox_id }]);
+    if (entry === upgraded) {
+      const twice = { template_id: templates.get("n1"), sandbox_id };
+      const { body } = await entry.request("POST", "/v1/sandboxes", twice);
+      expect(body).toMatchObject({ code: "sandbox_already_exists", node_id });
+    }
     expect(await must(entry, "PUT", `${path}/timeout`, { timeout_s: 3_600 })).toHaveProperty(
       "end_at",
     );
@@ -72,6 +80,9 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await must(entry, "DELETE", `/e2b/sandboxes/${String(started["sandboxID"])}`);
   }
 
+  // Its fact of the inventory must keep neither the members from agreeing nor the node from going back.
+  await must(upgraded, "POST", "/v1/sandboxes", { template_id: templates.get("n1"), name: "kept" });
+  await fleet.agree();
   // Tokens are an obstacle only for a downgrade to b0686d1.
   await succeeds(upgraded, "token", "create", "--role", "read");
   await expect.poll(async () => (await old.request("GET", "/v1/tags")).status).toBe(401);
@@ -82,6 +93,7 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await expect.poll(async () => (await node.request("GET", "/v1/tags")).status).toBe(200);
   }
   await fleet.agree();
+  expect(await old.get("/v1/sandboxes/kept")).toMatchObject({ node_id: "n1" });
   for (const node of fleet.nodes) expect(await node.items("/v1/cluster/refused")).toEqual([]);
   expect(fleet.complaints()).toEqual([]);
 });
