@@ -118,27 +118,27 @@ describe("a volume", () => {
     const twice = await tryCli(b, "volume", "create", "kept");
     expect([twice.code, twice.stderr]).toEqual([4, expect.stringContaining("a, which does not")]);
     expect((await tryCli(b, "volume", "list")).stdout).toMatch(/^kept +a +16.* UNREACHABLE/m);
-    // As a partition leaves it.
-    await b.stop();
-    for (const file of ["volumes/kept.ext4", "volumes/kept.json"]) {
-      await copyFile(join(a.dataDir, file), join(b.dataDir, file));
+    // As a partition leaves it: both nodes have created the volume.
+    expect(await tryCli(b, "volume", "create", "twin", "--size", "16m")).toMatchObject({ code: 0 });
+    for (const file of ["volumes/twin.ext4", "volumes/twin.json"]) {
+      await copyFile(join(b.dataDir, file), join(a.dataDir, file));
     }
-    await Promise.all([a.start(), b.start()]);
+    await a.start();
     await expect
-      .poll(async () => (await a.request("GET", "/v1/volumes/kept")).status, { timeout: 60_000 })
+      .poll(async () => (await a.request("GET", "/v1/volumes/twin")).status, { timeout: 60_000 })
       .toBe(409);
     for (const refused of [
-      await tryCli(a, "volume", "delete", "kept"),
-      await run("x", "kept:/x"),
+      await tryCli(a, "volume", "delete", "twin"),
+      await run("x", "twin:/x"),
     ]) {
-      expect([refused.code, refused.stderr]).toEqual([4, expect.stringMatching(/kept@a.*kept@b/)]);
+      expect([refused.code, refused.stderr]).toEqual([4, expect.stringMatching(/twin@a.*twin@b/)]);
     }
-    await cli("sandbox", "run", "web", "--id", "saver", "--node", "a", "--volume", "kept:/x");
+    await cli("sandbox", "run", "web", "--id", "saver", "--node", "a", "--volume", "twin:/x");
     await cli("sandbox", "delete", "saver");
     await expect
-      .poll(() => tryCli(a, "volume", "delete", "kept@b"), { timeout: 60_000 })
+      .poll(() => tryCli(a, "volume", "delete", "twin@b"), { timeout: 60_000 })
       .toMatchObject({ code: 0 });
-    await cli("volume", "delete", "kept");
+    await cli("volume", "delete", "twin", "kept");
     expect([await a.names("volumes"), await b.names("volumes")]).toEqual([[], []]);
   });
 

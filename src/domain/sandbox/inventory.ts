@@ -2,8 +2,8 @@
  * The inventory: what every member knows about the sandboxes and volumes of each node, also while
  * that node is down. Each sandbox and volume is one small fact of its node.
  *
- * The facts have the kind `refs`, with a count of 0 and an id that no template has. Earlier releases
- * refuse a catalog with a kind that they do not know. These facts they store and pass on without
+ * The facts have the kind `refs`, with a count of 0 and an id that no template has, because earlier
+ * releases refuse a catalog with an unknown kind. They store and pass on these facts without
  * reading them, and after a downgrade they withdraw their own, which nothing would update.
  */
 import { z } from "zod";

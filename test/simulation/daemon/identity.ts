@@ -1,7 +1,7 @@
 /**
  * The scenario `identity`: three daemons compete for a few ids and names of sandboxes and volumes,
  * and read paged lists. In half of the seeds the network works and one host at a time is down, so
- * there must never be a duplicate. The others have every fault, and their duplicates must be refused.
+ * there must never be a duplicate. The others have every fault, and must refuse their duplicates.
  */
 import {
   isAppError,
@@ -16,6 +16,8 @@ import { DaemonNode } from "./daemon-node.ts";
 const KEYS = ["one", "two", "three", "four"];
 /** Enough for the failure detector and the gossip to recover from one absence before the next. */
 const RECOVERY_MS = 8_000;
+/** Time at which the last partition begins, and from which nodes want keys that nobody has had. */
+const PARTITION_MS = 26_000;
 
 const nodesOf = (sim: Simulation) => sim.nodes as unknown as readonly DaemonNode[];
 /** The only seeds in which the scenario itself causes all faults. */
@@ -119,6 +121,17 @@ function crashInTurns(sim: Simulation): void {
   });
 }
 
+/** Keeps one node apart until the faults end, so that duplicates remain. */
+function partition(sim: Simulation): void {
+  if (sim.calm) return;
+  for (const other of ["a", "b"]) {
+    sim.network.cut("c", other);
+    sim.network.cut(other, "c");
+  }
+  // Other faults heal all cuts.
+  sim.world.after(20, () => partition(sim));
+}
+
 /** When the faults have ended, every node finds the one holder of a key, or refuses to choose. */
 async function checkLookups(sim: Simulation): Promise<void> {
   for (const [text, names] of holders(sim)) {
@@ -177,7 +190,10 @@ export const identity: Scenario = {
         removesSnapshot: () => undefined,
       },
     }),
-  start: (sim) => void (isOrderly(sim) && crashInTurns(sim)),
+  start(sim) {
+    if (isOrderly(sim)) crashInTurns(sim);
+    else sim.world.after(PARTITION_MS, () => partition(sim));
+  },
   work(sim, started) {
     const node = started as DaemonNode;
     const services = node.daemon?.core.services;
@@ -189,7 +205,9 @@ export const identity: Scenario = {
       if (isFirst) await services.templates.createFromImage(source, context);
     });
     const request = async () => {
-      const key = KEYS[Math.floor(sim.world.now / 700) % KEYS.length] ?? "";
+      const { now } = sim.world;
+      const prefix = now > PARTITION_MS ? "late-" : "";
+      const key = prefix + (KEYS[Math.floor(now / 700) % KEYS.length] ?? "");
       const operation = sim.world.chance.pick(REQUESTS);
       await operation({ sim, node, services, context, key }).catch((error: unknown) => {
         if (isAppError(error) && error.code !== "internal")

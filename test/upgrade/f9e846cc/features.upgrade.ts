@@ -80,7 +80,7 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await must(entry, "DELETE", `/e2b/sandboxes/${String(started["sandboxID"])}`);
   }
 
-  // Its fact of the inventory must keep neither the members from agreeing nor the node from going back.
+  // Its fact of the inventory must prevent neither agreement nor the downgrade.
   await must(upgraded, "POST", "/v1/sandboxes", { template_id: templates.get("n1"), name: "kept" });
   await fleet.agree();
   // Tokens are an obstacle only for a downgrade to b0686d1.

@@ -1,4 +1,4 @@
-/** Indexes the inventory by node, project, name and start time, so that no query reads all of it. */
+/** Indexes the inventory by node, project, name and start time, so that no query reads it all. */
 import {
   comparePositions,
   isSandboxSummary,

@@ -1,4 +1,4 @@
-/** Turns the id or name in a request into a sandbox and its node, or into the error that says why not. */
+/** Turns the id or name in a request into a sandbox and its node, or into an error. */
 import {
   AppError,
   findSandbox,

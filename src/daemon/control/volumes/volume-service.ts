@@ -38,7 +38,7 @@ export interface VolumeServiceDeps {
    * @throws AppError peer_unreachable, also if the node has the first release
    */
   readonly fetchVolumes: (nodeId: string, key?: string) => Promise<readonly VolumeInfo[]>;
-  /** Runs the work if no volume of the cluster has the name. @throws AppError volume_already_exists */
+  /** Runs the work if no node has such a volume. @throws AppError volume_already_exists */
   readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
 
@@ -46,7 +46,7 @@ export interface NodeVolumes extends VolumeService {
   /** Those of this node, or only the one of that name. */
   own(key?: string): Promise<readonly VolumeInfo[]>;
   /**
-   * The other node that has the volume, also if that is down. Undefined if this node or none has it.
+   * The other node that has the volume, even if it is down. Undefined for this node, or none.
    * @param preferred decides between duplicates
    * @throws AppError name_ambiguous
    */
