@@ -162,6 +162,7 @@ export * from "./template/retention.ts";
 export * from "./transfer/backup.ts";
 export * from "./transfer/bundle.ts";
 export * from "./transfer/restore.ts";
+export * from "./webhook/lifecycle-events.ts";
 export * from "./webhook/webhook-events.ts";
 export * from "./webhook/webhook-outbox.ts";
 export * from "./webhook/webhook.ts";

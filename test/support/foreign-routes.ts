@@ -252,7 +252,8 @@ const E2B = {
   "POST /e2b/templates": filtered(json({ name: "own-build" })),
   "GET /e2b/templates/{id}": hidden(),
   "POST /e2b/templates/{id}": hidden(json()),
-  "PATCH /e2b/templates/{id}": unused(json()),
+  "PATCH /e2b/templates/{id}": hidden(json({ public: true })),
+  "GET /e2b/default-templates": filtered(),
   "DELETE /e2b/templates/{id}": hidden({}, { path: { id: "$snapshot" } }),
   "GET /e2b/templates/aliases/{name}": hidden(),
   "GET /e2b/templates/{id}/files/{hash}": filtered({ path: { hash: "$upload" } }),
@@ -270,6 +271,14 @@ const E2B = {
   "GET /e2b/templates/compat": refused(),
   "POST /e2b/templates/compat/{id}/adopt-baseline": hidden({ path: { id: "$template" } }),
   "GET /e2b/teams": filtered(),
+
+  "GET /e2b/events/sandboxes": filtered(),
+  "GET /e2b/events/sandboxes/{id}": filtered(),
+  "POST /e2b/events/webhooks": unused(json()),
+  "GET /e2b/events/webhooks": filtered(),
+  "GET /e2b/events/webhooks/{id}": hidden({ ownerFails: "it is not in E2B's form" }),
+  "PATCH /e2b/events/webhooks/{id}": hidden(json({ enabled: false })),
+  "DELETE /e2b/events/webhooks/{id}": hidden(),
   "GET /e2b/health": filtered(),
 };
 

@@ -22,7 +22,7 @@ import { createDebugReport } from "./debug.ts";
 import { createDisk } from "./disk.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
 import { readTokens } from "./secrets.ts";
-import { openWebhooks } from "./webhooks.ts";
+import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
 
 export interface Daemon {
   readonly catalog: Catalog;
@@ -94,6 +94,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(() => core.usage.meter.stop());
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
   const disk = createDisk(deps, state, runtime, work);
+  const sandboxHistory = openSandboxHistory(deps, state, runtime, opened);
   const webhooks = await openWebhooks(deps, state, runtime, opened);
   await work.stepCache?.load();
   health.opened(catalog, () => state.meter.latest());
@@ -113,6 +114,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     awaitResponse: core.awaitResponse,
     guests,
     webhooks,
+    sandboxHistory,
     backups,
     ...uploads,
   };

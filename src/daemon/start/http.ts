@@ -67,6 +67,7 @@ type ListenerDeps = RelayDeps & {
   apiTokens: () => AppDeps["auth"]["tokens"];
   audit: AuditPort;
   webhooks: WebhookService;
+  sandboxHistory: AppDeps["sandboxHistory"];
   uploads?: Uploads;
 };
 
@@ -126,6 +127,7 @@ export async function openListeners(
     uploads: core.uploads,
     audit: core.audit,
     webhooks: core.webhooks,
+    sandboxHistory: core.sandboxHistory,
     backups: core.backups,
     ...createFileDeps(deps, core.store),
     metrics: metrics.registry,

@@ -2,11 +2,37 @@
 import { errorText, type WebhookService } from "../../domain/index.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { findReach } from "../control/records/project-reach.ts";
+import { SandboxHistory } from "../control/webhooks/sandbox-history.ts";
 import { startWebhooks } from "../control/webhooks/webhooks.ts";
+import { every } from "./core.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { WebhookClient } from "./webhook-client.ts";
+
+const TRIM_HISTORY_MS = 10 * 60_000;
+
+/** Call this after the sandboxes were recovered, so that none is taken for new. */
+export function openSandboxHistory(
+  deps: DaemonDeps,
+  { catalog, hub }: State,
+  { sandboxes }: Pick<Runtime, "sandboxes">,
+  opened: Closers,
+): SandboxHistory {
+  const { config, clock, random, log } = deps;
+  const history = new SandboxHistory(
+    { catalog, nodeId: config.node_id, clock, random, log },
+    sandboxes.list(),
+  );
+  const unsubscribe = hub.subscribe((event) => history.hear(event));
+  const stopTrimming = every(deps, TRIM_HISTORY_MS, () => history.trim());
+  opened.push(async () => {
+    unsubscribe();
+    stopTrimming();
+    await history.save();
+  });
+  return history;
+}
 
 export async function openWebhooks(
   { config, clock, random, metrics, version, log: root }: DaemonDeps,

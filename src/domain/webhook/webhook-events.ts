@@ -59,8 +59,9 @@ export function observeBuild(job: JobRecord): Observation | undefined {
   return { of: "build", jobId: job.job_id, data };
 }
 
-export function observeSandbox(info: Partial<SandboxInfo>): Observation {
-  const { end, labels } = info;
+/** @param withTimeout makes a change of the timeout an event */
+export function observeSandbox(info: Partial<SandboxInfo>, withTimeout = false): Observation {
+  const { end, labels, end_at = "" } = info;
   const data = {
     ...pick(info, ["sandbox_id", "name", "status", "node_id", "template_id", "snapshot_id"]),
     ...pick(info, [
@@ -72,6 +73,7 @@ export function observeSandbox(info: Partial<SandboxInfo>): Observation {
       "project",
     ]),
     ...(labels === undefined ? {} : labelFields(labels)),
+    ...(withTimeout ? { end_at } : {}),
     ...(end === undefined ? {} : { end: pick(end, ["reason", "exit_code", "signal", "at"]) }),
   };
   return { of: "sandbox", data };
@@ -114,7 +116,9 @@ function sandboxEvents(before: EventData | undefined, now: EventData): WebhookEv
   }
   if (before["status"] === "STOPPED" && type === "sandbox.resumed") return ["sandbox.started"];
   if (differ(before, now, "status")) return [type];
-  return differ(before, now, "rolled_back_at") ? ["sandbox.rolled_back"] : [];
+  if (differ(before, now, "rolled_back_at")) return ["sandbox.rolled_back"];
+  const isComparable = "end_at" in before && "end_at" in now;
+  return isComparable && differ(before, now, "end_at") ? ["sandbox.updated"] : [];
 }
 
 /**

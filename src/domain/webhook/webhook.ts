@@ -7,6 +7,7 @@ import type { CallContext } from "../access/call-context.ts";
 import { maySee, projectField, type Owned } from "../access/ownership.ts";
 import { ownerSchema } from "../access/project.ts";
 import { carrierRecord, type ClusterConfig } from "../cluster/cluster.ts";
+import { e2bWebhookSchema, type E2bWebhookSettings } from "./lifecycle-events.ts";
 import { nearest } from "../base/nearest.ts";
 import { tokenNameSchema } from "../access/access-token.ts";
 
@@ -45,6 +46,7 @@ const WEBHOOK_EVENTS = [
   "snapshot.updated",
   "snapshot.deleted",
   "sandbox.started",
+  "sandbox.updated",
   "sandbox.paused",
   "sandbox.resumed",
   "sandbox.rolled_back",
@@ -55,9 +57,14 @@ export type WebhookEventType = (typeof WEBHOOK_EVENTS)[number];
 
 const FILTERS = ["*", "template.*", "snapshot.*", "sandbox.*", ...WEBHOOK_EVENTS];
 
+/** Clients may move a timeout every few seconds, so no wildcard covers this event. */
+export const TIMEOUT_EVENT = "sandbox.updated";
+
 /** Reports whether one of the webhook's filters covers the type of event. */
 const wantsEvent = ({ events }: Pick<Webhook, "events">, type: string): boolean =>
-  events.some((one) => (one.endsWith("*") ? type.startsWith(one.slice(0, -1)) : one === type));
+  events.some((one) =>
+    one.endsWith("*") && type !== TIMEOUT_EVENT ? type.startsWith(one.slice(0, -1)) : one === type,
+  );
 
 /** Reports whether the webhook receives the event. A project's gets only those of the project. */
 export const receivesEvent = (webhook: Webhook, type: string, subject: Owned): boolean =>
@@ -131,13 +138,26 @@ const webhookSchema = z.looseObject({
   revision: z.number().int(),
   /** Since when it wants events of sandboxes, if not since its creation. */
   sandboxes_since: z.string().optional(),
+  /** Present if it gets its events in E2B's form. */
+  e2b: e2bWebhookSchema.optional(),
   ...publicFields,
 });
 export type Webhook = z.infer<typeof webhookSchema>;
+export type E2bWebhook = Pick<Webhook, "name" | "project" | "url" | "created_at"> & {
+  readonly e2b: E2bWebhookSettings;
+};
 
-/** A project's webhook is in a field that earlier releases don't read: they would send it all events. */
+/** With `e2b`, these settings decide the events. */
+type WithE2b<Schema extends z.ZodType> = z.infer<Schema> & { readonly e2b?: E2bWebhookSettings };
+
+/**
+ * The webhooks of projects and of E2B's clients are in a field that earlier releases don't read: they
+ * would send them all events, in their own form.
+ */
 export const webhookRecord = (webhook: Webhook): ClusterConfig =>
-  carrierRecord({ [webhook.project === undefined ? "webhook" : "project_webhook"]: webhook });
+  carrierRecord({
+    [(webhook.project ?? webhook.e2b) === undefined ? "webhook" : "project_webhook"]: webhook,
+  });
 
 /** Returns undefined if a newer release has written something else. */
 export const parseWebhook = (record: ClusterConfig | undefined): Webhook | undefined =>
@@ -208,16 +228,18 @@ export interface WebhookService {
   /** Shows only the latest failure of each. @param project only those of this project */
   list(project?: string): Promise<WebhookList>;
   info(name: string): Promise<WebhookInfo>;
+  /** Those that get their events in E2B's form. */
+  listE2b(): readonly E2bWebhook[];
   /**
    * The webhook belongs to the caller's project.
    * @throws AppError webhook_name_taken, invalid_request, address_not_allowed, no_quorum
    */
   create(
-    request: z.infer<typeof createWebhookSchema>,
+    request: WithE2b<typeof createWebhookSchema>,
     context: CallContext,
   ): Promise<CreatedWebhook>;
   /** Also repeats failed events at once. */
-  change(name: string, request: z.infer<typeof changeWebhookSchema>): Promise<WebhookView>;
+  change(name: string, request: WithE2b<typeof changeWebhookSchema>): Promise<WebhookView>;
   remove(name: string): Promise<void>;
   /** Sends one event from this node, without a retry. */
   test(name: string): Promise<WebhookTest>;

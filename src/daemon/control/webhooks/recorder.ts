@@ -7,6 +7,7 @@ import {
   timestampNow,
   WEBHOOK_LIMITS,
   isNews,
+  toLifecycleType,
   withKnown,
   withObserved,
   receivesEvent,
@@ -97,6 +98,7 @@ export class Recorder {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
       for (const webhook of webhooks().filter((one) => receivesEvent(one, type, data))) {
+        if (webhook.e2b !== undefined && !toLifecycleType(type, outbox.state)) continue;
         const error = `${MAX_PENDING} events wait for this webhook already`;
         if (pending(webhook.webhook_id) < MAX_PENDING) to.push(webhook.webhook_id);
         else drops.push({ webhook, subject, event, attempts: 0, error });

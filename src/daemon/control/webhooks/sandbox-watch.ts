@@ -1,6 +1,8 @@
 /** Observes this node's sandboxes. */
 import {
+  TIMEOUT_EVENT,
   observeSandbox,
+  type Observation,
   type ChangeEvent,
   type SandboxInfo,
   type Webhook,
@@ -30,7 +32,7 @@ export class SandboxWatch {
     // Each node reports its own sandboxes.
     if (!this.#isWatching || type !== "sandbox" || node_id !== undefined) return;
     const info = data["deleted"] === true ? { ...data, status: "DELETED" as const } : data;
-    this.#channel.recorder.observe(subject, observeSandbox(info));
+    this.#channel.recorder.observe(subject, this.#observe(info));
   }
 
   /**
@@ -51,13 +53,18 @@ export class SandboxWatch {
     for (const info of sandboxes.list()) {
       const { sandbox_id: id } = info;
       const isOlder = outboxes.get(id).state === undefined && info.created_at < since;
-      recorder.observe(id, observeSandbox(info), isOlder);
+      recorder.observe(id, this.#observe(info), isOlder);
       gone.delete(id);
     }
     const ended = new Map(sandboxes.ended().map((info) => [info.sandbox_id, info]));
     for (const id of gone) {
       recorder.observe(id, observeSandbox(ended.get(id) ?? { status: "DELETED" }));
     }
+  }
+
+  #observe(info: Partial<SandboxInfo>): Observation {
+    const withTimeout = this.#deps.webhooks().some(({ events }) => events.includes(TIMEOUT_EVENT));
+    return observeSandbox(info, withTimeout);
   }
 
   /** Removes the events of removed webhooks, and the states when no webhook wants them. */

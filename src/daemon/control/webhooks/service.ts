@@ -14,6 +14,8 @@ import {
   splitName,
   webhookRecord,
   whyRefusedAddress,
+  toOwnEventTypes,
+  type E2bWebhookSettings,
   type Webhook,
   type WebhookService,
   type Owned,
@@ -38,16 +40,21 @@ export interface ServiceDeps extends WebhookDeps {
 const notFound = (name: string) =>
   new AppError("webhook_not_found", `webhook ${JSON.stringify(name)} not found`);
 
+const eventsOf = ({ enabled, events }: E2bWebhookSettings): string[] =>
+  enabled ? toOwnEventTypes(events) : [];
+
 function changed(
   before: Webhook,
   request: Parameters<WebhookService["change"]>[1],
   nowMs: number,
 ): Webhook {
-  const { url = before.url, events = before.events } = request;
+  const { url = before.url, e2b = before.e2b } = request;
+  const events = e2b === undefined ? (request.events ?? before.events) : eventsOf(e2b);
   const { attempts = before.attempts, secret = before.secret } = request;
   const until = new Date(nowMs + WEBHOOK_LIMITS.previousSecretMs).toISOString();
   return {
     ...before,
+    ...(e2b === undefined ? {} : { e2b }),
     url,
     events,
     attempts,
@@ -90,6 +97,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
         webhooks().filter((one) => maySee({ project }, one)),
         1,
       ),
+    listE2b: () => webhooks().flatMap((one) => (one.e2b ? [{ ...one, e2b: one.e2b }] : [])),
     async info(name) {
       const { items, unanswered } = await progress(
         [await find(name)],
@@ -100,7 +108,8 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       return { ...item, unanswered };
     },
     async create(request, context) {
-      const { url, events = ["*"], attempts = WEBHOOK_LIMITS.attempts } = request;
+      const { url, e2b, attempts = WEBHOOK_LIMITS.attempts } = request;
+      const events = e2b === undefined ? (request.events ?? ["*"]) : eventsOf(e2b);
       const project = context.caller?.project;
       const name = qualifiedName(project, request.name);
       assertMayCall({ project }, url);
@@ -120,6 +129,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
         url,
         events,
         attempts,
+        ...(e2b === undefined ? {} : { e2b }),
         revision: 1,
         created_at: now(),
         created_by: context.actor.slice(0, 256),
@@ -134,8 +144,12 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
     },
     async change(name, request) {
       const owner = await find(name);
+      if (owner.e2b !== undefined && (request.events ?? request.secret) !== undefined) {
+        const text = `the events and the secret of ${name} are changed at /e2b/events/webhooks`;
+        throw new AppError("invalid_request", text);
+      }
       if (request.url !== undefined) assertMayCall(owner, request.url);
-      await prepareFor(request.events ?? []);
+      await prepareFor(request.e2b ? eventsOf(request.e2b) : (request.events ?? []));
       const written = await records.update("cluster", WEBHOOK_RECORD + name, (record) => {
         const before = parseWebhook(record);
         return before && webhookRecord(changed(before, request, clock.now()));

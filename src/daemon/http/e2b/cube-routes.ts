@@ -87,24 +87,6 @@ const rebuild: E2bRoute = {
   handle: redo,
 };
 
-const change: E2bRoute = {
-  method: "patch",
-  path: "/templates/{id}",
-  role: "write",
-  target: "local",
-  ownership: "none",
-  handle: () =>
-    json(
-      {
-        code: 501,
-        message:
-          "a template's fields cannot be changed here; make it again with POST /templates/{id}, " +
-          "or rename it with templatecenter tpl rename",
-      },
-      501,
-    ),
-};
-
 /** Reports whether the job is a build of E2B's clients that has not got its steps yet. */
 function isReserved(services: Services, jobId: string): boolean {
   try {
@@ -192,4 +174,4 @@ const rollback: E2bRoute = {
 
 /** Paths that would otherwise be taken for a template's id. */
 export const cubeCompatRoutes: readonly E2bRoute[] = [compat, adopt];
-export const cubeRoutes: readonly E2bRoute[] = [rebuild, change, logs, rollback];
+export const cubeRoutes: readonly E2bRoute[] = [rebuild, logs, rollback];

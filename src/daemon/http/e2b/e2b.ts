@@ -15,6 +15,8 @@ import { sandboxRoutes } from "./sandbox-routes.ts";
 import { tagRoutes } from "./tag-routes.ts";
 import { templateRoutes } from "./template-routes.ts";
 import { UploadPermits } from "./upload-permits.ts";
+import { eventRoutes } from "./event-routes.ts";
+import { webhookRoutes } from "./webhook-routes.ts";
 import { volumeRoutes } from "./volume-routes.ts";
 import { createSandboxApi } from "../page/sandbox-api.ts";
 import { watchRoutes } from "./watch-routes.ts";
@@ -28,6 +30,8 @@ export const E2B_ROUTES: readonly E2bRoute[] = [
   ...watchRoutes,
   ...sandboxRoutes,
   ...volumeRoutes,
+  ...eventRoutes,
+  ...webhookRoutes,
   ...cubeRoutes,
 ];
 

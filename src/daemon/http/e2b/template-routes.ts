@@ -1,12 +1,19 @@
 /** Routes for snapshots, and those that list templates and find them by name. */
 import { z } from "zod";
-import type { SnapshotInfo, TemplateInfo } from "../../../domain/index.ts";
+import {
+  isShared,
+  qualifiedName,
+  splitName,
+  type SnapshotInfo,
+  type TemplateInfo,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { readPages, wholeList } from "../kit/whole-list.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { readE2bBody, notOffered } from "./body.ts";
 import { cubeDetail } from "./cube-views.ts";
+import { currentName } from "./names.ts";
 import { readPage } from "./query.ts";
 import { isE2bClient, pageHeaders, apiVersion, type E2bRoute } from "./route.ts";
 import {
@@ -109,8 +116,8 @@ const alias: E2bRoute = {
   target: "local",
   ownership: "none",
   handle({ services }, c) {
-    const { template_id } = findTemplate(services, param(c, "name"));
-    return json({ templateID: template_id, public: false });
+    const found = findTemplate(services, param(c, "name"));
+    return json({ templateID: found.template_id, public: found.shared === true });
   },
 };
 
@@ -145,6 +152,50 @@ const remove: E2bRoute = {
   },
 };
 
+/** Publishes a template for all projects, or takes that back. */
+const publish: E2bRoute = {
+  method: "patch",
+  path: "/templates/{id}",
+  role: "write",
+  target: "local",
+  ownership: "none",
+  async handle({ services }, c) {
+    const body: unknown = await c.req.json().catch(() => undefined);
+    const wanted = z.strictObject({ public: z.boolean() }).safeParse(body).data;
+    if (wanted === undefined) {
+      const message =
+        "only the field public can be changed here; make the template again with POST /templates/{id}, " +
+        "or rename it with templatecenter tpl rename";
+      return json({ code: 501, message }, 501);
+    }
+    const { template_id } = findTemplate(services, param(c));
+    const template = await services.templates.share(template_id, wanted.public, callContext(c));
+    const name = currentName(services, template);
+    return json({
+      names: name === "" ? [] : [qualifiedName(template.project, splitName(name).name)],
+    });
+  },
+};
+
+/** The operator's templates that every project may run. */
+const listDefaults: E2bRoute = {
+  method: "get",
+  path: "/default-templates",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  handle({ services }) {
+    const pages = readPages((request) => {
+      const page = services.templates.list({ kind: "template", ...request });
+      return {
+        ...page,
+        items: page.items.filter((one) => one.project === undefined && isShared(one)),
+      };
+    });
+    return wholeList(pages, (one) => templateView(services, one, ENVD_VERSION));
+  },
+};
+
 /** A project is a team. For other callers the cluster counts as a single team. */
 const teams: E2bRoute = {
   method: "get",
@@ -161,4 +212,5 @@ const teams: E2bRoute = {
 
 export const templateRoutes: readonly E2bRoute[] = [
   ...[createSnapshot, listSnapshots, listTemplates, alias, template, remove, teams],
+  ...[publish, listDefaults],
 ];

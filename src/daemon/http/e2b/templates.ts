@@ -1,6 +1,7 @@
 /** Finds templates and snapshots for E2B's clients, and shows them in their form. */
 import {
   AppError,
+  splitName,
   toGuestSpec,
   type Services,
   type SnapshotInfo,
@@ -59,8 +60,10 @@ function findSnapshot(services: Services, text: string): TemplateInfo | undefine
 /** Finds a template or snapshot by its id or name. @throws AppError template_not_found */
 export function findTemplate(services: Services, text: string): TemplateInfo {
   const name = parseName(text);
+  const team = splitName(text.trim()).project;
   const found =
     findExisting(services, text) ??
+    (team === undefined ? undefined : findExisting(services, `${team}/${toTagName(name)}`)) ??
     findExisting(services, toTagName(name)) ??
     findSnapshot(services, text) ??
     findByDashedName(services, name) ??
@@ -97,7 +100,7 @@ export function templateView(services: Services, template: TemplateInfo, envdVer
     buildID: job_id === "" ? template_id : job_id,
     names,
     aliases: names,
-    public: false,
+    public: template.shared === true,
     ...guestSizes(services, template_id),
     diskSizeMB: diskSizeMb(template),
     createdAt: created_at,

@@ -8,6 +8,7 @@ import type { Context, Hono, MiddlewareHandler } from "hono";
 import type { Registry } from "prom-client";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
+import type { SandboxHistory } from "../../control/webhooks/sandbox-history.ts";
 import type { Uploads } from "../../control/builds/uploads.ts";
 import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
 import type {
@@ -144,6 +145,7 @@ export interface AppDeps {
   readonly tracer?: Tracer;
   readonly awaitResponse?: AwaitResponse;
   readonly webhooks?: WebhookService;
+  readonly sandboxHistory?: Pick<SandboxHistory, "find">;
   readonly backups?: Backups;
   /** Archives for builds. Absent where no steps run. */
   readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read"> | undefined;

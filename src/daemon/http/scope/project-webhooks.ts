@@ -12,6 +12,11 @@ export function projectWebhooks(webhooks: WebhookService, project: string): Webh
       const list = await webhooks.list(project);
       return { ...list, items: list.items.map(bare) };
     },
+    listE2b: () =>
+      webhooks
+        .listE2b()
+        .filter((one) => one.project === project)
+        .map(bare),
     info: async (name) => bare(await webhooks.info(own(name))),
     create: async (request, context) => bare(await webhooks.create(request, context)),
     change: async (name, request) => bare(await webhooks.change(own(name), request)),

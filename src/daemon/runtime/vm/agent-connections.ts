@@ -224,7 +224,12 @@ export class AgentConnections {
       const what = `the VM of sandbox ${sandboxId} was replaced or stopped`;
       throw new AppError("sandbox_unavailable", what);
     }
-    const channel = await this.#deps.openChannel(sandboxId);
+    const channel = await this.#deps.openChannel(sandboxId).catch((cause: unknown) => {
+      if (isAppError(cause)) throw cause;
+      // Its VM has just ended, for example at the end of a pause.
+      const what = `the VM of sandbox ${sandboxId} cannot be reached`;
+      throw new AppError("sandbox_unavailable", what, { cause });
+    });
     const log = await CommandLog.open(dir).catch((cause: unknown) => {
       channel.destroy();
       const what = `the folder of sandbox ${sandboxId} cannot be opened`;

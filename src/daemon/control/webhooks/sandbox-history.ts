@@ -1,0 +1,140 @@
+/** Keeps the events of this node's sandboxes for a week, for clients that poll instead of listening. */
+import { z } from "zod";
+import {
+  deriveEvents,
+  errorText,
+  isDeleted,
+  observeSandbox,
+  observeTemplate,
+  toLifecycleType,
+  type Catalog,
+  type ChangeEvent,
+  type Clock,
+  type EventData,
+  type Log,
+  type OwnEvent,
+  type Random,
+  type SandboxInfo,
+  type TemplateRecord,
+} from "../../../domain/index.ts";
+import { newEventId } from "./message.ts";
+
+const ROW = "sandbox-event/";
+const KEPT_MS = 7 * 24 * 3_600_000;
+const MAX_EVENTS = 20_000;
+/** Events within this time share one write. */
+const SAVE_MS = 1_000;
+
+const rowSchema = z.object({
+  id: z.string(),
+  type: z.string(),
+  timestamp: z.string(),
+  data: z.record(z.string(), z.unknown()),
+  /** The access token that started the sandbox. */
+  token_id: z.string().optional(),
+});
+export type KeptEvent = z.infer<typeof rowSchema>;
+
+export interface SandboxHistoryDeps {
+  readonly catalog: Pick<Catalog, "table" | "merge">;
+  readonly nodeId: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+}
+
+export class SandboxHistory {
+  readonly #deps: SandboxHistoryDeps;
+  readonly #states = new Map<string, { data: EventData; tokenId: string | undefined }>();
+  /** Snapshots of this node's sandboxes that are being taken. */
+  readonly #creating = new Set<string>();
+  readonly #unsaved: KeptEvent[] = [];
+  #saved: Promise<unknown> = Promise.resolve();
+  #sequence = 0;
+
+  /** @param present the sandboxes from before this start, which get no event for being there */
+  constructor(deps: SandboxHistoryDeps, present: readonly SandboxInfo[]) {
+    this.#deps = deps;
+    for (const info of present) {
+      this.#states.set(info.sandbox_id, {
+        data: observeSandbox(info, true).data,
+        tokenId: info.token_id,
+      });
+    }
+  }
+
+  hear({ type, subject, at, data, node_id }: ChangeEvent): void {
+    if (type === "template") return this.#hearSnapshot(subject, at, data as TemplateRecord);
+    if (type !== "sandbox" || node_id !== undefined || data["status"] === "STARTING") return;
+    const info = (data["deleted"] === true ? { ...data, status: "DELETED" } : data) as SandboxInfo;
+    const before = this.#states.get(subject);
+    const seen = observeSandbox(info, true);
+    const token_id = before?.tokenId ?? info.token_id;
+    const now = isDeleted(seen.data) ? { ...before?.data, ...seen.data } : seen.data;
+    for (const type of deriveEvents(before?.data, seen)) {
+      if (toLifecycleType(type, before?.data))
+        this.#add({ type, timestamp: at, data: now }, token_id);
+    }
+    if (isDeleted(now)) this.#states.delete(subject);
+    else this.#states.set(subject, { data: now, tokenId: token_id });
+  }
+
+  /** Returns the first events that fit, in the order of their times. */
+  async find(
+    fits: (event: KeptEvent) => boolean,
+    { limit, isOldestFirst }: { readonly limit: number; readonly isOldestFirst: boolean },
+  ): Promise<KeptEvent[]> {
+    await this.save();
+    const found: KeptEvent[] = [];
+    const table = this.#deps.catalog.table("setting");
+    for await (const [, row] of table.range({ prefix: ROW, reverse: !isOldestFirst })) {
+      const event = rowSchema.safeParse(row).data;
+      if (event !== undefined && fits(event) && found.push(event) >= limit) break;
+    }
+    return found;
+  }
+
+  /** Never rejects: no operation on a sandbox depends on its history. */
+  async save(): Promise<void> {
+    const { catalog, log } = this.#deps;
+    const local = this.#unsaved.splice(0).map((value) => {
+      const key = `${ROW}${value.timestamp}/${String(this.#sequence++).padStart(12, "0")}`;
+      return { table: "setting", key, value } as const;
+    });
+    if (local.length > 0) {
+      this.#saved = catalog.merge([], { local, sync: false }).catch((error: unknown) => {
+        log.debug("events of sandboxes were not kept", { reason: errorText(error) });
+      });
+    }
+    await this.#saved;
+  }
+
+  /** Deletes the events that are too old or too many. */
+  async trim(): Promise<void> {
+    const { catalog, clock } = this.#deps;
+    const oldest = ROW + new Date(clock.now() - KEPT_MS).toISOString();
+    const local = [];
+    let count = 0;
+    for await (const [key] of catalog.table("setting").range({ prefix: ROW, reverse: true })) {
+      if (++count > MAX_EVENTS || key < oldest) local.push({ table: "setting", key } as const);
+    }
+    if (local.length > 0) await catalog.merge([], { local, sync: false });
+  }
+
+  #hearSnapshot(id: string, timestamp: string, record: TemplateRecord): void {
+    if (record.origin_node_id === this.#deps.nodeId && record.status === "CREATING") {
+      this.#creating.add(id);
+    } else if (this.#creating.delete(id) && record.status === "READY") {
+      const sandbox = this.#states.get(record.origin_sandbox_id ?? "");
+      const data = { ...observeTemplate(record, 0).data, labels: sandbox?.data["labels"] ?? {} };
+      this.#add({ type: "snapshot.ready", timestamp, data }, sandbox?.tokenId);
+    }
+  }
+
+  #add(event: Omit<OwnEvent, "id">, token_id: string | undefined): void {
+    const { clock, random } = this.#deps;
+    if (this.#unsaved.length === 0) clock.after(SAVE_MS, () => void this.save());
+    const owner = token_id === undefined ? {} : { token_id };
+    this.#unsaved.push({ id: newEventId(random), ...event, ...owner });
+  }
+}
