@@ -5,11 +5,17 @@ import type { SandboxLimits } from "./sandbox-limits.ts";
 
 /** Blank without limits. */
 export function formatLimits(limits: SandboxLimits = {}): string {
-  const { cpu_millis: cpu, disk_bytes_per_s: bytes, disk_iops: requests } = limits;
+  const {
+    cpu_millis: cpu,
+    disk_bytes_per_s: bytes,
+    disk_iops: requests,
+    network_bytes_per_s: network,
+  } = limits;
   return [
     ...(cpu === undefined ? [] : [`${cpu} millicores`]),
     ...(bytes === undefined ? [] : [`disk ${formatBytes(bytes)}/s`]),
     ...(requests === undefined ? [] : [`disk ${requests} requests/s`]),
+    ...(network === undefined ? [] : [`network ${formatBytes(network)}/s`]),
   ].join(", ");
 }
 

@@ -23,5 +23,12 @@ export const sandboxLimitsSchema = z.strictObject({
     .max(10_000_000)
     .optional()
     .describe("read and write requests in a second, on its disk and its volumes together"),
+  network_bytes_per_s: z
+    .number()
+    .int()
+    .min(16_384)
+    .max(2 ** 40)
+    .optional()
+    .describe("bytes in a second through its network card, in each direction"),
 });
 export type SandboxLimits = z.infer<typeof sandboxLimitsSchema>;

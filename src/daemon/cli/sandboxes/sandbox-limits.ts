@@ -8,6 +8,7 @@ export interface LimitFlags {
   readonly cpuLimit?: number;
   readonly diskRate?: number;
   readonly diskIops?: number;
+  readonly networkRate?: number;
 }
 
 /** Accepts `10m` and `10MiB/s`. */
@@ -21,7 +22,12 @@ export const addLimitFlags = (command: Command): Command =>
   command
     .option("--cpu-limit <millicores>", "most processor time; 1000 is one processor", positive)
     .option("--disk-rate <size>", "most bytes read and written in a second: 20MiB", bytesPerSecond)
-    .option("--disk-iops <number>", "most read and write requests in a second", positive);
+    .option("--disk-iops <number>", "most read and write requests in a second", positive)
+    .option(
+      "--network-rate <size>",
+      "most bytes in a second, in each direction: 5MiB",
+      bytesPerSecond,
+    );
 
 /** Undefined without any of the flags, so that nodes of earlier releases accept the request. */
 export function toLimits(flags: LimitFlags): SandboxLimits | undefined {
@@ -29,6 +35,7 @@ export function toLimits(flags: LimitFlags): SandboxLimits | undefined {
     cpu_millis: flags.cpuLimit,
     disk_bytes_per_s: flags.diskRate,
     disk_iops: flags.diskIops,
+    network_bytes_per_s: flags.networkRate,
   };
   return Object.values(limits).some((value) => value !== undefined) ? limits : undefined;
 }

@@ -41,9 +41,10 @@ export interface VmNetwork {
 }
 
 /** Writes the filter's commands for what is the guest's own. */
-export function formatPolicy({ isolated, network }: NetworkPolicy): string {
+export function formatPolicy({ isolated, network, limits }: NetworkPolicy): string {
   const closed = { allowOut: [], denyOut: [ALL_TRAFFIC] };
-  return formatGuestRules(network ?? (isolated === true ? closed : undefined));
+  const rules = formatGuestRules(network ?? (isolated === true ? closed : undefined));
+  return `${rules}rate ${limits?.network_bytes_per_s ?? 0}\n`;
 }
 
 /** A guest's own rules are the filter's work alone, because they may change while it runs. */

@@ -20,7 +20,7 @@ import type { ProcessId } from "./process-id.ts";
 
 /** Maps guest ports to the host addresses that reach them. */
 export type PortMap = Readonly<Record<string, { host: string; port: number }>>;
-export type NetworkPolicy = Pick<GuestSpec, "isolated" | "network">;
+export type NetworkPolicy = Pick<GuestSpec, "isolated" | "network" | "limits">;
 
 /** What a snapshot depends on: a restored machine must match the booted machine. */
 export interface MachineConfig {
