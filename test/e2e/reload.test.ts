@@ -29,8 +29,12 @@ test("a reload replaces the token of api_token_file, unless the new file is inva
   await daemon.says("the reload failed");
   expect(await statuses()).toEqual([200, 401]);
 
+  const headers = { authorization: `Bearer ${tokens[0]}` };
+  const stream = await daemon.fetch(daemon.url, "/v1/events", { headers });
+  const streamEnd = stream.text().catch(() => "cut off");
   await writeFile(file, tokens[1]);
   daemon.signal("SIGHUP");
   await daemon.says('"applied":"log_level,api_token_file"');
   expect(await statuses()).toEqual([401, 200]);
+  expect(await streamEnd).toBe("cut off");
 });

@@ -223,7 +223,7 @@ export async function createRuntime(
 /** Creates the RPC client and handlers for sandboxes and volumes, and the volume service. */
 function createRpcServices(
   { config, clock }: DaemonDeps,
-  { cluster, nodes, space, volumes, inventory }: State,
+  { cluster, nodes, space, volumes, inventory, quotas }: State,
   {
     driver,
     sandboxes,
@@ -247,6 +247,7 @@ function createRpcServices(
   const volumeService = createVolumeService({
     nodeId: config.node_id,
     volumes,
+    quotas,
     inventory,
     sandboxes,
     driver,

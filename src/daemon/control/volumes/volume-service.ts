@@ -21,12 +21,15 @@ import {
 } from "../../../domain/index.ts";
 import type { Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
+import { volumeHolding } from "../quotas/holdings.ts";
+import type { Quotas } from "../quotas/quotas.ts";
 import type { Volumes } from "./volume-store.ts";
 import { volumeUsers } from "./volume-use.ts";
 
 export interface VolumeServiceDeps {
   readonly nodeId: string;
   readonly volumes: Volumes;
+  readonly quotas: Pick<Quotas, "within">;
   readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes">;
   readonly sandboxes: { list(): readonly SandboxInfo[] };
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
@@ -136,7 +139,10 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       const key = qualifiedName(caller?.project, name);
       return deps.claimName(key, async () => {
         await deps.space.assertWritable();
-        const made = await volumes.create(key, size_bytes, actor);
+        const demand = { holdings: [volumeHolding({ name, size_bytes })] };
+        const made = await deps.quotas.within(caller?.project, demand, () =>
+          volumes.create(key, size_bytes, actor),
+        );
         await inventory.updateVolume(made, true);
         return { ...made, node_id: self, used_bytes: await volumes.usedBytes(key), used_by: [] };
       });

@@ -22,14 +22,19 @@ export interface Revocations {
   watch(holder: Holder, connection: Closable): void;
 }
 
-export function createRevocations({ issued }: AuthConfig, clock: Clock): Revocations {
-  const open = new Map<Closable, string>();
+export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {
+  const { issued } = auth;
+  /** With a function that reports whether the connection's token is still valid. */
+  const open = new Map<Closable, () => boolean>();
+  /** Hash of the token of `api_token_file`, which a reload may replace. */
+  const configuredHash = (actor: string): string | undefined =>
+    auth.tokens.find(({ name }) => `token:${name}` === actor)?.sha256;
   let isChecking = false;
   const isActive = (tokenId: string | undefined): boolean =>
     tokenId === undefined || issued === undefined || issued.isActive(tokenId);
   const check = (): void => {
-    for (const [connection, tokenId] of open) {
-      if (isActive(tokenId)) continue;
+    for (const [connection, isValid] of open) {
+      if (isValid()) continue;
       open.delete(connection);
       connection.destroy();
     }
@@ -44,11 +49,13 @@ export function createRevocations({ issued }: AuthConfig, clock: Clock): Revocat
         "the access token that obtained this token was revoked or has expired; connect to the sandbox again",
       );
     },
-    watch({ token_id }, connection) {
-      if (token_id === undefined || ("destroyed" in connection && connection.destroyed === true)) {
-        return;
-      }
-      open.set(connection, token_id);
+    watch({ actor, token_id }, connection) {
+      const hash = token_id === undefined ? configuredHash(actor) : undefined;
+      if (token_id === undefined && hash === undefined) return;
+      if ("destroyed" in connection && connection.destroyed === true) return;
+      open.set(connection, () =>
+        hash === undefined ? isActive(token_id) : configuredHash(actor) === hash,
+      );
       connection.once("close", () => open.delete(connection));
       if (!isChecking) clock.after(CHECK_MS, check);
       isChecking = true;
