@@ -23,10 +23,14 @@ const image = (more: Row = {}) => ({
   ...more,
 });
 
+async function makeImage(name: string): Promise<void> {
+  const file = { path: "data", type: "file" as const, content: randomBytes(1_000_000) };
+  await assembleOciLayout(join(dir, name), { layers: [{ entries: [file] }], tag: "demo" });
+}
+
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-quotas-"));
-  const file = { path: "data", type: "file" as const, content: randomBytes(1_000_000) };
-  await assembleOciLayout(join(dir, "image"), { layers: [{ entries: [file] }], tag: "demo" });
+  await makeImage("image");
   for (const name of NAMES) {
     const listen = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--swarm-port", "off"];
     nodes.push(await TestDaemon.make("rootfs", ["--node-id", name, ...listen]));
@@ -161,6 +165,62 @@ longTest("no timeout, pause or copy takes a sandbox beyond its lifetime", async 
   await limit({ max_paused_s: 1 });
   await expect.poll(pausing.info, { timeout: 60_000 }).toMatchObject(ended("max_paused_s"));
 });
+
+longTest(
+  "templates that are built at once stay within the disk limit, and so do commits",
+  async () => {
+    const { call, run, status, limit } = await customer("builder", {
+      image_paths: [dir],
+      max_memory_mib: 512,
+      max_disk_bytes: 2_800_000,
+    });
+    const ended = (job: Row) =>
+      waitFor("the job's end", async () => {
+        const { body } = await call(0, "GET", `/v1/jobs/${String(job["job_id"])}`);
+        return ["READY", "FAILED"].includes(String(body["status"])) && body;
+      });
+    const build = async (at: number, name = `image-${at}`) => {
+      const source_image_ref = `oci:${join(dir, name)}:demo`;
+      return ended(
+        (await call(at, "POST", "/v1/templates/from-image", image({ source_image_ref }))).body,
+      );
+    };
+    for (const at of ALL) await makeImage(`image-${at}`);
+    const large = image({ container_overrides: { resources: { mem: "1Gi" } } });
+    expect(await call(0, "POST", "/v1/templates/from-image", large)).toMatchObject(
+      refusedBy("max_memory_mib"),
+    );
+    const jobs = await Promise.all(ALL.map((at) => build(at)));
+    const [failed, ...others] = jobs.filter((job) => job["status"] !== "READY");
+    expect([failed, others]).toMatchObject([
+      { error_code: "quota_exceeded", error_message: expect.stringContaining("max_disk_bytes") },
+      [],
+    ]);
+    const { disk } = await status();
+    expect(disk.templates).toBe(2_000_000);
+    // The same root filesystem counts once.
+    expect(await build(0, `image-${jobs.findIndex((job) => job !== failed)}`)).toMatchObject({
+      status: "READY",
+    });
+    expect((await status()).disk).toEqual(disk);
+    const redo = await call(1, "POST", `/v1/templates/${String(failed!["template_id"])}/redo`, {});
+    expect(await ended(redo.body)).toMatchObject({ error_code: "quota_exceeded" });
+
+    const sandbox = await run(0);
+    const commit = async () =>
+      ended((await call(1, "POST", "/v1/templates/commit", { sandbox_id: sandbox.id })).body);
+    expect(await commit()).toMatchObject({ error_code: "quota_exceeded" });
+    await limit({ max_disk_bytes: 1 });
+    expect(await call(2, "POST", "/v1/templates/from-image", image())).toMatchObject(
+      refusedBy("max_disk_bytes"),
+    );
+    expect(await call(2, "POST", "/v1/sandboxes", { template_id: "web" })).toMatchObject(
+      refusedBy("max_disk_bytes"),
+    );
+    await limit({ max_disk_bytes: null });
+    expect(await commit()).toMatchObject({ status: "READY" });
+  },
+);
 
 longTest("the sandboxes and the usage of a node that is down still count", async () => {
   const { run, start } = await customer("down", { max_sandboxes: 2 });

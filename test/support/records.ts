@@ -1,6 +1,7 @@
 /**
  * Records over an in-memory catalog, written as a lone node does: each change is the next version.
  */
+import type { TemplateQuota } from "../../src/daemon/control/quotas/template-quota.ts";
 import { createRecords, type Records } from "../../src/daemon/control/records/records.ts";
 import { CLUSTER, KeyedLock, type Catalog, type Entry } from "../../src/domain/index.ts";
 import type { Registers } from "../../src/gossip/index.ts";
@@ -30,3 +31,9 @@ export function memoryRecords(
   };
   return createRecords(catalog, { update });
 }
+
+/** The quota of a node without projects. */
+export const noTemplateQuota: TemplateQuota = {
+  assertFits: () => Promise.resolve(),
+  within: (_template, work) => work(),
+};

@@ -38,6 +38,7 @@ import {
   type ForeignSandboxes,
 } from "../../src/domain/index.ts";
 import { openArtifactStore, openCatalog, type OpenedCatalog } from "../../src/storage/index.ts";
+import { noTemplateQuota } from "./records.ts";
 import { realClock } from "./real-clock.ts";
 import { memoryDatabase, recordedLog, templateValue } from "./storage.ts";
 
@@ -384,6 +385,7 @@ export async function startNode(
     inUse: (id: string) => sandboxes.uses(id),
   });
   const worker = new SnapshotsWorker({
+    templateQuota: noTemplateQuota,
     catalog,
     records,
     facts,

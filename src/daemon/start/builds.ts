@@ -171,6 +171,7 @@ export function createBuilds(
   });
   const builds = new BuildsWorker({
     ...sourceDeps,
+    templateQuota: state.templateQuota,
     catalog,
     records,
     facts,

@@ -282,6 +282,7 @@ export function createSnapshotWork(
     refs,
     files,
     provenances: state.provenances,
+    templateQuota: state.templateQuota,
     clock,
     random,
     log: log.child({ module: "snapshots" }),

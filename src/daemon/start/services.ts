@@ -216,6 +216,7 @@ export function createControl(
   };
   const templateService = createTemplateService({
     ...jobDeps,
+    templateQuota: state.templateQuota,
     templates,
     builds,
     collection,

@@ -16,7 +16,9 @@ type Row = Readonly<
 >;
 
 const MONTH = "jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
-/** Texts that a spreadsheet takes for a formula, a number, a truth value or a date, even in quotes. */
+/**
+ * Texts that a spreadsheet takes for a formula, a number, a truth value or a date, even in quotes.
+ */
 const NOT_TEXT = new RegExp(`^[^a-z]|^(true|false)$|^(${MONTH})[a-z]*-?\\d[\\d-]*$`, "i");
 
 /** A leading apostrophe makes a spreadsheet keep the text. No project's name has one. */

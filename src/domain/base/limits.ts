@@ -42,7 +42,10 @@ export const LIMITS = {
   requestBodyBytes: 1024 * 1024,
   /** Longest time that a sign-in on the page lasts. */
   pageSessionMs: 12 * 60 * 60_000,
-  /** Sign-ins kept for each token, and addresses whose wrong tokens are counted; the oldest are dropped first. */
+  /**
+   * Sign-ins kept for each token, and addresses whose wrong tokens are counted; the oldest are
+   * dropped first.
+   */
   pageSessions: 1_000,
   /** Wrong tokens accepted per address on the page: this slows down guessing. */
   wrongTokensPerMinute: 10,

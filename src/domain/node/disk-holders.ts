@@ -1,4 +1,6 @@
-/** Describes the paused and stopped sandboxes and the volumes on a disk, which only users delete. */
+/**
+ * Describes the paused and stopped sandboxes and the volumes on a disk, which only users delete.
+ */
 import { formatBytes } from "../base/bytes.ts";
 
 export const DISK_HOLDERS = ["paused_sandboxes", "stopped_sandboxes", "volumes"] as const;

@@ -51,12 +51,22 @@ const SECTIONS = [
   ["cluster", "/ui/cluster", "Cluster", "c"],
   ["compat", "/ui/compat", "Compat", "m"],
   ["storage", "/ui/storage", "Storage", "s"],
+  ["usage", "/ui/usage", "Usage", "u"],
 ] as const;
 
-const PROJECT_SECTIONS: readonly string[] = ["templates", "sandboxes", "snapshots", "jobs"];
+const PROJECT_SECTIONS: readonly string[] = [
+  "templates",
+  "sandboxes",
+  "snapshots",
+  "jobs",
+  "usage",
+];
 
 const listSections = (access: Access) =>
-  SECTIONS.filter(([name]) => !isOfProject(access) || PROJECT_SECTIONS.includes(name));
+  // Operators reach the usage from the storage page.
+  SECTIONS.filter(([name]) =>
+    isOfProject(access) ? PROJECT_SECTIONS.includes(name) : name !== "usage",
+  );
 
 /** Empty if the daemon needs no token. */
 function visitor({ access, here }: PageContext): Html {

@@ -80,6 +80,7 @@ export const commandLines = {
   drain: (node: string, drained: boolean): string =>
     line("cluster", drained ? "drain" : "undrain", node),
   storage: (): string => line("storage"),
+  usage: (): string => line("usage"),
   snapshots: (): string => line("snapshot", "list"),
   snapshot: (id: string): string => line("snapshot", "info", id),
   createSnapshot: (sandbox: string, name: string): string =>

@@ -18,7 +18,7 @@ export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
 /** `in 12 min`, `no end`, or blank for a sandbox that has ended. */
 export function endsIn(box: SandboxInfo, now: number): string {
   if (hasEnded(box) || box.unreachable === true) return "";
-  const end = parseTime(box.end_at);
+  const end = parseTime(box.end_at ?? box.paused_until);
   if (end !== undefined) return `in ${formatDuration(Math.max(0, end - now))}`;
   if (box.status !== "PAUSED") return "no end";
   if (box.timeout_s === undefined) return "paused";
@@ -32,7 +32,10 @@ export function sandboxSentence(box: SandboxInfo): string {
   if (box.status === "STARTING") return `Being started ${where}.`;
   if (box.status === "PAUSED") {
     const use = box.auto_resume === true ? " It resumes when somebody uses it." : "";
-    return `Paused ${where}, with its memory and disk.${use}`;
+    const until = parseTime(box.paused_until);
+    const limit =
+      until === undefined ? "" : ` Its project's limit deletes it at ${absoluteTime(until)}.`;
+    return `Paused ${where}, with its memory and disk.${use}${limit}`;
   }
   if (hasEnded(box)) return `It no longer runs ${where}.`;
   const action = box.on_timeout === "pause" ? "is paused" : "ends";

@@ -5,7 +5,11 @@ import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
 import { storageMeaning } from "../models/templates.ts";
 
-const storageTable = (caption: string, heads: readonly string[], rows: readonly Html[]): Html =>
+export const storageTable = (
+  caption: string,
+  heads: readonly string[],
+  rows: readonly Html[],
+): Html =>
   html`<div class="tbl" role="region" aria-label="${caption}" tabindex="0">
     <table class="rows">
       <caption class="vh">
@@ -146,7 +150,8 @@ export const storagePage = (list: StorageList, plan: GcReport, now: number): Htm
       </div>
       <div class="acts">
         <a class="btn" href="/ui/storage/collect">Collect garbage</a
-        ><a class="btn" href="/ui/storage/retention">Retention</a>
+        ><a class="btn" href="/ui/storage/retention">Retention</a
+        ><a class="btn" href="/ui/usage">Usage of projects</a>
       </div>
     </div>
     ${list.error === undefined ? nothing : html`<p class="err">${list.error}</p>`}

@@ -51,6 +51,7 @@ import { registerSnapshotActions } from "./snapshot-actions.ts";
 import { findLineage, registerSnapshots } from "./snapshots.ts";
 import { nodeStatus, status } from "../frame/status.ts";
 import { registerStorage } from "./storage.ts";
+import { registerUsage } from "./usage.ts";
 import { registerTags } from "./tags.ts";
 import { noticeText } from "../models/templates.ts";
 import { sandboxNoticeText } from "../pages/sandbox-actions.ts";
@@ -151,6 +152,7 @@ export function createUi(deps: UiDependencies): Hono & { readonly uploadPaths: r
   });
   registerPages(app, ui);
   registerStorage(app, ui);
+  registerUsage(app, ui);
   registerRetention(app, ui);
   registerCompat(app, ui);
   // Registered before the template pages, because `new` is not an id.

@@ -192,6 +192,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["end_at", one.end_at],
     ["timeout", timeoutAfterResume(one)],
     ["started_by", one.started_by],
+    ["paused_until", one.paused_until],
     ["pid", one.pid],
     ["trace_id", one.trace_id],
     ["ports", portsText(one)],

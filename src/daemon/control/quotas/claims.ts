@@ -1,4 +1,6 @@
-/** One project's claims on this node: those that wait for a decision, and those that are granted. */
+/**
+ * One project's claims on this node: those that wait for a decision, and those that are granted.
+ */
 import {
   START_WINDOW_MS,
   sumAmounts,

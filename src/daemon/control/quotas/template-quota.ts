@@ -1,6 +1,13 @@
 /** Checks the disk quota wherever a project gets a template or a snapshot. */
-import { findRefusal, sumAmounts } from "../../../domain/index.ts";
-import type { Claim, Demand } from "./claims.ts";
+import {
+  findRefusal,
+  parseMemoryMib,
+  portableTemplateSchema,
+  sumAmounts,
+  toGuestSpec,
+  type JobRecord,
+} from "../../../domain/index.ts";
+import type { Demand } from "./claims.ts";
 import { templateHolding } from "./holdings.ts";
 import type { Quotas } from "./quotas.ts";
 import type { TemplateSizes } from "./template-sizes.ts";
@@ -11,6 +18,8 @@ export interface NewTemplate {
   readonly templateId: string;
   /** Bytes besides the guest's memory: 0 while they are not known yet. */
   readonly dataBytes: number;
+  /** The root filesystem that has these bytes. They count only once in a project. */
+  readonly artifactId?: string | undefined;
   readonly memoryMib: number;
 }
 
@@ -18,18 +27,42 @@ export interface NewTemplate {
 export interface TemplateQuota {
   /** Refuses a request that cannot succeed, before any work is spent on it. Reserves nothing. */
   assertFits(template: NewTemplate): Promise<void>;
-  claim(template: NewTemplate): Promise<Claim>;
   /** Runs the work that writes the record. */
   within<T>(template: NewTemplate, work: () => Promise<T>): Promise<T>;
 }
 
+/**
+ * Describes the template that a job is going to make from an image, steps or a prepared request.
+ */
+export function toNewTemplate(
+  job: Pick<JobRecord, "project" | "template_id" | "request" | "definition">,
+  dataBytes = 0,
+): NewTemplate {
+  const prepared = portableTemplateSchema.safeParse(job.definition).data?.request;
+  const requested = parseMemoryMib(job.request?.container_overrides?.resources?.mem ?? "");
+  const memoryMib = requested ?? toGuestSpec(prepared ?? {}).memoryMib;
+  return { project: job.project, templateId: job.template_id, dataBytes, memoryMib };
+}
+
 export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): TemplateQuota {
-  const toDemand = ({ templateId, dataBytes, memoryMib }: NewTemplate): Demand => ({
-    holdings: [templateHolding(templateId, dataBytes + sizes.memoryBytes(memoryMib))],
-  });
-  const claim = (template: NewTemplate) => quotas.claim(template.project, toDemand(template));
+  const toDemand = ({
+    project,
+    templateId,
+    dataBytes,
+    artifactId,
+    memoryMib,
+  }: NewTemplate): Demand => {
+    const isPaid =
+      project !== undefined &&
+      artifactId !== undefined &&
+      sizes.countsArtifact(project, artifactId);
+    return {
+      holdings: [
+        templateHolding(templateId, (isPaid ? 0 : dataBytes) + sizes.memoryBytes(memoryMib)),
+      ],
+    };
+  };
   return {
-    claim,
     within: (template, work) => quotas.within(template.project, toDemand(template), work),
     async assertFits(template) {
       const { project = "", memoryMib: memory_mib } = template;
@@ -42,7 +75,7 @@ export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): Templ
         requested: { memory_mib },
       });
       if (refusal !== undefined) throw refusal;
-      (await claim(template)).cancel();
+      (await quotas.claim(template.project, toDemand(template))).cancel();
     },
   };
 }

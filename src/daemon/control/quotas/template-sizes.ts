@@ -43,12 +43,26 @@ export class TemplateSizes {
     return runsGuests ? memoryMib * MIB : 0;
   }
 
-  list(project: string): TemplateSize[] {
+  /** Reports whether the project pays for that root filesystem already. */
+  countsArtifact(project: string, artifactId: string): boolean {
+    return this.#records(project).some(
+      (one) =>
+        one.artifact_id === artifactId &&
+        one.artifact_released !== true &&
+        !this.#runsOnShared(one),
+    );
+  }
+
+  #records(project: string): TemplateRecord[] {
     if (this.#owners === undefined) {
       this.#owners = new Map();
       for (const { id } of this.#deps.catalog.list("template")) this.#index(this.#owners, id);
     }
-    const records = [...(this.#byProject.get(project) ?? [])].flatMap((id) => this.#get(id) ?? []);
+    return [...(this.#byProject.get(project) ?? [])].flatMap((id) => this.#get(id) ?? []);
+  }
+
+  list(project: string): TemplateSize[] {
+    const records = this.#records(project);
     if (records.length === 0) return [];
     const bytesPerMib = this.memoryBytes(1);
     // A root filesystem counts for the first object that keeps it, and templates come first.
@@ -89,7 +103,7 @@ export class TemplateSizes {
     this.#byProject.get(owners.get(id) ?? "")?.delete(id);
     owners.delete(id);
     const project = this.#get(id)?.project;
-    if (typeof project !== "string") return;
+    if (project === undefined) return;
     owners.set(id, project);
     this.#byProject.set(project, (this.#byProject.get(project) ?? new Set<string>()).add(id));
   }

@@ -65,7 +65,8 @@ function describeCopy(
 /**
  * Call this while no other operation on the sandbox runs.
  * @returns one entry for each copy; copies fail independently
- * @throws AppError driver_unsupported, quota_exceeded, no_capacity, snapshot_failed when none could be started
+ * @throws AppError driver_unsupported, quota_exceeded, no_capacity, snapshot_failed when none could
+ * be started
  */
 export async function forkSandbox(
   deps: ForkDeps,

@@ -25,7 +25,9 @@ export class SandboxDisks {
     return use?.diskBytes;
   }
 
-  /** Measures those that are new, forgets those that are gone, and returns the paused and stopped. */
+  /**
+   * Measures those that are new, forgets those that are gone, and returns the paused and stopped.
+   */
   async refresh(all: Iterable<SandboxInfo>): Promise<SandboxInfo[]> {
     const resting = [...all].filter(isResting);
     const keys = new Set(resting.map(stateKey));

@@ -30,10 +30,12 @@ import {
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
+import type { TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
 export interface CommitWorkDeps extends PublisherDeps {
+  readonly templateQuota: TemplateQuota;
   readonly nodes: Pick<Nodes, "all">;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot">;
   readonly driver: RuntimeDriver;
@@ -84,6 +86,12 @@ export async function commitSandbox(
   const parentId = info.snapshot_id ?? info.template_id;
   const parent = records.get("template", parentId);
   const base = records.get("artifact", parent?.artifact_id ?? "");
+  const template = {
+    project: info.project,
+    templateId: id,
+    memoryMib: toGuestSpec(spec).memoryMib,
+  };
+  await deps.templateQuota.assertFits({ ...template, dataBytes: base?.data_bytes ?? 0 });
   const reservation = await deps.space.reserve(
     (base?.data_bytes ?? 0) + snapshotBytes(toGuestSpec(spec)),
     "snapshot",
@@ -102,7 +110,11 @@ export async function commitSandbox(
     const warning = unsyncedWarning(frozen);
     if (warning !== "") steps.say(warning, "warn");
     const made = await publish(deps, job, { frozen, parent, base, spec, warning }, steps);
-    await define(deps, job, { ...made, parent, parentId, warning, owner: info });
+    const memoryMib = toGuestSpec(made.request).memoryMib;
+    await deps.templateQuota.within(
+      { ...template, memoryMib, dataBytes: made.artifact.data_bytes },
+      () => define(deps, job, { ...made, parent, parentId, warning, owner: info }),
+    );
   } finally {
     reservation.release();
     // Leftovers are removed at the next start.

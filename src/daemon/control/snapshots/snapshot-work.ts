@@ -215,7 +215,7 @@ export class SnapshotsWorker {
   }
 
   async #create(job: JobRecord, signal: AbortSignal): Promise<void> {
-    const { facts, records, sandboxes, replicas, space, clock } = this.#deps;
+    const { facts, records, sandboxes, space } = this.#deps;
     const { resource_id: id, sandbox_id: sandboxId = "" } = job;
     signal.throwIfAborted();
     await this.#enter(job, "SNAPSHOTTING", 10);
@@ -253,6 +253,24 @@ export class SnapshotsWorker {
       created_at: at,
       updated_at: at,
     };
+    const dataBytes = await sandboxes.measureDisk(info);
+    const wanted = {
+      project: info.project,
+      templateId: id,
+      dataBytes,
+      memoryMib: toGuestSpec(spec).memoryMib,
+    };
+    await this.#deps.templateQuota.within(wanted, () => this.#save(job, record, spec, signal));
+  }
+
+  async #save(
+    job: JobRecord,
+    record: TemplateRecord,
+    spec: SandboxRequest,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { records, replicas, clock } = this.#deps;
+    const { resource_id: id } = job;
     await records.update("template", id, (current) => (current === undefined ? record : undefined));
     const began = clock.monotonic();
     const made = await this.#take(job, spec, signal);

@@ -32,12 +32,14 @@ import {
 } from "../../../domain/index.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
+import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 import { describeSource } from "../builds/step-builds.ts";
 
 export interface BuildRequestDeps {
   readonly records: Records;
+  readonly templateQuota: Pick<TemplateQuota, "assertFits">;
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly templates: Pick<TemplateService, "get">;
   readonly builds: {
@@ -151,6 +153,10 @@ export async function submitBuild(
   if (hasCopyOptions(build)) assertAllReadCopyOptions(deps.nodes.all());
   const image = normalizeFromImage(toImageRequest(request, describeSource(build)));
   targetNodes(deps.nodes.all(), image.distribution_scope ?? []);
+  const { project } = job ?? context.caller ?? {};
+  await deps.templateQuota.assertFits(
+    toNewTemplate({ project, template_id: job?.template_id ?? context.requestId, request: image }),
+  );
   const jobId = reserved ?? (await reserveBuild(deps, context));
   if (requested.registry_password !== undefined) {
     const { registry_username: username = "", registry_password: password } = requested;

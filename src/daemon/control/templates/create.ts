@@ -22,12 +22,14 @@ import {
 } from "../../../domain/index.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { pendingJob } from "../jobs/job-record.ts";
+import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
 export interface CreateDeps {
   readonly catalog: Catalog;
   readonly records: Records;
+  readonly templateQuota: Pick<TemplateQuota, "assertFits">;
   readonly templates: Pick<TemplateService, "get">;
   readonly nodes: Pick<Nodes, "all" | "self">;
   readonly builds: { reconcile(): void };
@@ -60,6 +62,7 @@ export async function createTemplate(
   targetNodes(nodes.all(), prepared.scope);
   const requestId = requested.request_id ?? context.requestId;
   const job = { ...createJob(deps, prepared, requestId), ...projectField(context.caller) };
+  await deps.templateQuota.assertFits(toNewTemplate(job));
   await records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   deps.builds.reconcile();

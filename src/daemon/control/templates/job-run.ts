@@ -13,6 +13,7 @@ import {
   parseReservedBuild,
   splitLocalImage,
   timestampNow,
+  toGuestSpec,
   type ArtifactRecord,
   type Catalog,
   type Clock,
@@ -29,6 +30,7 @@ import type { Lease } from "../../../gossip/index.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { enterPhase, failJob } from "../jobs/job-record.ts";
+import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { findReach } from "../records/project-reach.ts";
@@ -58,6 +60,7 @@ export interface BuildDeps {
   readonly facts: Facts;
   readonly nodes: Nodes;
   readonly leases: Leases;
+  readonly templateQuota: Pick<TemplateQuota, "within">;
   /**
    * Fetches the registry credentials from the node that received the request.
    * @throws AppError peer_unreachable
@@ -213,10 +216,35 @@ export class JobRun {
       ? this.#makeArtifact(jobId, this.#input.signal, progress)
       : this.#runSteps(jobId, progress));
     const isThere = this.#records.get("template", templateId) !== undefined;
-    if (isRedo && (isThere || job.of_template === true)) {
-      return requestRedo(this.#steps, job, made);
-    }
-    return defineTemplate(this.#steps, jobId, made.artifact, made.fresh);
+    return this.#withinQuota(job, made.artifact, () =>
+      isRedo && (isThere || job.of_template === true)
+        ? requestRedo(this.#steps, job, made)
+        : defineTemplate(this.#steps, jobId, made.artifact, made.fresh),
+    );
+  }
+
+  /**
+   * Runs the step after which the template counts for its project.
+   * @throws AppError quota_exceeded
+   */
+  #withinQuota(
+    job: JobRecord,
+    artifact: ArtifactRecord | undefined,
+    step: () => Promise<JobRecord>,
+  ): Promise<JobRecord> {
+    const template = this.#records.get("template", job.template_id);
+    // It counts already, and a lowered limit must not prevent its repair.
+    if (template !== undefined && template.artifact_released !== true) return step();
+    const known = template && {
+      project: template.project,
+      memoryMib: toGuestSpec(template.request).memoryMib,
+    };
+    const wanted = {
+      ...toNewTemplate(job, artifact?.data_bytes),
+      ...known,
+      artifactId: artifact?.artifact_id,
+    };
+    return this.#deps.templateQuota.within(wanted, step);
   }
 
   async #begin(
@@ -229,10 +257,12 @@ export class JobRun {
     const phase = job.phase === "PULLING" ? "DISTRIBUTING" : job.phase;
     const entered = await this.#enter(job.job_id, phase, started);
     if (job.definition !== undefined) {
-      return defineImported(this.#steps, entered, artifact);
+      return this.#withinQuota(job, artifact, () => defineImported(this.#steps, entered, artifact));
     }
     if (this.#records.get("template", job.template_id) !== undefined) return entered;
-    return defineTemplate(this.#steps, job.job_id, artifact, job.artifact_fresh === true);
+    return this.#withinQuota(job, artifact, () =>
+      defineTemplate(this.#steps, job.job_id, artifact, job.artifact_fresh === true),
+    );
   }
 
   /** Reuses the existing root filesystem. Builds it only if it is missing. */
@@ -248,7 +278,7 @@ export class JobRun {
     const template = this.#records.get("template", job.template_id);
     const artifact = this.#records.get("artifact", template?.artifact_id ?? "");
     const isThere = template !== undefined && this.#deps.artifacts.isAvailable(artifact);
-    if (isThere) return requestRedo(this.#steps, planned);
+    if (isThere) return this.#withinQuota(job, artifact, () => requestRedo(this.#steps, planned));
     return this.#build(planned, {}, progress);
   }
 

@@ -16,6 +16,7 @@ import type { Collection } from "../artifacts/collection.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { deriveJobId } from "../jobs/repeated.ts";
+import { toNewTemplate } from "../quotas/template-quota.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-request.ts";
 import { createTemplate, type CreateDeps } from "./create.ts";
@@ -91,6 +92,9 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
           ? { job_id: deriveJobId(records, stored, requestId, context.caller?.project) }
           : {}),
       };
+      // A repeated request joins a job that has its quota already.
+      if (records.get("job", job.job_id) === undefined)
+        await deps.templateQuota.assertFits(toNewTemplate(job));
       if (request.registry_password !== undefined) {
         builds.keepCredentials(job.job_id, {
           username: request.registry_username ?? "",

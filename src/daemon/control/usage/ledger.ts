@@ -1,6 +1,7 @@
 /**
- * Stores usage in local rows: one for each hour, ledger and project. A ledger is what one data folder
- * has counted. A node has its own, and copies of those of some other members. Counters only grow.
+ * Stores usage in local rows: one for each hour, ledger and project. A ledger is what one data
+ * folder has counted. A node has its own, and copies of those of some other members. Counters only
+ * grow.
  */
 import {
   HOUR_MS,

@@ -155,7 +155,8 @@ export function createUsageReports(deps: UsageReportDeps): UsageReports {
     const key = POSITION + nodeId;
     const known = (await catalog.table("setting").get(key)) as
       { ledger: string; hour: string } | undefined;
-    // The last hour that was copied may have grown, and a late write may have added to the one before.
+    // The last hour that was copied may have grown, and a late write may have added to the one
+    // before.
     let after = known === undefined ? "" : hourStart(Date.parse(known.hour) - HOUR_MS);
     let page = await client.call(nodeId, "rows", { after });
     // Another data folder has the node's name now.

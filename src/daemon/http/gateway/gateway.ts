@@ -113,8 +113,8 @@ type Reached =
   | { readonly sandbox: SandboxInfo; readonly from: string };
 
 /**
- * Names belong to the caller's project. An id means the same for everybody, because the ports may be
- * public, or opened by the sandbox's own tokens.
+ * Names belong to the caller's project. An id means the same for everybody, because the ports may
+ * be public, or opened by the sandbox's own tokens.
  */
 function toReference({ project, role }: Caller, idOrName: string): string {
   if (isSandboxId(idOrName)) return idOrName;

@@ -151,9 +151,9 @@ export class AgentConnection implements Sender {
   }
 
   /**
-   * Prepares a pause that the readers of processes survive: holds back all further frames, and waits
-   * until the agent has the earlier ones, because those still in the channel would end with the VM.
-   * Does nothing without such readers, or when the agent does not respond.
+   * Prepares a pause that the readers of processes survive: holds back all further frames, and
+   * waits until the agent has the earlier ones, because those still in the channel would end with
+   * the VM. Does nothing without such readers, or when the agent does not respond.
    */
   async hold(): Promise<void> {
     if (!this.#isReady || !this.#awaited().some(({ isProcess }) => isProcess)) return;
@@ -368,9 +368,9 @@ export class AgentConnection implements Sender {
 
   /**
    * Repeats the mark after the handshake. The first mark can overtake the guest kernel's notice
-   * that the port is open. An earlier agent then reads an end of file, takes the host for absent until the
-   * next mark, and sends neither its log nor its command's exit. The agent drops unread frames
-   * before a mark, so the mark is only safe while no request is under way.
+   * that the port is open. An earlier agent then reads an end of file, takes the host for absent
+   * until the next mark, and sends neither its log nor its command's exit. The agent drops unread
+   * frames before a mark, so the mark is only safe while no request is under way.
    */
   #advanceHandshake(): void {
     if (this.#handshakeResponses === undefined) return;

@@ -1,0 +1,89 @@
+/** Shows what projects have consumed this month, and one project's limits with their use. */
+import {
+  durationText,
+  type QuotaStatus,
+  type UsageReport,
+  type UsageRow,
+} from "../../domain/index.ts";
+import { formatSize } from "../frame/format.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
+import { storageTable } from "./storage.ts";
+
+const MIB = 1024 ** 2;
+const hours = (seconds: number): string => (seconds / 3_600).toFixed(2);
+
+function limitsTable({ limits, used }: QuotaStatus): Html {
+  const memory = (mib: number) => formatSize(mib * MIB);
+  const row = (
+    name: string,
+    format: (value: number) => string,
+    limit?: number | null,
+    use?: number,
+  ) =>
+    html`<tr>
+      <th scope="row">${name}</th>
+      <td>${typeof limit === "number" ? format(limit) : "none"}</td>
+      <td>${use === undefined ? "" : format(use)}</td>
+    </tr>`;
+  return storageTable(
+    "Limits",
+    ["Quota", "Limit", "Used"],
+    [
+      row("Running sandboxes", String, limits.max_sandboxes, used.sandboxes),
+      row("Memory", memory, limits.max_memory_mib, used.memory_mib),
+      row("Processors", String, limits.max_cpus, used.cpus),
+      row("Disk", formatSize, limits.max_disk_bytes, used.disk_bytes),
+      row("Starts a minute", String, limits.max_starts_per_minute, used.starts_per_minute),
+      row("Lifetime of a sandbox", durationText, limits.max_lifetime_s),
+      row("Time paused", durationText, limits.max_paused_s),
+    ],
+  );
+}
+
+const projectLink = ({ project }: UsageRow): Html =>
+  project === ""
+    ? html`no project`
+    : html`<a href="/ui/usage?project=${encodeURIComponent(project)}">${project}</a>`;
+
+const usageTable = ({ items, period }: UsageReport): Html =>
+  storageTable(
+    "Usage",
+    [
+      period === "day" ? "Day (UTC)" : "Project",
+      "Sandbox hours",
+      "Processor hours",
+      "Memory GiB-hours",
+      "Disk GiB-hours",
+      "Traffic in",
+      "Traffic out",
+    ],
+    items.map(
+      (row) =>
+        html`<tr>
+          <th scope="row">
+            ${period === "day" ? row.period_start.slice(0, 10) : projectLink(row)}
+          </th>
+          <td>${hours(row.sandbox_seconds)}</td>
+          <td>${hours(row.cpu_seconds)}</td>
+          <td>${hours(row.memory_mib_seconds / 1_024)}</td>
+          <td>${hours(row.disk_mib_seconds / 1_024)}</td>
+          <td>${formatSize(row.network_in_bytes + row.api_in_bytes)}</td>
+          <td>${formatSize(row.network_out_bytes + row.api_out_bytes)}</td>
+        </tr>`,
+    ),
+  );
+
+/** @param quota absent for all projects, and for a deleted one */
+export const usagePage = (title: string, report: UsageReport, quota?: QuotaStatus): Html =>
+  html`<div class="head">
+      <div>
+        <h1>${title}</h1>
+        <p class="lead">
+          ${report.items.length === 0 ? "Nothing was consumed" : "What was consumed"} since
+          ${report.since.slice(0, 10)}.
+        </p>
+      </div>
+    </div>
+    ${join(report.unanswered.map(({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`))}
+    ${quota === undefined ? nothing : limitsTable(quota)}
+    ${report.items.length === 0 ? nothing : usageTable(report)}`;
