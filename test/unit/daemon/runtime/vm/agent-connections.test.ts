@@ -11,7 +11,9 @@ import { writeVmRecord } from "../../../../../src/daemon/runtime/vm/vm-folder.ts
 import { realClock } from "../../../../support/real-clock.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
 
-test("a reconnection that a rollback overtakes opens no channel to the new VM", async () => {
+const deps = { clock: realClock, random: realRandom, log: recordingLog(), isBusy: () => false };
+
+async function makeVmFolder(): Promise<string> {
   const dir = mkdtempSync(join(tmpdir(), "tc-agents-"));
   onTestFinished(() => rmSync(dir, { recursive: true }));
   const versions = { guest_image_version: "", agent_version: "1.2.0+a", kernel_version: "" };
@@ -21,7 +23,18 @@ test("a reconnection that a rollback overtakes opens no channel to the new VM", 
     sandbox: { sandboxId: "one", templateId: "tpl", pid: 1, ports: {}, timings: {} },
     origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
   });
-  const deps = { clock: realClock, random: realRandom, log: recordingLog(), isBusy: () => false };
+  return dir;
+}
+
+test("a request that meets the end of a VM finds the sandbox unavailable", async () => {
+  const dir = await makeVmFolder();
+  const openChannel = () => Promise.reject(new Error("connect ECONNREFUSED"));
+  const agents = new AgentConnections(() => dir, { ...deps, openChannel });
+  await expect(agents.guest("one")).rejects.toMatchObject({ code: "sandbox_unavailable" });
+});
+
+test("a reconnection that a rollback overtakes opens no channel to the new VM", async () => {
+  const dir = await makeVmFolder();
   const connection = new AgentConnection(new PassThrough(), { ...deps, onLog: () => undefined });
   const replacement = { connection, log: CommandLog.open(dir) };
   const folder = () => {
@@ -32,7 +45,7 @@ test("a reconnection that a rollback overtakes opens no channel to the new VM", 
   const openChannel = () => Promise.reject(new Error("a second channel was opened"));
   const agents = new AgentConnections(folder, { ...deps, openChannel });
 
-  await expect(agents.get("one")).rejects.toMatchObject({ code: "sandbox_unavailable" });
+  await expect(agents.get("one")).rejects.toThrow("was replaced or stopped");
   expect(await agents.get("one")).toBe(replacement);
   await agents.closeAll();
 });
