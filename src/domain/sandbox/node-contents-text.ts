@@ -1,4 +1,4 @@
-/** Judges and describes a node's contents. Apart from their schema, so that commands load no zod. */
+/** Judges and describes a node's contents. Without their schema, so that commands load no zod. */
 import type { NodeContents } from "./node-contents.ts";
 
 type Lists = Pick<NodeContents, "sandboxes" | "volumes">;

@@ -1,5 +1,5 @@
 /**
- * Chooses the node for a new sandbox, in two steps: `sampleNodes` draws a few random nodes that fit,
+ * Chooses the node for a new sandbox, in two steps: `sampleNodes` draws random nodes that fit,
  * and `leastLoaded` picks one of them. Every node schedules by itself. If all of them took the best
  * node of the cluster, they would overrun it before any of them noticed.
  */
@@ -217,7 +217,7 @@ export function placementError(
       const error = refusal ?? new AppError("no_capacity", `node ${node.nodeId} was not ready`);
       const isNamed = error.message.includes(node.nodeId);
       const text = isNamed ? error.message : `node ${node.nodeId}: ${error.message}`;
-      // A full node makes room by itself, so clients should retry whatever is wrong with the others.
+      // A full node makes room by itself, so clients should retry in any case.
       return { rank: FILTERS.length + (error.code === "no_capacity" ? 1 : 0), error, text };
     })
     .sort((a, b) => b.rank - a.rank);

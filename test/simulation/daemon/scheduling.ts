@@ -54,7 +54,8 @@ async function start({ sim, node, services, context }: Request): Promise<void> {
   if (template_id === undefined) {
     if (truth.activeJobs().length > 0 || truth.templates().length > 2) return;
     const request = { source_image_ref: "registry.sim/app:1", writable_layer_size: "1Gi" };
-    return void (await services.templates.createFromImage(request, context));
+    await services.templates.createFromImage(request, context);
+    return;
   }
   if (nodes.flatMap(listSandboxes).length >= MAX_SANDBOXES) return;
   const wanted = sim.world.chance.pick([

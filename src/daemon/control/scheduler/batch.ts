@@ -1,4 +1,4 @@
-/** Starts the sandboxes of a batch. Each is an ordinary start, with its own checks and its own node. */
+/** Starts the sandboxes of a batch. Each is an ordinary start, with its own checks and node. */
 import { setMaxListeners } from "node:events";
 import {
   batchMember,

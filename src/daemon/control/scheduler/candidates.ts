@@ -21,13 +21,13 @@ export interface CandidateDeps {
 }
 
 /**
- * A node that fails every start has no sandboxes, and would win every comparison. So a node that has
- * failed comes last for this long.
+ * A node that fails every start has no sandboxes, and would win every comparison. So a node that
+ * has failed comes last for this long.
  */
 const AVOID_MS = 5_000;
 const NO_LABELS = {};
 
-/** Reads the catalog directly: `Nodes` copies each fact, which is too slow for hundreds of nodes. */
+/** Reads the catalog directly: `Nodes` copies each fact, which is too slow for 500 nodes. */
 export class Candidates {
   readonly #deps: CandidateDeps;
   readonly #capabilities = new WeakMap<NodeFact, DriverCapabilities>();

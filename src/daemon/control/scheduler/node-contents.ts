@@ -1,4 +1,4 @@
-/** Finds out what is on a node: from the node itself if it responds, otherwise from the inventory. */
+/** Finds out what is on a node: from the node if it responds, otherwise from the inventory. */
 import { z } from "zod";
 import {
   AppError,

@@ -109,7 +109,7 @@ export interface SchedulerRpc {
 
 export interface SchedulerRpcDeps extends RpcDeps {
   readonly starts: LocalStarts;
-  /** Calls back when the node is found dead or is removed. Returns a function that ends the watch. */
+  /** Calls back when the node is found dead or is removed. The result ends the watch. */
   readonly onNodeLost: (nodeId: string, listener: () => void) => () => void;
   readonly clock: Pick<Clock, "after">;
   readonly random: Random;

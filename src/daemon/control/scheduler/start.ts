@@ -41,7 +41,7 @@ export interface SchedulerDeps {
    * @throws AppError template_not_found, forbidden
    */
   readonly findTemplate: (idOrName: string, context: CallContext) => string;
-  /** @throws AppError template_has_no_ready_replica, template_stale_needs_redo, snapshot_deleting */
+  /** @throws AppError as `TemplateService.resolve`, if no node can run the template */
   readonly assertUsable: (templateId: string) => void;
   /** Returns this node for a volume that no node has. `named` decides between duplicates. */
   readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;

@@ -46,6 +46,8 @@ it("continues a repeated batch behind the names that exist", async () => {
 
 it("starts no more when its client has left", async () => {
   const abort = new AbortController();
-  const { calls } = await runBatch((call) => void (call === 10 && abort.abort()), abort.signal);
+  const { calls } = await runBatch((call) => {
+    if (call === 10) abort.abort();
+  }, abort.signal);
   expect(calls).toBeLessThan(13);
 });
