@@ -1,5 +1,5 @@
-// Compares the guest with that of release f9e846cc: boot, idle memory, and short commands. Times are
-// processor times of QEMU, which a busy host hardly changes.
+// Compares the guest with that of release f9e846cc: boot, idle memory, and short commands. Times
+// are processor times of QEMU, which a busy host hardly changes.
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,7 +14,9 @@ const RUNS = 3;
 const COMMANDS = 200;
 const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
-/** Positions in /proc/PID/stat, after the name: of the process's times, and its ended children's. */
+/**
+ * Positions in /proc/PID/stat, after the name: of the process's times, and its ended children's.
+ */
 const TIMES = { own: 11, children: 13 };
 
 /** An image of this host's own programs, which load shared libraries as those of most images do. */

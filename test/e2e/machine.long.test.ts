@@ -45,7 +45,9 @@ async function startSandbox(template = "python") {
   const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: template });
   const id = String(body["sandbox_id"]);
   const path = `/v1/sandboxes/${id}`;
-  onTestFinished(async () => void (await daemon.request("DELETE", path)));
+  onTestFinished(async () => {
+    await daemon.request("DELETE", path);
+  });
   const exec = (script: string, user = "root") =>
     daemon.cli(["sandbox", "exec", "--user", user, id, "--", "sh", "-c", script]);
   return { id, path, exec };

@@ -8,8 +8,8 @@ import type { DriverExit } from "../../../src/domain/index.ts";
 import { shareGuests } from "./guests.ts";
 
 /**
- * Fills half of the free memory with a file, and the rest with a program, then exits as a shell does
- * whose program was killed.
+ * Fills half of the free memory with a file, and the rest with a program, then exits as a shell
+ * does whose program was killed.
  */
 const HUNGRY = `head -c 30000000 /dev/zero > /dev/shm/full
 /bin/busybox dd if=/dev/zero of=/dev/null bs=60M
