@@ -26,6 +26,7 @@ function publicFact(node: NodeFact): NodeFact {
     started_at: node.started_at,
     healthy: node.healthy,
     drained: node.drained,
+    labels: node.labels,
     driver: node.driver,
     driver_capabilities: node.driver_capabilities,
     driver_detail: "",
