@@ -102,6 +102,7 @@ test("the role read allows only GET, and POST requests that change nothing", () 
 test("the role use reaches only its own sandboxes, and starts new ones", () => {
   expect(select(({ role, ownership }) => role === "use" && ownership === "none")).toEqual([
     "POST /e2b/sandboxes",
+    "POST /v1/sandbox-batches",
     "POST /v1/sandboxes",
   ]);
 });
