@@ -1,6 +1,6 @@
 /**
- * A daemon with the default network, in a namespace of the test's own. Its only link leads to a second
- * namespace, in which one mock server has a public and two private addresses.
+ * A daemon with the default network, in a namespace of the test's own. Its only link leads to a
+ * second namespace, in which one mock server has a public and two private addresses.
  */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,6 @@
-/** Decides what the guests of this node reach, and follows the addresses that they must not reach. */
+/**
+ * Decides what the guests of this node reach, and follows the addresses that they must not reach.
+ */
 import { lookup } from "node:dns/promises";
 import { existsSync } from "node:fs";
 import { mkdir } from "node:fs/promises";

@@ -1,6 +1,7 @@
 /**
  * Tells the addresses of the internet from those of a host and its local networks, by IANA's
- * registries of special-purpose addresses. Guests and the daemon's own requests share these classes.
+ * registries of special-purpose addresses. Guests and the daemon's own requests share these
+ * classes.
  */
 import {
   isV4Network,

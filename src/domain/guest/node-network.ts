@@ -1,4 +1,6 @@
-/** What a node lets all of its guests reach. The rules of templates and sandboxes only narrow it. */
+/**
+ * What a node lets all of its guests reach. The rules of templates and sandboxes only narrow it.
+ */
 import { parseNetwork, type Network } from "../base/networks.ts";
 import { isDomain } from "./network-rules.ts";
 
@@ -26,7 +28,9 @@ export type Destination = ({ readonly network: Network } | { readonly domain: st
   readonly port?: number;
 };
 
-/** Reads `10.1.0.0/16`, `10.1.2.3:3128`, `[fd00::1]:443`, `mirror.example.com:443`, `*.example.com`. */
+/**
+ * Reads `10.1.0.0/16`, `10.1.2.3:3128`, `[fd00::1]:443`, `mirror.example.com:443`, `*.example.com`.
+ */
 export function parseDestination(text: string): Destination | undefined {
   const [, bracketed, plain, digits] = /^(?:\[(.+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? [];
   const target = bracketed ?? plain ?? text;

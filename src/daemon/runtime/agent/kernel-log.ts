@@ -1,4 +1,6 @@
-/** Adds lines to a sandbox's log. The guest numbers the log's bytes, so they go through its kernel. */
+/**
+ * Adds lines to a sandbox's log. The guest numbers the log's bytes, so they go through its kernel.
+ */
 import type { AgentConnection } from "./agent-connection.ts";
 import { REQUEST } from "./frames.ts";
 

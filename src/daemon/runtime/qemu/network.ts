@@ -36,7 +36,9 @@ export interface VmNetwork {
   readonly guestPorts: readonly number[];
   /** QEMU itself lets nothing out, whatever the filter passes. */
   readonly isolated: boolean;
-  /** The filter's first commands. Undefined for an isolated VM of the daemon's own, without filter. */
+  /**
+   * The filter's first commands. Undefined for an isolated VM of the daemon's own, without filter.
+   */
   readonly rules: string | undefined;
 }
 

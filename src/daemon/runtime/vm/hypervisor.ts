@@ -214,7 +214,9 @@ export interface Vm {
    * @throws AppError driver_unsupported when the VM was started by a release without rules
    */
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void>;
-  /** Whether the VM needs `setNetwork` for its node's rules to hold, or to have a network at all. */
+  /**
+   * Whether the VM needs `setNetwork` for its node's rules to hold, or to have a network at all.
+   */
   isUnfiltered(): boolean;
   /** Sets the listener for messages about the guest's refused connections. */
   onRefusal(listener: (message: string) => void): void;
