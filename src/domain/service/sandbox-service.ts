@@ -48,7 +48,7 @@ export interface SandboxService {
     context: CallContext,
     options?: StartOptions,
   ): Promise<SandboxInfo>;
-  /** Reports sandboxes that were started on this node with `isMonitored`, whichever node was asked. */
+  /** Reports sandboxes that start on this node with `isMonitored`, whichever node was asked. */
   onMonitoredStart(listener: (sandbox: SandboxInfo) => void): void;
   /** @throws AppError sandbox_not_found */
   delete(id: string, context: CallContext): Promise<void>;

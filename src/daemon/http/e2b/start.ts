@@ -25,7 +25,7 @@ export function assertNetworkRules({ services }: E2bDeps, field: string): void {
   throw notOffered(field, `is not enforced by this node's driver (${driver})`);
 }
 
-/** @throws AppError driver_unsupported, invalid_request naming a field: no node has what it needs */
+/** @throws AppError driver_unsupported, invalid_request naming a field that no node offers */
 function assertOffered({ services }: E2bDeps, { on_timeout, network }: RunSandboxRequest): void {
   const self = services.nodes.get("self");
   const isOffered = (capability: DriverCapability) =>
