@@ -117,6 +117,7 @@ export * from "./sandbox/inherited-network.ts";
 export * from "./sandbox/inventory.ts";
 export * from "./sandbox/node-contents.ts";
 export * from "./sandbox/node-contents-text.ts";
+export * from "./sandbox/node-removal.ts";
 export * from "./sandbox/placement.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./sandbox/sandbox-list.ts";

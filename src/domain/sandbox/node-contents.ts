@@ -1,8 +1,5 @@
 /** What is on a node: what remains during a drain, and what the cluster loses with the node. */
 import { z } from "zod";
-import { AppError } from "../base/errors.ts";
-import { assertNothingLost, onlyCopyName, type OnlyCopy } from "../template/removal.ts";
-import { contentsNames, contentsSummary, hasContents } from "./node-contents-text.ts";
 import { SANDBOX_STATUSES } from "./sandbox.ts";
 
 export const nodeContentsSchema = z.object({
@@ -32,26 +29,3 @@ export const nodeContentsSchema = z.object({
   ),
 });
 export type NodeContents = z.infer<typeof nodeContentsSchema>;
-
-/** Objects that a message names. `meta` has all of them. */
-const MAX_NAMED = 20;
-
-const nameSome = (names: readonly string[]): string =>
-  names.slice(0, MAX_NAMED).join(", ") +
-  (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : "");
-
-/** @throws AppError data_would_be_lost, naming everything that the cluster loses with the node */
-export function assertRemovable(contents: NodeContents, copies: readonly OnlyCopy[]): void {
-  const { node_id, responds, sandboxes, volumes } = contents;
-  if (!hasContents(contents)) return assertNothingLost(node_id, copies);
-  const has = responds ? "has" : "does not respond, and last had";
-  const others =
-    copies.length === 0 ? "" : `; and only ${node_id} has ${nameSome(copies.map(onlyCopyName))}`;
-  throw new AppError(
-    "data_would_be_lost",
-    `${node_id} ${has} ${contentsSummary(contents)}: ${nameSome(contentsNames(contents))}${others}. ` +
-      `Empty it first (\`templatecenter cluster drain ${node_id} --wait\`), or accept the loss ` +
-      "(--accept-data-loss, accept_data_loss)",
-    { meta: { only_copies: copies, sandboxes, volumes } },
-  );
-}

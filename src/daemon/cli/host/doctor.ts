@@ -27,15 +27,8 @@ import type {
 import type { Client } from "../kit/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import type { Finding } from "./finding.ts";
 import { isolationFindings } from "./isolation-findings.ts";
-
-export interface Finding {
-  readonly check: string;
-  readonly result: "ok" | "warn" | "fail";
-  readonly detail: string;
-  /** How to fix it. */
-  readonly fix?: string;
-}
 
 /** A job without a change for this long is reported. */
 const STUCK_MS = 10 * 60_000;

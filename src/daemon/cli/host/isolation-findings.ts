@@ -1,6 +1,6 @@
 /** The findings of `doctor` about what keeps this node's VMs apart. */
 import type { HostIsolation } from "../../../domain/index.ts";
-import type { Finding } from "./doctor.ts";
+import type { Finding } from "./finding.ts";
 
 /** What is not enforced without each controller. */
 const ENFORCED_BY = {

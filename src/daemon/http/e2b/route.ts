@@ -2,11 +2,13 @@
 import type { Hono } from "hono";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
+import { param } from "../kit/route.ts";
 import { addRoute, type RouteDefinition } from "../kit/route-table.ts";
 import type { SandboxApi } from "../page/sandbox-api.ts";
 import type { BuildLogs } from "./build-logs.ts";
 import type { LogLines } from "./log-lines.ts";
 import type { MetricsHistory } from "./metrics-history.ts";
+import { lookUpTemplate } from "./templates.ts";
 import type { UploadPermits } from "./upload-permits.ts";
 
 export interface E2bDeps extends RouteDeps {
@@ -24,7 +26,14 @@ export type E2bRoute = RouteDefinition & {
 };
 
 export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): void {
-  const handle = (c: AppContext) => route.handle(deps.scope(deps, c), c);
+  const changesTemplate = route.method !== "get" && route.path.startsWith("/templates/{id}");
+  const handle = (c: AppContext) => {
+    const scoped = deps.scope(deps, c);
+    // The audit trail has ids, and only this dialect knows its names.
+    const named = changesTemplate ? lookUpTemplate(scoped.services, param(c)) : undefined;
+    if (named !== undefined) c.set("subject", named.template_id);
+    return route.handle(scoped, c);
+  };
   addRoute(app, route, handle, [E2B_BASE, `${E2B_BASE}/:version{v[0-9]}`]);
 }
 

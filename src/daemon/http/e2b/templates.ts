@@ -57,17 +57,23 @@ function findSnapshot(services: Services, text: string): TemplateInfo | undefine
   return snapshot && services.templates.get(snapshot.snapshot_id);
 }
 
-/** Finds a template or snapshot by its id or name. @throws AppError template_not_found */
-export function findTemplate(services: Services, text: string): TemplateInfo {
+/** Finds a template or snapshot by its id or name. */
+export function lookUpTemplate(services: Services, text: string): TemplateInfo | undefined {
   const name = parseName(text);
   const team = splitName(text.trim()).project;
-  const found =
+  return (
     findExisting(services, text) ??
     (team === undefined ? undefined : findExisting(services, `${team}/${toTagName(name)}`)) ??
     findExisting(services, toTagName(name)) ??
     findSnapshot(services, text) ??
     findByDashedName(services, name) ??
-    (name.tag === "latest" ? findExisting(services, name.name) : undefined);
+    (name.tag === "latest" ? findExisting(services, name.name) : undefined)
+  );
+}
+
+/** @throws AppError template_not_found */
+export function findTemplate(services: Services, text: string): TemplateInfo {
+  const found = lookUpTemplate(services, text);
   if (found !== undefined) return found;
   throw new AppError("template_not_found", `template ${JSON.stringify(text)} not found`);
 }

@@ -4,7 +4,6 @@
  */
 import { tryDecodeURIComponent } from "hono/utils/url";
 import { isAppError, isSandboxId, type Services } from "../../../domain/index.ts";
-import { findTemplate } from "../e2b/templates.ts";
 import type { AppContext, AppMiddleware, RouteDeps } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 import { routePattern } from "./metrics.ts";
@@ -28,17 +27,13 @@ export function namedInPath(c: AppContext): NamedInPath | undefined {
   return text ? { noun: pattern[at - 1] ?? "", text: tryDecodeURIComponent(text) } : undefined;
 }
 
-function findId(
-  services: Services,
-  { noun, text }: NamedInPath,
-  isE2b: boolean,
-): string | undefined {
+function findId(services: Services, { noun, text }: NamedInPath): string | undefined {
   switch (noun) {
     case "sandboxes":
       return isSandboxId(text) ? text : services.sandboxes.get(text, { all: true }).sandbox_id;
     case "templates":
     case "snapshots":
-      return (isE2b ? findTemplate(services, text) : services.templates.get(text)).template_id;
+      return services.templates.get(text).template_id;
     case "tokens":
       return services.accessTokens.list().items.find(({ name }) => name === text)?.token_id;
     case "nodes":
@@ -58,7 +53,7 @@ export function findSubjectId(
   // Trusted, because only the id is read. The caller decides which project's name is meant.
   const viewer = { trusted: true, caller: c.get("caller") };
   try {
-    return findId(servicesFor(viewer), named, c.req.path.startsWith("/e2b/"));
+    return findId(servicesFor(viewer), named);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
