@@ -10,7 +10,9 @@ import { assembleOciLayout } from "./oci-layout.mjs";
 const SUITE = "bookworm";
 const LEFT_OUT = ["var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/locale"];
 
-/** Returns the image's reference. Its command is `sleep`; `setup` is a shell command for its root. */
+/**
+ * Returns the image's reference. Its command is `sleep`; `setup` is a shell command for its root.
+ */
 export async function assembleDebianImage(name, packages, setup = "true") {
   const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "templatecenter");
   const key = createHash("sha256")

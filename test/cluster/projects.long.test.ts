@@ -1,4 +1,6 @@
-/** Projects across two nodes: `a` has the template and the sandboxes, and requests arrive at `b`. */
+/**
+ * Projects across two nodes: `a` has the template and the sandboxes, and requests arrive at `b`.
+ */
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

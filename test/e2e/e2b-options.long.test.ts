@@ -1,4 +1,6 @@
-/** The unmodified E2B SDK uses volumes, options of ports, and pauses and snapshots without memory. */
+/**
+ * The unmodified E2B SDK uses volumes, options of ports, and pauses and snapshots without memory.
+ */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import type { TestDaemon } from "../support/daemon.ts";
 import { evaluateSdk, installSdk } from "../support/e2b-sdk.ts";

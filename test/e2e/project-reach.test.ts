@@ -133,7 +133,8 @@ it("gives each owner its own name and artifact for one image", async () => {
   await acme.json("PUT", "/v1/templates/app/sharing", { shared: true });
   const second = await pull(reference, acme, named);
   expect(await operator.json("GET", "/v1/templates/acme%2Fapp")).toMatchObject({
-    ...{ template_id: second["template_id"], shared: true },
+    template_id: second["template_id"],
+    shared: true,
   });
   const own = await operator.json("GET", "/v1/templates/app");
   expect(own).toMatchObject({ template_id: shared["template_id"], display_name: "app" });

@@ -1,4 +1,6 @@
-/** Two projects on one node with real guests: `owner` has one of everything, `other` asks for it. */
+/**
+ * Two projects on one node with real guests: `owner` has one of everything, `other` asks for it.
+ */
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { realClock } from "../../src/daemon/host/effects/clock.ts";
@@ -49,22 +51,33 @@ async function createObjects(): Promise<void> {
   expect(job).toMatchObject({ status: "READY", project: PROJECT });
   await owner.json("PUT", `/v1/tags/${MARK}-tag`, { template_id: "web" });
   ids = {
-    ...{ sandbox, deleted, upload, project: PROJECT },
+    sandbox,
+    deleted,
+    upload,
+    project: PROJECT,
     snapshot: String(frozen["snapshot_id"]),
     operation: String(frozen["operation_id"]),
     template: String(job["template_id"]),
     artifact: String(job["artifact_id"]),
     job: String(job["job_id"]),
-    ...{ volume: `${MARK}-volume`, tag: `${MARK}-tag`, webhook: `${MARK}-hook` },
+    volume: `${MARK}-volume`,
+    tag: `${MARK}-tag`,
+    webhook: `${MARK}-hook`,
   };
   const both = (name: string) => [name, `${PROJECT}/${name}`];
   names = {
     sandbox: [sandbox, ...both(`${MARK}-box`), deleted],
     // The owner's tag points to the shared template.
     template: [ids.template, ...both(`${MARK}-app`), `${PROJECT}/${ids.tag}`],
-    ...{ volume: both(ids.volume), tag: both(ids.tag), webhook: both(ids.webhook) },
-    ...{ snapshot: [ids.snapshot], operation: [ids.operation], job: [ids.job] },
-    ...{ artifact: [ids.artifact], upload: [upload], project: [PROJECT] },
+    volume: both(ids.volume),
+    tag: both(ids.tag),
+    webhook: both(ids.webhook),
+    snapshot: [ids.snapshot],
+    operation: [ids.operation],
+    job: [ids.job],
+    artifact: [ids.artifact],
+    upload: [upload],
+    project: [PROJECT],
   };
 }
 
@@ -147,8 +160,11 @@ describe("a token of another project", () => {
       for (const variant of request.variants) {
         const sent = request.with(variant);
         const answer = await other.send(...sent);
-        const context = `${sent.slice(0, 3).join(" ")}: ${answer.status} ${answer.text.slice(0, 400)}`;
-        expect(findLeaks(answer.text, sent.join(" ")), context).toEqual([]);
+        const context = `${JSON.stringify(sent.slice(0, 3))}: ${answer.status} ${answer.text.slice(0, 400)}`;
+        expect(
+          findLeaks(answer.text, sent.filter((part) => typeof part === "string").join(" ")),
+          context,
+        ).toEqual([]);
         expect(isSuccess(answer), context).toBe(row.outcome === "filtered");
         if (row.outcome === "refused") {
           expect(answer.text, context).toMatch(/needs the role admin|concerns the whole cluster/);
@@ -175,8 +191,14 @@ describe("a token of another project", () => {
   it("learns nothing from any page or form", async () => {
     const fake = createFakeService();
     const { routes } = createUi({
-      ...{ services: fake.services, ...sandboxDeps(fake), signIns: openToAll, bundleFiles },
-      ...{ version: "", clock: realClock, random: realRandom, log: silentLog },
+      services: fake.services,
+      ...sandboxDeps(fake),
+      signIns: openToAll,
+      bundleFiles,
+      version: "",
+      clock: realClock,
+      random: realRandom,
+      log: silentLog,
     });
     const form = await other.open("GET", "/ui/templates/new");
     const csrf = /name="csrf_token" value="([^"]+)"/.exec(await form.text())?.[1] ?? "";
@@ -226,7 +248,9 @@ describe("a token of another project", () => {
     expect(await owner.items("/v1/volumes")).toHaveLength(1);
     expect(await owner.items("/v1/webhooks")).toMatchObject([{ name: ids.webhook, attempts: 36 }]);
     expect(await owner.json("GET", `/v1/templates/${ids.template}`)).toMatchObject({
-      ...{ display_name: `${MARK}-app`, status: "READY", protected: false },
+      display_name: `${MARK}-app`,
+      status: "READY",
+      protected: false,
     });
     expect((await owner.send("GET", `/v1/uploads/${ids.upload}/content`)).text).toBe(SECRET);
   });
@@ -295,7 +319,9 @@ describe("a project", () => {
     const path = `/v1/templates/${encodeURIComponent(shared)}`;
     expect((await daemon.cli(["tpl", "share", shared])).stdout).toContain("shared: yes");
     expect(await other.json("GET", path)).toMatchObject({
-      ...{ display_name: shared, origin_sandbox_id: "", parent_id: "" },
+      display_name: shared,
+      origin_sandbox_id: "",
+      parent_id: "",
     });
     const { sandbox_id } = await other.json("POST", "/v1/sandboxes", { template_id: shared });
     expect(await other.code("PUT", `${path}/sharing`, { shared: false })).toBe("forbidden");

@@ -30,6 +30,7 @@ describe("templatecenter.service", () => {
     const open = checks.filter(({ exposure }) => exposure !== null && exposure !== "0.0");
     // The unit's comments give the reason for each.
     expect(open.map(({ json_field }) => json_field).sort()).toEqual([
+      "Delegate",
       "DeviceAllow",
       "IPAddressDeny",
       "MemoryDenyWriteExecute",

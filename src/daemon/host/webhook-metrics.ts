@@ -1,6 +1,6 @@
 /**
- * Metrics of webhooks. The names of the operator's are labels, because there are only a few. Those of
- * projects share one label, because everybody may read metrics.
+ * Metrics of webhooks. The names of the operator's are labels, because there are only a few. Those
+ * of projects share one label, because everybody may read metrics.
  */
 import { Counter, Gauge, type Registry } from "prom-client";
 import { groupBy, splitName, type Clock, type WebhookProgress } from "../../domain/index.ts";

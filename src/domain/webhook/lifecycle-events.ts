@@ -21,8 +21,8 @@ export const toOwnEventTypes = (types: readonly LifecycleType[]): string[] =>
   [...new Set(types)].flatMap((type) => OWN_TYPES[type]);
 
 /**
- * Undefined for an event that E2B does not have. A stopped sandbox is gone for E2B's clients, so its
- * deletion is no event.
+ * Undefined for an event that E2B does not have. A stopped sandbox is gone for E2B's clients, so
+ * its deletion is no event.
  * @param before the subject's state before the event
  */
 export function toLifecycleType(type: string, before?: EventData): LifecycleType | undefined {

@@ -151,8 +151,8 @@ export type E2bWebhook = Pick<Webhook, "name" | "project" | "url" | "created_at"
 type WithE2b<Schema extends z.ZodType> = z.infer<Schema> & { readonly e2b?: E2bWebhookSettings };
 
 /**
- * The webhooks of projects and of E2B's clients are in a field that earlier releases don't read: they
- * would send them all events, in their own form.
+ * The webhooks of projects and of E2B's clients are in a field that earlier releases don't read:
+ * they would send them all events, in their own form.
  */
 export const webhookRecord = (webhook: Webhook): ClusterConfig =>
   carrierRecord({

@@ -57,7 +57,9 @@ export interface SandboxListModel {
   readonly path: string;
   /** Address of the list with measurements. Absent if it has them, or there are none. */
   readonly measured?: string;
-  /** Other nodes report only changes of status, and earlier releases none, so the page also polls. */
+  /**
+   * Other nodes report only changes of status, and earlier releases none, so the page also polls.
+   */
   readonly hasOthers: boolean;
 }
 

@@ -131,12 +131,12 @@ export const tokens: Target = () => ({
 export const FORM_TYPE = "multipart/form-data; boundary=cut";
 export const part = (names: string, content: string): string =>
   `--cut\r\nContent-Disposition: form-data; ${names}\r\n\r\n${content}\r\n`;
-const FORM = [
-  part('name="key"', "value"),
+const FILES = [
   part('name="file"; filename="a%22.txt"\r\nContent-Type: text/plain', "one\r\n--cu"),
   part('name="file"; filename="d/b"', ""),
   "--cut--\r\n",
 ].join("");
+const FORM = part('name="key"', "value") + FILES;
 
 type File = ({ name: string } | { fileName: string }) & { content: AsyncIterable<unknown> };
 
@@ -161,7 +161,7 @@ export const multipart: Target = () => ({
     },
   },
   envd: {
-    samples: [FORM],
+    samples: [FILES],
     isStream: true,
     refuses: isRpcError,
     read: ({ pieces }) => readContents(readFormFiles(Readable.from(pieces), FORM_TYPE)),

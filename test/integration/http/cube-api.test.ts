@@ -220,8 +220,8 @@ describe("templates", () => {
       body: { templateID: "snap-1", status: "READY" },
     });
   });
-  it("cannot be patched, and the response says what can be done", async () => {
-    const { status, body } = await send(`PATCH /templates/${TPL}`, { public: true });
+  it("cannot be patched but for `public`, and the response says what can be done", async () => {
+    const { status, body } = await send(`PATCH /templates/${TPL}`, { cpu: 2 });
     expect([status, body]).toMatchObject([501, { code: 501 }]);
     expect((body as { message: string }).message).toContain("POST /templates/{id}");
   });

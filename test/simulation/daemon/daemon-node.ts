@@ -90,7 +90,14 @@ export class DaemonNode extends SimNode {
     const state = this.#state(deps);
     await state.volumes.load();
     const { cluster, catalog } = state;
-    const driver = { driver: simDriver(machine), detail: () => "simulated", nodeIp: this.#ip() };
+    const plain = simDriver(machine);
+    // The daemon then creates and lends volumes. No simulated guest reads them.
+    const capabilities = { ...plain.capabilities, volumes: true };
+    const driver = {
+      driver: { ...plain, capabilities },
+      detail: () => "simulated",
+      nodeIp: this.#ip(),
+    };
     const driven = await createRuntime(deps, state, driver);
     const work = createBuilds(deps, state, {
       source: simSource(machine),

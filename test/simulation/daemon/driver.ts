@@ -66,15 +66,7 @@ export function simDriver(machine: Machine): RuntimeDriver {
 
   return {
     name: "rootfs",
-    capabilities: toCapabilities([
-      "snapshot",
-      "rollback",
-      "pause",
-      "fork",
-      "commit",
-      "transfer",
-      "volumes",
-    ]),
+    capabilities: toCapabilities(["snapshot", "rollback", "pause", "fork", "commit", "transfer"]),
     copySnapshot: () => Promise.reject(unsupportedError("rootfs", "copySnapshot")),
     setNetwork: () => Promise.reject(unsupportedError("rootfs", "networkRules")),
     guest: () => Promise.reject(unsupportedError("rootfs", "guestAccess")),

@@ -1,4 +1,6 @@
-/** `tag`: names that move from template to template. Also `tpl rename | label | protect | share`. */
+/**
+ * `tag`: names that move from template to template. Also `tpl rename | label | protect | share`.
+ */
 import { InvalidArgumentError, type Command } from "commander";
 import type { TagRecord, TemplateInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";

@@ -1,4 +1,6 @@
-/** Keeps the events of this node's sandboxes for a week, for clients that poll instead of listening. */
+/**
+ * Keeps the events of this node's sandboxes for a week, for clients that poll instead of listening.
+ */
 import { z } from "zod";
 import {
   deriveEvents,

@@ -30,7 +30,9 @@ export interface FormOptions {
   readonly invalid: (problem: FormProblem, detail: string) => Error;
   /** Limit for everything before the content of the first file. */
   readonly maxBytesBeforeFile?: number;
-  /** A part with this name is a file even without a file name, as `curl -F 'file=<FILE'` sends it. */
+  /**
+   * A part with this name is a file even without a file name, as `curl -F 'file=<FILE'` sends it.
+   */
   readonly fileField?: string;
 }
 

@@ -24,7 +24,8 @@ type Target = "local" | "sandbox" | "volume" | "node" | "artifact";
 
 /**
  * With `ownership: "sandbox"`, a caller with the role `use` must have started the sandbox `{id}`.
- * A project's token reaches only the project's sandboxes with either value. Only the sandbox's node can check that. A route that this role needs for a sandbox can't opt out.
+ * A project's token reaches only the project's sandboxes with either value. Only the sandbox's node
+ * can check that. A route that this role needs for a sandbox can't opt out.
  */
 type Access =
   | { readonly role: RequiredRole; readonly target: "sandbox"; readonly ownership: "sandbox" }

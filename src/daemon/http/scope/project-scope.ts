@@ -51,7 +51,9 @@ export class ProjectScope {
     this.project = project;
   }
 
-  /** Returns the forms under which a name is looked up: the project's own precedes the operator's. */
+  /**
+   * Returns the forms under which a name is looked up: the project's own precedes the operator's.
+   */
   candidates(name: string): readonly string[] {
     const isId = /^(?:tpl|snap)-/.test(name);
     const isBare = splitName(name).project === undefined;

@@ -1,4 +1,6 @@
-/** Templates and their artifacts as a project sees them: it changes its own, and reads shared ones. */
+/**
+ * Templates and their artifacts as a project sees them: it changes its own, and reads shared ones.
+ */
 import {
   ANNOTATIONS,
   AppError,

@@ -20,9 +20,10 @@ function findRefusal(reach: ProjectReach, host: string, addresses: readonly stri
 const createLookup =
   (reach: ProjectReach): LookupFunction =>
   (hostname, options, callback) =>
-    lookup(hostname, { ...options, all: true }, (error, found = []) => {
+    lookup(hostname, { ...options, all: true }, (error, found) => {
+      if (error !== null) return callback(error, []);
       const addresses = found.map(({ address }) => address);
-      const failure = error ?? findRefusal(reach, hostname, addresses);
+      const failure = findRefusal(reach, hostname, addresses);
       const [first] = found;
       if (failure !== undefined || first === undefined) callback(failure ?? null, []);
       else if (options.all === true) callback(null, found);

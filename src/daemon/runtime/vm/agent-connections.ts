@@ -125,7 +125,8 @@ export class AgentConnections {
 
   /** Opens no connection, and does not wait for one that is being opened. */
   async takeTraffic(sandboxId: string): Promise<GuestTraffic | undefined> {
-    const agent = await Promise.race([this.#agents.get(sandboxId), undefined]).catch(
+    const none = Promise.resolve(undefined);
+    const agent = await Promise.race([this.#agents.get(sandboxId) ?? none, none]).catch(
       () => undefined,
     );
     return agent?.connection.takeTraffic();

@@ -16,7 +16,8 @@ interface DiskSnapshot {
 }
 
 /**
- * Boots the disk once, as for a template, so that sandboxes of the snapshot start as fast as others.
+ * Boots the disk once, as for a template, so that sandboxes of the snapshot start as fast as
+ * others.
  * @throws AppError snapshot_failed, or the signal's reason
  */
 export async function snapshotDisk(
