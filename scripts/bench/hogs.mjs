@@ -70,7 +70,7 @@ export async function measureBesideHogs(url, { neighbour, hog, rounds, commands 
     const ratio = median(beside) / median(quiet);
     rows.push(
       printRow({
-        name: `A command in a sandbox beside a ${kind} hog, median`,
+        name: `A command in a sandbox beside the ${kind} hog, median`,
         ours: `${median(beside).toFixed(1)} ms`,
         reference: `${median(quiet).toFixed(1)} ms when it is quiet`,
         ratio: ratio.toFixed(2),
