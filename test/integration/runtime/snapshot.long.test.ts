@@ -30,8 +30,8 @@ describe("a snapshot of a running sandbox", () => {
       await take("often", `often-${number}`);
     }
     expect(readdirSync(sandboxDir("often")).sort()).toEqual([
-      ...["disk.qcow2", "driver", "origin-disk.qcow2", "origin-memory", "origin-state"],
-      ...["qemu.log", "qmp.sock", "vm.json"],
+      ...["agent.sock", "disk.qcow2", "driver", "net-control.sock", "origin-disk.qcow2"],
+      ...["origin-memory", "origin-state", "qemu.log", "qmp.sock", "scratch", "vm.json"],
     ]);
     for (const number of [3, 1, 2]) {
       const snapshot = on.taken.get(`often-${number}`)!;

@@ -1,5 +1,5 @@
 /** Instructions that change the image's settings and no files. */
-import { expandVariables } from "../../../domain/core.ts";
+import { expandVariables, parseDurationMs } from "../../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
 import { readPairs } from "./pairs.ts";
 import type { BuildPlan, Findings } from "./plan.ts";
@@ -81,20 +81,36 @@ const LOCAL_URL =
 const HTTP_PORT = 80;
 
 export function healthCheck(
-  { line, rest }: Instruction,
+  { line, flags, rest }: Instruction,
   { scope, findings }: InstructionContext,
 ): void {
   scope.image.healthCheck = undefined;
   if (/^none$/i.test(rest)) return;
   const command = /^cmd\s+([^]*)$/i.exec(rest)?.[1];
+  const period = flags.find(({ name }) => name === "start-period");
+  const startMs = period === undefined ? 0 : parseDurationMs(period.value ?? "");
   if (command === undefined) findings.refuse(line, "HEALTHCHECK needs CMD and a command, or NONE");
-  else scope.image.healthCheck = { line, command: (parseExecForm(command) ?? [command]).join(" ") };
+  else if (startMs === undefined) findings.refuse(line, "--start-period needs a time, such as 90s");
+  else {
+    const text = (parseExecForm(command) ?? [command]).join(" ");
+    scope.image.healthCheck = { line, command: text, startMs };
+  }
+}
+
+/** The defaults and the limit of the API's probe. */
+const PROBE = { timeoutMs: 30_000, periodMs: 500, maxTimeoutMs: 600_000 } as const;
+
+/** As with docker, failures within the start period do not count. */
+function probeLimits(startMs: number): { timeout_ms?: number; failure_threshold?: number } {
+  if (startMs === 0) return {};
+  const timeoutMs = Math.min(startMs + PROBE.timeoutMs, PROBE.maxTimeoutMs);
+  return { timeout_ms: timeoutMs, failure_threshold: Math.ceil(timeoutMs / PROBE.periodMs) };
 }
 
 /** Uses an HTTP check as the readiness probe. Other checks have no effect on sandboxes. */
 export function findProbe(scope: Scope, findings: Findings): Pick<BuildPlan, "probe" | "probeAt"> {
   if (scope.image.healthCheck === undefined) return {};
-  const { line, command } = scope.image.healthCheck;
+  const { line, command, startMs } = scope.image.healthCheck;
   const url = /\b(curl|wget)\b/.test(command) ? LOCAL_URL.exec(expandCheck(command, scope)) : null;
   if (url === null) {
     findings.note(line, "HEALTHCHECK has no effect: only one by HTTP can be the readiness probe");
@@ -104,7 +120,7 @@ export function findProbe(scope: Scope, findings: Findings): Pick<BuildPlan, "pr
   // Without `--fail`, curl accepts any response.
   const isStrict = /\bwget\b|\s-[a-zA-Z]*f|--fail/.test(command);
   const probe = isStrict ? { port, path: url[2] ?? "/" } : { port };
-  return { probe, probeAt: findings.location(line) };
+  return { probe: { ...probe, ...probeLimits(startMs) }, probeAt: findings.location(line) };
 }
 
 /** A shell runs the command, and has expansions that a Dockerfile lacks. */

@@ -13,7 +13,8 @@ export interface ImageSettings {
   readonly ports: Set<number>;
   readonly labels: Map<string, string>;
   /** Its command runs in the finished image, so it is read with the last values of variables. */
-  healthCheck?: { readonly line: number; readonly command: string } | undefined;
+  healthCheck?:
+    { readonly line: number; readonly command: string; readonly startMs: number } | undefined;
 }
 
 export class Scope {

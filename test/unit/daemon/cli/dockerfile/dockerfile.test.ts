@@ -234,6 +234,10 @@ RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod \\
       port: 8080,
       path: "/up",
     });
+    const slow = (period: string) => check(`--start-period=${period} CMD curl http://localhost`);
+    expect(slow("1m30s")).toEqual({ port: 80, timeout_ms: 120_000, failure_threshold: 240 });
+    expect(slow("1h")).toMatchObject({ timeout_ms: 600_000 });
+    expect(() => slow("soon")).toThrow("--start-period needs a time, such as 90s");
     expect(check('CMD ["wget", "--spider", "http://127.0.0.1:$PORT"]')).toEqual({
       port: 81,
       path: "/",
