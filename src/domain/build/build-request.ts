@@ -158,6 +158,11 @@ export function assertBuild(request: BuildTemplateRequest): void {
 /** Returns the stored form of the request: without the password and the request id. */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, ...stored } = request;
+  if (stored.probe !== undefined) {
+    // Nodes of record level 2 would refuse the limits here. The job's image request has them.
+    const { timeout_ms: _timeout, failure_threshold: _threshold, ...probe } = stored.probe;
+    stored.probe = probe;
+  }
   const times = request.stages.flatMap(({ steps }, stage) =>
     steps.flatMap((step, index): [string, string][] =>
       step.type === "copy" && step.times !== undefined

@@ -5,6 +5,7 @@
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
+import { httpProbeSchema } from "../guest/container.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
 import { nameSchema } from "../records/tag.ts";
 
@@ -157,7 +158,12 @@ export const buildTemplateSchema = z.strictObject({
     })
     .optional(),
   probe: z
-    .strictObject({ port: z.number().int().min(1).max(65_535), path: pathText.optional() })
+    .strictObject({
+      port: z.number().int().min(1).max(65_535),
+      path: pathText.optional(),
+      timeout_ms: httpProbeSchema.shape.timeout_ms.unwrap().optional(),
+      failure_threshold: httpProbeSchema.shape.failure_threshold.unwrap().optional(),
+    })
     .optional()
     .describe("must respond over HTTP before the snapshot; any response without `path`"),
   force: z.boolean().optional().describe("runs every step again"),

@@ -15,6 +15,7 @@ import {
   hasCopyOptions,
   parseStoredBuild,
   storedBuild,
+  toImageRequest,
   type ArchiveEntry,
   type ImageConfig,
 } from "../../../../src/domain/index.ts";
@@ -136,6 +137,13 @@ describe("copied files", () => {
   test("entries that lead out of the archive are left out", () => {
     expect(copied(entries("../x", "a/../../y", "z"), ["."], "/to")).toEqual({ z: ["to/z"] });
   });
+});
+
+test("the limits of a probe are stored only where the previous release reads them", () => {
+  const probe = { port: 80, timeout_ms: 90_000, failure_threshold: 180 };
+  const request = buildTemplateSchema.parse({ stages: [{ image: "a", steps: [] }], probe });
+  expect(storedBuild(request).probe).toEqual({ port: 80 });
+  expect(toImageRequest(request, "a").container_overrides?.probe).toMatchObject(probe);
 });
 
 describe("options of a copy", () => {
