@@ -39,7 +39,7 @@ class Handler(BaseHTTPRequestHandler):
             return self.respond(200, "ok")
         try:
             body = json.loads(self.rfile.read(int(self.headers["content-length"] or 0)) or "{}")
-            self.route(self.command, self.path.strip("/").split("/"), body, self.fetch_variables())
+            self.route(self.command, self.path.strip("/").split("/"), body)
         except Refusal as refusal:
             self.respond(refusal.status, str(refusal))
         except (KeyError, ValueError) as error:
@@ -57,9 +57,11 @@ class Handler(BaseHTTPRequestHandler):
         except urllib.error.HTTPError as error:
             raise Refusal(error.code, "this needs the sandbox's token in X-Access-Token") from None
 
-    def route(self, method, path, body, variables):
+    def route(self, method, path, body):
         match method, path:
             case "POST", ["execute"]:
+                # The SDKs send the token only with this request.
+                variables = self.fetch_variables()
                 assert_python(body.get("language"))
                 self.execute(find(body.get("context_id") or default.id), body, variables)
             case "GET", ["contexts"]:

@@ -88,7 +88,7 @@ it(
       table: (await run("import pandas; pandas.DataFrame({'a': [1, 2]})")).results[0].data,
       state: [late, (await run("x")).text, (await run("x", { context })).error.name],
       isRandom: (await random(one)) !== (await random(other)),
-      withoutToken: (await fetch(process.env.E2B_SANDBOX_URL + "/contexts", { headers })).status,
+      withoutToken: (await fetch(process.env.E2B_SANDBOX_URL + "/execute", { method: "POST", headers, body: '{"code":"1"}' })).status,
     };`);
     const points = [
       [1, 3],
