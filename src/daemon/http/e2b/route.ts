@@ -1,5 +1,6 @@
 /** Defines the routes of E2B's API, which are the same with and without a version in front. */
 import type { Hono } from "hono";
+import { isAppError } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
 import { E2B_BASE, type AppContext, type AppEnv, type RouteDeps } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
@@ -25,13 +26,22 @@ export type E2bRoute = RouteDefinition & {
   readonly handle: (deps: E2bDeps, c: AppContext) => Response | Promise<Response>;
 };
 
+/** The audit trail has ids, and only this dialect knows its names. */
+function setAuditSubject({ services }: E2bDeps, c: AppContext): void {
+  try {
+    const named = lookUpTemplate(services, param(c));
+    if (named !== undefined) c.set("subject", named.template_id);
+  } catch (error) {
+    // The route's handler decides whether the name is an error.
+    if (!isAppError(error)) throw error;
+  }
+}
+
 export function register(app: Hono<AppEnv>, route: E2bRoute, deps: E2bDeps): void {
   const changesTemplate = route.method !== "get" && route.path.startsWith("/templates/{id}");
   const handle = (c: AppContext) => {
     const scoped = deps.scope(deps, c);
-    // The audit trail has ids, and only this dialect knows its names.
-    const named = changesTemplate ? lookUpTemplate(scoped.services, param(c)) : undefined;
-    if (named !== undefined) c.set("subject", named.template_id);
+    if (changesTemplate) setAuditSubject(scoped, c);
     return route.handle(scoped, c);
   };
   addRoute(app, route, handle, [E2B_BASE, `${E2B_BASE}/:version{v[0-9]}`]);
