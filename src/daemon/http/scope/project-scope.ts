@@ -121,7 +121,7 @@ export class ProjectScope {
     const { template_id, sandboxes } = error.meta as { template_id?: string; sandboxes?: string[] };
     const own = await this.sandboxIds();
     if (sandboxes?.every((user) => own.has(user.split("@")[0] ?? "")) === true) throw error;
-    const text = `${template_id ?? "it"} is in use by sandboxes outside of the project`;
+    const text = `${template_id ?? "the template"} is in use by sandboxes outside of the project`;
     throw new AppError(error.code, text, { meta: { template_id } });
   };
 }
